@@ -1,5 +1,8 @@
 //! ANALYZE: statistics of a table from a sample of its rows.
 
+use std::hash::BuildHasher;
+
+use foldhash::quality::FixedState;
 use hashbrown::HashMap;
 
 use sqlparser::ast::Analyze;
@@ -57,8 +60,8 @@ pub(super) fn analyze(work: &mut Work<'_>, statement: &Analyze) -> Result<Comman
     Ok(CommandTag("ANALYZE".into()))
 }
 
-/// Reads the table once, keeping every row while they are few and every n-th when they are many: the
-/// sample is spread evenly over the key order and the same for the same rows.
+/// Reads the table once, keeping every row while they are few and one in n when they are many. A hash of the row's number chooses, so the
+/// sample is the same for the same rows. Taking every n-th would miss values that repeat in neighbouring rows or with a period.
 fn sample(work: &Work<'_>, table: &Table) -> Result<TableStatistics> {
     let transaction = work.context.transaction;
     let codec = RowCodec::new(table);
@@ -66,28 +69,23 @@ fn sample(work: &Work<'_>, table: &Table) -> Result<TableStatistics> {
     let decoders = codec.all_decoders(&long);
     let mut cursor = transaction.scan(table.tree, KeyRange::ALL, Direction::Forward)?;
     let (mut rows, mut bytes, mut step) = (0u64, 0u64, 1u64);
-    let mut kept: Vec<Row> = Vec::new();
+    let mut kept: Vec<(u64, Row)> = Vec::new();
     while cursor.advance()? {
         transaction.interrupt().check()?;
         bytes += cursor.value().len() as u64;
-        if rows.is_multiple_of(step) {
-            if kept.len() == 2 * SAMPLE_ROWS {
-                // Every other one goes, and from here on every other one comes.
-                let mut at = 0;
-                kept.retain(|_| {
-                    at += 1;
-                    at % 2 == 1
-                });
+        let hash = FixedState::with_seed(1).hash_one(rows);
+        if hash.is_multiple_of(step) {
+            let mut row = Row::with_capacity(table.columns.len());
+            decode_columns(&codec.reader(cursor.value())?, &decoders, &**transaction, &mut row)?;
+            kept.push((hash, row));
+            if kept.len() > 2 * SAMPLE_ROWS {
                 step *= 2;
-            }
-            if rows.is_multiple_of(step) {
-                let mut row = Row::with_capacity(table.columns.len());
-                decode_columns(&codec.reader(cursor.value())?, &decoders, &**transaction, &mut row)?;
-                kept.push(row);
+                kept.retain(|(hash, _)| hash.is_multiple_of(step));
             }
         }
         rows += 1;
     }
+    let kept: Vec<Row> = kept.into_iter().map(|(_, row)| row).collect();
     let columns = (0..table.columns.len()).map(|at| column_statistics(table, at, &kept, rows as f64));
     let row_bytes = if rows == 0 { 0.0 } else { bytes as f64 / rows as f64 };
     Ok(TableStatistics { rows: rows as f64, row_bytes, columns: columns.collect() })
