@@ -155,6 +155,8 @@ async fn columns_are_exact_at_any_snapshot() {
     let program = Program::start(directory.path());
     let client = program.connect().await;
     client.batch_execute(TABLE).await.expect("a table");
+    let snapshot = rows(&client, "SELECT pg_export_snapshot()").await.remove(0);
+    client.batch_execute("DELETE FROM t WHERE id BETWEEN 5000 AND 6000").await.expect("a change");
     // Numbers keep the digits that each row's own branch gives them.
     let case = "CASE WHEN kind = 'none' THEN amount ELSE 0 END";
     for query in [
@@ -184,15 +186,55 @@ async fn columns_are_exact_at_any_snapshot() {
     let writing = tokio::spawn(write(program.connect().await));
     compare_meanwhile(&client, writing).await;
 
-    client.batch_execute("BEGIN; DELETE FROM t WHERE id % 2 = 0").await.expect("a change");
-    let ([by_row, by_column], _) = both(&client, QUERY).await;
-    assert_eq!(by_row, by_column, "with the transaction's own writes");
+    // A transaction sees its own writes, and no other does.
+    let other = program.connect().await;
+    for change in [
+        "BEGIN; DELETE FROM t WHERE id % 20 = 0",
+        "SAVEPOINT s; UPDATE t SET kind = 'own' WHERE id < 300; INSERT INTO t VALUES (-1, 'first', 1, '2022-02-02')",
+        "ROLLBACK TO s",
+    ] {
+        // The first round commits keys that the transaction then writes, too.
+        let commit =
+            "UPDATE t SET amount = amount + 1 WHERE id IN (SELECT id FROM t WHERE id < 400 FOR UPDATE SKIP LOCKED)";
+        other.batch_execute(commit).await.expect("a change");
+        client.batch_execute(change).await.expect("a change");
+        for client in [&client, &other] {
+            let ([by_row, by_column], is_columnar) = both(client, QUERY).await;
+            assert_eq!((by_row, true), (by_column, is_columnar), "{change}");
+        }
+    }
+    // A snapshot from before the columns were read: the keys that have changed since are not known.
+    let begin = format!("BEGIN ISOLATION LEVEL REPEATABLE READ; SET TRANSACTION SNAPSHOT '{snapshot}'");
+    other.batch_execute(&begin).await.expect("begun");
+    let ([by_row, by_column], is_columnar) = both(&other, QUERY).await;
+    assert_eq!((by_row, true), (by_column, is_columnar), "at an old snapshot");
+    other.batch_execute("COMMIT").await.expect("ended");
     client
         .batch_execute("ROLLBACK; ALTER TABLE t ALTER amount TYPE numeric(14, 3); TRUNCATE t")
         .await
         .expect("a change");
     let ([by_row, by_column], _) = both(&client, QUERY).await;
     assert_eq!((by_row.len(), by_column.len()), (0, 0));
+    program.stop();
+}
+
+/// A cancelled query gives its threads back, even in the middle of a join that would run for hours.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cancelled_queries_stop() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let program = Program::start(directory.path());
+    let client = program.connect().await;
+    client.batch_execute(TABLE).await.expect("a table");
+    both(&client, QUERY).await;
+    let endless = "SET statement_timeout = 200; SELECT count(*) FROM t a JOIN t b USING (kind) JOIN t c USING (kind) JOIN t d USING (kind)";
+    let all = async {
+        for _ in 0..4 {
+            let error = client.batch_execute(endless).await.expect_err("a timeout");
+            assert_eq!(error.code().map(|code| code.code()), Some("57014"));
+        }
+        assert!(both(&client, QUERY).await.1);
+    };
+    tokio::time::timeout(Duration::from_secs(60), all).await.expect("the engine's threads are free");
     program.stop();
 }
 
@@ -241,6 +283,10 @@ async fn filters_skip_segments_and_any_function_may_be_called() {
         CREATE TABLE source (id int PRIMARY KEY, name text); INSERT INTO source SELECT g, 'source ' || g % 900 FROM generate_series(0, 4999) g;
         ANALYZE event; ANALYZE source";
     client.batch_execute(tables).await.expect("tables");
+    // Every fourth row would show only a quarter of the sources.
+    let sources =
+        "SELECT n_distinct BETWEEN 4900 AND 5100 FROM pg_stats WHERE tablename = 'event' AND attname = 'source'";
+    assert_eq!(rows(&client, sources).await, ["t"]);
     let queries = [
         "SELECT count(*), sum(amount) FROM event WHERE id > 139000",
         "SELECT kind, max(id) FROM event WHERE at < '2024-01-03' GROUP BY kind",

@@ -67,3 +67,36 @@ async fn parquet_files_hold_what_the_query_gives() {
     }
     program.stop();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn copy_writes_files_and_objects_for_roles_that_may() {
+    let (directory, files) = (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
+    let program = Program::start(directory.path());
+    let client = program.connect().await;
+    client.batch_execute("CREATE TABLE t AS SELECT 1 AS id; CREATE ROLE clerk").await.expect("a table");
+    let (file, exports) = (files.path().join("t.parquet"), directory.path().join("objects/exports"));
+    for (name, path) in
+        [(file.to_str().expect("text"), &file), ("store://day=1/t.parquet", &exports.join("day=1/t.parquet"))]
+    {
+        assert_eq!(client.execute(&format!("COPY t TO '{name}' (FORMAT parquet)"), &[]).await.expect(name), 1);
+        assert_eq!(rows(&std::fs::read(path).expect(name).into()), ["{id: 1}"]);
+    }
+    for (statement, state) in [
+        ("COPY t TO 'relative'", "42602"),
+        ("COPY t TO 'store://../branches/x'", "42602"),
+        ("COPY t TO 'store://'", "42602"),
+        ("COPY t TO 's3://bucket/t'", "0A000"),
+        ("COPY t TO '/no/such/directory'", "58P01"),
+        ("COPY t TO '/dev/full'", "53100"),
+        ("COPY (SELECT 1 / (id - 1) FROM t) TO 'store://one.csv'", "22012"),
+        ("SET ROLE clerk; COPY (SELECT 1) TO 'store://one.csv'", "42501"),
+    ] {
+        let error = client.batch_execute(statement).await.expect_err(statement);
+        assert_eq!(error.code().map(|code| code.code()), Some(state), "{statement}: {error:?}");
+    }
+    assert!(!exports.join("one.csv").exists());
+    let granted = "GRANT pg_write_server_files TO clerk; SET ROLE clerk; COPY (SELECT 1 AS n) TO 'store://one.csv' (FORMAT csv, HEADER)";
+    client.batch_execute(granted).await.expect("the role may");
+    assert_eq!(std::fs::read_to_string(exports.join("one.csv")).expect("an object"), "n\n1\n");
+    program.stop();
+}

@@ -28,12 +28,12 @@ pub fn of(server: &Arc<Server>) -> ActivityStatus {
     });
     let mut columnar = server.columnar_tables();
     columnar.retain(|table| table.rows > 0);
-    columnar.sort_by_key(|table| std::cmp::Reverse(table.bytes));
+    columnar.sort_by_key(|table| std::cmp::Reverse(table.memory_bytes));
     let columnar = columnar.into_iter().take(SHOWN).map(|table| ColumnarStatus {
         table: table.name,
         columns: table.columns.len(),
         rows: table.rows,
-        bytes: table.bytes,
+        bytes: table.memory_bytes,
     });
     ActivityStatus {
         clients: server.activity.sessions().len(),

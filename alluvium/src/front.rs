@@ -53,6 +53,12 @@ pub struct FrontArguments {
     #[arg(long, env = "ALLUVIUM_COLUMNAR_MEMORY", value_parser = size::parse)]
     pub columnar_memory: Option<u64>,
 
+    /// Local disk for columns that do not fit in that memory. The copies of all tables may take half of it. Without it, 32 times
+    /// --columnar-memory.
+    #[cfg(feature = "columnar")]
+    #[arg(long, env = "ALLUVIUM_COLUMNAR_DISK", value_parser = size::parse)]
+    pub columnar_disk: Option<u64>,
+
     /// File with the first password of the superuser postgres: set at the start if the role has none. The variable
     /// ALLUVIUM_INITIAL_PASSWORD can hold the password itself.
     #[arg(long, env = "ALLUVIUM_INITIAL_PASSWORD_FILE")]
@@ -107,10 +113,10 @@ pub struct Columns {
 
 #[cfg(feature = "columnar")]
 impl Columns {
-    fn engine(self, memory_bytes: usize) -> std::io::Result<columnar::Columnar> {
+    fn engine(self, limits: columnar::Limits) -> std::io::Result<columnar::Columnar> {
         let Columns { branch, objects, computes, secret, own_address } = self;
         let peers = crate::peers::Peers { computes, branch, own_address, secret, known: Default::default() };
-        columnar::Columnar::new(memory_bytes, objects.map(|objects| (objects, branch)), Some(Arc::new(peers)))
+        columnar::Columnar::new(limits, objects.map(|objects| (objects, branch)), Some(Arc::new(peers)))
     }
 }
 
@@ -140,7 +146,13 @@ impl Front {
         let server = match arguments.columnar_memory.unwrap_or(hash_memory_bytes / 2) {
             0 => server,
             bytes => {
-                let engine = columns.engine(usize::try_from(bytes).unwrap_or(usize::MAX));
+                let disk_bytes = arguments.columnar_disk.unwrap_or(bytes.saturating_mul(32));
+                let engine = columns.engine(columnar::Limits {
+                    memory_bytes: usize::try_from(bytes).unwrap_or(usize::MAX),
+                    disk_bytes: usize::try_from(disk_bytes).unwrap_or(usize::MAX),
+                    directory: server.temporary_directory.to_path_buf(),
+                    hash_memory: server.hash_memory.clone(),
+                });
                 server.with_engine(Arc::new(
                     engine.map_err(|error| format!("cannot start the columnar engine: {error}"))?,
                 ))

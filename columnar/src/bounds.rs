@@ -1,5 +1,6 @@
 //! The least and the greatest value of each column of a segment, which tell that no row of it can pass a filter.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
@@ -25,27 +26,52 @@ pub(crate) struct Test {
     passes: Arc<dyn PhysicalExpr>,
 }
 
+/// A filter as column, operator and constant, in this order.
+fn comparison(filter: &Arc<dyn PhysicalExpr>) -> Option<(&Arc<dyn PhysicalExpr>, Operator, &Arc<dyn PhysicalExpr>)> {
+    let comparison = filter.downcast_ref::<BinaryExpr>()?;
+    let (left, right) = (comparison.left(), comparison.right());
+    let is_constant = |side: &Arc<dyn PhysicalExpr>| side.downcast_ref::<Literal>().is_some();
+    let is_column = |side: &Arc<dyn PhysicalExpr>| side.downcast_ref::<Column>().is_some();
+    match comparison.op() {
+        operator if is_column(left) && is_constant(right) => Some((left, *operator, right)),
+        operator if is_constant(left) && is_column(right) => Some((right, operator.swap()?, left)),
+        _ => None,
+    }
+}
+
+/// The numbers that pass a filter which compares a column with a constant. Both sides of a comparison have the same type and scale.
+pub(crate) fn passing_numbers(filter: &Arc<dyn PhysicalExpr>) -> Option<RangeInclusive<i128>> {
+    let (_, operator, constant) = comparison(filter)?;
+    let number: i128 = match *constant.downcast_ref::<Literal>()?.value() {
+        ScalarValue::Int16(number) => number?.into(),
+        ScalarValue::Int32(number) | ScalarValue::Date32(number) => number?.into(),
+        ScalarValue::Int64(number) | ScalarValue::TimestampMicrosecond(number, _) => number?.into(),
+        ScalarValue::Decimal128(mantissa, ..) => mantissa?,
+        _ => return None,
+    };
+    Some(match operator {
+        Operator::Eq => number..=number,
+        Operator::Lt => i128::MIN..=number.checked_sub(1)?,
+        Operator::LtEq => i128::MIN..=number,
+        Operator::Gt => number.checked_add(1)?..=i128::MAX,
+        Operator::GtEq => number..=i128::MAX,
+        _ => return None,
+    })
+}
+
 /// The tests that follow from filters which compare a column with a constant.
 pub(crate) fn tests(filters: &[Arc<dyn PhysicalExpr>]) -> Vec<Test> {
     let mut tests = Vec::new();
     for filter in filters {
-        let Some(comparison) = filter.downcast_ref::<BinaryExpr>() else { continue };
-        let (left, right) = (comparison.left(), comparison.right());
-        let is_constant = |side: &Arc<dyn PhysicalExpr>| side.downcast_ref::<Literal>().is_some();
-        let is_column = |side: &Arc<dyn PhysicalExpr>| side.downcast_ref::<Column>().is_some();
-        let (column, operator, constant) = match comparison.op() {
-            operator if is_column(left) && is_constant(right) => (left, Some(*operator), right),
-            operator if is_constant(left) && is_column(right) => (right, operator.swap(), left),
-            _ => continue,
-        };
+        let Some((column, operator, constant)) = comparison(filter) else { continue };
         let mut add = |bound, operator| {
             let passes = Arc::new(BinaryExpr::new(column.clone(), operator, constant.clone()));
             tests.push(Test { bound, passes });
         };
         match operator {
-            Some(operator @ (Operator::Lt | Operator::LtEq)) => add(LEAST, operator),
-            Some(operator @ (Operator::Gt | Operator::GtEq)) => add(GREATEST, operator),
-            Some(Operator::Eq) => {
+            Operator::Lt | Operator::LtEq => add(LEAST, operator),
+            Operator::Gt | Operator::GtEq => add(GREATEST, operator),
+            Operator::Eq => {
                 add(LEAST, Operator::LtEq);
                 add(GREATEST, Operator::GtEq);
             }

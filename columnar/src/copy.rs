@@ -1,4 +1,15 @@
-//! A table's copy by column.
+//! A table's copy by column, as of one snapshot.
+//!
+//! ```text
+//!   segments   [ a … f ][ g … m ][ n … z ]     the table when they were built; changed rows are masked
+//!   patches    [ b h k x ][ c k ]              changed rows as they were read later; masked again when they change again
+//! ```
+//!
+//! Every row of the table is live in exactly one segment or patch. Patching costs as much as has changed, and a scan reads patches like
+//! any segment. Small patches are merged like the runs of an LSM tree, and compaction merges them into the segments.
+
+#[cfg(test)]
+mod tests;
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -9,144 +20,175 @@ use sql::catalog::Table;
 use sql::error::{Result, SqlError, SqlState};
 use sql::store::Transaction;
 
-use crate::changed::ChangedRows;
-use crate::segment::{Segment, SegmentWriter};
+use crate::cache::ColumnCache;
+use crate::masked::{Masked, merge};
+use crate::segment::{Range, SEGMENT_BYTES, SEGMENT_ROWS, Segment, SegmentWriter};
 use crate::values::arrow_type;
 
-/// A segment with more changed rows than one in so many is read anew.
-const RENEWED_FROM: usize = 128;
+/// A segment with more changed rows than one in so many is rebuilt.
+const REBUILT_FROM: usize = 32;
 
-/// See the module. It never changes: segments that are read anew make another copy, which shares the others.
-///
-/// The segments are of different ages. With the [`ChangedRows`] that belong to the copy they show the table as of one LSN.
-pub(crate) struct TableCopy {
+/// Which columns a copy has, and where they are kept. Copies that derive from one reading of a table share it.
+pub(crate) struct Layout {
     /// Positions in the table, ascending.
     pub(crate) columns: Vec<usize>,
     pub(crate) types: Vec<DataType>,
-    /// In key order. None is empty.
-    pub(crate) segments: Vec<Arc<Segment>>,
-    pub(crate) rows: usize,
-    pub(crate) bytes: usize,
+    pub(crate) cache: Arc<ColumnCache>,
 }
 
-/// Where a row is in a copy: its segment, and its number there.
-pub(crate) type Place = (u32, u32);
+/// See the module. A clone shares all values.
+#[derive(Clone)]
+pub(crate) struct TableCopy {
+    pub(crate) layout: Arc<Layout>,
+    /// In key order, without overlap.
+    pub(crate) segments: Vec<Masked>,
+    /// Oldest first. Each has live rows.
+    pub(crate) patches: Vec<Masked>,
+}
 
 /// An error that keeps a statement with the row engine.
 pub(crate) fn refused(reason: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, reason)
 }
 
-impl TableCopy {
-    pub(crate) fn new(columns: Vec<usize>, types: Vec<DataType>, segments: Vec<Arc<Segment>>) -> TableCopy {
-        let rows = segments.iter().map(|segment| segment.rows()).sum();
-        let bytes = segments.iter().map(|segment| segment.bytes).sum();
-        TableCopy { columns, types, segments, rows, bytes }
+impl Layout {
+    /// An error if a column has been dropped, or its type has no columnar form.
+    pub(crate) fn new(table: &Table, columns: Vec<usize>, cache: &Arc<ColumnCache>) -> Result<Layout> {
+        let types: Option<Vec<DataType>> = columns.iter().map(|column| column_type(table, *column)).collect();
+        let types = types.ok_or_else(|| refused("a column's type has no columnar form"))?;
+        Ok(Layout { columns, types, cache: cache.clone() })
     }
 
-    /// Whether it has these columns, in the types that the table has.
+    /// Whether it has these columns, and all of its columns have the types that the table has.
     pub(crate) fn has(&self, table: &Table, columns: &[usize]) -> bool {
-        columns.iter().all(|column| {
-            let at = self.columns.iter().position(|known| known == column);
-            at.is_some_and(|at| arrow_type(table.columns[*column].data_type).as_ref() == Some(&self.types[at]))
-        })
+        columns.iter().all(|column| self.columns.contains(column))
+            && self.columns.iter().zip(&self.types).all(|(column, of)| column_type(table, *column).as_ref() == Some(of))
     }
+}
 
-    /// Memory that a column takes; `column`: its position in the table.
-    pub(crate) fn column_bytes(&self, column: usize) -> usize {
-        let Some(at) = self.columns.iter().position(|known| *known == column) else { return 0 };
-        self.segments.iter().map(|segment| segment.columns[at].bytes()).sum()
+/// The Arrow type of a table's column, if it exists and has one.
+pub(crate) fn column_type(table: &Table, column: usize) -> Option<DataType> {
+    arrow_type(table.columns.get(column).filter(|column| !column.dropped)?.data_type)
+}
+
+impl TableCopy {
+    pub(crate) fn new(layout: impl Into<Arc<Layout>>, segments: Vec<Arc<Segment>>) -> TableCopy {
+        let segments = segments.into_iter().map(Masked::whole).collect();
+        TableCopy { layout: layout.into(), segments, patches: Vec::new() }
     }
 
     /// Reads the columns of all rows at a transaction's snapshot.
-    pub(crate) fn read(
-        (transaction, table): (&dyn Transaction, &Table),
-        columns: Vec<usize>,
-        limit_bytes: usize,
-    ) -> Result<TableCopy> {
-        let types: Option<Vec<DataType>> =
-            columns.iter().map(|column| arrow_type(table.columns[*column].data_type)).collect();
-        let types = types.ok_or_else(|| refused("a column's type has no columnar form"))?;
-        let mut writer = SegmentWriter::new((transaction, table), (&columns, &types), limit_bytes);
-        writer.read((Bound::Unbounded, Bound::Unbounded))?;
+    pub(crate) fn read(source: (&dyn Transaction, &Table), layout: Layout, limit_bytes: usize) -> Result<TableCopy> {
+        let mut writer = SegmentWriter::new(source, &layout, limit_bytes);
+        writer.read(&(Bound::Unbounded, Bound::Unbounded))?;
         let segments = writer.finish()?;
-        Ok(TableCopy::new(columns, types, segments))
+        Ok(TableCopy::new(layout, segments))
     }
 
-    /// Reads those segments again in which much has changed. `changed`: as of the transaction's snapshot. Answers the new copy and what
-    /// belongs to it.
-    pub(crate) fn renewed(
-        &self,
-        (transaction, table): (&dyn Transaction, &Table),
-        changed: &ChangedRows,
-        limit_bytes: usize,
-    ) -> Result<(TableCopy, ChangedRows)> {
-        let mut counts = vec![0; self.segments.len()];
-        for key in changed.rows.keys() {
-            if let Some(count) = counts.get_mut(self.segment_of(key)) {
-                *count += 1;
-            }
+    /// Segments and patches.
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Masked> {
+        self.segments.iter().chain(&self.patches)
+    }
+
+    pub(crate) fn rows(&self) -> usize {
+        self.all().map(|masked| masked.live_rows).sum()
+    }
+
+    /// Its size when all of it is in memory.
+    pub(crate) fn bytes(&self) -> usize {
+        self.all().map(|masked| masked.segment.bytes).sum()
+    }
+
+    /// The size of a column; `column`: its position in the table.
+    pub(crate) fn column_bytes(&self, column: usize) -> usize {
+        let Some(at) = self.layout.columns.iter().position(|known| *known == column) else { return 0 };
+        self.all().map(|masked| masked.segment.columns[at].bytes).sum()
+    }
+
+    /// Rows in patches or rows masked in segments, whichever are more.
+    pub(crate) fn changed_rows(&self) -> usize {
+        changed_rows(&self.segments, &self.patches)
+    }
+
+    /// The keys of rows in patches and of rows masked in segments. A key may come twice.
+    pub(crate) fn changed_keys(&self) -> Result<Vec<Bytes>> {
+        let masked = self.segments.iter().filter(|masked| masked.dead_rows() > 0).map(|masked| (masked, false));
+        let mut changed = Vec::new();
+        for (masked, is_live) in masked.chain(self.patches.iter().map(|patch| (patch, true))) {
+            let keys = masked.segment.keys()?;
+            let rows = (0..masked.segment.rows).filter(|row| masked.is_live(*row) == is_live);
+            changed.extend(rows.map(|row| Bytes::copy_from_slice(keys.value(row))));
         }
-        let is_stale = |at: usize| counts[at] > self.segments[at].rows() / RENEWED_FROM;
-        // Where a segment's keys begin: the first one has all before it, too.
-        let begin = |at: usize| match self.segments.get(at) {
-            _ if at == 0 => Bound::Unbounded,
-            Some(segment) => Bound::Included(Bytes::copy_from_slice(segment.key(0))),
-            None => Bound::Unbounded,
-        };
-        let end = |at: usize| match begin(at) {
-            Bound::Included(key) => Bound::Excluded(key),
-            _ => Bound::Unbounded,
-        };
-        let mut writer = SegmentWriter::new((transaction, table), (&self.columns, &self.types), limit_bytes);
-        let (mut at, mut read) = (0, Vec::new());
-        while at < self.segments.len() {
-            let from = at;
-            while at < self.segments.len() && is_stale(at) {
-                at += 1;
-            }
-            if at > from {
-                read.push((begin(from), end(at)));
-                writer.read((begin(from), end(at)))?;
+        Ok(changed)
+    }
+
+    /// The copy with the rows of `ranges` as the transaction sees them. The ranges ascend and do not overlap.
+    pub(crate) fn patched(
+        self: &Arc<Self>,
+        source: (&dyn Transaction, &Table),
+        ranges: &[Range],
+    ) -> Result<Arc<TableCopy>> {
+        if ranges.is_empty() {
+            return Ok(self.clone());
+        }
+        // The cache's limits bound patches.
+        let mut writer = SegmentWriter::new(source, &self.layout, usize::MAX);
+        ranges.iter().try_for_each(|range| writer.read(range))?;
+        self.replaced(ranges, writer.finish()?).map(Arc::new)
+    }
+
+    /// The copy with `rows` instead of those in `ranges`.
+    fn replaced(&self, ranges: &[Range], rows: Vec<Arc<Segment>>) -> Result<TableCopy> {
+        let mut copy = self.clone();
+        copy.segments.iter_mut().try_for_each(|masked| masked.remove(ranges))?;
+        copy.remove_from_patches(ranges)?;
+        copy.patches.extend(rows.into_iter().map(Masked::whole));
+        while let [.., older, newer] = &copy.patches[..]
+            && older.live_rows <= 2 * newer.live_rows
+            && older.live_rows + newer.live_rows <= SEGMENT_ROWS
+            && older.segment.bytes + newer.segment.bytes <= SEGMENT_BYTES
+        {
+            let both = copy.patches.split_off(copy.patches.len() - 2);
+            copy.patches.extend(merge(&both, &self.layout)?.into_iter().map(Masked::whole));
+        }
+        Ok(copy)
+    }
+
+    fn remove_from_patches(&mut self, ranges: &[Range]) -> Result<()> {
+        self.patches.iter_mut().try_for_each(|patch| patch.remove(ranges))?;
+        self.patches.retain(|patch| patch.live_rows > 0);
+        Ok(())
+    }
+
+    /// The same rows, with those segments rebuilt in which much has changed.
+    pub(crate) fn compacted(&self) -> Result<TableCopy> {
+        let mut copy = TableCopy { layout: self.layout.clone(), segments: Vec::new(), patches: self.patches.clone() };
+        let mut rebuilt = Vec::new();
+        // A segment owns the keys up to the next one; the first one also those before it. An empty table has one such range, too.
+        let begin = |at: usize| self.segments.get(at).filter(|_| at > 0).map(|masked| masked.segment.first_key.clone());
+        for at in 0..self.segments.len().max(1) {
+            let own = self.segments.get(at..=at).unwrap_or_default();
+            let range = [(
+                begin(at).map_or(Bound::Unbounded, Bound::Included),
+                begin(at + 1).map_or(Bound::Unbounded, Bound::Excluded),
+            )];
+            let patches = self.patches.iter().filter_map(|patch| patch.within(&range).transpose());
+            let patches = patches.collect::<Result<Vec<_>>>()?;
+            if changed_rows(own, &patches) > own.first().map_or(0, |own| own.segment.rows / REBUILT_FROM) {
+                copy.segments.extend(merge(&[own, &patches].concat(), &self.layout)?.into_iter().map(Masked::whole));
+                rebuilt.extend(range);
             } else {
-                writer.add(self.segments[at].clone())?;
-                at += 1;
+                copy.segments.extend_from_slice(own);
             }
         }
-        if self.segments.is_empty() {
-            read.push((Bound::Unbounded, Bound::Unbounded));
-            writer.read((Bound::Unbounded, Bound::Unbounded))?;
-        }
-        let segments = writer.finish()?;
-        let copy = TableCopy::new(self.columns.clone(), self.types.clone(), segments);
-        let changed = changed.without(&read, &copy);
-        Ok((copy, changed))
+        copy.remove_from_patches(&rebuilt)?;
+        // A few live rows must not keep a large patch.
+        let sparse: Vec<Masked> = copy.patches.extract_if(.., |patch| patch.dead_rows() > patch.live_rows).collect();
+        copy.patches.extend(merge(&sparse, &self.layout)?.into_iter().map(Masked::whole));
+        Ok(copy)
     }
+}
 
-    /// The segment that a key belongs to, whether it has it or not.
-    fn segment_of(&self, key: &[u8]) -> usize {
-        self.segments.partition_point(|segment| segment.key(0) <= key).saturating_sub(1)
-    }
-
-    /// Where the row with a key is.
-    pub(crate) fn find(&self, key: &[u8]) -> Option<Place> {
-        let at = self.segment_of(key);
-        let segment = self.segments.get(at)?;
-        let row = segment.first_from(key);
-        (row < segment.rows() && segment.key(row) == key).then_some((at as u32, row as u32))
-    }
-
-    /// Calls `found` with the keys from `lower` up to `upper`, which is not one of them.
-    pub(crate) fn keys_between(&self, lower: &[u8], upper: Option<&[u8]>, found: &mut dyn FnMut(&[u8], Place)) {
-        let first = self.segment_of(lower);
-        for (at, segment) in self.segments.iter().enumerate().skip(first) {
-            for row in segment.first_from(lower)..segment.rows() {
-                let key = segment.key(row);
-                if upper.is_some_and(|upper| key >= upper) {
-                    return;
-                }
-                found(key, (at as u32, row as u32));
-            }
-        }
-    }
+fn changed_rows(segments: &[Masked], patches: &[Masked]) -> usize {
+    segments.iter().map(Masked::dead_rows).sum::<usize>().max(patches.iter().map(|patch| patch.live_rows).sum())
 }

@@ -1,17 +1,18 @@
-//! The columnar engine: runs the parts of queries that read much, on copies of tables in memory that lie by column.
+//! The columnar engine: runs the parts of queries that read much, on copies of tables that lie by column.
 //!
 //! ```text
 //!  Plan ──accept──► Part (the same plan, found to be within what both engines mean alike)
 //!                     │ open, at a snapshot
 //!                     ▼
-//!  tables: copy by column ─┬─► scan: segments less changed rows, and these as they are at the snapshot
+//!  tables: copy by column ─┬─► scan: segments less changed rows, and patches with these at the snapshot
 //!  changed rows ───────────┘     │    (of the keys that commits wrote; on a replica, of the pages that changed)
 //!                                ▼
 //!              translate: DataFusion's operators, in our planner's order ──► rows for the row engine
 //! ```
 //!
-//! - Answers are exact at any snapshot for which it is known which keys have changed between it and the copy. Where that is not known, or
-//!   anything else is in the way, the row engine answers: opening a part says why.
+//! - Answers are exact at any snapshot, with the transaction's own writes. Where anything is in the way, the row engine answers: opening a
+//!   part says why.
+//! - Columns that do not fit in memory go to local disk (`cache`).
 //! - Operators over arrays run only what means the same in both engines: integers and decimals with checked arithmetic, text by its bytes,
 //!   dates and timestamps. All other expressions over columns are computed by the row engine, row by row. Floating-point numbers are not added
 //!   up, as their sums depend on the order.
@@ -23,20 +24,25 @@
 //!
 //! Copies are kept in the object store, too (`stored`), so that the first queries after a start need not wait for them.
 //!
-//! **Absent:** SQL text, DataFusion's planner, local files.
+//! **Absent:** SQL text, DataFusion's planner, durable local state.
 
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
+mod admission;
 mod aggregates;
 mod bounds;
+mod cache;
 mod changed;
 mod copy;
 mod decimal;
 mod exact_sum;
+mod export;
 mod function;
 mod join_filters;
 mod key_set;
+mod masked;
+mod operator_memory;
 mod packed;
 mod parquet;
 mod part;
@@ -46,14 +52,20 @@ mod segment;
 mod shares;
 mod stored;
 mod tables;
+#[cfg(test)]
+mod tests;
 mod translate;
 mod values;
+mod yielding;
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
-use sql::engine::{Engine, EngineTable, ParquetFile, Part, ShareBatches};
-use sql::executor::ExecContext;
+use sql::engine::{Engine, EngineTable, ExportFile, ParquetFile, Part, ShareBatches};
+use sql::error::SqlError;
+use sql::executor::{ExecContext, HashMemory};
 use sql::plan::{OutputColumn, Plan};
+use sql::store::Interrupt;
 use storage::object::ObjectStore;
 use storage::{BranchId, Lsn};
 
@@ -64,27 +76,43 @@ use tables::{Storing, Tables};
 /// Why a part of a plan is not run here.
 pub(crate) type Refusal = String;
 
+/// What the engine may use.
+pub struct Limits {
+    /// Memory for the columns of tables.
+    pub memory_bytes: usize,
+    /// Local disk for the columns that do not fit there. Groups that queries spill may take as much again.
+    pub disk_bytes: usize,
+    /// Where both go.
+    pub directory: PathBuf,
+    /// Memory for joins and groups, shared with the row engine.
+    pub hash_memory: Arc<HashMemory>,
+}
+
 /// See the module.
 #[derive(Clone)]
 pub struct Columnar {
     tables: Arc<Tables>,
     workers: Arc<part::Workers>,
+    objects: Option<ObjectStore>,
 }
 
 impl Columnar {
-    /// An engine whose copies of tables may take `memory_bytes`, and the hash tables and groups of all queries as much again. With
-    /// `objects`, copies are kept there, too, for the next start and for other computes of the branch. `peers` may take a share of queries
-    /// that ask for it.
+    /// Starts the engine's threads. With `objects`, copies are kept there, too, for the next start and for other computes of the branch.
+    /// `peers` may take a share of queries that ask for it.
     pub fn new(
-        memory_bytes: usize,
+        limits: Limits,
         objects: Option<(ObjectStore, BranchId)>,
         peers: Option<Arc<dyn Peers>>,
     ) -> std::io::Result<Columnar> {
-        let workers = Arc::new(part::Workers::new(memory_bytes, peers)?);
-        let storing = objects.map(|(objects, branch)| Storing::new(objects, branch, memory_bytes, workers.handle()));
-        let tables = Arc::new(Tables::new(memory_bytes, storing));
+        let workers = Arc::new(part::Workers::new(&limits, peers)?);
+        // The other half is for copies under construction and for replaced ones that queries still read.
+        let copies_bytes = limits.memory_bytes.max(limits.disk_bytes) / 2;
+        let cache = cache::ColumnCache::new(limits.memory_bytes, limits.directory, limits.disk_bytes);
+        let storing =
+            objects.clone().map(|(objects, branch)| Storing::new(objects, branch, copies_bytes, workers.handle()));
+        let tables = Arc::new(Tables::new(cache, copies_bytes, storing));
         workers.keep_up(Arc::downgrade(&tables));
-        Ok(Columnar { tables, workers })
+        Ok(Columnar { tables, workers, objects: objects.map(|(objects, _)| objects) })
     }
 }
 
@@ -104,6 +132,14 @@ impl Engine for Columnar {
         open: &dyn Fn(u32, Lsn) -> sql::error::Result<ExecContext>,
     ) -> sql::error::Result<ShareBatches> {
         shares::serve(self, request, open)
+    }
+
+    fn export(&self, name: &str, interrupt: &Arc<Interrupt>) -> sql::error::Result<Box<dyn ExportFile>> {
+        let objects = self.objects.as_ref().ok_or_else(|| {
+            SqlError::unsupported("COPY to the object store on a compute without one")
+                .with_hint("Start it with --store.")
+        })?;
+        Ok(Box::new(export::ExportedObject::begin(objects, name, self.workers.handle(), interrupt.clone())?))
     }
 
     fn parquet(&self, columns: &[OutputColumn], lsn: Lsn) -> sql::error::Result<Box<dyn ParquetFile>> {

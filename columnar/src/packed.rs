@@ -4,8 +4,8 @@
 //! (Frame of reference and dictionary encoding: Goldstein, Ramakrishnan and Shaft, *Compressing relations and indexes*, 1998.)
 
 mod arrays;
+mod compare;
 
-use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -19,6 +19,7 @@ use arrow::datatypes::{
     DataType, Date32Type, Decimal128Type, Int16Type, Int32Type, Int64Type, TimestampMicrosecondType,
 };
 use datafusion_common::Result;
+use hashbrown::HashMap;
 
 /// Texts that a column may have to be stored as codes.
 const MOST_TEXTS: usize = 4096;
@@ -84,9 +85,34 @@ impl Rows<'_> {
         let values = &values[self.range()];
         match self.passing {
             None => values.iter().map(|value| convert(*value)).collect(),
-            Some(passing) => passing.set_indices().map(|at| convert(values[at])).collect(),
+            Some(passing) => {
+                let mut found = Vec::with_capacity(passing.count_set_bits());
+                for (mut word, values) in passing.bit_chunks().iter_padded().zip(values.chunks(64)) {
+                    if word == u64::MAX {
+                        found.extend(values.iter().map(|value| convert(*value)));
+                        continue;
+                    }
+                    found.extend((0..word.count_ones()).map(|_| {
+                        let at = word.trailing_zeros() as usize;
+                        word &= word - 1;
+                        convert(values[at])
+                    }));
+                }
+                found
+            }
         }
     }
+}
+
+/// A bit for each value. Arrow's own conversion branches on each.
+pub(crate) fn bits(values: &[bool]) -> BooleanBuffer {
+    // The product has the lowest bit of each of eight bytes in its highest byte.
+    let byte =
+        |eight: &[bool; 8]| (u64::from_le_bytes(eight.map(u8::from)).wrapping_mul(0x0102_0408_1020_4080) >> 56) as u8;
+    let (whole, rest) = values.as_chunks();
+    let last = std::array::from_fn(|at| rest.get(at) == Some(&true));
+    let bytes: Vec<u8> = whole.iter().chain([&last]).map(byte).collect();
+    BooleanBuffer::new(bytes.into(), 0, values.len())
 }
 
 fn values_of<T: ArrowPrimitiveType>(
@@ -99,12 +125,15 @@ fn values_of<T: ArrowPrimitiveType>(
 }
 
 impl Column {
-    pub(crate) fn new(array: ArrayRef) -> Column {
+    pub(crate) fn new(mut array: ArrayRef) -> Column {
         let packed = match array.data_type() {
             DataType::Utf8View => codes(array.as_string_view()),
             _ => Numbers::new(&array).map(Column::Numbers),
         };
-        packed.unwrap_or(Column::Plain(array))
+        packed.unwrap_or_else(|| {
+            array.shrink_to_fit();
+            Column::Plain(array)
+        })
     }
 
     pub(crate) fn read(&self, rows: Rows<'_>) -> Result<ArrayRef> {
@@ -157,7 +186,7 @@ impl Column {
             }
             Column::Codes(..) => return None,
         };
-        let passing = BooleanBuffer::from(passing);
+        let passing = bits(&passing);
         Some(match nulls {
             None => passing,
             Some(nulls) => &passing & &rows.valid(nulls),
@@ -193,8 +222,8 @@ impl Codes {
     pub(crate) fn passing(&self, rows: Rows<'_>, passing: &BooleanBuffer) -> BooleanBuffer {
         let passes: Vec<bool> = passing.iter().collect();
         match self {
-            Codes::One(codes) => rows.each(codes, |code| passes[usize::from(code)]).into(),
-            Codes::Two(codes) => rows.each(codes, |code| passes[usize::from(code)]).into(),
+            Codes::One(codes) => bits(&rows.each(codes, |code| passes[usize::from(code)])),
+            Codes::Two(codes) => bits(&rows.each(codes, |code| passes[usize::from(code)])),
         }
     }
 }

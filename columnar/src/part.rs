@@ -2,7 +2,10 @@
 
 use std::collections::VecDeque;
 use std::fmt;
+use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Weak};
+use std::task::{Context, Poll, Wake, Waker};
+use std::thread::Thread;
 use std::time::Duration;
 
 use arrow::array::RecordBatch;
@@ -10,10 +13,10 @@ use datafusion_common::DataFusionError;
 use datafusion_execution::TaskContext;
 use datafusion_execution::config::SessionConfig;
 use datafusion_execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
-use datafusion_execution::memory_pool::GreedyMemoryPool;
 use datafusion_execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion_physical_plan::{ExecutionPlan, execute_stream};
-use futures::StreamExt;
+use futures::{FutureExt, StreamExt};
+use metrics::counter;
 use parking_lot::Mutex;
 use sql::catalog::Table;
 use sql::engine::{Part, Rows};
@@ -25,15 +28,19 @@ use sql::store::Interrupt;
 use sql::types::{DataType, Row};
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::mpsc;
+use tokio::task::coop::unconstrained;
 use tokio::task::{AbortHandle, spawn_blocking};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
+use crate::admission::Admission;
 use crate::copy::refused;
 use crate::join_filters::push_down;
+use crate::operator_memory::OperatorMemory;
 use crate::shares::Peers;
 use crate::tables::{Tables, UPKEEP_EVERY};
 use crate::translate::{Output, Source, Translator};
-use crate::{Columnar, Refusal};
+use crate::yielding::with_yields;
+use crate::{Columnar, Limits, Refusal};
 
 /// How often a query that waits for its next rows looks whether it is to end.
 pub(crate) const INTERRUPT_POLL: Duration = Duration::from_millis(20);
@@ -47,15 +54,16 @@ const HELD_BYTES: usize = 32 << 20;
 pub(crate) struct Workers {
     /// Dropped in the background: whoever drops the engine may be on a runtime's thread.
     runtime: Option<Runtime>,
-    /// Bounds what the operators of all queries take together. Beyond it the row engine, which can set rows aside, runs the statement.
+    /// Bounds what the operators of all queries take together. Beyond it groups spill to disk; a join is left to the row engine.
     environment: Arc<RuntimeEnv>,
+    admission: Admission,
     pub(crate) partitions: usize,
     /// Computes that may take a share of a query.
     pub(crate) peers: Option<Arc<dyn Peers>>,
 }
 
 impl Workers {
-    pub(crate) fn new(memory_bytes: usize, peers: Option<Arc<dyn Peers>>) -> std::io::Result<Workers> {
+    pub(crate) fn new(limits: &Limits, peers: Option<Arc<dyn Peers>>) -> std::io::Result<Workers> {
         let partitions = std::thread::available_parallelism().map_or(1, usize::from);
         let runtime = Builder::new_multi_thread()
             .worker_threads(partitions)
@@ -63,13 +71,21 @@ impl Workers {
             .enable_all()
             .on_thread_start(lower_priority)
             .build()?;
-        let disk = DiskManagerBuilder::default().with_mode(DiskManagerMode::Disabled);
+        let disk = DiskManagerBuilder::default()
+            .with_mode(DiskManagerMode::Directories(vec![limits.directory.clone()]))
+            .with_max_temp_directory_size(limits.disk_bytes as u64);
         let environment = RuntimeEnvBuilder::new()
-            .with_memory_pool(Arc::new(GreedyMemoryPool::new(memory_bytes)))
+            .with_memory_pool(Arc::new(OperatorMemory(limits.hash_memory.clone())))
             .with_disk_manager_builder(disk)
             .build_arc()
             .map_err(std::io::Error::other)?;
-        Ok(Workers { runtime: Some(runtime), environment, partitions, peers })
+        Ok(Workers {
+            runtime: Some(runtime),
+            environment,
+            admission: Admission::new(partitions.max(2)),
+            partitions,
+            peers,
+        })
     }
 
     /// For work that waits for the object store.
@@ -115,6 +131,8 @@ fn failed(error: DataFusionError) -> SqlError {
     let state = match error.find_root() {
         DataFusionError::ResourcesExhausted(_) => SqlState::OUT_OF_MEMORY,
         DataFusionError::ArrowError(..) | DataFusionError::Execution(_) => SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+        DataFusionError::External(error) => error.downcast_ref().map_or(SqlState::INTERNAL_ERROR, SqlError::state),
+        DataFusionError::IoError(_) => SqlState::IO_ERROR,
         _ => SqlState::INTERNAL_ERROR,
     };
     SqlError::new(state, format!("the columnar engine: {error}"))
@@ -135,6 +153,7 @@ pub(crate) struct ColumnarPart {
 type Outcome = Arc<Mutex<String>>;
 
 fn not_used(outcome: &Outcome, error: SqlError) -> SqlError {
+    counter!("alluvium_columnar_failed_parts_total").increment(1);
     *outcome.lock() = format!("not used: {error}");
     error
 }
@@ -149,40 +168,49 @@ impl ColumnarPart {
     /// Finds out whether everything in the plan means the same here, by translating it over empty tables.
     pub(crate) fn new(plan: Arc<Plan>, engine: Columnar) -> Result<ColumnarPart, Refusal> {
         let mut translator = Translator::new(Source::Nothing, engine.workers.partitions);
-        translator.whole(&plan).map_err(|error| error.to_string())?;
+        translator.whole(&plan).map_err(|error| error.fields().message.clone())?;
         let reads = translator.reads;
         Ok(ColumnarPart { plan, reads, engine, outcome: Arc::new(Mutex::new("not run yet".to_owned())) })
     }
 
-    /// `is_alone`: other computes are not asked to take a share.
+    /// Runs the part until its result is complete or large. `is_alone`: other computes are not asked to take a share.
     fn start(&self, context: &ExecContext, waits: bool, is_alone: bool) -> Result<Running> {
-        let Columnar { tables, workers } = &self.engine;
+        let Columnar { tables, workers, .. } = &self.engine;
         let with = (!is_alone).then_some(&**workers);
         let source = Source::Tables { tables, engine: &self.engine, context, waits, workers: with };
         let mut translator = Translator::new(source, workers.partitions);
         let translated = translator.whole(&self.plan);
-        if translated.is_err() {
+        if translated.is_err() && !waits {
             // All that is missing is read now, not one table for each trial.
             self.reads.iter().for_each(|(table, columns)| tables.want(table, columns, context));
         }
         let (operators, outputs) = translated?;
-        let operators = push_down(operators).map_err(failed)?;
+        let operators = push_down(operators).and_then(with_yields).map_err(failed)?;
+        let interrupt = context.transaction.interrupt();
+        // The turn ends before rows go out: neither a slow client nor the statement's next part may wait with it.
+        let turn = wait(&workers.handle(), interrupt, workers.admission.turn())?;
+        let mut batches = Batches::start(operators.clone(), workers, interrupt);
+        let held = batches.hold();
+        drop(turn);
+        if let (Err(error), Some(_)) = (&held, &translator.divided) {
+            interrupt.check()?;
+            tracing::info!(%error, "a query runs again without other computes");
+            drop((batches, operators));
+            return self.start(context, waits, true);
+        }
+        if let bytes @ 1.. = spilled_bytes(&operators) {
+            translator.seen.push(format!("{bytes} bytes spilled"));
+        }
         *self.outcome.lock() = translator.seen.join("; ");
-        let again: Option<Again> = translator.divided.map(|_| {
-            let (part, context) = (self.clone(), context.clone());
-            Box::new(move || part.start(&context, waits, true)) as Again
-        });
         let types = self.plan.columns.iter().map(|column| column.data_type);
-        Ok(Running {
-            batches: Batches::start(operators, workers, context.transaction.interrupt()),
-            outcome: self.outcome.clone(),
-            outputs: outputs.into_iter().zip(types).collect(),
-            again,
-            held: None,
-            batch: None,
-            next: 0,
-        })
+        Ok(Running { batches, outputs: outputs.into_iter().zip(types).collect(), held: held?, batch: None, next: 0 })
     }
+}
+
+/// What operators have written to disk so far.
+fn spilled_bytes(operator: &Arc<dyn ExecutionPlan>) -> usize {
+    let own = operator.metrics().and_then(|metrics| metrics.spilled_bytes());
+    own.unwrap_or(0) + operator.children().into_iter().map(spilled_bytes).sum::<usize>()
 }
 
 impl Part for ColumnarPart {
@@ -191,6 +219,7 @@ impl Part for ColumnarPart {
     }
 
     fn open(&self, context: &ExecContext, waits: bool) -> Result<Box<dyn Rows>> {
+        counter!("alluvium_columnar_parts_total").increment(1);
         match self.start(context, waits, false) {
             Ok(running) => Ok(Box::new(running)),
             Err(error) => Err(not_used(&self.outcome, error)),
@@ -198,7 +227,7 @@ impl Part for ColumnarPart {
     }
 
     fn is_ready(&self) -> bool {
-        self.reads.iter().all(|(table, columns)| self.engine.tables.has(table.tree, columns))
+        self.reads.iter().all(|(table, columns)| self.engine.tables.has(table, columns))
     }
 
     fn outcome(&self) -> String {
@@ -229,14 +258,17 @@ impl Batches {
         let context = workers.task();
         let (sender, batches) = mpsc::channel(READY_BATCHES);
         let task = workers.runtime().spawn(async move {
-            let mut stream = match execute_stream(operators, context) {
-                Ok(stream) => stream,
-                Err(error) => return drop(sender.send(Err(error)).await),
+            let run = async {
+                let mut stream = execute_stream(operators, context)?;
+                while let Some(batch) = stream.next().await
+                    && sender.send(batch).await.is_ok()
+                {}
+                Ok(())
             };
-            while let Some(batch) = stream.next().await {
-                if sender.send(batch).await.is_err() {
-                    return;
-                }
+            // After a panic the closed channel would pass for the end of the result.
+            let panicked = |_| Err(DataFusionError::Internal("an operator panicked".to_owned()));
+            if let Err(error) = AssertUnwindSafe(run).catch_unwind().await.unwrap_or_else(panicked) {
+                let _ = sender.send(Err(error)).await;
             }
         });
         Batches { workers: workers.clone(), interrupt: interrupt.clone(), batches, task: task.abort_handle() }
@@ -247,69 +279,54 @@ impl Batches {
         let next = wait(&self.workers.handle(), &self.interrupt, self.batches.recv())?;
         next.transpose().map_err(failed)
     }
-}
 
-/// Waits for a future, until the statement is interrupted.
-pub(crate) fn wait<T>(runtime: &Handle, interrupt: &Interrupt, future: impl Future<Output = T>) -> Result<T> {
-    runtime.block_on(async {
-        let mut future = std::pin::pin!(future);
-        loop {
-            interrupt.check()?;
-            if let Ok(done) = timeout(INTERRUPT_POLL, &mut future).await {
-                return Ok(done);
-            }
+    /// The first batches, up to [`HELD_BYTES`].
+    fn hold(&mut self) -> Result<VecDeque<RecordBatch>> {
+        let (mut held, mut bytes) = (VecDeque::new(), 0);
+        while bytes < HELD_BYTES
+            && let Some(batch) = self.next()?
+        {
+            bytes += batch.get_array_memory_size() + size_of::<RecordBatch>();
+            held.push_back(batch);
         }
-    })
+        Ok(held)
+    }
 }
 
-/// Starts the same without other computes.
-type Again = Box<dyn FnOnce() -> Result<Running> + Send>;
+/// Waits for a future, until the statement is interrupted. The thread is parked rather than woken by the runtime's timers, which stand
+/// still while all of its threads are busy.
+pub(crate) fn wait<T>(runtime: &Handle, interrupt: &Interrupt, future: impl Future<Output = T>) -> Result<T> {
+    struct Unpark(Thread);
+    impl Wake for Unpark {
+        fn wake(self: Arc<Self>) {
+            self.0.unpark();
+        }
+    }
+    let _runtime = runtime.enter();
+    let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
+    let mut future = std::pin::pin!(unconstrained(future));
+    loop {
+        interrupt.check()?;
+        if let Poll::Ready(done) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
+            return Ok(done);
+        }
+        std::thread::park_timeout(INTERRUPT_POLL);
+    }
+}
 
 /// Operators at work, and the batch whose rows are fetched.
 struct Running {
     batches: Batches,
-    outcome: Outcome,
     outputs: Vec<(Output, DataType)>,
-    /// Where other computes have taken a share: for when one fails.
-    again: Option<Again>,
-    /// The first results; none before the first row is asked for.
-    held: Option<VecDeque<RecordBatch>>,
+    /// The first results.
+    held: VecDeque<RecordBatch>,
     batch: Option<RecordBatch>,
     next: usize,
 }
 
 impl Running {
     fn fetch(&mut self) -> Result<Option<RecordBatch>> {
-        if self.held.is_none() {
-            self.held = Some(match (self.hold(), self.again.take()) {
-                (Err(error), Some(again)) => {
-                    self.batches.interrupt.check()?;
-                    tracing::info!(%error, "a query runs again without other computes");
-                    *self = again()?;
-                    self.hold()?
-                }
-                (held, _) => held?,
-            });
-        }
-        match self.held.as_mut().and_then(VecDeque::pop_front) {
-            Some(batch) => Ok(Some(batch)),
-            None => self.receive(),
-        }
-    }
-
-    fn hold(&mut self) -> Result<VecDeque<RecordBatch>> {
-        let (mut held, mut bytes) = (VecDeque::new(), 0);
-        while bytes < HELD_BYTES
-            && let Some(batch) = self.receive()?
-        {
-            bytes += batch.get_array_memory_size();
-            held.push_back(batch);
-        }
-        Ok(held)
-    }
-
-    fn receive(&mut self) -> Result<Option<RecordBatch>> {
-        self.batches.next().map_err(|error| not_used(&self.outcome, error))
+        self.held.pop_front().map_or_else(|| self.batches.next(), |batch| Ok(Some(batch)))
     }
 }
 

@@ -1,9 +1,10 @@
-//! Reads a table at a snapshot: segments less the rows that have changed, and these as they are.
+//! Reads the live rows of a copy's segments and patches, as far as they pass filters.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::fmt;
-use std::sync::Arc;
+use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use arrow::array::{Array, AsArray, RecordBatch, RecordBatchOptions};
 use arrow::buffer::BooleanBuffer;
@@ -22,30 +23,44 @@ use datafusion_physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion_physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, apply_expression_roots};
 
 use crate::bounds;
-use crate::changed::Range;
+use crate::cache::CachedColumn;
+use crate::copy::TableCopy;
 use crate::key_set::ScanFilter;
-use crate::packed::{Column, Rows};
+use crate::masked::Masked;
+use crate::packed::{Column, Rows, bits};
 use crate::row_function::RowFunction;
-use crate::tables::Found;
+use crate::segment::Range;
+use crate::yielding::TimeSlice;
 
 /// Rows that operators are given at a time.
 const BATCH_ROWS: usize = 8192;
 /// Once filters have left one row in so many, the next ones are given only those.
 const READ_ALONE_FROM: usize = 4;
-/// Pieces without a row that are looked at before others get the thread.
-const PATIENCE: usize = 32;
 
-/// Rows side by side, in the columns that the scan reads.
+/// A segment or patch, in the columns that the scan reads. A partition reads a clone, which keeps the columns that it touches in memory.
+#[derive(Clone)]
 struct Piece {
-    columns: Vec<Arc<Column>>,
+    columns: Vec<(Arc<CachedColumn>, OnceLock<Arc<Column>>)>,
     rows: usize,
-    /// Rows that are as they were; none: all.
-    unchanged: Option<BooleanBuffer>,
+    /// The rows that count; none: all.
+    live: Option<BooleanBuffer>,
+}
+
+fn external(error: sql::error::SqlError) -> DataFusionError {
+    DataFusionError::External(Box::new(error))
 }
 
 impl Piece {
+    fn column(&self, at: usize) -> Result<&Arc<Column>> {
+        let (cached, pinned) = &self.columns[at];
+        match pinned.get() {
+            Some(column) => Ok(column),
+            None => cached.get().map(|column| pinned.get_or_init(|| column)).map_err(external),
+        }
+    }
+
     fn read(&self, columns: &[usize], schema: &SchemaRef, rows: Rows<'_>) -> Result<RecordBatch> {
-        let arrays = columns.iter().map(|column| self.columns[*column].read(rows)).collect::<Result<_>>()?;
+        let arrays = columns.iter().map(|column| self.column(*column)?.read(rows)).collect::<Result<_>>()?;
         let options = RecordBatchOptions::new().with_row_count(Some(rows.count()));
         Ok(RecordBatch::try_new_with_options(schema.clone(), arrays, &options)?)
     }
@@ -54,6 +69,8 @@ impl Piece {
 /// A filter, over the columns that it looks at.
 struct Filter {
     expr: Arc<dyn PhysicalExpr>,
+    /// The same as a range of its one column, if it is one.
+    numbers: Option<RangeInclusive<i128>>,
     columns: Vec<usize>,
     schema: SchemaRef,
 }
@@ -76,7 +93,12 @@ impl Filter {
         let columns: BTreeSet<usize> = collect_columns(&expr).iter().map(|column| column.index()).collect();
         let columns: Vec<usize> = columns.into_iter().collect();
         let schema = Arc::new(schema.project(&columns)?);
-        Ok(Filter { expr: reassign_expr_columns(expr, &schema)?, columns, schema })
+        Ok(Filter {
+            numbers: bounds::passing_numbers(&expr),
+            expr: reassign_expr_columns(expr, &schema)?,
+            columns,
+            schema,
+        })
     }
 
     fn evaluate(&self, batch: &RecordBatch) -> Result<BooleanBuffer> {
@@ -92,7 +114,7 @@ impl Filter {
     fn passing(&self, piece: &Piece, rows: Rows<'_>) -> Result<BooleanBuffer> {
         // Of a few texts each is looked at once, however many rows have it.
         if let [column] = &self.columns[..]
-            && let Some((codes, texts)) = piece.columns[*column].codes()
+            && let Some((codes, texts)) = piece.column(*column)?.codes()
             && texts.len() <= rows.count() / 2
         {
             let passing = self.evaluate(&RecordBatch::try_new(self.schema.clone(), vec![texts.clone()])?)?;
@@ -106,54 +128,27 @@ impl Input {
     /// `columns`: positions in the table, in the order of `schema`. The first `kept` of them come out, the others are for `filters` only.
     /// `ranges`: the keys that are read; none: all.
     pub(crate) fn new(
-        found: &Found,
+        copy: &TableCopy,
         (columns, kept): (&[usize], usize),
         schema: &SchemaRef,
         mut filters: Vec<Arc<dyn PhysicalExpr>>,
         ranges: Option<&[Range]>,
     ) -> Result<Input> {
-        filters.sort_by_key(cost);
-        let Found { copy, changed } = found;
-        let changed = &ranges.map_or_else(|| changed.clone(), |ranges| changed.within(ranges));
-        let places: Vec<usize> =
-            columns.iter().filter_map(|column| copy.columns.iter().position(|known| known == column)).collect();
-        let mut masks: HashMap<usize, Vec<bool>> = HashMap::new();
-        for (segment, row) in changed.rows.values().filter_map(|row| row.copied) {
-            let (segment, row) = (segment as usize, row as usize);
-            masks.entry(segment).or_insert_with(|| vec![true; copy.segments[segment].rows()])[row] = false;
-        }
-        let mut elsewhere = 0;
-        let tests = bounds::tests(&filters);
-        let mut pieces = Vec::with_capacity(copy.segments.len() + 1);
-        for (at, segment) in copy.segments.iter().enumerate() {
-            if let Some(ranges) = ranges {
-                let mut here = vec![false; segment.rows()];
-                ranges.iter().for_each(|range| here[segment.rows_within(range)].fill(true));
-                if !here.contains(&true) {
-                    elsewhere += 1;
-                    continue;
-                }
-                if here.contains(&false) {
-                    match masks.get_mut(&at) {
-                        Some(mask) => mask.iter_mut().zip(&here).for_each(|(row, here)| *row &= here),
-                        None => drop(masks.insert(at, here)),
-                    }
-                }
-            }
+        filters.sort_by_key(|filter| (cost(filter), bounds::passing_numbers(filter).is_none()));
+        let place = |column| copy.layout.columns.binary_search(column).expect("the copy was chosen for these columns");
+        let places: Vec<usize> = columns.iter().map(place).collect();
+        let (tests, mut pieces, mut skipped) = (bounds::tests(&filters), Vec::new(), 0);
+        for (at, masked) in copy.all().enumerate().filter(|(_, masked)| masked.live_rows > 0) {
+            let here = ranges.map_or_else(|| Ok(Some(masked.clone())), |ranges| masked.within(ranges));
+            let Some(Masked { segment, live, .. }) = here.map_err(external)? else { continue };
             let bounds = places.iter().map(|place| segment.bounds[*place].clone()).collect();
             // What cannot be told from the bounds, the filters tell.
             if bounds::may_pass(&tests, schema, bounds).unwrap_or(true) {
-                let unchanged = masks.remove(&at).map(BooleanBuffer::from);
-                let columns = places.iter().map(|place| segment.columns[*place].clone()).collect();
-                pieces.push(Piece { columns, rows: segment.rows(), unchanged });
+                let columns = places.iter().map(|place| (segment.columns[*place].clone(), OnceLock::new())).collect();
+                pieces.push(Piece { columns, rows: segment.rows, live });
+            } else if at < copy.segments.len() {
+                skipped += 1;
             }
-        }
-        let skipped = copy.segments.len() - elsewhere - pieces.len();
-        let rows = changed.rows.values().filter(|row| row.now.is_some()).count();
-        if rows > 0 {
-            let arrays = changed.arrays(copy).map_err(|error| DataFusionError::Execution(error.to_string()))?;
-            let columns = places.iter().map(|place| Arc::new(Column::Plain(arrays[*place].clone()))).collect();
-            pieces.push(Piece { columns, rows, unchanged: None });
         }
         Ok(Input {
             filters: filters.into_iter().map(|filter| Filter::new(filter, schema)).collect::<Result<_>>()?,
@@ -165,21 +160,33 @@ impl Input {
         })
     }
 
+    /// The packed size of the columns that it may read.
+    pub(crate) fn bytes(&self) -> usize {
+        self.pieces.iter().flat_map(|piece| &piece.columns).map(|(column, _)| column.bytes).sum()
+    }
+
     /// The rows of a part of a piece that pass the filters.
-    fn read(&self, piece: usize, from: usize, of_joins: &[Arc<ScanFilter>]) -> Result<RecordBatch> {
-        let piece = &self.pieces[piece];
+    fn read(&self, piece: &Piece, from: usize, of_joins: &[Arc<ScanFilter>]) -> Result<RecordBatch> {
         let length = BATCH_ROWS.min(piece.rows - from);
-        let mut passing = piece.unchanged.as_ref().map(|rows| rows.slice(from, length));
+        let mut passing = piece.live.as_ref().map(|rows| rows.slice(from, length));
         let count = |passing: &Option<BooleanBuffer>| passing.as_ref().map_or(length, BooleanBuffer::count_set_bits);
         for filter in &self.filters {
-            passing = Some(narrowed(passing, (from, length), |rows| filter.passing(piece, rows))?);
+            // Comparing all packed numbers costs less than picking some.
+            let packed = match &filter.numbers {
+                Some(range) => piece.column(filter.columns[0])?.within(Rows { from, length, passing: None }, range),
+                None => None,
+            };
+            passing = Some(match packed {
+                Some(found) => both(passing, found),
+                None => narrowed(passing, (from, length), |rows| filter.passing(piece, rows))?,
+            });
             if count(&passing) == 0 {
                 return Ok(RecordBatch::new_empty(self.schema.clone()));
             }
         }
         for filter in of_joins {
             let Some(keys) = filter.keys() else { continue };
-            let column = &piece.columns[filter.column];
+            let column = piece.column(filter.column)?;
             let before = count(&passing);
             let test = |rows: Rows<'_>| {
                 let found = column.numbers_passing(rows, |key| keys.may_have(key));
@@ -207,18 +214,19 @@ fn narrowed(
             let found = filter(Rows { from, length, passing: Some(&few) })?;
             among(&few, &found)
         }
-        passing => {
-            let found = filter(Rows { from, length, passing: None })?;
-            passing.map_or_else(|| found.clone(), |passing| &passing & &found)
-        }
+        passing => both(passing, filter(Rows { from, length, passing: None })?),
     })
+}
+
+fn both(passing: Option<BooleanBuffer>, found: BooleanBuffer) -> BooleanBuffer {
+    passing.map(|passing| &passing & &found).unwrap_or(found)
 }
 
 /// Those of `rows` that `passing` has, which counts them only.
 fn among(rows: &BooleanBuffer, passing: &BooleanBuffer) -> BooleanBuffer {
     let mut found = vec![false; rows.len()];
     rows.set_indices().zip(passing).for_each(|(row, passes)| found[row] = passes);
-    BooleanBuffer::from(found)
+    bits(&found)
 }
 
 /// What is left to the row engine and patterns come last: others leave them fewer rows.
@@ -303,25 +311,33 @@ impl ExecutionPlan for ScanExec {
         struct At {
             input: Arc<Input>,
             join_filters: Vec<Arc<ScanFilter>>,
+            slice: TimeSlice,
             /// A piece, and how far it has been read.
-            piece: Option<(usize, usize)>,
+            piece: Option<(Piece, usize)>,
         }
-        let begin = At { input: self.input.clone(), join_filters: self.join_filters.clone(), piece: None };
+        let begin = At {
+            input: self.input.clone(),
+            join_filters: self.join_filters.clone(),
+            slice: TimeSlice::new(),
+            piece: None,
+        };
         let batches = futures::stream::try_unfold(begin, |mut at| async move {
-            for looked in 1.. {
-                let (piece, from) = at.piece.unwrap_or_else(|| (at.input.next.fetch_add(1, Ordering::Relaxed), 0));
-                let Some(rows) = at.input.pieces.get(piece).map(|piece| piece.rows) else { return Ok(None) };
-                let batch = at.input.read(piece, from, &at.join_filters)?;
+            loop {
+                let (piece, from) = match at.piece.take() {
+                    Some(begun) => begun,
+                    None => match at.input.pieces.get(at.input.next.fetch_add(1, Ordering::Relaxed)) {
+                        Some(piece) => (piece.clone(), 0),
+                        None => return Ok(None),
+                    },
+                };
+                let batch = at.input.read(&piece, from, &at.join_filters)?;
                 let next = from + BATCH_ROWS;
-                at.piece = (next < rows).then_some((piece, next));
+                at.piece = (next < piece.rows).then_some((piece, next));
+                at.slice.yield_if_over().await;
                 if batch.num_rows() > 0 {
                     return Ok(Some((batch, at)));
                 }
-                if looked % PATIENCE == 0 {
-                    tokio::task::yield_now().await;
-                }
             }
-            unreachable!("pieces come to an end")
         });
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.input.schema.clone(), batches)))
     }

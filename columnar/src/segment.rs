@@ -1,9 +1,9 @@
-//! Neighbouring rows of a table's tree, by column.
+//! Rows of a table in key order, by column.
 
 use std::ops::Bound;
 use std::sync::Arc;
 
-use arrow::array::ArrayRef;
+use arrow::array::{Array, ArrayBuilder, ArrayRef, AsArray, BinaryArray, BinaryBuilder};
 use arrow::datatypes::DataType;
 use bytes::Bytes;
 use sql::catalog::Table;
@@ -13,132 +13,183 @@ use sql::table::RowCodec;
 use sql::types::Row;
 
 use crate::bounds::bounds;
-use crate::changed::Range;
-use crate::copy::refused;
+use crate::cache::{CachedColumn, ColumnCache};
+use crate::copy::{Layout, refused};
 use crate::packed::Column;
 use crate::values::Builder;
 
-/// Rows of a segment, but for those before a gap and the table's last one. Tests would have to make long tables for several.
-const SEGMENT_ROWS: usize = if cfg!(test) { 4_096 } else { 65_536 };
+/// Most rows of a segment. Tests would have to make long tables for several.
+pub(crate) const SEGMENT_ROWS: usize = if cfg!(test) { 4_096 } else { 65_536 };
+/// A segment ends early when its keys and texts reach this size, because it is built in memory.
+pub(crate) const SEGMENT_BYTES: usize = 16 << 20;
+/// Longer values stay with the row engine: a segment's bounds hold two values of each column and are never evicted.
+const LONGEST_VALUE_BYTES: usize = 1 << 20;
 
-/// See the module. It never changes.
+/// Ends of a range of keys.
+pub(crate) type Range = (Bound<Bytes>, Bound<Bytes>);
+
+/// See the module. It is never empty and never changes.
 pub(crate) struct Segment {
-    /// The rows' keys one after another, ascending, and where each ends.
-    keys: Vec<u8>,
-    ends: Vec<u32>,
+    pub(crate) rows: usize,
+    pub(crate) first_key: Bytes,
+    pub(crate) last_key: Bytes,
+    /// Scans do not read the keys, so they are the first to be evicted.
+    keys: Arc<CachedColumn>,
     /// In the order of the copy's columns.
-    pub(crate) columns: Vec<Arc<Column>>,
+    pub(crate) columns: Vec<Arc<CachedColumn>>,
     /// The [bounds] of each column.
     pub(crate) bounds: Vec<ArrayRef>,
+    /// Its size when all of it is in memory.
     pub(crate) bytes: usize,
 }
 
 impl Segment {
-    /// `keys`: one after another, and where each ends.
-    pub(crate) fn new((keys, ends): (Vec<u8>, Vec<u32>), columns: Vec<Arc<Column>>, bounds: Vec<ArrayRef>) -> Segment {
-        let bytes = keys.len() + 4 * ends.len() + columns.iter().map(|column| column.bytes()).sum::<usize>();
-        Segment { keys, ends, columns, bounds, bytes }
+    /// A segment of packed columns. `keys`: ascending.
+    pub(crate) fn new(
+        cache: &Arc<ColumnCache>,
+        mut keys: BinaryArray,
+        columns: Vec<Column>,
+        bounds: Vec<ArrayRef>,
+    ) -> Result<Arc<Segment>> {
+        let rows = keys.len();
+        let [first_key, last_key] = [0, rows - 1].map(|row| Bytes::copy_from_slice(keys.value(row)));
+        keys.shrink_to_fit();
+        let keys = cache.insert(Column::Plain(Arc::new(keys)), DataType::Binary)?;
+        let columns = columns.into_iter().zip(&bounds).map(|(column, of)| cache.insert(column, of.data_type().clone()));
+        let columns = columns.collect::<Result<Vec<_>>>()?;
+        let bytes = keys.bytes + columns.iter().map(|column| column.bytes).sum::<usize>();
+        Ok(Arc::new(Segment { rows, first_key, last_key, keys, columns, bounds, bytes }))
     }
 
-    /// The rows' keys one after another, and where each ends.
-    pub(crate) fn keys(&self) -> (&[u8], &[u32]) {
-        (&self.keys, &self.ends)
+    /// Packs arrays, one at a time.
+    pub(crate) fn pack(
+        cache: &Arc<ColumnCache>,
+        keys: BinaryArray,
+        arrays: impl Iterator<Item = Result<ArrayRef>>,
+    ) -> Result<Arc<Segment>> {
+        let packed = arrays.map(|array| {
+            let array = array?;
+            let mut bounds =
+                bounds(&array).map_err(|error| SqlError::internal(format!("a column has no bounds: {error}")))?;
+            bounds.shrink_to_fit();
+            Ok((Column::new(array), bounds))
+        });
+        let (columns, bounds) = packed.collect::<Result<_>>()?;
+        Segment::new(cache, keys, columns, bounds)
     }
 
-    pub(crate) fn rows(&self) -> usize {
-        self.ends.len()
-    }
-
-    pub(crate) fn key(&self, row: usize) -> &[u8] {
-        let begin = row.checked_sub(1).map_or(0, |before| self.ends[before]);
-        &self.keys[begin as usize..self.ends[row] as usize]
-    }
-
-    /// The first row whose key is `key` or above.
-    pub(crate) fn first_from(&self, key: &[u8]) -> usize {
-        let (mut low, mut high) = (0, self.rows());
-        while low < high {
-            let middle = low.midpoint(high);
-            if self.key(middle) < key {
-                low = middle + 1;
-            } else {
-                high = middle;
-            }
+    /// The rows' keys, ascending.
+    pub(crate) fn keys(&self) -> Result<BinaryArray> {
+        match &*self.keys.get()? {
+            Column::Plain(keys) => Ok(keys.as_binary().clone()),
+            _ => unreachable!("keys are not packed"),
         }
-        low
+    }
+
+    /// Memory that it takes now.
+    pub(crate) fn resident_bytes(&self) -> usize {
+        self.columns.iter().chain([&self.keys]).map(|column| column.resident_bytes()).sum()
+    }
+
+    /// The rows whose keys are in `ranges`, which ascend and do not overlap. No answer is empty.
+    pub(crate) fn rows_within(&self, ranges: &[Range]) -> Result<Vec<std::ops::Range<usize>>> {
+        let ranges = &ranges[ranges.partition_point(|range| is_above(&self.first_key, range))..];
+        let ranges = &ranges[..ranges.partition_point(|range| !is_below(&self.last_key, range))];
+        match ranges {
+            [] => return Ok(Vec::new()),
+            [range] if !is_below(&self.first_key, range) && !is_above(&self.last_key, range) => {
+                return Ok(std::iter::once(0..self.rows).collect());
+            }
+            _ => {}
+        }
+        let (keys, mut end) = (self.keys()?, 0);
+        let rows = ranges.iter().map(|range| {
+            let begin = gallop(&keys, end, |key| is_below(key, range));
+            end = gallop(&keys, begin, |key| !is_above(key, range));
+            begin..end
+        });
+        Ok(rows.filter(|rows| !rows.is_empty()).collect())
     }
 }
 
-impl Segment {
-    /// The rows from the lower key of a range up to its upper one, which is not in it.
-    pub(crate) fn rows_within(&self, (lower, upper): &Range) -> std::ops::Range<usize> {
-        let row = |end: &Bound<Bytes>, otherwise: usize| match end {
-            Bound::Included(key) | Bound::Excluded(key) => self.first_from(key),
-            Bound::Unbounded => otherwise,
-        };
-        row(lower, 0)..row(upper, self.rows())
+fn is_below(key: &[u8], (lower, _): &Range) -> bool {
+    match lower {
+        Bound::Included(lower) => key < &lower[..],
+        Bound::Excluded(lower) => key <= &lower[..],
+        Bound::Unbounded => false,
     }
+}
+
+fn is_above(key: &[u8], (_, upper): &Range) -> bool {
+    match upper {
+        Bound::Included(upper) => key > &upper[..],
+        Bound::Excluded(upper) => key >= &upper[..],
+        Bound::Unbounded => false,
+    }
+}
+
+/// The first row from `low` on whose key is not `skipped`. Exponential search, as that row is usually near.
+fn gallop(keys: &BinaryArray, mut low: usize, skipped: impl Fn(&[u8]) -> bool) -> usize {
+    let (mut high, mut step) = (low, 1);
+    while high < keys.len() && skipped(keys.value(high)) {
+        (low, high, step) = (high + 1, keys.len().min(high + step), 2 * step);
+    }
+    while low < high {
+        let middle = low.midpoint(high);
+        if skipped(keys.value(middle)) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    low
 }
 
 /// Turns rows into segments, in key order.
 pub(crate) struct SegmentWriter<'t> {
     transaction: &'t dyn Transaction,
     table: &'t Table,
+    layout: &'t Layout,
     codec: RowCodec,
-    columns: &'t [usize],
-    types: &'t [DataType],
+    row: Row,
     filling: Filling,
     segments: Vec<Arc<Segment>>,
-    bytes: usize,
-    limit_bytes: usize,
+    room_bytes: usize,
 }
 
 #[derive(Default)]
 struct Filling {
-    keys: Vec<u8>,
-    ends: Vec<u32>,
+    keys: BinaryBuilder,
     builders: Vec<Builder>,
+    /// Of keys and texts.
+    bytes: usize,
 }
 
 impl<'t> SegmentWriter<'t> {
-    /// Reads at the snapshot of `transaction`.
+    /// Reads at the snapshot of `transaction`. The segments may take `room_bytes` together.
     pub(crate) fn new(
         (transaction, table): (&'t dyn Transaction, &'t Table),
-        (columns, types): (&'t [usize], &'t [DataType]),
-        limit_bytes: usize,
+        layout: &'t Layout,
+        room_bytes: usize,
     ) -> SegmentWriter<'t> {
-        let codec = RowCodec::new(table);
-        let filling = Filling::default();
-        Self { transaction, table, codec, columns, types, filling, segments: Vec::new(), bytes: 0, limit_bytes }
+        let (codec, filling) = (RowCodec::new(table), Filling::default());
+        Self { transaction, table, layout, codec, row: Row::new(), filling, segments: Vec::new(), room_bytes }
     }
 
-    /// Adds the table's rows of a range of keys.
-    pub(crate) fn read(&mut self, (lower, upper): (Bound<Bytes>, Bound<Bytes>)) -> Result<()> {
+    /// Adds the table's rows of a range of keys, which lies above those added before.
+    pub(crate) fn read(&mut self, range: &Range) -> Result<()> {
+        self.transaction.interrupt().check()?;
+        if let (Bound::Included(key), Bound::Included(last)) = range
+            && key == last
+        {
+            return self.transaction.get(self.table.tree, key)?.map_or(Ok(()), |value| self.push(key, &value));
+        }
+        let (lower, upper) = range.clone();
         let mut cursor = self.transaction.scan(self.table.tree, KeyRange { lower, upper }, Direction::Forward)?;
-        let mut row = Row::new();
         while cursor.advance()? {
-            row.clear();
-            self.codec.decode(cursor.value(), self.columns, self.transaction, &mut row)?;
-            let filling = &mut self.filling;
-            if filling.ends.is_empty() {
-                filling.builders = self.types.iter().map(Builder::new).collect();
-            }
-            for ((builder, value), column) in filling.builders.iter_mut().zip(&row).zip(self.columns) {
-                builder.push(value).map_err(|_| unfit(self.table, *column))?;
-            }
-            filling.keys.extend_from_slice(cursor.key());
-            filling.ends.push(u32::try_from(filling.keys.len()).map_err(|_| refused("keys are too long"))?);
-            if filling.ends.len() == SEGMENT_ROWS {
-                self.end_segment()?;
-            }
+            self.push(cursor.key(), cursor.value())?;
         }
         Ok(())
-    }
-
-    /// Adds a segment whose rows follow those that were added.
-    pub(crate) fn add(&mut self, segment: Arc<Segment>) -> Result<()> {
-        self.end_segment()?;
-        self.push(segment)
     }
 
     pub(crate) fn finish(mut self) -> Result<Vec<Arc<Segment>>> {
@@ -146,30 +197,40 @@ impl<'t> SegmentWriter<'t> {
         Ok(self.segments)
     }
 
+    fn push(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
+        let (Layout { columns, types, .. }, filling) = (self.layout, &mut self.filling);
+        self.row.clear();
+        self.codec.decode(value, columns, self.transaction, &mut self.row)?;
+        if filling.keys.is_empty() {
+            filling.builders = types.iter().map(Builder::new).collect();
+        }
+        for ((builder, value), column) in filling.builders.iter_mut().zip(&self.row).zip(columns) {
+            let bytes = if matches!(builder, Builder::Text(_)) { value.heap_bytes() } else { 0 };
+            if bytes > LONGEST_VALUE_BYTES || builder.push(value).is_err() {
+                let name = &self.table.columns[*column].name;
+                return Err(refused(format!("column {name} holds values that only rows can hold")));
+            }
+            filling.bytes += bytes;
+        }
+        filling.keys.append_value(key);
+        filling.bytes += key.len();
+        if filling.keys.len() == SEGMENT_ROWS || filling.bytes >= SEGMENT_BYTES {
+            self.end_segment()?;
+        }
+        Ok(())
+    }
+
     fn end_segment(&mut self) -> Result<()> {
-        if self.filling.ends.is_empty() {
+        if self.filling.keys.is_empty() {
             return Ok(());
         }
-        let Filling { mut keys, mut ends, builders } = std::mem::take(&mut self.filling);
-        keys.shrink_to_fit();
-        ends.shrink_to_fit();
-        let arrays: Vec<ArrayRef> = builders.into_iter().map(Builder::finish).collect();
-        let bounds = arrays.iter().map(bounds).collect::<datafusion_common::Result<_>>();
-        let bounds = bounds.map_err(|error| SqlError::internal(format!("a column has no bounds: {error}")))?;
-        let columns = arrays.into_iter().map(|array| Arc::new(Column::new(array))).collect();
-        self.push(Arc::new(Segment::new((keys, ends), columns, bounds)))
-    }
-
-    fn push(&mut self, segment: Arc<Segment>) -> Result<()> {
-        self.bytes += segment.bytes;
+        let Filling { mut keys, builders, .. } = std::mem::take(&mut self.filling);
+        let arrays = builders.into_iter().map(|builder| Ok(builder.finish()));
+        let segment = Segment::pack(&self.layout.cache, keys.finish(), arrays)?;
+        self.room_bytes = self.room_bytes.checked_sub(segment.bytes).ok_or_else(|| {
+            refused(format!("the columns of table {} need more room than --columnar-disk gives", self.table.name))
+        })?;
         self.segments.push(segment);
-        match self.bytes > self.limit_bytes {
-            true => Err(refused("there is no memory for the table's columns")),
-            false => Ok(()),
-        }
+        Ok(())
     }
-}
-
-fn unfit(table: &Table, column: usize) -> SqlError {
-    refused(format!("column {} holds values that only rows can hold", table.columns[column].name))
 }

@@ -1,6 +1,7 @@
-//! The copies that there are, within a limit of memory, and what keeps them up to date.
+//! The copies that there are, and which columns queries want of them.
 
 mod storing;
+mod upkeep;
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Weak};
@@ -17,33 +18,32 @@ use sql::store::{
     Interrupt, IsolationLevel, StatementOutcome, Store, TableLockMode, Transaction, TransactionOptions, WaitPolicy,
 };
 use sql::types::BaseType;
-use storage::TreeId;
+use storage::{Lsn, TreeId};
 use tokio::time::Instant;
 
-use crate::changed::ChangedRows;
-use crate::copy::{TableCopy, refused};
+use crate::cache::ColumnCache;
+use crate::changed::{Version, ranges_of};
+use crate::copy::{Layout, TableCopy, column_type, refused};
 use crate::stored::StoredAs;
 use crate::values::arrow_type;
 pub(crate) use storing::Storing;
+pub(crate) use upkeep::UPKEEP_EVERY;
 
-/// How often copies are brought up to date while no query asks for them.
-pub(crate) const UPKEEP_EVERY: Duration = Duration::from_secs(1);
-/// A copy that no query reads is brought up to date less and less often, and after a pause of so many rounds no more.
-const LONGEST_PAUSE_ROUNDS: u32 = 128;
-/// Bringing copies up to date takes one part of the time of one thread in so many, at most.
-const REST: u32 = 10;
-
+/// Columns that could not be read are tried again after this time: the rows or the room may have changed.
+const RETRY_AFTER: Duration = Duration::from_secs(300);
 /// A query waits until a table of so many rows has been read: that takes less than to run it without.
 const QUICK_ROWS: f64 = 100_000.0;
 /// Characters of texts that are taken for small.
 const LONGEST_SMALL_TEXT: i32 = 10;
 /// What a value of a small column takes, about.
 const SMALL_BYTES: usize = 4;
-/// Columns that are read ahead of any query may take this fraction of the memory: 1 / `SPARE`.
+/// Columns that are read ahead of any query may take this fraction of the room: 1 / `SPARE`.
 const SPARE: usize = 4;
 
 /// See the module.
 pub(crate) struct Tables {
+    cache: Arc<ColumnCache>,
+    /// Size of all copies together, in memory or on disk.
     limit_bytes: usize,
     known: Mutex<Known>,
     /// Without it, copies are lost when the process ends.
@@ -74,14 +74,14 @@ struct Known {
 
 #[derive(Default)]
 struct KnownTable {
-    oid: u32,
-    found: Option<Found>,
+    newest: Option<Version>,
+    /// What the last query at an older snapshot read. The next statement of its transaction needs it again.
+    older: Option<Version>,
     /// Columns that queries have asked for.
     wanted: BTreeSet<usize>,
     /// A thread reads it, or brings it up to date.
     is_busy: bool,
-    /// Why it cannot be read.
-    refusal: Option<String>,
+    failure: Option<Failure>,
     /// Reading columns ahead has failed: only those that queries ask for are read.
     has_odd_columns: bool,
     used: u64,
@@ -97,65 +97,72 @@ struct KnownTable {
     loaded_bytes: usize,
 }
 
+/// The last attempt to read a table has failed.
+struct Failure {
+    /// The columns that were to be added to the copy. Queries that need all of them are refused.
+    columns: BTreeSet<usize>,
+    reason: String,
+    at: Instant,
+}
+
 /// What reads a table while no statement does.
 #[derive(Clone)]
 struct TableSource {
     store: Weak<dyn Store>,
     table: Arc<Table>,
+    /// OID of its database.
+    database: u32,
     /// The catalog that the table is from is that of all snapshots since.
     catalog_version: u64,
 }
 
-/// A copy, and how it differs from a snapshot.
-#[derive(Clone)]
-pub(crate) struct Found {
-    pub(crate) copy: Arc<TableCopy>,
-    pub(crate) changed: ChangedRows,
-}
-
 impl Tables {
-    pub(crate) fn new(limit_bytes: usize, storing: Option<Storing>) -> Tables {
-        Tables { limit_bytes, known: Mutex::default(), storing, reading: Mutex::default() }
+    pub(crate) fn new(cache: Arc<ColumnCache>, limit_bytes: usize, storing: Option<Storing>) -> Tables {
+        Tables { cache, limit_bytes, known: Mutex::default(), storing, reading: Mutex::default() }
     }
 
-    /// A table's copy with these columns, and what is different at the statement's snapshot. It may come from the object store. An error
-    /// when there is none: `waits` reads the rows now, else they are read in the background.
+    /// A table's copy with these columns, as the statement sees it. It may come from the object store. An error when there is none: `waits`
+    /// reads the rows now, else they are read in the background.
     pub(crate) fn get(
         self: &Arc<Self>,
         table: &Arc<Table>,
         columns: &[usize],
         (context, waits): (&ExecContext, bool),
-    ) -> Result<Found> {
+    ) -> Result<Arc<TableCopy>> {
         let transaction = &*context.transaction;
-        if transaction.has_written_to(table.tree) || transaction.is_own_tree(table.tree) {
-            return Err(refused(format!("this transaction has written to table {}", table.name)));
+        if transaction.is_own_tree(table.tree) {
+            return Err(refused(format!("this transaction has created or rewritten table {}", table.name)));
         }
+        let too_much = || refused(format!("this transaction's writes to table {} do not fit in memory", table.name));
+        let written = ranges_of(transaction.written_keys(table.tree)?.ok_or_else(too_much)?);
         let source = TableSource::new(table, context);
-        let at_snapshot = |Found { copy, changed }: Found| {
-            let changed = changed.moved((transaction, table), &copy, context.store.changed_keys())?;
-            Ok(Found { copy, changed })
+        let at_snapshot = |known: Version| {
+            let version = known.moved((transaction, table), &*context.store)?;
+            // Other transactions must never see uncommitted rows.
+            if written.is_empty() {
+                self.keep(table.tree, &known, &version);
+            }
+            version.copy.patched((transaction, table), &written)
         };
         let known = match self.look(&source, columns, waits)? {
             None => self.load(&source, columns, transaction.interrupt())?,
             known => known,
         };
         let reason = match known {
-            Some(known) => {
-                let is_older = transaction.snapshot_lsn() < known.changed.at;
-                match at_snapshot(known) {
-                    Ok(found) => {
-                        self.keep(table.tree, &found);
-                        return Ok(found);
-                    }
-                    // A newer copy does not help an older snapshot.
-                    Err(error) if is_older => return Err(error),
-                    Err(error) => error,
-                }
+            // In these cases reading the table again would not mend a failure.
+            Some(known) if transaction.snapshot_lsn() < known.at || !written.is_empty() => {
+                return at_snapshot(self.older(table.tree, &known, transaction.snapshot_lsn()).unwrap_or(known));
             }
+            Some(known) => match at_snapshot(known) {
+                Ok(copy) => return Ok(copy),
+                Err(error) => error,
+            },
             None => refused(format!("the columns of table {} are being read", table.name)),
         };
+        transaction.interrupt().check()?;
+        self.forget_dropped(context);
         if waits || transaction.estimated_rows(table.tree)?.is_some_and(|rows| rows <= QUICK_ROWS) {
-            return at_snapshot(self.read(&source, transaction.interrupt().clone())?);
+            return at_snapshot(self.read(&source, columns, transaction.interrupt().clone())?);
         }
         self.read_in_background(source, false);
         Err(reason)
@@ -185,85 +192,96 @@ impl Tables {
     }
 
     /// The copy, if it has the columns; notes that they are wanted.
-    fn look(&self, source: &TableSource, columns: &[usize], waits: bool) -> Result<Option<Found>> {
+    fn look(&self, source: &TableSource, columns: &[usize], waits: bool) -> Result<Option<Version>> {
         let mut known = self.known.lock();
         known.uses += 1;
         let used = known.uses;
         let known = known.tables.entry(source.table.tree).or_default();
-        (known.oid, known.used, known.pause_rounds) = (source.table.oid, used, 0);
-        known.source = Some(source.clone());
-        known.wanted.extend(columns);
-        if let Some(refusal) = known.refusal.as_ref().filter(|_| !waits) {
-            return Err(refused(refusal.clone()));
+        (known.used, known.pause_rounds, known.source) = (used, 0, Some(source.clone()));
+        let found = known.newest.clone().filter(|newest| newest.copy.layout.has(&source.table, columns));
+        if let Some(failure) = known.failure.as_ref().filter(|_| found.is_none() && !waits)
+            && failure.at.elapsed() < RETRY_AFTER
+            && failure.columns.iter().all(|column| columns.contains(column))
+        {
+            return Err(refused(failure.reason.clone()));
         }
-        Ok(known.found.as_ref().filter(|found| found.copy.has(&source.table, columns)).cloned())
+        known.wanted.extend(columns);
+        Ok(found)
     }
 
-    /// Keeps what was found out about the changes of a copy, for later snapshots.
-    fn keep(&self, tree: TreeId, found: &Found) {
+    /// Keeps a version that a query has derived from another one, so that no change is looked up twice.
+    fn keep(&self, tree: TreeId, from: &Version, version: &Version) {
         let mut known = self.known.lock();
-        if let Some(known) = known.tables.get_mut(&tree).and_then(|known| known.found.as_mut())
-            && Arc::ptr_eq(&known.copy, &found.copy)
-            && known.changed.at < found.changed.at
-        {
-            known.changed = found.changed.clone();
+        let Some(KnownTable { newest: Some(newest), older, .. }) = known.tables.get_mut(&tree) else { return };
+        if version.at < newest.at {
+            *older = Some(version.clone());
+        } else if Arc::ptr_eq(&newest.copy, &from.copy) {
+            *newest = version.clone();
         }
+    }
+
+    /// The version at an older snapshot, if it was kept and has the columns of `newest`.
+    fn older(&self, tree: TreeId, newest: &Version, at: Lsn) -> Option<Version> {
+        let older = self.known.lock().tables.get(&tree)?.older.clone()?;
+        (older.at == at && Arc::ptr_eq(&older.copy.layout, &newest.copy.layout)).then_some(older)
+    }
+
+    fn newest(&self, tree: TreeId) -> Option<Version> {
+        self.known.lock().tables.get(&tree)?.newest.clone()
+    }
+
+    /// Drops the copies of tables that have been dropped, truncated or rewritten according to a statement's catalog.
+    fn forget_dropped(&self, ExecContext { catalog, .. }: &ExecContext) {
+        let is_dropped = |source: &TableSource| {
+            source.database == catalog.database_oid()
+                && source.catalog_version < catalog.version()
+                && catalog.table(source.table.oid).is_none_or(|table| table.tree != source.table.tree)
+        };
+        self.known.lock().tables.retain(|_, known| !known.source.as_ref().is_some_and(is_dropped));
     }
 
     /// Whether there is a copy with these columns, here or in the object store.
-    pub(crate) fn has(&self, tree: TreeId, columns: &[usize]) -> bool {
-        let known = self.known.lock();
-        let found = known.tables.get(&tree).and_then(|known| known.found.as_ref());
-        let is_known = found.is_some_and(|found| columns.iter().all(|column| found.copy.columns.contains(column)));
-        drop(known);
-        is_known || self.is_stored(tree, columns)
+    pub(crate) fn has(&self, table: &Table, columns: &[usize]) -> bool {
+        self.newest(table.tree).is_some_and(|newest| newest.copy.layout.has(table, columns))
+            || self.is_stored(table.tree, columns)
     }
 
     /// Segments of a table's copy.
     pub(crate) fn segments(&self, tree: TreeId) -> usize {
-        self.known
-            .lock()
-            .tables
-            .get(&tree)
-            .and_then(|known| known.found.as_ref())
-            .map_or(0, |found| found.copy.segments.len())
+        self.newest(tree).map_or(0, |newest| newest.copy.segments.len())
     }
 
     /// Keys that divide a table's copy into so many parts, of as many segments each.
     pub(crate) fn keys_between(&self, tree: TreeId, parts: usize) -> Vec<Bytes> {
-        let copy =
-            self.known.lock().tables.get(&tree).and_then(|known| known.found.as_ref()).map(|found| found.copy.clone());
-        let segments = copy.as_ref().map_or(&[][..], |copy| &copy.segments);
-        let first = |part: usize| {
-            segments.get(part * segments.len() / parts).map(|segment| Bytes::copy_from_slice(segment.key(0)))
-        };
+        let newest = self.newest(tree);
+        let segments = newest.as_ref().map_or(&[][..], |newest| &newest.copy.segments);
+        let first = |part: usize| Some(segments.get(part * segments.len() / parts)?.segment.first_key.clone());
         (1..parts).filter_map(first).collect()
     }
 
     pub(crate) fn list(&self) -> Vec<EngineTable> {
         let known = self.known.lock();
-        let tables = known.tables.values().map(|known| {
-            let copy = known.found.as_ref().map(|found| &found.copy);
-            EngineTable {
-                oid: known.oid,
-                name: known.source.as_ref().map_or_else(String::new, |source| source.table.name.clone()),
-                columns: {
-                    let columns: BTreeSet<usize> =
-                        known.wanted.iter().chain(copy.iter().flat_map(|copy| &copy.columns)).copied().collect();
-                    let bytes = |column| copy.map_or(0, |copy| copy.column_bytes(column));
-                    columns.into_iter().map(|column| (column, bytes(column))).collect()
-                },
-                segments: copy.map_or_else(Vec::new, |copy| {
-                    copy.segments.iter().map(|segment| (segment.rows(), segment.bytes)).collect()
-                }),
-                rows: copy.map_or(0, |copy| copy.rows),
-                bytes: copy.map_or(0, |copy| copy.bytes),
-                lsn: known.found.as_ref().map(|found| found.changed.at),
-                changed_rows: known.found.as_ref().map_or(0, |found| found.changed.rows.len()),
+        let tables = known.tables.values().filter_map(|known| {
+            let table = &known.source.as_ref()?.table;
+            let copy = known.newest.as_ref().map(|newest| &*newest.copy);
+            let columns: BTreeSet<&usize> =
+                known.wanted.iter().chain(copy.iter().flat_map(|copy| &copy.layout.columns)).collect();
+            let sized = |column: &usize| (*column, copy.map_or(0, |copy| copy.column_bytes(*column)));
+            let segments = || copy.into_iter().flat_map(TableCopy::all);
+            Some(EngineTable {
+                oid: table.oid,
+                name: table.name.clone(),
+                columns: columns.into_iter().map(sized).collect(),
+                segments: segments().map(|masked| (masked.live_rows, masked.segment.bytes)).collect(),
+                rows: copy.map_or(0, TableCopy::rows),
+                bytes: copy.map_or(0, TableCopy::bytes),
+                memory_bytes: segments().map(|masked| masked.segment.resident_bytes()).sum(),
+                lsn: known.newest.as_ref().map(|newest| newest.at),
+                changed_rows: copy.map_or(0, TableCopy::changed_rows),
                 stored_lsn: known.stored.as_ref().map(|stored| stored.at),
                 loaded_bytes: known.loaded_bytes,
-                refusal: known.refusal.clone(),
-            }
+                refusal: known.failure.as_ref().map(|failure| failure.reason.clone()),
+            })
         });
         tables.collect()
     }
@@ -273,17 +291,19 @@ impl Tables {
         self.known.lock().tables.get(&tree).map_or_else(BTreeSet::new, |known| known.wanted.clone())
     }
 
-    /// Reads all columns that are wanted, of the newest rows, and those that take little: the next queries will ask for some of them, and
-    /// each time the rows would have to be read again.
-    fn read(&self, source: &TableSource, interrupt: Arc<Interrupt>) -> Result<Found> {
-        let table = &source.table;
+    /// Reads the columns that are `needed` or wanted, of the newest rows, and those that take little: the next queries will ask for some of
+    /// them, and each time the rows would have to be read again.
+    fn read(&self, source: &TableSource, needed: &[usize], interrupt: Arc<Interrupt>) -> Result<Version> {
+        let (table, began) = (&source.table, Instant::now());
         let (wanted, has_odd_columns) = {
             let mut known = self.known.lock();
             let known = known.tables.entry(table.tree).or_default();
+            known.wanted.extend(needed);
+            known.wanted.retain(|column| column_type(table, *column).is_some());
             (known.wanted.clone(), known.has_odd_columns)
         };
         let read = |with_small: bool| {
-            source.at_newest(interrupt.clone(), |transaction, by_leaves| {
+            source.at_newest(interrupt.clone(), |transaction, store| {
                 let mut columns = wanted.clone();
                 let small = (0..table.columns.len()).filter(|column| is_small(&table.columns[*column]));
                 let small: Vec<usize> = small.collect();
@@ -291,30 +311,48 @@ impl Tables {
                 if with_small && rows * (SMALL_BYTES * small.len()) as f64 <= (self.limit_bytes / SPARE) as f64 {
                     columns.extend(small);
                 }
-                let copy = TableCopy::read((transaction, table), columns.into_iter().collect(), self.limit_bytes)?;
-                let changed = ChangedRows::none(transaction, table, by_leaves)?;
-                Ok(Found { copy: Arc::new(copy), changed })
+                let layout = Layout::new(table, columns.into_iter().collect(), &self.cache)?;
+                let copy = Arc::new(TableCopy::read((transaction, table), layout, self.limit_bytes)?);
+                let leaves = store.changed_keys().is_none().then(|| transaction.leaves(table.tree)).transpose()?;
+                Ok(Version { copy, at: transaction.snapshot_lsn(), leaves: leaves.map(Arc::new) })
             })
         };
-        let found = match read(!has_odd_columns) {
-            // A column that was read ahead may hold values without an Arrow form, such as infinite dates, or need too much memory.
-            Err(error) if !has_odd_columns && error.state() == SqlState::FEATURE_NOT_SUPPORTED => {
-                self.known.lock().tables.entry(table.tree).or_default().has_odd_columns = true;
-                read(false)?
+        let mut outcome = read(!has_odd_columns);
+        // A column that was read ahead may hold values without an Arrow form, such as infinite dates, or need too much room.
+        if !has_odd_columns && outcome.as_ref().is_err_and(is_lasting) {
+            self.known.lock().tables.entry(table.tree).or_default().has_odd_columns = true;
+            outcome = read(false);
+        }
+        match &outcome {
+            Ok(version) => {
+                let (rows, bytes, ms) = (version.copy.rows(), version.copy.bytes(), began.elapsed().as_millis() as u64);
+                tracing::info!(table = table.name, rows, bytes, ms, "the columns of a table are built");
+                self.install(source, version.clone(), None);
             }
-            read => read?,
-        };
-        let Found { copy, changed } = &found;
-        tracing::debug!(table = table.name, rows = copy.rows, bytes = copy.bytes, lsn = %changed.at, "columns are in memory");
-        self.install(source, found.clone());
-        Ok(found)
+            Err(error) if is_lasting(error) => {
+                self.known.lock().tables.entry(table.tree).or_default().note_failure(wanted, error);
+            }
+            Err(_) => {}
+        }
+        outcome
     }
 
-    /// Puts a copy in the place of the one before, which queries that run may still read.
-    fn install(&self, source: &TableSource, found: Found) {
+    /// Puts a version in the place of the one before, which running queries may still read. With `derived_from`, only if the table has not
+    /// been read again since that version.
+    fn install(&self, source: &TableSource, version: Version, derived_from: Option<&Version>) {
         let mut known = self.known.lock();
         let place = known.tables.entry(source.table.tree).or_default();
-        (place.found, place.refusal) = (Some(found), None);
+        match (derived_from, &place.newest) {
+            (None, _) => {
+                place
+                    .failure
+                    .take_if(|failure| failure.columns.iter().all(|at| version.copy.layout.columns.contains(at)));
+                (place.older, place.source) = (None, Some(source.clone()));
+            }
+            (Some(from), Some(newest)) if Arc::ptr_eq(&from.copy.layout, &newest.copy.layout) => {}
+            (Some(_), _) => return,
+        }
+        place.newest = Some(version);
         let gone = known.evict(self.limit_bytes, source.table.tree);
         drop(known);
         if let Some(store) = source.store.upgrade()
@@ -336,8 +374,9 @@ impl Tables {
                     let wanted: Vec<usize> = tables.wanted(source.table.tree).into_iter().collect();
                     matches!(tables.load(&source, &wanted, &Arc::default()), Ok(Some(_)))
                 };
-                let read = if is_loaded { Ok(()) } else { tables.read(&source, Arc::default()).map(drop) };
-                tables.end_work(&source, read);
+                if !is_loaded && let Err(error) = tables.read(&source, &[], Arc::default()) {
+                    tracing::info!(table = source.table.name, %error, "the columns of a table are not built");
+                }
             });
         }
     }
@@ -347,97 +386,38 @@ impl Tables {
         let mut known = self.known.lock();
         !std::mem::replace(&mut known.tables.entry(tree).or_default().is_busy, true)
     }
+}
 
-    /// Notes what became of reading a table; its [`Busy`] ends afterwards.
-    fn end_work(&self, source: &TableSource, outcome: Result<()>) {
-        let mut known = self.known.lock();
-        let known = known.tables.entry(source.table.tree).or_default();
-        if let Err(error) = outcome {
-            tracing::debug!(table = source.table.name, %error, "the columns of a table are not read");
-            // Another time it may be better.
-            let is_lasting = error.state() == SqlState::FEATURE_NOT_SUPPORTED;
-            known.refusal = is_lasting.then(|| error.to_string());
-        }
-    }
+/// Whether reading the same columns again at once would fail, too.
+fn is_lasting(error: &SqlError) -> bool {
+    [SqlState::FEATURE_NOT_SUPPORTED, SqlState::DISK_FULL].contains(&error.state())
+}
 
-    /// Brings the copies up to date that queries have used of late. The keys of changed rows would else fill the memory that is meant
-    /// for them, and the next query would have to look all of them up.
-    pub(crate) fn upkeep(&self) {
-        let due: Vec<TableSource> = {
-            let mut known = self.known.lock();
-            if known.rest_rounds > 0 {
-                known.rest_rounds -= 1;
-                return;
-            }
-            let tables = known.tables.values_mut().filter(|known| known.found.is_some() && !known.is_busy);
-            let due = tables.filter_map(|known| {
-                known.waited_rounds = known.waited_rounds.saturating_add(1);
-                let is_due = known.pause_rounds <= LONGEST_PAUSE_ROUNDS && known.waited_rounds >= known.pause_rounds;
-                known.source.clone().filter(|_| is_due)
-            });
-            due.collect()
-        };
-        let began = Instant::now();
-        for source in due {
-            let tree = source.table.tree;
-            if !self.begin_work(tree) {
-                continue;
-            }
-            // Where too much has changed, or it is not known what, the whole table is read.
-            let renewed = self.renew(&source).or_else(|_| self.read(&source, Arc::default()).map(drop));
-            if let Err(error) = renewed {
-                tracing::debug!(table = source.table.name, %error, "the columns of a table are not up to date");
-            } else if let Err(error) = self.store(&source) {
-                tracing::warn!(table = source.table.name, %error, "the columns of a table are not stored");
-            }
-            let mut known = self.known.lock();
-            let known = known.tables.entry(tree).or_default();
-            (known.is_busy, known.waited_rounds) = (false, 0);
-            known.pause_rounds = (2 * known.pause_rounds).max(1);
+impl KnownTable {
+    /// Stops wanting the columns that could not be added to the copy, so that queries of other columns are not affected.
+    fn note_failure(&mut self, tried: BTreeSet<usize>, error: &SqlError) {
+        let present = self.newest.iter().flat_map(|newest| &newest.copy.layout.columns).copied().collect();
+        let mut columns = &tried - &present;
+        // The copy's own columns cannot be read any more.
+        if columns.is_empty() {
+            (columns, self.newest) = (tried, None);
         }
-        self.known.lock().rest_rounds = (began.elapsed() * REST).as_secs().try_into().unwrap_or(u32::MAX);
-    }
-
-    /// Finds what has changed in a table, and reads the segments anew in which it is much.
-    fn renew(&self, source: &TableSource) -> Result<()> {
-        let table = &source.table;
-        let known = self.known.lock().tables.get(&table.tree).and_then(|known| known.found.clone());
-        let Some(Found { copy, changed }) = known else { return Ok(()) };
-        let before = changed.at;
-        let found = source.at_newest(Arc::default(), |transaction, by_leaves| {
-            let changed_keys = source.store.upgrade();
-            let changed_keys = changed_keys.as_ref().and_then(|store| store.changed_keys());
-            let mut changed = changed.moved((transaction, table), &copy, changed_keys)?;
-            if !by_leaves {
-                changed.by_keys();
-            }
-            if !changed.are_many(&copy) {
-                return Ok(Found { copy: copy.clone(), changed });
-            }
-            let (copy, changed) = copy.renewed((transaction, table), &changed, self.limit_bytes)?;
-            Ok(Found { copy: Arc::new(copy), changed })
-        })?;
-        self.install(source, found);
-        // Queries that begin now start from what was found, those that have just begun from what was known before.
-        if let Some(changed_keys) = source.store.upgrade().as_ref().and_then(|store| store.changed_keys()) {
-            changed_keys.forget(table.tree, before);
-        }
-        Ok(())
+        self.wanted = &self.wanted - &columns;
+        self.failure = Some(Failure { columns, reason: error.to_string(), at: Instant::now() });
     }
 }
 
 impl TableSource {
     fn new(table: &Arc<Table>, context: &ExecContext) -> TableSource {
-        let catalog_version = context.catalog.version();
-        TableSource { store: Arc::downgrade(&context.store), table: table.clone(), catalog_version }
+        let (database, catalog_version) = (context.catalog.database_oid(), context.catalog.version());
+        TableSource { store: Arc::downgrade(&context.store), table: table.clone(), database, catalog_version }
     }
 
-    /// Calls `read` with a transaction that sees the newest rows. The keys that commits write from then on are noted; `read` is told when
-    /// the store does not do that.
+    /// Calls `read` with a transaction that sees the newest rows. The keys that commits write from then on are noted, if the store can.
     fn at_newest<T>(
         &self,
         interrupt: Arc<Interrupt>,
-        read: impl FnOnce(&dyn Transaction, bool) -> Result<T>,
+        read: impl FnOnce(&dyn Transaction, &dyn Store) -> Result<T>,
     ) -> Result<T> {
         let busy = |reason: String| SqlError::new(SqlState::LOCK_NOT_AVAILABLE, reason);
         let store = self.store.upgrade().ok_or_else(|| busy("the server stops".to_owned()))?;
@@ -454,7 +434,7 @@ impl TableSource {
             if !is_locked || store.catalog_version() > self.catalog_version {
                 return Err(busy(format!("table {} may be changing its definition", self.table.name)));
             }
-            let outcome = read(&*transaction, store.changed_keys().is_none());
+            let outcome = read(&*transaction, &*store);
             transaction.end_statement(StatementOutcome::Keep);
             outcome
         };
@@ -467,11 +447,11 @@ impl TableSource {
 impl Known {
     /// Lets the tables go that were used longest ago, until the others fit beside `kept`.
     fn evict(&mut self, limit_bytes: usize, kept: TreeId) -> Vec<TreeId> {
-        let bytes = |known: &KnownTable| known.found.as_ref().map_or(0, |found| found.copy.bytes);
+        let bytes = |known: &KnownTable| known.newest.as_ref().map_or(0, |newest| newest.copy.bytes());
         let mut all: usize = self.tables.values().map(bytes).sum();
         let mut gone = Vec::new();
         while all > limit_bytes {
-            let others = self.tables.iter().filter(|(tree, known)| **tree != kept && known.found.is_some());
+            let others = self.tables.iter().filter(|(tree, known)| **tree != kept && known.newest.is_some());
             let Some((&tree, known)) = others.min_by_key(|(_, known)| known.used) else { break };
             all -= bytes(known);
             self.tables.remove(&tree);

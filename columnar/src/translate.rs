@@ -27,10 +27,10 @@ use sql::functions::Volatility;
 use sql::plan::{Expr, JoinKind, Node, Plan, ScanOutput, SubqueryKind};
 use sql::types::{BaseType, DataType, Datum, Numeric};
 
-use crate::changed::Range;
 use crate::copy::refused;
 use crate::part::Workers;
 use crate::scan::{Input, ScanExec};
+use crate::segment::Range;
 use crate::shares::{Divided, divisible};
 use crate::tables::Tables;
 use crate::values::{arrow_type, comes_back, datum};
@@ -299,13 +299,14 @@ impl<'s> Translator<'s> {
                 Arc::new(EmptyExec::new(Arc::new(kept)).with_partitions(self.partitions))
             }
             Source::Tables { tables, context, waits, .. } => {
-                let found = tables.get(table, &columns, (context, *waits))?;
+                let copy = tables.get(table, &columns, (context, *waits))?;
                 let input =
-                    Input::new(&found, (&columns, wanted.len()), &schema, filters, ranges).map_err(untranslated)?;
-                let (segments, changed) = (found.copy.segments.len(), found.changed.rows.len());
-                let skipped = input.skipped;
-                self.seen
-                    .push(format!("{}: {segments} segments, {skipped} skipped, {changed} changed rows", table.name));
+                    Input::new(&copy, (&columns, wanted.len()), &schema, filters, ranges).map_err(untranslated)?;
+                let (segments, changed) = (copy.segments.len(), copy.changed_rows());
+                let (name, skipped, bytes) = (&table.name, input.skipped, input.bytes());
+                self.seen.push(format!(
+                    "{name}: {segments} segments, {skipped} skipped, {changed} changed rows, {bytes} bytes"
+                ));
                 Arc::new(ScanExec::new(input, self.partitions))
             }
         };
@@ -324,7 +325,7 @@ impl<'s> Translator<'s> {
                     return Ok(Some(answer.clone()));
                 }
                 let plan = Plan::clone(&subquery.plan);
-                let plan = sql::planner::with_engine(plan, subquery.plan.clone(), *engine, *waits);
+                let plan = sql::planner::with_engine(plan, subquery.plan.clone(), *engine, *waits, &mut Vec::new());
                 let answer = sql::executor::scalar(&plan, context)?;
                 self.answers.borrow_mut().insert(key, answer.clone());
                 Ok(Some(answer))

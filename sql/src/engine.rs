@@ -10,6 +10,7 @@ use storage::Lsn;
 use crate::error::Result;
 use crate::executor::ExecContext;
 use crate::functions::EvalContext;
+use crate::interrupt::Interrupt;
 use crate::plan::{OutputColumn, Plan};
 use crate::types::{Datum, Row};
 
@@ -25,12 +26,24 @@ pub trait Engine: Send + Sync {
     /// database, by its OID, as of an LSN.
     fn share(&self, request: &[u8], open: &dyn Fn(u32, Lsn) -> Result<ExecContext>) -> Result<ShareBatches>;
 
+    /// Begins an object in the server's object store, for COPY TO.
+    fn export(&self, name: &str, interrupt: &Arc<Interrupt>) -> Result<Box<dyn ExportFile>>;
+
     /// Begins a Parquet file with rows of these columns, as of an LSN.
     fn parquet(&self, columns: &[OutputColumn], lsn: Lsn) -> Result<Box<dyn ParquetFile>>;
 }
 
 /// What a share of a query gives: batches for the engine that has asked.
 pub type ShareBatches = Box<dyn Iterator<Item = Result<Bytes>> + Send>;
+
+/// A file or object that COPY TO writes.
+pub trait ExportFile: Send {
+    /// Appends bytes.
+    fn write(&mut self, bytes: &[u8]) -> Result<()>;
+
+    /// Makes it complete and durable; called once.
+    fn finish(&mut self) -> Result<()>;
+}
 
 /// A Parquet file that is being written. What is finished of it is appended to `out`.
 pub trait ParquetFile: Send {
@@ -48,14 +61,16 @@ pub struct EngineTable {
     pub oid: u32,
     /// Its name when a query last read it.
     pub name: String,
-    /// Columns that queries have asked for: their positions in the table, and the memory that they take.
+    /// Columns that queries have asked for: their positions in the table, and their sizes in bytes.
     pub columns: Vec<(usize, usize)>,
-    /// The copy's segments in the order of the rows: rows and memory of each.
+    /// The copy's segments in the order of the rows, then its patches: live rows and bytes of each.
     pub segments: Vec<(usize, usize)>,
     /// Rows of the copy.
     pub rows: usize,
-    /// Memory of the copy.
+    /// Size of the copy.
     pub bytes: usize,
+    /// How much of that is in memory; the rest is on local disk.
+    pub memory_bytes: usize,
     /// The state that the copy shows; none while there is no copy.
     pub lsn: Option<Lsn>,
     /// Rows that have changed since, as far as a query has asked.

@@ -360,8 +360,9 @@ pub trait Transaction: Send + Sync {
         Ok(Vec::new())
     }
 
-    /// Whether this transaction has written to a tree, so that others' copies of its rows do not show what it sees.
-    fn has_written_to(&self, tree: TreeId) -> bool;
+    /// The keys of a tree that earlier statements have written, in any order; `None` when they are too many to be in memory. Like every
+    /// read it makes the statement's snapshot final, which may still advance before that.
+    fn written_keys(&self, tree: TreeId) -> Result<Option<Vec<Bytes>>>;
 
     /// Validates, applies and logs. `None`: nothing was written. The commit may be acknowledged once
     /// [`Store::wait_durable`] has answered for the LSN. The transaction is over, whatever comes back.

@@ -8,7 +8,8 @@ use bytes::Bytes;
 use futures::future::join_all;
 use sql::engine::EngineUse;
 use sql::error::Result;
-use sql::plan::{Expr, Plan};
+use sql::plan::{Expr, Node, Plan};
+use sql::store::Transaction;
 use tokio::time::timeout;
 
 use super::{Divided, Peer, Request, Snapshot, divisible, ranges};
@@ -36,6 +37,10 @@ impl Translator<'_> {
         let Some(peers) = &workers.peers else { return Ok(()) };
         let most = tables.segments(table.tree) / least;
         if most < 2 {
+            return Ok(());
+        }
+        if reads_own_writes(aggregate, &*context.transaction)? {
+            self.seen.push("no other computes: they cannot see this transaction's writes".to_owned());
             return Ok(());
         }
         let interrupt = context.transaction.interrupt();
@@ -76,6 +81,16 @@ impl Translator<'_> {
         }
         Ok(())
     }
+}
+
+fn reads_own_writes(plan: &Plan, transaction: &dyn Transaction) -> Result<bool> {
+    let mut found = Ok(false);
+    plan.for_each_node(&mut |plan| {
+        if let (Node::SeqScan { table, .. }, Ok(false)) = (&plan.node, &found) {
+            found = transaction.written_keys(table.tree).map(|keys| keys.is_none_or(|keys| !keys.is_empty()));
+        }
+    });
+    found
 }
 
 async fn ask(peer: &Arc<dyn Peer>, request: Bytes) -> std::result::Result<super::Share, String> {

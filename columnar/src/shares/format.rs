@@ -28,8 +28,8 @@ use sql::types::{BaseType, DataType, Datum, binary};
 use storage::Lsn;
 
 use super::Snapshot;
-use crate::changed::Range;
 use crate::copy::refused;
+use crate::segment::Range;
 
 /// Computes of other versions are not understood.
 const VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -31,7 +31,7 @@ use sql::catalog::Table;
 use sql::plan::{JoinKind, Node, Plan};
 use storage::Lsn;
 
-use crate::changed::Range;
+use crate::segment::Range;
 
 pub(crate) use format::{Request, decode_batch, encode_batch};
 pub(crate) use gather::GatherExec;

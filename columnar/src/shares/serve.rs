@@ -11,6 +11,7 @@ use crate::copy::refused;
 use crate::join_filters::push_down;
 use crate::part::Batches;
 use crate::translate::{Source, Translator};
+use crate::yielding::with_yields;
 
 /// Begins with what is asked for. Fails at once where a table's columns are not in memory: they will be there for a later query.
 pub(crate) fn serve(
@@ -22,7 +23,7 @@ pub(crate) fn serve(
         let context = open(snapshot.database, snapshot.lsn)?;
         Ok((context.catalog.clone(), context))
     })?;
-    let Columnar { tables, workers } = engine;
+    let Columnar { tables, workers, .. } = engine;
     let mut tried = Translator::new(Source::Nothing, workers.partitions);
     tried.share(&asked.plan, &asked.wanted, asked.range.clone())?;
     let mut is_ready = true;
@@ -36,7 +37,7 @@ pub(crate) fn serve(
     let mut translator = Translator::new(source, workers.partitions);
     let operators = translator.share(&asked.plan, &asked.wanted, asked.range)?;
     let failed = |error: &dyn std::fmt::Display| SqlError::internal(format!("a share of a query: {error}"));
-    let operators = push_down(operators).map_err(|error| failed(&error))?;
+    let operators = push_down(operators).and_then(with_yields).map_err(|error| failed(&error))?;
     let mut batches = Batches::start(operators, workers, context.transaction.interrupt());
     Ok(Box::new(std::iter::from_fn(move || {
         let batch = batches.next().transpose()?;

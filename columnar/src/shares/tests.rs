@@ -2,51 +2,12 @@
 
 use futures::StreamExt;
 use futures::stream;
-use sql::error::Result;
-use sql::functions::EvalContext;
-use sql::plan::OutputColumn;
-use sql::session::{ConnectionRequest, Fetched, Format, RowSink, Server, Session};
+use sql::session::Server;
 use sql::store::Interrupt;
 use sql::testing::MemoryStore;
-use sql::types::{Datum, text};
 
 use super::*;
-use crate::Columnar;
-
-const MEMORY_BYTES: usize = 1 << 30;
-/// Three segments, so that each of three computes gets one.
-const TABLES: &str = "CREATE TABLE t (id int PRIMARY KEY, kind text, amount numeric(12, 2), day date);
-    INSERT INTO t SELECT g, 'kind ' || g % 7, g % 1000 / 100.0, '2020-01-01'::date + g % 900 FROM generate_series(1, 12000) g;
-    CREATE TABLE of_kind (kind text PRIMARY KEY, name varchar(20));
-    INSERT INTO of_kind SELECT 'kind ' || g, 'name ' || g % 3 FROM generate_series(0, 5) g;
-    ANALYZE t; ANALYZE of_kind";
-
-/// Rows as text.
-#[derive(Default)]
-struct Lines(Vec<String>);
-
-impl RowSink for Lines {
-    fn row(&mut self, row: &[Datum], columns: &[OutputColumn], _: &[Format], eval: &EvalContext) -> Result<bool> {
-        let values = row.iter().zip(columns).map(|(value, column)| match value {
-            Datum::Null => Ok("NULL".to_owned()),
-            value => text::to_string(value, column.data_type, eval),
-        });
-        self.0.push(values.collect::<Result<Vec<_>>>()?.join("|"));
-        Ok(true)
-    }
-}
-
-/// The rows of all statements, sorted.
-fn run(session: &mut Session, statements: &str) -> Vec<String> {
-    let mut lines = Lines::default();
-    for statement in session.parse_script(statements).expect("SQL") {
-        session.run_statement(statement).expect("it runs");
-        assert!(matches!(session.fetch_simple(&mut lines).expect("it runs"), Fetched::Complete(_)));
-        session.end_statement_group().expect("it commits");
-    }
-    lines.0.sort();
-    lines.0
-}
+use crate::tests::{MUCH, TABLES, connect, run, server_with};
 
 /// What another compute does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,19 +57,11 @@ impl Peers for Others {
 }
 
 fn server(store: &Arc<MemoryStore>, directory: &std::path::Path, others: &[(&Arc<Server>, Does)]) -> Arc<Server> {
-    let temporary = tempfile::tempdir_in(directory).expect("a directory").keep();
     let others = others.iter().map(|(server, does)| {
         let other = Other { server: Arc::clone(server), does: *does };
         Arc::new(other) as Arc<dyn Peer>
     });
-    let engine = Columnar::new(MEMORY_BYTES, None, Some(Arc::new(Others(others.collect())))).expect("an engine");
-    let server = Server::open(store.clone(), temporary, Arc::new(|| 0)).expect("it opens");
-    Arc::new(server.with_engine(Arc::new(engine)))
-}
-
-fn connect(server: &Arc<Server>) -> Session {
-    let (user, database) = ("postgres".to_owned(), "postgres".to_owned());
-    server.connect(ConnectionRequest { user, database, ..ConnectionRequest::default() }).expect("a session")
+    server_with(store, directory, (MUCH, MUCH), Some(Arc::new(Others(others.collect()))))
 }
 
 #[test]
@@ -154,6 +107,8 @@ fn several_computes_answer_as_one_whatever_becomes_of_them() {
             let explained = run(&mut session, &format!("EXPLAIN ANALYZE {query}")).join("\n");
             assert!(explained.contains(shares), "{of_second:?} {of_third:?} {explained}");
         }
+        let own = run(&mut session, "BEGIN; DELETE FROM t WHERE id = 11999; SELECT count(*) FROM t; ROLLBACK");
+        assert_eq!(own, ["11999"], "other computes do not see a transaction's writes");
     }
 }
 

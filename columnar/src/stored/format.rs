@@ -1,4 +1,4 @@
-//! What the objects hold: Arrow's IPC format, with a checksum around it.
+//! What the objects hold: Arrow's IPC format, with a checksum around it. Columns on local disk have the same form, uncompressed.
 //!
 //! ```text
 //!   crc u32 of the key and what follows · version u8 · header length u32 · header (JSON) · Arrow IPC streams, each after its length u32
@@ -9,7 +9,6 @@ use std::io::Cursor;
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, BinaryArray, RecordBatch, RecordBatchOptions, UInt64Array};
-use arrow::buffer::{Buffer, OffsetBuffer, ScalarBuffer};
 use arrow::datatypes::{DataType, Field, Schema, UInt64Type};
 use arrow::error::ArrowError;
 use arrow::ipc::CompressionType;
@@ -21,6 +20,7 @@ use serde::de::DeserializeOwned;
 use sql::store::Leaf;
 use storage::{Lsn, PageNo};
 
+use crate::copy::Layout;
 use crate::packed::Column;
 use crate::segment::Segment;
 
@@ -40,8 +40,10 @@ pub(crate) enum FormatError {
     Header(#[from] serde_json::Error),
     #[error(transparent)]
     Arrow(#[from] ArrowError),
-    #[error("{0}")]
-    Column(String),
+    #[error(transparent)]
+    Column(#[from] datafusion_common::DataFusionError),
+    #[error(transparent)]
+    Cache(#[from] sql::error::SqlError),
 }
 
 /// An object under construction.
@@ -62,6 +64,14 @@ impl Writer {
     }
 
     fn batch(&mut self, columns: Vec<(ArrayRef, Option<i64>)>) -> Result<(), FormatError> {
+        self.batch_with(columns, Some(CompressionType::LZ4_FRAME))
+    }
+
+    fn batch_with(
+        &mut self,
+        columns: Vec<(ArrayRef, Option<i64>)>,
+        compression: Option<CompressionType>,
+    ) -> Result<(), FormatError> {
         let field = |(array, least): &(ArrayRef, Option<i64>)| {
             let metadata = least.map(|least| (LEAST.to_owned(), least.to_string()));
             Field::new("", array.data_type().clone(), true).with_metadata(HashMap::from_iter(metadata))
@@ -71,7 +81,7 @@ impl Writer {
             RecordBatchOptions::new().with_row_count(columns.first().map(|(array, _)| array.len()).or(Some(0)));
         let arrays = columns.into_iter().map(|(array, _)| array).collect();
         let batch = RecordBatch::try_new_with_options(schema.clone(), arrays, &options)?;
-        let options = IpcWriteOptions::default().try_with_compression(Some(CompressionType::LZ4_FRAME))?;
+        let options = IpcWriteOptions::default().try_with_compression(compression)?;
         let mut stream = StreamWriter::try_new_with_options(Vec::new(), &schema, options)?;
         stream.write(&batch)?;
         self.append(&stream.into_inner()?);
@@ -125,49 +135,50 @@ impl Reader {
     }
 }
 
-fn binary(bytes: &[u8], ends: impl Iterator<Item = usize>) -> Result<BinaryArray, FormatError> {
-    let too_long = |_| FormatError::Column("the keys have more than 2 GiB".to_owned());
-    let offsets = std::iter::once(0).chain(ends).map(|end| i32::try_from(end).map_err(too_long));
-    let offsets = OffsetBuffer::new(ScalarBuffer::from(offsets.collect::<Result<Vec<i32>, _>>()?));
-    Ok(BinaryArray::try_new(offsets, Buffer::from(bytes), None)?)
-}
-
 fn binary_of<'k>(keys: impl Iterator<Item = &'k [u8]>) -> ArrayRef {
     Arc::new(BinaryArray::from_iter_values(keys))
 }
 
 /// Appends a segment: its keys and columns, then the columns' bounds.
 pub(super) fn write_segment(writer: &mut Writer, segment: &Segment) -> Result<(), FormatError> {
-    let (keys, ends) = segment.keys();
-    let mut columns: Vec<(ArrayRef, Option<i64>)> =
-        vec![(Arc::new(binary(keys, ends.iter().map(|end| *end as usize))?), None)];
+    let mut columns: Vec<(ArrayRef, Option<i64>)> = vec![(Arc::new(segment.keys()?), None)];
     for column in &segment.columns {
-        columns.push(column.to_array().map_err(|error| FormatError::Column(error.to_string()))?);
+        columns.push(column.get()?.to_array()?);
     }
     writer.batch(columns)?;
     writer.batch(segment.bounds.iter().map(|bounds| (bounds.clone(), None)).collect())
 }
 
-/// Reads a segment whose columns have these types.
-pub(super) fn read_segment(reader: &mut Reader, types: &[DataType]) -> Result<Segment, FormatError> {
+/// Reads a segment into the cache.
+pub(super) fn read_segment(reader: &mut Reader, layout: &Layout) -> Result<Arc<Segment>, FormatError> {
     let (rows, bounds) = (reader.batch()?, reader.batch()?);
     let keys = rows.columns().first().and_then(|keys| keys.as_binary_opt::<i32>()).ok_or(FormatError::Damaged)?;
-    let begin = usize::try_from(keys.value_offsets()[0]).map_err(|_| FormatError::Damaged)?;
-    let ends: Vec<u32> = keys.value_offsets()[1..].iter().map(|end| *end as u32 - begin as u32).collect();
-    let length = ends.last().map_or(0, |end| *end as usize);
-    let keys = keys.value_data()[begin..begin + length].to_vec();
-    if rows.num_columns() != types.len() + 1 || bounds.num_columns() != types.len() || ends.is_empty() {
+    let has_types = bounds.columns().iter().map(|bounds| bounds.data_type()).eq(&layout.types);
+    if rows.num_columns() != layout.types.len() + 1 || !has_types || keys.is_empty() {
         return Err(FormatError::Damaged);
     }
-    let column = |(at, of): (usize, &DataType)| {
-        let schema = rows.schema();
-        let least = schema.field(at + 1).metadata().get(LEAST).map(|least| least.parse());
-        let least = least.transpose().map_err(|_| FormatError::Damaged)?;
-        let column = Column::from_array(rows.column(at + 1), least, of);
-        column.map(Arc::new).map_err(|error| FormatError::Column(error.to_string()))
-    };
-    let columns = types.iter().enumerate().map(column).collect::<Result<_, _>>()?;
-    Ok(Segment::new((keys, ends), columns, bounds.columns().to_vec()))
+    let columns = layout.types.iter().zip(1..).map(|(of, at)| column(&rows, at, of)).collect::<Result<_, _>>()?;
+    // Uncompressed offsets would keep the whole object in memory.
+    let keys = BinaryArray::from_iter_values((0..keys.len()).map(|row| keys.value(row)));
+    Ok(Segment::new(&layout.cache, keys, columns, bounds.columns().to_vec())?)
+}
+
+fn column(batch: &RecordBatch, at: usize, of: &DataType) -> Result<Column, FormatError> {
+    let least = batch.schema_ref().field(at).metadata().get(LEAST).map(|least| least.parse());
+    Ok(Column::from_array(batch.column(at), least.transpose().map_err(|_| FormatError::Damaged)?, of)?)
+}
+
+/// One column, for local disk.
+pub(crate) fn encode_column(column: &Column) -> Result<Bytes, FormatError> {
+    let mut writer = Writer::new(&())?;
+    writer.batch_with(vec![column.to_array()?], None)?;
+    Ok(writer.finish(""))
+}
+
+/// Reads what [`encode_column`] wrote. `of`: the type of the values.
+pub(crate) fn decode_column(bytes: Bytes, of: &DataType) -> Result<Column, FormatError> {
+    let ((), mut reader) = Reader::open("", bytes)?;
+    column(&reader.batch()?, 0, of)
 }
 
 /// Appends the leaves that a table had, and the keys of changed rows.
@@ -182,7 +193,7 @@ pub(super) fn write_changes<'k>(
 }
 
 /// The leaves as of `at`, and the keys.
-pub(super) fn read_changes(reader: &mut Reader, at: Lsn) -> Result<(Vec<Leaf>, Vec<Box<[u8]>>), FormatError> {
+pub(super) fn read_changes(reader: &mut Reader, at: Lsn) -> Result<(Vec<Leaf>, Vec<Bytes>), FormatError> {
     let (leaves, keys) = (reader.batch()?, reader.batch()?);
     let [pages, lower] = leaves.columns() else { return Err(FormatError::Damaged) };
     let pages = pages.as_primitive_opt::<UInt64Type>().ok_or(FormatError::Damaged)?;
@@ -194,5 +205,5 @@ pub(super) fn read_changes(reader: &mut Reader, at: Lsn) -> Result<(Vec<Leaf>, V
     };
     let leaves = pages.values().iter().zip(lower.iter()).map(leaf).collect();
     let keys = keys.columns().first().and_then(|keys| keys.as_binary_opt::<i32>()).ok_or(FormatError::Damaged)?;
-    Ok((leaves, keys.iter().flatten().map(Box::from).collect()))
+    Ok((leaves, keys.iter().flatten().map(Bytes::copy_from_slice).collect()))
 }

@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use arrow::datatypes::DataType;
+use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -27,10 +27,11 @@ use storage::object::{ObjectError, ObjectStore, SwapError, Versioned};
 use storage::{BranchId, Lsn, TreeId};
 use tokio::time::timeout;
 
-use crate::changed::ChangedRows;
-use crate::copy::TableCopy;
+use crate::copy::{Layout, TableCopy};
 use crate::segment::Segment;
 use format::{FormatError, Reader, Writer};
+pub(crate) use format::{decode_column, encode_column};
+use sql::error::SqlError;
 
 /// A state that is so far behind the log is stored anew. The log keeps several times as much.
 pub(crate) const STORE_EVERY_BYTES: u64 = 64 << 20;
@@ -40,7 +41,7 @@ const ABANDONED_BYTES: u64 = 3 * STORE_EVERY_BYTES;
 const TOGETHER: usize = 4;
 /// So many writers may be at work.
 const LIVE_WRITERS: u64 = 4;
-/// A load that takes longer is given up: the row engine answers, and the rows are read again.
+/// A load that waits longer for one object is given up: the row engine answers, and the rows are read again.
 const LOADED_WITHIN: Duration = Duration::from_secs(30);
 /// How often a change of the manifest is tried beside those of others.
 const SWAPS: usize = 5;
@@ -50,7 +51,7 @@ pub(crate) struct StoredCopies {
     objects: ObjectStore,
     /// What the keys begin with.
     prefix: String,
-    /// Memory that the copies may take, once loaded: the oldest ones go when there are more.
+    /// Room that the copies may take, once loaded: the oldest ones go when there are more.
     limit_bytes: usize,
     known: Mutex<Known>,
 }
@@ -111,7 +112,7 @@ pub(crate) struct Loaded {
     pub(crate) at: Lsn,
     pub(crate) leaves: Vec<Leaf>,
     /// Keys of rows that had changed since their segment was read.
-    pub(crate) changed: Vec<Box<[u8]>>,
+    pub(crate) changed: Vec<Bytes>,
     pub(crate) stored: StoredAs,
     /// Bytes that were read.
     pub(crate) read_bytes: usize,
@@ -126,8 +127,10 @@ pub(crate) enum StoredError {
     Swap(#[from] SwapError),
     #[error("object {key}: {error}")]
     Format { key: String, error: FormatError },
-    #[error("the table has other columns now")]
-    Types,
+    #[error(transparent)]
+    Columns(#[from] SqlError),
+    #[error("they need more room than --columnar-disk gives")]
+    TooLarge,
     #[error("the object store takes too long")]
     Slow,
     #[error("the server stops")]
@@ -234,28 +237,26 @@ impl StoredCopies {
         Ok(())
     }
 
-    /// Stores a copy, unless another compute does. `changed` and `leaves` are as of a durable LSN. `before`: what this process has stored
+    /// Stores a copy, unless another compute does. `copy` and `leaves` are as of `at`, which is durable. `before`: what this process has stored
     /// or loaded of the table.
     pub(crate) async fn save(
         &self,
         tree: TreeId,
-        (copy, changed, leaves): (&TableCopy, &ChangedRows, &[Leaf]),
+        (copy, at, leaves): (&TableCopy, Lsn, &[Leaf]),
         before: Option<&StoredAs>,
     ) -> Result<StoredAs> {
         let (_, manifest) = self.manifest().await?;
-        let entry = manifest.tables.get(&tree.0.0);
+        let (entry, columns) = (manifest.tables.get(&tree.0.0), copy.layout.columns.clone());
         let own = before.filter(|before| entry.is_some_and(|entry| entry.name == before.name));
         if let Some(entry) = entry.filter(|_| own.is_none()) {
-            let is_kept =
-                changed.at.0 < entry.at + ABANDONED_BYTES && !self.known.lock().unusable.contains(&entry.name);
-            if is_kept && copy.columns.iter().all(|column| entry.columns.contains(column)) {
-                let columns = copy.columns.clone();
-                return Ok(StoredAs { name: String::new(), at: changed.at, columns, segments: Vec::new() });
+            let is_kept = at.0 < entry.at + ABANDONED_BYTES && !self.known.lock().unusable.contains(&entry.name);
+            if is_kept && columns.iter().all(|column| entry.columns.contains(column)) {
+                return Ok(StoredAs { name: String::new(), at, columns, segments: Vec::new() });
             }
         }
         let name = self.name().await?;
         let known = own.map_or(&[][..], |own| &own.segments);
-        let segments: Vec<_> = stream::iter(copy.segments.iter().cloned())
+        let segments: Vec<_> = stream::iter(copy.segments.iter().map(|masked| masked.segment.clone()))
             .map(|segment| async move {
                 let known = known.iter().find(|(known, _)| std::ptr::eq(known.as_ptr(), Arc::as_ptr(&segment)));
                 let name = match known {
@@ -270,11 +271,11 @@ impl StoredCopies {
         let key = self.key(&name);
         let state = State { segments: segments.iter().map(|(_, name)| name.clone()).collect() };
         let written = Writer::new(&state).and_then(|mut writer| {
-            format::write_changes(&mut writer, leaves, changed.rows.keys().map(|key| &**key))?;
+            format::write_changes(&mut writer, leaves, copy.changed_keys()?.iter().map(|key| &**key))?;
             Ok(writer.finish(&key))
         });
         self.objects.put(&key, written.map_err(|error| StoredError::Format { key: key.clone(), error })?).await?;
-        let (at, columns, bytes) = (changed.at, copy.columns.clone(), copy.bytes);
+        let bytes = copy.bytes();
         let entry = Entry { name: name.clone(), at: at.0, columns: columns.clone(), bytes };
         let limit_bytes = self.limit_bytes;
         let change = move |manifest: &mut Manifest| {
@@ -314,46 +315,47 @@ impl StoredCopies {
     /// A state: its header, the rest, and the length of the object.
     async fn state(&self, entry: &Entry) -> Result<(State, Reader, usize)> {
         let key = self.key(&entry.name);
-        let bytes = self.objects.get(&key).await?;
+        let bytes = get(&self.objects, &key).await?;
         let length = bytes.len();
         let opened = Reader::open(&key, bytes).map_err(|error| StoredError::Format { key, error })?;
         Ok((opened.0, opened.1, length))
     }
 
-    /// Loads the copy of a table. `types`: of the table's column at a position.
-    pub(crate) async fn load(&self, tree: TreeId, types: impl Fn(usize) -> Option<DataType>) -> Result<Option<Loaded>> {
+    /// Loads the copy of a table. `layout` is given the positions of its columns.
+    pub(crate) async fn load(
+        &self,
+        tree: TreeId,
+        layout: impl FnOnce(Vec<usize>) -> sql::error::Result<Layout>,
+    ) -> Result<Option<Loaded>> {
         let Some(entry) = self.known.lock().manifest.tables.get(&tree.0.0).cloned() else { return Ok(None) };
-        let types: Option<Vec<DataType>> = entry.columns.iter().map(|column| types(*column)).collect();
-        let loaded = match types {
-            Some(types) => {
-                let loaded = timeout(LOADED_WITHIN, self.load_state(&entry, types)).await;
-                loaded.unwrap_or(Err(StoredError::Slow))
-            }
-            None => Err(StoredError::Types),
-        };
-        // Whatever the reason is, the next query is not to wait for it again.
-        if loaded.is_err() {
-            self.known.lock().unusable.insert(entry.name);
+        if entry.bytes > self.limit_bytes {
+            return Err(StoredError::TooLarge);
         }
-        loaded.map(Some)
+        self.load_state(&entry, layout(entry.columns.clone())?).await.map(Some)
     }
 
-    async fn load_state(&self, entry: &Entry, types: Vec<DataType>) -> Result<Loaded> {
+    /// Marks a table's stored copy as unusable, so that the next query does not wait for it again and it is stored anew.
+    pub(crate) fn give_up(&self, tree: TreeId) {
+        let Known { manifest, unusable, .. } = &mut *self.known.lock();
+        unusable.extend(manifest.tables.get(&tree.0.0).map(|entry| entry.name.clone()));
+    }
+
+    async fn load_state(&self, entry: &Entry, layout: Layout) -> Result<Loaded> {
         let (at, (state, mut reader, state_bytes)) = (Lsn(entry.at), self.state(entry).await?);
         let changes = format::read_changes(&mut reader, at);
         let (leaves, changed) = changes.map_err(|error| StoredError::Format { key: self.key(&entry.name), error })?;
-        let types: Arc<[DataType]> = types.into();
+        let layout = Arc::new(layout);
         let segments: Vec<(Arc<Segment>, String, usize)> = stream::iter(state.segments)
             .map(|name| {
-                let (objects, key, types) = (self.objects.clone(), self.key(&name), types.clone());
+                let (objects, key, layout) = (self.objects.clone(), self.key(&name), layout.clone());
                 // A task of its own: unpacking takes longer than reading.
                 let task = tokio::spawn(async move {
-                    let bytes = objects.get(&key).await?;
+                    let bytes = get(&objects, &key).await?;
                     let length = bytes.len();
                     let read = Reader::open::<()>(&key, bytes);
-                    let segment = read.and_then(|((), mut reader)| format::read_segment(&mut reader, &types));
+                    let segment = read.and_then(|((), mut reader)| format::read_segment(&mut reader, &layout));
                     let segment = segment.map_err(|error| StoredError::Format { key, error })?;
-                    Ok::<_, StoredError>((Arc::new(segment), name, length))
+                    Ok::<_, StoredError>((segment, name, length))
                 });
                 async move { task.await.unwrap_or(Err(StoredError::Stopped)) }
             })
@@ -368,9 +370,13 @@ impl StoredCopies {
             segments: segments.iter().map(|(segment, name, _)| (Arc::downgrade(segment), name.clone())).collect(),
         };
         let segments = segments.into_iter().map(|(segment, ..)| segment).collect();
-        let copy = TableCopy::new(entry.columns.clone(), types.to_vec(), segments);
+        let copy = TableCopy::new(layout, segments);
         Ok(Loaded { copy, at, leaves, changed, stored, read_bytes })
     }
+}
+
+async fn get(objects: &ObjectStore, key: &str) -> Result<Bytes> {
+    Ok(timeout(LOADED_WITHIN, objects.get(key)).await.map_err(|_| StoredError::Slow)??)
 }
 
 impl Manifest {

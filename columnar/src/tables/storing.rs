@@ -11,11 +11,11 @@ use storage::{BranchId, TreeId};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout};
 
-use super::{Found, TableSource, Tables};
-use crate::changed::ChangedRows;
+use super::{TableSource, Tables};
+use crate::changed::{Version, ranges_of};
+use crate::copy::Layout;
 use crate::part::{INTERRUPT_POLL, wait};
 use crate::stored::{Loaded, STORE_EVERY_BYTES, StoredAs, StoredCopies};
-use crate::values::arrow_type;
 
 /// How long the store may take to say what it has.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
@@ -73,7 +73,7 @@ impl Tables {
         source: &TableSource,
         columns: &[usize],
         interrupt: &Arc<Interrupt>,
-    ) -> Result<Option<Found>> {
+    ) -> Result<Option<Version>> {
         let tree = source.table.tree;
         let Some(storing) = self.storing.as_ref().filter(|storing| storing.has(tree, columns)) else { return Ok(None) };
         let _loading = loop {
@@ -88,40 +88,39 @@ impl Tables {
         match self.load_now(storing, source, interrupt) {
             Err(error) if interrupt.check().is_ok() => {
                 tracing::info!(table = source.table.name, %error, "the stored columns of a table cannot be used");
+                storing.copies.give_up(tree);
                 Ok(None)
             }
-            outcome => outcome,
+            // The stored copy may have been replaced by one with other columns.
+            outcome => Ok(outcome?.filter(|version| version.copy.layout.has(&source.table, columns))),
         }
     }
 
-    fn load_now(&self, storing: &Storing, source: &TableSource, interrupt: &Arc<Interrupt>) -> Result<Option<Found>> {
+    fn load_now(&self, storing: &Storing, source: &TableSource, interrupt: &Arc<Interrupt>) -> Result<Option<Version>> {
         let (table, began) = (&source.table, Instant::now());
-        let types = |column: usize| arrow_type(table.columns.get(column)?.data_type);
-        let loaded = wait(&storing.runtime, interrupt, storing.copies.load(table.tree, types))?;
+        let layout = |columns| Layout::new(table, columns, &self.cache);
+        let loaded = wait(&storing.runtime, interrupt, storing.copies.load(table.tree, layout))?;
         let unusable = |error: &dyn std::fmt::Display| SqlError::new(SqlState::IO_ERROR, error.to_string());
         let Some(loaded) = loaded.map_err(|error| unusable(&error))? else { return Ok(None) };
         let Loaded { copy, at, leaves, changed, stored, read_bytes } = loaded;
-        if copy.bytes > self.limit_bytes {
-            return Err(unusable(&"there is no memory for them"));
-        }
         let store = source.store.upgrade().ok_or_else(|| unusable(&"the server stops"))?;
+        // A replica that is behind the stored state cannot tell which of its rows are from the future.
+        store.block_until_durable(at)?;
         store.learn_changes(at)?;
-        let found = source.at_newest(interrupt.clone(), |transaction, by_leaves| {
-            let mut changed = ChangedRows::restored((transaction, table), &copy, (leaves, changed), at)?;
-            if !by_leaves {
-                changed.by_keys();
-            }
-            Ok(Found { copy: Arc::new(copy), changed })
+        let found = source.at_newest(interrupt.clone(), |transaction, store| {
+            // A row that has not changed since is the same as at that time; `moved` reads the others again.
+            let copy = Arc::new(copy).patched((transaction, table), &ranges_of(changed))?;
+            Version { copy, at, leaves: Some(Arc::new(leaves)) }.moved((transaction, table), store)
         })?;
         tracing::info!(
             table = table.name,
             bytes = read_bytes,
             segments = found.copy.segments.len(),
-            changed_rows = found.changed.rows.len(),
+            changed_rows = found.copy.changed_rows(),
             ms = began.elapsed().as_millis() as u64,
             "the columns of a table come from the object store"
         );
-        self.install(source, found.clone());
+        self.install(source, found.clone(), None);
         if let Some(known) = self.known.lock().tables.get_mut(&table.tree) {
             (known.stored, known.loaded_bytes) = (Some(stored), read_bytes);
         }
@@ -133,19 +132,22 @@ impl Tables {
         let (Some(storing), Some(store)) = (&self.storing, source.store.upgrade()) else { return Ok(()) };
         let (tree, durable) = (source.table.tree, store.durable_lsn());
         let known =
-            self.known.lock().tables.get(&tree).and_then(|known| Some((known.found.clone()?, known.stored.clone())));
-        let Some((Found { copy, changed }, before)) = known else { return Ok(()) };
-        let is_new = |stored: &StoredAs| stored.columns == copy.columns && durable.0 < stored.at.0 + STORE_EVERY_BYTES;
+            self.known.lock().tables.get(&tree).and_then(|known| Some((known.newest.clone()?, known.stored.clone())));
+        let Some((newest, before)) = known.filter(|(newest, _)| newest.copy.layout.has(&source.table, &[])) else {
+            return Ok(());
+        };
+        let is_new = |stored: &StoredAs| {
+            stored.columns == newest.copy.layout.columns && durable.0 < stored.at.0 + STORE_EVERY_BYTES
+        };
         if before.as_ref().is_some_and(is_new) {
             return Ok(());
         }
-        let (changed, leaves) = source.at_newest(Arc::default(), |transaction, _| {
-            let changed = changed.moved((transaction, &source.table), &copy, store.changed_keys())?;
-            Ok((changed, transaction.leaves(source.table.tree)?))
+        let (version, leaves) = source.at_newest(Arc::default(), |transaction, store| {
+            Ok((newest.moved((transaction, &source.table), store)?, transaction.leaves(source.table.tree)?))
         })?;
         // What a lost end of the log could take back is not stored.
-        store.block_until_durable(changed.at)?;
-        let saving = storing.copies.save(tree, (&copy, &changed, &leaves), before.as_ref());
+        store.block_until_durable(version.at)?;
+        let saving = storing.copies.save(tree, (&version.copy, version.at, &leaves), before.as_ref());
         let stored = storing.runtime.block_on(saving);
         let stored = stored.map_err(|error| SqlError::new(SqlState::IO_ERROR, error.to_string()))?;
         if let Some(known) = self.known.lock().tables.get_mut(&tree) {

@@ -1,4 +1,4 @@
-//! Groups: each thread makes its own, then they are joined.
+//! Groups: each thread makes its own, then they are joined. Many small groups are divided among the threads by key instead.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,6 +24,8 @@ use crate::shares::GatherExec;
 
 /// So many groups are joined by one thread; more are spread over all.
 const FEW_GROUPS: f64 = 10_000.0;
+/// With groups of fewer rows, each thread making its own would hash and hold most groups twice.
+const SMALL_GROUP_ROWS: f64 = 16.0;
 
 /// The calls of an operator, as they gather: each only once.
 #[derive(Default)]
@@ -91,7 +93,7 @@ impl Translator<'_> {
                 false => Output::Left,
             });
         }
-        let operator = self.grouped(piece.operator, groups, calls, plan)?;
+        let operator = self.grouped(piece.operator, groups, calls, (plan, input.rows))?;
         Ok(Piece { operator, outputs })
     }
 
@@ -161,23 +163,32 @@ impl Translator<'_> {
         input: Arc<dyn ExecutionPlan>,
         groups: Vec<(Physical, String)>,
         Calls { functions, filters, .. }: Calls,
-        plan: &Plan,
+        (plan, input_rows): (&Plan, f64),
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let schema = input.schema();
         let by = PhysicalGroupBy::new_single(groups);
         let keys = by.expr().len();
+        let divided = self.divided.as_mut().filter(|divided| std::ptr::eq(divided.aggregate, plan));
+        let are_few = keys == 0 || plan.rows <= FEW_GROUPS || self.partitions == 1;
+        // Keys that are expressions would be computed twice.
+        let are_columns = by.expr().iter().all(|(key, _)| key.children().is_empty());
+        if !are_few && are_columns && divided.is_none() && input_rows < plan.rows * SMALL_GROUP_ROWS {
+            let by_key = Partitioning::Hash(by.input_exprs(), self.partitions);
+            let spread = Arc::new(RepartitionExec::try_new(input, by_key).map_err(untranslated)?);
+            let all = AggregateExec::try_new(AggregateMode::SinglePartitioned, by, functions, filters, spread, schema);
+            return Ok(Arc::new(all.map_err(untranslated)?));
+        }
         let partial = AggregateMode::Partial;
         let first =
             AggregateExec::try_new(partial, by.clone(), functions.clone(), filters.clone(), input, schema.clone());
         let first: Arc<dyn ExecutionPlan> = Arc::new(first.map_err(untranslated)?);
-        let divided = self.divided.as_mut().filter(|divided| std::ptr::eq(divided.aggregate, plan));
         let first = match divided.map(|divided| divided.others.take()) {
             Some(Some(others)) => Arc::new(GatherExec::new(first, others)),
             // The compute that asks joins them.
             Some(None) => return Ok(first),
             None => first,
         };
-        let (mode, first) = if keys == 0 || plan.rows <= FEW_GROUPS || self.partitions == 1 {
+        let (mode, first) = if are_few {
             (AggregateMode::Final, gathered(first))
         } else {
             let grouped = first.schema();

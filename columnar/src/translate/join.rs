@@ -64,10 +64,19 @@ impl Translator<'_> {
         if !only_left {
             outputs.extend(&right.outputs);
         }
+        // Keys that nothing above reads are not copied into the result.
+        let mut projection = Vec::new();
+        for (index, output) in outputs.iter_mut().enumerate() {
+            let kept = if wanted.contains(&index) { *output } else { Output::Left };
+            *output = kept.of(|at| {
+                projection.push(at);
+                projection.len() - 1
+            });
+        }
         let (build, probe) = if builds_left { (left, right) } else { (right, left) };
         let (build, probe) = (gathered(build.operator), probe.operator);
         let mode = PartitionMode::CollectLeft;
-        let join = HashJoinExec::try_new(build, probe, on, filter, &theirs, None, mode, equality, false);
+        let join = HashJoinExec::try_new(build, probe, on, filter, &theirs, Some(projection), mode, equality, false);
         Ok(Piece { operator: Arc::new(join.map_err(untranslated)?), outputs })
     }
 

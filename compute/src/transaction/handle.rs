@@ -681,8 +681,10 @@ impl Transaction for EngineTransaction {
         at.map_or(Ok(None), |at| read::estimate_rows(&self.engine.cache, tree, at))
     }
 
-    fn has_written_to(&self, tree: TreeId) -> bool {
-        self.shared.state.lock().overlay.has_written_to(tree)
+    fn written_keys(&self, tree: TreeId) -> Result<Option<Vec<Bytes>>> {
+        self.settle()?;
+        let Some(writes) = self.shared.state.lock().overlay.tree(tree)? else { return Ok(Some(Vec::new())) };
+        Ok(writes.in_memory().map(|writes| writes.keys().map(|key| Bytes::copy_from_slice(key)).collect()))
     }
 
     fn leaves(&self, tree: TreeId) -> Result<Vec<Leaf>> {

@@ -12,6 +12,8 @@ pub const WRITE_ALL_DATA_OID: Oid = 6182;
 pub const SIGNAL_BACKEND_OID: Oid = 4200;
 /// `pg_read_all_stats`
 pub const READ_ALL_STATS_OID: Oid = 3375;
+/// `pg_write_server_files`
+pub const WRITE_SERVER_FILES_OID: Oid = 4570;
 
 const MONITOR_OID: Oid = 3373;
 const READ_ALL_SETTINGS_OID: Oid = 3374;
@@ -25,7 +27,7 @@ const ROLES: &[(Oid, &str)] = &[
     (SIGNAL_BACKEND_OID, "pg_signal_backend"),
     (4544, "pg_checkpoint"),
     (4569, "pg_read_server_files"),
-    (4570, "pg_write_server_files"),
+    (WRITE_SERVER_FILES_OID, "pg_write_server_files"),
     (4571, "pg_execute_server_program"),
     (DATABASE_OWNER_OID, "pg_database_owner"),
     (READ_ALL_DATA_OID, "pg_read_all_data"),

@@ -28,18 +28,32 @@ impl HashMemory {
     }
 
     /// What has been taken and not given back.
-    #[cfg(test)]
-    pub(crate) fn taken_bytes(&self) -> usize {
+    pub fn taken_bytes(&self) -> usize {
         self.taken_bytes.load(Ordering::Relaxed)
     }
 
-    /// Takes so many bytes if they are left. Those who can do without leave a quarter to those who cannot.
+    /// The limit for operators that can spill. They leave a quarter to those that cannot.
+    pub fn spill_threshold_bytes(&self) -> usize {
+        self.limit_bytes / 4 * 3
+    }
+
+    /// Takes so many bytes, even beyond the limit.
+    pub fn force_take(&self, bytes: usize) {
+        self.taken_bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// Gives back bytes that were taken.
+    pub fn give_back(&self, bytes: usize) {
+        self.taken_bytes.fetch_sub(bytes, Ordering::Relaxed);
+    }
+
+    /// Takes so many bytes if they fit below [`HashMemory::spill_threshold_bytes`].
     #[inline]
-    fn try_take(&self, bytes: usize) -> bool {
+    pub fn try_take(&self, bytes: usize) -> bool {
         let before = self.taken_bytes.fetch_add(bytes, Ordering::Relaxed);
-        let fits = before + bytes <= self.limit_bytes / 4 * 3;
+        let fits = before + bytes <= self.spill_threshold_bytes();
         if !fits {
-            self.taken_bytes.fetch_sub(bytes, Ordering::Relaxed);
+            self.give_back(bytes);
         }
         fits
     }
@@ -82,7 +96,7 @@ impl Reservation {
     #[inline]
     pub(super) fn grow_or_spill(&mut self, bytes: usize, level: u32) -> Result<bool> {
         if self.bytes + bytes <= self.floor_bytes {
-            self.memory.taken_bytes.fetch_add(bytes, Ordering::Relaxed);
+            self.memory.force_take(bytes);
         } else if level >= super::partitions::LEVELS {
             self.grow(bytes)?;
             return Ok(true);
@@ -103,6 +117,6 @@ impl Reservation {
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        self.memory.taken_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.memory.give_back(self.bytes);
     }
 }

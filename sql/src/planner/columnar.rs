@@ -27,7 +27,11 @@ pub(super) fn plan_for_both(
     let again = bound.clone();
     let mut planned = plan_once(bound, context)?;
     let least = if other.used == EngineUse::Force { 0.0 } else { BULK_COST };
-    if planned.plan.total_cost < least || has_side_effects(&planned.plan) {
+    if planned.plan.total_cost < least {
+        return Ok(planned);
+    }
+    if has_side_effects(&planned.plan) {
+        planned.columnar_refusals.push("the query calls a volatile function".to_owned());
         return Ok(planned);
     }
     let context = PlanContext {
@@ -38,14 +42,21 @@ pub(super) fn plan_for_both(
         ..*context
     };
     let plan = Arc::unwrap_or_clone(plan_once(again, &context)?.plan);
-    planned.plan = with_engine(plan, planned.plan, other.engine, other.used == EngineUse::Force);
+    planned.plan =
+        with_engine(plan, planned.plan, other.engine, other.used == EngineUse::Force, &mut planned.columnar_refusals);
     Ok(planned)
 }
 
 /// `rows`, with a second way to the same answer: `plan`, of which the engine runs the largest parts that it accepts. `waits`: for copies of
-/// tables that are not there yet.
-pub fn with_engine(mut plan: Plan, rows: Arc<Plan>, engine: &dyn Engine, waits: bool) -> Arc<Plan> {
-    if !hand_over(&mut plan, engine) {
+/// tables that are not there yet. The reasons for refused parts are added to `refusals`.
+pub fn with_engine(
+    mut plan: Plan,
+    rows: Arc<Plan>,
+    engine: &dyn Engine,
+    waits: bool,
+    refusals: &mut Vec<String>,
+) -> Arc<Plan> {
+    if !hand_over(&mut plan, engine, refusals) {
         return rows;
     }
     let rows = Arc::unwrap_or_clone(rows);
@@ -67,7 +78,7 @@ fn has_side_effects(plan: &Plan) -> bool {
 }
 
 /// Gives the engine the largest parts that it accepts. False if there is none.
-fn hand_over(plan: &mut Plan, engine: &dyn Engine) -> bool {
+fn hand_over(plan: &mut Plan, engine: &dyn Engine, refusals: &mut Vec<String>) -> bool {
     if reduces(plan) {
         let part = Arc::new(plan.clone());
         match engine.accept(&part) {
@@ -75,7 +86,8 @@ fn hand_over(plan: &mut Plan, engine: &dyn Engine) -> bool {
                 plan.node = Node::Columnar(part);
                 return true;
             }
-            Err(reason) => tracing::debug!(reason, "a part of a plan stays with the row engine"),
+            Err(reason) if !refusals.contains(&reason) => refusals.push(reason),
+            Err(_) => {}
         }
     }
     match &mut plan.node {
@@ -85,16 +97,17 @@ fn hand_over(plan: &mut Plan, engine: &dyn Engine) -> bool {
         | Node::Limit { input, .. }
         | Node::Aggregate { input, .. }
         | Node::Window { input, .. }
-        | Node::Distinct { input, .. } => hand_over(input, engine),
+        | Node::Distinct { input, .. } => hand_over(input, engine, refusals),
         // The right side of a lateral join runs anew for each row.
-        Node::NestedLoopJoin { left, lateral: true, .. } => hand_over(left, engine),
+        Node::NestedLoopJoin { left, lateral: true, .. } => hand_over(left, engine, refusals),
         Node::NestedLoopJoin { left, right, .. }
         | Node::HashJoin { left, right, .. }
-        | Node::SetOp { left, right, .. } => hand_over(left, engine) | hand_over(right, engine),
-        Node::Append { inputs } => inputs.iter_mut().fold(false, |any, input| hand_over(input, engine) | any),
+        | Node::SetOp { left, right, .. } => hand_over(left, engine, refusals) | hand_over(right, engine, refusals),
+        Node::Append { inputs } => inputs.iter_mut().fold(false, |any, input| hand_over(input, engine, refusals) | any),
         Node::With { ctes, input } => {
             let plain = ctes.iter_mut().filter(|cte| cte.recursive.is_none());
-            plain.fold(false, |any, cte| hand_over(&mut cte.plan, engine) | any) | hand_over(input, engine)
+            plain.fold(false, |any, cte| hand_over(&mut cte.plan, engine, refusals) | any)
+                | hand_over(input, engine, refusals)
         }
         _ => false,
     }

@@ -60,4 +60,6 @@ pub struct PlannedStatement {
     pub kind: StatementKind,
     /// Whether it may write (DML, also inside WITH, and row locks): refused in read-only transactions.
     pub writes: bool,
+    /// Why the columnar engine has not taken parts of a query that reads much, for EXPLAIN.
+    pub columnar_refusals: Vec<String>,
 }

@@ -92,8 +92,13 @@ struct Shown {
 }
 
 /// The lines of EXPLAIN. `actuals` and `execution_us` come from a run, for ANALYZE.
-pub fn explain(plan: &Plan, options: &ExplainOptions, actuals: Option<&Actuals>, execution_us: i64) -> Vec<String> {
-    let (plan, unused) = match &plan.node {
+pub fn explain(
+    planned: &super::PlannedStatement,
+    options: &ExplainOptions,
+    actuals: Option<&Actuals>,
+    execution_us: i64,
+) -> Vec<String> {
+    let (plan, mut unused) = match &planned.plan.node {
         Node::Alternative { columnar, rows, waits } => {
             let by_rows = match actuals {
                 Some(actuals) => measured(rows, actuals).is_some_and(|node| node.loops > 0),
@@ -102,8 +107,9 @@ pub fn explain(plan: &Plan, options: &ExplainOptions, actuals: Option<&Actuals>,
             let reasons = parts(columnar).map(|part| part.outcome()).collect::<Vec<_>>();
             if by_rows { (&**rows, reasons) } else { (&**columnar, Vec::new()) }
         }
-        _ => (plan, Vec::new()),
+        _ => (&*planned.plan, Vec::new()),
     };
+    unused.extend(planned.columnar_refusals.iter().map(|reason| format!("left to the row engine: {reason}")));
     let tables = RefCell::new(Vec::new());
     collect_tables(plan, &mut tables.borrow_mut());
     let explainer = Explainer {
@@ -115,7 +121,9 @@ pub fn explain(plan: &Plan, options: &ExplainOptions, actuals: Option<&Actuals>,
         ctes: RefCell::default(),
     };
     let mut shown = explainer.show(plan, &mut Vec::new());
-    shown.properties.extend(unused.into_iter().map(|reason| ("Columnar", reason)));
+    if !unused.is_empty() {
+        shown.properties.push(("Columnar", unused.join("; ")));
+    }
     if options.format != ExplainFormat::Text {
         let mut top = Map::new();
         top.insert("Plan".into(), to_json(&shown, None));

@@ -141,7 +141,16 @@ fn plan_once(bound: Bound, context: &PlanContext<'_>) -> Result<PlannedStatement
         }
     });
     let parameters = planner.parameters;
-    Ok(PlannedStatement { plan: Arc::new(plan), parameters, tables, relations, access: access.into(), kind, writes })
+    Ok(PlannedStatement {
+        plan: Arc::new(plan),
+        parameters,
+        tables,
+        relations,
+        access: access.into(),
+        kind,
+        writes,
+        columnar_refusals: Vec::new(),
+    })
 }
 
 /// Lowers a scalar without subqueries over a row of columns.

@@ -5,12 +5,14 @@ use std::sync::Arc;
 use sqlparser::ast::{CopySource, CopyTarget as Target, Ident, ObjectName, Statement};
 
 use super::copy_to::{CopyTo, Writer};
+use super::export::Export;
 use super::portal::State;
 use super::prepared::fold;
 use super::utility::Utility;
 use super::{Fetched, Prepared, Session};
 use crate::catalog::{Privilege, Relation, Table};
 use crate::copy::{CopyFormat, CopyIn, CopyOptions, CopyOut, CopyTarget};
+use crate::engine::Engine;
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
 use crate::parser::ParsedStatement;
@@ -34,8 +36,9 @@ impl Session {
         };
         match (to, target) {
             (false, Target::Stdin) | (true, Target::Stdout) => {}
+            (true, Target::File { .. }) => self.require_export_privilege()?,
             (_, Target::File { .. } | Target::Program { .. }) => {
-                return Err(SqlError::unsupported("COPY with a file or program on the server")
+                return Err(SqlError::unsupported("COPY from a file or with a program on the server")
                     .with_hint("Use COPY FROM STDIN or COPY TO STDOUT, such as psql's \\copy does."));
             }
             _ => return Err(SqlError::new(SqlState::SYNTAX_ERROR, "COPY needs FROM STDIN or TO STDOUT")),
@@ -46,7 +49,12 @@ impl Session {
         self.holds_locks |= !to;
         self.park_portals("")?;
         if *to {
-            let columns = self.start_copy_out(source, options)?;
+            let (copy, columns) = self.start_copy_out(source, options)?;
+            if let Target::File { filename } = target {
+                let file = self.create_export(filename)?;
+                return Ok(Utility::Running(State::Export(Box::new(Export { copy, file }))));
+            }
+            self.copy_in = Some(CopyInProgress::Out(Box::new(copy)));
             Ok(Utility::Fetched(Fetched::CopyOut { columns, binary }))
         } else {
             let columns = self.start_copy_in(source, options)?;
@@ -116,7 +124,8 @@ impl Session {
         Ok(true)
     }
 
-    fn start_copy_out(&mut self, source: &CopySource, options: CopyOptions) -> Result<usize> {
+    /// Also answers the number of columns.
+    fn start_copy_out(&mut self, source: &CopySource, options: CopyOptions) -> Result<(CopyTo, usize)> {
         let query = match source {
             CopySource::Table { table_name, columns } => {
                 let table = self.copied_table(table_name, "from")?;
@@ -138,16 +147,19 @@ impl Session {
         };
         let lsn = self.transaction()?.snapshot_lsn();
         let writer = if is_parquet {
-            let engine = self.context.server.engine.as_ref().ok_or_else(|| {
-                SqlError::unsupported("COPY with format \"parquet\" without the columnar engine")
-                    .with_hint("Start the server with --columnar-memory above 0.")
-            })?;
-            Writer::parquet(engine.parquet(&columns, lsn)?)
+            Writer::parquet(self.engine_for("COPY with format \"parquet\"")?.parquet(&columns, lsn)?)
         } else {
             Writer::lines(lines)
         };
-        self.copy_in = Some(CopyInProgress::Out(Box::new(CopyTo::new(running.into_parts(), writer))));
-        Ok(columns.len())
+        Ok((CopyTo::new(running.into_parts(), writer), columns.len()))
+    }
+
+    /// The columnar engine; without one, 0A000 for `feature`.
+    pub(super) fn engine_for(&self, feature: &str) -> Result<&dyn Engine> {
+        self.context.server.engine.as_deref().ok_or_else(|| {
+            SqlError::unsupported(format!("{feature} without the columnar engine"))
+                .with_hint("Start the server with --columnar-memory above 0.")
+        })
     }
 
     /// Prepares a statement of our own making.

@@ -25,6 +25,7 @@ mod current_of;
 mod cursor;
 mod deferred;
 mod do_block;
+mod export;
 mod first_password;
 mod foreign_keys;
 mod format;
@@ -113,7 +114,9 @@ impl Server {
             SqlError::new(SqlState::IO_ERROR, format!("cannot empty the temporary directory {shown}: {error}"))
         };
         for left_over in std::fs::read_dir(&temporary_directory).map_err(failed)? {
-            std::fs::remove_file(left_over.map_err(failed)?.path()).map_err(failed)?;
+            let path = left_over.map_err(failed)?.path();
+            let removed = if path.is_dir() { std::fs::remove_dir_all(path) } else { std::fs::remove_file(path) };
+            removed.map_err(failed)?;
         }
         let server = Self {
             catalogs: CatalogManager::open(store.clone())?,

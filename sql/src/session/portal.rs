@@ -53,6 +53,8 @@ pub(super) enum State {
     Cursor(Arc<Mutex<CursorRows>>),
     /// FETCH from one.
     Fetch(Box<Fetching>),
+    /// COPY TO a file or an object, about to write.
+    Export(Box<super::export::Export>),
     /// Rows of a utility statement.
     Rows { rows: VecDeque<Row>, tag: String, eval: Arc<EvalContext> },
     /// Ended; the tag it gave.
@@ -289,7 +291,7 @@ impl Session {
             return false;
         }
         match (&portal.state, &parsed.ast) {
-            (State::Running(_) | State::Cursor(_) | State::Fetch(_), _) => false,
+            (State::Running(_) | State::Cursor(_) | State::Fetch(_) | State::Export(_), _) => false,
             (State::Rows { .. } | State::Done, _) => true,
             (State::New, ast) if is_plannable(ast) => {
                 let bytes = parsed.text.len() + portal.parameters.iter().map(Datum::heap_bytes).sum::<usize>();
@@ -423,7 +425,11 @@ impl Session {
                         return Ok(fetched);
                     }
                     super::utility::Utility::Running(state) => {
-                        self.portals.get_mut(name).expect("still there").state = state;
+                        let portal = self.portals.get_mut(name).expect("still there");
+                        (portal.is_bulk, portal.state) = (matches!(state, State::Export(_)), state);
+                        if portal.is_bulk && sink.pauses_before_bulk() {
+                            return Ok(Fetched::Paused);
+                        }
                     }
                     super::utility::Utility::Rows { rows, tag } => {
                         let eval = self.context.eval_context();
@@ -513,6 +519,12 @@ impl Session {
         let columns = columns.as_deref().unwrap_or_default();
         match &mut portal.state {
             State::New => unreachable!("a new portal has been started"),
+            State::Export(export) => {
+                let tag = export.run()?;
+                portal.state = State::Done;
+                self.end_statement();
+                Ok(Fetched::Complete(tag))
+            }
             State::Done => {
                 // A query that has given its last row gives none.
                 if let Some(tag) = portal.prepared.tag().filter(|_| portal.columns.is_some()) {
@@ -654,7 +666,7 @@ impl Session {
             State::Cursor(rows) => !rows.lock().is_running(),
             State::Running(running) => !running.source.is_running(),
             State::New => true,
-            State::Fetch(_) | State::Rows { .. } | State::Done => false,
+            State::Fetch(_) | State::Export(_) | State::Rows { .. } | State::Done => false,
         });
     }
 

@@ -510,7 +510,7 @@ impl Session {
             None
         };
         let execution_us = (self.context.server.clock)() - started_us;
-        let lines = crate::planner::explain(&plan.planned.plan, &options, actuals.as_ref(), execution_us);
+        let lines = crate::planner::explain(&plan.planned, &options, actuals.as_ref(), execution_us);
         let rows = lines.into_iter().map(|line| vec![Datum::text(line)]).collect();
         Ok(Utility::Rows { rows, tag: "EXPLAIN".to_owned() })
     }

@@ -113,9 +113,10 @@ impl MemoryTransaction {
 }
 
 impl Transaction for MemoryTransaction {
-    fn has_written_to(&self, tree: TreeId) -> bool {
+    fn written_keys(&self, tree: TreeId) -> Result<Option<Vec<Bytes>>> {
         let state = self.state.lock();
-        state.layers.iter().chain([&state.statement]).any(|layer| layer.writes.contains_key(&tree))
+        let keys = state.layers.iter().filter_map(|layer| layer.writes.get(&tree)).flat_map(|writes| writes.keys());
+        Ok(Some(keys.map(|key| Bytes::copy_from_slice(key)).collect()))
     }
 
     fn snapshot_lsn(&self) -> Lsn {

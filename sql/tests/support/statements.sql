@@ -207,8 +207,11 @@ COPY (SELECT id, name FROM item) TO STDOUT WITH (FORMAT csv, HEADER);
 COPY item TO STDOUT WITH (FORMAT binary);
 COPY sale FROM STDIN;
 
-= COPY with a file or program on the server
-COPY item TO '/tmp/item';
+= COPY TO a file on the server
+COPY item TO '/dev/null';
+
+= COPY from a file or with a program on the server
+COPY item FROM '/tmp/item';
 
 = Writing through views
 UPDATE priced SET name = 'a' WHERE id = 1;

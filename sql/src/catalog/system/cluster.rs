@@ -109,7 +109,7 @@ system_views! { "pg_catalog"
     }
     12901 alluvium_columnar_tables = alluvium_columnar_tables {
         relid: OID, relname: NAME, columns: INT4, rows: INT8, bytes: INT8, lsn: PG_LSN, changed_rows: INT8, stored_lsn: PG_LSN,
-        loaded_bytes: INT8, refusal: TEXT
+        loaded_bytes: INT8, refusal: TEXT, memory_bytes: INT8
     }
     12902 alluvium_columnar_columns = alluvium_columnar_columns {
         relid: OID, relname: NAME, attnum: INT2, attname: NAME, bytes: INT8
@@ -374,7 +374,7 @@ fn alluvium_columnar_tables(context: &SystemContext<'_>, rows: &mut Rows) -> Res
             bytes: found.bytes as i64, lsn: found.lsn.map_or(Datum::Null, |lsn| Datum::PgLsn(lsn.0)),
             changed_rows: found.changed_rows as i64,
             stored_lsn: found.stored_lsn.map_or(Datum::Null, |lsn| Datum::PgLsn(lsn.0)),
-            loaded_bytes: found.loaded_bytes as i64, refusal: found.refusal);
+            loaded_bytes: found.loaded_bytes as i64, refusal: found.refusal, memory_bytes: found.memory_bytes as i64);
     }
     Ok(())
 }

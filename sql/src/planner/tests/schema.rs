@@ -86,7 +86,7 @@ impl Database {
             format: ExplainFormat::Text,
         };
         match self.plan(text) {
-            Ok(planned) => explain(&planned.plan, &options, None, 0).join("\n"),
+            Ok(planned) => explain(&planned, &options, None, 0).join("\n"),
             Err(error) => {
                 let fields = error.fields();
                 let position = fields.position.map_or(String::new(), |position| format!(" @{position}"));

@@ -1,0 +1,85 @@
+//! Background work on the copies that are in use: patching, compaction and storing.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use sql::error::Result;
+use tokio::time::Instant;
+
+use super::{Busy, TableSource, Tables};
+use crate::changed::Version;
+
+/// How often copies are brought up to date while no query asks for them.
+pub(crate) const UPKEEP_EVERY: Duration = Duration::from_secs(1);
+/// A copy that no query reads is brought up to date less and less often, and after a pause of so many rounds no more.
+const LONGEST_PAUSE_ROUNDS: u32 = 128;
+/// Bringing copies up to date takes one part of the time of one thread in so many.
+const REST: u32 = 10;
+/// Rounds of rest at most: storing a large table once must not stop the upkeep for minutes.
+const LONGEST_REST_ROUNDS: u64 = 30;
+
+impl Tables {
+    /// Brings the copies up to date that queries have used of late. The keys of changed rows would else fill the memory that is meant
+    /// for them, and the next query would have to look all of them up.
+    pub(crate) fn upkeep(&self) {
+        if self.cache.take_loss() {
+            tracing::warn!("columns on local disk are unreadable: all copies of tables will be built again");
+            self.known.lock().tables.values_mut().for_each(|known| (known.newest, known.older) = (None, None));
+        }
+        let Some(due) = self.due() else { return };
+        let began = Instant::now();
+        for source in due {
+            let tree = source.table.tree;
+            if !self.begin_work(tree) {
+                continue;
+            }
+            let _busy = Busy(self, tree);
+            // Where it cannot be found out what has changed, the whole table is read.
+            let renewed = self.renew(&source).or_else(|_| self.read(&source, &[], Arc::default()).map(drop));
+            if let Err(error) = renewed {
+                tracing::debug!(table = source.table.name, %error, "the columns of a table are not up to date");
+            } else if let Err(error) = self.store(&source) {
+                tracing::warn!(table = source.table.name, %error, "the columns of a table are not stored");
+            }
+            if let Some(known) = self.known.lock().tables.get_mut(&tree) {
+                known.older.take_if(|_| known.pause_rounds > 1);
+                (known.waited_rounds, known.pause_rounds) = (0, (2 * known.pause_rounds).max(1));
+            }
+        }
+        self.known.lock().rest_rounds = (began.elapsed() * REST).as_secs().min(LONGEST_REST_ROUNDS) as u32;
+    }
+
+    /// The tables of this round; none in a round of rest.
+    fn due(&self) -> Option<Vec<TableSource>> {
+        let mut known = self.known.lock();
+        if known.rest_rounds > 0 {
+            known.rest_rounds -= 1;
+            return None;
+        }
+        let tables = known.tables.values_mut().filter(|known| known.newest.is_some() && !known.is_busy);
+        let due = tables.filter_map(|known| {
+            known.waited_rounds = known.waited_rounds.saturating_add(1);
+            let is_due = known.pause_rounds <= LONGEST_PAUSE_ROUNDS && known.waited_rounds >= known.pause_rounds;
+            known.source.clone().filter(|_| is_due)
+        });
+        Some(due.collect())
+    }
+
+    /// Brings a table's copy to the newest snapshot, and compacts it.
+    fn renew(&self, source: &TableSource) -> Result<()> {
+        let table = &source.table;
+        let Some(before) = self.newest(table.tree).filter(|newest| newest.copy.layout.has(table, &[])) else {
+            return Ok(());
+        };
+        let moved = source.at_newest(Arc::default(), |transaction, store| before.moved((transaction, table), store))?;
+        self.keep(table.tree, &before, &moved);
+        if moved.copy.changed_rows() > 0 {
+            self.install(source, Version { copy: Arc::new(moved.copy.compacted()?), ..moved }, Some(&before));
+        }
+        // Queries that begin now start from the new version, those that have just begun from the one before.
+        if let Some(changed_keys) = source.store.upgrade().as_ref().and_then(|store| store.changed_keys()) {
+            changed_keys.forget(table.tree, before.at);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,141 @@
+//! The engine under sessions, on a store in memory. The row engine is the oracle.
+
+use std::path::Path;
+
+use sql::error::Result;
+use sql::functions::EvalContext;
+use sql::session::{ConnectionRequest, Fetched, Format, RowSink, Server, Session};
+use sql::testing::MemoryStore;
+use sql::types::{Datum, text};
+
+use super::*;
+
+/// Bytes that no test uses up.
+pub(crate) const MUCH: usize = 1 << 30;
+/// `t` has three segments.
+pub(crate) const TABLES: &str = "CREATE TABLE t (id int PRIMARY KEY, kind text, amount numeric(12, 2), day date);
+    INSERT INTO t SELECT g, 'kind ' || g % 7, g % 1000 / 100.0, '2020-01-01'::date + g % 900 FROM generate_series(1, 12000) g;
+    CREATE TABLE of_kind (kind text PRIMARY KEY, name varchar(20));
+    INSERT INTO of_kind SELECT 'kind ' || g, 'name ' || g % 3 FROM generate_series(0, 5) g;
+    ANALYZE t; ANALYZE of_kind";
+
+/// Rows as text.
+#[derive(Default)]
+struct Lines(Vec<String>);
+
+impl RowSink for Lines {
+    fn row(&mut self, row: &[Datum], columns: &[OutputColumn], _: &[Format], eval: &EvalContext) -> Result<bool> {
+        let values = row.iter().zip(columns).map(|(value, column)| match value {
+            Datum::Null => Ok("NULL".to_owned()),
+            value => text::to_string(value, column.data_type, eval),
+        });
+        self.0.push(values.collect::<Result<Vec<_>>>()?.join("|"));
+        Ok(true)
+    }
+}
+
+/// The rows of all statements, sorted.
+fn try_run(session: &mut Session, statements: &str) -> Result<Vec<String>> {
+    let mut lines = Lines::default();
+    let mut all = || -> Result<()> {
+        for statement in session.parse_script(statements)? {
+            session.run_statement(statement)?;
+            assert!(matches!(session.fetch_simple(&mut lines)?, Fetched::Complete(_)));
+            session.end_statement_group()?;
+        }
+        Ok(())
+    };
+    all().inspect_err(|_| session.statement_failed())?;
+    lines.0.sort();
+    Ok(lines.0)
+}
+
+pub(crate) fn run(session: &mut Session, statements: &str) -> Vec<String> {
+    try_run(session, statements).unwrap_or_else(|error| panic!("{error}: {statements}"))
+}
+
+/// A server with so much memory for columns, and for hash tables.
+pub(crate) fn server_with(
+    store: &Arc<MemoryStore>,
+    directory: &Path,
+    (memory_bytes, hash_bytes): (usize, usize),
+    peers: Option<Arc<dyn Peers>>,
+) -> Arc<Server> {
+    let directory = tempfile::tempdir_in(directory).expect("a directory").keep();
+    let server =
+        Server::open(store.clone(), directory.clone(), Arc::new(|| 0)).expect("it opens").with_hash_memory(hash_bytes);
+    let limits = Limits { memory_bytes, disk_bytes: MUCH, directory, hash_memory: server.hash_memory.clone() };
+    Arc::new(server.with_engine(Arc::new(Columnar::new(limits, None, peers).expect("an engine"))))
+}
+
+pub(crate) fn connect(server: &Arc<Server>) -> Session {
+    let (user, database) = ("postgres".to_owned(), "postgres".to_owned());
+    server.connect(ConnectionRequest { user, database, ..ConnectionRequest::default() }).expect("a session")
+}
+
+/// Checks that both engines give the same rows or the same SQLSTATE. Answers EXPLAIN ANALYZE with columns, unless the query fails.
+fn check(session: &mut Session, query: &str) -> String {
+    let [by_rows, by_columns] = ["off", "force"].map(|setting| {
+        try_run(session, &format!("SET alluvium.columnar = {setting}; {query}")).map_err(|error| error.state())
+    });
+    assert_eq!(by_rows, by_columns, "{query}");
+    try_run(session, &format!("EXPLAIN ANALYZE {query}")).unwrap_or_default().join("\n")
+}
+
+#[test]
+fn the_queries_of_the_sql_scripts_give_the_same_by_columns() {
+    let (directory, mut by_columns) = (tempfile::tempdir().unwrap(), 0);
+    let tests = Path::new(env!("CARGO_MANIFEST_DIR")).join("../sql/tests");
+    for script in ["golden", "sessions"].into_iter().flat_map(|folder| tests.join(folder).read_dir().unwrap()) {
+        let session = &mut connect(&server_with(&Arc::default(), directory.path(), (MUCH, MUCH), None));
+        for block in std::fs::read_to_string(script.unwrap().path()).unwrap().split("\n\n") {
+            let lines = block.lines().filter(|line| !line.starts_with('#')).take_while(|line| *line != "----");
+            let statement = lines.collect::<Vec<_>>().join("\n");
+            let is_query = ["select", "with"].iter().any(|word| statement.to_lowercase().starts_with(word));
+            let explain = format!("SET alluvium.columnar = force; EXPLAIN {statement}");
+            if is_query && try_run(session, &explain).is_ok_and(|plan| plan.concat().contains("Custom Scan")) {
+                by_columns += usize::from(check(session, &statement).contains("segments"));
+            } else {
+                // The scripts have statements that are meant to fail.
+                let _ = try_run(session, &statement);
+            }
+        }
+    }
+    println!("{by_columns} queries ran by columns");
+    assert!(by_columns > 50, "{by_columns}");
+}
+
+#[test]
+fn columns_and_groups_beyond_memory_go_to_disk() {
+    let directory = tempfile::tempdir().unwrap();
+    let server = server_with(&Arc::default(), directory.path(), (20_000, 8 << 20), None);
+    let session = &mut connect(&server);
+    run(session, TABLES);
+    let groups = "SELECT count(*), sum(s), max(n) FROM (SELECT sum(a.amount) AS s, count(*) AS n FROM t a JOIN t b ON a.day = b.day
+        GROUP BY a.id * 100000 + b.id, a.kind) AS pairs";
+    let explained = check(session, groups);
+    assert!(explained.contains("bytes spilled"), "{explained}");
+    let table = &server.columnar_tables()[0];
+    assert!(table.memory_bytes <= 20_000 && table.bytes > 4 * 20_000, "{table:?}");
+}
+
+#[test]
+fn explain_says_what_stays_with_the_row_engine_and_other_queries_go_on() {
+    let directory = tempfile::tempdir().unwrap();
+    let session = &mut connect(&server_with(&Arc::default(), directory.path(), (MUCH, MUCH), None));
+    run(
+        session,
+        "CREATE TABLE odd (id int, tag uuid, day date, note text); INSERT INTO odd VALUES (1, NULL, 'infinity', 'a')",
+    );
+    for (query, expected) in [
+        ("SELECT count(tag) FROM odd", "left to the row engine: column tag is of a type that only rows have"),
+        ("SELECT count(*) FROM odd WHERE random() < 2", "volatile function"),
+        ("SELECT max(day) FROM odd", "column day holds values that only rows can hold"),
+        ("SELECT max(note) FROM odd", "odd: 1 segments"),
+    ] {
+        let explained = check(session, query);
+        assert!(explained.contains(expected), "{explained}");
+    }
+    run(session, "ALTER TABLE odd DROP note; INSERT INTO odd VALUES (2)");
+    assert!(check(session, "SELECT sum(id) FROM odd").contains("odd: 1 segments"));
+}
