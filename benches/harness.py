@@ -14,6 +14,8 @@ import urllib.request
 
 TICKS = os.sysconf("SC_CLK_TCK")
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
+# Of Alluvium. PostgreSQL has the page cache of the whole machine besides its buffers.
+MEMORY = "8GiB"
 
 
 def free_port():
@@ -55,6 +57,12 @@ class Server:
     name = ""
     with_children = False
 
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.stop()
+
     def psql(self, sql):
         command = ["psql", "-X", "-A", "-t", "-v", "ON_ERROR_STOP=1", "-c", sql, self.url]
         return subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()
@@ -65,6 +73,18 @@ class Server:
 
     def cpu(self):
         return cpu_seconds(self.process.pid, self.with_children)
+
+    def peak_mib(self):
+        with open(f"/proc/{self.process.pid}/status") as status:
+            return int(re.search(r"VmHWM:\s*(\d+)", status.read()).group(1)) >> 10
+
+    def wait_until_idle(self):
+        """Waits for background work to end, ten minutes at most, so that its CPU is not counted for a query."""
+        for _ in range(200):
+            before = self.cpu()
+            time.sleep(3)
+            if self.cpu() - before < 0.15:
+                return
 
     def wait(self):
         for _ in range(300):
@@ -81,12 +101,11 @@ class Server:
 class Alluvium(Server):
     name = "alluvium"
 
-    def __init__(self, directory, binary):
+    def __init__(self, directory, binary, memory=MEMORY, options=()):
         port = free_port()
         self.url = f"postgresql://postgres@127.0.0.1:{port}/postgres"
         command = [binary, "dev", "--listen", f"127.0.0.1:{port}", "--admin-listen", "127.0.0.1:0"]
-        # PostgreSQL has the page cache of the whole machine besides its buffers.
-        command += ["--memory", "8GiB", "--data-dir", os.path.join(directory, "alluvium")]
+        command += ["--memory", memory, "--data-dir", os.path.join(directory, "alluvium"), *options]
         self.process = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         self.wait()
 
@@ -99,13 +118,14 @@ class PostgreSQL(Server):
         port = free_port()
         self.url = f"postgresql://postgres@127.0.0.1:{port}/postgres"
         data = os.path.join(directory, "postgres")
-        os.mkdir(data)
+        os.makedirs(data, exist_ok=True)
         identity = postgres_identity()
         if identity:
             os.chown(data, identity["user"], identity["group"])
             os.chmod(directory, 0o755)
         initialize = [f"{programs}/initdb", "-D", data, "-U", "postgres", "-A", "trust", "--no-sync"]
-        subprocess.run(initialize, check=True, capture_output=True, **identity)
+        if not os.listdir(data):
+            subprocess.run(initialize, check=True, capture_output=True, **identity)
         settings = {"port": port, "shared_buffers": "1GB", "listen_addresses": "127.0.0.1", "max_wal_size": "4GB"}
         settings |= {"unix_socket_directories": "", "fsync": "on", "autovacuum": "on"}
         command = [f"{programs}/postgres", "-D", data]

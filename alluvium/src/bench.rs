@@ -53,6 +53,9 @@ enum BenchCommand {
         /// How often each question is asked.
         #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
         rounds: u16,
+        /// Load the tables and ask nothing.
+        #[arg(long, conflicts_with_all = ["compare", "json", "html"])]
+        load_only: bool,
         #[command(flatten)]
         server: ServerArguments,
     },
@@ -122,6 +125,9 @@ async fn serve(command: BenchCommand) -> Result<(), String> {
     | BenchCommand::Tpcc { server, .. }
     | BenchCommand::Tpch { server, .. }
     | BenchCommand::Mixed { server, .. }) = &command;
+    if let BenchCommand::Tpch { scale, load_only: true, .. } = command {
+        return prepare_tpch(&connect(&server.url).await.map_err(told)?, scale).await;
+    }
     let other = match &server.compare {
         None => None,
         Some(url) if url.contains("://") => {
@@ -252,14 +258,19 @@ async fn drive<W: Workload>(workload: W, clients: u16, time: Duration, what: &st
     driver::run(Arc::new(workload), clients.into(), time, progress).await.map_err(told)
 }
 
-async fn questions(client: &Client, server: String, scale: f64, rounds: u16) -> Result<Report, String> {
+/// TPC-H's tables, loaded if they are not there.
+async fn prepare_tpch(client: &Client, scale: f64) -> Result<(), String> {
     if !is_there(client, "tpch.lineitem").await? {
         println!("loading {scale} GB");
         tpch::load(client, scale, |table| println!("  {table} is there")).await.map_err(told)?;
     }
     client.batch_execute("SET search_path = tpch").await.map_err(told)?;
     let found = client.query_one("SELECT count(*) FROM supplier", &[]).await.map_err(told)?;
-    same_size(found.get::<_, i64>(0) == (scale * 10_000.0) as i64)?;
+    same_size(found.get::<_, i64>(0) == (scale * 10_000.0) as i64)
+}
+
+async fn questions(client: &Client, server: String, scale: f64, rounds: u16) -> Result<Report, String> {
+    prepare_tpch(client, scale).await?;
     let queries = tpch::QUERIES.map(|(name, query)| (name.to_owned(), query));
     #[expect(clippy::disallowed_methods, reason = "measures a server")]
     let begun = std::time::Instant::now();
