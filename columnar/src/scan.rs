@@ -13,7 +13,8 @@ use datafusion_common::config::ConfigOptions;
 use datafusion_common::tree_node::TreeNodeRecursion;
 use datafusion_common::{DataFusionError, Result};
 use datafusion_execution::{SendableRecordBatchStream, TaskContext};
-use datafusion_physical_expr::expressions::LikeExpr;
+use datafusion_expr::Operator;
+use datafusion_physical_expr::expressions::{BinaryExpr, LikeExpr};
 use datafusion_physical_expr::utils::{collect_columns, reassign_expr_columns};
 use datafusion_physical_expr::{EquivalenceProperties, Partitioning};
 use datafusion_physical_expr_common::physical_expr::PhysicalExpr;
@@ -82,6 +83,8 @@ pub(crate) struct Input {
     columns: Vec<usize>,
     pieces: Vec<Piece>,
     filters: Vec<Filter>,
+    /// So many of them run before the filters of joins.
+    cheap_filters: usize,
     next: AtomicUsize,
     /// Segments without a row that could pass the filters.
     pub(crate) skipped: usize,
@@ -108,6 +111,22 @@ impl Filter {
             Some(nulls) => found.values() & nulls.inner(),
             None => found.values().clone(),
         })
+    }
+
+    /// Those of the `passing` rows that pass this filter, too.
+    fn narrow(
+        &self,
+        piece: &Piece,
+        passing: Option<BooleanBuffer>,
+        (from, length): (usize, usize),
+    ) -> Result<BooleanBuffer> {
+        // Comparing all packed numbers costs less than picking some.
+        if let Some(range) = &self.numbers
+            && let Some(found) = piece.column(self.columns[0])?.within(Rows { from, length, passing: None }, range)
+        {
+            return Ok(both(passing, found));
+        }
+        narrowed(passing, (from, length), |rows| self.passing(piece, rows))
     }
 
     /// Which of these rows pass.
@@ -151,6 +170,7 @@ impl Input {
             }
         }
         Ok(Input {
+            cheap_filters: filters.partition_point(|filter| cost(filter) == 0),
             filters: filters.into_iter().map(|filter| Filter::new(filter, schema)).collect::<Result<_>>()?,
             columns: (0..kept).collect(),
             schema: Arc::new(schema.project(&(0..kept).collect::<Vec<_>>())?),
@@ -170,34 +190,25 @@ impl Input {
         let length = BATCH_ROWS.min(piece.rows - from);
         let mut passing = piece.live.as_ref().map(|rows| rows.slice(from, length));
         let count = |passing: &Option<BooleanBuffer>| passing.as_ref().map_or(length, BooleanBuffer::count_set_bits);
-        for filter in &self.filters {
-            // Comparing all packed numbers costs less than picking some.
-            let packed = match &filter.numbers {
-                Some(range) => piece.column(filter.columns[0])?.within(Rows { from, length, passing: None }, range),
-                None => None,
-            };
-            passing = Some(match packed {
-                Some(found) => both(passing, found),
-                None => narrowed(passing, (from, length), |rows| filter.passing(piece, rows))?,
-            });
-            if count(&passing) == 0 {
-                return Ok(RecordBatch::new_empty(self.schema.clone()));
-            }
+        let (cheap, costly) = self.filters.split_at(self.cheap_filters);
+        for filter in cheap {
+            passing = Some(filter.narrow(piece, passing, (from, length))?);
         }
         for filter in of_joins {
             let Some(keys) = filter.keys() else { continue };
-            let column = piece.column(filter.column)?;
             let before = count(&passing);
             let test = |rows: Rows<'_>| {
-                let found = column.numbers_passing(rows, |key| keys.may_have(key));
+                let found = piece.column(filter.column)?.numbers_passing(rows, |key| keys.may_have(key));
                 Ok(found.unwrap_or_else(|| BooleanBuffer::new_set(rows.count())))
             };
             passing = Some(narrowed(passing, (from, length), test)?);
-            let after = count(&passing);
-            filter.judge(before, after);
-            if after == 0 {
-                return Ok(RecordBatch::new_empty(self.schema.clone()));
-            }
+            filter.judge(before, count(&passing));
+        }
+        for filter in costly {
+            passing = Some(filter.narrow(piece, passing, (from, length))?);
+        }
+        if count(&passing) == 0 {
+            return Ok(RecordBatch::new_empty(self.schema.clone()));
         }
         piece.read(&self.columns, &self.schema, Rows { from, length, passing: passing.as_ref() })
     }
@@ -210,6 +221,7 @@ fn narrowed(
     filter: impl FnOnce(Rows<'_>) -> Result<BooleanBuffer>,
 ) -> Result<BooleanBuffer> {
     Ok(match passing {
+        Some(none) if none.count_set_bits() == 0 => none,
         Some(few) if few.count_set_bits() <= length / READ_ALONE_FROM => {
             let found = filter(Rows { from, length, passing: Some(&few) })?;
             among(&few, &found)
@@ -229,10 +241,11 @@ fn among(rows: &BooleanBuffer, passing: &BooleanBuffer) -> BooleanBuffer {
     bits(&found)
 }
 
-/// What is left to the row engine and patterns come last: others leave them fewer rows.
+/// Disjunctions, patterns and what is left to the row engine come last: others leave them fewer rows.
 fn cost(filter: &Arc<dyn PhysicalExpr>) -> u32 {
     let is_of_rows = filter.downcast_ref::<RowFunction>().is_some();
-    let here = if is_of_rows { 2 } else { u32::from(filter.downcast_ref::<LikeExpr>().is_some()) };
+    let is_or = filter.downcast_ref::<BinaryExpr>().is_some_and(|binary| *binary.op() == Operator::Or);
+    let here = if is_of_rows { 2 } else { u32::from(is_or || filter.downcast_ref::<LikeExpr>().is_some()) };
     filter.children().into_iter().map(cost).fold(here, u32::max)
 }
 
