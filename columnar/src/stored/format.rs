@@ -9,6 +9,7 @@ use std::io::Cursor;
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, BinaryArray, RecordBatch, RecordBatchOptions, UInt64Array};
+use arrow::compute::take;
 use arrow::datatypes::{DataType, Field, Schema, UInt64Type};
 use arrow::error::ArrowError;
 use arrow::ipc::CompressionType;
@@ -151,16 +152,25 @@ pub(super) fn write_segment(writer: &mut Writer, segment: &Segment) -> Result<()
 
 /// Reads a segment into the cache.
 pub(super) fn read_segment(reader: &mut Reader, layout: &Layout) -> Result<Arc<Segment>, FormatError> {
-    let (rows, bounds) = (reader.batch()?, reader.batch()?);
+    let (rows, bounds) = (unshared(&reader.batch()?)?, unshared(&reader.batch()?)?);
     let keys = rows.columns().first().and_then(|keys| keys.as_binary_opt::<i32>()).ok_or(FormatError::Damaged)?;
     let has_types = bounds.columns().iter().map(|bounds| bounds.data_type()).eq(&layout.types);
     if rows.num_columns() != layout.types.len() + 1 || !has_types || keys.is_empty() {
         return Err(FormatError::Damaged);
     }
     let columns = layout.types.iter().zip(1..).map(|(of, at)| column(&rows, at, of)).collect::<Result<_, _>>()?;
-    // Uncompressed offsets would keep the whole object in memory.
-    let keys = BinaryArray::from_iter_values((0..keys.len()).map(|row| keys.value(row)));
-    Ok(Segment::new(&layout.cache, keys, columns, bounds.columns().to_vec())?)
+    Ok(Segment::new(&layout.cache, keys.clone(), columns, bounds.columns().to_vec())?)
+}
+
+/// A batch whose arrays own their buffers. A buffer that was stored uncompressed is a slice of the whole object, and would keep it in memory.
+fn unshared(batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
+    let rows = UInt64Array::from_iter_values(0..batch.num_rows() as u64);
+    let arrays = batch.columns().iter().map(|array| {
+        let copy = take(array, &rows, None)?;
+        Ok(copy.as_string_view_opt().map(|texts| Arc::new(texts.gc()) as ArrayRef).unwrap_or(copy))
+    });
+    let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
+    RecordBatch::try_new_with_options(batch.schema(), arrays.collect::<Result<_, ArrowError>>()?, &options)
 }
 
 fn column(batch: &RecordBatch, at: usize, of: &DataType) -> Result<Column, FormatError> {
