@@ -51,6 +51,7 @@ async fn parquet_files_hold_what_the_query_gives() {
     assert!(rows(&copy(&client, "COPY nothing TO STDOUT (FORMAT parquet)").await).is_empty());
 
     let refused = [
+        ("COPY (SELECT) TO STDOUT (FORMAT parquet)", "0A000"),
         ("COPY nothing FROM STDIN (FORMAT parquet)", "0A000"),
         ("COPY nothing TO STDOUT (FORMAT parquet, HEADER)", "0A000"),
         ("COPY nothing TO STDOUT (FORMAT parquet, DELIMITER ',')", "42601"),

@@ -50,6 +50,9 @@ pub(crate) struct File {
 
 impl File {
     pub(crate) fn new(columns: &[OutputColumn], lsn: Lsn) -> Result<File> {
+        if columns.is_empty() {
+            return Err(SqlError::unsupported("a Parquet file without columns"));
+        }
         let types: Vec<_> = columns.iter().map(|column| column.data_type.beneath()).collect();
         let fields = columns.iter().zip(&types).map(|(column, of)| Field::new(&column.name, type_in_file(*of), true));
         let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
@@ -115,7 +118,7 @@ fn failed(error: ParquetError) -> SqlError {
 fn unfit(column: &str) -> SqlError {
     let message = format!("column \"{column}\" holds a value that has no place in a Parquet file");
     SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message)
-        .with_detail("Infinite dates and times, NaN in decimals, and arrays of several dimensions have none.")
+        .with_detail("Infinite dates and times or those beyond the year 250,000, NaN in decimals, and arrays of several dimensions have none.")
         .with_hint("Cast the column to text.")
 }
 

@@ -41,7 +41,7 @@ pub trait ExportFile: Send {
     /// Appends bytes.
     fn write(&mut self, bytes: &[u8]) -> Result<()>;
 
-    /// Makes it complete and durable; called once.
+    /// Makes it complete; called once.
     fn finish(&mut self) -> Result<()>;
 }
 

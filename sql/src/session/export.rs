@@ -73,11 +73,8 @@ impl ExportFile for File {
     }
 
     fn finish(&mut self) -> Result<()> {
-        match self.sync_all() {
-            // Pipes and devices cannot be synced.
-            Err(error) if error.kind() != ErrorKind::InvalidInput => Err(failed("could not sync COPY file", &error)),
-            _ => Ok(()),
-        }
+        // As in PostgreSQL, the file is not synced.
+        Ok(())
     }
 }
 
