@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use arrow::array::{ArrayRef, AsArray, Int32Array, RecordBatch, StringViewArray};
 use arrow::compute::{DatePart, date_part};
-use arrow::datatypes::{DataType, Schema};
+use arrow::datatypes::{DataType, Int32Type, Schema};
 use datafusion_common::Result;
 use datafusion_expr::ColumnarValue;
 use datafusion_physical_expr_common::physical_expr::PhysicalExpr;
@@ -75,7 +75,11 @@ impl Kind {
                 let code = |text: &str| text.chars().next().map_or(0, |first| first as i32);
                 Arc::new(values.as_string_view().iter().map(|text| text.map(code)).collect::<Int32Array>())
             }
-            Kind::Year => date_part(values, DatePart::Year)?,
+            Kind::Year => {
+                // Postgres has no year 0: 1 BC is -1.
+                let years = date_part(values, DatePart::Year)?;
+                Arc::new(years.as_primitive::<Int32Type>().unary::<_, Int32Type>(|year| year - i32::from(year <= 0)))
+            }
             Kind::Month => date_part(values, DatePart::Month)?,
             Kind::Day => date_part(values, DatePart::Day)?,
             Kind::Hour => date_part(values, DatePart::Hour)?,

@@ -139,3 +139,45 @@ fn explain_says_what_stays_with_the_row_engine_and_other_queries_go_on() {
     run(session, "ALTER TABLE odd DROP note; INSERT INTO odd VALUES (2)");
     assert!(check(session, "SELECT sum(id) FROM odd").contains("odd: 1 segments"));
 }
+
+#[test]
+fn casts_fields_and_patterns_mean_the_same_at_their_edges() {
+    let directory = tempfile::tempdir().unwrap();
+    let session = &mut connect(&server_with(&Arc::default(), directory.path(), (MUCH, MUCH), None));
+    run(
+        session,
+        "CREATE DOMAIN positive AS bigint CHECK (VALUE > 0); CREATE DOMAIN short AS text CHECK (length(VALUE) < 2)",
+    );
+    let casts =
+        &["x::numeric(10, 2)", "x::numeric(10, -1)", "x::numeric(3, 1)", "x::numeric", "x::positive::int8", "x::int2"]
+            [..];
+    let fields = &[
+        "extract(year FROM x)",
+        "extract(day FROM x)",
+        "extract(year FROM x)::numeric(8, 2)",
+        "x::timestamp(0)",
+        "x::timestamp",
+    ][..];
+    let days = &["0001-01-01", "0001-01-01 BC", "4713-01-01 BC", "250000-01-01", "290000-01-01"][..];
+    for (of, values, expressions) in [
+        ("int", &["-15", "2147483647"][..], casts),
+        ("numeric(9, 3)", &["-15.555", "123456"], casts),
+        ("date", days, fields),
+        ("timestamp", days, fields),
+        (
+            "text",
+            &["a\\", "a%", "a\nb"],
+            &[r"x LIKE '%\'", r"x LIKE '\a\%'", "x LIKE 'a_b'", "x::varchar(1)", "x::short::text"],
+        ),
+    ] {
+        for value in values {
+            run(
+                session,
+                &format!("DROP TABLE IF EXISTS e; CREATE TABLE e (x {of}); INSERT INTO e VALUES ('{value}'), (NULL)"),
+            );
+            for expression in expressions {
+                check(session, &format!("SELECT {expression}, count(*) FROM e GROUP BY 1"));
+            }
+        }
+    }
+}

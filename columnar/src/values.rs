@@ -16,6 +16,8 @@ use sql::types::{BaseType, Datum, Numeric};
 /// 2000-01-01, from which Postgres counts, in days and microseconds from 1970-01-01, from which Arrow does.
 const EPOCH_DAYS: i32 = 10_957;
 const EPOCH_US: i64 = 946_684_800_000_000;
+/// Dates and times lie within so many days from 2000, some 250,000 years. Arrow's calendar ends soon after, and gives NULL beyond.
+const MOST_DAYS: u32 = 91_000_000;
 /// Most digits of a column of type numeric: products and sums of them fit in 128 bits, or are found not to.
 const MAX_PRECISION: i32 = 18;
 
@@ -131,11 +133,11 @@ impl Builder {
 }
 
 fn date(days: i32) -> Option<i32> {
-    (days != i32::MIN && days != i32::MAX).then(|| days.checked_add(EPOCH_DAYS))?
+    (days.unsigned_abs() <= MOST_DAYS).then(|| days + EPOCH_DAYS)
 }
 
 fn time(us: i64) -> Option<i64> {
-    (us != i64::MIN && us != i64::MAX).then(|| us.checked_add(EPOCH_US))?
+    (us.unsigned_abs() <= u64::from(MOST_DAYS) * 86_400_000_000).then(|| us + EPOCH_US)
 }
 
 /// A constant; none where it has no place in Arrow.

@@ -218,16 +218,20 @@ impl Translator<'_> {
     }
 
     fn cast(&self, expr: &Expr, to: sql::types::DataType, outputs: &[Output], schema: &SchemaRef) -> Result<Physical> {
+        // Lengths, precisions and domains round or check the value.
+        if to.modifier != -1 || to.custom != 0 || to.array {
+            return Err(refused("a conversion that only the row engine has"));
+        }
         let value = self.expr(expr, outputs, schema)?;
         let from = type_of(&value, schema)?;
         let changed = match (to.base, &from) {
             (BaseType::Numeric, DataType::Int16) => DataType::Decimal128(5, 0),
             (BaseType::Numeric, DataType::Int32) => DataType::Decimal128(10, 0),
             (BaseType::Numeric, DataType::Int64) => DataType::Decimal128(19, 0),
-            (BaseType::Numeric, DataType::Decimal128(..)) if to.modifier == -1 => from.clone(),
+            (BaseType::Numeric, DataType::Decimal128(..)) => from.clone(),
             (BaseType::Int4, DataType::Int16) => DataType::Int32,
             (BaseType::Int8, DataType::Int16 | DataType::Int32) => DataType::Int64,
-            (BaseType::Text | BaseType::Varchar, DataType::Utf8View) if to.modifier == -1 => from.clone(),
+            (BaseType::Text | BaseType::Varchar, DataType::Utf8View) => from.clone(),
             (BaseType::Timestamp, DataType::Date32) => DataType::Timestamp(TimeUnit::Microsecond, None),
             _ => return Err(refused("a conversion that only the row engine has")),
         };
@@ -313,7 +317,10 @@ impl Translator<'_> {
         };
         let call = |kind: Kind| Ok(Arc::new(Function { kind, argument: values[0].clone() }) as Physical);
         match (name, args) {
-            ("~~" | "!~~", [_, Expr::Literal { .. }]) if is_text(0) => {
+            // Arrow accepts a pattern that ends in its escape character.
+            ("~~" | "!~~", [_, Expr::Literal { value: Datum::Text(pattern), .. }])
+                if is_text(0) && !pattern.ends_with('\\') =>
+            {
                 like(name == "!~~", false, values[0].clone(), values[1].clone(), schema).map_err(untranslated)
             }
             ("substring" | "substr", [_, _, _]) if is_text(0) => match (whole(1), whole(2)) {
