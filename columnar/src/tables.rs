@@ -31,6 +31,8 @@ pub(crate) use upkeep::UPKEEP_EVERY;
 
 /// Columns that could not be read are tried again after this time: the rows or the room may have changed.
 const RETRY_AFTER: Duration = Duration::from_secs(300);
+/// Failures that are remembered for each table.
+const MOST_FAILURES: usize = 32;
 /// A query waits until a table of so many rows has been read: that takes less than to run it without.
 const QUICK_ROWS: f64 = 100_000.0;
 /// Characters of texts that are taken for small.
@@ -81,7 +83,8 @@ struct KnownTable {
     wanted: BTreeSet<usize>,
     /// A thread reads it, or brings it up to date.
     is_busy: bool,
-    failure: Option<Failure>,
+    /// Oldest first.
+    failures: Vec<Failure>,
     /// Reading columns ahead has failed: only those that queries ask for are read.
     has_odd_columns: bool,
     used: u64,
@@ -97,12 +100,18 @@ struct KnownTable {
     loaded_bytes: usize,
 }
 
-/// The last attempt to read a table has failed.
+/// A failed attempt to read a table.
 struct Failure {
     /// The columns that were to be added to the copy. Queries that need all of them are refused.
     columns: BTreeSet<usize>,
     reason: String,
     at: Instant,
+}
+
+impl Failure {
+    fn is_within(&self, columns: &[usize]) -> bool {
+        self.columns.iter().all(|column| columns.contains(column))
+    }
 }
 
 /// What reads a table while no statement does.
@@ -199,9 +208,10 @@ impl Tables {
         let known = known.tables.entry(source.table.tree).or_default();
         (known.used, known.pause_rounds, known.source) = (used, 0, Some(source.clone()));
         let found = known.newest.clone().filter(|newest| newest.copy.layout.has(&source.table, columns));
-        if let Some(failure) = known.failure.as_ref().filter(|_| found.is_none() && !waits)
-            && failure.at.elapsed() < RETRY_AFTER
-            && failure.columns.iter().all(|column| columns.contains(column))
+        known.failures.retain(|failure| failure.at.elapsed() < RETRY_AFTER);
+        if found.is_none()
+            && !waits
+            && let Some(failure) = known.failures.iter().find(|failure| failure.is_within(columns))
         {
             return Err(refused(failure.reason.clone()));
         }
@@ -280,7 +290,7 @@ impl Tables {
                 changed_rows: copy.map_or(0, TableCopy::changed_rows),
                 stored_lsn: known.stored.as_ref().map(|stored| stored.at),
                 loaded_bytes: known.loaded_bytes,
-                refusal: known.failure.as_ref().map(|failure| failure.reason.clone()),
+                refusal: known.failures.last().map(|failure| failure.reason.clone()),
             })
         });
         tables.collect()
@@ -344,9 +354,7 @@ impl Tables {
         let place = known.tables.entry(source.table.tree).or_default();
         match (derived_from, &place.newest) {
             (None, _) => {
-                place
-                    .failure
-                    .take_if(|failure| failure.columns.iter().all(|at| version.copy.layout.columns.contains(at)));
+                place.failures.retain(|failure| !failure.is_within(&version.copy.layout.columns));
                 (place.older, place.source) = (None, Some(source.clone()));
             }
             (Some(from), Some(newest)) if Arc::ptr_eq(&from.copy.layout, &newest.copy.layout) => {}
@@ -403,7 +411,10 @@ impl KnownTable {
             (columns, self.newest) = (tried, None);
         }
         self.wanted = &self.wanted - &columns;
-        self.failure = Some(Failure { columns, reason: error.to_string(), at: Instant::now() });
+        if self.failures.len() == MOST_FAILURES {
+            self.failures.remove(0);
+        }
+        self.failures.push(Failure { columns, reason: error.to_string(), at: Instant::now() });
     }
 }
 
