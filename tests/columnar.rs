@@ -227,8 +227,9 @@ async fn cancelled_queries_stop() {
     client.batch_execute(TABLE).await.expect("a table");
     both(&client, QUERY).await;
     let endless = "SET statement_timeout = 200; SELECT count(*) FROM t a JOIN t b USING (kind) JOIN t c USING (kind) JOIN t d USING (kind)";
+    let without_rows = "SET statement_timeout = 500; SELECT count(*) FROM t a, t b WHERE md5((a.id + b.id)::text) = ''";
     let all = async {
-        for _ in 0..4 {
+        for endless in [endless, without_rows].repeat(3) {
             let error = client.batch_execute(endless).await.expect_err("a timeout");
             assert_eq!(error.code().map(|code| code.code()), Some("57014"));
         }

@@ -50,6 +50,7 @@ mod row_function;
 mod scan;
 mod segment;
 mod shares;
+mod stoppable;
 mod stored;
 mod tables;
 #[cfg(test)]

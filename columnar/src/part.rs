@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::fmt;
 use std::panic::AssertUnwindSafe;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::Thread;
@@ -189,7 +190,7 @@ impl ColumnarPart {
         let interrupt = context.transaction.interrupt();
         // The turn ends before rows go out: neither a slow client nor the statement's next part may wait with it.
         let turn = wait(&workers.handle(), interrupt, workers.admission.turn())?;
-        let mut batches = Batches::start(operators.clone(), workers, interrupt);
+        let mut batches = Batches::start(operators.clone(), translator.has_ended, workers, interrupt);
         let held = batches.hold();
         drop(turn);
         if let (Err(error), Some(_)) = (&held, &translator.divided) {
@@ -241,17 +242,20 @@ pub(crate) struct Batches {
     interrupt: Arc<Interrupt>,
     batches: mpsc::Receiver<std::result::Result<RecordBatch, DataFusionError>>,
     task: AbortHandle,
+    has_ended: Arc<AtomicBool>,
 }
 
 impl Drop for Batches {
     fn drop(&mut self) {
         self.task.abort();
+        self.has_ended.store(true, Ordering::Relaxed);
     }
 }
 
 impl Batches {
     pub(crate) fn start(
         operators: Arc<dyn ExecutionPlan>,
+        has_ended: Arc<AtomicBool>,
         workers: &Arc<Workers>,
         interrupt: &Arc<Interrupt>,
     ) -> Batches {
@@ -271,7 +275,13 @@ impl Batches {
                 let _ = sender.send(Err(error)).await;
             }
         });
-        Batches { workers: workers.clone(), interrupt: interrupt.clone(), batches, task: task.abort_handle() }
+        Batches {
+            workers: workers.clone(),
+            interrupt: interrupt.clone(),
+            batches,
+            task: task.abort_handle(),
+            has_ended,
+        }
     }
 
     /// The next one; none at the end.

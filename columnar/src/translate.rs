@@ -8,6 +8,7 @@ mod join;
 use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use arrow::array::ArrayRef;
 use arrow::datatypes::{Field, Schema, SchemaRef};
@@ -63,6 +64,8 @@ pub(crate) struct Translator<'s> {
     pub(crate) reads: Vec<(Arc<Table>, Vec<usize>)>,
     /// The aggregate whose rows are not all read here.
     pub(crate) divided: Option<Divided>,
+    /// Stops the joins that were made, once it is set.
+    pub(crate) has_ended: Arc<AtomicBool>,
     /// What subqueries that depend on nothing have answered.
     answers: RefCell<HashMap<*const Plan, Datum>>,
 }
@@ -170,6 +173,7 @@ impl<'s> Translator<'s> {
             seen: Vec::new(),
             reads: Vec::new(),
             divided: None,
+            has_ended: Arc::default(),
             answers: RefCell::default(),
         }
     }

@@ -13,6 +13,7 @@ use sql::plan::{Expr, JoinKind, Node, Plan};
 
 use super::{Output, Piece, Translator, columns_of, gathered, untranslated};
 use crate::copy::refused;
+use crate::stoppable::Stoppable;
 
 impl Translator<'_> {
     pub(super) fn hash_join(&mut self, plan: &Plan, wanted: &BTreeSet<usize>) -> Result<Piece> {
@@ -132,6 +133,6 @@ impl Translator<'_> {
         }
         let schema = Arc::new(Schema::new(fields));
         let condition = self.expr(filter, &outputs, &schema)?;
-        Ok(JoinFilter::new(condition, indices, schema))
+        Ok(JoinFilter::new(Arc::new(Stoppable { condition, has_ended: self.has_ended.clone() }), indices, schema))
     }
 }
