@@ -19,6 +19,7 @@ const CRATES: &[&str] = &[
     "control",
     "workload",
     "alluvium",
+    "tests/features",
     "tests/history",
     "tests/sim",
 ];
@@ -202,6 +203,22 @@ fn no_crate_depends_on_one_above_it() {
         }
     }
     report("a crate imports only what stands below it", &offenders);
+}
+
+#[test]
+fn all_tests_build_with_the_same_features() {
+    let unified = &dependencies(&read("tests/features/Cargo.toml"))["dependencies"];
+    let is_ours = |name: &str| CRATES.iter().any(|path| path.trim_start_matches("tests/") == name);
+    let mut offenders = Vec::new();
+    for name in CRATES.iter().filter(|name| !["proto", "tests/features"].contains(name)) {
+        let all: BTreeSet<String> = dependencies(&read(&format!("{name}/Cargo.toml"))).into_values().flatten().collect();
+        if !all.is_empty() && !all.contains("features") {
+            offenders.push(format!("{name}: lacks the dev-dependency `features`"));
+        }
+        let missing = all.iter().filter(|dependency| !is_ours(dependency) && !unified.contains(*dependency));
+        offenders.extend(missing.map(|dependency| format!("{name}: {dependency} is not in tests/features/Cargo.toml")));
+    }
+    report("tests/features unifies the features of all dependencies", &offenders);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Ports for programs that must be told theirs, because others have to know it or it must stay over a restart.
 
-use std::net::TcpListener;
+use std::net::{TcpListener, UdpSocket};
 use std::ops::Range;
 use std::sync::atomic::{AtomicU16, Ordering};
 
@@ -23,14 +23,20 @@ pub async fn listen(port: u16) -> tokio::net::TcpListener {
     panic!("port {port} is taken");
 }
 
-/// A port that nobody listens on and that no other caller in this process gets.
+/// A free TCP port, reserved until this process ends.
+///
+/// Tests run in concurrent processes, and a port is unbound while its server restarts. The reservation is a UDP socket
+/// with the same port number.
 pub fn free_port() -> u16 {
     // Neighbouring processes begin far from each other.
     let begin = std::process::id().wrapping_mul(7919) % PORTS.len() as u32;
     for _ in PORTS {
         let step = NEXT.fetch_add(1, Ordering::Relaxed);
         let port = PORTS.start + (begin + u32::from(step)).rem_euclid(PORTS.len() as u32) as u16;
-        if TcpListener::bind(("127.0.0.1", port)).is_ok() {
+        if let Ok(reservation) = UdpSocket::bind(("127.0.0.1", port))
+            && TcpListener::bind(("127.0.0.1", port)).is_ok()
+        {
+            std::mem::forget(reservation);
             return port;
         }
     }
