@@ -12,6 +12,7 @@ use tokio::task::JoinSet;
 
 use crate::pageserver::PageServerArguments;
 use crate::status::Tiers;
+use crate::server_log::say;
 use crate::{admin, shell};
 
 /// What one rewrite takes at most, with what is on its way to the object store.
@@ -48,13 +49,13 @@ pub async fn serve(arguments: PageServerArguments) -> Result<(), String> {
     let tiers = Tiers::without_compute(log);
     admin::serve(admin_listener, metrics, tiers, None);
     let mut signals = shell::Signals::listen()?;
-    println!();
-    println!("  Alluvium compactor {} is ready.", env!("CARGO_PKG_VERSION"));
-    println!();
-    println!("    name   {name}");
-    println!("    jobs   {jobs}");
-    println!("    watch  http://{admin_address}/");
-    println!();
+    say!("");
+    say!("  Alluvium compactor {} is ready.", env!("CARGO_PKG_VERSION"));
+    say!("");
+    say!("    name   {name}");
+    say!("    jobs   {jobs}");
+    say!("    watch  http://{admin_address}/");
+    say!("");
 
     tokio::select! {
         signal = signals.next() => tracing::info!("{signal}: stopping"),

@@ -26,6 +26,7 @@ use crate::remote::ClusterArguments;
 use crate::shell::CLUSTER;
 use crate::status::{Served, Tiers};
 use crate::store::{S3Arguments, probe_key};
+use crate::server_log::say;
 use crate::{admin, load, shares, shell, size};
 
 /// Settings of `alluvium compute`.
@@ -254,10 +255,10 @@ async fn banner(mut node: watch::Receiver<Node>, address: SocketAddr, admin_addr
         NodeState::Primary => "compute is ready.",
         _ => "replica is ready.",
     };
-    println!();
-    println!("  Alluvium {} {is_ready}", env!("CARGO_PKG_VERSION"));
-    println!();
-    println!("    psql   postgresql://postgres@{address}/postgres");
-    println!("    watch  http://{admin_address}/");
-    println!();
+    say!("");
+    say!("  Alluvium {} {is_ready}", env!("CARGO_PKG_VERSION"));
+    say!("");
+    say!("    psql   postgresql://postgres@{address}/postgres");
+    say!("    watch  http://{admin_address}/");
+    say!("");
 }

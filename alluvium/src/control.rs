@@ -12,6 +12,7 @@ use control::admin::Access;
 use crate::certificates::{TlsArguments, TlsListener};
 use crate::remote::ClusterArguments;
 use crate::status::Tiers;
+use crate::server_log::say;
 use crate::{admin, shell};
 
 /// Settings of `alluvium control`.
@@ -75,12 +76,12 @@ async fn serve(arguments: ControlArguments) -> Result<(), String> {
         () = remote.wait_for_log(&log) => {}
         _ = stop.wait_for(Option::is_some) => return Ok(()),
     }
-    println!();
-    println!("  Alluvium control {} is ready.", env!("CARGO_PKG_VERSION"));
-    println!();
-    println!("    api    {scheme}://{address}/v1/reference");
-    println!("    watch  {scheme}://{address}/");
-    println!();
+    say!("");
+    say!("  Alluvium control {} is ready.", env!("CARGO_PKG_VERSION"));
+    say!("");
+    say!("    api    {scheme}://{address}/v1/reference");
+    say!("    watch  {scheme}://{address}/");
+    say!("");
     let mut scaler = Scaler::default();
     loop {
         tokio::select! {

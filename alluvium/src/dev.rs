@@ -26,6 +26,7 @@ use crate::directory::DataDirectory;
 use crate::front::{Columns, Front, FrontArguments};
 use crate::read_pool::{MAX_REPLICAS, ReadPool, register_primary};
 use crate::status::{Served, Tiers};
+use crate::server_log::say;
 use crate::{admin, archive, shell, size};
 
 /// Settings of `alluvium dev`.
@@ -209,16 +210,16 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
 }
 
 fn banner(data_dir: &Path, address: SocketAddr, reads: Option<SocketAddr>, admin: SocketAddr) {
-    println!();
-    println!("  Alluvium {} is ready.", env!("CARGO_PKG_VERSION"));
-    println!();
-    println!("    psql   postgresql://postgres@{address}/postgres");
+    say!("");
+    say!("  Alluvium {} is ready.", env!("CARGO_PKG_VERSION"));
+    say!("");
+    say!("    psql   postgresql://postgres@{address}/postgres");
     if let Some(reads) = reads {
-        println!("    reads  postgresql://postgres@{reads}/postgres");
+        say!("    reads  postgresql://postgres@{reads}/postgres");
     }
-    println!("    data   {}", data_dir.display());
-    println!("    watch  http://{admin}/");
-    println!();
-    println!("  Ctrl-C stops it.");
-    println!();
+    say!("    data   {}", data_dir.display());
+    say!("    watch  http://{admin}/");
+    say!("");
+    say!("  Ctrl-C stops it.");
+    say!("");
 }

@@ -17,6 +17,7 @@ use pageserver::stream_filter::PageFiltering;
 use crate::archive::ArchiveArguments;
 use crate::directory::DataDirectory;
 use crate::log_options::{ClusterOptions, parse_peers};
+use crate::server_log::say;
 use crate::{admin, archive, shell, size};
 
 /// Settings of `alluvium logstore`.
@@ -127,13 +128,13 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
     let serving = tokio::spawn(serve_grpc(member.incoming(listener), member.services()));
     admin::serve(admin_listener, metrics, LogNode { store: member.store().clone() }, None);
     let mut signals = shell::Signals::listen()?;
-    println!();
+    say!("");
     let others = if nodes > 1 { format!(" It serves once most of the {nodes} nodes have.") } else { String::new() };
-    println!("  Alluvium log node {node_id} has started.{others}");
-    println!();
-    println!("    log    {listen}");
-    println!("    watch  http://{admin_address}/");
-    println!();
+    say!("  Alluvium log node {node_id} has started.{others}");
+    say!("");
+    say!("    log    {listen}");
+    say!("    watch  http://{admin_address}/");
+    say!("");
 
     let ended = tokio::select! {
         signal = signals.next() => {

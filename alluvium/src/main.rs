@@ -31,6 +31,7 @@ mod pageserver;
 mod peers;
 mod read_pool;
 mod remote;
+mod server_log;
 mod shares;
 mod shell;
 mod size;
@@ -38,7 +39,6 @@ mod standby;
 mod status;
 mod store;
 
-use std::io::IsTerminal;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
@@ -92,11 +92,7 @@ enum Command {
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    let filter = tracing_subscriber::EnvFilter::try_from_env("ALLUVIUM_LOG")
-        .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("info,raft=warn,slog=warn"));
-    let has_colours = std::io::stderr().is_terminal();
-    let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).with_target(false);
-    log.with_ansi(has_colours).init();
+    server_log::install();
     let result = match arguments.command {
         Command::Dev(arguments) => dev::run(arguments),
         Command::Pageserver(arguments) => pageserver::run(arguments),
@@ -109,7 +105,7 @@ fn main() -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(message) => {
-            eprintln!("alluvium: {message}");
+            server_log::fatal(&message);
             ExitCode::FAILURE
         }
     }

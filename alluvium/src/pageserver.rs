@@ -26,6 +26,7 @@ use crate::log_options::check_address;
 use crate::remote::ClusterArguments;
 use crate::status::Tiers;
 use crate::store::StoreArguments;
+use crate::server_log::say;
 use crate::{admin, compactor, shell, size};
 
 /// Settings of `alluvium pageserver`.
@@ -164,12 +165,12 @@ async fn serve(arguments: PageServerArguments) -> Result<(), String> {
     let api = admin::api(shell::CLUSTER, (log.clone(), log.clone()), Arc::new(cluster.pages(log)), Access::Look);
     admin::serve(admin_listener, metrics, tiers, Some(api));
     let mut signals = shell::Signals::listen()?;
-    println!();
-    println!("  Alluvium page server {} is ready.", env!("CARGO_PKG_VERSION"));
-    println!();
-    println!("    pages  {address}");
-    println!("    watch  http://{admin_address}/");
-    println!();
+    say!("");
+    say!("  Alluvium page server {} is ready.", env!("CARGO_PKG_VERSION"));
+    say!("");
+    say!("    pages  {address}");
+    say!("    watch  http://{admin_address}/");
+    say!("");
 
     tokio::select! {
         signal = signals.next() => tracing::info!("{signal}: stopping"),
