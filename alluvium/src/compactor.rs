@@ -75,7 +75,7 @@ async fn wait_for_servers(directory: &Directory, store: &ObjectStore) -> Result<
         match directory.is_store(store).await {
             Ok(true) => return Ok(()),
             Ok(false) => tracing::info!("waiting for the first page server"),
-            Err(error @ DirectoryError::Refused(_)) => return Err(error.to_string()),
+            Err(error @ DirectoryError::Mismatch(_)) => return Err(error.to_string()),
             Err(error) => tracing::warn!(%error, "waiting for the log service and the object store"),
         }
         tokio::time::sleep(Duration::from_secs(1)).await;

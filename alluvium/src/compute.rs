@@ -13,6 +13,7 @@ use compute::wire::Authentication;
 use control::admin::Access;
 use logstore::client::{LogClient, MetadataClient};
 use pageserver::client::PageClient;
+use pageserver::cluster::directory::{Directory, DirectoryError};
 use parking_lot::Mutex;
 use storage::object::ObjectStore;
 use tokio::sync::watch;
@@ -114,6 +115,8 @@ pub struct ComputeArguments {
 
 /// A shorter one would stop reads for every pause of the network.
 const LEAST_SILENCE: Duration = Duration::from_millis(50);
+/// An object store that takes longer is away, which keeps no compute from starting.
+const STORE_ANSWERS_WITHIN: Duration = Duration::from_secs(1);
 /// How long a compute that ends tries to say so.
 const FAREWELL_WITHIN: Duration = Duration::from_millis(500);
 /// Less than this leaves no room for the pages that one transaction touches.
@@ -171,6 +174,13 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
         Some(url) => Some(open_without_waiting(&arguments.s3, url)?),
         None => None,
     };
+    // Copies of columns in another database's store would answer queries with that one's rows.
+    if let Some(objects) = &objects
+        && let Ok(Err(DirectoryError::Mismatch(reason))) =
+            timeout(STORE_ANSWERS_WITHIN, Directory::new(log.clone()).is_store(objects)).await
+    {
+        return Err(reason);
+    }
     let (log, metadata): (Arc<dyn LogClient>, Arc<dyn MetadataClient>) = (log.clone(), log);
     let station = Station {
         front: Arc::new(arguments.front),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use clap::Args;
 use cluster::{BranchStatus, Computes, InstanceStatus, NodeStatus, PageServerStatus, Storage};
 use control::admin::{Branch, InstanceResource, Node, PageServer};
+use pageserver::cluster::directory::Directory;
 use serde_json::json;
 
 use crate::ctl_instance::show_instances;
@@ -42,6 +43,9 @@ pub async fn run(arguments: StatusArguments) -> Result<(), String> {
         println!("         log node {address} is silent");
     }
     println!("pages  {} servers", servers.len());
+    if let Some(reason) = Directory::new(log).load().await.map_err(|error| error.to_string())?.refusal {
+        println!("         refused: {reason}");
+    }
     for PageServerStatus { id, address, shards, .. } in &servers {
         println!("         {id:<24} {address:<24} {shards} shards");
     }

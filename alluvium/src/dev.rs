@@ -14,6 +14,7 @@ use control::admin::Access;
 use logstore::archive::give_up;
 use logstore::secret::Secret;
 use logstore::{LogStore, LogStoreConfig};
+use pageserver::cluster::directory::Directory;
 use pageserver::{PageServer, PageServerConfig};
 use sql::store::Store;
 use storage::object::ObjectStore;
@@ -112,6 +113,15 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
     };
     let log = tokio::task::block_in_place(|| LogStore::open(log_config))
         .map_err(|error| format!("cannot open the log: {error}"))?;
+    let objects = directory.sub("objects")?;
+    let objects = ObjectStore::open(&format!("file://{}", objects.display()), shell::retry_policy())
+        .map_err(|error| format!("cannot open the object store: {error}"))?;
+    #[expect(clippy::disallowed_methods, reason = "the shell is where randomness comes from")]
+    let identity = Uuid::new_v4();
+    Directory::new(log.metadata())
+        .join_store(&objects, &log.client(), identity)
+        .await
+        .map_err(|error| format!("cannot use log/ with objects/ in {}: {error}", arguments.data_dir.display()))?;
     archive::read_from(&log, archive.as_ref());
     if archive.is_none() {
         // There is no other process to say so, and without it the log would never be trimmed.
@@ -121,9 +131,6 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
     }
     step("log service open");
 
-    let objects = directory.sub("objects")?;
-    let objects = ObjectStore::open(&format!("file://{}", objects.display()), shell::retry_policy())
-        .map_err(|error| format!("cannot open the object store: {error}"))?;
     // Without a cache on disk: the object store is on the same one.
     let page_config = PageServerConfig::new(shell::MAIN_BRANCH, arguments.memory / 4);
     let pages = PageServer::start(page_config, objects.clone(), log.client())

@@ -250,6 +250,7 @@ impl Station {
         (branch, log): (BranchId, &Arc<dyn LogClient>),
         config: ComputeConfig,
     ) -> Result<Arc<Compute>, StartError> {
+        compute::check_log(&**log, &*self.pages, branch).await?;
         // Without a first primary there is nothing to follow: one of the standbys becomes it.
         let follows = match duty.kind {
             Kind::Primary => false,

@@ -61,7 +61,7 @@ pub struct Storage {
 impl From<DirectoryError> for Refusal {
     fn from(error: DirectoryError) -> Refusal {
         let kind = match &error {
-            DirectoryError::Refused(_) => RefusalKind::FailedPrecondition,
+            DirectoryError::Refused(_) | DirectoryError::Mismatch(_) => RefusalKind::FailedPrecondition,
             DirectoryError::Busy(_) => RefusalKind::Aborted,
             DirectoryError::Record(_) => RefusalKind::Internal,
             DirectoryError::Log(_) | DirectoryError::Store(_) => RefusalKind::Unavailable,

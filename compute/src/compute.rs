@@ -135,6 +135,14 @@ pub enum StartError {
     /// The log service did not grant an epoch.
     #[error("cannot become the primary: {0}")]
     Log(#[from] LogError),
+    /// The log has lost commits, or is that of another database.
+    #[error("the log is behind the database: there are pages up to {pages_lsn}, but the log ends at {end_lsn}")]
+    LogBehind {
+        /// End of the branch's log.
+        end_lsn: Lsn,
+        /// Position up to which the log has been read before.
+        pages_lsn: Lsn,
+    },
     /// A thread could not be started.
     #[error("cannot start a thread: {0}")]
     Thread(#[from] std::io::Error),
@@ -146,7 +154,7 @@ pub enum StartError {
 impl Compute {
     /// Starts a primary: takes the next epoch and opens at the end of the log. There is nothing to recover: the pages come as
     /// they are asked for. Call it on the runtime that is to drive the log and the page servers' clients; it
-    /// has several threads.
+    /// has several threads. With page servers in other processes, [`crate::check_log`] comes first.
     pub async fn start(
         config: ComputeConfig,
         log: Arc<dyn LogClient>,
@@ -200,8 +208,12 @@ impl Compute {
         pages: Arc<dyn PageClient>,
     ) -> Result<Arc<Self>, StartError> {
         let contact = Arc::new(Contact::new(config.silence_limit));
+        let pages_lsn = self.engine.positions.durable();
         let grant = log.acquire_epoch(config.branch).await?;
         let old = &self.engine;
+        if grant.end_lsn < pages_lsn {
+            return Err(StartError::LogBehind { end_lsn: grant.end_lsn, pages_lsn });
+        }
         let is_complete = || old.standby.as_ref().is_none_or(|standby| standby.has_read(grant.end_lsn));
         while !is_complete() {
             if let Some(reason) = old.shipper.failure() {

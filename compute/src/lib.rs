@@ -22,6 +22,7 @@ mod changed_keys;
 mod compute;
 mod config;
 mod contact;
+mod log_check;
 mod earlier_changes;
 mod engine;
 mod group_commit;
@@ -38,6 +39,7 @@ pub mod threads;
 mod transaction;
 pub mod wire;
 
+pub use log_check::check_log;
 pub use backpressure::BackpressureConfig;
 pub use compute::{Compute, StartError};
 pub use config::ComputeConfig;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
 use logstore::branch_offset::ShiftedLog;
 use logstore::client::{LogClient, LogError};
 use parking_lot::RwLock;
@@ -17,6 +17,8 @@ use storage::{BranchId, Lsn, ShardId};
 use crate::branch_history::BranchHistory;
 use crate::caches::Caches;
 use crate::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus};
+use crate::cluster::directory::DirectoryError;
+use crate::cluster::store_identity::check_log_end;
 use crate::config::PageServerConfig;
 use crate::owner::OwnerError;
 use crate::scrub::ScrubReport;
@@ -54,6 +56,21 @@ impl PageHost {
     /// Where layers are.
     pub fn store(&self) -> &ObjectStore {
         &self.store
+    }
+
+    /// The log service, in the positions of its streams.
+    pub(crate) fn log(&self) -> &Arc<dyn LogClient> {
+        &self.log
+    }
+
+    /// Refuses a log that ends before the position that a shard has reached.
+    pub(crate) async fn check_log_ends(&self) -> Result<(), DirectoryError> {
+        let mut reached = BTreeMap::new();
+        for ((branch, _), Served { server, .. }) in self.shards.read().iter() {
+            let (_, lsn) = reached.entry(*branch).or_insert_with(|| (server.config().branch_history.clone(), Lsn::ZERO));
+            *lsn = server.ingested().max(*lsn);
+        }
+        try_join_all(reached.values().map(|(history, lsn)| check_log_end(&self.log, history, *lsn))).await.map(drop)
     }
 
     /// Takes a shard over and serves it from now on.

@@ -14,6 +14,7 @@ use uuid::Uuid;
 use super::directory::{Directory, DirectoryError, Snapshot};
 use super::plan::{ShardKey, Sight, Step, steps};
 use super::record::{BranchRecord, Placement, ServerRecord};
+use super::store_identity::other_log;
 use crate::host::PageHost;
 use crate::metrics as names;
 
@@ -98,50 +99,70 @@ impl Agent {
         Agent { identity, directory, host, seen: HashMap::new(), targets: BTreeMap::new(), deleting: HashMap::new() }
     }
 
-    /// Takes part until told to stop. An error means that this server must end: another one has its name.
-    /// A database that is new gets `layout`.
-    pub async fn run(mut self, layout: ShardLayout, mut stop: watch::Receiver<bool>) -> Result<(), DirectoryError> {
-        tokio::select! {
-            entered = self.enter(layout) => entered?,
-            _ = stop.wait_for(|stop| *stop) => return Ok(()),
-        }
-        // Apart from the work: a server that waits for a slow object store lives.
-        let beating = beat(self.identity.clone(), self.directory.clone());
-        let outcome = tokio::select! {
-            refused = beating => Err(refused),
-            () = self.work() => Ok(()),
-            _ = stop.wait_for(|stop| *stop) => Ok(()),
-        };
-        if outcome.is_ok() {
-            // Written first, so that the next owner has little log to read.
+    /// Takes part until told to stop. An error means that this server must end: another one has its name, or the log is not
+    /// that of its object store. A database that is new gets `layout`.
+    pub async fn run(mut self, layout: ShardLayout, stop: watch::Receiver<bool>) -> Result<(), DirectoryError> {
+        let outcome = self.take_part(layout, stop).await;
+        if let Err(DirectoryError::Mismatch(reason)) = &outcome {
+            if let Err(error) = self.directory.set_refusal(Some(reason)).await {
+                tracing::warn!(%error, "the refusal could not be published");
+            }
+            // The buffers may hold the only copy of the last commits.
             self.host.shutdown().await;
-            self.leave().await;
         }
         outcome
     }
 
-    /// Looks and acts, for ever.
-    async fn work(&mut self) {
+    async fn take_part(&mut self, layout: ShardLayout, mut stop: watch::Receiver<bool>) -> Result<(), DirectoryError> {
+        let database = tokio::select! {
+            entered = self.enter(layout) => entered?,
+            _ = stop.wait_for(|stop| *stop) => return Ok(()),
+        };
+        // Apart from the work: a server that waits for a slow object store lives.
+        let beating = beat(self.identity.clone(), self.directory.clone());
+        tokio::select! {
+            refused = beating => {
+                // An older copy of the log names an earlier process, too.
+                return Err(match self.host.check_log_ends().await {
+                    Err(mismatch @ DirectoryError::Mismatch(_)) => mismatch,
+                    _ => refused,
+                });
+            }
+            mismatch = self.work(&database) => return Err(mismatch),
+            () = async { drop(stop.wait_for(|stop| *stop).await) } => {}
+        }
+        // Written first, so that the next owner has little log to read.
+        self.host.shutdown().await;
+        self.leave().await;
+        Ok(())
+    }
+
+    /// Looks and acts for as long as the log is that of `database`.
+    async fn work(&mut self, database: &str) -> DirectoryError {
         let mut rounds = rounds();
         loop {
             rounds.tick().await;
-            if let Err(error) = self.round().await {
-                failed(&error);
+            match self.round(database).await {
+                Ok(()) => {}
+                Err(mismatch @ DirectoryError::Mismatch(_)) => return mismatch,
+                Err(error) => failed(&error),
             }
         }
     }
 
-    /// Takes the name, from an earlier process if need be, and sees to it that there is a branch to serve.
-    async fn enter(&self, layout: ShardLayout) -> Result<(), DirectoryError> {
+    /// Takes the name, from an earlier process if need be, and sees to it that there is a branch to serve. Returns the
+    /// database's identity.
+    async fn enter(&self, layout: ShardLayout) -> Result<String, DirectoryError> {
         let (server, main) = (self.identity.record(0), BranchRecord::new(MAIN_BRANCH, MAIN_NAME, layout));
         loop {
             let entered = async {
-                self.directory.join_store(self.host.store(), self.identity.incarnation).await?;
+                let (store, log) = (self.host.store(), self.host.log());
+                let database = self.directory.join_store(store, log, self.identity.incarnation).await?;
                 self.directory.change_server(&self.identity.id, &|_| Ok(Some(server.clone()))).await?;
-                if !self.directory.load().await?.branches.is_empty() {
-                    return Ok(());
+                if self.directory.load().await?.branches.is_empty() {
+                    self.directory.change_branch(MAIN_BRANCH, &|found| Ok(found.or_else(|| Some(main.clone())))).await?;
                 }
-                self.directory.change_branch(MAIN_BRANCH, &|found| Ok(found.or_else(|| Some(main.clone())))).await
+                Ok::<_, DirectoryError>(database)
             };
             match entered.await {
                 Err(DirectoryError::Log(error)) => {
@@ -167,8 +188,15 @@ impl Agent {
         }
     }
 
-    async fn round(&mut self) -> Result<(), DirectoryError> {
+    async fn round(&mut self, database: &str) -> Result<(), DirectoryError> {
         let snapshot = self.directory.load().await?;
+        if snapshot.store.as_deref() != Some(database) {
+            return Err(other_log(&format!("the store holds database {database}, of which the log has no record")));
+        }
+        self.host.check_log_ends().await?;
+        if snapshot.refusal.is_some() {
+            self.directory.set_refusal(None).await?;
+        }
         let alive = self.alive(&snapshot);
         let attached = self.host.attached();
         let sight = Sight { me: &self.identity.id, alive: &alive, branches: &snapshot.branches, attached: &attached };

@@ -12,6 +12,7 @@ use storage::{BranchId, Lsn, ShardId};
 use super::record::{
     BranchRecord, HorizonRecord, LeaseRecord, Placement, RecordError, ServerRecord, decode_number, encode_number,
 };
+use super::store_identity::{REFUSAL, STORE, text};
 use crate::branch_history::BranchHistory;
 
 const PREFIX: &str = "pages/";
@@ -38,6 +39,9 @@ pub enum DirectoryError {
     /// Tell the user: the directory holds something else than the change needs.
     #[error("{0}")]
     Refused(String),
+    /// Stop, and tell the operator: the log and the object store are not of one database, or the log is older.
+    #[error("{0}")]
+    Mismatch(String),
     /// Retry: others keep changing it.
     #[error("the record of {0} keeps changing")]
     Busy(String),
@@ -56,6 +60,10 @@ pub struct Snapshot {
     pub horizons: BTreeMap<(BranchId, ShardId), HorizonRecord>,
     /// Branches with smaller numbers were made once; zero while none was made by [`Directory::new_number`].
     pub next_branch: BranchId,
+    /// The identity that the log shares with its object store.
+    pub store: Option<String>,
+    /// The last [`DirectoryError::Mismatch`] of a server, until one works with this log.
+    pub refusal: Option<String>,
 }
 
 impl Snapshot {
@@ -157,6 +165,10 @@ impl Directory {
             {
                 let told = HorizonRecord::decode(&value.bytes)?;
                 snapshot.horizons.insert((BranchId(branch), ShardId(shard)), told);
+            } else if key == STORE {
+                snapshot.store = Some(text(&value.bytes));
+            } else if key == REFUSAL {
+                snapshot.refusal = Some(text(&value.bytes));
             } else if key == NEXT_BRANCH {
                 snapshot.next_branch = decode_number(&value.bytes)?;
             }

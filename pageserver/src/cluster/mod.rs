@@ -4,6 +4,7 @@
 //! pages/servers/<id>       one for each server: its address, and a number that it raises every half second
 //! pages/branches/<branch>  one for each branch: its layout, its parent, and the owner of each shard
 //! pages/store              the identity of the object store that all of them use
+//! pages/refusal            why a server found that this log and its store do not belong together
 //! ```
 //!
 //! Every server runs an [`agent`] that reads these, decides by [`plan`] (pure, the same for all who see the same) and claims
@@ -19,7 +20,7 @@ pub mod directory;
 pub mod plan;
 pub mod record;
 pub mod routes;
-mod store_identity;
+pub(crate) mod store_identity;
 
 #[cfg(test)]
 mod tests;

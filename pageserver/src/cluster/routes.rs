@@ -46,6 +46,8 @@ pub struct RoutedPages {
     routes: RwLock<HashMap<BranchId, Arc<Route>>>,
     /// Clients by address; those no longer named go with the next refresh.
     clients: RwLock<HashMap<String, Arc<dyn PageClient>>>,
+    /// The reason why page servers refuse this log, as of the last refresh.
+    refusal: RwLock<Option<String>>,
     refreshed: tokio::sync::Mutex<Option<Instant>>,
 }
 
@@ -68,6 +70,7 @@ impl RoutedPages {
             connect: Box::new(connect),
             routes: RwLock::default(),
             clients: RwLock::default(),
+            refusal: RwLock::default(),
             refreshed: tokio::sync::Mutex::default(),
         }
     }
@@ -92,6 +95,7 @@ impl RoutedPages {
             snapshot.branches.iter().map(|(branch, record)| (*branch, Arc::new(route(record)))).collect();
         self.clients.write().retain(|address, _| routes.values().any(|route| route.addresses.contains(address)));
         *self.routes.write() = routes;
+        *self.refusal.write() = snapshot.refusal;
         *refreshed = Some(Instant::now());
         Ok(())
     }
@@ -207,6 +211,9 @@ impl PageClient for RoutedPages {
 
     async fn status(&self, branch: BranchId) -> Result<PageServerStatus, PageError> {
         self.refresh().await?;
+        if let Some(reason) = &*self.refusal.read() {
+            return Err(unavailable(reason));
+        }
         let route = self.route(branch).await?;
         let mut addresses: Vec<_> = route.addresses.clone();
         addresses.sort_unstable();

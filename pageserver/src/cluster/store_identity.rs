@@ -1,42 +1,201 @@
-//! The identity of the object store that a cluster's page servers share.
+//! The pairing of a log with its object store, which together are one database.
 //!
-//! A server on another store, named by a mistyped option, would serve its shards from there and let the log be trimmed.
-//! Once it is gone, nobody finds its layers. So the first server writes an object with a random identity and records the
-//! identity in the log's metadata map. Every later server looks for that object in its own store before it joins.
+//! A server on another store would serve its shards from there and let the log be trimmed. A log that was lost, or replaced by an
+//! older copy, would hand out LSNs that the store's layers already cover, and these commits would never be read. So a server
+//! checks, before it writes anything:
+//!
+//! 1. Both have the same random identity. The first server writes the object `identity/<uuid>`, records the identity in the log's
+//!    metadata map, and then writes `identity/current`. A start that ends between these steps can be repeated.
+//! 2. No manifest reaches past the end of its branch's log, or belongs to a branch that the log has not created yet.
+//!
+//! A manifest is read before the log that it is compared with. Both only advance, the log first, so servers that work
+//! meanwhile cause no refusal.
+
+use std::sync::Arc;
 
 use bytes::Bytes;
-use logstore::client::SwapOutcome;
+use futures::future::try_join_all;
+use logstore::branch_offset::ShiftedLog;
+use logstore::client::{LogClient, SwapOutcome};
 use storage::layer::shard_prefix;
+use storage::manifest::{Manifest, manifest_key};
 use storage::object::{ObjectError, ObjectStore};
+use storage::{BranchId, Lsn, ShardId};
 use uuid::Uuid;
 
-use super::directory::{Directory, DirectoryError};
+use super::agent::MAIN_BRANCH;
+use super::directory::{Directory, DirectoryError, Snapshot};
+use crate::branch_history::BranchHistory;
+use crate::tasks::consumer_name;
 
 /// Metadata key of the identity.
-const STORE: &str = "pages/store";
+pub(super) const STORE: &str = "pages/store";
+/// Metadata key of the reason why a server was refused. Servers that work remove it.
+pub(super) const REFUSAL: &str = "pages/refusal";
+/// The object that holds the identity which the store's log has recorded.
+const CURRENT: &str = "identity/current";
+/// Unused branch numbers that are looked up in the store. More than one, as deleted branches leave gaps.
+const UNUSED_NUMBERS: u64 = 8;
+/// Branches whose manifests are read concurrently.
+const BRANCHES_AT_ONCE: usize = 16;
 
 /// The object that has the identity in its name.
 fn identity_key(identity: &str) -> String {
     format!("identity/{identity}")
 }
 
-fn text(bytes: &Bytes) -> String {
+pub(super) fn text(bytes: &Bytes) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
 fn other_store(reason: &str) -> DirectoryError {
-    DirectoryError::Refused(format!("--store is not the object store of this cluster: {reason}"))
+    DirectoryError::Mismatch(format!("--store is not the object store of this cluster: {reason}"))
+}
+
+pub(super) fn other_log(reason: &str) -> DirectoryError {
+    DirectoryError::Mismatch(format!(
+        "the log does not belong to this object store: {reason}; use the store's own log, or an empty store for a new database"
+    ))
+}
+
+fn log_is_behind(reason: &str) -> DirectoryError {
+    DirectoryError::Mismatch(format!(
+        "the log is behind the object store: {reason}; it may be an older copy: put the current one back"
+    ))
+}
+
+/// Refuses a log that ends before `pages_lsn`, which must have been observed before the call.
+pub(crate) async fn check_log_end(
+    log: &Arc<dyn LogClient>,
+    history: &BranchHistory,
+    pages_lsn: Lsn,
+) -> Result<(), DirectoryError> {
+    let branch = history.branch();
+    let end = ShiftedLog::new(log.clone(), history.begins()).status(branch).await?.durable_lsn;
+    if end < pages_lsn {
+        return Err(log_is_behind(&format!("branch {branch} has pages up to {pages_lsn}, but its log ends at {end}")));
+    }
+    Ok(())
+}
+
+async fn read_if_present(store: &ObjectStore, key: &str) -> Result<Option<Bytes>, DirectoryError> {
+    match store.get(key).await {
+        Ok(bytes) => Ok(Some(bytes)),
+        Err(ObjectError::NotFound { .. }) => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// The end of a shard's layers; `None` without a manifest.
+async fn stored_lsn(store: &ObjectStore, branch: BranchId, shard: ShardId) -> Result<Option<Lsn>, DirectoryError> {
+    let found = read_if_present(store, &manifest_key(&shard_prefix(branch, shard))).await?;
+    // A damaged manifest is reported when its shard is attached, and must not keep other shards from being served.
+    Ok(found.map(|bytes| Manifest::decode(&bytes).map_or(Lsn::ZERO, |manifest| manifest.durable_lsn)))
+}
+
+async fn check_branch(
+    store: &ObjectStore,
+    log: &Arc<dyn LogClient>,
+    snapshot: &Snapshot,
+    branch: BranchId,
+) -> Result<(), DirectoryError> {
+    let (history, shards) = match (snapshot.branches.get(&branch), snapshot.branch_history(branch)) {
+        (Some(record), Some(history)) => (history, record.layout.ids().collect()),
+        // An orphan is never served.
+        (Some(_), None) => return Ok(()),
+        // A single process keeps no record of its one shard.
+        (None, _) => (BranchHistory::root(branch), vec![ShardId(0)]),
+    };
+    let stored = try_join_all(shards.into_iter().map(|shard| stored_lsn(store, branch, shard))).await?;
+    match stored.into_iter().flatten().max() {
+        Some(pages_lsn) => check_log_end(log, &history, pages_lsn).await,
+        None => Ok(()),
+    }
+}
+
+fn first_unused_number(snapshot: &Snapshot) -> u64 {
+    (snapshot.branches.keys().max().unwrap_or(&MAIN_BRANCH).0 + 1).max(snapshot.next_branch.0)
 }
 
 impl Directory {
-    /// Checks that `store` is the cluster's object store. The first server of a cluster makes it so, under the identity
-    /// `new`, which must be random.
-    pub async fn join_store(&self, store: &ObjectStore, new: Uuid) -> Result<(), DirectoryError> {
-        let identity = match self.metadata.get(STORE).await? {
-            Some(found) => text(&found.bytes),
-            None => self.record_store(store, &new.to_string()).await?,
-        };
-        self.find_store(store, &identity).await
+    /// Checks that `store` and `log` belong together, and returns their identity; [`DirectoryError::Mismatch`] if they do not. The
+    /// first server of a cluster pairs them under the identity `new`, which must be random.
+    pub async fn join_store(
+        &self,
+        store: &ObjectStore,
+        log: &Arc<dyn LogClient>,
+        new: Uuid,
+    ) -> Result<String, DirectoryError> {
+        let current = read_if_present(store, CURRENT).await?.as_ref().map(text);
+        let snapshot = self.load().await?;
+        match (&current, &snapshot.store) {
+            (Some(current), Some(recorded)) if current == recorded => {}
+            (Some(current), Some(recorded)) => {
+                return Err(other_log(&format!("the store holds database {current}, the log database {recorded}")));
+            }
+            (Some(current), None) => {
+                return Err(other_log(&format!("the store holds database {current}, of which the log has no record")));
+            }
+            (None, Some(recorded)) => self.find_store(store, recorded).await?,
+            (None, None) => self.check_unpaired(store, &**log).await?,
+        }
+        self.check_positions(store, log, &snapshot).await?;
+        if let Some(current) = current {
+            return Ok(current);
+        }
+        let identity = self.record_store(store, &new.to_string()).await?;
+        self.find_store(store, &identity).await?;
+        store.put(CURRENT, Bytes::from(identity.clone())).await?;
+        Ok(identity)
+    }
+
+    /// For a database from before there were identities: refuses an empty log beside its store, and an empty store beside its log.
+    async fn check_unpaired(&self, store: &ObjectStore, log: &dyn LogClient) -> Result<(), DirectoryError> {
+        let consumer = consumer_name(MAIN_BRANCH, MAIN_BRANCH, ShardId(0));
+        let consumers = log.status(MAIN_BRANCH).await?.consumers;
+        let is_used = stored_lsn(store, MAIN_BRANCH, ShardId(0)).await?.is_some();
+        if !is_used && consumers.iter().any(|(name, lsn)| *name == consumer && *lsn > Lsn::ZERO) {
+            return Err(other_store("it lacks the layers that were made of this log"));
+        }
+        if is_used
+            && log.status(MAIN_BRANCH).await?.durable_lsn == Lsn::ZERO
+            && self.load().await?.branches.is_empty()
+        {
+            return Err(other_log("the store holds a database, and the log is empty"));
+        }
+        Ok(())
+    }
+
+    async fn check_positions(
+        &self,
+        store: &ObjectStore,
+        log: &Arc<dyn LogClient>,
+        snapshot: &Snapshot,
+    ) -> Result<(), DirectoryError> {
+        let mut branches: Vec<BranchId> = snapshot.branches.keys().copied().collect();
+        if branches.is_empty() {
+            branches.push(MAIN_BRANCH);
+        }
+        for some in branches.chunks(BRANCHES_AT_ONCE) {
+            try_join_all(some.iter().map(|branch| check_branch(store, log, snapshot, *branch))).await?;
+        }
+        let first = first_unused_number(snapshot);
+        let unused = (first..first + UNUSED_NUMBERS).map(|number| stored_lsn(store, BranchId(number), ShardId(0)));
+        let last = try_join_all(unused).await?.iter().rposition(Option::is_some).map(|offset| first + offset as u64);
+        if let Some(branch) = last
+            && branch >= first_unused_number(&self.load().await?)
+        {
+            return Err(log_is_behind(&format!("the store holds branch {branch}, which the log has not created")));
+        }
+        Ok(())
+    }
+
+    /// Publishes or withdraws the reason why a server was refused, for the status of other processes.
+    pub(super) async fn set_refusal(&self, reason: Option<&str>) -> Result<(), DirectoryError> {
+        let version = self.metadata.get(REFUSAL).await?.map(|found| found.version);
+        // After a conflict, another server's newer report stands.
+        self.metadata.compare_and_swap(REFUSAL, version, reason.map(|reason| Bytes::from(reason.to_owned()))).await?;
+        Ok(())
     }
 
     /// [`Directory::join_store`] for a process that only helps page servers: false while there is no server yet.

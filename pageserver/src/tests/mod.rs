@@ -2,7 +2,7 @@
 //! LSN is what direct replay of the log gives.
 
 mod damage;
-mod fake_log;
+pub(crate) mod fake_log;
 mod filtered;
 mod over_s3;
 mod spill;

@@ -1,18 +1,100 @@
-//! Servers whose object store is not the cluster's are refused.
+//! Servers whose object store and log do not belong together are refused.
 
 use std::sync::Arc;
 
 use storage::layout::ShardLayout;
 use storage::object::{ObjectStore, RetryPolicy};
+use logstore::client::LogClient;
+use storage::layer::shard_prefix;
+use storage::manifest::{Manifest, manifest_key};
+use storage::{BranchId, Epoch, Lsn, ShardId};
 use uuid::Uuid;
 
 use super::servers::Metadata;
 use crate::cluster::agent::MAIN_BRANCH;
 use crate::cluster::directory::{Directory, DirectoryError};
 use crate::cluster::record::{BranchRecord, Placement};
+use crate::tests::fake_log::FakeLog;
 
 fn store() -> ObjectStore {
     ObjectStore::memory(RetryPolicy::none())
+}
+
+/// A log with streams of these lengths, from branch 1 on.
+fn log(lengths: &[usize]) -> Arc<dyn LogClient> {
+    let log = FakeLog::new();
+    for (branch, length) in (1..).zip(lengths) {
+        log.push(BranchId(branch), Lsn::ZERO, Epoch(1), vec![0; *length].into());
+    }
+    Arc::new(log)
+}
+
+fn empty_directory() -> Directory {
+    Directory::new(Arc::new(Metadata::default()))
+}
+
+fn two_shards() -> ShardLayout {
+    ShardLayout::new(2, 16).unwrap()
+}
+
+async fn put_manifest(store: &ObjectStore, branch: u64, shard: u64, lsn: u64) {
+    let (branch, shard) = (BranchId(branch), ShardId(shard));
+    let manifest = Manifest { durable_lsn: Lsn(lsn), ..Manifest::empty(branch, shard, two_shards()) };
+    store.put(&manifest_key(&shard_prefix(branch, shard)), manifest.encode()).await.unwrap();
+}
+
+/// Joins; a refusal must contain the expected text and leave no trace.
+async fn check(directory: &Directory, store: &ObjectStore, lengths: &[usize], refusal: Option<&str>) {
+    let before = (directory.load().await, store.list("identity").await);
+    match (directory.join_store(store, &log(lengths), Uuid::new_v4()).await, refusal) {
+        (Ok(_), None) => {}
+        (Err(DirectoryError::Mismatch(reason)), Some(expected)) if reason.contains(expected) => {
+            assert_eq!((directory.load().await, store.list("identity").await), before);
+        }
+        other => panic!("{lengths:?}: {other:?}"),
+    }
+}
+
+#[tokio::test]
+async fn an_empty_or_foreign_log_is_refused() {
+    let (ours, own, foreign) = (store(), empty_directory(), empty_directory());
+    check(&own, &ours, &[], None).await;
+    check(&foreign, &store(), &[], None).await;
+    check(&empty_directory(), &ours, &[], Some("does not belong")).await;
+    check(&foreign, &ours, &[1000], Some("does not belong")).await;
+    // As after a first start that ended before its last step.
+    ours.delete("identity/current").await.unwrap();
+    check(&own, &ours, &[], None).await;
+    check(&empty_directory(), &ours, &[], Some("does not belong")).await;
+}
+
+#[tokio::test]
+async fn a_store_without_an_identity_is_paired_with_a_log_that_continues_it() {
+    let (store, directory) = (store(), empty_directory());
+    put_manifest(&store, 1, 0, 0).await;
+    check(&directory, &store, &[], Some("the log is empty")).await;
+    put_manifest(&store, 1, 0, 100).await;
+    check(&directory, &store, &[99], Some("is behind")).await;
+    check(&directory, &store, &[100], None).await;
+}
+
+#[tokio::test]
+async fn a_log_that_is_behind_any_shard_of_any_branch_is_refused() {
+    let (store, directory) = (store(), empty_directory());
+    check(&directory, &store, &[], None).await;
+    let main = BranchRecord::new(MAIN_BRANCH, "main", two_shards());
+    let child = BranchRecord { parent: Some((MAIN_BRANCH, Lsn(50))), ..BranchRecord::new(BranchId(2), "child", two_shards()) };
+    for record in [main, child] {
+        directory.change_branch(record.branch, &|_| Ok(Some(record.clone()))).await.unwrap();
+    }
+    for (branch, shard, lsn) in [(1, 0, 10), (1, 1, 100), (2, 1, 70)] {
+        put_manifest(&store, branch, shard, lsn).await;
+    }
+    check(&directory, &store, &[100, 20], None).await;
+    check(&directory, &store, &[99, 20], Some("branch 1 has pages")).await;
+    check(&directory, &store, &[100, 19], Some("branch 2 has pages")).await;
+    put_manifest(&store, 4, 0, 0).await;
+    check(&directory, &store, &[100, 20], Some("holds branch 4")).await;
 }
 
 #[tokio::test]
@@ -20,12 +102,12 @@ async fn only_the_first_servers_store_is_joined() {
     let directory = Directory::new(Arc::new(Metadata::default()));
     let (ours, other) = (store(), store());
     assert_eq!(directory.is_store(&ours).await, Ok(false));
-    assert_eq!(directory.join_store(&ours, Uuid::from_u128(1)).await, Ok(()));
-    assert_eq!(directory.join_store(&ours, Uuid::from_u128(2)).await, Ok(()));
+    assert_eq!(directory.join_store(&ours, &log(&[]), Uuid::from_u128(1)).await.map(drop), Ok(()));
+    assert_eq!(directory.join_store(&ours, &log(&[]), Uuid::from_u128(2)).await.map(drop), Ok(()));
     assert_eq!(directory.is_store(&ours).await, Ok(true));
-    for refused in [directory.join_store(&other, Uuid::from_u128(3)).await, directory.is_store(&other).await.map(drop)]
+    for refused in [directory.join_store(&other, &log(&[]), Uuid::from_u128(3)).await.map(drop), directory.is_store(&other).await.map(drop)]
     {
-        assert!(matches!(&refused, Err(DirectoryError::Refused(reason)) if reason.contains("--store")), "{refused:?}");
+        assert!(matches!(&refused, Err(DirectoryError::Mismatch(reason)) if reason.contains("--store")), "{refused:?}");
     }
 }
 
@@ -37,8 +119,8 @@ async fn a_cluster_without_an_identity_gets_it_from_the_store_that_has_its_layer
     directory.change_branch(MAIN_BRANCH, &|_| Ok(Some(main.clone()))).await.expect("nobody else changes it");
     let (ours, other) = (store(), store());
     let shard = main.layout.ids().next().expect("there is one");
-    let layer = format!("{}/layer", storage::layer::shard_prefix(MAIN_BRANCH, shard));
+    let layer = format!("{}/layer", shard_prefix(MAIN_BRANCH, shard));
     ours.put(&layer, "pages".into()).await.expect("memory takes it");
-    assert!(matches!(directory.join_store(&other, Uuid::from_u128(1)).await, Err(DirectoryError::Refused(_))));
-    assert_eq!(directory.join_store(&ours, Uuid::from_u128(2)).await, Ok(()));
+    assert!(matches!(directory.join_store(&other, &log(&[]), Uuid::from_u128(1)).await.map(drop), Err(DirectoryError::Mismatch(_))));
+    assert_eq!(directory.join_store(&ours, &log(&[]), Uuid::from_u128(2)).await.map(drop), Ok(()));
 }
