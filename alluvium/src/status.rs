@@ -79,9 +79,9 @@ impl StatusSource for Tiers {
         let Served { compute, is_draining, is_suspended, .. } = self.served.borrow().clone();
         match compute {
             Some(_) if is_draining => Role::Draining,
-            Some(compute) if !compute.is_serving() => Role::None,
+            Some(compute) if compute.failure().is_some() => Role::None,
             Some(compute) if compute.is_replica() => Role::Replica,
-            Some(_) => Role::Primary,
+            Some(compute) => compute.doubt().map_or(Role::Primary, |doubt| Role::InDoubt { is_overdue: doubt.is_overdue }),
             None if is_suspended => Role::Suspended,
             None => Role::None,
         }
@@ -110,6 +110,10 @@ impl StatusSource for Tiers {
         let pages = pages.and_then(|pages| pages.map_err(|reason| take("the page server", reason)).ok());
         if let Some(reason) = compute.as_ref().and_then(|compute| compute.failure()) {
             problems.push(format!("the compute does not write any more: {reason}"));
+        }
+        if let Some(doubt) = compute.as_ref().and_then(|compute| compute.doubt()) {
+            let reasons = if doubt.is_overdue { &mut problems } else { &mut remarks };
+            reasons.push(format!("statements wait: the log has not confirmed this primary for {:.1?}", doubt.silence));
         }
         problems.extend(self.page_problems.iter().flat_map(|told| told()));
         let limits = compute.as_ref().map(|compute| compute.log_limits()).unwrap_or_default();

@@ -26,7 +26,7 @@ use crate::backpressure::{Backpressure, Watch};
 use crate::blocking::block_on;
 use crate::cache::{CacheConfig, Eviction, PageCache};
 use crate::config::ComputeConfig;
-use crate::contact::{Asking, Contact};
+use crate::contact::{Asking, Contact, Doubt};
 use crate::earlier_changes::EarlierChanges;
 use crate::engine::Engine;
 use crate::lock::{Acquired, LockModes, LockName, LockTable, OwnerId};
@@ -186,7 +186,7 @@ impl Compute {
         let writing = Writing {
             epoch: grant.epoch,
             _reclaimer: Reclaimer::start(&engine)?,
-            _asking: Asking::start(&engine.contact, &shipper, log.clone(), (branch, grant.epoch)),
+            _asking: Asking::start(&engine, log.clone(), grant.epoch),
             _governing: Watch::start(&engine, grant.epoch, log.clone(), pages),
         };
         let running = Running {
@@ -282,9 +282,9 @@ impl Compute {
         Ok(replica)
     }
 
-    /// Whether this compute answers now: it has not failed, and a primary has heard from the log in time.
-    pub fn is_serving(&self) -> bool {
-        self.failure().is_none() && self.engine.contact.is_fresh()
+    /// Set while the log has not confirmed in time that this is the primary: new statements wait.
+    pub fn doubt(&self) -> Option<Doubt> {
+        self.engine.contact.doubt()
     }
 
     /// Whether this is a read replica.

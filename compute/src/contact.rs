@@ -3,20 +3,25 @@
 //! Reads are answered from memory, so a primary that is cut off from the log would not notice that another compute has
 //! taken over, and would answer with old rows for as long as it lives. So the log is asked for the branch's epoch all the
 //! time, and a statement begins only if the log has confirmed it within a limit. Otherwise it waits.
+//!
+//! Doubt is a pause: sessions stay open, and only a higher epoch ends them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use logstore::client::{Asker, LogClient};
-use metrics::gauge;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use logstore::client::{Asker, BranchStatus, LogClient};
+use metrics::{counter, gauge, histogram};
 use sql::error::{Result, SqlError, SqlState};
-use storage::{BranchId, Epoch};
+use storage::{BranchId, Epoch, Lsn};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, MissedTickBehavior, timeout};
 
 use crate::blocking::block_on;
+use crate::engine::Engine;
 use crate::shipper::Shipper;
 
 /// How long a statement waits for the log before it fails.
@@ -25,6 +30,18 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 /// Questions within the limit: one or two may get lost.
 const QUESTIONS: u32 = 4;
+
+/// Unanswered questions at a time.
+const MAX_OPEN_QUESTIONS: usize = 64;
+
+/// A primary's doubt whether it still is the primary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Doubt {
+    /// Time since the log last confirmed its epoch.
+    pub silence: Duration,
+    /// Statements have begun to give up waiting.
+    pub is_overdue: bool,
+}
 
 /// When the log last confirmed this compute's epoch.
 pub(crate) struct Contact {
@@ -42,13 +59,25 @@ impl Contact {
         Self { limit, began: Instant::now(), confirmed_us: AtomicU64::new(0), heard: Notify::new() }
     }
 
-    fn silence(&self) -> Duration {
-        let confirmed = Duration::from_micros(self.confirmed_us.load(Ordering::Acquire));
-        self.began.elapsed().saturating_sub(confirmed)
+    fn confirmed(&self) -> Instant {
+        self.began + Duration::from_micros(self.confirmed_us.load(Ordering::Acquire))
     }
 
-    pub(crate) fn is_fresh(&self) -> bool {
-        self.limit.is_none_or(|limit| self.silence() <= limit)
+    fn silence(&self) -> Duration {
+        self.confirmed().elapsed()
+    }
+
+    /// Records the answer to a question that was sent at `asked`.
+    fn confirm(&self, asked: Instant) {
+        let asked_us = asked.saturating_duration_since(self.began).as_micros();
+        self.confirmed_us.fetch_max(asked_us as u64, Ordering::AcqRel);
+        self.heard.notify_waiters();
+    }
+
+    /// `None` while statements begin without waiting.
+    pub(crate) fn doubt(&self) -> Option<Doubt> {
+        let (limit, silence) = (self.limit?, self.silence());
+        (silence > limit).then(|| Doubt { silence, is_overdue: silence > limit + PATIENCE })
     }
 
     /// Waits until the log has confirmed the epoch within the limit. 57P03 when it takes too long.
@@ -62,7 +91,8 @@ impl Contact {
 
     async fn hear(&self, limit: Duration, shipper: &Shipper) -> Result<()> {
         let began = Instant::now();
-        while self.silence() > limit {
+        // The limit counts from the statement's arrival: else a log whose every answer takes longer would let none begin.
+        while self.confirmed() + limit < began {
             if let Some(failure) = shipper.failure() {
                 return Err(failure);
             }
@@ -93,31 +123,78 @@ impl Drop for Asking {
 }
 
 impl Asking {
-    /// Asks until another compute has a higher epoch.
-    pub(crate) fn start(
-        contact: &Arc<Contact>,
-        shipper: &Arc<Shipper>,
-        log: Arc<dyn LogClient>,
-        (branch, epoch): (BranchId, Epoch),
-    ) -> Self {
-        let Some(limit) = contact.limit else { return Self(None) };
-        let (contact, shipper) = (contact.clone(), shipper.clone());
+    /// Asks until another compute has a higher epoch, or the log has gone back. Questions do not wait for earlier answers: they
+    /// are also the heartbeats that keep a standby from taking over.
+    pub(crate) fn start(engine: &Engine, log: Arc<dyn LogClient>, epoch: Epoch) -> Self {
+        let Some(limit) = engine.contact.limit else { return Self(None) };
+        let (contact, shipper) = (engine.contact.clone(), engine.shipper.clone());
+        let (positions, branch) = (engine.positions.clone(), engine.config.branch);
         Self(Some(tokio::spawn(async move {
+            let (log, asker) = (&*log, &Asker::Writer(epoch));
+            let mut rounds = tokio::time::interval(limit / QUESTIONS);
+            rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            let (mut open, mut pauses) = (FuturesUnordered::new(), Pauses::default());
             loop {
-                let asked = Instant::now();
-                match timeout(limit.max(LOOK_EVERY) * 2, log.status_for(branch, &Asker::Writer(epoch))).await {
-                    Ok(Ok(status)) if status.epoch > epoch => return shipper.fenced(),
-                    Ok(Ok(_)) => {
-                        let confirmed = asked.saturating_duration_since(contact.began).as_micros();
-                        contact.confirmed_us.fetch_max(confirmed as u64, Ordering::AcqRel);
-                        contact.heard.notify_waiters();
+                let answered: Option<(Instant, Lsn, Option<BranchStatus>)> = tokio::select! {
+                    biased;
+                    Some(answered) = open.next() => Some(answered),
+                    _ = rounds.tick() => None,
+                };
+                pauses.observe(&contact, limit);
+                let Some((asked, durable_lsn, answer)) = answered else {
+                    if open.len() < MAX_OPEN_QUESTIONS {
+                        let (asked, durable_lsn) = (Instant::now(), positions.durable());
+                        open.push(async move { (asked, durable_lsn, ask(log, branch, asker).await) });
                     }
-                    // Silence is what statements look at.
-                    Ok(Err(_)) | Err(_) => {}
+                    continue;
+                };
+                let Some(status) = answer else { continue };
+                if status.epoch > epoch {
+                    return shipper.fenced();
                 }
-                gauge!("alluvium_compute_log_silence_seconds").set(contact.silence().as_secs_f64());
-                tokio::time::sleep(limit / QUESTIONS).await;
+                if status.epoch < epoch || status.durable_lsn < durable_lsn {
+                    return shipper.fail(gone_back(&status, epoch, durable_lsn));
+                }
+                contact.confirm(asked);
+                pauses.observe(&contact, limit);
             }
         })))
+    }
+}
+
+/// One question. A failure shows as silence.
+async fn ask(log: &dyn LogClient, branch: BranchId, asker: &Asker) -> Option<BranchStatus> {
+    let asked = Instant::now();
+    let status = timeout(PATIENCE, log.status_for(branch, asker)).await.ok()?.ok()?;
+    histogram!("alluvium_compute_log_confirmation_seconds").record(asked.elapsed().as_secs_f64());
+    Some(status)
+}
+
+fn gone_back(status: &BranchStatus, epoch: Epoch, durable_lsn: Lsn) -> SqlError {
+    let message = format!(
+        "the log is behind the database: it had confirmed {durable_lsn} in epoch {epoch}, and now ends at {} in epoch {}",
+        status.durable_lsn, status.epoch
+    );
+    SqlError::new(SqlState::ADMIN_SHUTDOWN, message)
+}
+
+/// Logs and counts the periods of doubt.
+#[derive(Default)]
+struct Pauses {
+    since: Option<Instant>,
+}
+
+impl Pauses {
+    fn observe(&mut self, contact: &Contact, limit: Duration) {
+        let silence = contact.silence();
+        gauge!("alluvium_compute_log_silence_seconds").set(silence.as_secs_f64());
+        let begins = silence > limit && self.since.is_none();
+        counter!("alluvium_compute_log_pauses_total").increment(u64::from(begins));
+        if begins {
+            self.since = Some(contact.confirmed() + limit);
+            tracing::warn!(?silence, "the log has not confirmed this primary: new statements wait");
+        } else if let Some(since) = self.since.take_if(|_| silence <= limit) {
+            tracing::warn!(pause = ?since.elapsed(), "the log has confirmed this primary again");
+        }
     }
 }

@@ -39,6 +39,7 @@ pub mod threads;
 mod transaction;
 pub mod wire;
 
+pub use contact::Doubt;
 pub use log_check::check_log;
 pub use backpressure::BackpressureConfig;
 pub use compute::{Compute, StartError};

@@ -10,6 +10,7 @@ use axum::routing::get;
 use metrics_exporter_prometheus::PrometheusHandle;
 
 use crate::admin::{Access, ErrorBody, Scope};
+use crate::balancer;
 use crate::status::{Role, StatusSource};
 
 /// The page at `/`: a picture of the tiers, drawn from `/v1/status` once a second. It loads nothing from elsewhere.
@@ -27,9 +28,9 @@ pub fn router(source: Arc<dyn StatusSource>, metrics_handle: PrometheusHandle, a
     Router::new()
         .route("/", get(|| std::future::ready(Html(PAGE))))
         .route("/healthz", get(healthz))
-        .route("/primary", get(|state, uri| role(state, uri, &[Role::Primary, Role::Suspended])))
-        .route("/replica", get(|state, uri| role(state, uri, &[Role::Replica])))
-        .route("/read-only", get(|state, uri| role(state, uri, &[Role::Primary, Role::Replica, Role::Suspended])))
+        .route("/primary", get(|state, uri, headers| role(state, uri, headers, &[Role::Primary, Role::Suspended])))
+        .route("/replica", get(|state, uri, headers| role(state, uri, headers, &[Role::Replica])))
+        .route("/read-only", get(|state, uri, headers| role(state, uri, headers, &[Role::Primary, Role::Replica, Role::Suspended])))
         .route("/metrics", get(metrics))
         .route("/v1/status", get(status))
         .fallback(unknown)
@@ -49,7 +50,7 @@ async fn healthz(State(shared): State<Shared>) -> (StatusCode, String) {
 
 /// For load balancers: 200 if the compute has one of the roles now, and is not more than `?lag=16MB` behind the log, 404 if it
 /// is about to leave, else 503. The paths are those of Patroni.
-async fn role(State(shared): State<Shared>, uri: Uri, accepted: &'static [Role]) -> (StatusCode, String) {
+async fn role(State(shared): State<Shared>, uri: Uri, headers: HeaderMap, accepted: &'static [Role]) -> (StatusCode, String) {
     let (role, lag_bytes) = (shared.source.role(), shared.source.lag_bytes());
     let asked = uri.query().and_then(|query| query.split('&').find_map(|part| part.strip_prefix("lag=")));
     let limit = match asked.map(|text| (text, bytes(text))) {
@@ -61,11 +62,15 @@ async fn role(State(shared): State<Shared>, uri: Uri, accepted: &'static [Role])
     let code = match role {
         // HAProxy lets sessions go on then, and sends no new ones: `http-check disable-on-404`.
         Role::Draining => StatusCode::NOT_FOUND,
+        Role::InDoubt { is_overdue } if accepted.contains(&Role::Primary) => {
+            balancer::in_doubt(&headers, !accepted.contains(&Role::Replica), is_overdue)
+        }
         _ if serves => StatusCode::OK,
         _ => StatusCode::SERVICE_UNAVAILABLE,
     };
     let text = match role {
         Role::Primary => "primary\n".to_owned(),
+        Role::InDoubt { .. } => "primary, waiting for the log\n".to_owned(),
         Role::Replica => format!("replica, {lag_bytes} bytes behind\n"),
         Role::Draining => "about to leave\n".to_owned(),
         Role::Suspended => "suspended until somebody connects\n".to_owned(),

@@ -5,6 +5,7 @@
 
 pub mod admin;
 pub mod api;
+mod balancer;
 pub mod metrics;
 pub mod status;
 

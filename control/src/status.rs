@@ -134,6 +134,11 @@ pub struct PageServerStatus {
 pub enum Role {
     /// Reads and writes.
     Primary,
+    /// Reads and writes, once the log has confirmed that it is still the primary. Statements wait meanwhile.
+    InDoubt {
+        /// Statements have begun to give up waiting.
+        is_overdue: bool,
+    },
     /// Reads.
     Replica,
     /// What is under way. It will end soon.

@@ -180,6 +180,7 @@ impl LogClient for LocalClient {
     }
 
     async fn status_for(&self, branch: BranchId, asker: &Asker) -> Result<BranchStatus, LogError> {
+        let arrived = tokio::time::Instant::now();
         let mut status = self.read(|reply| Read::Status(branch, reply)).await?;
         if self.archive.get().is_some()
             && let Some(range) = self.archived(branch).await?
@@ -187,7 +188,7 @@ impl LogClient for LocalClient {
         {
             status.first_lsn = status.first_lsn.min(range.begin);
         }
-        self.participants.asked(branch, asker, &mut status);
+        self.participants.asked(branch, asker, arrived, &mut status);
         Ok(status)
     }
 

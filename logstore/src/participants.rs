@@ -38,8 +38,9 @@ struct Seen {
 pub(crate) struct Participants(Mutex<HashMap<BranchId, Seen>>);
 
 impl Participants {
-    /// Records a status request as a heartbeat, and adds what is known of the branch's computes to the answer.
-    pub(crate) fn asked(&self, branch: BranchId, by: &Asker, status: &mut BranchStatus) {
+    /// Records a status request as a heartbeat, and adds what is known of the branch's computes to the answer. The writer's silence
+    /// counts until the request `arrived`: while the log was slow to answer it, the writer's heartbeats waited as well.
+    pub(crate) fn asked(&self, branch: BranchId, by: &Asker, arrived: Instant, status: &mut BranchStatus) {
         let now = Instant::now();
         let mut branches = self.0.lock();
         let new = || Seen { epoch: status.epoch, heard: now, has_left: false, asked: now, replicas: BTreeMap::new() };
@@ -60,7 +61,7 @@ impl Participants {
         {
             seen.replicas.insert(report.name.clone(), (report.clone(), now));
         }
-        status.writer_silence = Some(if seen.has_left { HAS_LEFT } else { now.duration_since(seen.heard) });
+        status.writer_silence = Some(if seen.has_left { HAS_LEFT } else { arrived.saturating_duration_since(seen.heard) });
         let known = seen.replicas.values();
         status.replicas = known
             .map(|(report, heard)| ReplicaStatus { report: report.clone(), silence: now.duration_since(*heard) })
@@ -76,8 +77,19 @@ mod tests {
 
     fn ask(participants: &Participants, current: u64, by: &Asker) -> BranchStatus {
         let mut status = BranchStatus { epoch: Epoch(current), ..BranchStatus::default() };
-        participants.asked(BranchId(1), by, &mut status);
+        participants.asked(BranchId(1), by, Instant::now(), &mut status);
         status
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_logs_own_delay_is_not_the_writers_silence() {
+        let (participants, pause) = (Participants::default(), Duration::from_millis(100));
+        let mut status = ask(&participants, 1, &Asker::Writer(Epoch(1)));
+        tokio::time::advance(pause).await;
+        let arrived = Instant::now();
+        tokio::time::advance(3 * pause).await;
+        participants.asked(BranchId(1), &Asker::Other, arrived, &mut status);
+        assert_eq!(status.writer_silence, Some(pause));
     }
 
     #[tokio::test(start_paused = true)]
