@@ -42,6 +42,9 @@ pub async fn run(arguments: StatusArguments) -> Result<(), String> {
     for address in &written.silent_nodes {
         println!("         log node {address} is silent");
     }
+    for address in &written.full_nodes {
+        println!("         log node {address} has a full disk");
+    }
     println!("pages  {} servers", servers.len());
     if let Some(reason) = Directory::new(log).load().await.map_err(|error| error.to_string())?.refusal {
         println!("         refused: {reason}");

@@ -36,8 +36,9 @@ impl DataDirectory {
             Err(TryLockError::Error(error)) => return Err(format!("cannot lock {}: {error}", lock_path.display())),
         }
         // Only for the message above; the lock itself is the kernel's.
-        let noted = lock.set_len(0).and_then(|()| write!(lock, "{}", std::process::id()));
-        noted.map_err(|error| format!("cannot write {}: {error}", lock_path.display()))?;
+        if let Err(error) = lock.set_len(0).and_then(|()| write!(lock, "{}", std::process::id())) {
+            tracing::warn!(%error, "cannot write the process number to {}", lock_path.display());
+        }
         Ok(Self { path: path.to_owned(), _lock: lock })
     }
 

@@ -162,6 +162,7 @@ struct LogNode {
 impl StatusSource for LogNode {
     async fn status(&self) -> ClusterStatus {
         let reasons = match self.store.view().await {
+            Ok(view) if view.disk_is_full => vec!["the disk of this log node is full".to_owned()],
             Ok(view) if view.leader.is_none() => vec!["no leader of the log cluster is known".to_owned()],
             Ok(_) => Vec::new(),
             Err(error) => vec![error.to_string()],

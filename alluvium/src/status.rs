@@ -111,6 +111,9 @@ impl StatusSource for Tiers {
         if let Some(reason) = compute.as_ref().and_then(|compute| compute.failure()) {
             problems.push(format!("the compute does not write any more: {reason}"));
         }
+        if compute.as_ref().is_some_and(|compute| compute.log_is_full()) {
+            problems.push("commits are refused: the log service has no room for more".to_owned());
+        }
         if let Some(doubt) = compute.as_ref().and_then(|compute| compute.doubt()) {
             let reasons = if doubt.is_overdue { &mut problems } else { &mut remarks };
             reasons.push(format!("statements wait: the log has not confirmed this primary for {:.1?}", doubt.silence));
@@ -125,6 +128,9 @@ impl StatusSource for Tiers {
         }
         for address in log.iter().flat_map(|log| &log.silent_nodes) {
             remarks.push(format!("log node {address} is silent"));
+        }
+        for address in log.iter().flat_map(|log| &log.full_nodes) {
+            remarks.push(format!("log node {address} has a full disk"));
         }
         if pages.as_ref().is_some_and(|pages| pages.store_fails) {
             remarks.push("the object store takes nothing: page servers keep it on local disk meanwhile".to_owned());

@@ -287,6 +287,11 @@ impl Compute {
         self.engine.contact.doubt()
     }
 
+    /// Whether commits are refused until the log has room again.
+    pub fn log_is_full(&self) -> bool {
+        self.engine.shipper.log_is_full()
+    }
+
     /// Whether this is a read replica.
     pub fn is_replica(&self) -> bool {
         self.engine.standby.is_some()

@@ -175,6 +175,11 @@ impl Shipper {
         })
     }
 
+    /// Whether commits are refused until the log has room again.
+    pub(crate) fn log_is_full(&self) -> bool {
+        self.log_is_full.load(Ordering::Relaxed)
+    }
+
     /// Why writing has ended for good, if it has. A full log is not that: writing resumes.
     pub(crate) fn failure(&self) -> Option<SqlError> {
         self.failure.lock().clone()
@@ -477,12 +482,9 @@ async fn append_piece(
     let mut pause = FIRST_RETRY;
     loop {
         match to.log.append(to.branch, to.epoch, start_lsn, bytes.clone()).await {
-            Ok(_) => {
-                shipper.log_is_full.store(false, Ordering::Relaxed);
-                return Ok(());
-            }
+            Ok(_) => break,
             // The epoch is checked before the position: a gap tells that it is still ours.
-            Err(LogError::Gap { end_lsn: end, .. }) if end >= end_lsn => return Ok(()),
+            Err(LogError::Gap { end_lsn: end, .. }) if end >= end_lsn => break,
             // An earlier group is being resent.
             Err(LogError::Gap { end_lsn: end, .. }) if end <= start_lsn => {}
             Err(LogError::Unavailable { reason }) => {
@@ -498,4 +500,6 @@ async fn append_piece(
         tokio::time::sleep(pause).await;
         pause = (pause * 2).min(LAST_RETRY);
     }
+    shipper.log_is_full.store(false, Ordering::Relaxed);
+    Ok(())
 }

@@ -37,6 +37,8 @@ pub struct BranchStatus {
     /// Addresses of log nodes that the leader has heard nothing from in the last moments. One that lives may be among them for an
     /// instant.
     pub silent_nodes: Vec<String>,
+    /// Addresses of log nodes whose disks are full.
+    pub full_nodes: Vec<String>,
 }
 
 /// What a read replica says of itself.

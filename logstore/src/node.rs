@@ -8,6 +8,7 @@
 
 mod membership;
 mod reads;
+mod space;
 mod sync;
 
 pub use membership::ClusterView;
@@ -23,7 +24,6 @@ use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use storage::{BranchId, Lsn};
 use tokio::sync::oneshot;
 
-use crate::archive::ARCHIVE_KEY;
 use crate::client::{LogChunk, LogError};
 use crate::command::{Command, MAX_CONSUMER_BYTES, MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use crate::committed_tail::CommittedTail;
@@ -34,13 +34,11 @@ use crate::members::MAX_ADDRESS_BYTES;
 use crate::node_metrics::NodeMetrics;
 use crate::segment::{Checkpoint, SegmentConfig, SegmentLog, SegmentSet, Spare, StoreError, read_entries};
 use crate::state_machine::{Outcome, StateMachine};
-use crate::subscription::{subscribe, to_log_error};
+use crate::subscription::subscribe;
 use crate::transport::Transport;
 use reads::Reads;
+use space::Space;
 use sync::Syncs;
-
-/// Room that only the log's own housekeeping may use, so that a full disk does not keep it from being trimmed.
-const HEADROOM_BYTES: u64 = 64 << 10;
 
 /// Everything a node needs to know.
 #[derive(Clone, Debug)]
@@ -99,6 +97,7 @@ pub struct Node {
     fetching: BTreeSet<u64>,
     /// Syncs, and what waits for them.
     syncs: Syncs,
+    space: Space,
     /// Writes in a row that took long.
     slow_writes: u32,
     /// Ticks until leadership may be handed over again.
@@ -170,6 +169,7 @@ impl Node {
             reader: None,
             fetching: BTreeSet::new(),
             syncs: Syncs::default(),
+            space: Space::default(),
             slow_writes: 0,
             keeps_lead_ticks: 0,
             led_ticks: 0,
@@ -251,6 +251,7 @@ impl Node {
             self.expire_snapshots();
             self.reconcile_members();
         }
+        self.watch_space();
         self.write_end_mark()
     }
 
@@ -267,16 +268,9 @@ impl Node {
             self.failed.get_or_insert(lost);
             return;
         }
-        if message.get_msg_type() == MessageType::MsgAppend && !message.entries.is_empty() {
-            let entry_bytes = |entry: &Entry| SegmentLog::entry_bytes(entry.context.len(), entry.data.len());
-            let bytes = message.entries.iter().map(entry_bytes).sum::<u64>();
-            if let Err(error) = self.log.ensure_room(self.unwritten_bytes + bytes) {
-                // Not taking it is safe: the leader repeats it, and this node does not acknowledge meanwhile.
-                tracing::warn!(%error, "no room for replicated entries: append dropped");
-                self.room_missing(error);
-                return;
-            }
-            self.unwritten_bytes += bytes;
+        self.space.note(&message);
+        if !self.admit_message(&message) {
+            return;
         }
         if let Err(error) = self.core.step(message) {
             tracing::debug!(%error, "message from a peer ignored");
@@ -301,28 +295,17 @@ impl Node {
         if let Err(error) = self.check(command) {
             return Err(Box::new((error, reply)));
         }
-        if let Command::Append { .. } = command
-            && self.log.set().total_bytes() > self.config.budget_bytes
-        {
-            let limit_bytes = self.config.budget_bytes;
-            let reason = format!("the log has reached its budget of {limit_bytes} bytes");
-            return Err(Box::new((LogError::NoSpace { reason }, reply)));
+        // Before looking for room: a follower's full disk is no reason to refuse a commit.
+        if !self.core.is_leader() {
+            return Err(Box::new((self.not_leader(), reply)));
         }
         if let Some(told) = self.leaves_first(command) {
             return Err(Box::new((told, reply)));
         }
         let (context, data) = command.encode();
         let bytes = SegmentLog::entry_bytes(context.len(), data.len());
-        let headroom = match command {
-            Command::ReportConsumer { .. } => 0,
-            // Without it the archive could not advance, and the log not be trimmed.
-            Command::CompareAndSwap { key, .. } if key.starts_with(ARCHIVE_KEY) => 0,
-            _ => HEADROOM_BYTES.min(self.config.segment_bytes / 8),
-        };
-        if let Err(error) = self.log.ensure_room(self.unwritten_bytes + bytes + headroom) {
-            let told = to_log_error(&error);
-            self.room_missing(error);
-            return Err(Box::new((told, reply)));
+        if let Err(error) = self.admit_command(command, bytes) {
+            return Err(Box::new((error, reply)));
         }
         match self.core.propose(context, data) {
             Ok((index, term)) => {
@@ -333,14 +316,6 @@ impl Node {
             }
             Err(ProposeError::NotLeader { .. }) => Err(Box::new((self.not_leader(), reply))),
             Err(error @ ProposeError::Busy) => Err(Box::new((unavailable(error.to_string()), reply))),
-        }
-    }
-
-    /// A full disk is waited for. One that fails ends the node, as at any write: it would go on to vote and to answer heartbeats, and
-    /// take nothing.
-    fn room_missing(&mut self, error: StoreError) {
-        if !matches!(error, StoreError::NoSpace { .. }) {
-            self.failed.get_or_insert(error);
         }
     }
 
@@ -422,7 +397,8 @@ impl Node {
 
     fn do_work(&mut self, work: Work, transport: &mut dyn Transport) -> Result<(), StoreError> {
         let Work { number, messages, snapshot, hard_state, entries, must_sync, committed, reads: _ } = work;
-        for message in messages {
+        for mut message in messages {
+            self.space.report(&mut message);
             transport.send(message);
         }
         let restored = snapshot.as_ref().map(|snapshot| snapshot.get_metadata().index);

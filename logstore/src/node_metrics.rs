@@ -12,6 +12,7 @@ pub(crate) struct NodeMetrics {
     leader: Gauge,
     term: Gauge,
     disk_bytes: Gauge,
+    disk_full: Gauge,
     durable: Vec<(BranchId, Gauge)>,
 }
 
@@ -23,6 +24,7 @@ impl NodeMetrics {
             group_entries: histogram!("alluvium_log_group_entries", "node" => node.clone()),
             leader: gauge!("alluvium_log_is_leader", "node" => node.clone()),
             term: gauge!("alluvium_log_term", "node" => node.clone()),
+            disk_full: gauge!("alluvium_log_disk_full", "node" => node.clone()),
             disk_bytes: gauge!("alluvium_log_disk_bytes", "node" => node),
             durable: Vec::new(),
         }
@@ -59,6 +61,11 @@ impl NodeMetrics {
             }
         };
         self.durable[position].1.set(end_lsn.0 as f64);
+    }
+
+    /// Whether the disk is full.
+    pub(crate) fn disk_full(&self, is_full: bool) {
+        self.disk_full.set(f64::from(u8::from(is_full)));
     }
 
     /// Role and size.

@@ -2,6 +2,7 @@
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -67,6 +68,10 @@ impl Disk for LocalDisk {
     }
 
     fn create(&self, name: &str, length_bytes: u64) -> io::Result<Arc<dyn DiskFile>> {
+        // Finding out by writing takes long, and takes the last space from other files meanwhile.
+        if self.free_bytes().is_some_and(|free| free < length_bytes) {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         let path = self.directory.join(name);
         let file = OpenOptions::new().read(true).write(true).create(true).truncate(true).open(&path)?;
         let zeros = vec![0u8; FILL_BLOCK_BYTES];
@@ -95,6 +100,17 @@ impl Disk for LocalDisk {
 
     fn sync_directory(&self) -> io::Result<()> {
         self.directory_handle.sync_all()
+    }
+
+    fn free_bytes(&self) -> Option<u64> {
+        // SAFETY: all zeros is a valid `statvfs`, which the call fills; the descriptor is open as long as `self` lives.
+        let (outcome, stat) = unsafe {
+            let mut stat: libc::statvfs = std::mem::zeroed();
+            (libc::fstatvfs(self.directory_handle.as_raw_fd(), &mut stat), stat)
+        };
+        // The fields' widths differ between platforms. A file system without a size reports no blocks.
+        let bytes = u64::try_from(u128::from(stat.f_bavail) * u128::from(stat.f_frsize)).ok();
+        bytes.filter(|_| outcome == 0 && stat.f_blocks > 0)
     }
 
     fn close(&self) {

@@ -26,6 +26,10 @@ pub trait Disk: Send + Sync {
     fn remove(&self, name: &str) -> io::Result<()>;
     /// Makes creations, renames and removals durable.
     fn sync_directory(&self) -> io::Result<()>;
+    /// Space that new files may take; `None` if the disk does not tell.
+    fn free_bytes(&self) -> Option<u64> {
+        None
+    }
     /// Gives up ownership of the directory; nothing is written after that. Open files stay readable.
     fn close(&self) {}
     /// Where the files are, for messages.

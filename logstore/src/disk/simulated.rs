@@ -239,6 +239,11 @@ impl SimulatedDisk {
 }
 
 impl Disk for SimulatedDisk {
+    fn free_bytes(&self) -> Option<u64> {
+        let state = self.state.lock();
+        state.capacity_bytes.map(|capacity| capacity.saturating_sub(state.used_bytes()))
+    }
+
     fn list(&self) -> io::Result<Vec<String>> {
         Ok(self.state.lock().names.keys().cloned().collect())
     }

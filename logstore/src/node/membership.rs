@@ -44,6 +44,8 @@ pub struct ClusterView {
     pub is_leader: bool,
     /// This node has neither a log nor a vote yet.
     pub is_blank: bool,
+    /// This node's disk is full.
+    pub disk_is_full: bool,
     /// Wanted members.
     pub members: Members,
     /// Raft's members that vote.
@@ -70,6 +72,7 @@ impl Node {
             leader: self.core.leader(),
             is_leader: self.core.is_leader(),
             is_blank: self.is_blank(),
+            disk_is_full: self.space.is_full(),
             members: self.machine.members().clone(),
             voters: conf_state.get_voters().to_vec(),
             learners: conf_state.get_learners().to_vec(),
@@ -227,11 +230,12 @@ impl Node {
         }
     }
 
-    /// Hands leadership to a follower that is up to date, and not again for a while.
-    fn hand_over(&mut self, suits: impl Fn(u64) -> bool) -> Option<u64> {
+    /// Hands leadership to a follower that is up to date and has disk space, and not again for a while.
+    pub(super) fn hand_over(&mut self, suits: impl Fn(u64) -> bool) -> Option<u64> {
         let committed = self.core.committed_index();
         let ready = |peer: &&PeerProgress| {
             suits(peer.raft_id)
+                && !self.space.is_full_at(peer.raft_id)
                 && peer.votes
                 && peer.is_active
                 && peer.replicates

@@ -177,7 +177,7 @@ impl Node {
 
     fn status(&self, branch: BranchId) -> BranchStatus {
         let first_lsn = self.committed_tail.branch(branch).first_lsn();
-        let silent_nodes = self.silent_nodes();
+        let (silent_nodes, full_nodes) = (self.silent_nodes(), self.full_nodes());
         match self.machine.branch(branch) {
             Some(state) => BranchStatus {
                 epoch: state.epoch,
@@ -185,9 +185,10 @@ impl Node {
                 durable_lsn: state.end_lsn,
                 consumers: state.consumers.iter().map(|(name, position)| (name.clone(), *position)).collect(),
                 silent_nodes,
+ full_nodes,
                 ..BranchStatus::default()
             },
-            None => BranchStatus { first_lsn, silent_nodes, ..BranchStatus::default() },
+            None => BranchStatus { first_lsn, silent_nodes, full_nodes, ..BranchStatus::default() },
         }
     }
 

@@ -37,6 +37,8 @@ struct Shared {
     closed: bool,
     /// The disk failed, for another reason than that it is full: no retry, which might only seem to succeed.
     failed: Option<String>,
+    /// The last attempt found no space. A quota shows in no other way.
+    was_refused: bool,
 }
 
 fn is_full(error: &io::Error) -> bool {
@@ -55,13 +57,18 @@ impl Spare {
     /// Files of `length_bytes`, or longer ones where what is to be written needs it. With `background`, a thread is expected
     /// to run [`Spare::serve`]; else the writer makes them itself.
     pub fn new(disk: Arc<dyn Disk>, length_bytes: u64, background: bool) -> Arc<Spare> {
-        let shared = Mutex::new(Shared { state: State::Absent, closed: !background, failed: None });
+        let shared = Mutex::new(Shared { state: State::Absent, closed: !background, failed: None, was_refused: false });
         Arc::new(Spare { disk, length_bytes, shared, changed: Condvar::new() })
     }
 
     fn make(&self, next: Next) -> io::Result<()> {
         let file = self.disk.create(SPARE_NAME, next.length_bytes)?;
-        file.sync()?;
+        // The space of a file that is given up must count as free again.
+        file.sync().inspect_err(|error| {
+            if is_full(error) {
+                let _ = self.disk.remove(SPARE_NAME);
+            }
+        })?;
         self.disk.rename(SPARE_NAME, &file_name(next.sequence))?;
         self.disk.sync_directory()
     }
@@ -79,6 +86,7 @@ impl Spare {
             let made = self.make(next);
             shared = self.shared.lock();
             shared.state = if made.is_ok() { State::Ready(next) } else { State::Absent };
+            shared.was_refused = made.as_ref().is_err_and(is_full);
             // A full disk is met again, and reported, by the write that needs the room.
             shared.failed = made.err().filter(|error| !is_full(error)).map(|error| error.to_string());
             self.changed.notify_all();
@@ -88,10 +96,17 @@ impl Spare {
     /// Asks for the file of this segment to be made in the background.
     pub(super) fn request(&self, sequence: u64) {
         let mut shared = self.shared.lock();
-        if !shared.closed && shared.state == State::Absent {
+        if !shared.closed && shared.failed.is_none() && shared.state == State::Absent {
             shared.state = State::Wanted(Next { sequence, length_bytes: self.length_bytes });
             self.changed.notify_all();
         }
+    }
+
+    /// Whether the disk has no space for the next file, or next to none beside it.
+    pub(super) fn disk_is_full(&self) -> bool {
+        let shared = self.shared.lock();
+        let needed_bytes = if shared.state == State::Absent { self.length_bytes } else { self.length_bytes / 64 };
+        shared.was_refused || self.disk.free_bytes().is_some_and(|free| free < needed_bytes)
     }
 
     /// Ends [`Spare::serve`]. From now on the writer makes the file itself.
@@ -129,6 +144,7 @@ impl Spare {
             false => StoreError::io(&*self.disk, "preparing a segment")(source),
         })?;
         shared.state = State::Ready(next);
+        shared.was_refused = false;
         Ok(length_bytes)
     }
 

@@ -124,7 +124,19 @@ impl SegmentLog {
         if bytes <= self.remaining_bytes() {
             return Ok(());
         }
-        self.spare.ensure(self.active.sequence() + 1, bytes + self.beside_entries_bytes()).map(|_| ())
+        self.ensure_next_segment(bytes)
+    }
+
+    /// Whether the disk is full; the files that exist may still have room. Asks again for a next segment that found no space.
+    pub fn probe_disk(&self) -> bool {
+        let is_full = self.spare.disk_is_full();
+        self.spare.request(self.active.sequence() + 1);
+        is_full
+    }
+
+    /// Makes sure that the next segment's file exists, with room for `bytes`.
+    pub fn ensure_next_segment(&self, bytes: u64) -> Result<(), StoreError> {
+        self.spare.ensure(self.active.sequence() + 1, bytes + self.beside_entries_bytes()).map(drop)
     }
 
     /// Entries of this many bytes fit into an empty segment of the usual size, framing included.

@@ -13,6 +13,7 @@ mod read_tests;
 mod segment_change_tests;
 mod segment_size_tests;
 mod segment_tests;
+mod space_tests;
 mod store_tests;
 mod sync_tests;
 mod tail_tests;
