@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::harness::cluster::{Cluster, query, signal};
+use crate::harness::cluster::{Cluster, metric, query, signal, wait_for_answer};
 use crate::harness::log_nodes::LogNodes;
 use crate::harness::small_disk::SmallDisk;
 use crate::harness::state;
@@ -162,4 +162,37 @@ async fn full_disks_of_caches_and_temporary_files_cost_nothing_that_was_written(
     println!("a sort without room was told {refused}; {seen:?}");
     assert_eq!(seen.denied, 0);
     assert_eq!(cluster.query("SELECT * FROM alluvium_check()"), "");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_whose_disk_is_full_hands_over_and_says_so() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let mut nodes = LogNodes::new(directory.path(), 3);
+    let mut disks = Vec::new();
+    for node in 1..=3 {
+        let Some(disk) = disk(&directory.path().join(format!("disk-{node}")), 144) else { return };
+        nodes.elsewhere.insert(node, disk.path().join("data"));
+        disks.push(disk);
+    }
+    nodes.start_all();
+    let mut cluster = Cluster::of_log(directory.path(), nodes).await;
+    cluster.start_pages("one");
+    cluster.start_compute();
+    writers::prepare(cluster.address()).await;
+    let full = cluster.log.wait_in_sync(&[1, 2, 3]).await.leader;
+    let (disk, node) = (&disks[full as usize - 1], cluster.log.tiers().nth(full as usize - 1).expect("it runs"));
+    let writers = Writers::start(cluster.address(), 1);
+    writers.wait_for_more(5, RESUMES_WITHIN).await;
+    disk.fill(0);
+    cluster.log.wait_for("another leader", |status| status.leader != full).await;
+    writers.wait_for_more(5, RESUMES_WITHIN).await;
+    let seen = writers.check(cluster.address()).await;
+    println!("{seen:?}");
+    assert!(seen.errors.is_empty() && seen.unknown == 0 && seen.longest_gap < Duration::from_secs(3), "{seen:?}");
+    assert!(wait_for_answer(node, "/healthz", "disk of this log node is full").await.starts_with("HTTP/1.1 503"));
+    assert_eq!(metric(node, "alluvium_log_disk_full"), 1.0);
+    let named = format!("log node {} has a full disk", cluster.log.address(full));
+    wait_for_answer(cluster.compute.as_ref().expect("it runs"), "/v1/status", &named).await;
+    disk.free();
+    wait_for_answer(node, "/healthz", "200 OK").await;
 }

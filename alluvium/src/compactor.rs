@@ -11,8 +11,8 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::pageserver::PageServerArguments;
-use crate::status::Tiers;
 use crate::server_log::say;
+use crate::status::Tiers;
 use crate::{admin, shell};
 
 /// What one rewrite takes at most, with what is on its way to the object store.

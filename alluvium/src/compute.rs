@@ -24,10 +24,10 @@ use crate::directory::DataDirectory;
 use crate::front::FrontArguments;
 use crate::node::{Duty, Kind, Place, Station};
 use crate::remote::ClusterArguments;
+use crate::server_log::say;
 use crate::shell::CLUSTER;
 use crate::status::{Served, Tiers};
 use crate::store::{S3Arguments, probe_key};
-use crate::server_log::say;
 use crate::{admin, load, shares, shell, size};
 
 /// Settings of `alluvium compute`.

@@ -11,8 +11,8 @@ use control::admin::Access;
 
 use crate::certificates::{TlsArguments, TlsListener};
 use crate::remote::ClusterArguments;
-use crate::status::Tiers;
 use crate::server_log::say;
+use crate::status::Tiers;
 use crate::{admin, shell};
 
 /// Settings of `alluvium control`.

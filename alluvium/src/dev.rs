@@ -26,8 +26,8 @@ use crate::backpressure::BackpressureArguments;
 use crate::directory::DataDirectory;
 use crate::front::{Columns, Front, FrontArguments};
 use crate::read_pool::{MAX_REPLICAS, ReadPool, register_primary};
-use crate::status::{Served, Tiers};
 use crate::server_log::say;
+use crate::status::{Served, Tiers};
 use crate::{admin, archive, shell, size};
 
 /// Settings of `alluvium dev`.

@@ -24,9 +24,9 @@ use uuid::Uuid;
 use crate::directory::DataDirectory;
 use crate::log_options::check_address;
 use crate::remote::ClusterArguments;
+use crate::server_log::say;
 use crate::status::Tiers;
 use crate::store::StoreArguments;
-use crate::server_log::say;
 use crate::{admin, compactor, shell, size};
 
 /// Settings of `alluvium pageserver`.

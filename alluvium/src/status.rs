@@ -81,7 +81,9 @@ impl StatusSource for Tiers {
             Some(_) if is_draining => Role::Draining,
             Some(compute) if compute.failure().is_some() => Role::None,
             Some(compute) if compute.is_replica() => Role::Replica,
-            Some(compute) => compute.doubt().map_or(Role::Primary, |doubt| Role::InDoubt { is_overdue: doubt.is_overdue }),
+            Some(compute) => {
+                compute.doubt().map_or(Role::Primary, |doubt| Role::InDoubt { is_overdue: doubt.is_overdue })
+            }
             None if is_suspended => Role::Suspended,
             None => Role::None,
         }

@@ -35,6 +35,8 @@ pub struct MemoryLog {
     delay: Option<Duration>,
     /// While true, questions about the branch fail.
     is_cut_off: AtomicBool,
+    /// Before a question about the branch is answered.
+    status_delay: Option<Duration>,
 }
 
 #[derive(Default)]
@@ -62,6 +64,11 @@ impl MemoryLog {
     /// A log whose appends take a while.
     pub fn slow(delay: Duration) -> Self {
         Self { delay: Some(delay), ..Self::default() }
+    }
+
+    /// A log whose answers about the branch take a while.
+    pub fn slow_to_confirm(delay: Duration) -> Self {
+        Self { status_delay: Some(delay), ..Self::default() }
     }
 
     /// A log that already holds these bytes.
@@ -156,6 +163,9 @@ impl LogClient for MemoryLog {
     }
 
     async fn status(&self, _branch: BranchId) -> Result<BranchStatus, LogError> {
+        if let Some(delay) = self.status_delay {
+            tokio::time::sleep(delay).await;
+        }
         if self.is_cut_off.load(Ordering::Acquire) {
             return Err(LogError::Unavailable { reason: "cut off".into() });
         }

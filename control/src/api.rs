@@ -30,7 +30,10 @@ pub fn router(source: Arc<dyn StatusSource>, metrics_handle: PrometheusHandle, a
         .route("/healthz", get(healthz))
         .route("/primary", get(|state, uri, headers| role(state, uri, headers, &[Role::Primary, Role::Suspended])))
         .route("/replica", get(|state, uri, headers| role(state, uri, headers, &[Role::Replica])))
-        .route("/read-only", get(|state, uri, headers| role(state, uri, headers, &[Role::Primary, Role::Replica, Role::Suspended])))
+        .route(
+            "/read-only",
+            get(|state, uri, headers| role(state, uri, headers, &[Role::Primary, Role::Replica, Role::Suspended])),
+        )
         .route("/metrics", get(metrics))
         .route("/v1/status", get(status))
         .fallback(unknown)
@@ -50,7 +53,12 @@ async fn healthz(State(shared): State<Shared>) -> (StatusCode, String) {
 
 /// For load balancers: 200 if the compute has one of the roles now, and is not more than `?lag=16MB` behind the log, 404 if it
 /// is about to leave, else 503. The paths are those of Patroni.
-async fn role(State(shared): State<Shared>, uri: Uri, headers: HeaderMap, accepted: &'static [Role]) -> (StatusCode, String) {
+async fn role(
+    State(shared): State<Shared>,
+    uri: Uri,
+    headers: HeaderMap,
+    accepted: &'static [Role],
+) -> (StatusCode, String) {
     let (role, lag_bytes) = (shared.source.role(), shared.source.lag_bytes());
     let asked = uri.query().and_then(|query| query.split('&').find_map(|part| part.strip_prefix("lag=")));
     let limit = match asked.map(|text| (text, bytes(text))) {

@@ -61,7 +61,8 @@ impl Participants {
         {
             seen.replicas.insert(report.name.clone(), (report.clone(), now));
         }
-        status.writer_silence = Some(if seen.has_left { HAS_LEFT } else { arrived.saturating_duration_since(seen.heard) });
+        status.writer_silence =
+            Some(if seen.has_left { HAS_LEFT } else { arrived.saturating_duration_since(seen.heard) });
         let known = seen.replicas.values();
         status.replicas = known
             .map(|(report, heard)| ReplicaStatus { report: report.clone(), silence: now.duration_since(*heard) })

@@ -67,7 +67,8 @@ impl PageHost {
     pub(crate) async fn check_log_ends(&self) -> Result<(), DirectoryError> {
         let mut reached = BTreeMap::new();
         for ((branch, _), Served { server, .. }) in self.shards.read().iter() {
-            let (_, lsn) = reached.entry(*branch).or_insert_with(|| (server.config().branch_history.clone(), Lsn::ZERO));
+            let (_, lsn) =
+                reached.entry(*branch).or_insert_with(|| (server.config().branch_history.clone(), Lsn::ZERO));
             *lsn = server.ingested().max(*lsn);
         }
         try_join_all(reached.values().map(|(history, lsn)| check_log_end(&self.log, history, *lsn))).await.map(drop)

@@ -172,12 +172,30 @@ pub fn query(address: SocketAddr, sql: &str) -> String {
 
 /// The text of `/metrics`, `/healthz` or `/v1/status`.
 pub fn admin_get(tier: &Tier, path: &str) -> String {
+    admin_get_with(tier, path, "")
+}
+
+/// The same with more headers, each ended by CR and LF.
+pub fn admin_get_with(tier: &Tier, path: &str, headers: &str) -> String {
     use std::io::{Read, Write};
     let mut stream = std::net::TcpStream::connect(tier.address("watch")).expect("the admin port is open");
-    write!(stream, "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").expect("it is read");
+    write!(stream, "GET {path} HTTP/1.1\r\nHost: localhost\r\n{headers}Connection: close\r\n\r\n").expect("it is read");
     let mut answer = String::new();
     stream.read_to_string(&mut answer).expect("it is text");
     answer
+}
+
+/// Waits until the answer to `path` contains `text`, and returns it.
+pub async fn wait_for_answer(tier: &Tier, path: &str, text: &str) -> String {
+    let begun = Instant::now();
+    loop {
+        let answer = admin_get(tier, path);
+        if answer.contains(text) {
+            return answer;
+        }
+        assert!(begun.elapsed() < Duration::from_secs(60), "{path} does not say {text:?}: {answer}");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
 }
 
 /// A metric of a process, summed over its labels; zero where there is none.

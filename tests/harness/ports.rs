@@ -42,3 +42,12 @@ pub fn free_port() -> u16 {
     }
     panic!("no port of {PORTS:?} is free");
 }
+
+/// Waits until a process listens at `address`.
+pub async fn wait_for_listener(address: &str) {
+    let begun = std::time::Instant::now();
+    while tokio::net::TcpStream::connect(address).await.is_err() {
+        assert!(begun.elapsed().as_secs() < 60, "nothing listens at {address}");
+        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+    }
+}

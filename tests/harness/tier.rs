@@ -94,6 +94,23 @@ impl Tier {
         self.child.id()
     }
 
+    /// A process without a banner, whose admin port is known.
+    pub fn watched_at(child: Child, admin_address: &str) -> Tier {
+        Tier { child, told: HashMap::from([("watch".to_owned(), admin_address.to_owned())]) }
+    }
+
+    /// Waits until the process has failed by itself.
+    pub fn wait_for_failure(mut self) {
+        let begun = Instant::now();
+        loop {
+            if let Some(status) = self.child.try_wait().expect("the process is ours") {
+                return assert_eq!(status.code(), Some(1));
+            }
+            assert!(begun.elapsed() < START_LIMIT, "it still runs after {START_LIMIT:?}");
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    }
+
     /// SIGKILL, and waits until the process is gone.
     pub fn kill(mut self) {
         self.child.kill().expect("the process is ours");

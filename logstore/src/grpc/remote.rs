@@ -275,7 +275,8 @@ impl LogClient for RemoteLog {
                 consumers: answer.consumers.into_iter().map(|one| (one.name, Lsn(one.durable_lsn))).collect(),
                 writer_silence: Some(Duration::from_millis(answer.writer_silence_ms)),
                 replicas: answer.replicas.into_iter().map(from_replica).collect(),
-                silent_nodes: answer.silent_nodes, full_nodes: answer.full_nodes,
+                silent_nodes: answer.silent_nodes,
+                full_nodes: answer.full_nodes,
             };
             Ok((status, answer.failure))
         })

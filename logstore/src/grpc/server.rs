@@ -103,7 +103,8 @@ impl LogService for LogServer {
                 durable_lsn: status.durable_lsn.0,
                 failure: None,
                 consumers: status.consumers.into_iter().map(consumer).collect(),
-                silent_nodes: status.silent_nodes, full_nodes: status.full_nodes,
+                silent_nodes: status.silent_nodes,
+                full_nodes: status.full_nodes,
             },
             Err(error) => wire::StatusResponse { failure: Some(to_failure(error)), ..Default::default() },
         };

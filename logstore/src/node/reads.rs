@@ -185,7 +185,7 @@ impl Node {
                 durable_lsn: state.end_lsn,
                 consumers: state.consumers.iter().map(|(name, position)| (name.clone(), *position)).collect(),
                 silent_nodes,
- full_nodes,
+                full_nodes,
                 ..BranchStatus::default()
             },
             None => BranchStatus { first_lsn, silent_nodes, full_nodes, ..BranchStatus::default() },

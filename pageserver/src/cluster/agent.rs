@@ -160,7 +160,9 @@ impl Agent {
                 let database = self.directory.join_store(store, log, self.identity.incarnation).await?;
                 self.directory.change_server(&self.identity.id, &|_| Ok(Some(server.clone()))).await?;
                 if self.directory.load().await?.branches.is_empty() {
-                    self.directory.change_branch(MAIN_BRANCH, &|found| Ok(found.or_else(|| Some(main.clone())))).await?;
+                    self.directory
+                        .change_branch(MAIN_BRANCH, &|found| Ok(found.or_else(|| Some(main.clone()))))
+                        .await?;
                 }
                 Ok::<_, DirectoryError>(database)
             };

@@ -157,9 +157,7 @@ impl Directory {
         if !is_used && consumers.iter().any(|(name, lsn)| *name == consumer && *lsn > Lsn::ZERO) {
             return Err(other_store("it lacks the layers that were made of this log"));
         }
-        if is_used
-            && log.status(MAIN_BRANCH).await?.durable_lsn == Lsn::ZERO
-            && self.load().await?.branches.is_empty()
+        if is_used && log.status(MAIN_BRANCH).await?.durable_lsn == Lsn::ZERO && self.load().await?.branches.is_empty()
         {
             return Err(other_log("the store holds a database, and the log is empty"));
         }

@@ -345,6 +345,15 @@ fn a_primary_that_is_cut_off_from_the_log_answers_no_reads() {
 }
 
 #[test]
+fn statements_begin_although_every_confirmation_takes_longer_than_the_limit() {
+    let limit = Duration::from_millis(50);
+    let config = ComputeConfig { silence_limit: Some(limit), ..config(256) };
+    let world = World::with(MemoryLog::slow_to_confirm(4 * limit), config, None);
+    thread::sleep(2 * limit);
+    world.begin().begin_statement().expect("it waits for one answer");
+}
+
+#[test]
 fn a_commit_does_not_wait_for_a_driver_that_has_panicked() {
     let world = World::new(256);
     let tree = world.tree();

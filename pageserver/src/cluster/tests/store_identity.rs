@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use storage::layout::ShardLayout;
-use storage::object::{ObjectStore, RetryPolicy};
 use logstore::client::LogClient;
 use storage::layer::shard_prefix;
+use storage::layout::ShardLayout;
 use storage::manifest::{Manifest, manifest_key};
+use storage::object::{ObjectStore, RetryPolicy};
 use storage::{BranchId, Epoch, Lsn, ShardId};
 use uuid::Uuid;
 
@@ -83,7 +83,8 @@ async fn a_log_that_is_behind_any_shard_of_any_branch_is_refused() {
     let (store, directory) = (store(), empty_directory());
     check(&directory, &store, &[], None).await;
     let main = BranchRecord::new(MAIN_BRANCH, "main", two_shards());
-    let child = BranchRecord { parent: Some((MAIN_BRANCH, Lsn(50))), ..BranchRecord::new(BranchId(2), "child", two_shards()) };
+    let child =
+        BranchRecord { parent: Some((MAIN_BRANCH, Lsn(50))), ..BranchRecord::new(BranchId(2), "child", two_shards()) };
     for record in [main, child] {
         directory.change_branch(record.branch, &|_| Ok(Some(record.clone()))).await.unwrap();
     }
@@ -105,8 +106,10 @@ async fn only_the_first_servers_store_is_joined() {
     assert_eq!(directory.join_store(&ours, &log(&[]), Uuid::from_u128(1)).await.map(drop), Ok(()));
     assert_eq!(directory.join_store(&ours, &log(&[]), Uuid::from_u128(2)).await.map(drop), Ok(()));
     assert_eq!(directory.is_store(&ours).await, Ok(true));
-    for refused in [directory.join_store(&other, &log(&[]), Uuid::from_u128(3)).await.map(drop), directory.is_store(&other).await.map(drop)]
-    {
+    for refused in [
+        directory.join_store(&other, &log(&[]), Uuid::from_u128(3)).await.map(drop),
+        directory.is_store(&other).await.map(drop),
+    ] {
         assert!(matches!(&refused, Err(DirectoryError::Mismatch(reason)) if reason.contains("--store")), "{refused:?}");
     }
 }
@@ -121,6 +124,9 @@ async fn a_cluster_without_an_identity_gets_it_from_the_store_that_has_its_layer
     let shard = main.layout.ids().next().expect("there is one");
     let layer = format!("{}/layer", shard_prefix(MAIN_BRANCH, shard));
     ours.put(&layer, "pages".into()).await.expect("memory takes it");
-    assert!(matches!(directory.join_store(&other, &log(&[]), Uuid::from_u128(1)).await.map(drop), Err(DirectoryError::Mismatch(_))));
+    assert!(matches!(
+        directory.join_store(&other, &log(&[]), Uuid::from_u128(1)).await.map(drop),
+        Err(DirectoryError::Mismatch(_))
+    ));
     assert_eq!(directory.join_store(&ours, &log(&[]), Uuid::from_u128(2)).await.map(drop), Ok(()));
 }

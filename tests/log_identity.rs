@@ -1,0 +1,102 @@
+//! A log that is empty, foreign or an older copy is refused before any commit, and the right one still works afterwards.
+
+use std::path::Path;
+use std::process::Command;
+
+use logstore::client::LogClient;
+use storage::BranchId;
+
+use crate::harness::cluster::{Cluster, admin_get, query, wait_for_answer};
+use crate::harness::log_nodes::LogNodes;
+use crate::harness::ports::{free_port, wait_for_listener};
+use crate::harness::tier::{Tier, spawn};
+use crate::harness::{Program, binary, tools};
+
+const FOREIGN: &str = "the log does not belong to this object store";
+const BEHIND: &str = "the log is behind the object store";
+
+fn copy(from: &Path, to: &Path) {
+    tools::succeeded("cp", Command::new("cp").arg("-R").args([from, to]).output().expect("cp starts"));
+}
+
+#[test]
+fn dev_refuses_a_log_that_is_not_its_stores() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let path = |name: &str| directory.path().join(name);
+    let rename = |from: &str, to: &str| std::fs::rename(path(from), path(to)).expect("the directory is ours");
+    let run = |name: &str, sql: &str| {
+        let program = Program::start(&path(name));
+        let answer = query(program.address, sql);
+        program.stop();
+        answer
+    };
+    run("ours", "CREATE TABLE t (n int)");
+    copy(&path("ours/log"), &path("older"));
+    run("ours", "INSERT INTO t VALUES (7)");
+    // Its log is longer than ours.
+    run("other", "CREATE TABLE t AS SELECT n FROM generate_series(1, 5000) AS n");
+    std::fs::create_dir(path("empty")).expect("the directory is ours");
+    rename("ours/log", "current");
+    for (log, expected) in [("empty", FOREIGN), ("other/log", FOREIGN), ("older", BEHIND)] {
+        rename(log, "ours/log");
+        let mut command = Command::new(binary());
+        command
+            .args(["dev", "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--data-dir"])
+            .arg(path("ours"));
+        command.stderr(std::fs::File::create(path("stderr")).expect("the directory is ours"));
+        Tier::watched_at(command.spawn().expect("the program starts"), "").wait_for_failure();
+        let complaint = std::fs::read_to_string(path("stderr")).expect("it is text");
+        assert!(complaint.contains(expected), "{log}: {complaint}");
+        rename("ours/log", log);
+    }
+    rename("current", "ours/log");
+    assert_eq!(run("ours", "SELECT n FROM t"), "7");
+}
+
+async fn use_log(cluster: &mut Cluster<'_>, name: &str) {
+    cluster.log.kill(1);
+    cluster.log.elsewhere.insert(1, cluster.directory.join(name));
+    cluster.log.start_node(1);
+    cluster.log.wait_in_sync(&[1]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cluster_refuses_a_log_that_is_not_its_stores() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let mut cluster = Cluster::of_log(directory.path(), LogNodes::start(directory.path(), 1)).await;
+    cluster.start_pages("one");
+    cluster.start_compute();
+    cluster.query("CREATE TABLE t (n int)");
+    cluster.log.kill(1);
+    copy(&directory.path().join("log-1"), &directory.path().join("older"));
+    cluster.log.start_node(1);
+    wait_for_answer(cluster.compute.as_ref().expect("it runs"), "/primary", "\nprimary\n").await;
+    cluster.query("INSERT INTO t VALUES (7)");
+    for (name, expected) in [("older", BEHIND), ("empty", FOREIGN)] {
+        wait_for_answer(&cluster.pages["one"], "/v1/status", r#""ingest_lag_bytes":0"#).await;
+        // First under processes that run, then for new ones.
+        use_log(&mut cluster, name).await;
+        cluster.compute.take().expect("it runs").wait_for_failure();
+        cluster.pages.remove("one").expect("it runs").wait_for_failure();
+        let before = cluster.log.client().status(BranchId(1)).await.expect("the log answers");
+        let (admin, log) = (format!("127.0.0.1:{}", free_port()), cluster.log.address(1));
+        let temporary = directory.path().join("waiting").display().to_string();
+        let arguments =
+            ["compute", "--listen", "127.0.0.1:0", "--admin-listen", &admin, "--log", &log, "--temp-dir", &temporary];
+        let waiting = Tier::watched_at(spawn(None, &arguments), &admin);
+        wait_for_listener(&admin).await;
+        cluster.start_pages("one");
+        cluster.pages.remove("one").expect("it runs").wait_for_failure();
+        assert!(wait_for_answer(&waiting, "/healthz", expected).await.starts_with("HTTP/1.1 503"));
+        assert!(admin_get(&waiting, "/primary").starts_with("HTTP/1.1 503"));
+        assert!(cluster.ctl(&["status"]).contains(expected));
+        let after = cluster.log.client().status(BranchId(1)).await.expect("the log answers");
+        assert_eq!((after.epoch, after.durable_lsn), (before.epoch, before.durable_lsn), "{name} was written");
+        waiting.kill();
+
+        use_log(&mut cluster, "log-1").await;
+        cluster.start_pages("one");
+        cluster.start_compute();
+        assert_eq!(cluster.query("SELECT n FROM t"), "7");
+    }
+}
