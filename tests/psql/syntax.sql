@@ -52,5 +52,5 @@ COMMIT;
 COMMENT ON TABLE jobs IS $$It's$$;
 SELECT obj_description('jobs'::regclass);
 CREATE INDEX by_state ON jobs (state);
-DROP INDEX CONCURRENTLY by_state;
+DROP INDEX by_state;
 DROP TABLE jobs, owners, typed, numbered;

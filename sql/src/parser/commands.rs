@@ -1,5 +1,5 @@
 //! Commands of Postgres that have no tree of their own here: those refused by name (0A000), and those that need
-//! hardly anything but their name (REINDEX, CHECKPOINT, SET CONSTRAINTS).
+//! hardly anything but their name (CHECKPOINT, SET CONSTRAINTS).
 //!
 //! They travel as a `PRAGMA` node, which no Postgres statement becomes, so that they are judged when they run:
 //! in an aborted transaction block they answer as any other statement does.
@@ -125,13 +125,6 @@ pub enum Command {
     Do(String),
     /// CHECKPOINT.
     Checkpoint,
-    /// REINDEX of an `index`, `table`, `schema`, `database` or `system`.
-    Reindex {
-        /// Which of them.
-        kind: String,
-        /// Its name.
-        name: Option<ObjectName>,
-    },
     /// SET CONSTRAINTS.
     SetConstraints {
         /// None: ALL.
@@ -149,11 +142,9 @@ pub fn command(statement: &Statement) -> Option<Command> {
         return None;
     }
     let Value::SingleQuotedString(head) = &value.value else { return None };
-    let name = (!rest.is_empty()).then(|| ObjectName(rest.to_vec()));
     Some(match head.split_once(' ') {
         None if head == "CHECKPOINT" => Command::Checkpoint,
         Some(("DO", body)) => Command::Do(body.to_owned()),
-        Some(("REINDEX", kind)) => Command::Reindex { kind: kind.to_owned(), name },
         Some(("SET", mode)) => {
             let names = rest.split(|part| part.as_ident().is_some_and(|ident| ident.value.is_empty()));
             let names = names.filter(|name| !name.is_empty()).map(|name| ObjectName(name.to_vec())).collect();
@@ -176,9 +167,6 @@ pub(super) fn carrier(tokens: &[TokenWithSpan]) -> Result<Option<Statement>> {
     }
     if is_word(tokens.first(), "do") {
         return do_block(tokens).map(Some);
-    }
-    if is_word(tokens.first(), "reindex") {
-        return reindex(tokens).map(Some);
     }
     if keyword(tokens.first()) == Keyword::SET && is_word(tokens.get(1), "constraints") {
         return set_constraints(tokens).map(Some);
@@ -238,28 +226,6 @@ fn do_block(tokens: &[TokenWithSpan]) -> Result<Statement> {
     }
     let body = body.ok_or_else(|| unexpected(tokens, at))?;
     Ok(carry(&format!("DO {body}"), Vec::new()))
-}
-
-/// `REINDEX [ ( option, … ) ] { INDEX | TABLE | SCHEMA | DATABASE | SYSTEM } [ CONCURRENTLY ] name`.
-fn reindex(tokens: &[TokenWithSpan]) -> Result<Statement> {
-    let mut at = 1;
-    if matches!(tokens.get(at).map(|token| &token.token), Some(Token::LParen)) {
-        while !matches!(tokens.get(at).map(|token| &token.token), Some(Token::RParen) | None) {
-            at += 1;
-        }
-        at += 1;
-    }
-    let kinds = ["index", "table", "schema", "database", "system"];
-    let Some(kind) = kinds.into_iter().find(|kind| is_word(tokens.get(at), kind)) else {
-        return Err(unexpected(tokens, at));
-    };
-    at += 1;
-    if is_word(tokens.get(at), "concurrently") {
-        at += 1;
-    }
-    let name = dotted(tokens, &mut at)?;
-    at_end(tokens, at)?;
-    Ok(carry(&format!("REINDEX {kind}"), name))
 }
 
 /// `SET CONSTRAINTS { ALL | name, … } { DEFERRED | IMMEDIATE }`. An empty part, which no name has, stands between names.

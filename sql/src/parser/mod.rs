@@ -38,10 +38,7 @@ pub(crate) use locking::{lock_clause, lock_clause_name};
 pub use new_collation::new_collation;
 use position::Places;
 pub use position::{byte_offset, character_position};
-pub use rewrite::{
-    Overriding, analyze_of_vacuum, copy_forces_all_quotes, copy_matches_header, is_unlogged, overriding, symmetric,
-    vacuum_analyzes,
-};
+pub use rewrite::{Overriding, copy_forces_all_quotes, copy_matches_header, is_unlogged, overriding, symmetric};
 
 pub use shape::{Literal, Shape, shape, takes_values, without_semicolon};
 pub use table_elements::{TableLike, included_column, table_like};
@@ -144,9 +141,6 @@ fn tokenize(text: &str) -> Result<Vec<TokenWithSpan>> {
 
 /// Parses the tokens of one statement; `own` is its part of the query string `text`.
 fn parse_tokens(mut tokens: Vec<TokenWithSpan>, own: &str, text: &str) -> Result<Statement> {
-    if let Some(statement) = rewrite::whole_statement(&tokens)? {
-        return Ok(statement);
-    }
     if let Some(statement) = commands::carrier(&tokens)? {
         return Ok(statement);
     }

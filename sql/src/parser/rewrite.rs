@@ -3,12 +3,11 @@
 //! Removed or replaced in the token stream: `ONLY` before a table (there is no inheritance, so it changes
 //! nothing), `ABORT`, boolean words of COPY options, `RESET TIME ZONE` and `RESET SESSION AUTHORIZATION`, roles as
 //! strings. Put into fields of the tree that Postgres' own syntax
-//! never fills: `OVERRIDING … VALUE` ([`overriding`]), `VACUUM`'s ANALYZE ([`vacuum_analyzes`]),
+//! never fills: `OVERRIDING … VALUE` ([`overriding`]),
 //! `CREATE UNLOGGED` ([`is_unlogged`]).
 
 use sqlparser::ast::{
-    Analyze, CopyOption, CreateTable, Expr, Ident, Insert, SetExpr, Setting, Statement, UnaryOperator, VacuumStatement,
-    Value, ValueWithSpan,
+    CopyOption, CreateTable, Expr, Ident, Insert, SetExpr, Setting, Statement, UnaryOperator, Value, ValueWithSpan,
 };
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan, Word};
@@ -63,25 +62,6 @@ pub fn symmetric(low: &Expr) -> Option<Expr> {
 /// Whether a CREATE TABLE was written as CREATE UNLOGGED TABLE.
 pub fn is_unlogged(create: &CreateTable) -> bool {
     create.transient
-}
-
-/// Whether a VACUUM also asks for ANALYZE.
-pub fn vacuum_analyzes(vacuum: &VacuumStatement) -> bool {
-    vacuum.reindex
-}
-
-/// The ANALYZE of a VACUUM … ANALYZE.
-pub fn analyze_of_vacuum(vacuum: &VacuumStatement) -> Statement {
-    Statement::Analyze(Analyze {
-        table_name: vacuum.table_name.clone(),
-        partitions: None,
-        for_columns: false,
-        columns: Vec::new(),
-        cache_metadata: false,
-        noscan: false,
-        compute_statistics: false,
-        has_table_keyword: false,
-    })
 }
 
 /// Whether COPY's FORCE_QUOTE was given as `*`.
@@ -195,9 +175,6 @@ pub(super) fn rewrite(tokens: &mut Vec<TokenWithSpan>) -> Notes {
     match first {
         Keyword::COMMENT => plain_string(tokens.last_mut()),
         Keyword::BEGIN | Keyword::START | Keyword::SET => drop_deferrable(tokens),
-        Keyword::DROP if keyword(tokens.get(1)) == Keyword::INDEX && is_word(tokens.get(2), "concurrently") => {
-            tokens.remove(2);
-        }
         _ => {}
     }
     let mut at = 0;
@@ -418,99 +395,4 @@ pub(super) fn select_into(mut statement: Statement) -> Result<Statement> {
         }
         _ => Err(SqlError::new(SqlState::SYNTAX_ERROR, "syntax error in SELECT INTO")),
     }
-}
-
-/// Statements that sqlparser would read as another system's: VACUUM and ANALYZE with options.
-pub(super) fn whole_statement(tokens: &[TokenWithSpan]) -> Result<Option<Statement>> {
-    let first = keyword(tokens.first());
-    if !matches!(first, Keyword::VACUUM | Keyword::ANALYZE) && !is_word(tokens.first(), "analyse") {
-        return Ok(None);
-    }
-    let vacuum = first == Keyword::VACUUM;
-    let (mut at, mut full, mut analyze) = (1, false, false);
-    let mut option = |token: &TokenWithSpan| -> bool {
-        let Token::Word(word) = &token.token else { return false };
-        if word.quote_style.is_some() {
-            return false;
-        }
-        match word.value.to_ascii_lowercase().as_str() {
-            "full" => full = true,
-            "analyze" | "analyse" => analyze = true,
-            "verbose"
-            | "freeze"
-            | "skip_locked"
-            | "disable_page_skipping"
-            | "index_cleanup"
-            | "process_toast"
-            | "truncate"
-            | "parallel" => {}
-            _ => return false,
-        }
-        true
-    };
-    if matches!(tokens.get(1).map(|token| &token.token), Some(Token::LParen)) {
-        at = 2;
-        while let Some(token) = tokens.get(at) {
-            at += 1;
-            match &token.token {
-                Token::RParen => break,
-                Token::Comma | Token::Number(..) => {}
-                _ if is_word(Some(token), "on")
-                    || is_word(Some(token), "off")
-                    || is_word(Some(token), "true")
-                    || is_word(Some(token), "false")
-                    || is_word(Some(token), "auto")
-                    || option(token) => {}
-                other => {
-                    return Err(SqlError::new(
-                        SqlState::SYNTAX_ERROR,
-                        format!("unrecognized {} option \"{other}\"", if vacuum { "VACUUM" } else { "ANALYZE" }),
-                    ));
-                }
-            }
-        }
-    } else {
-        while tokens.get(at).is_some_and(&mut option) {
-            at += 1;
-        }
-    }
-    let mut rest = vec![TokenWithSpan::wrap(word("ANALYZE", Keyword::ANALYZE))];
-    rest.extend_from_slice(&tokens[at..]);
-    let mut depth = 0_i32;
-    let mut several = false;
-    for token in &rest {
-        match token.token {
-            Token::LParen => depth += 1,
-            Token::RParen => depth -= 1,
-            Token::Comma if depth == 0 => several = true,
-            _ => {}
-        }
-    }
-    if several {
-        return Err(SqlError::unsupported("VACUUM or ANALYZE of several tables in one statement"));
-    }
-    let dialect = sqlparser::dialect::PostgreSqlDialect {};
-    let mut parser = sqlparser::parser::Parser::new(&dialect).with_tokens_with_locations(rest);
-    let Ok(Statement::Analyze(analyzed)) = parser.parse_statement() else {
-        return Err(SqlError::new(SqlState::SYNTAX_ERROR, "syntax error in VACUUM or ANALYZE"));
-    };
-    if parser.peek_token_ref().token != Token::EOF {
-        return Err(SqlError::new(
-            SqlState::SYNTAX_ERROR,
-            format!("syntax error at or near \"{}\"", parser.peek_token_ref().token),
-        ));
-    }
-    if !vacuum {
-        return Ok(Some(Statement::Analyze(analyzed)));
-    }
-    Ok(Some(Statement::Vacuum(VacuumStatement {
-        full,
-        sort_only: false,
-        delete_only: false,
-        reindex: analyze,
-        recluster: false,
-        table_name: analyzed.table_name,
-        threshold: None,
-        boost: false,
-    })))
 }

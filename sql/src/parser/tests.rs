@@ -27,10 +27,6 @@ fn postgres_syntax_that_is_rewritten() {
     check("select * from only t for no key update", "SELECT * FROM t FOR UPDATE OF \"\u{1}key\"");
     check("select * from t for key share of t nowait", "SELECT * FROM t FOR SHARE OF \"\u{1}key\".t NOWAIT");
     check("abort", "ROLLBACK");
-    check("vacuum analyze pgbench_accounts", "VACUUM REINDEX pgbench_accounts");
-    check("vacuum (verbose, analyze) t", "VACUUM REINDEX t");
-    check("vacuum", "VACUUM");
-    check("analyze verbose t", "ANALYZE t");
     check("copy t from stdin with (freeze on)", "COPY t FROM STDIN (FREEZE)");
     check("begin isolation level repeatable read read only", "BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY");
     check("select a into n from t where b", "CREATE TABLE n AS SELECT a FROM t WHERE b");
@@ -61,12 +57,7 @@ fn commands_without_a_tree_are_carried() {
     ] {
         assert_eq!(found(text).unwrap(), wanted, "for {text}");
     }
-    let Ok(Some(Command::Reindex { kind, name: Some(name) })) = found("reindex (verbose) table concurrently a.b")
-    else {
-        panic!("not a REINDEX")
-    };
-    assert_eq!((kind.as_str(), name.to_string().as_str()), ("table", "a.b"));
-    for text in ["checkpoint now", "reindex t", "set constraints all", "reindex table a b"] {
+    for text in ["checkpoint now", "set constraints all"] {
         assert_eq!(found(text).unwrap_err().state(), SqlState::SYNTAX_ERROR, "for {text}");
     }
 }
@@ -150,7 +141,6 @@ fn syntax_that_tools_send() {
         "SELECT * FROM t LIMIT 1 FOR UPDATE OF a SKIP LOCKED FOR UPDATE OF b SKIP LOCKED",
     );
     check("begin read only, not deferrable", "BEGIN READ ONLY");
-    check("drop index concurrently i", "DROP INDEX i");
     check(
         "create table n (a text array, b national character varying(3))",
         "CREATE TABLE n (a TEXT[], b CHARACTER VARYING(3))",

@@ -154,10 +154,15 @@ impl Session {
                 done("NOTIFY")
             }
             Statement::Lock(lock) => self.lock_tables(lock),
-            Statement::Vacuum(vacuum) => self.vacuum(vacuum),
             Statement::Explain { .. } => self.explain(parsed, parameters, types),
             Statement::Copy { .. } => self.start_copy(parsed),
             statement if ddl::is_ddl(statement) => {
+                if self.transaction_status() == super::TransactionStatus::InTransaction
+                    && let Some(command) = ddl::forbidden_in_block(statement)
+                {
+                    let message = format!("{command} cannot run inside a transaction block");
+                    return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
+                }
                 let tag = self.run_ddl(statement)?;
                 done(&tag)
             }

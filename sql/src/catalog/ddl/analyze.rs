@@ -5,14 +5,11 @@ use std::hash::BuildHasher;
 use foldhash::quality::FixedState;
 use hashbrown::HashMap;
 
-use sqlparser::ast::Analyze;
-
-use super::CommandTag;
-use super::work::{QualifiedName, Work, qualified, undefined_relation};
+use super::work::Work;
 use crate::catalog::object::Object;
-use crate::catalog::{ColumnStatistics, Oid, Relation, Table, TableStatistics};
-use crate::error::Result;
-use crate::store::{Direction, KeyRange, TableLockMode};
+use crate::catalog::{ColumnStatistics, Oid, Table, TableStatistics};
+use crate::error::{Result, SqlState};
+use crate::store::{Direction, KeyRange, TableLockMode, WaitPolicy};
 use crate::table::{RowCodec, decode_columns};
 use crate::types::{Datum, Row};
 
@@ -23,41 +20,24 @@ const TARGET: usize = 100;
 /// A value wider than this is counted but not kept.
 const MAX_KEPT_BYTES: usize = 1024;
 
-/// ANALYZE of one table, or of all.
-pub(super) fn analyze(work: &mut Work<'_>, statement: &Analyze) -> Result<CommandTag> {
-    let names = match &statement.table_name {
-        Some(name) => vec![qualified(name, work)?],
-        None => {
-            let name = |table: &std::sync::Arc<Table>| QualifiedName {
-                schema: work.catalog.schema_name(table.schema).map(str::to_owned),
-                name: table.name.clone(),
-            };
-            work.catalog.tables().map(name).collect()
-        }
-    };
-    let named = statement.table_name.is_some();
-    for name in names {
-        let found = match work.find(&name)? {
-            Some(found) => found,
-            None if named => return Err(undefined_relation(&name)),
-            None => continue,
-        };
-        let Relation::Table(table) = &found else { continue };
-        let database_owner = work.catalog.database(work.context.database).map(|database| database.owner);
-        let may = |owner: Oid| work.catalog.acts_as(work.context.role, owner);
-        if !may(table.owner) && !database_owner.is_some_and(may) {
-            let message = format!("skipping \"{}\" --- only table or database owner can analyze it", table.name);
-            work.warning(message);
-            continue;
-        }
-        work.lock(table.oid, TableLockMode::ShareUpdateExclusive)?;
-        work.refresh()?;
-        let Some(table) = work.catalog.table(table.oid).cloned() else { continue };
-        work.next_layer()?;
-        let statistics = sample(work, &table)?;
-        work.put(Object::Statistics(table.oid, statistics))?;
+/// Analyzes a table, or skips it with a WARNING if the role may not or `wait` does not get the lock.
+pub(super) fn analyze(work: &mut Work<'_>, table: &Table, wait: WaitPolicy) -> Result<()> {
+    let database_owner = work.catalog.database(work.context.database).map(|database| database.owner);
+    let may = |owner: Oid| work.catalog.acts_as(work.context.role, owner);
+    if !may(table.owner) && !database_owner.is_some_and(may) {
+        work.warning(format!("skipping \"{}\" --- only table or database owner can analyze it", table.name));
+        return Ok(());
     }
-    Ok(CommandTag("ANALYZE".into()))
+    if !work.context.transaction.lock_table(u64::from(table.oid), TableLockMode::ShareUpdateExclusive, wait)? {
+        let message = format!("skipping analyze of \"{}\" --- lock not available", table.name);
+        work.warning_of(SqlState::LOCK_NOT_AVAILABLE, message);
+        return Ok(());
+    }
+    work.refresh()?;
+    let Some(table) = work.catalog.table(table.oid).cloned() else { return Ok(()) };
+    work.next_layer()?;
+    let statistics = sample(work, &table)?;
+    work.put(Object::Statistics(table.oid, statistics))
 }
 
 /// Reads the table once, keeping every row while they are few and one in n when they are many. A hash of the row's number chooses, so the

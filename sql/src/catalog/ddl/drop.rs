@@ -6,6 +6,7 @@
 use sqlparser::ast::{ObjectName, ObjectType};
 
 use super::CommandTag;
+use super::syntax::Words;
 use super::work::{QualifiedName, Work, qualified, simple, system_relation};
 use crate::catalog::object::{ObjectKind, comment_key};
 use crate::catalog::{Column, Oid, Relation, Table, class, type_references};
@@ -190,6 +191,22 @@ fn wrong_kind(found: &Relation, expected: &str) -> SqlError {
     let other = if kind == "index" { "an" } else { "a" };
     SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{}\" is not {article} {expected}", found.name()))
         .with_hint(format!("Use DROP {} to remove {other} {kind}.", kind.to_uppercase()))
+}
+
+/// `DROP INDEX CONCURRENTLY [IF EXISTS] name [RESTRICT]`
+pub(super) fn index_concurrently(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag> {
+    words.expect(&["concurrently"])?;
+    let if_exists = words.take(&["if", "exists"]);
+    let names = words.list(Words::qualified)?;
+    let cascade = words.take_any(&["cascade", "restrict"]) == Some("cascade");
+    words.expect_end()?;
+    if names.len() > 1 || cascade {
+        let refused = if names.len() > 1 { "dropping multiple objects" } else { "CASCADE" };
+        let message = format!("DROP INDEX CONCURRENTLY does not support {refused}");
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    }
+    work.warn_not_concurrent("DROP INDEX", "reads and writes");
+    drop(work, ObjectType::Index, &names, if_exists, false)
 }
 
 /// DROP INDEX.

@@ -26,7 +26,7 @@ pub(super) fn require_indexable(data_type: DataType) -> Result<()> {
 const NO_CLASS_HINT: &str =
     "You must specify an operator class for the index or define a default operator class for the data type.";
 
-/// CREATE INDEX. Readers go on; writers wait until the transaction ends. CONCURRENTLY changes nothing.
+/// CREATE INDEX. Readers go on; writers wait until the transaction ends.
 pub(super) fn create(work: &mut Work<'_>, statement: &CreateIndex) -> Result<CommandTag> {
     let tag = CommandTag("CREATE INDEX".into());
     let method = index_method(&statement.using)?;
@@ -36,6 +36,9 @@ pub(super) fn create(work: &mut Work<'_>, statement: &CreateIndex) -> Result<Com
     }
     let options = index_options(&statement.with)?;
     let table_name = qualified(&statement.table_name, work)?;
+    if statement.concurrently {
+        work.warn_not_concurrent("CREATE INDEX", "writes");
+    }
     // Conflicts with itself: two builds on a table would both rewrite its descriptor.
     let table = work.lock_stored(&table_name, TableLockMode::ShareRowExclusive)?;
     work.catalog.require_schema_privilege(work.context.role, table.schema, Privilege::Create)?;

@@ -27,6 +27,7 @@ mod extension;
 mod foreign_key;
 mod index;
 mod like;
+mod maintenance;
 mod materialized_view;
 mod membership;
 mod options;
@@ -52,6 +53,7 @@ use sqlparser::ast::Statement;
 use sqlparser::tokenizer::Token;
 
 pub(super) use self::expression::{mentions_column, sequences_of};
+pub use self::maintenance::forbidden_in_block;
 use self::syntax::Words;
 pub use self::temporary::{drop_temporary_schema, run_on_commit};
 pub(crate) use self::truncate::mark_refill;
@@ -135,13 +137,12 @@ pub fn is_ddl(statement: &Statement) -> bool {
                 | Statement::Revoke(_)
                 | Statement::Comment { .. }
                 | Statement::Truncate(_)
-                | Statement::Analyze(_)
         )
 }
 
 /// Runs a DDL statement.
 pub fn execute(statement: &Statement, context: &DdlContext<'_>) -> Result<CommandTag> {
-    if context.transaction.options().read_only {
+    if context.transaction.options().read_only && !maintenance::is_plain_vacuum(statement) {
         let text = syntax::carried(statement).map_or_else(|| statement.to_string(), str::to_owned);
         let command = syntax::head(&text);
         let message = format!("cannot execute {command} in a read-only transaction");
@@ -172,8 +173,12 @@ fn in_statement<T>(context: &DdlContext<'_>, run: impl FnOnce(&mut Work<'_>) -> 
 fn dispatch_carried(text: &str, work: &mut Work<'_>) -> Result<CommandTag> {
     let words = &mut Words::new(text)?;
     let verb = words.name()?;
-    if matches!(verb.as_str(), "grant" | "revoke") {
-        return privilege::execute(work, words, verb == "grant");
+    match verb.as_str() {
+        "grant" | "revoke" => return privilege::execute(work, words, verb == "grant"),
+        "vacuum" => return maintenance::vacuum(work, words),
+        "analyze" | "analyse" => return maintenance::analyze(work, words),
+        "reindex" => return maintenance::reindex(work, words),
+        _ => {}
     }
     let mut kind = words.name()?;
     let temporary = matches!(kind.as_str(), "temp" | "temporary");
@@ -199,6 +204,7 @@ fn dispatch_carried(text: &str, work: &mut Work<'_>) -> Result<CommandTag> {
         ("drop", "type" | "domain") => custom_type::drop(work, words, kind == "domain"),
         ("create", "domain") => domain::create(work, words),
         ("alter", "domain") => domain::alter(work, words),
+        ("drop", "index") => drop::index_concurrently(work, words),
         ("drop", kind) => absent::drop(work, words, kind),
         ("create", "schema") => schema::create_with_elements(work, text),
         ("alter", "table") => match single_operations(text)?.as_slice() {
@@ -260,7 +266,6 @@ fn dispatch(statement: &Statement, work: &mut Work<'_>) -> Result<CommandTag> {
         Statement::Drop { object_type, names, if_exists, cascade, .. } => {
             drop::drop(work, *object_type, names, *if_exists, *cascade)
         }
-        Statement::Analyze(statement) => analyze::analyze(work, statement),
         Statement::AlterTable(alter) => alter_table::alter(work, alter),
         Statement::CreateIndex(create) => index::create(work, create),
         Statement::CreateView(create) => view::create(work, create),

@@ -13,11 +13,14 @@ use crate::error::{Result, SqlError, SqlState};
 /// Name of the carrying node.
 const CARRIER: &str = "alluvium_ddl";
 
+/// Commands whose name is a single word.
+const MAINTENANCE: &[&str] = &["vacuum", "analyze", "analyse", "reindex"];
+
 /// The statement of this text, if it is one of ours.
 pub fn carrier(text: &str) -> Option<Statement> {
     let first = text.split(|char: char| !char.is_ascii_alphabetic()).next().unwrap_or_default();
     let verbs = ["create", "alter", "drop", "comment", "grant", "revoke", "reassign", "refresh"];
-    if !verbs.iter().any(|verb| first.eq_ignore_ascii_case(verb)) {
+    if !verbs.iter().chain(MAINTENANCE).any(|verb| first.eq_ignore_ascii_case(verb)) {
         return None;
     }
     let words = Words::new(text).ok()?;
@@ -43,6 +46,9 @@ pub(super) fn carried(statement: &Statement) -> Option<&str> {
 /// The command tag of a carried statement's first words, for read-only refusals and logs.
 pub(super) fn head(text: &str) -> String {
     let words: Vec<String> = text.split_whitespace().take(3).map(str::to_uppercase).collect();
+    if MAINTENANCE.iter().any(|verb| words.first().is_some_and(|first| first.eq_ignore_ascii_case(verb))) {
+        return words[0].clone();
+    }
     let length = if words.get(1).is_some_and(|word| word == "MATERIALIZED") { 3 } else { 2 };
     words[..words.len().min(length)].join(" ")
 }
@@ -76,11 +82,13 @@ fn is_ours(words: &Words) -> bool {
         () if words.is_at(0, "drop") => {
             let mut absent = super::absent::KINDS.iter().map(|kind| kind.split(' ').collect::<Vec<_>>());
             second(&["role", "user", "group", "database", "extension", "type", "domain", "owned"])
+                || words.are_at(1, &["index", "concurrently"])
                 || absent.any(|kind| words.are_at(1, &kind) && words.are_at(1 + kind.len(), &["if", "exists"]))
         }
         () if words.is_at(0, "comment") => {
             ["constraint", "extension", "type", "domain"].iter().any(|kind| words.is_at(2, kind))
         }
+        () if MAINTENANCE.iter().any(|verb| words.is_at(0, verb)) => true,
         () if words.is_at(0, "refresh") => second(&["materialized"]),
         () => words.is_at(0, "grant") || words.is_at(0, "revoke") || second(&["owned"]),
     }
@@ -192,6 +200,24 @@ impl Words {
         let found = self.tokens.get(self.at) == Some(token);
         self.at += usize::from(found);
         found
+    }
+
+    /// Takes a punctuation mark, or 42601.
+    pub fn expect_token(&mut self, token: &Token) -> Result<()> {
+        if self.take_token(token) { Ok(()) } else { Err(self.error()) }
+    }
+
+    /// The value of an option: a string, a signed number or a word.
+    pub fn option_value(&mut self) -> Result<String> {
+        let sign = if self.take_token(&Token::Minus) { "-" } else { "" };
+        match self.tokens.get(self.at) {
+            Some(Token::Number(digits, _)) => {
+                self.at += 1;
+                Ok(format!("{sign}{digits}"))
+            }
+            _ if sign.is_empty() => self.string().or_else(|_| self.name()),
+            _ => Err(self.error()),
+        }
     }
 
     /// The next name, folded unless quoted.
@@ -314,18 +340,7 @@ impl Words {
             if names_only {
                 return Ok(name);
             }
-            let value = match words.take_token(&Token::Eq) {
-                true => match words.tokens.get(words.at) {
-                    Some(Token::SingleQuotedString(_)) => words.string()?,
-                    Some(Token::Number(digits, _)) => {
-                        let digits = digits.clone();
-                        words.at += 1;
-                        digits
-                    }
-                    _ => words.name()?,
-                },
-                false => "true".to_owned(),
-            };
+            let value = if words.take_token(&Token::Eq) { words.option_value()? } else { "true".to_owned() };
             Ok(format!("{name}={value}"))
         })?;
         if self.take_token(&Token::RParen) { Ok(options) } else { Err(self.error()) }

@@ -104,7 +104,7 @@ fn an_index_is_built_over_rows() {
         ("create index on t(a) where a > 1", "CREATE INDEX"),
         ("drop index t_expr_idx, t_a_idx", "DROP INDEX"),
         ("create index on t(a) where b", "42804 argument of WHERE must be type boolean, not type text"),
-        ("create index concurrently c on t using btree (a nulls first)", "CREATE INDEX"),
+        ("create index c on t using btree (a nulls first)", "CREATE INDEX"),
         ("alter index c rename to d", "ALTER INDEX"),
         ("drop index d", "DROP INDEX"),
         ("drop index d", "42704 index \"d\" does not exist"),
