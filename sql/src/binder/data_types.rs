@@ -214,10 +214,10 @@ fn custom(name: &ObjectName, modifiers: &[String]) -> Result<DataType> {
             _ => ExactNumberInfo::None,
         })?,
         "text" => DataType::TEXT,
-        "varchar" | "bpchar" | "char" => {
+        "varchar" | "bpchar" | "char" | "nchar" => {
             let base_type = if base == "varchar" { BaseType::Varchar } else { BaseType::Bpchar };
             let length = number(0).map(|length| CharacterLength::IntegerLength { length, unit: None });
-            character(base_type, length.as_ref(), (base == "char").then_some(1))?
+            character(base_type, length.as_ref(), matches!(base.as_str(), "char" | "nchar").then_some(1))?
         }
         "name" => DataType::NAME,
         "bytea" => DataType::BYTEA,

@@ -209,7 +209,9 @@ fn do_block(tokens: &[TokenWithSpan]) -> Result<Statement> {
     let (mut body, mut at) = (None, 1);
     while at < tokens.len() {
         if is_word(tokens.get(at), "language") {
-            if !is_word(tokens.get(at + 1), "plpgsql") {
+            let quoted =
+                tokens.get(at + 1).is_some_and(|name| ["'plpgsql'", "\"plpgsql\""].contains(&&*name.to_string()));
+            if !quoted && !is_word(tokens.get(at + 1), "plpgsql") {
                 return Ok(carry("A DO block in this language", Vec::new()));
             }
             at += 2;

@@ -40,6 +40,12 @@ pub(super) fn settle(tokens: Vec<TokenWithSpan>, text: &str) -> Result<Vec<Token
                     continue;
                 }
             }
+            Token::Word(word) if word.value.is_empty() => {
+                let message = r#"zero-length delimited identifier at or near """""#;
+                return Err(
+                    SqlError::new(SqlState::SYNTAX_ERROR, message).at(character_position(text, token.span.start))
+                );
+            }
             Token::Word(word) if gap == Gap::Nothing && word.quote_style.is_none() => {
                 if let Some(number @ TokenWithSpan { token: Token::Number(..), .. }) = settled.last() {
                     return Err(junk(number, &token, text));

@@ -13,6 +13,7 @@ mod limits;
 mod literals;
 mod locking;
 mod new_collation;
+mod other_dialects;
 mod parts;
 mod position;
 mod rewrite;
@@ -38,7 +39,9 @@ pub(crate) use locking::{lock_clause, lock_clause_name};
 pub use new_collation::new_collation;
 use position::Places;
 pub use position::{byte_offset, character_position};
-pub use rewrite::{Overriding, copy_forces_all_quotes, copy_matches_header, is_unlogged, overriding, symmetric};
+pub use rewrite::{
+    Overriding, copy_forces_all_quotes, copy_matches_header, is_unlogged, is_without_data, overriding, symmetric,
+};
 
 pub use shape::{Literal, Shape, shape, takes_values, without_semicolon};
 pub use table_elements::{TableLike, included_column, table_like};
@@ -161,6 +164,7 @@ fn parse_tokens(mut tokens: Vec<TokenWithSpan>, own: &str, text: &str) -> Result
             if let Some(query) = query {
                 parts::put_query(query, &mut statement);
             }
+            other_dialects::refuse(&statement, &tokens)?;
             notes.apply(&mut statement);
             return rewrite::select_into(statement);
         }

@@ -64,6 +64,11 @@ pub fn is_unlogged(create: &CreateTable) -> bool {
     create.transient
 }
 
+/// Whether a CREATE TABLE AS was written WITH NO DATA. It stands in a field that only external tables have.
+pub fn is_without_data(create: &CreateTable) -> bool {
+    create.location.is_some()
+}
+
 /// Whether COPY's FORCE_QUOTE was given as `*`.
 pub fn copy_forces_all_quotes(option: &CopyOption) -> bool {
     matches!(option, CopyOption::ForceQuote(columns) if columns.len() == 1 && columns[0].value == "*")
@@ -80,6 +85,7 @@ pub fn copy_matches_header(option: &CopyOption) -> bool {
 pub(super) struct Notes {
     moves: bool,
     unlogged: bool,
+    no_data: bool,
     /// COPY … HEADER match
     matches_header: bool,
     view: super::view_clauses::Ending,
@@ -90,8 +96,9 @@ impl Notes {
         if self.moves {
             super::cursor::mark_move(statement);
         }
-        if let (true, Statement::CreateTable(create)) = (self.unlogged, &mut *statement) {
-            create.transient = true;
+        if let Statement::CreateTable(create) = statement {
+            create.transient = self.unlogged;
+            create.location = self.no_data.then(String::new);
         }
         if let Statement::CreateView(view) = statement {
             self.view.apply(view);
@@ -148,7 +155,7 @@ pub(super) fn rewrite(tokens: &mut Vec<TokenWithSpan>) -> Notes {
         }
         name_role(tokens);
     }
-    if first == Keyword::CREATE && is_word(tokens.get(1), "unlogged") {
+    if first == Keyword::CREATE && is_word(tokens.get(1), "unlogged") && is_word(tokens.get(2), "table") {
         notes.unlogged = true;
         tokens.remove(1);
     }
@@ -164,6 +171,8 @@ pub(super) fn rewrite(tokens: &mut Vec<TokenWithSpan>) -> Notes {
             tokens.truncate(tokens.len() - 2);
         }
         super::table_elements::rewrite(tokens);
+        notes.no_data =
+            ["data", "no", "with"].iter().zip(tokens.iter().rev()).all(|(word, token)| is_word(Some(token), word));
         name_columns_of_query(tokens);
     }
     if matches!(first, Keyword::CREATE | Keyword::ALTER) && (1..4).any(|at| keyword(tokens.get(at)) == Keyword::TABLE) {
@@ -196,9 +205,11 @@ pub(super) fn rewrite(tokens: &mut Vec<TokenWithSpan>) -> Notes {
                 at = from;
                 continue;
             }
-            Keyword::NCHAR => tokens[at].token = word("character", Keyword::CHARACTER),
+            Keyword::NCHAR if continues_type(&tokens[at + 1..]) => {
+                tokens[at].token = word("character", Keyword::CHARACTER)
+            }
             Keyword::ARRAY if ends_type(&tokens[..at]) || is_suffix(tokens, at) => brackets_for_array(tokens, at),
-            Keyword::FROM | Keyword::JOIN | Keyword::UPDATE | Keyword::TABLE
+            Keyword::FROM | Keyword::JOIN | Keyword::UPDATE | Keyword::TABLE | Keyword::ON
                 if keyword(tokens.get(at + 1)) == Keyword::ONLY
                     && matches!(tokens.get(at + 2).map(|token| &token.token), Some(Token::Word(_))) =>
             {
@@ -234,6 +245,16 @@ pub(super) fn rewrite(tokens: &mut Vec<TokenWithSpan>) -> Notes {
         at += 1;
     }
     notes
+}
+
+/// Whether these tokens can only follow a type's name: VARYING, a length or a literal.
+fn continues_type(rest: &[TokenWithSpan]) -> bool {
+    let token = |at: usize| rest.get(at).map(|token| &token.token);
+    keyword(rest.first()) == Keyword::VARYING
+        || matches!(
+            (token(0), token(1)),
+            (Some(Token::SingleQuotedString(_)), _) | (Some(Token::LParen), Some(Token::Number(..)))
+        )
 }
 
 /// Any string as a plain one.

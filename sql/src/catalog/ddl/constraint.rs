@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use sqlparser::ast::{
-    ConstraintCharacteristics, DeferrableInitial, Expr, Ident, IndexColumn as AstIndexColumn, IndexOption, IndexType,
-    NullsDistinctOption, TableConstraint,
+    ConstraintCharacteristics, DeferrableInitial, Expr, Ident, IndexColumn as AstIndexColumn, NullsDistinctOption,
+    TableConstraint,
 };
 
 use super::foreign_key::NewForeignKey;
@@ -36,7 +36,6 @@ impl NewConstraint {
     pub fn of_table(constraint: &TableConstraint) -> Result<Self> {
         match constraint {
             TableConstraint::PrimaryKey(key) => {
-                supported(&key.index_options, &key.index_type)?;
                 let deferral = deferral(&key.characteristics)?;
                 Ok(Self {
                     name: key.name.as_ref().map(identifier),
@@ -44,7 +43,6 @@ impl NewConstraint {
                 })
             }
             TableConstraint::Unique(unique) => {
-                supported(&unique.index_options, &unique.index_type)?;
                 let (deferral, nulls) = (deferral(&unique.characteristics)?, unique.nulls_distinct);
                 Ok(Self {
                     name: unique.name.as_ref().map(identifier),
@@ -71,9 +69,6 @@ impl NewConstraint {
 /// When a constraint with these words is checked.
 pub(super) fn deferral(characteristics: &Option<ConstraintCharacteristics>) -> Result<Deferral> {
     let Some(given) = characteristics else { return Ok(Deferral::Never) };
-    if given.enforced == Some(false) {
-        return Err(SqlError::unsupported("a NOT ENFORCED constraint"));
-    }
     match (given.deferrable, given.initially) {
         (Some(false), Some(DeferrableInitial::Deferred)) => {
             let message = "constraint declared INITIALLY DEFERRED must be DEFERRABLE";
@@ -82,17 +77,6 @@ pub(super) fn deferral(characteristics: &Option<ConstraintCharacteristics>) -> R
         (_, Some(DeferrableInitial::Deferred)) => Ok(Deferral::Deferred),
         (Some(true), _) => Ok(Deferral::Immediate),
         _ => Ok(Deferral::Never),
-    }
-}
-
-/// Refuses what a key constraint may carry and we do not keep.
-pub(super) fn supported(options: &[IndexOption], index_type: &Option<IndexType>) -> Result<()> {
-    if let Some(option) = options.first() {
-        return Err(SqlError::unsupported(format!("index option \"{option}\"")));
-    }
-    match index_type {
-        None | Some(IndexType::BTree) => Ok(()),
-        Some(other) => Err(SqlError::unsupported(format!("index method \"{other}\""))),
     }
 }
 

@@ -90,10 +90,6 @@ fn refuse_unsupported(statement: &CreateTable) -> Result<()> {
     let refused = [
         (statement.partition_by.is_some() || statement.partition_of.is_some(), "table partitioning"),
         (statement.inherits.is_some(), "table inheritance"),
-        (statement.like.is_some(), "LIKE without parentheses"),
-        (statement.clone.is_some(), "CLONE"),
-        (statement.external, "an external table"),
-        (statement.or_replace, "CREATE OR REPLACE TABLE"),
     ];
     match refused.into_iter().find(|(given, _)| *given) {
         Some((_, feature)) => Err(SqlError::unsupported(feature)),
@@ -164,13 +160,11 @@ impl Work<'_> {
                     column.default = default_of(self, expr, data_type)?;
                 }
                 ColumnOption::PrimaryKey(key) => {
-                    super::constraint::supported(&key.index_options, &key.index_type)?;
                     let deferral = super::constraint::deferral(&key.characteristics)?;
                     set_nullable(&mut nullable, false, table, &name)?;
                     constraint(ConstraintKind::PrimaryKey(vec![name.clone()], deferral));
                 }
                 ColumnOption::Unique(unique) => {
-                    super::constraint::supported(&unique.index_options, &unique.index_type)?;
                     let deferral = super::constraint::deferral(&unique.characteristics)?;
                     constraint(ConstraintKind::Unique(vec![name.clone()], deferral, unique.nulls_distinct));
                 }

@@ -7,9 +7,9 @@ use sqlparser::ast::{CreateTable, Query, Statement};
 use super::CommandTag;
 use super::create_table::add_column;
 use super::options::table_options;
-use super::work::{Work, identifier};
+use super::work::Work;
 use crate::catalog::{Column, Oid, Table};
-use crate::error::{Result, SqlError, SqlState};
+use crate::error::Result;
 use crate::plan::Plan;
 use crate::store::TableLockMode;
 use crate::types::{DataType, Row};
@@ -27,20 +27,17 @@ pub(super) fn create(
     table.owner = work.context.role;
     table.options = table_options(&statement.table_options)?;
     work.keep_on_commit(&table, statement)?;
-    if statement.columns.len() > plan.columns.len() {
-        return Err(SqlError::new(SqlState::SYNTAX_ERROR, "too many column names were specified"));
-    }
-    for (at, output) in plan.columns.iter().enumerate() {
-        let name = statement.columns.get(at).map_or_else(|| output.name.clone(), |column| identifier(&column.name));
+    for output in &plan.columns {
         let data_type = if output.data_type.is_unknown() { DataType::TEXT } else { output.data_type };
-        add_column(&mut table, Column::new(name, data_type))?;
+        add_column(&mut table, Column::new(&output.name, data_type))?;
     }
     work.lock(table.oid, TableLockMode::AccessExclusive)?;
     work.make_room_for_long_values(&mut table)?;
     let table = Arc::new(table);
     let rows = work.fill(&table, plan)?;
     work.put_table(Table::clone(&table))?;
-    Ok(CommandTag(format!("SELECT {rows}")))
+    let without_data = crate::parser::is_without_data(statement);
+    Ok(CommandTag(if without_data { "CREATE TABLE AS".to_owned() } else { format!("SELECT {rows}") }))
 }
 
 impl Work<'_> {

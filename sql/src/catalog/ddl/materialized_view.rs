@@ -29,9 +29,6 @@ fn unsupported(message: &str) -> SqlError {
 /// CREATE MATERIALIZED VIEW.
 pub(super) fn create(work: &mut Work<'_>, statement: &CreateView) -> Result<CommandTag> {
     let tag = CommandTag("CREATE MATERIALIZED VIEW".into());
-    if statement.temporary {
-        return Err(SqlError::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"materialized\""));
-    }
     let options = super::options::table_options(&statement.options)?;
     let name = qualified(&statement.name, work)?;
     let schema = work.relation_schema(&name, false)?;

@@ -13,9 +13,6 @@ use crate::store::TableLockMode;
 
 /// TRUNCATE.
 pub(super) fn truncate(work: &mut Work<'_>, statement: &Truncate) -> Result<CommandTag> {
-    if statement.partitions.is_some() {
-        return Err(SqlError::unsupported("TRUNCATE of partitions"));
-    }
     let cascade = matches!(statement.cascade, Some(CascadeOption::Cascade));
     let restart = matches!(statement.identity, Some(TruncateIdentityOption::Restart));
     let mut tables = Vec::new();

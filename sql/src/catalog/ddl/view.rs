@@ -43,10 +43,6 @@ pub(super) fn create(work: &mut Work<'_>, statement: &CreateView) -> Result<Comm
             work.lock(view.oid, TableLockMode::AccessExclusive)?;
             Some(view)
         }
-        Some(_) if statement.if_not_exists => {
-            work.notice(SqlState::DUPLICATE_TABLE, format!("relation \"{}\" already exists, skipping", name.name));
-            return Ok(tag);
-        }
         Some(other) if statement.or_replace => {
             let message = format!("\"{}\" is not a view", other.name());
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));

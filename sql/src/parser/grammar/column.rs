@@ -22,7 +22,7 @@ impl Grammar<'_, '_> {
         } else if self.take_all(&by_default) {
             GeneratedAs::ByDefault
         } else {
-            return None;
+            return self.at_foreign_option().then(|| self.unexpected());
         };
         Some(self.sequence_options().map(|options| ColumnOption::Generated {
             generated_as,
@@ -31,6 +31,17 @@ impl Grammar<'_, '_> {
             generation_expr_mode: None,
             generated_keyword: true,
         }))
+    }
+
+    /// Whether a column option of another dialect comes next. sqlparser skips most of these words without a trace.
+    fn at_foreign_option(&self) -> bool {
+        use Keyword::*;
+        match self.keyword() {
+            AUTO_INCREMENT | AUTOINCREMENT | IDENTITY | ASC | DESC | ON | AS | SRID | COMMENT | INVISIBLE
+            | CHARACTER => true,
+            GENERATED => self.parser.peek_nth_token_ref(3).token != Token::LParen,
+            _ => false,
+        }
     }
 
     /// `(START [WITH] 1 INCREMENT [BY] 1 …)`, which may be left out.
