@@ -581,7 +581,7 @@ impl View {
     /// Whether an option is set that is true or false.
     pub fn has_option(&self, name: &str) -> bool {
         let value = self.options.iter().find_map(|option| option.strip_prefix(name)?.strip_prefix('='));
-        matches!(value, Some("true" | "on" | "yes" | "1"))
+        value.is_some_and(|value| matches!(crate::types::text::parse_bool(value), Ok(true)))
     }
 
     /// WITH CHECK OPTION: whether the conditions of the views below count too (CASCADED).

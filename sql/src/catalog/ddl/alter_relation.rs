@@ -6,11 +6,12 @@ use sqlparser::tokenizer::Token;
 
 use super::CommandTag;
 use super::drop::missing;
+use super::options::{self, OptionTarget};
 use super::sequence::{Clauses, SequenceSpec};
 use super::syntax::Words;
 use super::work::{QualifiedName, Work, duplicate_relation, qualified, system_relation, undefined_relation};
 use crate::catalog::object::Object;
-use crate::catalog::{Deferral, Index, Oid, Privilege, Relation, Sequence, Table, View};
+use crate::catalog::{Column, Deferral, Index, Oid, Privilege, Relation, Sequence, Table, View};
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
 
@@ -212,32 +213,47 @@ pub(super) fn require_kind(found: &Relation, kind: &str) -> Result<()> {
     Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
 }
 
-/// SET and RESET of a view's options, or of a materialized view's storage parameters.
-fn set_view_options(work: &mut Work<'_>, name: &QualifiedName, words: &mut Words, reset: bool) -> Result<()> {
-    let given = words.options(reset)?;
-    words.expect_end()?;
-    let of = |option: &str| option.split('=').next().unwrap_or_default().to_owned();
-    let change = |options: &mut Vec<String>, given: Vec<String>| {
-        options.retain(|old| !given.iter().any(|new| of(new) == of(old)));
-        if !reset {
-            options.extend(given);
-        }
-    };
+/// SET and RESET of a view's options or of storage parameters.
+fn set_options(work: &mut Work<'_>, name: &QualifiedName, given: Vec<String>, reset: bool) -> Result<()> {
     match locked(work, name)? {
         Relation::View(view) => {
             let mut view = View::clone(&view);
-            let given = if reset { given } else { super::options::view_options(&given)? };
-            change(&mut view.options, given);
+            options::change(OptionTarget::View, &mut view.options, given, reset)?;
             work.put_view(view)
         }
         Relation::Table(table) => {
             let mut table = Table::clone(&table);
-            let given = if reset { given } else { super::options::checked_table_options(given)? };
-            change(&mut table.options, given);
+            options::change(OptionTarget::Table, &mut table.options, given, reset)?;
             work.put_table(table)
         }
-        _ => Err(undefined_relation(name)),
+        Relation::Index(found) => {
+            let mut table = Table::clone(&found.table);
+            // A dump would put them into the constraint's definition, where the parser does not read them.
+            let index = table.indexes.iter_mut().find(|index| index.oid == found.oid() && !index.constraint);
+            let index = index.ok_or_else(|| SqlError::unsupported("a storage parameter of a constraint's index"))?;
+            let index = Arc::make_mut(index);
+            options::change(OptionTarget::Index(index.method), &mut index.options, given, reset)?;
+            work.put_table(table)
+        }
+        other => require_kind(&other, "table"),
     }
+}
+
+/// SET LOGGED and SET UNLOGGED. Every relation is logged, and stays so.
+fn set_persistence(work: &mut Work<'_>, name: &QualifiedName, unlogged: bool) -> Result<()> {
+    let found = locked(work, name)?;
+    if !matches!(found, Relation::Sequence(_)) {
+        require_kind(&found, "table")?;
+    }
+    let (kind, name) = (found.kind_name(), found.name());
+    if work.is_temporary(found.schema()) {
+        let message = format!("cannot change logged status of table \"{name}\" because it is temporary");
+        return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+    }
+    if unlogged {
+        work.notice(SqlState::SUCCESSFUL_COMPLETION, format!("{kind} \"{name}\" stays logged"));
+    }
+    Ok(())
 }
 
 /// ALTER VIEW, INDEX, SEQUENCE or TABLE, of what the parser does not know.
@@ -274,9 +290,11 @@ pub(super) fn alter(work: &mut Work<'_>, words: &mut Words, kind: &str) -> Resul
         let to = words.name()?;
         words.expect_end()?;
         rename_view_column(work, &name, &from, to)?;
-    } else if kind.ends_with("view") && (words.take(&["set"]) || words.peek("reset")) {
-        let reset = words.take(&["reset"]);
-        set_view_options(work, &name, words, reset)?;
+    } else if let Some((given, reset)) = words.changed_options()? {
+        set_options(work, &name, given, reset)?;
+    } else if let Some(persistence) = ["logged", "unlogged"].into_iter().find(|word| words.take(&["set", *word])) {
+        words.expect_end()?;
+        set_persistence(work, &name, persistence == "unlogged")?;
     } else if kind == "materialized view" && words.take(&["alter"]) {
         alter_identity(work, &name, words)?;
     } else if kind == "sequence" {
@@ -402,14 +420,29 @@ fn alter_identity(work: &mut Work<'_>, name: &QualifiedName, words: &mut Words) 
         words.expect_end()?;
         return work.add_identity(&table, at, always, &spec);
     }
-    // Neither changes how a column is stored here: every column is sampled, and large values go out of line.
-    if words.take(&["set", "statistics"]) {
-        words.integer()?;
-        return words.expect_end();
+    check_column_hint(words, &table.columns[at])
+}
+
+/// SET STATISTICS, SET STORAGE and a column's options. They have no effect: every column is sampled alike, and long values
+/// are always stored out of line.
+fn check_column_hint(words: &mut Words, column: &Column) -> Result<()> {
+    let invalid = |message: String| Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+    if let Some((given, reset)) = words.changed_options()? {
+        options::change(OptionTarget::Column, &mut Vec::new(), given, reset)?;
+    } else if words.take(&["set", "statistics"]) {
+        if let target @ ..-1 = words.integer()? {
+            return invalid(format!("statistics target {target} is too low"));
+        }
+    } else {
+        words.expect(&["set", "storage"])?;
+        match words.name()?.to_lowercase().as_str() {
+            "external" | "extended" | "main" if column.data_type.length() > 0 => {
+                let message = format!("column data type {} can only have storage PLAIN", column.data_type.name());
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+            }
+            "plain" | "external" | "extended" | "main" => {}
+            other => return invalid(format!("invalid storage type \"{other}\"")),
+        }
     }
-    if words.take(&["set", "storage"]) {
-        words.name()?;
-        return words.expect_end();
-    }
-    Err(words.error())
+    words.expect_end()
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use sqlparser::ast::{
     AlterColumnOperation, AlterTable, AlterTableOperation, ColumnDef, DataType as TypeName, Expr as AstExpr,
-    GeneratedAs, RenameTableNameKind, SqlOption,
+    GeneratedAs, RenameTableNameKind,
 };
 
 use super::CommandTag;
@@ -141,7 +141,6 @@ fn apply(work: &mut Work<'_>, oid: Oid, operation: &AlterTableOperation) -> Resu
             };
             super::alter_relation::set_owner(work, &name, owner)
         }
-        SetOptionsParens { options } => work.set_options(&table, options),
         ValidateConstraint { name } => work.validate_constraint(&table, &identifier(name)),
         other => Err(SqlError::unsupported(format!("ALTER TABLE {other}"))),
     }
@@ -153,15 +152,6 @@ fn undefined_constraint(table: &Table, name: &str) -> SqlError {
 }
 
 impl Work<'_> {
-    fn set_options(&mut self, table: &Table, options: &[SqlOption]) -> Result<()> {
-        let given = super::options::table_parameters(options)?;
-        let mut table = table.clone();
-        let name = |option: &str| option.split('=').next().unwrap_or_default().to_owned();
-        table.options.retain(|old| !given.iter().any(|new| name(new) == name(old)));
-        table.options.extend(given);
-        self.put_table(table)
-    }
-
     fn add_table_column(&mut self, old: &Arc<Table>, definition: &ColumnDef, if_not_exists: bool) -> Result<()> {
         let name = identifier(&definition.name);
         if old.column(&name).is_some() {

@@ -34,7 +34,7 @@ pub(super) fn create(work: &mut Work<'_>, statement: &CreateIndex) -> Result<Com
         let message = format!("access method \"{}\" does not support unique indexes", method.name());
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
-    let options = index_options(&statement.with)?;
+    let options = index_options(method, &statement.with)?;
     let table_name = qualified(&statement.table_name, work)?;
     if statement.concurrently {
         work.warn_not_concurrent("CREATE INDEX", "writes");

@@ -182,7 +182,7 @@ fn dispatch_carried(text: &str, work: &mut Work<'_>) -> Result<CommandTag> {
     }
     let mut kind = words.name()?;
     let temporary = matches!(kind.as_str(), "temp" | "temporary");
-    if temporary {
+    if temporary || kind == "unlogged" {
         kind = words.name()?;
     }
     match (verb.as_str(), kind.as_str()) {

@@ -1,173 +1,171 @@
-//! Storage parameters: `WITH (fillfactor = 70)` on tables and indexes.
+//! Options in `WITH (…)`, `SET (…)` and `RESET (…)` of tables, columns, indexes and views.
 //!
-//! Postgres' parameters are taken and shown in `pg_class.reloptions`, so that schemas written for Postgres
-//! load unchanged. They change nothing: pages here have no fill factor, and there is no vacuum to tune.
+//! All are checked as PostgreSQL checks them, so that a dump restores there. Those of views have their effect. The others are
+//! tuning hints without meaning here: pages have no fill factor, and there is no vacuum to tune.
 
 use sqlparser::ast::{BinaryOperator, CreateTableOptions, Expr, SqlOption, Value};
 
 use super::work::identifier;
+use crate::catalog::IndexMethod;
 use crate::error::{Result, SqlError, SqlState};
+use crate::types::text::parse_bool;
 
-const TABLE_PARAMETERS: &[&str] = &[
-    "fillfactor",
-    "toast_tuple_target",
-    "parallel_workers",
-    "user_catalog_table",
-    "vacuum_index_cleanup",
-    "vacuum_truncate",
-    "log_autovacuum_min_duration",
-];
-
-const INDEX_PARAMETERS: &[&str] = &[
-    "fillfactor",
-    "deduplicate_items",
-    // Of BRIN and GIN indexes.
-    "pages_per_range",
-    "autosummarize",
-    "fastupdate",
-    "gin_pending_list_limit",
-];
-
-/// The parameters of a CREATE TABLE, as `name=value`.
-pub(super) fn table_options(options: &CreateTableOptions) -> Result<Vec<String>> {
-    let given = match options {
-        CreateTableOptions::None => return Ok(Vec::new()),
-        CreateTableOptions::With(given) => given,
-        CreateTableOptions::Options(given)
-        | CreateTableOptions::Plain(given)
-        | CreateTableOptions::TableProperties(given) => match given.first() {
-            None => return Ok(Vec::new()),
-            Some(SqlOption::TableSpace(space)) if space.name.eq_ignore_ascii_case("pg_default") => {
-                return Ok(Vec::new());
-            }
-            Some(SqlOption::TableSpace(space)) => return Err(undefined_tablespace(&space.name)),
-            Some(option) => return Err(SqlError::unsupported(format!("table option \"{option}\""))),
-        },
-    };
-    table_parameters(given)
+/// The kind of object that options are given for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum OptionTarget {
+    Table,
+    Column,
+    Index(IndexMethod),
+    View,
 }
 
-/// The options in WITH (…), as `name=value`.
-pub(super) fn written(options: &CreateTableOptions) -> Result<Vec<String>> {
-    match options {
-        CreateTableOptions::None => Ok(Vec::new()),
-        CreateTableOptions::With(given) => {
-            let shown = |option| name_and_value(option).map(|(name, value)| format!("{name}={value}"));
-            given.iter().map(shown).collect()
+/// The values that an option takes.
+enum Values {
+    Boolean,
+    Integer(i32, i32),
+    Real(f64, f64),
+    /// The valid words, and their description in an error.
+    Words(&'static [&'static str], &'static str),
+}
+
+fn values_of(target: OptionTarget, name: &str) -> Option<Values> {
+    use IndexMethod::{BTree, Brin, Gin};
+    use OptionTarget::{Column, Index, Table, View};
+    use Values::{Boolean, Integer, Real, Words};
+    Some(match (target, name) {
+        (Index(Brin | Gin), "fillfactor") => return None,
+        (Table | Index(_), "fillfactor") => Integer(10, 100),
+        (Table, "toast_tuple_target") => Integer(128, 8160),
+        (Table, "parallel_workers") => Integer(0, 1024),
+        (Table, "autovacuum_analyze_threshold") => Integer(0, i32::MAX),
+        (Table, "autovacuum_analyze_scale_factor") => Real(0.0, 100.0),
+        (Table, "user_catalog_table" | "oids")
+        | (Index(BTree), "deduplicate_items")
+        | (Index(Brin), "autosummarize")
+        | (Index(Gin), "fastupdate")
+        | (View, "security_barrier" | "security_invoker") => Boolean,
+        (Table, name) => return vacuum_values(name.strip_prefix("toast.").unwrap_or(name)),
+        (Column, "n_distinct" | "n_distinct_inherited") => Real(-1.0, f64::MAX),
+        (Index(Brin), "pages_per_range") => Integer(1, 131_072),
+        (Index(Gin), "gin_pending_list_limit") => Integer(64, i32::MAX),
+        (View, "check_option") => Words(&["local", "cascaded"], r#""local" and "cascaded""#),
+        _ => return None,
+    })
+}
+
+/// The options that a table shares with its TOAST table.
+fn vacuum_values(name: &str) -> Option<Values> {
+    use Values::{Boolean, Integer, Real, Words};
+    Some(match name {
+        "autovacuum_enabled" | "vacuum_truncate" => Boolean,
+        "vacuum_index_cleanup" => {
+            Words(&["auto", "on", "off", "true", "false", "yes", "no", "1", "0"], r#""on", "off", and "auto""#)
         }
-        _ => Err(SqlError::unsupported("this kind of option")),
-    }
+        "autovacuum_vacuum_threshold" => Integer(0, i32::MAX),
+        "autovacuum_vacuum_insert_threshold" | "log_autovacuum_min_duration" => Integer(-1, i32::MAX),
+        "autovacuum_vacuum_scale_factor" | "autovacuum_vacuum_insert_scale_factor" | "autovacuum_vacuum_cost_delay" => {
+            Real(0.0, 100.0)
+        }
+        "autovacuum_vacuum_cost_limit" => Integer(1, 10_000),
+        "autovacuum_freeze_min_age" | "autovacuum_multixact_freeze_min_age" => Integer(0, 1_000_000_000),
+        "autovacuum_freeze_max_age" => Integer(100_000, 2_000_000_000),
+        "autovacuum_multixact_freeze_max_age" => Integer(10_000, 2_000_000_000),
+        "autovacuum_freeze_table_age" | "autovacuum_multixact_freeze_table_age" => Integer(0, 2_000_000_000),
+        _ => return None,
+    })
 }
 
-fn name_and_value(option: &SqlOption) -> Result<(String, String)> {
-    match option {
-        SqlOption::KeyValue { key, value } => Ok((identifier(key), literal(value)?)),
-        SqlOption::Ident(key) => Ok((identifier(key), "true".to_owned())),
-        other => Err(SqlError::unsupported(format!("table option \"{other}\""))),
-    }
+fn invalid(message: String) -> SqlError {
+    SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }
 
-/// Checks the options of a view, each `name=value`.
-pub(super) fn view_options(given: &[String]) -> Result<Vec<String>> {
-    let invalid = |message: String| SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message);
-    for option in given {
-        let (name, value) = option.split_once('=').unwrap_or((option, "true"));
-        let value = value.to_lowercase();
-        match name {
-            "check_option" if ["local", "cascaded"].contains(&value.as_str()) => {}
-            "check_option" => {
-                return Err(invalid(format!("invalid value for enum option \"check_option\": {value}"))
-                    .with_detail("Valid values are \"local\" and \"cascaded\"."));
+impl Values {
+    fn check(&self, name: &str, value: &str) -> Result<()> {
+        let malformed = |kind: &str| invalid(format!("invalid value for {kind} option \"{name}\": {value}"));
+        let number = |kind: &str| value.trim().parse::<f64>().map_err(|_| malformed(kind));
+        let within = |number: f64, least: f64, most: f64, digits: usize| {
+            if (least..=most).contains(&number) {
+                return Ok(());
             }
-            "security_barrier" | "security_invoker" => {
-                let words = ["true", "false", "on", "off", "yes", "no", "1", "0"];
-                if !words.contains(&value.as_str()) {
-                    return Err(invalid(format!("invalid value for boolean option \"{name}\": {value}")));
-                }
-            }
-            _ => return Err(invalid(format!("unrecognized parameter \"{name}\""))),
+            Err(invalid(format!("value {value} out of bounds for option \"{name}\""))
+                .with_detail(format!("Valid values are between \"{least:.digits$}\" and \"{most:.digits$}\".")))
+        };
+        match *self {
+            Self::Boolean => parse_bool(value).map(drop).map_err(|_| malformed("boolean")),
+            Self::Integer(least, most) => within(number("integer")?.round(), least.into(), most.into(), 0),
+            Self::Real(least, most) => within(number("floating point")?, least, most, 6),
+            Self::Words(words, _) if words.iter().any(|word| word.eq_ignore_ascii_case(value)) => Ok(()),
+            Self::Words(_, valid) => Err(malformed("enum").with_detail(format!("Valid values are {valid}."))),
         }
     }
-    Ok(given.to_vec())
 }
 
-/// Checks table parameters, each `name=value`.
-pub(super) fn checked_table_options(given: Vec<String>) -> Result<Vec<String>> {
-    for option in &given {
-        let (name, value) = option.split_once('=').unwrap_or((option, "true"));
-        checked(name, value, is_table_parameter(name))?;
+fn split(option: &str) -> (&str, &str) {
+    option.split_once('=').unwrap_or((option, "true"))
+}
+
+/// Checks options, each `name=value`, and returns those that `pg_class.reloptions` shows.
+pub(super) fn checked(target: OptionTarget, mut given: Vec<String>) -> Result<Vec<String>> {
+    for (at, option) in given.iter().enumerate() {
+        let (name, value) = split(option);
+        let values = values_of(target, name).ok_or_else(|| invalid(format!("unrecognized parameter \"{name}\"")))?;
+        values.check(name, value)?;
+        if given[..at].iter().any(|earlier| split(earlier).0 == name) {
+            return Err(invalid(format!("parameter \"{name}\" specified more than once")));
+        }
+        if name == "oids" && parse_bool(value)? {
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "tables declared WITH OIDS are not supported"));
+        }
     }
+    given.retain(|option| !option.starts_with("toast.") && split(option).0 != "oids");
     Ok(given)
 }
 
-fn is_table_parameter(name: &str) -> bool {
-    TABLE_PARAMETERS.contains(&name) || name.starts_with("autovacuum_") || name.starts_with("toast.")
-}
-
-/// Table parameters of WITH or SET.
-pub(super) fn table_parameters(given: &[SqlOption]) -> Result<Vec<String>> {
-    let mut found = Vec::new();
-    for option in given {
-        let (name, value) = name_and_value(option)?;
-        if name == "oids" {
-            if matches!(value.as_str(), "true" | "on" | "1") {
-                return Err(SqlError::new(
-                    SqlState::FEATURE_NOT_SUPPORTED,
-                    "tables declared WITH OIDS are not supported",
-                ));
-            }
-            continue;
-        }
-        checked(&name, &value, is_table_parameter(&name))?;
-        found.push(format!("{name}={value}"));
-    }
-    Ok(found)
-}
-
-/// The parameters of a CREATE INDEX.
-pub(super) fn index_options(options: &[Expr]) -> Result<Vec<String>> {
-    let mut found = Vec::new();
-    for option in options {
-        let (name, value) = match option {
-            Expr::BinaryOp { left, op: BinaryOperator::Eq, right } => match left.as_ref() {
-                Expr::Identifier(key) => (identifier(key), literal(right)?),
-                other => return Err(SqlError::unsupported(format!("index option \"{other}\""))),
-            },
-            Expr::Identifier(key) => (identifier(key), "true".to_owned()),
-            other => return Err(SqlError::unsupported(format!("index option \"{other}\""))),
-        };
-        checked(&name, &value, INDEX_PARAMETERS.contains(&name.as_str()))?;
-        found.push(format!("{name}={value}"));
-    }
-    Ok(found)
-}
-
-fn checked(name: &str, value: &str, known: bool) -> Result<()> {
-    let invalid = |message: String| SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message);
-    if !known {
-        return Err(invalid(format!("unrecognized parameter \"{name}\"")));
-    }
-    if name == "fillfactor" {
-        let factor = value
-            .parse::<i64>()
-            .map_err(|_| invalid(format!("invalid value for integer option \"fillfactor\": {value}")))?;
-        if !(10..=100).contains(&factor) {
-            return Err(invalid(format!("value {factor} out of bounds for option \"fillfactor\""))
-                .with_detail("Valid values are between \"10\" and \"100\"."));
-        }
+/// Applies `SET (…)` or, with `reset`, `RESET (…)` to the stored options.
+pub(super) fn change(target: OptionTarget, stored: &mut Vec<String>, given: Vec<String>, reset: bool) -> Result<()> {
+    stored.retain(|old| !given.iter().any(|new| split(new).0 == split(old).0));
+    if !reset {
+        stored.extend(checked(target, given)?);
     }
     Ok(())
 }
 
-fn literal(value: &Expr) -> Result<String> {
+/// The options of CREATE TABLE or CREATE MATERIALIZED VIEW.
+pub(super) fn table_options(options: &CreateTableOptions) -> Result<Vec<String>> {
+    checked(OptionTarget::Table, written(options)?)
+}
+
+/// The options of CREATE VIEW.
+pub(super) fn view_options(options: &CreateTableOptions) -> Result<Vec<String>> {
+    checked(OptionTarget::View, written(options)?)
+}
+
+/// The options of CREATE INDEX.
+pub(super) fn index_options(method: IndexMethod, options: &[Expr]) -> Result<Vec<String>> {
+    let written = |option: &Expr| match option {
+        Expr::BinaryOp { left, op: BinaryOperator::Eq, right } => format!("{}={}", literal(left), literal(right)),
+        name => format!("{}=true", literal(name)),
+    };
+    checked(OptionTarget::Index(method), options.iter().map(written).collect())
+}
+
+fn written(options: &CreateTableOptions) -> Result<Vec<String>> {
+    use CreateTableOptions::{Options, Plain, TableProperties, With};
+    let (With(given) | Plain(given) | Options(given) | TableProperties(given)) = options else { return Ok(Vec::new()) };
+    let written = |option: &SqlOption| match option {
+        SqlOption::KeyValue { key, value } => Ok(format!("{}={}", identifier(key), literal(value))),
+        // The parser has removed TABLESPACE pg_default.
+        SqlOption::TableSpace(space) => Err(undefined_tablespace(&space.name)),
+        other => Err(SqlError::unsupported(format!("table option \"{other}\""))),
+    };
+    given.iter().map(written).collect()
+}
+
+fn literal(value: &Expr) -> String {
     match value {
-        Expr::Value(value) => match &value.value {
-            Value::SingleQuotedString(text) | Value::Number(text, _) => Ok(text.clone()),
-            Value::Boolean(truth) => Ok(truth.to_string()),
-            other => Ok(other.to_string()),
-        },
-        Expr::Identifier(word) => Ok(identifier(word)),
-        other => Ok(other.to_string()),
+        Expr::Value(value) if let Value::SingleQuotedString(text) = &value.value => text.clone(),
+        Expr::Identifier(word) => identifier(word),
+        other => other.to_string(),
     }
 }
 

@@ -59,7 +59,7 @@ fn is_ours(words: &Words) -> bool {
     match () {
         () if words.is_at(0, "create") => {
             second(&kinds)
-                || second(&["temp", "temporary"]) && words.is_at(2, "sequence")
+                || second(&["temp", "temporary", "unlogged"]) && words.is_at(2, "sequence")
                 || second(&["schema"])
                     && (3..words.tokens.len()).any(|at| words.is_at(at, "create") || words.is_at(at, "grant"))
         }
@@ -73,6 +73,9 @@ fn is_ours(words: &Words) -> bool {
                 || words.contains(&["sequence", "name"])
                 || words.contains(&["set", "statistics"])
                 || words.contains(&["set", "storage"])
+                || words.contains(&["set", "logged"])
+                || words.contains(&["set", "unlogged"])
+                || (3..words.tokens.len()).any(|at| words.changes_options_at(at))
                 || words.contains(&["add", "generated"])
                 || words.contains(&["drop", "expression"])
                 || words.contains(&["alter", "constraint"])
@@ -162,6 +165,25 @@ impl Words {
         self.is_at(at, "restart") || self.is_at(at, "set") && options.iter().any(|option| self.is_at(at + 1, option))
     }
 
+    /// Whether `SET (` or `RESET (` stands here, and not a referenced table of that name.
+    fn changes_options_at(&self, at: usize) -> bool {
+        (self.is_at(at, "set") || self.is_at(at, "reset"))
+            && self.tokens.get(at + 1) == Some(&Token::LParen)
+            && !self.is_at(at - 1, "references")
+            && self.tokens[at - 1] != Token::Period
+    }
+
+    /// Takes a final `SET (…)` or `RESET (…)`: the options, and whether they are reset.
+    pub fn changed_options(&mut self) -> Result<Option<(Vec<String>, bool)>> {
+        if !self.changes_options_at(self.at) {
+            return Ok(None);
+        }
+        let reset = self.take_any(&["set", "reset"]) == Some("reset");
+        let options = self.options(reset)?;
+        self.expect_end()?;
+        Ok(Some((options, reset)))
+    }
+
     /// Whether the next word is this keyword, which stays.
     pub fn peek(&self, word: &str) -> bool {
         self.is_at(self.at, word)
@@ -246,7 +268,15 @@ impl Words {
 
     /// What has not been read, as text.
     pub fn rest(&mut self) -> String {
-        let rest: Vec<_> = self.tokens[self.at..].iter().map(ToString::to_string).collect();
+        // Tokens print without their escapes.
+        let text = |token: &Token| match token {
+            Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) | Token::UnicodeStringLiteral(text) => {
+                format!("'{}'", text.replace('\'', "''"))
+            }
+            Token::Word(Word { value, quote_style: Some(_), .. }) => format!("\"{}\"", value.replace('"', "\"\"")),
+            other => other.to_string(),
+        };
+        let rest: Vec<_> = self.tokens[self.at..].iter().map(text).collect();
         self.at = self.tokens.len();
         rest.join(" ")
     }

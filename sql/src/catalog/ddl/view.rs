@@ -26,7 +26,7 @@ pub(super) fn create(work: &mut Work<'_>, statement: &CreateView) -> Result<Comm
     if statement.materialized {
         return super::materialized_view::create(work, statement);
     }
-    let options = super::options::view_options(&super::options::written(&statement.options)?)?;
+    let options = super::options::view_options(&statement.options)?;
     let name = qualified(&statement.name, work)?;
     let (query, dependencies) = settle(work, &statement.query)?;
     let relation_schema = |oid: &Oid| work.catalog.relation_by_oid(*oid).map(|relation| relation.schema());

@@ -128,7 +128,7 @@ pub fn truncate_name(text: &str) -> &str {
     &text[..text.floor_char_boundary(MAX_NAME_BYTES)]
 }
 
-fn parse_bool(text: &str) -> Result<bool> {
+pub(crate) fn parse_bool(text: &str) -> Result<bool> {
     let word = text.trim_matches(|c: char| c.is_ascii_whitespace()).to_ascii_lowercase();
     let prefix_of = |full: &str| !word.is_empty() && full.starts_with(word.as_str());
     match word.as_str() {
