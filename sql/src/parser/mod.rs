@@ -46,7 +46,7 @@ pub use rewrite::{
 pub use shape::{Literal, Shape, shape, takes_values, without_semicolon};
 pub use table_elements::{TableLike, included_column, table_like};
 pub use view_clauses::has_no_data;
-pub(crate) use visit::{TreeVisitor, visit};
+pub(crate) use visit::{TreeVisitor, modifies_data, visit};
 
 use crate::error::{Result, SqlError, SqlState};
 use crate::plan::FrameExclusion;

@@ -11,6 +11,19 @@ use super::rewrite::{is_word, keyword, word};
 
 const MARK: char = '\0';
 
+const LIKE_OPTIONS: &[&str] = &[
+    "all",
+    "comments",
+    "compression",
+    "constraints",
+    "defaults",
+    "generated",
+    "identity",
+    "indexes",
+    "statistics",
+    "storage",
+];
+
 /// `LIKE source { INCLUDING | EXCLUDING } option …`
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TableLike {
@@ -121,6 +134,9 @@ fn carry_like(tokens: &mut Vec<TokenWithSpan>, like: usize) {
         () => None,
     } {
         let Some(Token::Word(option)) = tokens.get(at + 1).map(|token| &token.token) else { return };
+        if !LIKE_OPTIONS.iter().any(|known| is_word(tokens.get(at + 1), known)) {
+            break;
+        }
         name.push_str(&format!(" {sign}{}", option.value.to_lowercase()));
         at += 2;
     }

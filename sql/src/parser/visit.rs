@@ -5,7 +5,7 @@
 
 use std::ops::ControlFlow;
 
-use sqlparser::ast::{Expr, ObjectName, Query, Select, TableFactor, VisitMut, VisitorMut};
+use sqlparser::ast::{Expr, ObjectName, Query, Select, SetExpr, TableFactor, VisitMut, VisitorMut};
 
 use crate::error::{Result, SqlError};
 
@@ -43,6 +43,21 @@ pub(crate) fn visit(tree: &mut impl VisitMut, visitor: &mut dyn TreeVisitor) -> 
         ControlFlow::Break(error) => Err(error),
         ControlFlow::Continue(()) => Ok(()),
     }
+}
+
+/// Whether a query contains an INSERT, UPDATE, DELETE or MERGE.
+pub(crate) fn modifies_data(query: &Query) -> bool {
+    struct Found(bool);
+    impl TreeVisitor for Found {
+        fn query(&mut self, query: &mut Query) -> Result<()> {
+            self.0 |=
+                matches!(*query.body, SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_));
+            Ok(())
+        }
+    }
+    let mut found = Found(false);
+    visit(&mut query.clone(), &mut found).expect("the visitor never fails");
+    found.0
 }
 
 struct Adapter<'a>(&'a mut dyn TreeVisitor);

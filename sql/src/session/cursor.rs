@@ -333,8 +333,12 @@ impl Session {
     }
 }
 
-/// Options that contradict FOR UPDATE.
+/// Refuses a query that writes, and options that contradict FOR UPDATE.
 fn check_options(declare: &Declare, query: &Query) -> Result<()> {
+    if crate::parser::modifies_data(query) {
+        let message = "DECLARE CURSOR must not contain data-modifying statements in WITH";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    }
     let Some(lock) = query.locks.first() else { return Ok(()) };
     let (option, detail) = match declare {
         Declare { hold: Some(true), .. } => ("CURSOR WITH HOLD", "Holdable cursors must be READ ONLY."),

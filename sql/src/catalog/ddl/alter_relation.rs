@@ -317,8 +317,17 @@ fn alter_constraint(work: &mut Work<'_>, name: &QualifiedName, words: &mut Words
     let deferrable = !words.take(&["not", "deferrable"]);
     let given = words.take(&["deferrable"]);
     let deferred = words.take(&["initially", "deferred"]);
-    words.take(&["initially", "immediate"]);
+    if !deferred {
+        words.take(&["initially", "immediate"]);
+    }
     words.expect_end()?;
+    if !deferrable && (given || deferred) {
+        let message = "constraint declared INITIALLY DEFERRED must be DEFERRABLE";
+        return Err(SqlError::new(
+            SqlState::SYNTAX_ERROR,
+            if given { "conflicting constraint properties" } else { message },
+        ));
+    }
     let table = work.lock_table(name, TableLockMode::AccessExclusive)?;
     let mut changed = Table::clone(&table);
     let Some(key) = changed.foreign_keys.iter_mut().find(|key| key.name == constraint) else {
@@ -330,7 +339,7 @@ fn alter_constraint(work: &mut Work<'_>, name: &QualifiedName, words: &mut Words
         let message = format!("constraint \"{constraint}\" of relation \"{}\" {what}", table.name);
         return Err(SqlError::new(state, message));
     };
-    key.deferral = match (deferrable && (given || deferred), deferred) {
+    key.deferral = match (given || deferred, deferred) {
         (false, _) => Deferral::Never,
         (true, false) => Deferral::Immediate,
         (true, true) => Deferral::Deferred,
@@ -396,6 +405,8 @@ fn alter_identity(work: &mut Work<'_>, name: &QualifiedName, words: &mut Words) 
             }
             options.read(words, true)?;
         }
+        options.check_for_identity()?;
+        options.check_unnamed()?;
         work.put_table(changed)?;
         let sequence = work.catalog.sequence(sequence).cloned();
         let sequence = sequence.ok_or_else(|| SqlError::internal("an identity column has no sequence"))?;
@@ -410,6 +421,7 @@ fn alter_identity(work: &mut Work<'_>, name: &QualifiedName, words: &mut Words) 
         let mut spec = SequenceSpec::default();
         if words.take_token(&Token::LParen) {
             let found = super::sequence::clauses(words, false)?;
+            found.check_for_identity()?;
             if !words.take_token(&Token::RParen) {
                 return Err(words.error());
             }

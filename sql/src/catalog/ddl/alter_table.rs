@@ -11,7 +11,7 @@ use sqlparser::ast::{
 use super::CommandTag;
 use super::alter_relation::rename_index;
 use super::constraint::{FoundConstraint, NewConstraint, find_constraint};
-use super::create_table::{add_column, column_collation, column_type, default_of};
+use super::create_table::{add_column, column_type, default_of, refuse_system_column};
 use super::drop::{Target, missing};
 use super::evaluate::is_volatile;
 use super::expression::{mentions_column, rename_column};
@@ -89,7 +89,8 @@ fn refuse_unless_table(found: &Relation, operation: &AlterTableOperation) -> Res
         .with_detail(format!("This operation is not supported for {kinds}.")))
 }
 
-fn table_of(work: &Work<'_>, oid: Oid) -> Result<Arc<Table>> {
+/// A table that the statement has locked, as changed so far.
+pub(super) fn table_of(work: &Work<'_>, oid: Oid) -> Result<Arc<Table>> {
     work.catalog.table(oid).cloned().ok_or_else(|| SqlError::internal("a locked table is gone"))
 }
 
@@ -281,7 +282,7 @@ impl Work<'_> {
                 self.validate_not_null(old, at)?;
             }
         }
-        if table.primary_key.is_some() && old.primary_key.is_none() {
+        if table.primary_key.is_some() && old.primary_key.is_none() && !not_valid {
             return self.recluster(old, table);
         }
         if not_valid {
@@ -314,6 +315,9 @@ impl Work<'_> {
         };
         if let Some(index) = index {
             self.release_index(index, &format!("constraint {name} on table {}", old.name), cascade)?;
+        }
+        if matches!(found, Some(FoundConstraint::PrimaryKey)) {
+            self.release_grouped_views(old, name, cascade)?;
         }
         // A foreign key of the table to itself may have gone.
         let old = &table_of(self, old.oid)?;
@@ -458,6 +462,7 @@ impl Work<'_> {
 
     pub(super) fn rename_column(&mut self, old: &Arc<Table>, from: &str, to: String) -> Result<()> {
         let at = position(old, from)?;
+        refuse_system_column(&to)?;
         if old.column(&to).is_some() {
             let message = format!("column \"{to}\" of relation \"{}\" already exists", old.name);
             return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
@@ -587,7 +592,7 @@ impl Work<'_> {
         let target = column_type(self, name, &column.name)?;
         let (collation, using) = using.map(crate::parser::new_collation).unwrap_or_default();
         let collation = match collation {
-            Some(name) => column_collation(&name, target)?,
+            Some(name) => self.declared_collation(&name, target)?,
             None => None,
         };
         if let Some(view) = self.views_reading(old, at)?.first() {
@@ -613,13 +618,10 @@ impl Work<'_> {
         }
         let mut table = Table::clone(old);
         (table.columns[at].data_type, table.columns[at].collation) = (target, collation);
-        // Whatever an index computes from the column is bound anew.
-        for index in table.indexes.iter_mut().filter(|index| !index.is_plain()) {
-            *index = Arc::new(Index::clone(index));
-        }
-        for index in table.indexes.iter().filter(|index| index.columns.iter().any(|column| column.column == at)) {
-            super::index::require_indexable(target)
-                .map_err(|error| error.with_context(format!("index \"{}\"", index.name)))?;
+        for position in 0..table.indexes.len() {
+            if reads_column(&table.indexes[position], at, column)? {
+                table.indexes[position] = Arc::new(self.retyped_index(&table, &table.indexes[position])?);
+            }
         }
         if let Some(text) = &column.default {
             self.check_default(text, &column.name, target).map_err(|_| {
@@ -664,9 +666,15 @@ impl Work<'_> {
         let computed = self.bind(&text, Some(old), Some(target))?;
         table.columns[at].missing = Datum::Null;
         self.rewrite_computed(old, table, vec![(at, computed)])?;
+        let table = table_of(self, old.oid)?;
+        for check in table.checks.iter().filter(|check| !check.not_valid) {
+            if mentions_column(&check.expression, column)? {
+                self.validate_check(&table, &check.name, &check.expression)?;
+            }
+        }
         for (child, key) in keys {
             let child = table_of(self, child)?;
-            let key = child.foreign_keys.iter().find(|found| found.oid == key);
+            let key = child.foreign_keys.iter().find(|found| found.oid == key && !found.not_valid);
             key.map_or(Ok(()), |key| self.validate_foreign_key(&child, key))?;
         }
         Ok(())

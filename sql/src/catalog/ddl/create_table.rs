@@ -97,8 +97,24 @@ fn refuse_unsupported(statement: &CreateTable) -> Result<()> {
     }
 }
 
-/// Appends a column, checking its name and the limit.
+/// 42701 for the name of a system column.
+pub(super) fn refuse_system_column(name: &str) -> Result<()> {
+    if !matches!(name, "tableoid" | "ctid" | "xmin" | "xmax" | "cmin" | "cmax") {
+        return Ok(());
+    }
+    Err(SqlError::new(
+        SqlState::DUPLICATE_COLUMN,
+        format!("column name \"{name}\" conflicts with a system column name"),
+    ))
+}
+
+/// Appends a column, checking its name, its type and the limit.
 pub(super) fn add_column(table: &mut Table, column: Column) -> Result<()> {
+    refuse_system_column(&column.name)?;
+    if matches!(column.data_type.base, BaseType::Record | BaseType::Void | BaseType::AnyArray) {
+        let message = format!("column \"{}\" has pseudo-type {}", column.name, column.data_type.name());
+        return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+    }
     if table.column(&column.name).is_some() {
         let message = format!("column \"{}\" specified more than once", column.name);
         return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
@@ -190,7 +206,9 @@ impl Work<'_> {
                     column.generated = Some(self.text_to_keep(expr)?);
                 }
                 ColumnOption::Generated { .. } => return Err(SqlError::unsupported("this kind of generated column")),
-                ColumnOption::Collation(collation) => column.collation = column_collation(collation, data_type)?,
+                ColumnOption::Collation(collation) => {
+                    column.collation = self.declared_collation(collation, data_type)?
+                }
                 other => return Err(SqlError::unsupported(format!("column option \"{other}\""))),
             }
         }
@@ -232,6 +250,15 @@ impl Work<'_> {
         }
         column.not_null = nullable == Some(false) || serial.is_some() || column.identity.is_some();
         Ok(NewColumn { column, constraints })
+    }
+
+    /// COLLATE of a column or index, with a WARNING for a language's collation.
+    pub fn declared_collation(&self, name: &ObjectName, data_type: DataType) -> Result<Option<Oid>> {
+        let found = column_collation(name, data_type)?;
+        if let Some(name) = found.filter(|oid| !collation::is_by_bytes(*oid)).and_then(collation::name) {
+            self.warning(format!("collation \"{name}\" is recorded, but ordering by it is not supported"));
+        }
+        Ok(found)
     }
 
     /// Binds the expression of a column if it is generated: it may read all columns but generated ones.

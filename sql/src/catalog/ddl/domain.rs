@@ -167,7 +167,11 @@ pub(super) fn alter(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag
             text.truncate(text.len() - " NOT VALID".len());
         }
         let known = domain.checks.len();
-        add_options(work, domain, &old.name, &column(&format!("int {text}"))?)?;
+        let added = column(&format!("int {text}"))?;
+        if !matches!(added.options.as_slice(), [only] if matches!(only.option, ColumnOption::Check(_))) {
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "ALTER DOMAIN ADD takes one CHECK constraint"));
+        }
+        add_options(work, domain, &old.name, &added)?;
         for check in &mut domain.checks[known..] {
             check.not_valid = not_valid;
             if !not_valid {

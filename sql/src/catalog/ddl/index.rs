@@ -30,10 +30,9 @@ const NO_CLASS_HINT: &str =
 pub(super) fn create(work: &mut Work<'_>, statement: &CreateIndex) -> Result<CommandTag> {
     let tag = CommandTag("CREATE INDEX".into());
     let method = index_method(&statement.using)?;
-    if statement.unique && method != IndexMethod::BTree {
-        let message = format!("access method \"{}\" does not support unique indexes", method.name());
-        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
-    }
+    require_btree(method, statement.unique, "unique indexes")?;
+    require_btree(method, !statement.include.is_empty(), "included columns")?;
+    require_btree(method, method == IndexMethod::Hash && statement.columns.len() > 1, "multicolumn indexes")?;
     let options = index_options(method, &statement.with)?;
     let table_name = qualified(&statement.table_name, work)?;
     if statement.concurrently {
@@ -53,10 +52,6 @@ pub(super) fn create(work: &mut Work<'_>, statement: &CreateIndex) -> Result<Com
     };
     for column in &statement.columns {
         work.add_index_column(&table, column, &mut index)?;
-    }
-    if method == IndexMethod::Gin && !statement.include.is_empty() {
-        let message = "access method \"gin\" does not support included columns";
-        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
     index.include = statement.include.iter().map(|column| position(&table, column)).collect::<Result<_>>()?;
     if index.columns.len() + index.include.len() > MAX_KEY_COLUMNS {
@@ -99,7 +94,15 @@ pub(super) fn create(work: &mut Work<'_>, statement: &CreateIndex) -> Result<Com
     Ok(tag)
 }
 
-/// Hash and BRIN indexes are stored as B-trees, which find what they find.
+/// 0A000 if a feature of B-trees is `used` with another method.
+fn require_btree(method: IndexMethod, used: bool, feature: &str) -> Result<()> {
+    if !used || method == IndexMethod::BTree {
+        return Ok(());
+    }
+    let message = format!("access method \"{}\" does not support {feature}", method.name());
+    Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
+}
+
 fn index_method(using: &Option<IndexType>) -> Result<IndexMethod> {
     match using {
         None | Some(IndexType::BTree) => Ok(IndexMethod::BTree),
@@ -158,6 +161,34 @@ fn operator_class(name: &ObjectName, data_type: DataType) -> Result<Option<Strin
 }
 
 impl Work<'_> {
+    /// An index after a change of a column's type: its expressions have new types, which its operator classes must accept.
+    pub fn retyped_index(&self, table: &Table, index: &Index) -> Result<Index> {
+        let mut index = index.clone();
+        for expression in &mut index.expressions {
+            expression.data_type = self.indexed_type(&expression.text, table)?;
+        }
+        if let Some(predicate) = &index.predicate {
+            require_immutable(&self.bind_condition(predicate, table, "WHERE")?, "index predicate")?;
+        }
+        for (at, column) in index.columns.iter().enumerate() {
+            let data_type = index.data_type(table, column);
+            if index.method == IndexMethod::Gin {
+                let class = index.classes.iter().find(|(of, _)| *of == at);
+                term_class(class.map(|(_, class)| super::view::quoted_name(&[class.as_str()])).as_ref(), data_type)?;
+            } else {
+                require_indexable(data_type)?;
+            }
+        }
+        Ok(index)
+    }
+
+    /// The type of an index expression, which must be immutable.
+    fn indexed_type(&self, text: &str, table: &Table) -> Result<DataType> {
+        let bound = self.bind(text, Some(table), None)?;
+        require_immutable(&bound, "index expression")?;
+        Ok(if bound.data_type().is_unknown() { DataType::TEXT } else { bound.data_type() })
+    }
+
     /// Adds a column or an expression. NULLs stand last, or first in a descending column, unless said otherwise.
     fn add_index_column(&self, table: &Table, column: &AstIndexColumn, index: &mut Index) -> Result<()> {
         let (mut expr, mut collation) = (&column.column.expr, None);
@@ -174,35 +205,25 @@ impl Work<'_> {
             Expr::Identifier(ident) => IndexColumn { column: position(table, ident)?, descending, nulls_first },
             expr => {
                 let text = self.text_to_keep(expr)?;
-                let bound = self.bind(&text, Some(table), None)?;
-                require_immutable(&bound, "index expression")?;
-                let data_type = if bound.data_type().is_unknown() { DataType::TEXT } else { bound.data_type() };
+                let data_type = self.indexed_type(&text, table)?;
                 index.expressions.push(IndexExpression { text, data_type });
                 IndexColumn::of_expression(index.expressions.len() - 1, descending, nulls_first)
             }
         };
         let data_type = index.data_type(table, &added);
-        if index.method == IndexMethod::Gin {
-            let options = &column.column.options;
-            if options.asc.is_some() || options.nulls_first.is_some() {
-                let what = if options.asc.is_some() { "ASC/DESC" } else { "NULLS FIRST/LAST" };
-                let message = format!("access method \"gin\" does not support {what} options");
-                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
-            }
-            let class = term_class(column.operator_class.as_ref(), data_type)?;
-            index.classes.extend(class.map(|class| (index.columns.len(), class)));
-            index.columns.push(added);
-            return Ok(());
-        }
-        require_indexable(data_type)?;
-        if let Some(class) = &column.operator_class
-            && let Some(class) = operator_class(class, data_type)?
-        {
-            index.classes.push((index.columns.len(), class));
-        }
+        let options = &column.column.options;
+        require_btree(index.method, options.asc.is_some(), "ASC/DESC options")?;
+        require_btree(index.method, options.nulls_first.is_some(), "NULLS FIRST/LAST options")?;
+        let class = if index.method == IndexMethod::Gin {
+            term_class(column.operator_class.as_ref(), data_type)?
+        } else {
+            require_indexable(data_type)?;
+            column.operator_class.as_ref().map(|class| operator_class(class, data_type)).transpose()?.flatten()
+        };
+        index.classes.extend(class.map(|class| (index.columns.len(), class)));
         if let Some(name) = collation {
             let own = added.expression().is_none().then(|| table.columns[added.column].collation).flatten();
-            let given = super::create_table::column_collation(name, data_type)?;
+            let given = self.declared_collation(name, data_type)?;
             if given != own {
                 index.collations.push((index.columns.len(), given.unwrap_or(crate::catalog::collation::DEFAULT)));
             }

@@ -98,6 +98,10 @@ impl Work<'_> {
         if let Some(key) = &source.primary_key {
             let kind = ConstraintKind::PrimaryKey(key.columns.iter().map(name).collect(), Default::default());
             self.attach_constraint(table, NewConstraint { name: None, kind })?;
+            let include = key.include.iter().filter_map(|at| table.column(&name(at))).collect();
+            if let Some(copied) = &mut table.primary_key {
+                copied.include = include;
+            }
         }
         for index in &source.indexes {
             // Every column of the source is there, under its name.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use foldhash::quality::FixedState;
 use hashbrown::HashMap;
-use sqlparser::ast::{CreateView, Query, SetExpr};
+use sqlparser::ast::CreateView;
 
 use super::CommandTag;
 use super::create_table::add_column;
@@ -15,7 +15,6 @@ use super::work::{Work, duplicate_relation, qualified, undefined_relation};
 use crate::catalog::{Column, Materialized, Oid, Relation, Table};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::{Reservation, row_bytes};
-use crate::parser::{TreeVisitor, visit};
 use crate::plan::Plan;
 use crate::store::TableLockMode;
 use crate::table::{RowCodec, TableAccess};
@@ -40,8 +39,7 @@ pub(super) fn create(work: &mut Work<'_>, statement: &CreateView) -> Result<Comm
         }
         return Err(duplicate_relation(&name.name));
     }
-    refuse_changes(&statement.query)?;
-    let (query, dependencies) = settle(work, &statement.query)?;
+    let (query, dependencies) = settle(work, &statement.query, "materialized view")?;
     let is_temporary =
         |oid: &Oid| work.catalog.relation_by_oid(*oid).is_some_and(|relation| work.is_temporary(relation.schema()));
     if dependencies.iter().any(is_temporary) {
@@ -68,22 +66,6 @@ pub(super) fn create(work: &mut Work<'_>, statement: &CreateView) -> Result<Comm
     let rows = plan.map(|plan| work.fill(&table, plan)).transpose()?;
     work.put_table(Table::clone(&table))?;
     Ok(rows.map_or(tag, |rows| CommandTag(format!("SELECT {rows}"))))
-}
-
-/// The query runs again with each REFRESH: it must change nothing.
-fn refuse_changes(query: &Query) -> Result<()> {
-    struct Changes;
-    impl TreeVisitor for Changes {
-        fn query(&mut self, query: &mut Query) -> Result<()> {
-            match query.body.as_ref() {
-                SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_) => {
-                    Err(unsupported("materialized views must not use data-modifying statements in WITH"))
-                }
-                _ => Ok(()),
-            }
-        }
-    }
-    visit(&mut query.clone(), &mut Changes)
 }
 
 /// `REFRESH MATERIALIZED VIEW [CONCURRENTLY] name [WITH [NO] DATA]`

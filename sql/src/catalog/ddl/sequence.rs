@@ -36,13 +36,13 @@ impl SequenceSpec {
         }
         for option in options {
             match option {
-                SequenceOptions::IncrementBy(value, _) => spec.increment = Some(integer(value)?),
-                SequenceOptions::MinValue(value) => spec.min = Some(value.as_ref().map(integer).transpose()?),
-                SequenceOptions::MaxValue(value) => spec.max = Some(value.as_ref().map(integer).transpose()?),
-                SequenceOptions::StartWith(value, _) => spec.start = Some(integer(value)?),
-                SequenceOptions::Cache(value) => spec.cache = Some(integer(value)?),
+                SequenceOptions::IncrementBy(value, _) => once(&mut spec.increment, integer(value)?)?,
+                SequenceOptions::MinValue(value) => once(&mut spec.min, value.as_ref().map(integer).transpose()?)?,
+                SequenceOptions::MaxValue(value) => once(&mut spec.max, value.as_ref().map(integer).transpose()?)?,
+                SequenceOptions::StartWith(value, _) => once(&mut spec.start, integer(value)?)?,
+                SequenceOptions::Cache(value) => once(&mut spec.cache, integer(value)?)?,
                 // The parser holds whether NO stood before CYCLE.
-                SequenceOptions::Cycle(no) => spec.cycle = Some(!no),
+                SequenceOptions::Cycle(no) => once(&mut spec.cycle, !no)?,
             }
         }
         Ok(spec)
@@ -158,7 +158,8 @@ impl Work<'_> {
     /// Creates a sequence; its name has been locked and found free.
     pub fn create_sequence(&mut self, schema: Oid, name: String, sequence: Sequence) -> Result<Oid> {
         let oid = self.allocate_oid()?;
-        let (owner, state) = (self.context.role, u64::from(oid));
+        let table = sequence.owned_by.and_then(|(table, _)| self.catalog.table(table));
+        let (owner, state) = (table.map_or(self.context.role, |table| table.owner), u64::from(oid));
         self.put(Object::Sequence(Sequence { oid, schema, name, owner, state, ..sequence }))?;
         Ok(oid)
     }
@@ -197,6 +198,10 @@ impl Work<'_> {
         };
         let name = QualifiedName { schema: parts.pop(), name: table };
         match self.find(&name)? {
+            Some(Relation::Table(table)) if !self.catalog.acts_as(self.context.role, table.owner) => {
+                let message = "sequence must have same owner as table it is linked to";
+                Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
+            }
             Some(Relation::Table(table)) => match table.column(&column) {
                 Some(position) => Ok(Some((table.oid, position))),
                 None => Err(SqlError::new(
@@ -233,45 +238,73 @@ pub(super) fn clauses(words: &mut Words, altering: bool) -> Result<Clauses> {
     Ok(found)
 }
 
+fn conflicting() -> SqlError {
+    SqlError::new(SqlState::SYNTAX_ERROR, "conflicting or redundant options")
+}
+
+/// Sets an option that may be given only once.
+fn once<T>(option: &mut Option<T>, value: T) -> Result<()> {
+    if option.replace(value).is_some() { Err(conflicting()) } else { Ok(()) }
+}
+
 impl Clauses {
     /// Reads one clause.
     pub fn read(&mut self, words: &mut Words, altering: bool) -> Result<()> {
         let spec = &mut self.spec;
         if words.take(&["as"]) {
-            let name = words.name()?;
-            spec.data_type = Some(sequence_type(DataType::from_name(&name)?)?);
+            once(&mut spec.data_type, sequence_type(DataType::from_name(&words.name()?)?)?)
         } else if words.take(&["increment"]) {
             words.take(&["by"]);
-            spec.increment = Some(words.integer()?);
+            once(&mut spec.increment, words.integer()?)
         } else if words.take(&["no", "minvalue"]) {
-            spec.min = Some(None);
+            once(&mut spec.min, None)
         } else if words.take(&["no", "maxvalue"]) {
-            spec.max = Some(None);
+            once(&mut spec.max, None)
         } else if words.take(&["no", "cycle"]) {
-            spec.cycle = Some(false);
+            once(&mut spec.cycle, false)
         } else if words.take(&["minvalue"]) {
-            spec.min = Some(Some(words.integer()?));
+            once(&mut spec.min, Some(words.integer()?))
         } else if words.take(&["maxvalue"]) {
-            spec.max = Some(Some(words.integer()?));
+            once(&mut spec.max, Some(words.integer()?))
         } else if words.take(&["cycle"]) {
-            spec.cycle = Some(true);
+            once(&mut spec.cycle, true)
         } else if words.take(&["cache"]) {
-            spec.cache = Some(words.integer()?);
+            once(&mut spec.cache, words.integer()?)
         } else if words.take(&["start"]) {
             words.take(&["with"]);
-            spec.start = Some(words.integer()?);
+            once(&mut spec.start, words.integer()?)
         } else if words.take(&["owned", "by"]) {
-            self.owned_by = Some(words.qualified()?);
+            once(&mut self.owned_by, words.qualified()?)
         } else if words.take(&["sequence", "name"]) {
-            self.name = Some(words.qualified()?);
+            once(&mut self.name, words.qualified()?)
         } else if altering && words.take(&["restart"]) {
             let given = words.take(&["with"]) || words.peeks_number();
-            self.restart = Some(if given { Some(words.integer()?) } else { None });
+            once(&mut self.restart, if given { Some(words.integer()?) } else { None })
         } else {
-            return Err(words.error());
+            Err(words.error())
         }
-        Ok(())
     }
+
+    /// Refuses AS and OWNED BY: the identity column decides both.
+    pub fn check_for_identity(&self) -> Result<()> {
+        if self.spec.data_type.is_some() || self.owned_by.is_some() { Err(conflicting()) } else { Ok(()) }
+    }
+
+    /// Refuses SEQUENCE NAME, which only a new identity column takes.
+    pub fn check_unnamed(&self) -> Result<()> {
+        match self.name {
+            Some(_) => Err(SqlError::new(SqlState::SYNTAX_ERROR, "invalid sequence option SEQUENCE NAME")),
+            None => Ok(()),
+        }
+    }
+}
+
+/// The clauses of CREATE or ALTER SEQUENCE, up to the end of the statement.
+fn statement_clauses(words: &mut Words, altering: bool) -> Result<Clauses> {
+    let found = clauses(words, altering)?;
+    words.expect_end()?;
+    found.check_unnamed()?;
+    Ok(found)
 }
 
 /// CREATE SEQUENCE.
@@ -279,7 +312,7 @@ pub(super) fn create(work: &mut Work<'_>, words: &mut Words, temporary: bool) ->
     let tag = CommandTag("CREATE SEQUENCE".into());
     let if_not_exists = words.take(&["if", "not", "exists"]);
     let name = qualified(&words.qualified()?, work)?;
-    let Clauses { spec, owned_by, .. } = clauses(words, false)?;
+    let Clauses { spec, owned_by, .. } = statement_clauses(words, false)?;
     let sequence = define(None, &spec)?;
     let schema = work.relation_schema(&name, temporary)?;
     work.lock_name(schema, &name.name)?;
@@ -299,7 +332,7 @@ pub(super) fn create(work: &mut Work<'_>, words: &mut Words, temporary: bool) ->
 /// ALTER SEQUENCE; RENAME, OWNER TO and SET SCHEMA are every relation's.
 pub(super) fn alter(work: &mut Work<'_>, name: &QualifiedName, words: &mut Words) -> Result<()> {
     let sequence = work.lock_sequence(name)?;
-    let clauses = clauses(words, true)?;
+    let clauses = statement_clauses(words, true)?;
     if let Some((oid, at)) = sequence.owned_by
         && sequence.identity
         && clauses.owned_by.is_some()
@@ -346,10 +379,6 @@ impl Work<'_> {
         let standing = self.context.manager.sequences().position(&**store, self.catalog.counters(), sequence)?;
         let position = match restart {
             Some(value) => SequencePosition { last_value: value.unwrap_or(changed.start), is_called: false },
-            // Not yet used: the new start counts.
-            None if !standing.is_called && spec.start.is_some() => {
-                SequencePosition { last_value: changed.start, is_called: false }
-            }
             None => standing,
         };
         let (value, min, max) = (position.last_value, changed.min, changed.max);

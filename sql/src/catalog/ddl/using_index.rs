@@ -66,7 +66,10 @@ pub(super) fn add(work: &mut Work<'_>, name: &QualifiedName, words: &mut Words) 
         table.indexes.retain(|other| other.oid != index.oid);
         work.put_table(table.clone())?;
         let kind = ConstraintKind::PrimaryKey(columns, Deferral::Never);
-        return work.add_constraint(&Arc::new(table), NewConstraint { name: Some(constraint), kind }, false);
+        work.add_constraint(&Arc::new(table), NewConstraint { name: Some(constraint), kind }, false)?;
+        let mut table = Table::clone(&*super::alter_table::table_of(work, old.oid)?);
+        table.primary_key.iter_mut().for_each(|key| key.include.clone_from(&index.include));
+        return work.put_table(table);
     }
     if constraint != index.name {
         work.index_name(&old, Some(constraint.clone()), &[], "")?;

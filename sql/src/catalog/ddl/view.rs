@@ -2,6 +2,7 @@
 //! written out, and the names of relations follow when they are renamed.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 
 use sqlparser::ast::{
     CreateView, Expr, Ident, Join, JoinConstraint, JoinOperator, ObjectName, ObjectNamePart, OrderByKind, Query,
@@ -9,10 +10,11 @@ use sqlparser::ast::{
 };
 
 use super::CommandTag;
+use super::drop::Target;
 use super::expression::TypesByOid;
 use super::work::{Work, identifier, name_parts, qualified, undefined_relation};
 use crate::catalog::object::Object;
-use crate::catalog::{Oid, Relation, View, type_references};
+use crate::catalog::{Oid, Relation, Table, View, type_references};
 use crate::error::{Result, SqlError, SqlState};
 use crate::parser::{TreeVisitor, parse_query, visit};
 use crate::plan::OutputColumn;
@@ -28,7 +30,7 @@ pub(super) fn create(work: &mut Work<'_>, statement: &CreateView) -> Result<Comm
     }
     let options = super::options::view_options(&statement.options)?;
     let name = qualified(&statement.name, work)?;
-    let (query, dependencies) = settle(work, &statement.query)?;
+    let (query, dependencies) = settle(work, &statement.query, "view")?;
     let relation_schema = |oid: &Oid| work.catalog.relation_by_oid(*oid).map(|relation| relation.schema());
     let reads_temporary = dependencies.iter().filter_map(relation_schema).any(|schema| work.is_temporary(schema));
     if reads_temporary && !statement.temporary {
@@ -197,6 +199,31 @@ impl Work<'_> {
         }
     }
 
+    /// Before a primary key is dropped: 2BP01 for the views that need it to select columns which they do not group by.
+    /// CASCADE drops them.
+    pub fn release_grouped_views(&mut self, table: &Table, constraint: &str, cascade: bool) -> Result<()> {
+        let mut keyless = Work { context: self.context, catalog: Arc::clone(&self.catalog) };
+        Arc::make_mut(&mut keyless.catalog).insert(Object::Table(Table { primary_key: None, ..table.clone() }));
+        let needs_key = |view: &Relation| {
+            view.definition().is_some_and(|(query, _)| {
+                let planned = parse_query(query).and_then(|query| keyless.query_columns(&query));
+                planned.is_err_and(|error| error.state() == SqlState::GROUPING_ERROR)
+            })
+        };
+        let views: Vec<Target> =
+            self.catalog.views_over(table.oid).filter(needs_key).filter_map(|view| Target::of(&view)).collect();
+        let names = views.iter().map(|view| self.describe(*view));
+        if !cascade && !views.is_empty() {
+            let key = format!("constraint {constraint} on table {}", table.name);
+            let message = format!("cannot drop {key} because other objects depend on it");
+            return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                .with_detail(names.map(|view| format!("{view} depends on {key}")).collect::<Vec<_>>().join("\n"))
+                .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
+        }
+        self.cascade_notice(&names.map(|view| format!("drop cascades to {view}")).collect::<Vec<_>>());
+        self.drop_targets(views, true)
+    }
+
     /// Output columns of a query.
     pub fn query_columns(&self, query: &Query) -> Result<Vec<OutputColumn>> {
         let planned = self.plan_query(&Statement::Query(Box::new(query.clone())))?;
@@ -205,7 +232,7 @@ impl Work<'_> {
 }
 
 /// The query with relations qualified, stars written out and types by OID, and what it reads.
-pub(super) fn settle(work: &mut Work<'_>, query: &Query) -> Result<(Query, Vec<Oid>)> {
+pub(super) fn settle(work: &mut Work<'_>, query: &Query, kind: &str) -> Result<(Query, Vec<Oid>)> {
     let change = match query.body.as_ref() {
         SetExpr::Insert(_) => "insert",
         SetExpr::Update(_) => "update",
@@ -215,6 +242,13 @@ pub(super) fn settle(work: &mut Work<'_>, query: &Query) -> Result<(Query, Vec<O
     };
     if !change.is_empty() {
         return Err(SqlError::new(SqlState::SYNTAX_ERROR, format!("syntax error at or near \"{change}\"")));
+    }
+    if crate::parser::modifies_data(query) {
+        let message = format!(
+            "{kind}s must not {} data-modifying statements in WITH",
+            if kind == "view" { "contain" } else { "use" }
+        );
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
     let mut query = query.clone();
     let mut names = CteNames(HashSet::new());
