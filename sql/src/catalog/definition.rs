@@ -7,6 +7,7 @@ use super::{
     Catalog, Column, Deferral, ForeignKey, ForeignKeyAction, Grant, IndexMethod, Oid, Privilege, Relation, Table,
     TableIndex,
 };
+use crate::functions::extensions::EXTENSIONS;
 use crate::types::custom::with_type_names;
 use crate::types::text::quote_identifier;
 
@@ -62,9 +63,13 @@ impl Catalog {
     }
 
     /// `CREATE INDEX …`
-    pub fn index_definition(&self, index: &TableIndex, pretty: bool) -> String {
+    pub fn index_definition(&self, index: &TableIndex, pretty: bool, search_path: &[String]) -> String {
         let table = &index.table;
-        let columns: Vec<_> = (0..index.columns().len()).map(|at| index_column(index, at, true, pretty)).collect();
+        let column = |at: usize| {
+            let class = index.class(at).map(|class| self.operator_class_name(class, search_path));
+            index_column(index, at, pretty) + &index_column_options(index, at, class)
+        };
+        let columns: Vec<_> = (0..index.columns().len()).map(column).collect();
         let method = index.index.as_ref().map_or(IndexMethod::BTree, |index| index.method).name();
         let mut text = format!(
             "CREATE {}INDEX {} ON {} USING {method} ({})",
@@ -95,12 +100,24 @@ impl Catalog {
         text
     }
 
+    /// The name of an operator class, with the schema of its extension if that is not in the search path.
+    fn operator_class_name(&self, class: &str, search_path: &[String]) -> String {
+        let owner = EXTENSIONS.iter().find(|available| available.has_operator_class(class));
+        let extension = owner.and_then(|owner| self.extensions().find(|extension| extension.name == owner.name));
+        match extension.and_then(|extension| self.schema_name(extension.schema)) {
+            Some(schema) if schema != "pg_catalog" && !search_path.iter().any(|searched| searched == schema) => {
+                format!("{}.{class}", quote_identifier(schema))
+            }
+            _ => class.to_owned(),
+        }
+    }
+
     /// One column of an index, from 1; empty when there is none.
     pub fn index_column_definition(&self, index: &TableIndex, column: usize, pretty: bool) -> String {
         let Some(at) = column.checked_sub(1) else { return String::new() };
         let columns = index.columns().len();
         if at < columns {
-            return index_column(index, at, false, pretty);
+            return index_column(index, at, pretty);
         }
         index.included().get(at - columns).map_or(String::new(), |at| quote_identifier(&index.table.columns[*at].name))
     }
@@ -281,10 +298,10 @@ fn not_valid(not_valid: bool) -> &'static str {
 }
 
 /// A column of an index, counted from 0. An expression that is no call stands in parentheses.
-fn index_column(index: &TableIndex, at: usize, with_order: bool, pretty: bool) -> String {
+fn index_column(index: &TableIndex, at: usize, pretty: bool) -> String {
     let column = index.columns()[at];
     let (table, definition) = (&index.table, index.index.as_ref());
-    let mut text = match definition.filter(|_| column.expression().is_some()) {
+    match definition.filter(|_| column.expression().is_some()) {
         Some(index) if index.attribute_name(table, &column) == "expr" => {
             let (name, inside) = (index.column_name(table, &column), if pretty { "" } else { "(" });
             let bare = without_parentheses(&name);
@@ -292,15 +309,17 @@ fn index_column(index: &TableIndex, at: usize, with_order: bool, pretty: bool) -
         }
         Some(index) => index.column_name(table, &column),
         None => quote_identifier(&table.columns[column.column].name),
-    };
-    if !with_order {
-        return text;
     }
+}
+
+/// The collation, operator class and order that follow a column of an index.
+fn index_column_options(index: &TableIndex, at: usize, class: Option<String>) -> String {
+    let (column, definition, mut text) = (index.columns()[at], index.index.as_ref(), String::new());
     let collation = definition.and_then(|index| index.collations.iter().find(|(of, _)| *of == at));
     if let Some(name) = collation.and_then(|(_, collation)| super::collation::name(*collation)) {
         _ = write!(text, " COLLATE {}", quote_identifier(&name));
     }
-    if let Some(class) = index.class(at) {
+    if let Some(class) = class {
         _ = write!(text, " {class}");
     }
     text.push_str(match (column.descending, column.nulls_first) {

@@ -35,7 +35,7 @@ pub fn call(
             };
             let pretty = matches!(rest, [_, Datum::Bool(true)]);
             text(catalog.index_by_oid(*oid).map(|index| match column {
-                0 => catalog.index_definition(&index, pretty),
+                0 => catalog.index_definition(&index, pretty, search_path),
                 column => catalog.index_column_definition(&index, column, pretty),
             }))
         }

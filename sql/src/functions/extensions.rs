@@ -22,6 +22,13 @@ pub struct AvailableExtension {
     pub functions: &'static [&'static str],
 }
 
+impl AvailableExtension {
+    /// Whether an operator class belongs to the extension.
+    pub fn has_operator_class(&self, class: &str) -> bool {
+        (self.name, class) == ("pg_trgm", "gin_trgm_ops")
+    }
+}
+
 /// All of them.
 pub static EXTENSIONS: &[AvailableExtension] = &[
     AvailableExtension {

@@ -353,7 +353,7 @@ impl Work<'_> {
         self.delete_comments(class::CONSTRAINT, key.constraint_oid)
     }
 
-    fn remove_index(&mut self, table: &mut Table, oid: Oid) -> Result<()> {
+    pub(super) fn remove_index(&mut self, table: &mut Table, oid: Oid) -> Result<()> {
         if let Some(index) = table.index(oid).cloned() {
             self.context.transaction.drop_tree(index.tree())?;
             self.delete_comments(class::RELATION, oid)?;

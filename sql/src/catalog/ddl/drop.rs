@@ -22,6 +22,9 @@ pub(super) enum Target {
     Sequence(Oid),
     /// A type that users have made.
     Type(Oid),
+    Extension(Oid),
+    /// An index that belongs to no constraint, by table and index.
+    Index(Oid, Oid),
     /// A column, by table and position.
     Column(Oid, usize),
     /// A CHECK constraint, by table and constraint.
@@ -47,7 +50,7 @@ impl Target {
     pub fn oid(self) -> Oid {
         match self {
             Target::Schema(oid) | Target::Table(oid) | Target::View(oid) | Target::Sequence(oid) => oid,
-            Target::Type(oid) => oid,
+            Target::Type(oid) | Target::Extension(oid) | Target::Index(_, oid) => oid,
             Target::ForeignKey(_, oid) | Target::Check(_, oid) | Target::Default(oid, _) | Target::Column(oid, _) => {
                 oid
             }
@@ -60,6 +63,7 @@ impl Target {
             Target::Default(table, _)
             | Target::ForeignKey(table, _)
             | Target::Check(table, _)
+            | Target::Index(table, _)
             | Target::Column(table, _) => Some(table),
             _ => None,
         }
@@ -290,6 +294,9 @@ impl Work<'_> {
                         | Target::Sequence(oid)
                         | Target::Type(oid)
                         | Target::Column(oid, _)
+                        | Target::Index(oid, _)
+                        | Target::Check(oid, _)
+                        | Target::Default(oid, _)
                         | Target::ForeignKey(oid, _) = next
                         {
                             self.lock(oid, TableLockMode::AccessExclusive)?;
@@ -320,6 +327,11 @@ impl Work<'_> {
                 found.extend(sequences.map(|s| (Target::Sequence(s.oid), false)));
                 let types = catalog.custom_types().filter(|found| inside(found.schema));
                 found.extend(types.map(|custom| (Target::Type(custom.oid), false)));
+                let extensions = catalog.extensions().filter(|extension| inside(extension.schema));
+                found.extend(extensions.map(|extension| (Target::Extension(extension.oid), false)));
+            }
+            Target::Extension(oid) => {
+                found.extend(super::extension::dependents(catalog, oid).into_iter().map(|user| (user, false)));
             }
             Target::Table(oid) => {
                 found.extend(catalog.owned_sequences(oid).map(|sequence| (Target::Sequence(sequence.oid), true)));
@@ -372,7 +384,7 @@ impl Work<'_> {
                 let views = self.views_reading(table, at).unwrap_or_default();
                 found.extend(views.into_iter().map(|view| (view, false)));
             }
-            Target::Default(..) | Target::ForeignKey(..) | Target::Check(..) => {}
+            Target::Default(..) | Target::ForeignKey(..) | Target::Check(..) | Target::Index(..) => {}
         }
         found
     }
@@ -442,7 +454,7 @@ impl Work<'_> {
     pub fn describe(&self, target: Target) -> String {
         match target {
             Target::Schema(oid) => format!("schema {}", self.catalog.schema_name(oid).unwrap_or_default()),
-            Target::Table(oid) | Target::View(oid) | Target::Sequence(oid) => {
+            Target::Table(oid) | Target::View(oid) | Target::Sequence(oid) | Target::Index(_, oid) => {
                 let kind = self.catalog.relation_by_oid(oid).map_or("relation", |relation| relation.kind_name());
                 format!("{kind} {}", self.shown_name(oid))
             }
@@ -451,6 +463,10 @@ impl Work<'_> {
                 let found = self.catalog.table(table).and_then(|table| table.checks.iter().find(|c| c.oid == check));
                 let name = found.map_or("", |check| &check.name);
                 format!("constraint {name} on table {}", self.shown_name(table))
+            }
+            Target::Extension(oid) => {
+                let found = self.catalog.extensions().find(|extension| extension.oid == oid);
+                format!("extension {}", found.map_or("", |extension| &extension.name))
             }
             Target::Type(oid) => format!("type {}", self.shown_type(oid)),
             Target::Column(table, column) => {
@@ -503,6 +519,16 @@ impl Work<'_> {
                 transaction.delete(self.catalog.counters(), &crate::catalog::sequence::key(&sequence))?;
                 self.delete_comments(class::RELATION, oid)?;
                 self.delete(ObjectKind::Sequence, oid)
+            }
+            Target::Extension(oid) => {
+                self.delete_comments(class::EXTENSION, oid)?;
+                self.delete(ObjectKind::Extension, oid)
+            }
+            Target::Index(table, index) => {
+                let Some(table) = self.catalog.table(table) else { return Ok(()) };
+                let mut table = Table::clone(table);
+                self.remove_index(&mut table, index)?;
+                self.put_table(table)
             }
             Target::ForeignKey(table, key) => self.drop_foreign_key(table, key),
             Target::Check(table, check) => {

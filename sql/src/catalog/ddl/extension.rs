@@ -3,13 +3,18 @@
 
 use std::sync::Arc;
 
+use sqlparser::ast::Expr;
+
 use super::CommandTag;
+use super::drop::Target;
 use super::syntax::Words;
-use super::work::{QualifiedName, Work};
-use crate::catalog::object::{Object, ObjectKey, ObjectKind};
-use crate::catalog::{Extension, Oid, PG_CATALOG_OID, class};
+use super::work::{QualifiedName, Work, name_parts};
+use crate::catalog::object::Object;
+use crate::catalog::{Catalog, Extension, Oid, PG_CATALOG_OID, Table};
 use crate::error::{Result, SqlError, SqlState};
-use crate::functions::extensions::EXTENSIONS;
+use crate::functions::extensions::{AvailableExtension, EXTENSIONS};
+use crate::parser::{TreeVisitor, parse_expression, parse_query, visit};
+use crate::types::DataType;
 
 /// Name space of extensions for name locks: no schema has this OID.
 const EXTENSION_SPACE: Oid = 2;
@@ -70,9 +75,11 @@ pub(super) fn create(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTa
 pub(super) fn drop(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag> {
     let if_exists = words.take(&["if", "exists"]);
     let names = words.list(Words::name)?;
-    words.take_any(&["cascade", "restrict"]);
+    let cascade = words.take_any(&["cascade", "restrict"]) == Some("cascade");
     words.expect_end()?;
+    let mut roots = Vec::new();
     for name in names {
+        work.lock_name(EXTENSION_SPACE, &name)?;
         let found = match find(work, &name) {
             Err(error) if if_exists => {
                 work.notice(SqlState::SUCCESSFUL_COMPLETION, format!("{}, skipping", error.message()));
@@ -81,8 +88,95 @@ pub(super) fn drop(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag>
             found => found?,
         };
         work.require_owner(found.owner, "extension", &name)?;
-        work.delete_comments(class::EXTENSION, found.oid)?;
-        work.delete_key(ObjectKey::new(ObjectKind::Extension, work.context.database, found.oid))?;
+        roots.push(Target::Extension(found.oid));
     }
+    work.drop_targets(roots, cascade)?;
     Ok(CommandTag("DROP EXTENSION".into()))
+}
+
+/// The objects that use a type, function or operator class of an extension.
+pub(super) fn dependents(catalog: &Catalog, oid: Oid) -> Vec<Target> {
+    let name = catalog.extensions().find(|extension| extension.oid == oid).map(|extension| extension.name.as_str());
+    let Some(members) = EXTENSIONS.iter().find(|available| Some(available.name) == name).map(Members) else {
+        return Vec::new();
+    };
+    let mut found = Vec::new();
+    for table in catalog.tables() {
+        match &table.materialized {
+            Some(view) if members.in_query(&view.query) => found.push(Target::Table(table.oid)),
+            _ => members.add_parts(table, &mut found),
+        }
+    }
+    found.extend(catalog.views().filter(|view| members.in_query(&view.query)).map(|view| Target::View(view.oid)));
+    let domains = catalog.custom_types().filter(|custom| {
+        custom.domain().is_some_and(|domain| members.has_type(domain.data_type) || members.in_any(&domain.default))
+    });
+    found.extend(domains.map(|domain| Target::Type(domain.oid)));
+    found
+}
+
+/// The types, functions and operator classes of an extension.
+#[derive(Clone, Copy)]
+struct Members(&'static AvailableExtension);
+
+impl Members {
+    /// Adds the columns, defaults, checks and indexes of a table that use a member.
+    fn add_parts(self, table: &Table, found: &mut Vec<Target>) {
+        // The columns of a materialized view follow from its query.
+        for (at, column) in table.live_columns().filter(|_| table.materialized.is_none()) {
+            if self.has_type(column.data_type) || self.in_any(&column.generated) {
+                found.push(Target::Column(table.oid, at));
+            } else if self.in_any(&column.default) {
+                found.push(Target::Default(table.oid, at));
+            }
+        }
+        let checks = table.checks.iter().filter(|check| self.in_any([&check.expression]));
+        found.extend(checks.map(|check| Target::Check(table.oid, check.oid)));
+        let indexes = table.indexes.iter().filter(|index| {
+            index.classes.iter().any(|(_, class)| self.0.has_operator_class(class))
+                || self.in_any(index.expressions.iter().map(|expression| &expression.text).chain(&index.predicate))
+        });
+        found.extend(indexes.map(|index| Target::Index(table.oid, index.oid)));
+    }
+
+    /// Each type of an extension has the extension's name.
+    fn has_type(self, data_type: DataType) -> bool {
+        data_type.custom == 0 && data_type.base.info().name == self.0.name
+    }
+
+    fn in_any<'t>(self, expressions: impl IntoIterator<Item = &'t String>) -> bool {
+        let mut search = Search { members: self, found: false };
+        expressions.into_iter().any(|text| {
+            parse_expression(text).and_then(|mut expr| visit(&mut expr, &mut search)).is_ok() && search.found
+        })
+    }
+
+    fn in_query(self, text: &str) -> bool {
+        let mut search = Search { members: self, found: false };
+        parse_query(text).and_then(|mut query| visit(&mut query, &mut search)).is_ok() && search.found
+    }
+}
+
+/// Searches a definition for calls and casts that name a member.
+struct Search {
+    members: Members,
+    found: bool,
+}
+
+impl TreeVisitor for Search {
+    fn expr(&mut self, expr: &mut Expr) -> Result<()> {
+        self.found |= match expr {
+            Expr::Cast { data_type, .. } => {
+                DataType::from_name(&data_type.to_string()).is_ok_and(|to| self.members.has_type(to))
+            }
+            Expr::Function(call) => match name_parts(&call.name)?.as_slice() {
+                // pg_catalog has a function of this name too, which comes first.
+                [name] if name == "gen_random_uuid" => false,
+                [schema, name] if schema == "pg_catalog" && name == "gen_random_uuid" => false,
+                parts => parts.last().is_some_and(|name| self.members.0.functions.contains(&name.as_str())),
+            },
+            _ => false,
+        };
+        Ok(())
+    }
 }

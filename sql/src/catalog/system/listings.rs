@@ -82,7 +82,7 @@ fn pg_indexes(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         for index in indexes_of(table) {
             row!(rows,
                 schemaname: schema(context, table.schema), tablename: &table.name, indexname: index.name(),
-                indexdef: context.catalog.index_definition(&index, false));
+                indexdef: context.catalog.index_definition(&index, false, &context.search_path()));
         }
     }
     Ok(())
