@@ -292,13 +292,18 @@ pub struct IndexExpression {
     pub data_type: DataType,
 }
 
-/// What an index was created USING. All but GIN are stored as B-trees of the columns' values.
+/// What an index was created USING. All are stored as B-trees: of values, their hashes, or their terms.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(missing_docs)]
 pub enum IndexMethod {
     #[default]
     BTree,
+    /// Entries begin with a hash of the value, which may therefore have any length. Only equality finds them.
+    #[serde(rename = "Sha256")]
     Hash,
+    /// The earlier format of a hash index: that of [`IndexMethod::BTree`]. REINDEX converts it.
+    #[serde(rename = "Hash")]
+    OrderedHash,
     /// Of ranges of pages in Postgres: a B-tree finds what it finds, and takes more room.
     Brin,
     /// Inverted: an entry for each term of a value, see `table::terms`.
@@ -310,7 +315,7 @@ impl IndexMethod {
     pub fn name(self) -> &'static str {
         match self {
             Self::BTree => "btree",
-            Self::Hash => "hash",
+            Self::Hash | Self::OrderedHash => "hash",
             Self::Brin => "brin",
             Self::Gin => "gin",
         }
@@ -323,8 +328,8 @@ impl Index {
         self.predicate.is_none() && self.expressions.is_empty()
     }
 
-    /// Whether its entries are the columns' values in their order; those of an inverted index are terms.
-    pub fn is_ordered(&self) -> bool {
+    /// Whether it is searched by the columns' whole values; an inverted index is searched by terms.
+    pub fn is_by_value(&self) -> bool {
         self.method != IndexMethod::Gin
     }
 

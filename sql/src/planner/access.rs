@@ -305,7 +305,8 @@ fn covers(scan: &Scan, path: &IndexPath, predicates: &[Scalar], demand: &Demand<
     };
     // A change of the row needs to know whether it has long values, which only the row tells.
     let locates = scan.table.long_values.is_some() && demand.columns.contains(&scan.key());
-    let mut covered = path.index.is_some() && !locates && demand.columns.iter().all(|id| holds(*id));
+    let mut covered =
+        path.index.is_some() && !path.is_hashed() && !locates && demand.columns.iter().all(|id| holds(*id));
     for (at, predicate) in predicates.iter().enumerate() {
         if !path.decided.contains(&at) {
             predicate.for_each_column(&mut |id| covered = covered && holds(id));

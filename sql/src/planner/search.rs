@@ -11,7 +11,7 @@ use super::cost;
 use super::simplify::{column, comparisons};
 use crate::binder::logical::Scan;
 use crate::binder::scalar::{ColumnId, Scalar};
-use crate::catalog::{Index, IndexColumn, Table};
+use crate::catalog::{Index, IndexColumn, IndexMethod, Table};
 use crate::functions::Volatility;
 use crate::types::{BaseType, Datum, SearchFit, search_fit};
 
@@ -56,6 +56,11 @@ impl IndexPath {
         cost::LOOKUP + found * each
     }
 
+    /// Whether it is a hash index, which has neither the values nor their order.
+    pub fn is_hashed(&self) -> bool {
+        self.index.as_ref().is_some_and(|index| index.method == IndexMethod::Hash)
+    }
+
     /// Whether a unique key is given in full.
     pub fn unique_key(&self) -> bool {
         self.unique && self.equal.len() == self.columns.len() && self.nulls.is_empty()
@@ -75,7 +80,7 @@ pub(super) fn indexes(table: &Table) -> Vec<(Option<Arc<Index>>, Vec<IndexColumn
         let column = |&column: &usize| IndexColumn { column, descending: false, nulls_first: false };
         found.push((None, key.columns.iter().map(column).collect(), true));
     }
-    for index in table.indexes.iter().filter(|index| index.valid && index.is_ordered() && index.is_plain()) {
+    for index in table.indexes.iter().filter(|index| index.valid && index.is_by_value() && index.is_plain()) {
         found.push((Some(index.clone()), index.columns.clone(), index.unique));
     }
     found
@@ -191,7 +196,8 @@ impl Planner<'_> {
         }
         let indexes = indexes(&searching.scan.table).into_iter();
         let plain = indexes.map(|(index, columns, unique)| self.index_path(searching, index, columns, unique));
-        plain.chain(self.special_index_paths(searching)).collect()
+        let paths = plain.chain(self.special_index_paths(searching));
+        paths.filter(|path| !path.is_hashed() || path.equal.len() == path.columns.len()).collect()
     }
 
     pub(super) fn index_path(

@@ -25,7 +25,7 @@ impl Planner<'_> {
     /// The paths that predicates open by such indexes.
     pub(super) fn special_index_paths(&self, searching: Searching<'_>) -> Vec<IndexPath> {
         let special =
-            searching.scan.table.indexes.iter().filter(|index| index.valid && index.is_ordered() && !index.is_plain());
+            searching.scan.table.indexes.iter().filter(|index| index.valid && index.is_by_value() && !index.is_plain());
         special.filter_map(|index| self.special_index_path(searching, index)).collect()
     }
 

@@ -4,6 +4,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use sha2::{Digest, Sha256};
 use storage::TreeId;
 use storage::key::{KeyOrder, KeyReader};
 
@@ -11,8 +12,8 @@ use super::codec::check_key_length;
 use super::computed::BoundIndex;
 use super::constraint::unique_violation;
 use super::terms::{self, TermClass, put_term};
-use crate::catalog::{Index, IndexColumn, Table};
-use crate::error::{Result, SqlError};
+use crate::catalog::{Index, IndexColumn, IndexMethod, Table};
+use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
 use crate::store::{Direction, KeyRange, Transaction};
 use crate::types::codec::{decode_key, encode_key, skip_key};
@@ -127,12 +128,32 @@ impl IndexAccess {
                 encode_key(datum, column.data_type, column.order, out)?;
             }
         }
+        if self.is_hashed() {
+            replace_by_hash(out, start);
+        }
         let exclusive = self.index.unique && (!has_null || self.index.nulls_not_distinct);
         if !exclusive {
             out.extend_from_slice(row_key);
         }
         check_key_length(&out[start..], &self.index.name)?;
         Ok(if exclusive { Entry::Exclusive } else { Entry::Shared })
+    }
+
+    /// Whether entries begin with a hash of the values.
+    #[inline]
+    pub(crate) fn is_hashed(&self) -> bool {
+        self.index.method == IndexMethod::Hash
+    }
+
+    /// The entries of a hash index for the values of all its columns.
+    pub(crate) fn hash_range(&self, values: &[Datum]) -> Result<KeyRange> {
+        assert_eq!(values.len(), self.columns.len(), "hash index {} is searched by equality", self.index.name);
+        let mut key = Vec::new();
+        for (column, value) in self.columns.iter().zip(values) {
+            encode_key(value, column.data_type, column.order, &mut key)?;
+        }
+        replace_by_hash(&mut key, 0);
+        Ok(KeyRange::prefix(key.into()))
     }
 
     /// Whether it is an inverted index, in which a row has an entry for each of its terms.
@@ -218,12 +239,25 @@ impl IndexAccess {
         if self.is_inverted() {
             return terms::row_key(key);
         }
+        if self.is_hashed() {
+            let damaged = || SqlError::new(SqlState::DATA_CORRUPTED, "an entry of a hash index is too short");
+            return key.get(HASH_BYTES..).ok_or_else(damaged);
+        }
         let mut reader = KeyReader::new(key);
         for column in &self.columns {
             skip_key(&mut reader, column.data_type, column.order)?;
         }
         Ok(reader.rest())
     }
+}
+
+const HASH_BYTES: usize = 32;
+
+/// Replaces the bytes from `start` on by their hash. It must be collision resistant: searches do not compare the values again.
+fn replace_by_hash(key: &mut Vec<u8>, start: usize) {
+    let hash: [u8; HASH_BYTES] = Sha256::digest(&key[start..]).into();
+    key.truncate(start);
+    key.extend_from_slice(&hash);
 }
 
 /// Bounds of a search in values, none of them NULL; see [`crate::plan::IndexRange`].

@@ -8,7 +8,7 @@ use sqlparser::tokenizer::Token;
 use super::syntax::{Words, carried};
 use super::work::{QualifiedName, Work, qualified, undefined_relation};
 use super::{CommandTag, Notice};
-use crate::catalog::{Index, Oid, Relation, Table};
+use crate::catalog::{Index, IndexMethod, Oid, Relation, Table};
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::{TableLockMode, WaitPolicy};
 
@@ -238,7 +238,8 @@ fn rebuild(work: &mut Work<'_>, table: Oid, only: Option<Oid>) -> Result<()> {
     let (transaction, mut table) = (work.context.transaction, Table::clone(&old));
     for index in table.indexes.iter_mut().filter(|index| only.is_none_or(|oid| oid == index.oid)) {
         transaction.drop_tree(index.tree())?;
-        *index = Arc::new(Index { tree: transaction.create_tree()?.0.0, ..Index::clone(index) });
+        let method = if index.method == IndexMethod::OrderedHash { IndexMethod::Hash } else { index.method };
+        *index = Arc::new(Index { tree: transaction.create_tree()?.0.0, method, ..Index::clone(index) });
         work.next_layer()?;
         work.build_index(&old, index)?;
     }

@@ -129,7 +129,7 @@ fn pg_namespace(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 fn access_method(index: &TableIndex) -> Oid {
     match index.index.as_ref().map_or(IndexMethod::BTree, |index| index.method) {
         IndexMethod::BTree => BTREE,
-        IndexMethod::Hash => HASH,
+        IndexMethod::Hash | IndexMethod::OrderedHash => HASH,
         IndexMethod::Brin => BRIN,
         IndexMethod::Gin => GIN,
     }
@@ -337,7 +337,7 @@ fn pg_index(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
                 indimmediate: !index.deferral().is_deferrable(), indisclustered: false, indisvalid: valid, indisready: true,
                 indislive: true, indkey: int2_vector(columns.iter().map(attribute).chain(included)),
                 indcollation: oid_vector((0..columns.len()).map(|at| index.collation(at, type_layout(data_type(&columns[at])).2))),
-                indclass: oid_vector((0..columns.len()).map(|at| match definition.filter(|index| !index.is_ordered()) {
+                indclass: oid_vector((0..columns.len()).map(|at| match definition.filter(|index| !index.is_by_value()) {
                     Some(_) => term_class(index.class(at), data_type(&columns[at])),
                     None => operator_class(data_type(&columns[at]), index.class(at)),
                 })),

@@ -149,6 +149,9 @@ impl Searched {
             let Place::At(value) = place else { return Ok(None) };
             equal.push(value);
         }
+        if let Some(index) = self.index.as_ref().filter(|index| index.is_hashed()) {
+            return index.hash_range(&equal).map(Some);
+        }
         let end = |end: &Option<RangeEndCode>, side| match end {
             Some(end) => end.eval(side, &columns[equal.len()..], row, cx),
             None => Ok(End::Absent),
