@@ -41,7 +41,9 @@ pub enum Columns {
 
 impl Columns {
     fn of(columns: &[Ident]) -> Self {
-        Columns::Named(columns.iter().map(|column| column.value.clone()).collect())
+        let fold =
+            |name: &Ident| if name.quote_style.is_some() { name.value.clone() } else { name.value.to_lowercase() };
+        Columns::Named(columns.iter().map(fold).collect())
     }
 
     /// Whether the option holds for each of these columns; 42703 for a name that is not among them.
@@ -93,7 +95,6 @@ struct Given {
     force_not_null: Columns,
     force_null: Columns,
     encoding: Option<Encoding>,
-    freeze: bool,
 }
 
 fn invalid(message: impl Into<String>) -> SqlError {
@@ -107,6 +108,11 @@ fn unavailable(message: impl Into<String>) -> SqlError {
 impl CopyOptions {
     /// The options of a COPY statement; `from`: COPY FROM.
     pub fn of(options: &[CopyOption], legacy: &[CopyLegacyOption], from: bool) -> Result<Self> {
+        let kinds: Vec<_> =
+            options.iter().filter(|option| !copy_matches_header(option)).map(std::mem::discriminant).collect();
+        if (1..kinds.len()).any(|at| kinds[..at].contains(&kinds[at])) {
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "conflicting or redundant options"));
+        }
         let mut given = Given::default();
         options.iter().try_for_each(|option| given.add(option))?;
         legacy.iter().try_for_each(|option| given.add_legacy(option))?;
@@ -126,7 +132,8 @@ impl Given {
                     _ => return Err(invalid(format!("COPY format \"{}\" not recognized", name.value))),
                 }
             }
-            CopyOption::Freeze(freeze) => self.freeze = *freeze,
+            // Rows carry no transaction ids that could be frozen.
+            CopyOption::Freeze(_) => {}
             CopyOption::Delimiter(delimiter) => self.delimiter = Some(*delimiter),
             CopyOption::Null(null) => self.null = Some(null.clone()),
             CopyOption::Header(header) => self.header = if *header { Header::Names } else { Header::None },

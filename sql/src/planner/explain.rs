@@ -47,7 +47,7 @@ impl ExplainOptions {
             summary: *analyze,
             format: ExplainFormat::Text,
         };
-        let mut summary = None;
+        let (mut summary, mut timing, mut wal) = (None, None, false);
         if let Some(ast::AnalyzeFormatKind::Keyword(format) | ast::AnalyzeFormatKind::Assignment(format)) = format {
             found.format = ExplainFormat::named(&format.to_string())?;
         }
@@ -63,9 +63,10 @@ impl ExplainOptions {
                 "analyze" => found.analyze = flag()?,
                 "verbose" => found.verbose = flag()?,
                 "costs" => found.costs = flag()?,
-                "timing" => found.timing = flag()?,
+                "timing" => timing = Some(flag()?),
                 "summary" => summary = Some(flag()?),
-                "buffers" | "wal" | "settings" => _ = flag()?,
+                "wal" => wal = flag()?,
+                "buffers" | "settings" => _ = flag()?,
                 "format" => found.format = ExplainFormat::named(argument.as_deref().unwrap_or(""))?,
                 other => {
                     return Err(SqlError::new(
@@ -75,6 +76,11 @@ impl ExplainOptions {
                 }
             }
         }
+        if !found.analyze && (wal || timing == Some(true)) {
+            let message = format!("EXPLAIN option {} requires ANALYZE", if wal { "WAL" } else { "TIMING" });
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+        }
+        found.timing = timing.unwrap_or(true);
         found.summary = summary.unwrap_or(found.analyze);
         Ok(found)
     }

@@ -49,7 +49,7 @@ impl Session {
         self.holds_locks |= !to;
         self.park_portals("")?;
         if *to {
-            let (copy, columns) = self.start_copy_out(source, options)?;
+            let (copy, columns) = self.start_copy_out(parsed, source, options)?;
             if let Target::File { filename } = target {
                 let file = self.create_export(filename)?;
                 return Ok(Utility::Running(State::Export(Box::new(Export { copy, file }))));
@@ -125,17 +125,24 @@ impl Session {
     }
 
     /// Also answers the number of columns.
-    fn start_copy_out(&mut self, source: &CopySource, options: CopyOptions) -> Result<(CopyTo, usize)> {
-        let query = match source {
+    fn start_copy_out(
+        &mut self,
+        parsed: &ParsedStatement,
+        source: &CopySource,
+        options: CopyOptions,
+    ) -> Result<(CopyTo, usize)> {
+        let prepared = match source {
             CopySource::Table { table_name, columns } => {
                 let table = self.copied_table(table_name, "from")?;
                 let positions = column_positions(&table, columns)?;
                 let names: Vec<_> = positions.iter().map(|position| quoted(&table.columns[*position].name)).collect();
-                format!("SELECT {} FROM {table_name}", names.join(", "))
+                self.prepare_internal(&format!("SELECT {} FROM {table_name}", names.join(", ")))?.0
             }
-            CopySource::Query(query) => query.to_string(),
+            CopySource::Query(query) => {
+                let query = ParsedStatement { ast: Statement::Query(query.clone()), ..parsed.clone() };
+                Arc::new(self.prepare_parsed(Some(query), &[])?)
+            }
         };
-        let (prepared, _) = self.prepare_internal(&query)?;
         let Some(columns) = prepared.columns.clone() else {
             let message = "COPY query must have a RETURNING clause";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));

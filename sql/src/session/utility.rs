@@ -18,6 +18,7 @@ use crate::error::{Result, SqlError, SqlState};
 use crate::executor;
 use crate::parser::ParsedStatement;
 use crate::plan::OutputColumn;
+use crate::planner::{ExplainFormat, ExplainOptions};
 use crate::store::{IsolationLevel, StatementOutcome, TableLockMode, WaitPolicy};
 use crate::types::cast::{CastContext, can_cast, cast};
 use crate::types::{DataType, Datum, Row};
@@ -40,7 +41,11 @@ impl Session {
     /// Result columns of a utility statement, for Describe.
     pub(super) fn utility_columns(&mut self, parsed: &ParsedStatement) -> Result<Option<Arc<[OutputColumn]>>> {
         Ok(match &parsed.ast {
-            Statement::Explain { .. } => Some(text_column("QUERY PLAN")),
+            Statement::Explain { .. } => {
+                let is_json = ExplainOptions::of(&parsed.ast)?.format == ExplainFormat::Json;
+                let data_type = if is_json { DataType::JSON } else { DataType::TEXT };
+                Some(Arc::from([OutputColumn { name: "QUERY PLAN".to_owned(), data_type, origin: None }]))
+            }
             Statement::ShowVariable { variable } => match setting_name(variable).as_str() {
                 "all" => Some(show_all_columns()),
                 name => Some(text_column(&shown_name(name))),
@@ -473,7 +478,7 @@ impl Session {
     }
 
     fn explain(&mut self, parsed: &ParsedStatement, parameters: &Arc<[Datum]>, types: &[DataType]) -> Result<Utility> {
-        let options = crate::planner::ExplainOptions::of(&parsed.ast)?;
+        let options = ExplainOptions::of(&parsed.ast)?;
         let Statement::Explain { statement, .. } = &parsed.ast else { unreachable!("called for EXPLAIN") };
         self.park_portals("")?;
         let transaction = self.transaction()?;
@@ -516,7 +521,8 @@ impl Session {
         };
         let execution_us = (self.context.server.clock)() - started_us;
         let lines = crate::planner::explain(&plan.planned, &options, actuals.as_ref(), execution_us);
-        let rows = lines.into_iter().map(|line| vec![Datum::text(line)]).collect();
+        let value = if options.format == ExplainFormat::Json { Datum::Json } else { Datum::Text };
+        let rows = lines.into_iter().map(|line| vec![value(line.into())]).collect();
         Ok(Utility::Rows { rows, tag: "EXPLAIN".to_owned() })
     }
 }
