@@ -97,7 +97,9 @@ impl<'a> Languages<'a> {
 
     fn aggregate(&mut self, aggregate: &Aggregate) {
         aggregate.order_by.iter().for_each(|key| self.ordered(&key.expr));
-        if matches!(aggregate.function.name, "min" | "max") {
+        // DISTINCT sorts the input, which shows in the aggregates that collect it.
+        let sorts = aggregate.distinct && aggregate.function.name.ends_with("_agg");
+        if sorts || matches!(aggregate.function.name, "min" | "max") {
             aggregate.args.iter().for_each(|arg| self.ordered(arg));
         }
     }

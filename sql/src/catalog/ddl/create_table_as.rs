@@ -10,7 +10,7 @@ use super::options::table_options;
 use super::work::Work;
 use crate::catalog::{Column, Oid, Table};
 use crate::error::Result;
-use crate::plan::Plan;
+use crate::plan::{OutputColumn, Plan};
 use crate::store::TableLockMode;
 use crate::types::{DataType, Row};
 
@@ -29,7 +29,10 @@ pub(super) fn create(
     work.keep_on_commit(&table, statement)?;
     for output in &plan.columns {
         let data_type = if output.data_type.is_unknown() { DataType::TEXT } else { output.data_type };
-        add_column(&mut table, Column::new(&output.name, data_type))?;
+        add_column(
+            &mut table,
+            Column { collation: work.collation_of(output), ..Column::new(&output.name, data_type) },
+        )?;
     }
     work.lock(table.oid, TableLockMode::AccessExclusive)?;
     work.make_room_for_long_values(&mut table)?;
@@ -41,6 +44,12 @@ pub(super) fn create(
 }
 
 impl Work<'_> {
+    /// The collation of a query's output, if that is a table's column.
+    pub fn collation_of(&self, output: &OutputColumn) -> Option<Oid> {
+        let (table, number) = output.origin?;
+        self.catalog.table(table)?.columns.get(usize::try_from(number - 1).ok()?)?.collation
+    }
+
     /// The plan of a query that runs with a role's rights. What it reads is locked until the transaction ends, and the
     /// statement layer is at the newest snapshot.
     pub fn locked_plan(&mut self, query: &Query, role: Oid) -> Result<Arc<Plan>> {
