@@ -104,9 +104,7 @@ pub(super) fn alter(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag
                 found.ok_or_else(|| missing_label(&neighbour))? + usize::from(!before)
             }
         };
-        let position = |at: usize| labels.get(at).map(|label| label.position);
-        let before = at.checked_sub(1).and_then(position);
-        let Some(position) = EnumLabel::position_between(before, position(at)) else {
+        let Some(position) = EnumLabel::position_at(labels, at) else {
             let message = format!("there is no room for another label beside \"{label}\"");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
                 .with_hint("Make a new type with all labels in their order, and give it to the columns."));

@@ -193,9 +193,9 @@ pub(super) fn default_of_domain(context: &SystemContext<'_>, domain: &Domain, te
 
 fn pg_enum(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for found in context.catalog.custom_types() {
-        for label in found.labels() {
+        for (label, order) in found.labels().iter().zip(crate::catalog::EnumLabel::sort_orders(found.labels())) {
             row!(rows,
-                oid: label.oid, enumtypid: found.oid, enumsortorder: label.sort_order(), enumlabel: &label.name);
+                oid: label.oid, enumtypid: found.oid, enumsortorder: order, enumlabel: &label.name);
         }
     }
     Ok(())
