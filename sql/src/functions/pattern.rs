@@ -3,13 +3,17 @@
 //!
 //! The `regex` crate finds where a match begins, in linear time. It takes the first alternative, though: where that may
 //! not be the longest, `fancy-regex` looks for the end from there. Back references and look-ahead are its business alone.
+//! A pattern that mixes greedy and lazy parts takes its longest or shortest match as a whole (`greediness`), found by a Pike VM.
 
+mod greediness;
 mod translate;
 
 use std::sync::Arc;
 
 use hashbrown::HashMap;
 use parking_lot::Mutex;
+use regex_automata::nfa::thompson::pikevm::PikeVM;
+use regex_automata::{Anchored, Input, MatchKind};
 use smallvec::SmallVec;
 
 use crate::error::{Result, SqlError, SqlState};
@@ -25,6 +29,8 @@ pub struct Pattern {
     linear: Option<regex::Regex>,
     /// Where the first alternative may not be the longest match.
     backtracking: Option<fancy_regex::Regex>,
+    /// For greedy and lazy parts together: the automaton, and whether the shortest match counts.
+    mixed: Option<(PikeVM, bool)>,
 }
 
 #[cold]
@@ -73,7 +79,18 @@ impl Pattern {
         } else {
             None
         };
-        Ok(Pattern { linear, backtracking })
+        let has_greedy_part = translated.ambiguous || translated.greediness.has_greedy_quantifier();
+        let mixed = if translated.lazy && has_greedy_part && !translated.backtracks {
+            let built =
+                PikeVM::builder().configure(PikeVM::config().match_kind(MatchKind::All)).build(&translated.text);
+            Some((
+                built.map_err(|_| invalid("regular expression is too complex"))?,
+                translated.greediness.prefers_shortest(),
+            ))
+        } else {
+            None
+        };
+        Ok(Pattern { linear, backtracking, mixed })
     }
 
     /// Whether it matches anywhere.
@@ -87,6 +104,14 @@ impl Pattern {
 
     /// The first match that begins at `from` or behind it.
     pub fn find(&self, text: &str, from: usize) -> Result<Option<Found>> {
+        if let (Some(linear), Some((automaton, shortest))) = (&self.linear, &self.mixed) {
+            return Ok(linear.find_at(text, from).map(|found| {
+                let input = Input::new(text).range(found.start()..).anchored(Anchored::Yes).earliest(*shortest);
+                let mut groups = automaton.create_captures();
+                automaton.search(&mut automaton.create_cache(), &input, &mut groups);
+                groups.iter().map(|group| group.map(|span| (span.start, span.end))).collect()
+            }));
+        }
         let Some(backtracking) = &self.backtracking else {
             let captures = self.linear.as_ref().and_then(|linear| linear.captures_at(text, from));
             return Ok(captures.map(|found| {

@@ -228,11 +228,13 @@ fn groups(text: &str, found: &Found) -> Datum {
     texts((usize::from(found.len() > 1)..found.len()).map(|at| group(text, found, at)).collect())
 }
 
-/// Byte position of a start that counts characters from 1.
+/// Byte position of a start that counts characters from 1. One beyond the end of the text stays beyond it.
 fn start_at(text: &str, start: i32) -> Result<usize> {
     match start {
         ..1 => Err(out_of_range("start", start)),
-        _ => Ok(text.char_indices().nth(start as usize - 1).map_or(text.len(), |(at, _)| at)),
+        _ => {
+            Ok(text.char_indices().map(|(at, _)| at).chain([text.len()]).nth(start as usize - 1).unwrap_or(usize::MAX))
+        }
     }
 }
 

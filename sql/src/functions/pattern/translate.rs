@@ -1,5 +1,6 @@
 //! PostgreSQL's advanced regular expressions → the syntax that the crates read.
 
+use super::greediness::Greediness;
 use super::invalid;
 use crate::error::Result;
 
@@ -47,6 +48,7 @@ pub struct Translated {
     pub ambiguous: bool,
     /// It has quantifiers that prefer few.
     pub lazy: bool,
+    pub(super) greediness: Greediness,
 }
 
 struct Translator<'a> {
@@ -87,7 +89,7 @@ pub fn translate(pattern: &str, mut options: Options) -> Result<Translated> {
         pattern = rest;
     }
     let text = if options.ignore_case { "(?i)".to_owned() } else { String::new() };
-    let out = Translated { text, backtracks: false, ambiguous: false, lazy: false };
+    let out = Translated { text, backtracks: false, ambiguous: false, lazy: false, greediness: Greediness::default() };
     let mut translator = Translator { rest: pattern.chars().peekable(), options, out, groups: 0, referred: 0 };
     if options.literal {
         pattern.chars().for_each(|character| translator.literal(character));
@@ -102,7 +104,8 @@ pub fn translate(pattern: &str, mut options: Options) -> Result<Translated> {
 
 impl Translator<'_> {
     fn literal(&mut self, character: char) {
-        if character.is_ascii_punctuation() {
+        // `\<` and `\>` are word boundaries to the crates.
+        if character.is_ascii_punctuation() && !matches!(character, '<' | '>') {
             self.out.text.push('\\');
         }
         self.out.text.push(character);
@@ -118,16 +121,19 @@ impl Translator<'_> {
             before = match character {
                 '(' => {
                     depth += 1;
+                    self.out.greediness.open();
                     self.open()?;
                     Before::Nothing
                 }
                 ')' => {
                     depth = depth.checked_sub(1).ok_or_else(|| invalid("parentheses () not balanced"))?;
+                    self.out.greediness.close();
                     self.out.text.push(')');
                     Before::Group
                 }
                 '|' => {
                     self.out.ambiguous = true;
+                    self.out.greediness.alternative();
                     self.out.text.push('|');
                     Before::Nothing
                 }
@@ -167,6 +173,9 @@ impl Translator<'_> {
                     Before::Atom
                 }
             };
+            if before == Before::Atom {
+                self.out.greediness.atom();
+            }
         }
         if depth > 0 { Err(invalid("parentheses () not balanced")) } else { Ok(()) }
     }
@@ -201,7 +210,9 @@ impl Translator<'_> {
             Before::Atom => {}
         }
         self.push(quantifier);
-        if self.rest.next_if_eq(&'?').is_some() {
+        let greedy = self.rest.next_if_eq(&'?').is_none();
+        self.out.greediness.quantifier(quantifier, greedy, &mut self.out.text);
+        if !greedy {
             self.out.lazy = true;
             self.out.text.push('?');
         }
