@@ -8,6 +8,7 @@ pub(crate) mod assign;
 mod binary_string;
 mod bits;
 mod check;
+mod citext;
 mod datetime;
 pub(crate) mod define;
 mod detached;

@@ -189,7 +189,7 @@ fn similar(pattern: &str, escape: Option<char>) -> Result<String> {
     Ok(out)
 }
 
-fn texts(parts: Vec<Datum>) -> Datum {
+pub(super) fn texts(parts: Vec<Datum>) -> Datum {
     Datum::Array(Arc::new(Array::one_dimensional(T::TEXT, parts)))
 }
 
@@ -238,7 +238,7 @@ fn start_at(text: &str, start: i32) -> Result<usize> {
     }
 }
 
-fn single_match(args: &[Datum], flags: &str) -> Result<Datum> {
+pub(super) fn single_match(args: &[Datum], flags: &str) -> Result<Datum> {
     let text = string(&args[0])?;
     let found = compile("regexp_match", &args[1], flags)?.find(text, 0)?;
     Ok(found.map_or(Datum::Null, |found| groups(text, &found)))
@@ -256,7 +256,7 @@ fn flags_not_number(flags: &Datum) -> Result<&str> {
 }
 
 /// Replaces the `wanted`th match from `start` on; 0 is all of them, and so is `g` where no number is given.
-fn replace(args: &[Datum], flags: &str, start: i32, wanted: Option<i32>) -> Result<Datum> {
+pub(super) fn replace(args: &[Datum], flags: &str, start: i32, wanted: Option<i32>) -> Result<Datum> {
     let (options, all) = options(flags)?;
     let wanted = match wanted {
         Some(number @ ..0) => return Err(out_of_range("n", number)),
@@ -347,7 +347,7 @@ fn substr(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
 }
 
 /// Empty matches at the ends, or right after another match, do not split.
-fn split(args: &[Datum], function: &str) -> Result<Vec<Datum>> {
+pub(super) fn split(args: &[Datum], function: &str) -> Result<Vec<Datum>> {
     let text = string(&args[0])?;
     let pattern = compile(function, &args[1], args.get(2).map_or(Ok(""), string)?)?;
     let (mut parts, mut copied, mut previous_end) = (Vec::new(), 0, 0);
@@ -363,7 +363,7 @@ fn split(args: &[Datum], function: &str) -> Result<Vec<Datum>> {
     Ok(parts)
 }
 
-fn matches(_: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
+pub(super) fn matches(_: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
     if args.iter().any(Datum::is_null) {
         return Ok(Box::new(std::iter::empty()));
     }
@@ -374,7 +374,7 @@ fn matches(_: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
     Ok(Box::new(rows.into_iter()))
 }
 
-fn split_to_table(_: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
+pub(super) fn split_to_table(_: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
     if args.iter().any(Datum::is_null) {
         return Ok(Box::new(std::iter::empty()));
     }

@@ -53,6 +53,7 @@ static SCALARS: &[&[ScalarFunction]] = &[
     super::regexp::FUNCTIONS,
     super::session::FUNCTIONS,
     super::string::FUNCTIONS,
+    super::citext::FUNCTIONS,
 ];
 
 static AGGREGATES: &[&[AggregateFunction]] = &[
@@ -74,6 +75,7 @@ static TABLE_FUNCTIONS: &[&[TableFunction]] = &[
     super::regexp::TABLE_FUNCTIONS,
     super::series::TABLE_FUNCTIONS,
     super::session::TABLE_FUNCTIONS,
+    super::citext::TABLE_FUNCTIONS,
 ];
 
 type ByName<T> = HashMap<&'static str, Vec<&'static T>>;

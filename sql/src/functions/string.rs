@@ -117,13 +117,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("to_hex", &[T::INT4], T::TEXT, |_, args| Ok(Datum::text(format!("{:x}", int4(&args[0])?)))),
     scalar("to_hex", &[T::INT8], T::TEXT, |_, args| Ok(Datum::text(format!("{:x}", int8(&args[0])?)))),
     scalar("translate", &[T::TEXT, T::TEXT, T::TEXT], T::TEXT, |_, args| {
-        let from: Vec<char> = string(&args[1])?.chars().collect();
-        let to: Vec<char> = string(&args[2])?.chars().collect();
-        let change = |c: char| match from.iter().position(|known| *known == c) {
-            Some(at) => to.get(at).copied(),
-            None => Some(c),
-        };
-        Ok(Datum::text(string(&args[0])?.chars().filter_map(change).collect::<String>()))
+        Ok(Datum::text(translate(string(&args[0])?, string(&args[1])?, string(&args[2])?)))
     }),
     scalar("overlay", &[T::TEXT, T::TEXT, T::INT4], T::TEXT, |_, args| overlay(args)),
     scalar("overlay", &[T::TEXT, T::TEXT, T::INT4, T::INT4], T::TEXT, |_, args| overlay(args)),
@@ -215,7 +209,17 @@ fn substring_bytes(args: &[Datum]) -> Result<Datum> {
     Ok(Datum::Bytea(if start < end { from.slice(start..end) } else { bytes::Bytes::new() }))
 }
 
-fn position(text: &str, wanted: &str) -> Result<Datum> {
+/// Replaces each character of `from` by that of `to` in the same place, or removes it.
+pub(super) fn translate(text: &str, from: &str, to: &str) -> String {
+    let (from, to): (Vec<char>, Vec<char>) = (from.chars().collect(), to.chars().collect());
+    let change = |c: char| match from.iter().position(|known| *known == c) {
+        Some(at) => to.get(at).copied(),
+        None => Some(c),
+    };
+    text.chars().filter_map(change).collect()
+}
+
+pub(super) fn position(text: &str, wanted: &str) -> Result<Datum> {
     Ok(Datum::Int4(text.find(wanted).map_or(0, |at| text[..at].chars().count() as i32 + 1)))
 }
 
