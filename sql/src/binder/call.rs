@@ -378,29 +378,8 @@ impl Binder<'_> {
                 return Err(place(self, SqlError::new(SqlState::SYNTAX_ERROR, "syntax error in an interval's fields")));
             }
         };
-        let text = with_unit(&text, &first, last.as_deref());
         self.coerce(super::expr::unknown(&text), to, Context::Explicit).map_err(|error| place(self, error))
     }
-}
-
-/// A bare number counts units of the last field; `1:30` of MINUTE TO SECOND has no hours.
-fn with_unit(text: &str, first: &str, last: Option<&str>) -> String {
-    let text = text.trim();
-    let (before, number) = text.rsplit_once(' ').map_or(("", text), |(before, number)| (before, number));
-    let unit = last.unwrap_or(first).to_ascii_lowercase();
-    if number.parse::<f64>().is_ok()
-        && (before.is_empty() || last.is_some_and(|last| last.eq_ignore_ascii_case("hour")))
-    {
-        let days = if before.is_empty() { String::new() } else { format!("{before} days ") };
-        return format!("{days}{number} {unit}");
-    }
-    if first.eq_ignore_ascii_case("minute") && last.is_some() && text.matches(':').count() == 1 {
-        // Days may stand before it: 1 2:03.
-        let (days, clock) = if before.is_empty() { ("", text) } else { (before, number) };
-        let digits = clock.trim_start_matches(['+', '-']);
-        return format!("{days} {}0:{digits}", &clock[..clock.len() - digits.len()]);
-    }
-    text.to_owned()
 }
 
 /// Refuses what Postgres refuses of ordered-set aggregates.

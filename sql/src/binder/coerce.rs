@@ -73,7 +73,9 @@ impl Binder<'_> {
             Scalar::Literal { value: Datum::Null, .. } => Ok(Scalar::null(to)),
             Scalar::Literal { value: Datum::Text(text), .. } => {
                 let bare = to.bare();
-                let value = resolve::parse_text(&text, bare, &self.context.eval)?;
+                // The fields of an interval decide how its text is read.
+                let has_fields = bare == DataType::INTERVAL && context != Context::Implicit;
+                let value = resolve::parse_text(&text, if has_fields { to } else { bare }, &self.context.eval)?;
                 let literal = Scalar::Literal { value, data_type: bare };
                 if to.modifier >= 0 && context != Context::Implicit {
                     return Ok(self.cast(literal, to, context));

@@ -14,7 +14,6 @@ use super::{EvalContext, FunctionRows, ScalarFunction, TableFunction};
 use crate::error::{Result, SqlError, SqlState};
 use crate::types::jsonpath::{JsonPath, parse};
 use crate::types::{DataType as T, Datum};
-use run::run;
 
 const J: T = T::JSONB;
 const P: T = T::JSONPATH;
@@ -48,8 +47,8 @@ functions! {
     "jsonb_path_exists_tz" BOOL |_, args| exists(args, silent(args)?);
     "jsonb_path_match" BOOL |_, args| matches(args, silent(args)?);
     "jsonb_path_match_tz" BOOL |_, args| matches(args, silent(args)?);
-    "jsonb_path_query_array" JSONB |_, args| Ok(document(Value::Array(found(args, silent(args)?)?.unwrap_or_default())));
-    "jsonb_path_query_array_tz" JSONB |_, args| Ok(document(Value::Array(found(args, silent(args)?)?.unwrap_or_default())));
+    "jsonb_path_query_array" JSONB |_, args| Ok(document(Value::Array(found(args, silent(args)?)?)));
+    "jsonb_path_query_array_tz" JSONB |_, args| Ok(document(Value::Array(found(args, silent(args)?)?)));
     "jsonb_path_query_first" JSONB |_, args| first(args);
     "jsonb_path_query_first_tz" JSONB |_, args| first(args);
 }
@@ -108,8 +107,19 @@ pub fn path_pattern(pattern: &str, flags: &str) -> Result<Arc<Pattern>> {
     Pattern::new(pattern, options)
 }
 
-/// The items that a path leads to; `None`: an error that is not to be told.
-fn found(args: &[Datum], silent: bool) -> Result<Option<Vec<Value>>> {
+/// The items that a path leads to; with `silent`, those before the first error.
+fn found(args: &[Datum], silent: bool) -> Result<Vec<Value>> {
+    let mut items = Vec::new();
+    evaluate(args, silent, |path, root, variables| run::run(path, root, variables, &mut items))?;
+    Ok(items)
+}
+
+/// Calls `run` with the path, the document and the variables; `None`: an error was suppressed.
+fn evaluate<R>(
+    args: &[Datum],
+    silent: bool,
+    run: impl FnOnce(&JsonPath, &Value, &Value) -> Result<R>,
+) -> Result<Option<R>> {
     let path = compiled(string(&args[1])?)?;
     let nothing = Value::Object(Default::default());
     let variables = args.get(2).map_or(Ok(&nothing), |given| jsonb(given).map(|given| &**given))?;
@@ -131,20 +141,20 @@ fn is_suppressible(error: &SqlError) -> bool {
 }
 
 fn exists(args: &[Datum], silent: bool) -> Result<Datum> {
-    Ok(found(args, silent)?.map_or(Datum::Null, |items| Datum::Bool(!items.is_empty())))
+    Ok(evaluate(args, silent, run::exists)?.map_or(Datum::Null, Datum::Bool))
 }
 
 fn matches(args: &[Datum], silent: bool) -> Result<Datum> {
-    match found(args, silent)?.as_deref() {
-        None | Some([Value::Null]) => Ok(Datum::Null),
-        Some([Value::Bool(value)]) => Ok(Datum::Bool(*value)),
-        Some(_) if silent => Ok(Datum::Null),
-        Some(_) => Err(SqlError::new(SqlState::SINGLETON_SQL_JSON_ITEM_REQUIRED, "single boolean result is expected")),
+    match found(args, silent)?.as_slice() {
+        [Value::Null] => Ok(Datum::Null),
+        [Value::Bool(value)] => Ok(Datum::Bool(*value)),
+        _ if silent => Ok(Datum::Null),
+        _ => Err(SqlError::new(SqlState::SINGLETON_SQL_JSON_ITEM_REQUIRED, "single boolean result is expected")),
     }
 }
 
 fn first(args: &[Datum]) -> Result<Datum> {
-    let items = found(args, silent(args)?)?.unwrap_or_default();
+    let items = found(args, silent(args)?)?;
     Ok(items.into_iter().next().map_or(Datum::Null, document))
 }
 
@@ -152,6 +162,6 @@ fn query(_: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
     if args.iter().any(Datum::is_null) {
         return Ok(Box::new(std::iter::empty()));
     }
-    let items = found(args, silent(args)?)?.unwrap_or_default();
+    let items = found(args, silent(args)?)?;
     Ok(Box::new(items.into_iter().map(|item| Ok(vec![document(item)]))))
 }

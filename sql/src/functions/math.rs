@@ -41,13 +41,18 @@ pub static FLOAT_FUNCTIONS: &[ScalarFunction] = float_functions! {
     "sinh" => |x| Ok(x.sinh()),
     "cosh" => |x| Ok(x.cosh()),
     "tanh" => |x| Ok(x.tanh()),
-    "asinh" => |x| Ok(x.asinh()),
-    "acosh" => |x| if x < 1.0 { Err(input_range()) } else { Ok(x.acosh()) },
+    "asinh" => |x| Ok(inverse_hyperbolic(x, f64::asinh)),
+    "acosh" => |x| if x < 1.0 { Err(input_range()) } else { Ok(inverse_hyperbolic(x, f64::acosh)) },
     "atanh" => |x| if x.abs() > 1.0 { Err(input_range()) } else { Ok(x.atanh()) },
     "sind" => |x| angle(x).map(sine_of_degrees),
     "cosd" => |x| angle(x).map(cosine_of_degrees),
     "tand" => |x| angle(x).map(|x| sine_of_degrees(x) / cosine_of_degrees(x)),
 };
+
+/// `asinh` or `acosh`. Both are ln(2x) for large arguments, at which the standard library's formulas overflow.
+fn inverse_hyperbolic(x: f64, function: fn(f64) -> f64) -> f64 {
+    if x.abs() > 1e9 { (x.abs().ln() + std::f64::consts::LN_2).copysign(x) } else { function(x) }
+}
 
 /// All others.
 #[expect(clippy::disallowed_methods, reason = "random() is random by definition")]

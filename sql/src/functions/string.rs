@@ -3,6 +3,7 @@
 use super::ScalarFunction;
 use super::define::{bytea, int4, int8, scalar, string, typed};
 use crate::error::{Result, SqlError, SqlState};
+use crate::types::cast::cast;
 use crate::types::text::quote_identifier;
 use crate::types::{BaseType, DataType as T, Datum, text};
 
@@ -126,9 +127,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     }),
     scalar("quote_ident", &[T::TEXT], T::TEXT, |_, args| Ok(Datum::text(quote_identifier(string(&args[0])?)))),
     scalar("quote_literal", &[T::TEXT], T::TEXT, |_, args| Ok(Datum::text(quote_literal(string(&args[0])?)))),
-    typed("quote_literal", &[ELEMENT], T::TEXT, |context, args, types| {
-        Ok(Datum::text(quote_literal(&text::to_string(&args[0], types[0], context)?)))
-    }),
+    typed("quote_literal", &[ELEMENT], T::TEXT, quote_nullable),
     typed("quote_nullable", &[T::TEXT], T::TEXT, quote_nullable).nullable(),
     typed("quote_nullable", &[ELEMENT], T::TEXT, quote_nullable).nullable(),
     scalar("pg_client_encoding", &[], T::NAME, |context, _| Ok(Datum::text(context.encoding.name()))).stable(),
@@ -312,6 +311,6 @@ pub(crate) fn quote_literal(text: &str) -> String {
 fn quote_nullable(context: &super::EvalContext, args: &[Datum], types: &[T]) -> Result<Datum> {
     Ok(Datum::text(match &args[0] {
         Datum::Null => "NULL".into(),
-        value => quote_literal(&text::to_string(value, types[0], context)?),
+        value => quote_literal(string(&cast(value, types[0], T::TEXT, true, context)?)?),
     }))
 }

@@ -13,6 +13,8 @@ const MINUTE: i32 = 1 << 11;
 const SECOND: i32 = 1 << 12;
 const ALL: i32 = 0x7FFF;
 const ANY_DIGITS: i32 = 0xFFFF;
+const NAMES: [(i32, &str); 6] =
+    [(YEAR, "year"), (MONTH, "month"), (DAY, "day"), (HOUR, "hour"), (MINUTE, "minute"), (SECOND, "second")];
 
 /// Fields and digits of an interval type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,6 +47,16 @@ impl IntervalFields {
         Self { mask: if mask == 0 { ALL } else { mask }, digits: (digits != ANY_DIGITS).then_some(digits) }
     }
 
+    /// The name of the last field: the unit of a number that is written without one.
+    pub(super) fn last_unit(self) -> &'static str {
+        NAMES.iter().rfind(|(field, _)| self.mask & field != 0).map_or("second", |(_, name)| *name)
+    }
+
+    /// Whether `1:30` means minutes and seconds.
+    pub(super) fn is_minute_to_second(self) -> bool {
+        self.mask == MINUTE | SECOND
+    }
+
     /// Cuts off what lies below the last field, and rounds seconds.
     pub fn fit(self, value: &Interval) -> Interval {
         let Interval { months, days, microseconds } = *value;
@@ -65,8 +77,6 @@ impl IntervalFields {
 
 impl fmt::Display for IntervalFields {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const NAMES: [(i32, &str); 6] =
-            [(YEAR, "year"), (MONTH, "month"), (DAY, "day"), (HOUR, "hour"), (MINUTE, "minute"), (SECOND, "second")];
         if self.mask != ALL {
             let mut named = NAMES.iter().filter(|(field, _)| self.mask & field != 0);
             if let Some((_, first)) = named.next() {

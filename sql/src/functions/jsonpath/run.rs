@@ -27,10 +27,16 @@ struct Place<'v> {
     lenient: bool,
 }
 
-/// The items that a path leads to.
-pub(super) fn run(path: &JsonPath, root: &Value, variables: &Value) -> Result<Vec<Value>> {
+/// Appends the items that a path leads to. Those before an error stay.
+pub(super) fn run(path: &JsonPath, root: &Value, variables: &Value, found: &mut Vec<Value>) -> Result<()> {
     let run = Run { root, variables, strict: path.strict };
-    run.items(&path.expr, Place { current: root, length: None, lenient: false })
+    run.collect(&path.expr, Place { current: root, length: None, lenient: false }, found)
+}
+
+/// Whether a path leads to any item.
+pub(super) fn exists(path: &JsonPath, root: &Value, variables: &Value) -> Result<bool> {
+    let run = Run { root, variables, strict: path.strict };
+    run.exists(&path.expr, Place { current: root, length: None, lenient: false })
 }
 
 fn error<T>(state: SqlState, message: impl Into<String>) -> Result<T> {
@@ -54,7 +60,25 @@ fn type_name(value: &Value) -> &'static str {
 
 impl Run<'_> {
     fn items(&self, expr: &PathExpr, place: Place<'_>) -> Result<Vec<Value>> {
-        Ok(vec![match expr {
+        let mut found = Vec::new();
+        self.collect(expr, place, &mut found)?;
+        Ok(found)
+    }
+
+    /// In lax mode the first item decides: later errors do not count, and a sign skips items that are not numbers.
+    fn exists(&self, expr: &PathExpr, place: Place<'_>) -> Result<bool> {
+        if let (PathExpr::Sign(_, inner), false) = (expr, self.strict) {
+            return Ok(self.opened(inner, place)?.iter().any(Value::is_number));
+        }
+        let mut found = Vec::new();
+        match self.collect(expr, place, &mut found) {
+            Err(error) if self.strict || found.is_empty() => Err(error),
+            _ => Ok(!found.is_empty()),
+        }
+    }
+
+    fn collect(&self, expr: &PathExpr, place: Place<'_>, found: &mut Vec<Value>) -> Result<()> {
+        let item = match expr {
             PathExpr::Null => Value::Null,
             PathExpr::Bool(value) => Value::Bool(*value),
             PathExpr::String(text) => Value::String(text.clone()),
@@ -72,18 +96,17 @@ impl Run<'_> {
                 None => return error(SqlState::SYNTAX_ERROR, "LAST is allowed only in array subscripts"),
             },
             PathExpr::Steps(first, steps) => {
-                let mut found = Vec::new();
                 // Nothing is copied on the way from the document.
                 match first.as_ref() {
-                    PathExpr::Root => self.steps(self.root, steps, place, &mut found)?,
-                    PathExpr::Current => self.steps(place.current, steps, place, &mut found)?,
+                    PathExpr::Root => self.steps(self.root, steps, place, found)?,
+                    PathExpr::Current => self.steps(place.current, steps, place, found)?,
                     first => {
                         for item in self.items(first, place)? {
-                            self.steps(&item, steps, place, &mut found)?;
+                            self.steps(&item, steps, place, found)?;
                         }
                     }
                 }
-                return Ok(found);
+                return Ok(());
             }
             PathExpr::Binary(operator, left, right) if is_arithmetic(*operator) => {
                 let (left, right) =
@@ -97,19 +120,20 @@ impl Run<'_> {
                 })
             }
             PathExpr::Sign(negative, inner) => {
-                let mut signed = Vec::new();
                 for item in self.opened(inner, place)? {
-                    let Value::Number(found) = &item else {
+                    let Value::Number(operand) = &item else {
                         let sign = if *negative { "-" } else { "+" };
                         let message = format!("operand of unary jsonpath operator {sign} is not a numeric value");
                         return error(SqlState::SQL_JSON_NUMBER_NOT_FOUND, message);
                     };
-                    signed.push(if *negative { number(&json::to_numeric(found).neg()) } else { item });
+                    found.push(if *negative { number(&json::to_numeric(operand).neg()) } else { item });
                 }
-                return Ok(signed);
+                return Ok(());
             }
             condition => self.condition(condition, place)?.map_or(Value::Null, Value::Bool),
-        }])
+        };
+        found.push(item);
+        Ok(())
     }
 
     /// Items, with arrays opened in lax mode.
@@ -365,7 +389,7 @@ impl Run<'_> {
             },
             PathExpr::Not(inner) => self.condition(inner, place)?.map(|value| !value),
             PathExpr::IsUnknown(inner) => Some(self.condition(inner, place)?.is_none()),
-            PathExpr::Exists(inner) => hidden(self.items(inner, place))?.map(|items| !items.is_empty()),
+            PathExpr::Exists(inner) => hidden(self.exists(inner, place))?,
             PathExpr::Binary(operator, left, right) => {
                 let Some(left) = hidden(self.opened(left, place))? else { return Ok(None) };
                 let right = match operator {
@@ -414,7 +438,7 @@ impl Run<'_> {
 }
 
 /// An error of the data makes a condition unknown.
-fn hidden(items: Result<Vec<Value>>) -> Result<Option<Vec<Value>>> {
+fn hidden<T>(items: Result<T>) -> Result<Option<T>> {
     match items {
         Ok(items) => Ok(Some(items)),
         Err(error) if super::is_suppressible(&error) => Ok(None),

@@ -83,16 +83,19 @@ macro_rules! integer_operators {
             pub fn bit_not(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
                 bits("~", &[args[0].clone(), args[0].clone()], |left, _| !left)
             }
-            // Shift counts beyond the width wrap, as the processors that Postgres runs on do it.
+            // Shift counts wrap at the width of the register that PostgreSQL computes in: at least 32 bits.
+            fn shift_count(count: i32) -> u32 {
+                count as u32 % <$type>::BITS.max(32)
+            }
             pub fn shift_left(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
                 match (&args[0], &args[1]) {
-                    (Datum::$variant(value), Datum::Int4(count)) => Ok(Datum::$variant(value.wrapping_shl(*count as u32))),
+                    (Datum::$variant(value), Datum::Int4(count)) => Ok(Datum::$variant(value.unbounded_shl(shift_count(*count)))),
                     _ => Err(mistyped("<<", args)),
                 }
             }
             pub fn shift_right(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
                 match (&args[0], &args[1]) {
-                    (Datum::$variant(value), Datum::Int4(count)) => Ok(Datum::$variant(value.wrapping_shr(*count as u32))),
+                    (Datum::$variant(value), Datum::Int4(count)) => Ok(Datum::$variant(value.unbounded_shr(shift_count(*count)))),
                     _ => Err(mistyped(">>", args)),
                 }
             }

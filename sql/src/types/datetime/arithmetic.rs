@@ -65,9 +65,13 @@ pub fn add_interval_in_zone(utc_us: i64, interval: &Interval, zone: &TimeZone) -
         return Ok(utc_us);
     }
     let mut shifted = utc_us;
-    if interval.months != 0 || interval.days != 0 {
-        let local = add_months(local_from_utc(zone, utc_us), interval.months)?;
-        let local = check_timestamp(add_days(local, interval.days))?;
+    // Each step ends at a time that exists in the zone.
+    if interval.months != 0 {
+        let local = add_months(local_from_utc(zone, shifted), interval.months)?;
+        shifted = check_timestamp(Some(utc_from_local(zone, local)))?;
+    }
+    if interval.days != 0 {
+        let local = check_timestamp(add_days(local_from_utc(zone, shifted), interval.days))?;
         shifted = check_timestamp(Some(utc_from_local(zone, local)))?;
     }
     check_timestamp(shifted.checked_add(interval.microseconds))

@@ -4,7 +4,7 @@ use super::calendar::{DAY_US, HOUR_US, MINUTE_US, SECOND_US};
 use super::interval_format::IntervalStyle;
 use super::parse::{Problem, fraction_us};
 use crate::error::{Result, SqlError, SqlState};
-use crate::types::Interval;
+use crate::types::{Interval, IntervalFields};
 
 /// Sums of fields, wide enough not to overflow before the end.
 #[derive(Default)]
@@ -91,12 +91,12 @@ impl Sums {
     }
 }
 
-/// Reads an interval. The style decides what a leading minus means.
-pub fn parse_interval(text: &str, style: IntervalStyle) -> Result<Interval> {
+/// Reads an interval. The style decides what a leading minus means, and the type's modifier what numbers without a unit mean.
+pub fn parse_interval(text: &str, style: IntervalStyle, modifier: i32) -> Result<Interval> {
     let trimmed = text.trim();
     let sums = match trimmed.strip_prefix(['P', 'p']) {
         Some(duration) => parse_iso(&duration.to_ascii_uppercase()),
-        None => parse_verbose(&trimmed.to_ascii_lowercase(), style),
+        None => parse_verbose(&trimmed.to_ascii_lowercase(), style, IntervalFields::of_modifier(modifier)),
     };
     let sums = sums.map_err(|problem| match problem {
         Problem::Range => out_of_range(text),
@@ -129,8 +129,8 @@ impl Item<'_> {
     }
 }
 
-fn parse_verbose(text: &str, style: IntervalStyle) -> Result<Sums, Problem> {
-    let (mut items, signs) = items_of(text)?;
+fn parse_verbose(text: &str, style: IntervalStyle, fields: IntervalFields) -> Result<Sums, Problem> {
+    let (mut items, signs) = items_of(text, fields)?;
     if style == IntervalStyle::SqlStandard && signs == 1 && text.starts_with('-') {
         // The SQL standard's form: a single minus at the beginning holds for all fields.
         items.iter_mut().skip(1).for_each(Item::negate);
@@ -139,6 +139,14 @@ fn parse_verbose(text: &str, style: IntervalStyle) -> Result<Sums, Problem> {
     if let Some(Item::Word("ago")) = items.last() {
         items.pop();
         ago = true;
+    }
+    if let Some(Item::Number(_)) = items.last() {
+        items.push(Item::Word(fields.last_unit()));
+    }
+    // A bare number before the hours counts days.
+    let days = items.windows(3).position(|items| matches!(items, [Item::Number(_), Item::Number(_), Item::Word(unit)] if unit_of(unit) == Some(CLOCK[0])));
+    if let Some(at) = days {
+        items.insert(at + 1, Item::Word("day"));
     }
     let mut sums = Sums::default();
     let mut pending: Option<Amount> = None;
@@ -178,10 +186,6 @@ fn parse_verbose(text: &str, style: IntervalStyle) -> Result<Sums, Problem> {
         }
         any = true;
     }
-    if let Some(amount) = pending {
-        once(&CLOCK[2..])?;
-        sums.add(amount, Unit::Microseconds(SECOND_US));
-    }
     if !any {
         return Err(Problem::Syntax);
     }
@@ -192,7 +196,7 @@ fn parse_verbose(text: &str, style: IntervalStyle) -> Result<Sums, Problem> {
 }
 
 /// The items, and how many of them have a sign.
-fn items_of(text: &str) -> Result<(Vec<Item<'_>>, usize), Problem> {
+fn items_of(text: &str, fields: IntervalFields) -> Result<(Vec<Item<'_>>, usize), Problem> {
     let (mut items, mut signs) = (Vec::new(), 0);
     let mut rest = text;
     loop {
@@ -222,7 +226,7 @@ fn items_of(text: &str) -> Result<(Vec<Item<'_>>, usize), Problem> {
         }
         let sign = if negative { -1 } else { 1 };
         items.push(if number.contains(':') {
-            Item::Clock(sign * parse_clock(number)?)
+            Item::Clock(sign * parse_clock(number, fields)?)
         } else if joined {
             let (years, months) = number.split_once('-').ok_or(Problem::Syntax)?;
             let parse = |part: &str| part.parse::<i64>().map_err(|_| Problem::Syntax);
@@ -239,11 +243,11 @@ fn items_of(text: &str) -> Result<(Vec<Item<'_>>, usize), Problem> {
 }
 
 /// `HH:MM`, `HH:MM:SS.fraction` or `MM:SS.fraction`; hours have no limit.
-fn parse_clock(text: &str) -> Result<i64, Problem> {
+fn parse_clock(text: &str, fields: IntervalFields) -> Result<i64, Problem> {
     let parts: Vec<&str> = text.split(':').collect();
     let number = |part: &str| part.parse::<i64>().map_err(|_| Problem::Syntax);
     let (hours, minutes, seconds) = match parts.as_slice() {
-        [minutes, seconds] if seconds.contains('.') => (0, number(minutes)?, *seconds),
+        [minutes, seconds] if seconds.contains('.') || fields.is_minute_to_second() => (0, number(minutes)?, *seconds),
         [hours, minutes] => (number(hours)?, number(minutes)?, "0"),
         [hours, minutes, seconds] => (number(hours)?, number(minutes)?, *seconds),
         _ => return Err(Problem::Syntax),

@@ -161,7 +161,7 @@ pub fn setting_zone(value: &str) -> Option<(String, TimeZone)> {
         return Some(("GMT".to_owned(), TimeZone::UTC));
     }
     if value.get(..8).is_some_and(|word| word.eq_ignore_ascii_case("interval")) {
-        let interval = super::parse_interval(value[8..].trim().trim_matches('\''), Default::default()).ok()?;
+        let interval = super::parse_interval(value[8..].trim().trim_matches('\''), Default::default(), -1).ok()?;
         let whole = interval.months == 0 && interval.days == 0;
         return named_by_offset(i32::try_from(interval.microseconds / SECOND_US).ok().filter(|_| whole)?);
     }

@@ -65,7 +65,9 @@ fn parse_bare(text: &str, data_type: DataType, context: &EvalContext) -> Result<
         Time => Datum::Time(datetime::parse_time(text, context)?),
         Timestamp => Datum::Timestamp(datetime::parse_timestamp(text, context)?),
         Timestamptz => Datum::Timestamptz(datetime::parse_timestamptz(text, context)?),
-        Interval => Datum::Interval(Arc::new(datetime::parse_interval(text, context.interval_style)?)),
+        Interval => {
+            Datum::Interval(Arc::new(datetime::parse_interval(text, context.interval_style, data_type.modifier)?))
+        }
         Uuid => Datum::Uuid(Arc::new(parse_uuid(text)?)),
         Json => {
             json::validate(checked(text)?)?;

@@ -1,5 +1,8 @@
 //! Integers and floats.
 
+use num_bigint::BigInt;
+use num_traits::FromPrimitive;
+
 use super::invalid_input;
 use crate::error::{Result, SqlError, SqlState};
 
@@ -76,7 +79,7 @@ pub fn format_float8(value: f64, extra_float_digits: i32, out: &mut String) {
     if extra_float_digits <= 0 {
         return put_rounded(value, (15 + extra_float_digits).max(1) as usize, out);
     }
-    let text = format!("{value:e}");
+    let text = shortest(ryu::Buffer::new().format_finite(value), value, [value.next_down(), value.next_up()]);
     put_shortest(&text, 15, out);
 }
 
@@ -88,8 +91,43 @@ pub fn format_float4(value: f32, extra_float_digits: i32, out: &mut String) {
     if extra_float_digits <= 0 {
         return put_rounded(value.into(), (6 + extra_float_digits).max(1) as usize, out);
     }
-    let text = format!("{value:e}");
+    let neighbours = [value.next_down(), value.next_up()].map(f64::from);
+    let text = shortest(ryu::Buffer::new().format_finite(value), value.into(), neighbours);
     put_shortest(&text, 6, out);
+}
+
+/// The shortest decimal that is closer to `value` than to its neighbours, as `d.ddde±x`. Ryū's text may lie exactly half way to
+/// a neighbour, which PostgreSQL avoids by more digits: it writes 1e23 as 9.999999999999999e+22.
+fn shortest(ryu: &str, value: f64, neighbours: [f64; 2]) -> String {
+    let (mut digits, mut exponent) = significant_digits(ryu);
+    // A short decimal can only be half way between two integers, and 5^24 has more bits than a double.
+    if neighbours[1] - neighbours[0] > 2.0 && value.abs() < 1e41 {
+        let integer = |number: f64| BigInt::from_f64(number.abs());
+        let sums = neighbours.map(|neighbour| Some(integer(neighbour)? + integer(value)?));
+        for precision in digits.len()..17 {
+            let width = exponent as usize + 1;
+            let doubled = format!("{digits:0<width$}").parse::<BigInt>().ok().map(|decimal| decimal * 2u8);
+            if !sums.contains(&doubled) {
+                break;
+            }
+            (digits, exponent) = significant_digits(&format!("{value:.precision$e}"));
+        }
+    }
+    let (first, rest) = digits.split_at(1);
+    let (sign, point) = (if value.is_sign_negative() { "-" } else { "" }, if rest.is_empty() { "" } else { "." });
+    format!("{sign}{first}{point}{rest}e{exponent}")
+}
+
+/// The digits of a decimal without zeros at either end, and the power of ten of the first one.
+fn significant_digits(decimal: &str) -> (String, i32) {
+    let decimal = decimal.trim_start_matches('-');
+    let (mantissa, exponent) = decimal.split_once('e').unwrap_or((decimal, "0"));
+    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+    let mut digits = [whole, fraction].concat();
+    let Some(first) = digits.find(|digit| digit != '0') else { return ("0".to_owned(), 0) };
+    digits.truncate(digits.trim_end_matches('0').len());
+    digits.drain(..first);
+    (digits, exponent.parse::<i32>().unwrap_or(0) + whole.len() as i32 - first as i32 - 1)
 }
 
 fn put_special(value: f64, out: &mut String) -> bool {
