@@ -42,14 +42,15 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     session("pg_ts_dict_is_visible", &[T::OID], T::BOOL),
     session("pg_ts_template_is_visible", &[T::OID], T::BOOL),
     scalar("pg_jit_available", &[], T::BOOL, |_, _| Ok(Datum::Bool(false))).volatile(),
-    scalar("pg_wal_lsn_diff", &[T::PG_LSN, T::PG_LSN], T::NUMERIC, |_, args| match args {
-        [Datum::PgLsn(left), Datum::PgLsn(right)] => {
-            Numeric::from(left.cast_signed()).sub(&Numeric::from(right.cast_signed())).map(Datum::Numeric)
-        }
-        _ => Err(unexpected(&args[0])),
-    }),
+    scalar("pg_wal_lsn_diff", &[T::PG_LSN, T::PG_LSN], T::NUMERIC, |_, args| lsn_difference(args)),
+    scalar("-", &[T::PG_LSN, T::PG_LSN], T::NUMERIC, |_, args| lsn_difference(args)).infix(),
     scalar("pg_size_bytes", &[T::TEXT], T::INT8, |_, args| size_bytes(string(&args[0])?).map(Datum::Int8)),
 ];
+
+fn lsn_difference(args: &[Datum]) -> Result<Datum> {
+    let [Datum::PgLsn(left), Datum::PgLsn(right)] = args else { return Err(unexpected(&args[0])) };
+    Ok(Datum::Numeric(Numeric::new(i128::from(*left) - i128::from(*right), 0)))
+}
 
 /// The set-returning ones.
 pub static TABLE_FUNCTIONS: &[TableFunction] = &[

@@ -64,6 +64,8 @@ macro_rules! comparisons {
                 operator(">", &[DataType::$mixed_left, DataType::$mixed_right], DataType::BOOL, mixed_greater).in_zone(),
                 operator(">=", &[DataType::$mixed_left, DataType::$mixed_right], DataType::BOOL, mixed_greater_equal).in_zone(),
             )*
+            operator("=", &[DataType::XID, DataType::XID], DataType::BOOL, equal),
+            operator("<>", &[DataType::XID, DataType::XID], DataType::BOOL, not_equal),
             operator("=", &[ANY_ARRAY, ANY_ARRAY], DataType::BOOL, equal),
             operator("<>", &[ANY_ARRAY, ANY_ARRAY], DataType::BOOL, not_equal),
             operator("<", &[ANY_ARRAY, ANY_ARRAY], DataType::BOOL, less),

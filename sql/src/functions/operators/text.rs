@@ -1,5 +1,6 @@
 //! Text: concatenation, LIKE, regular expressions, prefixes.
 
+use super::super::define::bytea;
 use super::super::pattern::{Options, Pattern};
 use super::super::{EvalContext, ScalarFunction};
 use super::{mistyped, operator};
@@ -33,7 +34,15 @@ fn ends_with_escape() -> SqlError {
 /// LIKE: `%` any text, `_` any character, backslash makes the next character literal. Byte-wise and greedy
 /// over the last `%`, so that the time is at most the product of both lengths and no memory is needed.
 pub fn like(text: &str, pattern: &str) -> Result<bool> {
-    let (text, pattern) = (text.as_bytes(), pattern.as_bytes());
+    like_bytes(text.as_bytes(), pattern.as_bytes(), character_bytes)
+}
+
+fn bytea_like(args: &[Datum]) -> Result<bool> {
+    like_bytes(bytea(&args[0])?, bytea(&args[1])?, |_| 1)
+}
+
+/// [`like`] in an encoding where `character_bytes` gives a character's length from its first byte.
+fn like_bytes(text: &[u8], pattern: &[u8], character_bytes: impl Fn(u8) -> usize) -> Result<bool> {
     let (mut at, mut wanted) = (0, 0);
     // Where to go on when a character does not fit: behind the last `%`, one character further in the text.
     let mut retry: Option<(usize, usize)> = None;
@@ -133,6 +142,8 @@ macro_rules! text_operators {
             $(operator($symbol, &[DataType::TEXT, DataType::TEXT], DataType::BOOL, $function),)*
             $(operator($symbol, &[DataType::BPCHAR, DataType::TEXT], DataType::BOOL, $function),)*
             $(operator($symbol, &[DataType::NAME, DataType::TEXT], DataType::BOOL, $function),)*
+            operator("~~", &[DataType::BYTEA; 2], DataType::BOOL, |_, args| Ok(Datum::Bool(bytea_like(args)?))),
+            operator("!~~", &[DataType::BYTEA; 2], DataType::BOOL, |_, args| Ok(Datum::Bool(!bytea_like(args)?))),
             $(operator($of_citext, &[DataType::CITEXT, DataType::CITEXT], DataType::BOOL, $ignoring_case),)*
             $(operator($of_citext, &[DataType::CITEXT, DataType::TEXT], DataType::BOOL, $ignoring_case),)*
         ];

@@ -150,6 +150,7 @@ fn convert(value: &Datum, from: DataType, to: DataType, explicit: bool, context:
         },
         // An hstore is an object already.
         B::Jsonb if matches!(value, Datum::Jsonb(_)) => Ok(value.clone()),
+        base if base.range_of_multirange() == Some(from.base) => Ok(value.clone()),
         B::Any | B::AnyElement | B::AnyCompatible => Ok(value.clone()),
         _ => through_text(value, from, to, context),
     }
