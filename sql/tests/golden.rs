@@ -124,7 +124,7 @@ impl Client {
                 source: &statement.text,
                 row_estimate: None,
                 other_engine: None,
-                for_columns: false,
+                scans: Default::default(),
             },
         )?;
         open.transaction.begin_statement()?;

@@ -49,7 +49,7 @@ impl Planner<'_> {
         let rows = self.table_rows(&scan.table);
         let total = (rows * self.selectivity_of_all(predicates)).max(1.0);
         let mut paths = self.index_paths(searching);
-        paths.iter_mut().for_each(|path| path.covered = covers(scan, path, predicates, demand));
+        paths.iter_mut().for_each(|path| path.covered = self.scans.index_only && covers(scan, path, predicates, demand));
         // A unique key given in full needs no comparison with anything else.
         if let Some(path) = paths.iter().find(|path| path.unique_key()) {
             return self.index_scan(scan, path.clone(), predicates, demand, false, total.min(1.0), rows);
@@ -62,6 +62,9 @@ impl Planner<'_> {
             Some(false) => (sequential * wanted / total.max(1.0), Access::Sequential),
             _ => (sequential + sort, Access::Sequential),
         };
+        if !self.scans.sequential {
+            least = f64::INFINITY;
+        }
         for path in paths {
             let found = path.rows(rows);
             let left = (predicates.len() - path.decided.len()) as f64;
@@ -95,7 +98,7 @@ impl Planner<'_> {
         {
             (least, best) = (search.cost + sort, Access::Inverted(search));
         }
-        if split && let Some(searches) = self.searches(searching, demand, least - sort)? {
+        if split && self.scans.bitmap && let Some(searches) = self.searches(searching, demand, least - sort)? {
             best = Access::Searches(searches);
         }
         match best {
@@ -251,7 +254,7 @@ impl Planner<'_> {
         if order.is_empty() {
             return Some(false);
         }
-        if self.context.for_columns {
+        if !self.scans.index {
             return None;
         }
         let primary;

@@ -37,7 +37,7 @@ pub(super) fn plan_for_both(
     let context = PlanContext {
         catalog: context.catalog.clone(),
         eval: context.eval.clone(),
-        for_columns: true,
+        scans: super::ScanMethods::SEQUENTIAL,
         other_engine: None,
         ..*context
     };

@@ -28,8 +28,32 @@ pub struct PlanContext<'a> {
     pub row_estimate: Option<&'a RowEstimate<'a>>,
     /// An engine that may run parts of queries that read much.
     pub other_engine: Option<OtherEngine<'a>>,
-    /// Plan for it: whole tables are read, in no order.
-    pub for_columns: bool,
+    /// The access methods that the session has enabled.
+    pub scans: ScanMethods,
+}
+
+/// The ways in which a plan may read a table. All are enabled by default.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ScanMethods {
+    /// `enable_seqscan`. A table without a usable index is scanned even if this is off.
+    pub sequential: bool,
+    /// `enable_indexscan`: searches and orders of B-trees, the primary key included.
+    pub index: bool,
+    /// `enable_indexonlyscan`.
+    pub index_only: bool,
+    /// `enable_bitmapscan`: inverted indexes, and one search for each branch of an OR.
+    pub bitmap: bool,
+}
+
+impl ScanMethods {
+    /// Whole tables, in no order.
+    pub(super) const SEQUENTIAL: Self = Self { sequential: true, index: false, index_only: false, bitmap: false };
+}
+
+impl Default for ScanMethods {
+    fn default() -> Self {
+        Self { sequential: true, index: true, index_only: true, bitmap: true }
+    }
 }
 
 /// What a statement is, for the command tag.

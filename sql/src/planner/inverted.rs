@@ -29,7 +29,7 @@ pub(super) struct InvertedSearch {
 impl Planner<'_> {
     /// The cheapest search by an inverted index.
     pub(super) fn inverted_search(&self, searching: Searching<'_>, rows: f64) -> Option<InvertedSearch> {
-        if self.context.for_columns {
+        if !self.scans.bitmap {
             return None;
         }
         let Searching { scan, predicates, outside, .. } = searching;

@@ -44,7 +44,7 @@ pub(super) struct ListSearch {
 impl Planner<'_> {
     /// The cheapest index search by a list of keys.
     pub(super) fn list_search(&mut self, searching: Searching<'_>, rows: f64) -> Option<ListSearch> {
-        if self.context.for_columns {
+        if !self.scans.index {
             return None;
         }
         let mut best: Option<ListSearch> = None;

@@ -42,7 +42,7 @@ use std::sync::Arc;
 use sqlparser::ast::Statement;
 
 pub use columnar::{OtherEngine, with_engine};
-pub use context::{PlanContext, PlannedStatement, RowEstimate, StatementKind};
+pub use context::{PlanContext, PlannedStatement, RowEstimate, ScanMethods, StatementKind};
 pub(crate) use cost::UNKNOWN_ROWS;
 pub use explain::{ExplainOptions, explain};
 pub use explain_format::ExplainFormat;
@@ -60,6 +60,8 @@ use column_set::ColumnSet;
 /// Plans one statement.
 pub(crate) struct Planner<'c> {
     context: &'c PlanContext<'c>,
+    /// The access methods of the subtree that is being planned.
+    scans: ScanMethods,
     columns: Columns,
     parameters: Vec<DataType>,
     /// Rows of the operators and queries around the one being planned, innermost last.
@@ -112,6 +114,7 @@ fn plan_once(bound: Bound, context: &PlanContext<'_>) -> Result<PlannedStatement
     let mut rel = query.rel;
     let mut planner = Planner {
         context,
+        scans: context.scans,
         columns,
         parameters,
         outer: Vec::new(),
@@ -157,6 +160,7 @@ fn plan_once(bound: Bound, context: &PlanContext<'_>) -> Result<PlannedStatement
 pub(crate) fn lower_over(scalar: &Scalar, layout: &[ColumnId], context: &PlanContext<'_>) -> Result<Expr> {
     let mut planner = Planner {
         context,
+        scans: context.scans,
         columns: Columns::default(),
         parameters: Vec::new(),
         outer: Vec::new(),

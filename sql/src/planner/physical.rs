@@ -455,7 +455,7 @@ impl Planner<'_> {
 
     /// `min(x)` or `max(x)` alone over a table with an index on `x`: the first entry that is not NULL.
     fn index_extremum(&self, input: &Rel, aggregates: &[&(ColumnId, Aggregate)]) -> Option<Rel> {
-        if self.context.for_columns {
+        if !self.scans.index {
             return None;
         }
         let [(_, aggregate)] = aggregates else { return None };

@@ -191,7 +191,7 @@ impl<'a> Searching<'a> {
 impl Planner<'_> {
     /// The paths that predicates open, one for each index.
     pub(super) fn index_paths(&self, searching: Searching<'_>) -> Vec<IndexPath> {
-        if self.context.for_columns {
+        if !self.scans.index {
             return Vec::new();
         }
         let indexes = indexes(&searching.scan.table).into_iter();

@@ -25,7 +25,7 @@ use crate::executor;
 use crate::functions::EvalContext;
 use crate::parser::ParsedStatement;
 use crate::plan::OutputColumn;
-use crate::planner::{self, OtherEngine, PlanContext, PlannedStatement, StatementKind};
+use crate::planner::{self, OtherEngine, PlanContext, PlannedStatement, ScanMethods, StatementKind};
 use crate::store::{IsolationLevel, Transaction};
 use crate::types::{DataType, Datum};
 
@@ -337,6 +337,10 @@ impl Session {
         Ok(prepared)
     }
 
+    fn scan_methods(&self) -> ScanMethods {
+        self.context.settings.lock().typed().scans
+    }
+
     fn other_engine<'e>(&self, engine: &'e Option<Arc<dyn Engine>>) -> Option<OtherEngine<'e>> {
         let used = self.context.settings.lock().typed().columnar;
         let engine = engine.as_deref().filter(|_| used != EngineUse::Off)?;
@@ -358,7 +362,7 @@ impl Session {
             source: &parsed.source,
             row_estimate: Some(&|table| sizes.rows(table)),
             other_engine: self.other_engine(&engine),
-            for_columns: false,
+            scans: self.scan_methods(),
         };
         let (made, reads) = self.context.observed(|| -> Result<_> {
             let bound = planner::bind(&parsed.ast, &context)?;
@@ -391,7 +395,7 @@ impl Session {
             source: &parsed.source,
             row_estimate: Some(&|table| sizes.rows(table)),
             other_engine: self.other_engine(&engine),
-            for_columns: false,
+            scans: self.scan_methods(),
         };
         CachedPlan::new(planner::plan_for_values(bound, values, &context)?, generic.basis.clone())
     }

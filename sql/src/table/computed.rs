@@ -23,7 +23,7 @@ pub(super) fn detached_context() -> PlanContext<'static> {
         source: "",
         row_estimate: None,
         other_engine: None,
-        for_columns: false,
+        scans: Default::default(),
     }
 }
 

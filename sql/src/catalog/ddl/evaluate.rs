@@ -99,7 +99,7 @@ impl Work<'_> {
             source: "",
             row_estimate: None,
             other_engine: None,
-            for_columns: false,
+            scans: Default::default(),
         }
     }
 

@@ -82,7 +82,7 @@ impl Engine {
             source: &statement.source,
             row_estimate: None,
             other_engine: None,
-            for_columns: false,
+            scans: Default::default(),
         };
         let planned = plan(&statement.ast, &context)?;
         let types: Vec<_> = planned.plan.columns.iter().map(|column| column.data_type).collect();

@@ -66,7 +66,7 @@ impl Database {
             source: text,
             row_estimate: Some(&estimate),
             other_engine: None,
-            for_columns: false,
+            scans: Default::default(),
         };
         plan(&statements[0].ast, &context)
     }

@@ -84,6 +84,7 @@ pub struct Typed {
     /// Notices below are not sent.
     pub client_min_messages: MessageLevel,
     pub plan_cache_mode: PlanCacheMode,
+    pub scans: crate::planner::ScanMethods,
     /// Which queries may run on columns in memory.
     pub columnar: EngineUse,
     /// Whether other computes may take a share of them.

@@ -33,6 +33,7 @@ pub fn defaults() -> Typed {
         role: SettingRole::default(),
         client_min_messages: MessageLevel::Notice,
         plan_cache_mode: PlanCacheMode::Auto,
+        scans: Default::default(),
         columnar: EngineUse::On,
         distributed: EngineUse::Off,
         read_after: Lsn::ZERO,
@@ -147,6 +148,22 @@ fn apply(name: &str, text: &str) -> Option<Apply> {
             Box::new(move |typed| {
                 *if is_columnar { &mut typed.columnar } else { &mut typed.distributed } = value;
             })
+        }
+        "enable_bitmapscan" => {
+            let value = text == "on";
+            Box::new(move |typed| typed.scans.bitmap = value)
+        }
+        "enable_indexonlyscan" => {
+            let value = text == "on";
+            Box::new(move |typed| typed.scans.index_only = value)
+        }
+        "enable_indexscan" => {
+            let value = text == "on";
+            Box::new(move |typed| typed.scans.index = value)
+        }
+        "enable_seqscan" => {
+            let value = text == "on";
+            Box::new(move |typed| typed.scans.sequential = value)
         }
         "plan_cache_mode" => {
             let value = match text {
