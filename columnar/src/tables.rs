@@ -114,7 +114,7 @@ impl Failure {
     }
 }
 
-/// What reads a table while no statement does.
+/// A committed definition of a table, with the means to read it outside of any statement.
 #[derive(Clone)]
 struct TableSource {
     store: Weak<dyn Store>,
@@ -139,12 +139,9 @@ impl Tables {
         (context, waits): (&ExecContext, bool),
     ) -> Result<Arc<TableCopy>> {
         let transaction = &*context.transaction;
-        if transaction.is_own_tree(table.tree) {
-            return Err(refused(format!("this transaction has created or rewritten table {}", table.name)));
-        }
+        let source = TableSource::new(table, context)?;
         let too_much = || refused(format!("this transaction's writes to table {} do not fit in memory", table.name));
         let written = ranges_of(transaction.written_keys(table.tree)?.ok_or_else(too_much)?);
-        let source = TableSource::new(table, context);
         let at_snapshot = |known: Version| {
             let version = known.moved((transaction, table), &*context.store)?;
             // Other transactions must never see uncommitted rows.
@@ -179,7 +176,7 @@ impl Tables {
 
     /// Begins to read a table in the background, if there is no copy with these columns.
     pub(crate) fn want(self: &Arc<Self>, table: &Arc<Table>, columns: &[usize], context: &ExecContext) {
-        let source = TableSource::new(table, context);
+        let Ok(source) = TableSource::new(table, context) else { return };
         if matches!(self.look(&source, columns, false), Ok(None)) && !self.is_stored(table.tree, columns) {
             self.read_in_background(source, false);
         }
@@ -192,7 +189,7 @@ impl Tables {
         columns: &[usize],
         context: &ExecContext,
     ) -> Result<bool> {
-        let source = TableSource::new(table, context);
+        let source = TableSource::new(table, context)?;
         let is_there = self.look(&source, columns, false)?.is_some();
         if !is_there {
             self.read_in_background(source, true);
@@ -245,6 +242,7 @@ impl Tables {
         let is_dropped = |source: &TableSource| {
             source.database == catalog.database_oid()
                 && source.catalog_version < catalog.version()
+                && !catalog.has_uncommitted_definition(source.table.oid)
                 && catalog.table(source.table.oid).is_none_or(|table| table.tree != source.table.tree)
         };
         self.known.lock().tables.retain(|_, known| !known.source.as_ref().is_some_and(is_dropped));
@@ -419,9 +417,13 @@ impl KnownTable {
 }
 
 impl TableSource {
-    fn new(table: &Arc<Table>, context: &ExecContext) -> TableSource {
+    /// An error if the definition is not committed: copies outlive the transaction.
+    fn new(table: &Arc<Table>, context: &ExecContext) -> Result<TableSource> {
+        if context.catalog.has_uncommitted_definition(table.oid) || context.transaction.is_own_tree(table.tree) {
+            return Err(refused(format!("this transaction has created or altered table {}", table.name)));
+        }
         let (database, catalog_version) = (context.catalog.database_oid(), context.catalog.version());
-        TableSource { store: Arc::downgrade(&context.store), table: table.clone(), database, catalog_version }
+        Ok(TableSource { store: Arc::downgrade(&context.store), table: table.clone(), database, catalog_version })
     }
 
     /// Calls `read` with a transaction that sees the newest rows. The keys that commits write from then on are noted, if the store can.

@@ -45,6 +45,9 @@ const LIVE_WRITERS: u64 = 4;
 const LOADED_WITHIN: Duration = Duration::from_secs(30);
 /// How often a change of the manifest is tried beside those of others.
 const SWAPS: usize = 5;
+/// The revision of the code that builds copies. Those of revision 0 may hold a column that was rolled back. A new format version would
+/// discard the manifest, and with it the writers' numbers that keep the names of objects unique during a rolling upgrade.
+const REVISION: u32 = 1;
 
 /// See the module.
 pub(crate) struct StoredCopies {
@@ -63,6 +66,14 @@ struct Known {
     names: Option<(u64, u64)>,
     /// States that could not be loaded.
     unusable: HashSet<String>,
+}
+
+impl Known {
+    /// A table's state, if it may be loaded.
+    fn usable(&self, tree: TreeId) -> Option<&Entry> {
+        let entry = self.manifest.tables.get(&tree.0.0)?;
+        (entry.revision == REVISION && !self.unusable.contains(&entry.name)).then_some(entry)
+    }
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -85,6 +96,9 @@ struct Entry {
     columns: Vec<usize>,
     /// Memory of the copy.
     bytes: usize,
+    /// A copy of another [`REVISION`] is never loaded, and is replaced.
+    #[serde(default)]
+    revision: u32,
 }
 
 /// A state's header.
@@ -151,8 +165,7 @@ impl StoredCopies {
     /// Whether there is a copy with these columns, as far as is known.
     pub(crate) fn has(&self, tree: TreeId, columns: &[usize]) -> bool {
         let known = self.known.lock();
-        let entry = known.manifest.tables.get(&tree.0.0).filter(|entry| !known.unusable.contains(&entry.name));
-        entry.is_some_and(|entry| columns.iter().all(|column| entry.columns.contains(column)))
+        known.usable(tree).is_some_and(|entry| columns.iter().all(|column| entry.columns.contains(column)))
     }
 
     /// Reads the manifest again.
@@ -249,7 +262,7 @@ impl StoredCopies {
         let (entry, columns) = (manifest.tables.get(&tree.0.0), copy.layout.columns.clone());
         let own = before.filter(|before| entry.is_some_and(|entry| entry.name == before.name));
         if let Some(entry) = entry.filter(|_| own.is_none()) {
-            let is_kept = at.0 < entry.at + ABANDONED_BYTES && !self.known.lock().unusable.contains(&entry.name);
+            let is_kept = at.0 < entry.at + ABANDONED_BYTES && self.known.lock().usable(tree).is_some();
             if is_kept && columns.iter().all(|column| entry.columns.contains(column)) {
                 return Ok(StoredAs { name: String::new(), at, columns, segments: Vec::new() });
             }
@@ -276,7 +289,7 @@ impl StoredCopies {
         });
         self.objects.put(&key, written.map_err(|error| StoredError::Format { key: key.clone(), error })?).await?;
         let bytes = copy.bytes();
-        let entry = Entry { name: name.clone(), at: at.0, columns: columns.clone(), bytes };
+        let entry = Entry { name: name.clone(), at: at.0, columns: columns.clone(), bytes, revision: REVISION };
         let limit_bytes = self.limit_bytes;
         let change = move |manifest: &mut Manifest| {
             manifest.tables.insert(tree.0.0, entry.clone());
@@ -327,7 +340,7 @@ impl StoredCopies {
         tree: TreeId,
         layout: impl FnOnce(Vec<usize>) -> sql::error::Result<Layout>,
     ) -> Result<Option<Loaded>> {
-        let Some(entry) = self.known.lock().manifest.tables.get(&tree.0.0).cloned() else { return Ok(None) };
+        let Some(entry) = self.known.lock().usable(tree).cloned() else { return Ok(None) };
         if entry.bytes > self.limit_bytes {
             return Err(StoredError::TooLarge);
         }

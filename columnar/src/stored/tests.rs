@@ -117,3 +117,17 @@ async fn the_oldest_copies_make_room() {
     assert_eq!([1, 2, 3].map(|number| copies.has(tree(number), &[0])), [false, true, true]);
     assert_eq!(count(&objects).await, 5, "the manifest, two states and two segments");
 }
+
+#[tokio::test]
+async fn copies_of_an_earlier_revision_are_replaced_and_never_loaded() {
+    let (objects, all) = (store(), copy(vec![segment(0)]));
+    let earlier = copies(&objects, 1 << 20);
+    earlier.save(tree(1), (&all, LSN, &leaves()), None).await.expect("stored");
+    earlier.change(|manifest| manifest.tables.values_mut().for_each(|entry| entry.revision = 0)).await.expect("changed");
+    let later = copies(&objects, 1 << 20);
+    later.refresh().await.expect("a manifest");
+    assert!(!later.has(tree(1), &[0]) && later.load(tree(1), layout).await.expect("no error").is_none());
+    later.save(tree(1), (&all, LSN, &leaves()), None).await.expect("stored");
+    assert!(later.has(tree(1), &[0]));
+    assert_eq!(count(&objects).await, 3, "the manifest, the new state and its segment");
+}

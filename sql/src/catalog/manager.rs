@@ -177,6 +177,7 @@ impl CatalogManager {
         };
         if merged.applied < changes.rows.len() {
             let catalog = Arc::make_mut(&mut merged.catalog);
+            catalog.committed = Some(Arc::clone(&merged.base));
             for (key, value) in &changes.rows[merged.applied..] {
                 catalog.apply_row(key, value.as_deref())?;
             }

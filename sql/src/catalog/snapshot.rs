@@ -60,6 +60,8 @@ pub struct Catalog {
     schema_names: SharedMap<Arc<str>, Oid>,
     /// Versions of what plans are made from.
     versions: SharedMap<(ObjectKind, Oid), RowVersion>,
+    /// The committed catalog below a transaction's own changes; none if this one is committed.
+    pub(super) committed: Option<Arc<Catalog>>,
 }
 
 impl Catalog {

@@ -27,6 +27,13 @@ pub(super) fn of_row(key: ObjectKey, value: &[u8]) -> Option<RowVersion> {
 }
 
 impl Catalog {
+    /// Whether the transaction that reads this catalog has created, altered or dropped a table. Data derived from such a definition
+    /// must not be shared, because a rollback leaves no trace in [`Catalog::version`].
+    pub fn has_uncommitted_definition(&self, table: Oid) -> bool {
+        let version = |catalog: &Catalog| catalog.row_version(ObjectKind::Table, table);
+        self.committed.as_deref().is_some_and(|committed| version(committed) != version(self))
+    }
+
     /// The version of a relation; that of one which does not exist equals no other's.
     pub fn relation_version(&self, oid: Oid) -> RelationVersion {
         let row = |kind, oid| self.row_version(kind, oid);
