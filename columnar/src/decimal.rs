@@ -9,7 +9,7 @@ use arrow::buffer::NullBuffer;
 use arrow::datatypes::{DataType, Decimal128Type, Schema};
 use datafusion_common::{Result, ScalarValue};
 use datafusion_expr::{ColumnarValue, Operator};
-use datafusion_physical_expr::expressions::BinaryExpr;
+use datafusion_physical_expr::expressions::{BinaryExpr, Column};
 use datafusion_physical_expr_common::physical_expr::PhysicalExpr;
 
 /// See the module. `checked` says what is computed.
@@ -71,12 +71,19 @@ impl DecimalArithmetic {
         DecimalArithmetic { checked }
     }
 
-    fn quickly(&self, batch: &RecordBatch, precision: u8, scale: i8) -> Result<Option<ArrayRef>> {
-        let (Some(left), Some(right)) =
-            (Side::new(self.checked.left().evaluate(batch)?), Side::new(self.checked.right().evaluate(batch)?))
-        else {
-            return Ok(None);
-        };
+    fn operands(&self, batch: &RecordBatch) -> Result<[ColumnarValue; 2]> {
+        Ok([self.checked.left().evaluate(batch)?, self.checked.right().evaluate(batch)?])
+    }
+
+    /// Takes the computed operands: evaluating them again would double the work at each level of an expression.
+    fn slowly(&self, [left, right]: [ColumnarValue; 2], rows: usize) -> Result<ColumnarValue> {
+        let both = RecordBatch::try_from_iter([("left", left.into_array(rows)?), ("right", right.into_array(rows)?)])?;
+        let (left, right) = (Arc::new(Column::new("left", 0)), Arc::new(Column::new("right", 1)));
+        BinaryExpr::new(left, *self.checked.op(), right).with_fail_on_overflow(true).evaluate(&both)
+    }
+
+    fn quickly(&self, [left, right]: [ColumnarValue; 2], precision: u8, scale: i8) -> Option<ArrayRef> {
+        let (left, right) = (Side::new(left)?, Side::new(right)?);
         // Numbers of 64 bits with up to 18 more digits fit, and so do their sums.
         let shift = |side: &Side| {
             let digits = scale.checked_sub(side.scale()).filter(|digits| (0..=18).contains(digits))?;
@@ -95,9 +102,9 @@ impl DecimalArithmetic {
             }
             _ => None,
         };
-        let Some((values, nulls)) = found else { return Ok(None) };
+        let (values, nulls) = found?;
         let array = Decimal128Array::new(values.into(), nulls).with_data_type(DataType::Decimal128(precision, scale));
-        Ok(Some(Arc::new(array)))
+        Some(Arc::new(array))
     }
 }
 
@@ -117,12 +124,13 @@ impl PhysicalExpr for DecimalArithmetic {
     }
 
     fn evaluate(&self, batch: &RecordBatch) -> Result<ColumnarValue> {
+        let operands = self.operands(batch)?;
         if let DataType::Decimal128(precision, scale) = self.data_type(&batch.schema())?
-            && let Some(array) = self.quickly(batch, precision, scale)?
+            && let Some(array) = self.quickly(operands.clone(), precision, scale)
         {
             return Ok(ColumnarValue::Array(array));
         }
-        self.checked.evaluate(batch)
+        self.slowly(operands, batch.num_rows())
     }
 
     fn children(&self) -> Vec<&Arc<dyn PhysicalExpr>> {
@@ -142,7 +150,7 @@ impl PhysicalExpr for DecimalArithmetic {
 #[cfg(test)]
 mod tests {
     use arrow::datatypes::Field;
-    use datafusion_physical_expr::expressions::{Column, Literal};
+    use datafusion_physical_expr::expressions::Literal;
 
     use super::*;
 
@@ -176,7 +184,7 @@ mod tests {
                 let DataType::Decimal128(precision, scale) = found.data_type(&batch.schema()).expect("a type") else {
                     panic!("not a decimal");
                 };
-                quick += usize::from(found.quickly(&batch, precision, scale).expect("numbers").is_some());
+                quick += usize::from(found.quickly(found.operands(&batch).expect("numbers"), precision, scale).is_some());
                 let found = found.evaluate(&batch).and_then(|value| value.into_array(4));
                 assert_eq!(found.ok(), expected.ok(), "{left} {operator} {right}");
             }

@@ -37,6 +37,8 @@ use crate::yielding::TimeSlice;
 const BATCH_ROWS: usize = 8192;
 /// Once filters have left one row in so many, the next ones are given only those.
 const READ_ALONE_FROM: usize = 4;
+/// The [`cost`] of a filter that calls the row engine.
+const BY_ROWS_COST: u32 = 2;
 
 /// A segment or patch, in the columns that the scan reads. A partition reads a clone, which keeps the columns that it touches in memory.
 #[derive(Clone)]
@@ -72,6 +74,8 @@ struct Filter {
     expr: Arc<dyn PhysicalExpr>,
     /// The same as a range of its one column, if it is one.
     numbers: Option<RangeInclusive<i128>>,
+    /// The row engine computes a part of it, which costs more than picking the rows does.
+    is_by_rows: bool,
     columns: Vec<usize>,
     schema: SchemaRef,
 }
@@ -97,6 +101,7 @@ impl Filter {
         let columns: Vec<usize> = columns.into_iter().collect();
         let schema = Arc::new(schema.project(&columns)?);
         Ok(Filter {
+            is_by_rows: cost(&expr) == BY_ROWS_COST,
             numbers: bounds::passing_numbers(&expr),
             expr: reassign_expr_columns(expr, &schema)?,
             columns,
@@ -126,7 +131,14 @@ impl Filter {
         {
             return Ok(both(passing, found));
         }
-        narrowed(passing, (from, length), |rows| self.passing(piece, rows))
+        let rows = Rows { from, length, passing: passing.as_ref() };
+        let spread = |found: BooleanBuffer| rows.passing.map(|passing| among(passing, &found)).unwrap_or(found);
+        let quickly = match self.is_by_rows && rows.count() > 0 {
+            true => self.passing(piece, rows).map(spread),
+            false => narrowed(passing.clone(), (from, length), |rows| self.passing(piece, rows)),
+        };
+        // Whole batches and dictionaries hold the values of dropped and deleted rows, too. Errors count only for the other rows.
+        quickly.or_else(|_| self.evaluate(&piece.read(&self.columns, &self.schema, rows)?).map(spread))
     }
 
     /// Which of these rows pass.
@@ -245,7 +257,7 @@ fn among(rows: &BooleanBuffer, passing: &BooleanBuffer) -> BooleanBuffer {
 fn cost(filter: &Arc<dyn PhysicalExpr>) -> u32 {
     let is_of_rows = filter.downcast_ref::<RowFunction>().is_some();
     let is_or = filter.downcast_ref::<BinaryExpr>().is_some_and(|binary| *binary.op() == Operator::Or);
-    let here = if is_of_rows { 2 } else { u32::from(is_or || filter.downcast_ref::<LikeExpr>().is_some()) };
+    let here = if is_of_rows { BY_ROWS_COST } else { u32::from(is_or || filter.downcast_ref::<LikeExpr>().is_some()) };
     filter.children().into_iter().map(cost).fold(here, u32::max)
 }
 

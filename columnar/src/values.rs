@@ -164,7 +164,7 @@ pub(crate) fn scalar(value: &Datum) -> Option<ScalarValue> {
 /// NULL of a type, for plans that are not run.
 pub(crate) fn null(of: sql::types::DataType) -> Option<ScalarValue> {
     let of = match of.base {
-        BaseType::Numeric => DataType::Decimal128(18, 2),
+        BaseType::Numeric if !of.array => DataType::Decimal128(18, 2),
         _ => arrow_type(of)?,
     };
     ScalarValue::try_from(&of).ok()

@@ -8,7 +8,7 @@ use datafusion_common::ScalarValue;
 use datafusion_expr::AggregateUDF;
 use datafusion_physical_expr::Partitioning;
 use datafusion_physical_expr::aggregate::{AggregateExprBuilder, AggregateFunctionExpr};
-use datafusion_physical_expr::expressions::Literal;
+use datafusion_physical_expr::expressions::{CaseExpr, Literal};
 use datafusion_physical_plan::ExecutionPlan;
 use datafusion_physical_plan::aggregates::{AggregateExec, AggregateMode, PhysicalGroupBy};
 use datafusion_physical_plan::repartition::RepartitionExec;
@@ -121,12 +121,21 @@ impl Translator<'_> {
             Expr::Case { branches, otherwise, .. } => self.case(branches, otherwise.as_deref(), outputs, schema)?,
             _ => (self.expr(given, outputs, schema)?, None),
         };
+        // DataFusion computes the argument for the rows that FILTER drops, too.
+        let guarded = |value: Physical| -> Result<Physical> {
+            match filter.clone().filter(|_| !value.children().is_empty()) {
+                Some(filter) => Ok(Arc::new(CaseExpr::try_new(None, vec![(filter, value)], None).map_err(untranslated)?)),
+                None => Ok(value),
+            }
+        };
+        let (argument, scale) = (guarded(argument)?, scale.map(guarded).transpose()?);
         let of = argument.data_type(schema).map_err(untranslated)?;
         if of.is_floating() {
             return Err(refused("floating-point numbers are added up by the row engine"));
         }
-        // What is never NULL is counted as the rows are.
-        let counted = match argument.nullable(schema).map_err(untranslated)? || call.distinct {
+        // A value that is never NULL is counted as the rows are, unless that would hide an error in computing it.
+        let is_computed = call.function.name == "count" && !argument.children().is_empty();
+        let counted = match argument.nullable(schema).map_err(untranslated)? || call.distinct || is_computed {
             true => argument.clone(),
             false => one(),
         };

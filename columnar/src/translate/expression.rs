@@ -12,20 +12,25 @@ use sql::error::Result;
 use sql::plan::{Expr, SubqueryKind};
 use sql::types::{BaseType, Datum};
 
-use super::{Output, Physical, Translator, column, is_constant, is_text, untranslated};
+use super::{Output, Physical, Translator, column, has_one_value, is_constant, is_text, untranslated};
 use crate::copy::refused;
 use crate::decimal::DecimalArithmetic;
 use crate::function::{Function, Kind};
 use crate::values::{null, scalar};
 
 const DAY_US: i64 = 86_400_000_000;
+/// Longer lists of conditions become a tree of chains, because a chain is evaluated by recursion.
+const LONGEST_CHAIN: usize = 16;
 
 fn type_of(expr: &Physical, schema: &SchemaRef) -> Result<DataType> {
     expr.data_type(schema).map_err(untranslated)
 }
 
-fn joined(terms: Vec<Physical>, operator: Operator) -> Result<Physical> {
+fn joined(mut terms: Vec<Physical>, operator: Operator) -> Result<Physical> {
     let both = |left, right| Arc::new(BinaryExpr::new(left, operator, right)) as Physical;
+    while terms.len() > LONGEST_CHAIN {
+        terms = terms.chunks(LONGEST_CHAIN).filter_map(|chain| chain.iter().cloned().reduce(both)).collect();
+    }
     terms.into_iter().reduce(both).ok_or_else(|| refused("an empty list of conditions"))
 }
 
@@ -115,7 +120,14 @@ impl Translator<'_> {
         let inner = |expr: &Expr| self.expr(expr, outputs, schema);
         let all = |exprs: &[Expr]| exprs.iter().map(inner).collect::<Result<Vec<_>>>();
         Ok(match expr {
-            Expr::Column { index, .. } => column(schema, outputs[*index].column()?),
+            Expr::Column { index, data_type } => {
+                let at = outputs[*index].column()?;
+                match data_type.base {
+                    // A sum of integers has 128 bits here. Arithmetic on it must overflow where that of bigint does.
+                    BaseType::Int8 => cast_to(column(schema, at), schema.field(at).data_type(), &DataType::Int64),
+                    _ => column(schema, at),
+                }
+            }
             _ if is_constant(expr) => self.constant(expr, expr.data_type())?,
             Expr::Subquery(subquery) if !subquery.correlated && matches!(subquery.kind, SubqueryKind::Scalar) => {
                 self.constant(expr, subquery.data_type)?
@@ -182,7 +194,8 @@ impl Translator<'_> {
     fn constant(&self, expr: &Expr, of: sql::types::DataType) -> Result<Physical> {
         let value = match self.value_of(expr)? {
             Some(Datum::Null) | None => null(of),
-            Some(value) => scalar(&value),
+            // Other types share these representations, but not their operators.
+            Some(value) => null(of).and(scalar(&value)),
         };
         let value = value.ok_or_else(|| refused(format!("a constant of type {:?} has no columnar form", of.base)))?;
         Ok(Arc::new(Literal::new(value)))
@@ -241,7 +254,10 @@ impl Translator<'_> {
     /// A date beside midnight of another: both as dates.
     fn as_dates(&self, args: &[Expr], outputs: &[Output], schema: &SchemaRef) -> Result<Option<Vec<Physical>>> {
         let [date, constant] = args else { return Ok(None) };
-        let expr = if let Expr::Cast { expr, .. } = date { expr } else { date };
+        let expr = match date {
+            Expr::Cast { expr, to, .. } if to.custom == 0 => expr,
+            _ => date,
+        };
         if expr.data_type().base != BaseType::Date || !is_constant(constant) {
             return Ok(None);
         }
@@ -311,7 +327,7 @@ impl Translator<'_> {
             }
         }
         let is_text = |at: usize| types.get(at).is_some_and(|of| of.base != BaseType::Bpchar && is_text(*of));
-        let whole = |at: usize| match args.get(at).map(|arg| self.value_of(arg)) {
+        let whole = |at: usize| match args.get(at).filter(|arg| has_one_value(arg)).map(|arg| self.value_of(arg)) {
             Some(Ok(Some(Datum::Int4(value)))) => usize::try_from(value).ok(),
             _ => None,
         };
