@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  Plan ──accept──► Part (the same plan, found to be within what both engines mean alike)
-//!                     │ open, at a snapshot
+//!                     │ run, at a snapshot
 //!                     ▼
 //!  tables: copy by column ─┬─► scan: segments less changed rows, and patches with these at the snapshot
 //!  changed rows ───────────┘     │    (of the keys that commits wrote; on a replica, of the pages that changed)
@@ -10,8 +10,8 @@
 //!              translate: DataFusion's operators, in our planner's order ──► rows for the row engine
 //! ```
 //!
-//! - Answers are exact at any snapshot, with the transaction's own writes. Where anything is in the way, the row engine answers: opening a
-//!   part says why.
+//! - Answers are exact at any snapshot, with the transaction's own writes. Where anything is in the way, the row engine answers. A part
+//!   is computed to its end before its first row goes out (`result`), so that this is always possible.
 //! - Columns that do not fit in memory go to local disk (`cache`).
 //! - Operators over arrays run only what means the same in both engines: integers and decimals with checked arithmetic, text by its bytes,
 //!   dates and timestamps. All other expressions over columns are computed by the row engine, row by row. Floating-point numbers are not added
@@ -46,6 +46,7 @@ mod operator_memory;
 mod packed;
 mod parquet;
 mod part;
+mod result;
 mod row_function;
 mod scan;
 mod segment;

@@ -1,6 +1,5 @@
-//! A part of a plan that this engine has taken over: opened for each execution, at the snapshot of that.
+//! A part of a plan that this engine has taken over: run for each execution, at the snapshot of that.
 
-use std::collections::VecDeque;
 use std::fmt;
 use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,13 +19,12 @@ use futures::{FutureExt, StreamExt};
 use metrics::counter;
 use parking_lot::Mutex;
 use sql::catalog::Table;
-use sql::engine::{Part, Rows};
+use sql::engine::{Part, PartOptions, Rows};
 use sql::error::{Result, SqlError, SqlState};
 use sql::executor::ExecContext;
 use sql::plan::Plan;
 use sql::priority::lower_priority;
 use sql::store::Interrupt;
-use sql::types::{DataType, Row};
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::mpsc;
 use tokio::task::coop::unconstrained;
@@ -34,12 +32,12 @@ use tokio::task::{AbortHandle, spawn_blocking};
 use tokio::time::sleep;
 
 use crate::admission::Admission;
-use crate::copy::refused;
 use crate::join_filters::push_down;
 use crate::operator_memory::OperatorMemory;
+use crate::result::{PartResult, ResultLimits};
 use crate::shares::Peers;
 use crate::tables::{Tables, UPKEEP_EVERY};
-use crate::translate::{Output, Source, Translator};
+use crate::translate::{Source, Translator};
 use crate::yielding::with_yields;
 use crate::{Columnar, Limits, Refusal};
 
@@ -47,9 +45,6 @@ use crate::{Columnar, Limits, Refusal};
 pub(crate) const INTERRUPT_POLL: Duration = Duration::from_millis(20);
 /// Batches that are ready and not fetched yet.
 const READY_BATCHES: usize = 2;
-/// Results are held back until they are complete, or so large: until then the row engine can still run the statement. It can
-/// do with numbers of any length, say.
-const HELD_BYTES: usize = 32 << 20;
 
 /// The threads that run operators.
 pub(crate) struct Workers {
@@ -58,6 +53,8 @@ pub(crate) struct Workers {
     /// Bounds what the operators of all queries take together. Beyond it groups spill to disk; a join is left to the row engine.
     environment: Arc<RuntimeEnv>,
     admission: Admission,
+    /// Local disk that the result of one part may take.
+    disk_bytes: usize,
     pub(crate) partitions: usize,
     /// Computes that may take a share of a query.
     pub(crate) peers: Option<Arc<dyn Peers>>,
@@ -69,6 +66,7 @@ impl Workers {
         let runtime = Builder::new_multi_thread()
             .worker_threads(partitions)
             .thread_name("columnar")
+            .thread_stack_size(sql::stack::STACK_BYTES)
             .enable_all()
             .on_thread_start(lower_priority)
             .build()?;
@@ -84,6 +82,7 @@ impl Workers {
             runtime: Some(runtime),
             environment,
             admission: Admission::new(partitions.max(2)),
+            disk_bytes: limits.disk_bytes,
             partitions,
             peers,
         })
@@ -128,16 +127,35 @@ impl Drop for Workers {
     }
 }
 
+/// An error in computing values, without its message. That may quote a row which the role must not see, and EXPLAIN would show it.
+pub(crate) fn withheld(state: SqlState) -> SqlError {
+    SqlError::new(state, "a value could not be computed by columns")
+}
+
 fn failed(error: DataFusionError) -> SqlError {
-    let state = match error.find_root() {
-        DataFusionError::ResourcesExhausted(_) => SqlState::OUT_OF_MEMORY,
-        DataFusionError::ArrowError(..) | DataFusionError::Execution(_) => SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
-        DataFusionError::External(error) => error.downcast_ref().map_or(SqlState::INTERNAL_ERROR, SqlError::state),
-        DataFusionError::IoError(_) => SqlState::IO_ERROR,
-        _ => SqlState::INTERNAL_ERROR,
-    };
-    SqlError::new(state, format!("the columnar engine: {error}"))
-        .with_hint("SET alluvium.columnar = off lets the row engine run the statement.")
+    tracing::debug!(%error, "a columnar operator failed");
+    match error.find_root() {
+        DataFusionError::ResourcesExhausted(_) => SqlError::new(SqlState::OUT_OF_MEMORY, "joins or groups need more memory"),
+        DataFusionError::ArrowError(..) | DataFusionError::Execution(_) => withheld(SqlState::NUMERIC_VALUE_OUT_OF_RANGE),
+        DataFusionError::External(error) => error.downcast_ref::<SqlError>().cloned().unwrap_or_else(internal),
+        DataFusionError::IoError(error) => SqlError::new(SqlState::IO_ERROR, error.to_string()),
+        _ => {
+            tracing::error!(%error, "internal error in the columnar engine");
+            internal()
+        }
+    }
+}
+
+fn internal() -> SqlError {
+    SqlError::internal("internal error in the columnar engine")
+}
+
+/// Turns a panic into an error. A part only reads, so that the statement can go on without it.
+fn catching<T>(work: impl FnOnce() -> Result<T>) -> Result<T> {
+    std::panic::catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|_| {
+        tracing::error!("the columnar engine panicked; the row engine takes over");
+        Err(internal())
+    })
 }
 
 /// See the module.
@@ -153,12 +171,6 @@ pub(crate) struct ColumnarPart {
 /// What became of the last execution, for people.
 type Outcome = Arc<Mutex<String>>;
 
-fn not_used(outcome: &Outcome, error: SqlError) -> SqlError {
-    counter!("alluvium_columnar_failed_parts_total").increment(1);
-    *outcome.lock() = format!("not used: {error}");
-    error
-}
-
 impl fmt::Debug for ColumnarPart {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "ColumnarPart({:?})", self.plan)
@@ -169,16 +181,17 @@ impl ColumnarPart {
     /// Finds out whether everything in the plan means the same here, by translating it over empty tables.
     pub(crate) fn new(plan: Arc<Plan>, engine: Columnar) -> Result<ColumnarPart, Refusal> {
         let mut translator = Translator::new(Source::Nothing, engine.workers.partitions);
-        translator.whole(&plan).map_err(|error| error.fields().message.clone())?;
+        catching(|| translator.whole(&plan)).map_err(|error| error.fields().message.clone())?;
         let reads = translator.reads;
         Ok(ColumnarPart { plan, reads, engine, outcome: Arc::new(Mutex::new("not run yet".to_owned())) })
     }
 
-    /// Runs the part until its result is complete or large. `is_alone`: other computes are not asked to take a share.
-    fn start(&self, context: &ExecContext, waits: bool, is_alone: bool) -> Result<Running> {
+    /// Runs the part to its end. `is_alone`: other computes are not asked to take a share.
+    fn compute(&self, context: &ExecContext, options: PartOptions, is_alone: bool) -> Result<PartResult> {
+        let PartOptions { waits, is_limited } = options;
         let Columnar { tables, workers, .. } = &self.engine;
         let with = (!is_alone).then_some(&**workers);
-        let source = Source::Tables { tables, engine: &self.engine, context, waits, workers: with };
+        let source = Source::Tables { tables, context, waits, workers: with };
         let mut translator = Translator::new(source, workers.partitions);
         let translated = translator.whole(&self.plan);
         if translated.is_err() && !waits {
@@ -191,20 +204,22 @@ impl ColumnarPart {
         // The turn ends before rows go out: neither a slow client nor the statement's next part may wait with it.
         let turn = wait(&workers.handle(), interrupt, workers.admission.turn())?;
         let mut batches = Batches::start(operators.clone(), translator.has_ended, workers, interrupt);
-        let held = batches.hold();
+        let outputs = outputs.into_iter().zip(self.plan.columns.iter().map(|column| column.data_type)).collect();
+        let limits = ResultLimits::new(&context.temporary_directory, workers.disk_bytes, is_limited);
+        let result = PartResult::collect(|| batches.next(), outputs, &limits);
         drop(turn);
-        if let (Err(error), Some(_)) = (&held, &translator.divided) {
+        if let (Err(error), Some(_)) = (&result, &translator.divided) {
             interrupt.check()?;
             tracing::info!(%error, "a query runs again without other computes");
             drop((batches, operators));
-            return self.start(context, waits, true);
+            return self.compute(context, options, true);
         }
-        if let bytes @ 1.. = spilled_bytes(&operators) {
+        let result = result?;
+        if let bytes @ 1.. = spilled_bytes(&operators) + result.spilled_bytes {
             translator.seen.push(format!("{bytes} bytes spilled"));
         }
         *self.outcome.lock() = translator.seen.join("; ");
-        let types = self.plan.columns.iter().map(|column| column.data_type);
-        Ok(Running { batches, outputs: outputs.into_iter().zip(types).collect(), held: held?, batch: None, next: 0 })
+        Ok(result)
     }
 }
 
@@ -219,11 +234,15 @@ impl Part for ColumnarPart {
         &self.plan
     }
 
-    fn open(&self, context: &ExecContext, waits: bool) -> Result<Box<dyn Rows>> {
+    fn run(&self, context: &ExecContext, options: PartOptions) -> Option<Box<dyn Rows>> {
         counter!("alluvium_columnar_parts_total").increment(1);
-        match self.start(context, waits, false) {
-            Ok(running) => Ok(Box::new(running)),
-            Err(error) => Err(not_used(&self.outcome, error)),
+        match catching(|| self.compute(context, options, false)) {
+            Ok(result) => Some(Box::new(result)),
+            Err(error) => {
+                counter!("alluvium_columnar_failed_parts_total").increment(1);
+                *self.outcome.lock() = format!("not used: {error}");
+                None
+            }
         }
     }
 
@@ -289,18 +308,6 @@ impl Batches {
         let next = wait(&self.workers.handle(), &self.interrupt, self.batches.recv())?;
         next.transpose().map_err(failed)
     }
-
-    /// The first batches, up to [`HELD_BYTES`].
-    fn hold(&mut self) -> Result<VecDeque<RecordBatch>> {
-        let (mut held, mut bytes) = (VecDeque::new(), 0);
-        while bytes < HELD_BYTES
-            && let Some(batch) = self.next()?
-        {
-            bytes += batch.get_array_memory_size() + size_of::<RecordBatch>();
-            held.push_back(batch);
-        }
-        Ok(held)
-    }
 }
 
 /// Waits for a future, until the statement is interrupted. The thread is parked rather than woken by the runtime's timers, which stand
@@ -321,44 +328,5 @@ pub(crate) fn wait<T>(runtime: &Handle, interrupt: &Interrupt, future: impl Futu
             return Ok(done);
         }
         std::thread::park_timeout(INTERRUPT_POLL);
-    }
-}
-
-/// Operators at work, and the batch whose rows are fetched.
-struct Running {
-    batches: Batches,
-    outputs: Vec<(Output, DataType)>,
-    /// The first results.
-    held: VecDeque<RecordBatch>,
-    batch: Option<RecordBatch>,
-    next: usize,
-}
-
-impl Running {
-    fn fetch(&mut self) -> Result<Option<RecordBatch>> {
-        self.held.pop_front().map_or_else(|| self.batches.next(), |batch| Ok(Some(batch)))
-    }
-}
-
-impl Rows for Running {
-    fn next(&mut self, row: &mut Row) -> Result<bool> {
-        loop {
-            if let Some(batch) = self.batch.as_ref().filter(|batch| self.next < batch.num_rows()) {
-                row.clear();
-                for (output, to) in &self.outputs {
-                    row.push(
-                        output
-                            .value(batch.columns(), self.next, *to)?
-                            .ok_or_else(|| refused("a value beyond its type"))?,
-                    );
-                }
-                self.next += 1;
-                return Ok(true);
-            }
-            match self.fetch()? {
-                None => return Ok(false),
-                Some(batch) => (self.batch, self.next) = (Some(batch), 0),
-            }
-        }
     }
 }

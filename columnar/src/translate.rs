@@ -21,7 +21,6 @@ use datafusion_physical_plan::filter::FilterExec;
 use datafusion_physical_plan::projection::{ProjectionExec, ProjectionExpr};
 use datafusion_physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use sql::catalog::Table;
-use sql::engine::Engine;
 use sql::error::{Result, SqlError};
 use sql::executor::ExecContext;
 use sql::functions::Volatility;
@@ -29,7 +28,7 @@ use sql::plan::{Expr, JoinKind, Node, Plan, ScanOutput, SubqueryKind};
 use sql::types::{BaseType, DataType, Datum, Numeric};
 
 use crate::copy::refused;
-use crate::part::Workers;
+use crate::part::{Workers, withheld};
 use crate::scan::{Input, ScanExec};
 use crate::segment::Range;
 use crate::shares::{Divided, divisible};
@@ -38,14 +37,15 @@ use crate::values::{arrow_type, comes_back, datum};
 
 type Physical = Arc<dyn PhysicalExpr>;
 
+/// Deeper plans are refused: DataFusion recurses without checking the stack, and derives types anew at each level.
+const MOST_DEPTH: usize = 128;
+
 /// Where tables, parameters and subqueries get their values from.
 pub(crate) enum Source<'s> {
     /// The plan is only tried.
     Nothing,
     Tables {
         tables: &'s Arc<Tables>,
-        /// For subqueries.
-        engine: &'s dyn Engine,
         context: &'s ExecContext,
         waits: bool,
         /// With which other computes may be asked to take a share; none: this is to be done here.
@@ -67,7 +67,7 @@ pub(crate) struct Translator<'s> {
     /// Stops the joins that were made, once it is set.
     pub(crate) has_ended: Arc<AtomicBool>,
     /// What subqueries that depend on nothing have answered.
-    answers: RefCell<HashMap<*const Plan, Datum>>,
+    answers: RefCell<HashMap<*const Plan, Result<Datum>>>,
 }
 
 /// How a column of our plan comes out of an operator's columns.
@@ -182,6 +182,9 @@ impl<'s> Translator<'s> {
     pub(crate) fn whole(&mut self, plan: &Plan) -> Result<(Arc<dyn ExecutionPlan>, Vec<Output>)> {
         if let Some(column) = plan.columns.iter().find(|column| !comes_back(column.data_type)) {
             return Err(refused(format!("column {} is of a type that only rows have", column.name)));
+        }
+        if depth(plan) > MOST_DEPTH {
+            return Err(refused("operators or expressions are nested too deeply"));
         }
         let piece = self.node(plan, &(0..plan.columns.len()).collect())?;
         Ok((gathered(piece.operator), piece.outputs))
@@ -322,21 +325,44 @@ impl<'s> Translator<'s> {
     pub(crate) fn value_of(&self, expr: &Expr) -> Result<Option<Datum>> {
         match (&self.source, expr) {
             (_, Expr::Literal { value, .. }) => Ok(Some(value.clone())),
-            (Source::Nothing, _) => Ok(None),
-            (Source::Tables { context, engine, waits, .. }, Expr::Subquery(subquery)) => {
-                let key = Arc::as_ptr(&subquery.plan);
-                if let Some(answer) = self.answers.borrow().get(&key) {
-                    return Ok(Some(answer.clone()));
-                }
-                let plan = Plan::clone(&subquery.plan);
-                let plan = sql::planner::with_engine(plan, subquery.plan.clone(), *engine, *waits, &mut Vec::new());
-                let answer = sql::executor::scalar(&plan, context)?;
-                self.answers.borrow_mut().insert(key, answer.clone());
-                Ok(Some(answer))
+            (Source::Nothing, Expr::Subquery(subquery)) if reads_outer_cte(&subquery.plan) => {
+                Err(refused("a subquery that reads a CTE"))
             }
-            (Source::Tables { context, .. }, expr) => sql::executor::evaluate(expr, context).map(Some),
+            (Source::Nothing, _) => Ok(None),
+            (Source::Tables { context, .. }, Expr::Subquery(subquery)) => {
+                let mut answers = self.answers.borrow_mut();
+                let run = || sql::executor::scalar(&subquery.plan, context).map_err(|error| withheld(error.state()));
+                answers.entry(Arc::as_ptr(&subquery.plan)).or_insert_with(run).clone().map(Some)
+            }
+            (Source::Tables { context, .. }, expr) => {
+                sql::executor::evaluate(expr, context).map(Some).map_err(|error| withheld(error.state()))
+            }
         }
     }
+}
+
+/// Whether a subquery reads a CTE of the query around it, which only that query's execution has.
+fn reads_outer_cte(plan: &Plan) -> bool {
+    let (mut own, mut found) = (Vec::new(), false);
+    plan.for_each_node(&mut |plan| match &plan.node {
+        Node::With { ctes, .. } => own.extend(ctes.iter().map(|cte| cte.id)),
+        Node::CteScan { id } => found |= !own.contains(id),
+        _ => {}
+    });
+    found
+}
+
+/// Levels of operators and expressions.
+fn depth(plan: &Plan) -> usize {
+    fn of_expr(expr: &Expr) -> usize {
+        let mut below = 0;
+        expr.for_each_child(&mut |child| below = below.max(of_expr(child)));
+        below + 1
+    }
+    let mut below = 0;
+    plan.for_each_expr(&mut |expr| below = below.max(of_expr(expr)));
+    plan.for_each_input(&mut |input| below = below.max(depth(input)));
+    below + 1
 }
 
 /// Whether an expression has one value, also if a subquery has to give it.

@@ -88,18 +88,27 @@ pub trait Part: Debug + Send + Sync {
     /// What it answers, as the row engine would.
     fn plan(&self) -> &Arc<Plan>;
 
-    /// Starts it. `waits`: copies of tables that are not there yet are made now; else an error says so, and they are made in the
-    /// background. After an error other than an interrupt the row engine runs the statement.
-    fn open(&self, context: &ExecContext, waits: bool) -> Result<Box<dyn Rows>>;
+    /// Computes the whole result. None if that fails for any reason: no row has been delivered then, and the row engine takes over.
+    /// Errors that a client sees are therefore the row engine's.
+    fn run(&self, context: &ExecContext, options: PartOptions) -> Option<Box<dyn Rows>>;
 
     /// Whether everything that it reads is there, so that it would answer now.
     fn is_ready(&self) -> bool;
 
-    /// What became of its last execution, for EXPLAIN.
+    /// The outcome of its last execution, for EXPLAIN. It never holds a value of a row.
     fn outcome(&self) -> String;
 }
 
-/// The rows of a running part.
+/// How a part is run.
+#[derive(Clone, Copy, Debug)]
+pub struct PartOptions {
+    /// Missing copies of tables are built now. Otherwise they are built in the background, and the row engine answers.
+    pub waits: bool,
+    /// The query may read only the first rows. A large result is then left to the row engine, which can stop early.
+    pub is_limited: bool,
+}
+
+/// The result of a part.
 pub trait Rows: Send {
     /// Replaces `row` by the next one; false at the end.
     fn next(&mut self, row: &mut Row) -> Result<bool>;

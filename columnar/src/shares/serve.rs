@@ -33,7 +33,7 @@ pub(crate) fn serve(
     if !is_ready {
         return Err(refused("its columns are being read"));
     }
-    let source = Source::Tables { tables, engine, context: &context, waits: false, workers: None };
+    let source = Source::Tables { tables, context: &context, waits: false, workers: None };
     let mut translator = Translator::new(source, workers.partitions);
     let operators = translator.share(&asked.plan, &asked.wanted, asked.range)?;
     let failed = |error: &dyn std::fmt::Display| SqlError::internal(format!("a share of a query: {error}"));

@@ -163,7 +163,7 @@ pub(super) fn read_segment(reader: &mut Reader, layout: &Layout) -> Result<Arc<S
 }
 
 /// A batch whose arrays own their buffers. A buffer that was stored uncompressed is a slice of the whole object, and would keep it in memory.
-fn unshared(batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
+pub(crate) fn unshared(batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
     let rows = UInt64Array::from_iter_values(0..batch.num_rows() as u64);
     let arrays = batch.columns().iter().map(|array| {
         let copy = take(array, &rows, None)?;

@@ -30,7 +30,7 @@ use tokio::time::timeout;
 use crate::copy::{Layout, TableCopy};
 use crate::segment::Segment;
 use format::{FormatError, Reader, Writer};
-pub(crate) use format::{decode_column, encode_column};
+pub(crate) use format::{decode_column, encode_column, unshared};
 use sql::error::SqlError;
 
 /// A state that is so far behind the log is stored anew. The log keeps several times as much.

@@ -57,8 +57,6 @@ struct CteBinding {
 
 #[derive(Default)]
 struct Compiler {
-    /// Parts of another engine wait for what they need.
-    waits: bool,
     shape: Shape,
     /// Number of enclosing rows where we are.
     level: usize,
@@ -330,10 +328,8 @@ impl Compiler {
                 let ctes = ctes.iter().map(|cte| self.cte(cte)).collect::<Result<_>>()?;
                 Arc::new(WithCode { ctes, input: self.node(input, main)? })
             }
-            plan::Node::Columnar(part) => Arc::new(ColumnarCode { part: part.clone(), waits: self.waits }),
-            plan::Node::Alternative { columnar, rows, waits } => {
-                self.waits = *waits;
-                Arc::new(AlternativeCode { columnar: self.boxed(columnar)?, rows: self.boxed(rows)? })
+            plan::Node::Columnar { part, fallback, options } => {
+                Arc::new(ColumnarCode { part: part.clone(), fallback: self.boxed(fallback)?, options: *options })
             }
             plan::Node::CteScan { id } => self.cte_scan(*id)?,
             plan::Node::LockRows { input, targets, recheck, wait } => Arc::new(LockRowsCode {

@@ -256,14 +256,11 @@ pub enum Node {
         recheck: Option<Expr>,
         wait: WaitPolicy,
     },
-    /// A part that another engine runs, see [`crate::engine`].
-    Columnar(Arc<dyn crate::engine::Part>),
-    /// `columnar`, whose parts another engine runs; `rows` gives the same, for when that engine cannot. `waits`: see
-    /// [`crate::engine::Part::open`].
-    Alternative {
-        columnar: Box<Plan>,
-        rows: Box<Plan>,
-        waits: bool,
+    /// A part that another engine runs, see [`crate::engine`]. `fallback` gives the same rows when that engine cannot.
+    Columnar {
+        part: Arc<dyn crate::engine::Part>,
+        fallback: Box<Plan>,
+        options: crate::engine::PartOptions,
     },
     Insert(Box<Insert>),
     Update(Box<Update>),

@@ -58,8 +58,7 @@ impl Plan {
             | Node::SetOp { .. }
             | Node::Append { .. }
             | Node::With { .. }
-            | Node::Columnar(_)
-            | Node::Alternative { .. }
+            | Node::Columnar { .. }
             | Node::CteScan { .. } => false,
         }
     }

@@ -104,11 +104,8 @@ impl Plan {
                 visit(right);
             }
             Node::Append { inputs } => inputs.iter().for_each(visit),
-            Node::Columnar(part) => visit(part.plan()),
-            Node::Alternative { columnar, rows, .. } => {
-                visit(columnar);
-                visit(rows);
-            }
+            // The part itself has the same tables, expressions and subqueries.
+            Node::Columnar { fallback, .. } => visit(fallback),
             Node::With { ctes, input } => {
                 for cte in ctes {
                     visit(&cte.plan);
@@ -134,8 +131,7 @@ impl Plan {
             | Node::CteScan { .. }
             | Node::SetOp { .. }
             | Node::Append { .. }
-            | Node::Columnar(_)
-            | Node::Alternative { .. }
+            | Node::Columnar { .. }
             | Node::With { .. } => {}
             Node::Values { rows } => rows.iter().flatten().for_each(visit),
             Node::SystemScan { filter, .. } | Node::SeqScan { filter, .. } => filter.iter().for_each(visit),

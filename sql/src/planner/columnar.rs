@@ -1,13 +1,28 @@
-//! Plans for an engine that reads whole columns: without indexes and key orders, in one piece with what the row engine does above it.
+//! The choice between the row engine and the columnar engine, for each subtree of a query that reads much.
+//!
+//! From the top down, a subtree is planned twice: for rows, and without indexes and key orders. It becomes a columnar part if the engine
+//! accepts the second plan and is estimated to run it faster. Otherwise its top operator stays with the row engine, and the choice is made
+//! for its inputs.
+//!
+//! A part keeps the first plan as its fallback, and shows that plan's estimates to the operators above it. So the rest of the query has
+//! the indexes and the join order that it would have without the columnar engine.
 
 use std::sync::Arc;
 
-use super::{PlanContext, PlannedStatement, plan_once};
-use crate::binder::Bound;
-use crate::engine::{Engine, EngineUse};
+use super::column_set::ColumnSet;
+use super::physical::{Demand, Physical};
+use super::{Planner, ScanMethods, cost};
+use crate::binder::logical::Rel;
+use crate::binder::scalar::ColumnId;
+use crate::engine::{Engine, EngineUse, PartOptions};
 use crate::error::Result;
 use crate::functions::Volatility;
 use crate::plan::{BULK_COST, Expr, Node, Plan};
+
+/// Deeper subtrees stay with the row engine, because each level plans everything below it twice more.
+const MOST_DEPTH: usize = 48;
+/// The levels that a subquery counts for. A part that falls back runs its subqueries again, which doubles with each nesting.
+const SUBQUERY_DEPTH: usize = 10;
 
 /// The engine that may take part in a statement.
 #[derive(Clone, Copy)]
@@ -18,99 +33,190 @@ pub struct OtherEngine<'a> {
     pub used: EngineUse,
 }
 
-/// Plans a query for both engines if it reads much.
-pub(super) fn plan_for_both(
-    bound: Bound,
-    context: &PlanContext<'_>,
-    other: OtherEngine<'_>,
-) -> Result<PlannedStatement> {
-    let again = bound.clone();
-    let mut planned = plan_once(bound, context)?;
-    let least = if other.used == EngineUse::Force { 0.0 } else { BULK_COST };
-    if planned.plan.total_cost < least {
-        return Ok(planned);
-    }
-    if has_side_effects(&planned.plan) {
-        planned.columnar_refusals.push("the query calls a volatile function".to_owned());
-        return Ok(planned);
-    }
-    let context = PlanContext {
-        catalog: context.catalog.clone(),
-        eval: context.eval.clone(),
-        scans: super::ScanMethods::SEQUENTIAL,
-        other_engine: None,
-        ..*context
-    };
-    let plan = Arc::unwrap_or_clone(plan_once(again, &context)?.plan);
-    planned.plan =
-        with_engine(plan, planned.plan, other.engine, other.used == EngineUse::Force, &mut planned.columnar_refusals);
-    Ok(planned)
+/// The state of the choice at the subtree that is being planned.
+#[derive(Clone, Copy, Default)]
+pub(super) struct EngineChoice<'a> {
+    /// None: the whole statement is planned for rows.
+    other: Option<OtherEngine<'a>>,
+    /// The subtree may have columnar parts.
+    is_open: bool,
+    /// The least cost by rows of any subtree around this one. Below a LIMIT it can be less than this one's own.
+    budget: f64,
+    /// A LIMIT above may leave most of the rows unread.
+    is_limited: bool,
+    depth: usize,
 }
 
-/// `rows`, with a second way to the same answer: `plan`, of which the engine runs the largest parts that it accepts. `waits`: for copies of
-/// tables that are not there yet. The reasons for refused parts are added to `refusals`.
-pub fn with_engine(
-    mut plan: Plan,
-    rows: Arc<Plan>,
-    engine: &dyn Engine,
-    waits: bool,
-    refusals: &mut Vec<String>,
-) -> Arc<Plan> {
-    if !hand_over(&mut plan, engine, refusals) {
-        return rows;
+impl<'a> EngineChoice<'a> {
+    /// The state at the top of a query or subquery.
+    fn new(other: Option<OtherEngine<'a>>, depth: usize) -> Self {
+        Self { other, is_open: other.is_some(), budget: f64::INFINITY, is_limited: false, depth }
     }
-    let rows = Arc::unwrap_or_clone(rows);
-    let (columns, count, cost) = (rows.columns.clone(), rows.rows, rows.total_cost);
-    let node = Node::Alternative { columnar: Box::new(plan), rows: Box::new(rows), waits };
-    Arc::new(Plan { node, columns, rows: count, startup_cost: 0.0, total_cost: cost })
+
+    fn is_forced(&self) -> bool {
+        self.other.is_some_and(|other| other.used == EngineUse::Force)
+    }
 }
 
-/// Whether running a part of it twice would be noticed: an engine that gives up leaves the statement to the other one.
+impl<'c> Planner<'c> {
+    /// Plans a query that only reads, with columnar parts where they are cheaper.
+    pub(super) fn plan_for_both_engines(&mut self, rel: &Rel, output: &[ColumnId]) -> Result<Plan> {
+        let choice = EngineChoice::new(self.context.other_engine, 0);
+        if !choice.is_forced() {
+            let rows = self.trial(self.scans, |planner| planner.arranged(rel, output))?;
+            if !choice.is_open || !self.scans.sequential || !reads_much(&rows) {
+                return Ok(rows);
+            }
+            self.run_once.clear();
+        }
+        self.within(choice, self.scans, |planner| planner.arranged(rel, output))
+    }
+
+    /// Plans a subtree for the engine that suits it.
+    pub(super) fn plan_rel(&mut self, rel: &Rel, demand: &Demand<'_>) -> Result<Physical> {
+        if self.choice.is_open { self.choose_engine(rel, demand) } else { self.plan_operator(rel, demand) }
+    }
+
+    /// Plans a subquery that runs once. It has a choice of its own, whichever engine runs the expression around it.
+    pub(super) fn independently<T>(&mut self, plan: impl FnOnce(&mut Self) -> T) -> T {
+        self.within(EngineChoice::new(self.choice.other, self.choice.depth + SUBQUERY_DEPTH), self.context.scans, plan)
+    }
+
+    /// Plans a subtree without columnar parts.
+    pub(super) fn by_rows<T>(&mut self, plan: impl FnOnce(&mut Self) -> T) -> T {
+        self.within(EngineChoice { is_open: false, ..self.choice }, self.context.scans, plan)
+    }
+
+    /// Makes a plan that may be discarded.
+    fn trial<T>(&mut self, scans: ScanMethods, plan: impl FnOnce(&mut Self) -> T) -> T {
+        let lookups_left = self.lookups_left;
+        let planned = self.within(EngineChoice { is_open: false, ..self.choice }, scans, plan);
+        self.lookups_left = lookups_left;
+        planned
+    }
+
+    fn within<T>(&mut self, choice: EngineChoice<'c>, scans: ScanMethods, plan: impl FnOnce(&mut Self) -> T) -> T {
+        let around = (self.choice, self.scans);
+        (self.choice, self.scans) = (choice, scans);
+        let planned = plan(self);
+        (self.choice, self.scans) = around;
+        planned
+    }
+
+    fn choose_engine(&mut self, rel: &Rel, demand: &Demand<'_>) -> Result<Physical> {
+        // A correlated subtree runs once for each outer row.
+        if self.choice.depth >= MOST_DEPTH || !ColumnSet::free(rel).is_empty() {
+            return self.by_rows(|planner| planner.plan_operator(rel, demand));
+        }
+        let rows = self.trial(self.scans, |planner| planner.plan_operator(rel, demand))?;
+        let (Plan { rows: count, startup_cost, total_cost, .. }, is_sorted) = (&rows.plan, rows.sorted);
+        let is_limited = demand.limit.is_some() && (demand.order.is_empty() || is_sorted);
+        let share = if is_limited { demand.fetched(*count) / count.max(1.0) } else { 1.0 };
+        let sort = if is_sorted { cost::sort(*count, demand.limit) } else { 0.0 };
+        let reads_all = matches!(rel, Rel::Aggregate { .. } | Rel::Sort { .. } | Rel::Window { .. });
+        let choice = EngineChoice {
+            budget: self.choice.budget.min(startup_cost + (total_cost - startup_cost) * share - sort),
+            is_limited: (self.choice.is_limited || is_limited) && !reads_all,
+            depth: self.choice.depth + 1,
+            ..self.choice
+        };
+        // A part delivers no order, and below a sort its fallback could not stop early.
+        if !choice.is_forced() && (choice.budget <= cost::COLUMNAR_STARTUP || is_sorted && share < 0.5) {
+            return Ok(rows);
+        }
+        self.within(choice, self.scans, |planner| match planner.whole_part(rel, demand, rows)? {
+            Some(part) => Ok(part),
+            None => planner.plan_operator(rel, demand),
+        })
+    }
+
+    /// The whole subtree as one part, if that is possible and cheaper than `rows`.
+    fn whole_part(&mut self, rel: &Rel, demand: &Demand<'_>, rows: Physical) -> Result<Option<Physical>> {
+        let columns = self.trial(ScanMethods::SEQUENTIAL, |planner| planner.plan_operator(rel, demand))?;
+        let mut layout = Vec::new();
+        for id in demand.columns {
+            if rows.layout.contains(id) && !layout.contains(id) {
+                layout.push(*id);
+            }
+        }
+        let Plan { rows: count, startup_cost, total_cost, .. } = rows.plan;
+        let (columns, rows) = (self.arrange(columns, &layout)?, self.arrange(rows, &layout)?);
+        Ok(self.part(columns, rows).map(|node| self.physical(node, layout, count, startup_cost, total_cost)))
+    }
+
+    /// Makes one part of a join and its inputs, if possible. This serves join trees that cannot be a part as a whole.
+    pub(super) fn join_as_part(&mut self, mut joined: Physical) -> Physical {
+        if self.choice.is_open {
+            let (mut columns, mut rows) = (joined.plan.clone(), joined.plan.clone());
+            dissolve_parts(&mut columns, true);
+            dissolve_parts(&mut rows, false);
+            if let Some(node) = self.part(columns, rows) {
+                joined.plan.node = node;
+            }
+        }
+        joined
+    }
+
+    /// Offers `columns` to the engine, if it is cheaper there than `rows`, which gives the same result.
+    fn part(&mut self, columns: Plan, rows: Plan) -> Option<Node> {
+        let (engine, is_forced) = (self.choice.other?.engine, self.choice.is_forced());
+        let is_cheaper = cost::columnar(columns.total_cost, columns.rows) < self.choice.budget.min(rows.total_cost);
+        if !reduces(&columns) || !(is_forced || is_cheaper) {
+            return None;
+        }
+        let accepted = match has_side_effects(&columns) {
+            true => Err("the query calls a volatile function".to_owned()),
+            false => engine.accept(&Arc::new(columns)),
+        };
+        match accepted {
+            Ok(part) => {
+                let is_limited = self.choice.is_limited && rows.startup_cost < rows.total_cost / 2.0;
+                let options = PartOptions { waits: is_forced, is_limited };
+                return Some(Node::Columnar { part, fallback: Box::new(rows), options });
+            }
+            Err(reason) if !self.columnar_refusals.contains(&reason) => self.columnar_refusals.push(reason),
+            Err(_) => {}
+        }
+        None
+    }
+}
+
+/// Whether a plan reads much, or a subquery that runs once does, which its cost leaves out.
+fn reads_much(plan: &Plan) -> bool {
+    plan.total_cost >= BULK_COST
+        || has_expr(plan, |expr| matches!(expr, Expr::Subquery(query) if !query.correlated && query.plan.total_cost >= BULK_COST))
+}
+
+/// Replaces the parts among the inputs of a join by their columnar plans, or by their fallbacks.
+fn dissolve_parts(plan: &mut Plan, by_columns: bool) {
+    match &mut plan.node {
+        Node::Columnar { part, .. } if by_columns => *plan = Plan::clone(part.plan()),
+        Node::Columnar { fallback, .. } => *plan = Plan::clone(fallback),
+        Node::Filter { input, .. } | Node::Project { input, .. } | Node::Distinct { input, .. } => {
+            dissolve_parts(input, by_columns);
+        }
+        Node::HashJoin { left, right, .. } | Node::NestedLoopJoin { left, right, .. } => {
+            dissolve_parts(left, by_columns);
+            dissolve_parts(right, by_columns);
+        }
+        _ => {}
+    }
+}
+
+/// Whether running it twice would be noticed, as happens when a part falls back.
 fn has_side_effects(plan: &Plan) -> bool {
-    fn is_volatile(expr: &Expr) -> bool {
-        let mut found = matches!(expr, Expr::Call { function, .. } if function.volatility == Volatility::Volatile);
-        expr.for_each_child(&mut |child| found = found || is_volatile(child));
+    has_expr(plan, |expr| matches!(expr, Expr::Call { function, .. } if function.volatility == Volatility::Volatile))
+}
+
+fn has_expr(plan: &Plan, test: fn(&Expr) -> bool) -> bool {
+    fn contains(expr: &Expr, test: fn(&Expr) -> bool) -> bool {
+        let mut found = test(expr);
+        expr.for_each_child(&mut |child| found = found || contains(child, test));
         found
     }
     let mut found = false;
-    plan.for_each_node(&mut |node| node.for_each_expr(&mut |expr| found = found || is_volatile(expr)));
+    plan.for_each_node(&mut |node| node.for_each_expr(&mut |expr| found = found || contains(expr, test)));
     found
-}
-
-/// Gives the engine the largest parts that it accepts. False if there is none.
-fn hand_over(plan: &mut Plan, engine: &dyn Engine, refusals: &mut Vec<String>) -> bool {
-    if reduces(plan) {
-        let part = Arc::new(plan.clone());
-        match engine.accept(&part) {
-            Ok(part) => {
-                plan.node = Node::Columnar(part);
-                return true;
-            }
-            Err(reason) if !refusals.contains(&reason) => refusals.push(reason),
-            Err(_) => {}
-        }
-    }
-    match &mut plan.node {
-        Node::Filter { input, .. }
-        | Node::Project { input, .. }
-        | Node::Sort { input, .. }
-        | Node::Limit { input, .. }
-        | Node::Aggregate { input, .. }
-        | Node::Window { input, .. }
-        | Node::Distinct { input, .. } => hand_over(input, engine, refusals),
-        // The right side of a lateral join runs anew for each row.
-        Node::NestedLoopJoin { left, lateral: true, .. } => hand_over(left, engine, refusals),
-        Node::NestedLoopJoin { left, right, .. }
-        | Node::HashJoin { left, right, .. }
-        | Node::SetOp { left, right, .. } => hand_over(left, engine, refusals) | hand_over(right, engine, refusals),
-        Node::Append { inputs } => inputs.iter_mut().fold(false, |any, input| hand_over(input, engine, refusals) | any),
-        Node::With { ctes, input } => {
-            let plain = ctes.iter_mut().filter(|cte| cte.recursive.is_none());
-            plain.fold(false, |any, cte| hand_over(&mut cte.plan, engine, refusals) | any)
-                | hand_over(input, engine, refusals)
-        }
-        _ => false,
-    }
 }
 
 /// Whether rows get fewer in it: turning all rows of a table from columns into rows would gain nothing.

@@ -23,6 +23,15 @@ pub(crate) const UNKNOWN_ROWS: f64 = 1_000.0;
 pub(super) const FUNCTION_ROWS: f64 = 100.0;
 /// Distinct values of a column of which nothing is known.
 pub(super) const UNKNOWN_DISTINCT: f64 = 200.0;
+/// Starting a columnar part: translating it, bringing its tables to the snapshot and waking its threads.
+pub(super) const COLUMNAR_STARTUP: f64 = 200.0;
+/// How many times faster the columnar engine is assumed to run the same operators.
+const COLUMNAR_SPEEDUP: f64 = 20.0;
+
+/// Cost of a columnar part whose operators would cost `by_rows` in the row engine. Its result is buffered, then turned into `rows`.
+pub(super) fn columnar(by_rows: f64, rows: f64) -> f64 {
+    COLUMNAR_STARTUP + by_rows / COLUMNAR_SPEEDUP + rows * 2.0 * ROW
+}
 
 /// Cost of sorting, first row included; `limit` rows of it are wanted.
 pub(super) fn sort(rows: f64, limit: Option<f64>) -> f64 {

@@ -4,14 +4,12 @@
 //! loop over an index scan: that is how Postgres runs the same thing.
 
 use std::cell::RefCell;
-use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
 use sqlparser::ast::{self, Statement};
 
 use super::deparse::{Names, aggregate, deparse, sort_key};
 use super::explain_format::ExplainFormat;
-use crate::engine::Part;
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::Actuals;
 use crate::plan::{Expr, IndexRange, JoinKind, Node, Plan, ScanOutput, SetOperation};
@@ -104,18 +102,8 @@ pub fn explain(
     actuals: Option<&Actuals>,
     execution_us: i64,
 ) -> Vec<String> {
-    let (plan, mut unused) = match &planned.plan.node {
-        Node::Alternative { columnar, rows, waits } => {
-            let by_rows = match actuals {
-                Some(actuals) => measured(rows, actuals).is_some_and(|node| node.loops > 0),
-                None => !waits && !parts(columnar).all(|part| part.is_ready()),
-            };
-            let reasons = parts(columnar).map(|part| part.outcome()).collect::<Vec<_>>();
-            if by_rows { (&**rows, reasons) } else { (&**columnar, Vec::new()) }
-        }
-        _ => (&*planned.plan, Vec::new()),
-    };
-    unused.extend(planned.columnar_refusals.iter().map(|reason| format!("left to the row engine: {reason}")));
+    let plan = &*planned.plan;
+    let unused: Vec<_> = planned.columnar_refusals.iter().map(|reason| format!("left to the row engine: {reason}")).collect();
     let tables = RefCell::new(Vec::new());
     collect_tables(plan, &mut tables.borrow_mut());
     let explainer = Explainer {
@@ -128,7 +116,7 @@ pub fn explain(
     };
     let mut shown = explainer.show(plan, &mut Vec::new());
     if !unused.is_empty() {
-        shown.properties.push(("Columnar", unused.join("; ")));
+        shown.note_columnar(unused.join("; "));
     }
     if options.format != ExplainFormat::Text {
         let mut top = Map::new();
@@ -146,15 +134,14 @@ pub fn explain(
     lines
 }
 
-/// The parts of a plan that another engine is to run.
-fn parts(plan: &Plan) -> impl Iterator<Item = &Arc<dyn Part>> {
-    let mut found = Vec::new();
-    plan.for_each_node(&mut |node| {
-        if let Node::Columnar(part) = &node.node {
-            found.push(part);
+impl Shown {
+    /// Adds to the line `Columnar`, of which a node has one at most.
+    fn note_columnar(&mut self, note: String) {
+        match self.properties.iter_mut().find(|(label, _)| *label == "Columnar") {
+            Some((_, present)) => *present = format!("{present}; {note}"),
+            None => self.properties.push(("Columnar", note)),
         }
-    });
-    found.into_iter()
+    }
 }
 
 struct Explainer<'a> {
@@ -487,12 +474,20 @@ impl Explainer<'_> {
                 shown.children = children;
                 return shown;
             }
-            Node::Columnar(part) => {
+            Node::Columnar { part, fallback, options } => {
+                let falls_back = match self.actuals {
+                    Some(actuals) => measured(fallback, actuals).is_some_and(|node| node.loops > 0),
+                    None => !options.waits && !part.is_ready(),
+                };
+                if falls_back {
+                    let mut shown = self.node_of_input(fallback, outer);
+                    shown.note_columnar(part.outcome());
+                    return shown;
+                }
                 properties.push(("Columnar", part.outcome()));
                 children.push((None, self.show(part.plan(), outer)));
                 "Custom Scan (Columnar)".into()
             }
-            Node::Alternative { columnar, .. } => return self.node_of_input(columnar, outer),
             Node::CteScan { id } => {
                 let ctes = self.ctes.borrow();
                 let name = ctes.iter().find(|(cte, _)| cte == id).map_or("cte", |(_, name)| name.as_str());

@@ -194,7 +194,8 @@ impl Planner<'_> {
             self.lateral_join(kind, left, &lookup.rel, &graph.leaves[at].columns, &on, wanted, estimate)?
         } else {
             let right = self.build(right_set, graph, infos, choices, plans, wanted)?;
-            self.join_plans(kind, left, right, on, estimate)?
+            let joined = self.join_plans(kind, left, right, on, estimate)?;
+            self.join_as_part(joined)
         };
         self.filtered(joined, &after)
     }
@@ -207,7 +208,7 @@ impl Planner<'_> {
             grouped = input;
         }
         let Rel::Aggregate { keys, sets: None, .. } = grouped else { return Ok(None) };
-        if leaf.lateral || graph.leaves.len() < 2 || self.lookups_left == 0 {
+        if leaf.lateral || graph.leaves.len() < 2 || self.lookups_left == 0 || !self.scans.index {
             return Ok(None);
         }
         let keys: ColumnSet = keys.iter().map(|(id, _)| *id).collect();

@@ -4,7 +4,7 @@
 //! 2. Predicates move down, outer joins become inner ones, subqueries become joins (`pushdown`,
 //!    `decorrelate`).
 //! 3. From the top down every operator asks its input for columns (and an order), and picks the cheapest
-//!    way to give them: access paths (`access`), join orders (`join_order`).
+//!    way to give them: access paths (`access`), join orders (`join_order`), the engine (`columnar`).
 //! 4. Column ids become positions (`lower`).
 
 mod access;
@@ -41,7 +41,7 @@ use std::sync::Arc;
 
 use sqlparser::ast::Statement;
 
-pub use columnar::{OtherEngine, with_engine};
+pub use columnar::OtherEngine;
 pub use context::{PlanContext, PlannedStatement, RowEstimate, ScanMethods, StatementKind};
 pub(crate) use cost::UNKNOWN_ROWS;
 pub use explain::{ExplainOptions, explain};
@@ -62,6 +62,9 @@ pub(crate) struct Planner<'c> {
     context: &'c PlanContext<'c>,
     /// The access methods of the subtree that is being planned.
     scans: ScanMethods,
+    choice: columnar::EngineChoice<'c>,
+    /// See [`PlannedStatement::columnar_refusals`].
+    columnar_refusals: Vec<String>,
     columns: Columns,
     parameters: Vec<DataType>,
     /// Rows of the operators and queries around the one being planned, innermost last.
@@ -100,21 +103,14 @@ pub(crate) fn plan_for_values(bound: &Bound, values: &[Datum], context: &PlanCon
 
 /// Plans a bound statement.
 pub(crate) fn plan_bound(bound: Bound, context: &PlanContext<'_>) -> Result<PlannedStatement> {
-    match context.other_engine {
-        Some(other) if bound.kind == StatementKind::Select && !bound.writes => {
-            columnar::plan_for_both(bound, context, other)
-        }
-        _ => plan_once(bound, context),
-    }
-}
-
-fn plan_once(bound: Bound, context: &PlanContext<'_>) -> Result<PlannedStatement> {
     let Bound { query, columns, parameters, tables, relations, access, kind, writes, ctes } = bound;
     let mut output: Vec<ColumnId> = query.output.iter().map(|output| output.id).collect();
     let mut rel = query.rel;
     let mut planner = Planner {
         context,
         scans: context.scans,
+        choice: Default::default(),
+        columnar_refusals: Vec::new(),
         columns,
         parameters,
         outer: Vec::new(),
@@ -130,7 +126,10 @@ fn plan_once(bound: Bound, context: &PlanContext<'_>) -> Result<PlannedStatement
     subquery::run_locking_once(&mut rel);
     note_null_extended(&rel, &mut planner.null_extended);
     let rel = planner.optimize(rel);
-    let mut plan = planner.arranged(&rel, &output)?;
+    let mut plan = match kind {
+        StatementKind::Select if !writes => planner.plan_for_both_engines(&rel, &output)?,
+        _ => planner.arranged(&rel, &output)?,
+    };
     for (column, output) in plan.columns.iter_mut().zip(query.output) {
         column.name = output.name;
     }
@@ -152,7 +151,7 @@ fn plan_once(bound: Bound, context: &PlanContext<'_>) -> Result<PlannedStatement
         access: access.into(),
         kind,
         writes,
-        columnar_refusals: Vec::new(),
+        columnar_refusals: planner.columnar_refusals,
     })
 }
 
@@ -161,6 +160,8 @@ pub(crate) fn lower_over(scalar: &Scalar, layout: &[ColumnId], context: &PlanCon
     let mut planner = Planner {
         context,
         scans: context.scans,
+        choice: Default::default(),
+        columnar_refusals: Vec::new(),
         columns: Columns::default(),
         parameters: Vec::new(),
         outer: Vec::new(),

@@ -98,7 +98,8 @@ impl Planner<'_> {
         Ok(self.physical(node, output.to_vec(), rows, startup, total + rows * cost::OPERATOR).plan)
     }
 
-    pub(super) fn plan_rel(&mut self, rel: &Rel, demand: &Demand<'_>) -> Result<Physical> {
+    /// Plans the top operator of a subtree for the row engine. Inputs are planned by [`Planner::plan_rel`].
+    pub(super) fn plan_operator(&mut self, rel: &Rel, demand: &Demand<'_>) -> Result<Physical> {
         crate::stack::check()?;
         match rel {
             Rel::Values { rows, columns } => {
@@ -223,7 +224,7 @@ impl Planner<'_> {
                     let recursive = match &cte.recursive {
                         Some((term, output, all)) => {
                             self.cte_rows[cte.id] = base.rows * 10.0;
-                            Some((self.arranged(term, output)?, *all))
+                            Some((self.by_rows(|planner| planner.arranged(term, output))?, *all))
                         }
                         None => None,
                     };

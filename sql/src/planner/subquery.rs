@@ -41,10 +41,11 @@ impl Planner<'_> {
             Some(plan) => plan,
             None => {
                 self.outer.push(layout.to_vec());
-                let planned = match &subquery.kind {
-                    SubqueryKind::Exists { .. } => self.any_output(&subquery.query),
-                    _ => self.arranged(&subquery.query, &subquery.output),
+                let plan = |planner: &mut Self| match &subquery.kind {
+                    SubqueryKind::Exists { .. } => planner.any_output(&subquery.query),
+                    _ => planner.arranged(&subquery.query, &subquery.output),
                 };
+                let planned = if identity.is_some() { self.independently(plan) } else { self.by_rows(plan) };
                 self.outer.pop();
                 let planned = Arc::new(planned?);
                 self.run_once.extend(identity.map(|identity| (identity, planned.clone())));
@@ -104,7 +105,7 @@ impl Planner<'_> {
         }
         let keys = self.lower_all(&outside, layout)?;
         self.outer.push(layout.to_vec());
-        let planned = self.arranged(&rel.mapped(computed), &columns);
+        let planned = self.by_rows(|planner| planner.arranged(&rel.mapped(computed), &columns));
         self.outer.pop();
         let plan = Arc::new(planned?);
         let after = (plan.total_cost / each.max(1e-6)).ceil();
