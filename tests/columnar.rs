@@ -9,7 +9,7 @@ use workload::{ch, tpch};
 
 use crate::harness::Program;
 
-async fn rows(client: &Client, query: &str) -> Vec<String> {
+pub async fn rows(client: &Client, query: &str) -> Vec<String> {
     let answer = client.simple_query(query).await.unwrap_or_else(|error| panic!("{error:?}: {query}"));
     let text = |row: &tokio_postgres::SimpleQueryRow| {
         (0..row.len()).map(|at| row.get(at).unwrap_or("NULL").to_owned()).collect::<Vec<_>>().join("|")
@@ -21,7 +21,7 @@ async fn rows(client: &Client, query: &str) -> Vec<String> {
 }
 
 /// Both engines' answers, the rows of each in one order, and whether columns were used.
-async fn both(client: &Client, query: &str) -> ([Vec<String>; 2], bool) {
+pub async fn both(client: &Client, query: &str) -> ([Vec<String>; 2], bool) {
     let mut answers = [Vec::new(), Vec::new()];
     for (answer, setting) in answers.iter_mut().zip(["off", "force"]) {
         client.batch_execute(&format!("SET alluvium.columnar = {setting}")).await.expect("a setting");

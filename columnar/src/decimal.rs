@@ -184,7 +184,8 @@ mod tests {
                 let DataType::Decimal128(precision, scale) = found.data_type(&batch.schema()).expect("a type") else {
                     panic!("not a decimal");
                 };
-                quick += usize::from(found.quickly(found.operands(&batch).expect("numbers"), precision, scale).is_some());
+                quick +=
+                    usize::from(found.quickly(found.operands(&batch).expect("numbers"), precision, scale).is_some());
                 let found = found.evaluate(&batch).and_then(|value| value.into_array(4));
                 assert_eq!(found.ok(), expected.ok(), "{left} {operator} {right}");
             }

@@ -135,8 +135,12 @@ pub(crate) fn withheld(state: SqlState) -> SqlError {
 fn failed(error: DataFusionError) -> SqlError {
     tracing::debug!(%error, "a columnar operator failed");
     match error.find_root() {
-        DataFusionError::ResourcesExhausted(_) => SqlError::new(SqlState::OUT_OF_MEMORY, "joins or groups need more memory"),
-        DataFusionError::ArrowError(..) | DataFusionError::Execution(_) => withheld(SqlState::NUMERIC_VALUE_OUT_OF_RANGE),
+        DataFusionError::ResourcesExhausted(_) => {
+            SqlError::new(SqlState::OUT_OF_MEMORY, "joins or groups need more memory")
+        }
+        DataFusionError::ArrowError(..) | DataFusionError::Execution(_) => {
+            withheld(SqlState::NUMERIC_VALUE_OUT_OF_RANGE)
+        }
         DataFusionError::External(error) => error.downcast_ref::<SqlError>().cloned().unwrap_or_else(internal),
         DataFusionError::IoError(error) => SqlError::new(SqlState::IO_ERROR, error.to_string()),
         _ => {

@@ -22,8 +22,8 @@ use crate::stored::unshared;
 use crate::translate::Output;
 use crate::values::arrow_type;
 
-/// Memory of one result. Tests reach the limit with small tables.
-const MEMORY_BYTES: usize = if cfg!(test) { 256 << 10 } else { 32 << 20 };
+/// Memory of one result.
+const MEMORY_BYTES: usize = 32 << 20;
 
 /// The room for one result.
 pub(crate) struct ResultLimits<'d> {
@@ -63,7 +63,9 @@ fn value(batch: &RecordBatch, row: usize, (output, to): (Output, DataType)) -> R
 
 /// Whether the types alone show that every value of a column can be converted.
 fn always_converts(batch: &RecordBatch, (output, to): (Output, DataType)) -> bool {
-    let (Output::Column(at) | Output::Average { sum: at, .. } | Output::Scaled { sum: at, .. }) = output else { return false };
+    let (Output::Column(at) | Output::Average { sum: at, .. } | Output::Scaled { sum: at, .. }) = output else {
+        return false;
+    };
     match batch.schema_ref().field(at).data_type() {
         ArrowType::Decimal128(..) => to.base == BaseType::Numeric,
         of => arrow_type(to).as_ref() == Some(of),

@@ -83,29 +83,6 @@ fn check(session: &mut Session, query: &str) -> String {
 }
 
 #[test]
-fn the_queries_of_the_sql_scripts_give_the_same_by_columns() {
-    let (directory, mut by_columns) = (tempfile::tempdir().unwrap(), 0);
-    let tests = Path::new(env!("CARGO_MANIFEST_DIR")).join("../sql/tests");
-    for script in ["golden", "sessions"].into_iter().flat_map(|folder| tests.join(folder).read_dir().unwrap()) {
-        let session = &mut connect(&server_with(&Arc::default(), directory.path(), (MUCH, MUCH), None));
-        for block in std::fs::read_to_string(script.unwrap().path()).unwrap().split("\n\n") {
-            let lines = block.lines().filter(|line| !line.starts_with('#')).take_while(|line| *line != "----");
-            let statement = lines.collect::<Vec<_>>().join("\n");
-            let is_query = ["select", "with"].iter().any(|word| statement.to_lowercase().starts_with(word));
-            let explain = format!("SET alluvium.columnar = force; EXPLAIN {statement}");
-            if is_query && try_run(session, &explain).is_ok_and(|plan| plan.concat().contains("Custom Scan")) {
-                by_columns += usize::from(check(session, &statement).contains("segments"));
-            } else {
-                // The scripts have statements that are meant to fail.
-                let _ = try_run(session, &statement);
-            }
-        }
-    }
-    println!("{by_columns} queries ran by columns");
-    assert!(by_columns > 50, "{by_columns}");
-}
-
-#[test]
 fn columns_and_groups_beyond_memory_go_to_disk() {
     let directory = tempfile::tempdir().unwrap();
     let server = server_with(&Arc::default(), directory.path(), (20_000, 8 << 20), None);

@@ -123,7 +123,10 @@ async fn copies_of_an_earlier_revision_are_replaced_and_never_loaded() {
     let (objects, all) = (store(), copy(vec![segment(0)]));
     let earlier = copies(&objects, 1 << 20);
     earlier.save(tree(1), (&all, LSN, &leaves()), None).await.expect("stored");
-    earlier.change(|manifest| manifest.tables.values_mut().for_each(|entry| entry.revision = 0)).await.expect("changed");
+    earlier
+        .change(|manifest| manifest.tables.values_mut().for_each(|entry| entry.revision = 0))
+        .await
+        .expect("changed");
     let later = copies(&objects, 1 << 20);
     later.refresh().await.expect("a manifest");
     assert!(!later.has(tree(1), &[0]) && later.load(tree(1), layout).await.expect("no error").is_none());

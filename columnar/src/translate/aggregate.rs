@@ -124,7 +124,9 @@ impl Translator<'_> {
         // DataFusion computes the argument for the rows that FILTER drops, too.
         let guarded = |value: Physical| -> Result<Physical> {
             match filter.clone().filter(|_| !value.children().is_empty()) {
-                Some(filter) => Ok(Arc::new(CaseExpr::try_new(None, vec![(filter, value)], None).map_err(untranslated)?)),
+                Some(filter) => {
+                    Ok(Arc::new(CaseExpr::try_new(None, vec![(filter, value)], None).map_err(untranslated)?))
+                }
                 None => Ok(value),
             }
         };

@@ -49,7 +49,9 @@ impl Planner<'_> {
         let rows = self.table_rows(&scan.table);
         let total = (rows * self.selectivity_of_all(predicates)).max(1.0);
         let mut paths = self.index_paths(searching);
-        paths.iter_mut().for_each(|path| path.covered = self.scans.index_only && covers(scan, path, predicates, demand));
+        paths
+            .iter_mut()
+            .for_each(|path| path.covered = self.scans.index_only && covers(scan, path, predicates, demand));
         // A unique key given in full needs no comparison with anything else.
         if let Some(path) = paths.iter().find(|path| path.unique_key()) {
             return self.index_scan(scan, path.clone(), predicates, demand, false, total.min(1.0), rows);
@@ -98,7 +100,10 @@ impl Planner<'_> {
         {
             (least, best) = (search.cost + sort, Access::Inverted(search));
         }
-        if split && self.scans.bitmap && let Some(searches) = self.searches(searching, demand, least - sort)? {
+        if split
+            && self.scans.bitmap
+            && let Some(searches) = self.searches(searching, demand, least - sort)?
+        {
             best = Access::Searches(searches);
         }
         match best {

@@ -184,7 +184,10 @@ impl<'c> Planner<'c> {
 /// Whether a plan reads much, or a subquery that runs once does, which its cost leaves out.
 fn reads_much(plan: &Plan) -> bool {
     plan.total_cost >= BULK_COST
-        || has_expr(plan, |expr| matches!(expr, Expr::Subquery(query) if !query.correlated && query.plan.total_cost >= BULK_COST))
+        || has_expr(
+            plan,
+            |expr| matches!(expr, Expr::Subquery(query) if !query.correlated && query.plan.total_cost >= BULK_COST),
+        )
 }
 
 /// Replaces the parts among the inputs of a join by their columnar plans, or by their fallbacks.

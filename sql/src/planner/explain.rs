@@ -103,7 +103,8 @@ pub fn explain(
     execution_us: i64,
 ) -> Vec<String> {
     let plan = &*planned.plan;
-    let unused: Vec<_> = planned.columnar_refusals.iter().map(|reason| format!("left to the row engine: {reason}")).collect();
+    let unused: Vec<_> =
+        planned.columnar_refusals.iter().map(|reason| format!("left to the row engine: {reason}")).collect();
     let tables = RefCell::new(Vec::new());
     collect_tables(plan, &mut tables.borrow_mut());
     let explainer = Explainer {

@@ -191,10 +191,25 @@ const OWN: &[Definition] = &[
     user("default_tablespace", Kind::Enum(&[""]), "", "Accepted for tools that set it; there are no tablespaces."),
     user("default_transaction_isolation", ISOLATION, "read committed", "Isolation level of new transactions."),
     reported(user("default_transaction_read_only", Kind::Bool, "off", "Whether new transactions are read-only.")),
-    user("enable_bitmapscan", Kind::Bool, "on", "Whether plans may use GIN indexes, or one index search for each branch of an OR."),
+    user(
+        "enable_bitmapscan",
+        Kind::Bool,
+        "on",
+        "Whether plans may use GIN indexes, or one index search for each branch of an OR.",
+    ),
     user("enable_indexonlyscan", Kind::Bool, "on", "Whether plans may answer from an index without reading the rows."),
-    user("enable_indexscan", Kind::Bool, "on", "Whether plans may use primary keys and B-tree indexes to find or order rows."),
-    user("enable_seqscan", Kind::Bool, "on", "Whether plans may read a whole table although an index matches its filter."),
+    user(
+        "enable_indexscan",
+        Kind::Bool,
+        "on",
+        "Whether plans may use primary keys and B-tree indexes to find or order rows.",
+    ),
+    user(
+        "enable_seqscan",
+        Kind::Bool,
+        "on",
+        "Whether plans may read a whole table although an index matches its filter.",
+    ),
     user(
         "extra_float_digits",
         Kind::Integer { min: -15, max: 3, unit: Unit::None },

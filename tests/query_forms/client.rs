@@ -1,0 +1,97 @@
+//! A client that keeps what drivers hide: command tags, and the state of the transaction.
+
+use std::net::{SocketAddr, TcpStream};
+use std::time::Duration;
+
+use bytes::Buf;
+
+use crate::harness::raw::{Raw, startup};
+
+/// The answer to a query string.
+#[derive(Clone, Debug, Default)]
+pub struct Answer {
+    /// The number of result columns, if they were described.
+    pub width: Option<usize>,
+    /// As the scripts write them.
+    pub rows: Vec<String>,
+    /// The last command tag.
+    pub tag: String,
+    /// SQLSTATE and message.
+    pub error: Option<(String, String)>,
+}
+
+impl Answer {
+    pub fn state(&self) -> Option<&str> {
+        self.error.as_ref().map(|(state, _)| state.as_str())
+    }
+}
+
+pub struct Client {
+    raw: Raw,
+    /// Of ReadyForQuery: `I` outside of a transaction block, `T` in one, `E` in a failed one.
+    pub status: u8,
+}
+
+impl Client {
+    pub fn connect(address: SocketAddr) -> Client {
+        let stream = TcpStream::connect(address).expect("the server listens");
+        stream.set_nodelay(true).expect("an open socket");
+        stream.set_read_timeout(Some(Duration::from_secs(120))).expect("an open socket");
+        let mut raw = Raw(stream);
+        raw.send(&startup(3 << 16, b"user\0postgres\0database\0postgres\0\0"));
+        raw.read_until(b'Z');
+        Client { raw, status: b'I' }
+    }
+
+    pub fn run(&mut self, text: &str) -> Answer {
+        self.raw.message(b'Q', format!("{text}\0").as_bytes());
+        let mut answer = Answer::default();
+        loop {
+            let (kind, body) = self.raw.read().unwrap_or_else(|| panic!("the connection ended at {text}"));
+            match kind {
+                b'T' => answer.width = Some(body.as_slice().get_u16().into()),
+                b'D' => answer.rows.push(row(&body)),
+                b'C' => answer.tag = String::from_utf8_lossy(&body[..body.len() - 1]).into_owned(),
+                b'E' => {
+                    let fields = String::from_utf8_lossy(&body);
+                    let field =
+                        |code: char| fields.split('\0').find_map(|field| field.strip_prefix(code)).map(str::to_owned);
+                    answer.error = field('C').zip(field('M'));
+                    answer.rows.clear();
+                }
+                b'Z' => {
+                    self.status = body[0];
+                    return answer;
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// The rows of statements that must succeed.
+    pub fn rows(&mut self, text: &str) -> Vec<String> {
+        let answer = self.run(text);
+        assert_eq!(answer.error, None, "{text}");
+        answer.rows
+    }
+
+    /// Runs statements and rolls them back, so that the script's transaction goes on unchanged.
+    pub fn try_out(&mut self, text: &str) -> Answer {
+        let (begin, end) = match self.status {
+            b'I' => ("BEGIN", "ROLLBACK"),
+            _ => ("SAVEPOINT query_form", "ROLLBACK TO query_form; RELEASE query_form"),
+        };
+        self.rows(begin);
+        let answer = self.run(text);
+        self.rows(end);
+        answer
+    }
+}
+
+fn row(mut body: &[u8]) -> String {
+    let values = (0..body.get_u16()).map(|_| match usize::try_from(body.get_i32()) {
+        Ok(length) => String::from_utf8_lossy(&body.copy_to_bytes(length)).into_owned(),
+        Err(_) => "NULL".to_owned(),
+    });
+    values.collect::<Vec<_>>().join("|")
+}
