@@ -1,116 +1,121 @@
-//! Differential test: the same statements on Alluvium and on PostgreSQL 15, as real clients send them.
+//! Differential test: the same generated statements on Alluvium and on PostgreSQL 15.
 //!
-//! A run is a list of steps made from a seed: statements that come again with other literals and types, by the simple and
-//! the extended protocol, on several connections with their own roles and settings, with DDL, ANALYZE, savepoints,
-//! errors and rollbacks in between. After each step both servers must have given the same rows, column types, row counts and
-//! SQLSTATEs. The first difference ends the run; its steps are then left out one by one, and what is still needed to
-//! see it is printed as a script.
+//! A generator makes a run, a list of steps, from a seed. After each step both servers must have given the same rows, columns, row
+//! counts and SQLSTATEs. A run with a difference is reduced and printed as a script.
 //!
-//! `ALLUVIUM_DIFFERENTIAL_SEED=7` repeats one run, `ALLUVIUM_DIFFERENTIAL_SECONDS=600` searches for longer.
+//! The generators and the environment variables for long searches are described in `docs/generated-tests.md`.
 
 mod client;
-mod generate;
+mod compare;
+mod grammar;
 mod literals;
+mod sessions;
+mod step;
 
-use std::fmt::Write;
-use std::net::SocketAddr;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use crate::harness::Program;
 use crate::harness::postgres::Postgres;
-use crate::harness::tools::setting;
-use client::Connections;
-use generate::{Step, steps};
+use crate::harness::seeds::Seeds;
+use crate::harness::tools::{repository, setting};
+use compare::{Difference, Servers, Totals};
+use grammar::Grammar;
+use step::Step;
 
-/// Steps of one run.
-const STEPS: u64 = 400;
-/// Runs again with fewer steps, at most, to find those that matter.
-const REDUCTIONS: usize = 150;
+/// All but the first are `.grammar` files.
+const GENERATORS: &str = "sessions,towers,values,concurrent";
+/// Runs of each generator in the gate.
+const GATE_SEEDS: u64 = 4;
 
-/// Where two servers first differ.
-struct Difference {
-    step: usize,
-    alluvium: String,
-    postgres: String,
+struct Generator {
+    name: String,
+    steps: Box<dyn Fn(u64) -> Vec<Step>>,
+    totals: Totals,
 }
 
-/// Whether two outcomes are the same. Two orders are left to each server: which of a missing right and another error it
-/// finds first, and whether a constant that does not fit its column is an error before a row is reached.
-fn is_same(alluvium: &str, postgres: &str) -> bool {
-    let both_fail = alluvium.starts_with("error ") && postgres.starts_with("error ");
-    let reaches_no_row = alluvium.ends_with(" 0: ") || alluvium.ends_with(" Some(0): ");
-    alluvium == postgres
-        || both_fail && (alluvium.ends_with("42501") || postgres.ends_with("42501"))
-        || reaches_no_row && postgres.starts_with("error 22")
-}
-
-/// Runs the steps on both servers up to the first difference.
-async fn first_difference(alluvium: SocketAddr, postgres: SocketAddr, steps: &[Step]) -> Option<Difference> {
-    let (mut ours, mut theirs) = (Connections::open(alluvium).await, Connections::open(postgres).await);
-    for (position, step) in steps.iter().enumerate() {
-        let (found, expected) = tokio::join!(ours.run(step), theirs.run(step));
-        if !is_same(&found, &expected) {
-            return Some(Difference { step: position, alluvium: found, postgres: expected });
-        }
+impl Generator {
+    fn named(name: &str) -> Generator {
+        let steps: Box<dyn Fn(u64) -> Vec<Step>> = if name == "sessions" {
+            Box::new(sessions::steps)
+        } else {
+            let path = repository().join("tests/differential").join(name).with_extension("grammar");
+            let text = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+            let grammar = Grammar::parse(&text);
+            Box::new(move |seed| grammar.steps(seed))
+        };
+        Generator { name: name.to_owned(), steps, totals: Totals::default() }
     }
-    None
-}
 
-/// Leaves out what the difference does not need: halves, quarters and so on, then single steps.
-async fn reduced(
-    alluvium: SocketAddr,
-    postgres: SocketAddr,
-    mut steps: Vec<Step>,
-    mut difference: Difference,
-) -> (Vec<Step>, Difference) {
-    steps.truncate(difference.step + 1);
-    let (mut size, mut tries) = (steps.len() / 2, 0);
-    while size > 0 {
-        let mut start = 0;
-        while start < steps.len() && tries < REDUCTIONS {
-            tries += 1;
-            let mut fewer = steps.clone();
-            fewer.drain(start..(start + size).min(steps.len()));
-            match first_difference(alluvium, postgres, &fewer).await {
-                Some(smaller) => {
-                    fewer.truncate(smaller.step + 1);
-                    (steps, difference) = (fewer, smaller);
-                }
-                None => start += size,
-            }
+    /// Two servers also agree on statements that all fail, find nothing or never meet.
+    fn assert_exercised(&self) {
+        let Generator { name, totals, .. } = self;
+        assert!(totals.with_rows * 6 > totals.steps, "{name}: too few steps have rows: {totals}");
+        assert!(totals.tolerated * 50 < totals.steps, "{name}: too many differences are tolerated: {totals}");
+        if name != "sessions" {
+            assert!(!totals.errors.contains_key("42601"), "{name}: the grammar makes syntax errors: {totals}");
+            assert!(totals.columnar_parts > 10 || !cfg!(feature = "columnar"), "{name}: too few columnar parts: {totals}");
         }
-        size /= 2;
+        assert!(name != "concurrent" || totals.waits > 10, "{name}: too few statements wait: {totals}");
     }
-    (steps, difference)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn statements_have_the_same_outcome_as_on_postgresql() {
     let Some(postgres) = Postgres::start() else {
         panic!("this test compares with PostgreSQL 15: run tests/setup, which installs it");
     };
     let temporary = tempfile::tempdir().expect("a temporary directory");
     let program = Program::start(&temporary.path().join("data"));
-    let limit = Duration::from_secs(setting("ALLUVIUM_DIFFERENTIAL_SECONDS", 40));
-    let only: u64 = setting("ALLUVIUM_DIFFERENTIAL_SEED", 0);
-    let begun = Instant::now();
-    let mut seed = if only > 0 { only } else { 1 };
-    loop {
-        let steps = steps(seed, STEPS);
-        if let Some(difference) = first_difference(program.address, postgres.address, &steps).await {
-            let (steps, difference) = reduced(program.address, postgres.address, steps, difference).await;
-            let mut script = String::new();
-            steps.iter().for_each(|step| writeln!(script, "{step}").expect("writing to a String cannot fail"));
-            panic!(
-                "seed {seed}: the last of these steps has another outcome\n{script}\nAlluvium:   {}\nPostgreSQL: {}",
-                difference.alluvium, difference.postgres
-            );
+    let servers = Servers { alluvium: program.address, postgres: postgres.address };
+    let names = setting("ALLUVIUM_DIFFERENTIAL_GENERATORS", GENERATORS.to_owned());
+    let mut generators: Vec<_> = names.split(',').map(Generator::named).collect();
+    let seeds = Seeds::from_environment("ALLUVIUM_DIFFERENTIAL", GATE_SEEDS);
+    let (begun, mut last, mut failed) = (Instant::now(), seeds.first, Vec::new());
+    'search: for seed in seeds.iter() {
+        last = seed;
+        for generator in &mut generators {
+            let run = format!("ALLUVIUM_DIFFERENTIAL_GENERATORS={} ALLUVIUM_DIFFERENTIAL_SEED={seed}", generator.name);
+            let (steps, parts_before) = ((generator.steps)(seed), columnar_parts(&program));
+            let differences = servers.differences(&steps, &mut generator.totals).await;
+            if !differences.is_empty() {
+                report(&servers, &run, &steps, &differences).await;
+                failed.push(run.clone());
+            }
+            generator.totals.columnar_parts += columnar_parts(&program).saturating_sub(parts_before);
+            assert_eq!(program.check(), "", "{run}: the stored data is sound");
+            if failed.len() >= setting("ALLUVIUM_DIFFERENTIAL_FAILURES", 1_usize) {
+                break 'search;
+            }
         }
-        if only > 0 || begun.elapsed() > limit {
-            break;
-        }
-        seed += 1;
     }
-    println!("{} runs of {STEPS} steps, up to seed {seed}, in {:?}", if only > 0 { 1 } else { seed }, begun.elapsed());
-    assert_eq!(program.check(), "", "the stored data is sound");
+    println!("seeds {} to {last} in {:.0?}, {} runs with differences", seeds.first, begun.elapsed(), failed.len());
+    for generator in &generators {
+        println!("{}: {}", generator.name, generator.totals);
+    }
+    assert!(failed.is_empty(), "the servers differ; repeat with\n{}", failed.join("\n"));
+    if seeds.is_gate {
+        generators.iter().for_each(Generator::assert_exercised);
+    }
+}
+
+/// Prints the differences of a run, and a script that reproduces the first.
+async fn report(servers: &Servers, run: &str, steps: &[Step], differences: &[Difference]) {
+    for difference in differences {
+        println!("-- Difference at step {} of {run}\n{}\n{difference}", difference.step, steps[difference.step]);
+    }
+    let script = servers.reduced(steps, &differences[0], setting("ALLUVIUM_DIFFERENTIAL_REDUCTIONS", 100)).await;
+    println!("-- Script for the first difference of {run}\n{}", client::reset());
+    for step in script {
+        println!("{step}");
+    }
+    println!("-- End of script\n");
+}
+
+/// Parts of queries that the columnar engine has run to their end.
+fn columnar_parts(program: &Program) -> u64 {
+    let metrics = program.admin_get("/metrics");
+    let counter = |name: &str| -> u64 {
+        metrics.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).unwrap_or(0)
+    };
+    counter("alluvium_columnar_parts_total").saturating_sub(counter("alluvium_columnar_failed_parts_total"))
 }

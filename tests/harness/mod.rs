@@ -12,6 +12,7 @@ pub mod proxy;
 pub mod random;
 pub mod raw;
 pub mod s3;
+pub mod seeds;
 pub mod small_disk;
 pub mod tier;
 pub mod tools;

@@ -1,47 +1,15 @@
-//! Makes the steps of a run from a seed.
-
-use std::fmt;
+//! Generator of client sessions: statements that recur with other literals and types, by the simple and the extended protocol, on
+//! several connections with their own roles and settings, with DDL, ANALYZE, savepoints, errors and rollbacks in between.
 
 use super::literals::{Kind, pick};
+use super::step::{CONNECTIONS, Step, Way};
 use crate::harness::random::Random;
 
-/// Role of each connection.
-pub const CONNECTIONS: &[&str] = &["postgres", "postgres", "alice"];
+/// Steps of one run.
+const STEPS: usize = 400;
 
 /// Shapes that come again at the same time: fewer are repeated more.
 const SHAPES: usize = 12;
-
-/// Protocol of a step.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Way {
-    /// One Query message.
-    Simple,
-    /// Parse once for each text, then Bind and Execute, with binary results.
-    Extended,
-}
-
-/// One message of a client and what it waits for.
-#[derive(Clone, Debug)]
-pub struct Step {
-    /// Position in [`CONNECTIONS`].
-    pub connection: usize,
-    pub way: Way,
-    pub text: String,
-    /// Types that the client gives for parameters; 0 leaves one to the server.
-    pub types: Vec<u32>,
-    /// Their values as text.
-    pub parameters: Vec<Option<String>>,
-}
-
-impl fmt::Display for Step {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "/* {} {} */ {};", self.connection, CONNECTIONS[self.connection], self.text)?;
-        match self.way {
-            Way::Simple => Ok(()),
-            Way::Extended => write!(out, " -- types {:?} parameters {:?}", self.types, self.parameters),
-        }
-    }
-}
 
 /// A piece of a statement.
 #[derive(Clone)]
@@ -67,7 +35,7 @@ struct Generator {
 }
 
 /// The steps of a run.
-pub fn steps(seed: u64, count: u64) -> Vec<Step> {
+pub fn steps(seed: u64) -> Vec<Step> {
     let mut generator = Generator {
         random: Random(seed),
         tables: Vec::new(),
@@ -85,7 +53,7 @@ pub fn steps(seed: u64, count: u64) -> Vec<Step> {
         generator.tables.push(Table { name, columns });
     }
     generator.simple(0, "GRANT SELECT, INSERT ON s0.t TO alice");
-    while generator.steps.len() < count as usize {
+    while generator.steps.len() < STEPS {
         generator.step();
     }
     generator.steps
@@ -102,8 +70,7 @@ impl Generator {
     }
 
     fn simple(&mut self, connection: usize, text: &str) {
-        let (types, parameters) = (Vec::new(), Vec::new());
-        self.steps.push(Step { connection, way: Way::Simple, text: text.to_owned(), types, parameters });
+        self.steps.push(Step::simple(connection, text));
     }
 
     fn new_column(&mut self) -> (String, Kind) {
@@ -166,7 +133,7 @@ impl Generator {
             text.push_str(" /* typed */");
         }
         let way = if extended { Way::Extended } else { Way::Simple };
-        self.steps.push(Step { connection, way, text, types, parameters });
+        self.steps.push(Step { way, types, parameters, has_unchecked_constants: true, ..Step::simple(connection, &text) });
     }
 
     fn shape(&mut self) -> Vec<Piece> {
