@@ -53,7 +53,10 @@ impl Generator {
         assert!(totals.tolerated * 50 < totals.steps, "{name}: too many differences are tolerated: {totals}");
         if name != "sessions" {
             assert!(!totals.errors.contains_key("42601"), "{name}: the grammar makes syntax errors: {totals}");
-            assert!(totals.columnar_parts > 10 || !cfg!(feature = "columnar"), "{name}: too few columnar parts: {totals}");
+            assert!(
+                totals.columnar_parts > 10 || !cfg!(feature = "columnar"),
+                "{name}: too few columnar parts: {totals}"
+            );
         }
         assert!(name != "concurrent" || totals.waits > 10, "{name}: too few statements wait: {totals}");
     }

@@ -26,6 +26,7 @@ mod faults_disk;
 mod faults_kill;
 mod faults_namespaces;
 mod faults_network;
+mod fuzz;
 mod isolation;
 mod large_load;
 mod log_archive;

@@ -151,7 +151,9 @@ impl Connection {
     async fn run(&self, step: &Step) -> Outcome {
         let outcome = if step.way == Way::Extended { self.extended(step).await } else { self.simple(step).await };
         let mut outcome = outcome.unwrap_or_else(|error| match error.as_db_error() {
-            Some(error) => Outcome::Failed { state: error.code().code().to_owned(), message: error.message().to_owned() },
+            Some(error) => {
+                Outcome::Failed { state: error.code().code().to_owned(), message: error.message().to_owned() }
+            }
             None => Outcome::Lost(error.to_string()),
         });
         if let Outcome::Done { rows, .. } = &mut outcome

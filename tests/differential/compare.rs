@@ -52,7 +52,8 @@ impl Servers {
                 tokio::join!(ours.run(&fail), theirs.run(&fail));
             }
             if verdict == Verdict::Different {
-                let is_stuck = [&alluvium, &postgres].iter().any(|it| matches!(it, Outcome::Blocked | Outcome::Lost(_)));
+                let is_stuck =
+                    [&alluvium, &postgres].iter().any(|it| matches!(it, Outcome::Blocked | Outcome::Lost(_)));
                 differences.push(Difference { step: position, alluvium, postgres });
                 if is_stuck || !step.is_probe {
                     break;

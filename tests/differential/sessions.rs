@@ -133,7 +133,13 @@ impl Generator {
             text.push_str(" /* typed */");
         }
         let way = if extended { Way::Extended } else { Way::Simple };
-        self.steps.push(Step { way, types, parameters, has_unchecked_constants: true, ..Step::simple(connection, &text) });
+        self.steps.push(Step {
+            way,
+            types,
+            parameters,
+            has_unchecked_constants: true,
+            ..Step::simple(connection, &text)
+        });
     }
 
     fn shape(&mut self) -> Vec<Piece> {

@@ -1,0 +1,59 @@
+//! Fuzz targets: functions that take any bytes, and panic if the code under test panics, answers XX000 or breaks a round trip.
+//! Each returns whether the input was valid, so that a driver can tell that it gets past the first check.
+//!
+//! The gate (`tests/fuzz.rs`) and the cargo-fuzz package (`fuzz/`) both compile this module.
+
+mod copy;
+mod values;
+mod wire;
+
+use std::path::Path;
+use std::sync::Arc;
+
+use sql::error::Result;
+use sql::session::Server;
+use sql::testing::MemoryStore;
+
+pub use copy::copy;
+pub use values::{binary_form, binary_input, text_input};
+pub use wire::wire;
+
+/// Ends the header of an input, which selects a type or options. Also separates the messages of [`wire()`].
+pub const SEPARATOR: u8 = b'~';
+
+/// A query string: parsed and printed, and reduced to its key in the plan cache.
+pub fn parser(input: &[u8]) -> bool {
+    let Some(text) = client_text(input) else { return false };
+    std::hint::black_box(sql::parser::shape(text));
+    let Some(statements) = accepted(sql::parser::parse(text)) else { return false };
+    for statement in statements {
+        assert!(text.contains(&statement.text), "not a part of the query string: {}", statement.text);
+        std::hint::black_box(statement.ast.to_string());
+    }
+    true
+}
+
+/// The bytes as text, if the front end would let them through.
+fn client_text(bytes: &[u8]) -> Option<&str> {
+    std::str::from_utf8(bytes).ok().filter(|text| !text.contains('\0'))
+}
+
+fn header_and_body(input: &[u8]) -> Option<(&str, &[u8])> {
+    let end = input.iter().position(|byte| *byte == SEPARATOR)?;
+    Some((client_text(&input[..end])?, &input[end + 1..]))
+}
+
+/// The value, or `None` after an error that blames the input.
+#[track_caller]
+fn accepted<T>(result: Result<T>) -> Option<T> {
+    if let Err(error) = &result {
+        assert!(!error.state().0.starts_with("XX"), "internal error: {error}");
+    }
+    result.ok()
+}
+
+/// An empty database in memory.
+fn server(temporary: &Path) -> Arc<Server> {
+    let server = Server::open(Arc::new(MemoryStore::default()), temporary.to_owned(), Arc::new(|| 0));
+    Arc::new(server.expect("an empty store opens"))
+}
