@@ -22,6 +22,7 @@ use tokio::time::{Instant, MissedTickBehavior, timeout};
 
 use crate::blocking::block_on;
 use crate::engine::Engine;
+use crate::load_window::LoadWindow;
 use crate::shipper::Shipper;
 
 /// How long a statement waits for the log before it fails.
@@ -51,12 +52,14 @@ pub(crate) struct Contact {
     /// When the question was asked whose answer was the last, in microseconds after `began`.
     confirmed_us: AtomicU64,
     heard: Notify,
+    /// Keeps loads from delaying the confirmations.
+    pub(crate) load_window: LoadWindow,
 }
 
 impl Contact {
     /// Of a compute that has just been granted its epoch.
     pub(crate) fn new(limit: Option<Duration>) -> Self {
-        Self { limit, began: Instant::now(), confirmed_us: AtomicU64::new(0), heard: Notify::new() }
+        Self { limit, began: Instant::now(), confirmed_us: AtomicU64::new(0), heard: Notify::new(), load_window: LoadWindow::new(limit.is_some()) }
     }
 
     fn confirmed(&self) -> Instant {
@@ -134,6 +137,7 @@ impl Asking {
             let mut rounds = tokio::time::interval(limit / QUESTIONS);
             rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
             let (mut open, mut pauses) = (FuturesUnordered::new(), Pauses::default());
+            let mut written = positions.durable();
             loop {
                 let answered: Option<(Instant, Lsn, Option<BranchStatus>)> = tokio::select! {
                     biased;
@@ -156,6 +160,8 @@ impl Asking {
                     return shipper.fail(gone_back(&status, epoch, durable_lsn));
                 }
                 contact.confirm(asked);
+                let before = std::mem::replace(&mut written, positions.durable());
+                contact.load_window.adjust(asked.elapsed(), limit / QUESTIONS, written.since(before));
                 pauses.observe(&contact, limit);
             }
         })))

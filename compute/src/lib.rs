@@ -25,6 +25,7 @@ mod contact;
 mod earlier_changes;
 mod engine;
 mod group_commit;
+mod load_window;
 mod lock;
 mod log_check;
 mod metrics;

@@ -23,8 +23,6 @@ const FIRST_RUN_PAGES: u64 = 16;
 const LAST_RUN_PAGES: u64 = 1024;
 /// Pages written in one batch, half a megabyte: short enough not to hold up other commits.
 const BATCH_PAGES: usize = 64;
-/// Loaded log that may be on its way before the loader waits.
-const UNDURABLE_LIMIT_BYTES: u64 = 16 << 20;
 
 /// See the module.
 pub(super) struct PageSink {
@@ -130,7 +128,7 @@ impl PageSink {
         let lsn = self.engine.sequencer.write_loaded(&self.records)?;
         self.records.clear();
         // What is not durable cannot be evicted: the load must not fill the memory with it.
-        let limit = UNDURABLE_LIMIT_BYTES.min(self.engine.config.memory_bytes as u64 / 8);
+        let limit = self.engine.contact.load_window.bytes().min(self.engine.config.memory_bytes as u64 / 8);
         if lsn.since(self.engine.positions.durable().min(lsn)) > limit {
             self.engine.block_durable(Lsn(lsn.0 - limit / 2))?;
         }
