@@ -59,7 +59,13 @@ pub(crate) struct Contact {
 impl Contact {
     /// Of a compute that has just been granted its epoch.
     pub(crate) fn new(limit: Option<Duration>) -> Self {
-        Self { limit, began: Instant::now(), confirmed_us: AtomicU64::new(0), heard: Notify::new(), load_window: LoadWindow::new(limit.is_some()) }
+        Self {
+            limit,
+            began: Instant::now(),
+            confirmed_us: AtomicU64::new(0),
+            heard: Notify::new(),
+            load_window: LoadWindow::new(limit.is_some()),
+        }
     }
 
     fn confirmed(&self) -> Instant {

@@ -45,7 +45,9 @@ mod tests {
         let (window, target) = (LoadWindow::new(true), Duration::from_millis(125));
         window.adjust(Duration::ZERO, target, 0);
         assert_eq!(window.bytes(), FIRST_BYTES, "an idle log shows nothing of its speed");
-        for (mib_per_second, expected) in [(500, MOST_BYTES..=MOST_BYTES), (32, 2 << 20..=5 << 20), (1, LEAST_BYTES..=LEAST_BYTES)] {
+        for (mib_per_second, expected) in
+            [(500, MOST_BYTES..=MOST_BYTES), (32, 2 << 20..=5 << 20), (1, LEAST_BYTES..=LEAST_BYTES)]
+        {
             let rate: u64 = mib_per_second << 20;
             for _ in 0..20 {
                 window.adjust(Duration::from_millis(window.bytes() * 1000 / rate), target, rate / 8);

@@ -22,6 +22,8 @@ const SLOW_SYNC_US: u64 = 10_000;
 /// over costs more than it saves.
 const QUICK_SYNC_US: u64 = 1_000;
 const SYNCS_IN_A_ROW: u32 = 16;
+/// A write of this size is synced beside the node however quick the last ones were: heartbeats must not wait for a load.
+const LARGE_WRITE_BYTES: u64 = 256 << 10;
 /// The end mark gets a sync of its own when nothing was written for so many ticks.
 const END_MARK_TICKS: u32 = 20;
 /// A leader does not run ahead of its own disk by more than this.
@@ -98,7 +100,7 @@ impl Node {
     ) -> Result<(), StoreError> {
         let syncs = &self.syncs;
         // At a change of segments two files are synced, of which one is new: slower than usual on any disk.
-        let is_slow = syncs.is_slow || self.log.is_changing();
+        let is_slow = syncs.is_slow || self.log.is_changing() || self.unwritten_bytes >= LARGE_WRITE_BYTES;
         let elsewhere = syncs.is_under_way || is_slow && syncs.syncer.is_some();
         if elsewhere {
             self.log.flush()?;
