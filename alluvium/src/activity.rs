@@ -8,6 +8,8 @@ use sql::session::Server;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+use crate::shell::MAIN_BRANCH;
+
 /// Statements, and tables, that are told.
 const SHOWN: usize = 5;
 /// Of their texts.
@@ -44,10 +46,10 @@ pub fn of(server: &Arc<Server>) -> ActivityStatus {
     }
 }
 
-/// Of the clients of a cluster's primary, which is asked at its admin port. `None` if there is none, or it does not answer.
+/// Of the clients of the main branch's primary, which is asked at its admin port. `None` if there is none, or it does not answer.
 pub async fn of_primary(computes: &Computes) -> Option<ActivityStatus> {
     let (instances, _) = computes.instances().await.ok()?;
-    let mut nodes = instances.iter().flat_map(|instance| &instance.nodes);
+    let mut nodes = instances.iter().filter(|instance| instance.branch == MAIN_BRANCH).flat_map(|instance| &instance.nodes);
     let primary = nodes.find(|node| node.is_present && node.node.state == NodeState::Primary)?;
     let mut stream = TcpStream::connect(&primary.node.admin_address).await.ok()?;
     stream.write_all(b"GET /v1/status HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").await.ok()?;

@@ -8,13 +8,16 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use cluster::Computes;
-use compute::wire::Authentication;
+use cluster::agent::PRIMARY;
+use compute::wire::{Authentication, WireConfig};
 use compute::{Compute, ComputeConfig};
 use control::admin::Access;
+use control::status::Assignment;
 use logstore::archive::give_up;
 use logstore::secret::Secret;
 use logstore::{LogStore, LogStoreConfig};
 use pageserver::cluster::directory::Directory;
+use pageserver::cluster::agent::MAIN_NAME;
 use pageserver::{PageServer, PageServerConfig};
 use sql::store::Store;
 use storage::object::ObjectStore;
@@ -165,7 +168,8 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
         secret: secret.clone(),
         own_address: String::new(),
     };
-    let front = Front::start(&arguments.front, listener, store, temporary, hash_memory, authentication, columns)?;
+    let wire = WireConfig { authentication, branch: MAIN_NAME.to_owned(), ..WireConfig::default() };
+    let front = Front::start(&arguments.front, listener, store, temporary, hash_memory, wire, columns)?;
     step("compute open for writes");
     let pool = ReadPool {
         front: Arc::new(arguments.front),
@@ -183,6 +187,7 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
     let own = pages.clone();
     let tiers = Tiers {
         served: watch::Sender::new(Served {
+            assignment: Assignment { branch: MAIN_NAME.to_owned(), instance: PRIMARY.to_owned() },
             compute: Some(compute.clone()),
             server: Some(front.server().clone()),
             ..Served::new(shell::MAIN_BRANCH, log.client())

@@ -129,14 +129,14 @@ pub struct Front {
 
 impl Front {
     /// Opens the catalog and serves. Sorts spill into `temporary`, which is emptied; the hash tables of all statements
-    /// together may take `hash_memory_bytes`.
+    /// together may take `hash_memory_bytes`. `wire` supplies the settings that `arguments` lack.
     pub fn start(
         arguments: &FrontArguments,
         listener: TcpListener,
         store: Arc<dyn Store>,
         temporary: PathBuf,
         hash_memory_bytes: u64,
-        authentication: Authentication,
+        wire: WireConfig,
         columns: Columns,
     ) -> Result<Front, String> {
         let server = tokio::task::block_in_place(|| Server::open(store, temporary, Arc::new(shell::clock)))
@@ -168,18 +168,17 @@ impl Front {
                 Err(error) => return Err(format!("cannot set the first password: {error}")),
             }
         }
-        let asks = authentication == Authentication::ScramSha256 && !server.store.is_standby();
+        let asks = wire.authentication == Authentication::ScramSha256 && !server.store.is_standby();
         if asks && server.verifier("postgres").is_ok_and(|verifier| verifier.is_none()) {
             tracing::warn!("the role postgres has no password and cannot log in: start with --initial-password-file");
         }
         let (stop, stopped) = watch::channel(None);
         let wire = WireConfig {
             max_connections: arguments.max_connections,
-            authentication,
             tls: arguments.tls.load()?,
             requires_tls: arguments.require_tls,
             proxy_protocol: arguments.proxy_protocol,
-            ..WireConfig::default()
+            ..wire
         };
         let serving = tokio::spawn(compute::wire::serve(listener, server.clone(), wire, stopped));
         Ok(Front { server, stop, serving })

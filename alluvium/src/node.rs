@@ -16,8 +16,9 @@ use std::time::Duration;
 
 use cluster::agent::{Agent, Role};
 use cluster::{Computes, InstanceType, Node, NodeState, OrderKind};
-use compute::wire::Authentication;
+use compute::wire::{Authentication, WireConfig};
 use compute::{Compute, ComputeConfig, StartError};
+use control::status::Assignment;
 use logstore::client::{LogClient, MetadataClient};
 use logstore::secret::Secret;
 use pageserver::client::PageClient;
@@ -104,10 +105,15 @@ impl Duty {
         receiver
     }
 
+    /// Whether both are the same role in the same instance and branch.
+    fn has_role_of(&self, other: &Duty) -> bool {
+        (self.kind, &self.branch, &self.instance) == (other.kind, &other.branch, &other.instance)
+    }
+
     /// Whether whoever does `known` need not do anything else for this.
     fn changes_nothing(&self, known: &Duty) -> bool {
         let operation = |duty: &Duty| duty.order.as_ref().map(|order| order.operation.clone());
-        (self.kind, &self.branch) == (known.kind, &known.branch)
+        self.has_role_of(known)
             && (known.is_suspended || !self.is_suspended)
             && (self.order.is_none() || operation(self) == operation(known))
     }
@@ -189,6 +195,7 @@ impl Station {
         mut duties: watch::Receiver<Option<Duty>>,
         mut stop: watch::Receiver<Option<&'static str>>,
     ) -> Result<(), String> {
+        let mut previous: Option<Duty> = None;
         loop {
             let duty = duties.borrow_and_update().clone();
             let Some(duty) = duty else {
@@ -202,6 +209,10 @@ impl Station {
                 }
                 continue;
             };
+            if previous.replace(duty.clone()).is_some_and(|previous| !previous.has_role_of(&duty)) {
+                // Connections in the listener's queue were meant for the previous instance.
+                drop(self.place.listener.lock().take());
+            }
             if duty.is_suspended {
                 match self.wait_for_client(&duty, &mut duties, &mut stop).await? {
                     Waited::Client => {}
@@ -281,7 +292,8 @@ impl Station {
 
     fn open(&self, listener: TcpListener, compute: &Arc<Compute>, branch: BranchId) -> Result<Front, String> {
         let (store, temporary) = (compute.clone(), self.temporary.clone());
-        let (memory, authentication) = (self.hash_memory_bytes, self.authentication);
+        let name = self.served.borrow().assignment.branch.clone();
+        let wire = WireConfig { authentication: self.authentication, branch: name, ..WireConfig::default() };
         let columns = Columns {
             branch,
             objects: self.objects.clone(),
@@ -289,7 +301,7 @@ impl Station {
             secret: self.secret.clone(),
             own_address: self.node.borrow().peer_address.clone(),
         };
-        Front::start(&self.front, listener, store, temporary, memory, authentication, columns)
+        Front::start(&self.front, listener, store, temporary, self.hash_memory_bytes, wire, columns)
     }
 
     fn hold_history(&self, compute: &Arc<Compute>, branch: BranchId, log: &Arc<dyn LogClient>) -> JoinSet<()> {
@@ -299,6 +311,13 @@ impl Station {
         leases
     }
 
+    /// Looks up the branch of a duty.
+    async fn resolve(&self, duty: &Duty) -> Result<Served, String> {
+        let (branch, name, log) = find_branch(&duty.branch, self.log.clone(), self.metadata.clone()).await?;
+        let assignment = Assignment { branch: name, instance: duty.instance.clone() };
+        Ok(Served { assignment, ..Served::new(branch, log) })
+    }
+
     async fn serve(
         &self,
         duty: &Duty,
@@ -306,9 +325,10 @@ impl Station {
         stop: &mut watch::Receiver<Option<&'static str>>,
     ) -> Result<Ended, String> {
         self.tell(NodeState::Starting, Some(duty));
-        let (branch, log) = find_branch(&duty.branch, self.log.clone(), self.metadata.clone()).await?;
+        let served = self.resolve(duty).await?;
+        let (branch, log) = (served.branch, served.log.clone());
         let config = ComputeConfig { branch, ..self.config.clone() };
-        self.served.send_replace(Served::new(branch, log.clone()));
+        self.served.send_replace(served);
         let started = tokio::select! {
             started = self.start(duty, (branch, &log), config.clone()) => started,
             _ = stop.wait_for(Option::is_some) => return Ok(Ended::Stopped),
@@ -421,16 +441,22 @@ impl Station {
         duties: &mut watch::Receiver<Option<Duty>>,
         stop: &mut watch::Receiver<Option<&'static str>>,
     ) -> Result<Waited, String> {
+        let served = match self.resolve(duty).await {
+            Ok(served) => served,
+            Err(error) => {
+                tracing::warn!(error, "the branch of a suspended instance cannot be looked up");
+                let stopped = timeout(BEGIN_ANEW_AFTER, stop.wait_for(Option::is_some)).await.is_ok();
+                return Ok(if stopped { Waited::Stop } else { Waited::Duty });
+            }
+        };
         let cannot = |error: std::io::Error| format!("cannot wait for a client: {error}");
         let listener = self.place.listen()?.into_std().map_err(cannot)?;
         // SAFETY: a listener's descriptor stays the same, and is open, for as long as the listener lives, which is owned here.
         let listener = unsafe { AsyncFd::register_with_interest(listener, Interest::READABLE) };
         let listener = listener.map_err(|error| cannot(error.into()))?;
-        let branch = find_branch(&duty.branch, self.log.clone(), self.metadata.clone()).await;
-        let (branch, log) = branch.unwrap_or_else(|_| (self.config.branch, self.log.clone()));
-        self.served.send_replace(Served { is_suspended: true, ..Served::new(branch, log) });
+        self.served.send_replace(Served { is_suspended: true, ..served });
         self.tell(NodeState::Suspended, Some(duty));
-        let goes_on = |next: &Duty| next.is_suspended && (next.kind, &next.branch) == (duty.kind, &duty.branch);
+        let goes_on = |next: &Duty| next.is_suspended && next.has_role_of(duty);
         let waited = tokio::select! {
             biased;
             _ = stop.wait_for(Option::is_some) => Waited::Stop,

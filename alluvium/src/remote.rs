@@ -122,12 +122,12 @@ fn on_this_machine(addresses: &[String]) -> Option<String> {
     local.next().is_none().then(|| first.clone())
 }
 
-/// A branch's number, and the log in its LSNs.
+/// A branch's number and name, and the log in its LSNs.
 pub async fn find_branch(
     name: &str,
     log: Arc<dyn LogClient>,
     metadata: Arc<dyn MetadataClient>,
-) -> Result<(BranchId, Arc<dyn LogClient>), String> {
+) -> Result<(BranchId, String, Arc<dyn LogClient>), String> {
     let snapshot = match Directory::new(metadata).load().await {
         Ok(snapshot) => snapshot,
         Err(error) => return Err(format!("branches cannot be looked up: {error}")),
@@ -135,10 +135,10 @@ pub async fn find_branch(
     match snapshot.branch(name) {
         Some(record) => {
             let log = log_of(&snapshot, record.branch, log).map_err(|error| error.to_string())?;
-            Ok((record.branch, log))
+            Ok((record.branch, record.name.clone(), log))
         }
         // A database without page servers, as yet.
-        None if name == MAIN_NAME && snapshot.branches.is_empty() => Ok((MAIN_BRANCH, log)),
+        None if name == MAIN_NAME && snapshot.branches.is_empty() => Ok((MAIN_BRANCH, MAIN_NAME.to_owned(), log)),
         None => Err(format!("there is no branch {name:?}; `alluvium ctl branch list` shows them")),
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use cluster::Computes;
 use compute::Compute;
-use control::status::{ClusterStatus, ComputeStatus, LimitStatus, LogStatus, PageServerStatus, Role, StatusSource};
+use control::status::{Assignment, ClusterStatus, ComputeStatus, LimitStatus, LogStatus, PageServerStatus, Role, StatusSource};
 use logstore::client::{BranchStatus, LogClient, LogError};
 use pageserver::client::PageClient;
 use sql::session::Server;
@@ -31,6 +31,8 @@ const LAG_WORTH_SAYING_BYTES: u64 = 256 << 20;
 #[derive(Clone)]
 pub struct Served {
     pub branch: BranchId,
+    /// The names by which load balancers select the compute.
+    pub assignment: Assignment,
     /// Its log, in its LSNs.
     pub log: Arc<dyn LogClient>,
     /// The compute that serves it, if there is one in this process.
@@ -46,7 +48,8 @@ pub struct Served {
 impl Served {
     /// A branch without a compute.
     pub fn new(branch: BranchId, log: Arc<dyn LogClient>) -> Served {
-        Served { branch, log, compute: None, server: None, is_draining: false, is_suspended: false }
+        let assignment = Assignment::default();
+        Served { branch, assignment, log, compute: None, server: None, is_draining: false, is_suspended: false }
     }
 }
 
@@ -75,9 +78,9 @@ impl Tiers {
 
 #[async_trait]
 impl StatusSource for Tiers {
-    fn role(&self) -> Role {
-        let Served { compute, is_draining, is_suspended, .. } = self.served.borrow().clone();
-        match compute {
+    fn role(&self) -> (Role, Assignment) {
+        let Served { assignment, compute, is_draining, is_suspended, .. } = self.served.borrow().clone();
+        let role = match compute {
             Some(_) if is_draining => Role::Draining,
             Some(compute) if compute.failure().is_some() => Role::None,
             Some(compute) if compute.is_replica() => Role::Replica,
@@ -86,7 +89,8 @@ impl StatusSource for Tiers {
             }
             None if is_suspended => Role::Suspended,
             None => Role::None,
-        }
+        };
+        (role, assignment)
     }
 
     fn lag_bytes(&self) -> u64 {

@@ -220,6 +220,11 @@ impl Computes {
             let message = format!("there can be {most} read replicas in one process");
             return refuse(RefusalKind::FailedPrecondition, message);
         }
+        let is_pool = |(instance, _): &(Instance, u64)| instance.instance_type == InstanceType::ReadPool;
+        if self.replicas_within.is_some() && !found.instances.contains_key(id) && found.instances.values().any(is_pool) {
+            let message = "`alluvium dev` has one read address, and therefore one read pool";
+            return refuse(RefusalKind::FailedPrecondition, message);
+        }
         let least = u32::from(wanted.instance_type == InstanceType::Primary);
         if !(least..=MAX_NODES).contains(&wanted.node_count) {
             let range = format!("an instance of this type has {least} to {MAX_NODES} nodes, not {}", wanted.node_count);
@@ -238,6 +243,9 @@ impl Computes {
         let Some(branch) = self.branch(&wanted.branch).await? else {
             return refuse(RefusalKind::NotFound, format!("there is no branch {:?}", wanted.branch));
         };
+        if self.replicas_within.is_some() && branch != MAIN_BRANCH {
+            return refuse(RefusalKind::FailedPrecondition, "the read address of `alluvium dev` serves the branch main");
+        }
         if wanted.instance_type != InstanceType::Primary {
             return Ok(branch);
         }

@@ -11,10 +11,13 @@ use metrics_exporter_prometheus::PrometheusHandle;
 
 use crate::admin::{Access, ErrorBody, Scope};
 use crate::balancer;
-use crate::status::{Role, StatusSource};
+use crate::status::{Assignment, Role, StatusSource};
 
 /// The page at `/`: a picture of the tiers, drawn from `/v1/status` once a second. It loads nothing from elsewhere.
 const PAGE: &str = include_str!("page.html");
+
+/// The branch that a role route selects when its query names neither a branch nor an instance.
+const DEFAULT_BRANCH: &str = "main";
 
 #[derive(Clone)]
 struct Shared {
@@ -51,22 +54,51 @@ async fn healthz(State(shared): State<Shared>) -> (StatusCode, String) {
     }
 }
 
-/// For load balancers: 200 if the compute has one of the roles now, and is not more than `?lag=16MB` behind the log, 404 if it
-/// is about to leave, else 503. The paths are those of Patroni.
-async fn role(
-    State(shared): State<Shared>,
-    uri: Uri,
-    headers: HeaderMap,
-    accepted: &'static [Role],
-) -> (StatusCode, String) {
-    let (role, lag_bytes) = (shared.source.role(), shared.source.lag_bytes());
-    let asked = uri.query().and_then(|query| query.split('&').find_map(|part| part.strip_prefix("lag=")));
-    let limit = match asked.map(|text| (text, bytes(text))) {
-        None => u64::MAX,
-        Some((_, Some(limit))) => limit,
-        Some((text, None)) => return (StatusCode::BAD_REQUEST, format!("lag={text}: write bytes, or 16MB\n")),
+/// The query of a role route: the computes that belong behind one address of a load balancer.
+struct Selector<'a> {
+    branch: Option<&'a str>,
+    instance: Option<&'a str>,
+    max_lag_bytes: u64,
+}
+
+impl<'a> Selector<'a> {
+    /// An unknown parameter is an error: ignoring a misspelled one would select the computes of another branch.
+    fn parse(query: &'a str) -> Result<Selector<'a>, String> {
+        let mut selector = Selector { branch: None, instance: None, max_lag_bytes: u64::MAX };
+        for part in query.split('&').filter(|part| !part.is_empty()) {
+            match part.split_once('=').filter(|(_, value)| !value.is_empty()) {
+                Some(("branch", name)) => selector.branch = Some(name),
+                Some(("instance", name)) => selector.instance = Some(name),
+                Some(("lag", size)) => {
+                    selector.max_lag_bytes = bytes(size).ok_or_else(|| format!("{part}: write bytes, or 16MB\n"))?;
+                }
+                _ => return Err(format!("{part}: the parameters are branch=NAME, instance=NAME and lag=SIZE\n")),
+            }
+        }
+        if selector.instance.is_none() {
+            selector.branch.get_or_insert(DEFAULT_BRANCH);
+        }
+        Ok(selector)
+    }
+
+    fn selects(&self, assignment: &Assignment) -> bool {
+        self.branch.is_none_or(|name| name == assignment.branch)
+            && self.instance.is_none_or(|name| name == assignment.instance)
+    }
+}
+
+/// For load balancers: 200 if the query selects the compute and it has one of the roles now, 404 if it is about to leave, else
+/// 503. The paths are those of Patroni.
+async fn role(State(shared): State<Shared>, uri: Uri, headers: HeaderMap, accepted: &'static [Role]) -> (StatusCode, String) {
+    let selector = match Selector::parse(uri.query().unwrap_or_default()) {
+        Ok(selector) => selector,
+        Err(message) => return (StatusCode::BAD_REQUEST, message),
     };
-    let serves = accepted.contains(&role) && lag_bytes <= limit;
+    let ((role, assignment), lag_bytes) = (shared.source.role(), shared.source.lag_bytes());
+    if role != Role::None && !selector.selects(&assignment) {
+        return (StatusCode::SERVICE_UNAVAILABLE, "serving another branch or instance\n".to_owned());
+    }
+    let serves = accepted.contains(&role) && lag_bytes <= selector.max_lag_bytes;
     let code = match role {
         // HAProxy lets sessions go on then, and sends no new ones: `http-check disable-on-404`.
         Role::Draining => StatusCode::NOT_FOUND,

@@ -17,8 +17,8 @@ struct Fixed(ClusterStatus);
 
 #[async_trait]
 impl StatusSource for Fixed {
-    fn role(&self) -> Role {
-        Role::Replica
+    fn role(&self) -> (Role, Assignment) {
+        (Role::Replica, Assignment { branch: "main".to_owned(), instance: "reads".to_owned() })
     }
 
     fn lag_bytes(&self) -> u64 {
@@ -77,6 +77,11 @@ async fn every_route_answers() {
         ("/replica?lag=2MB", &[], StatusCode::OK, "replica"),
         ("/read-only?lag=1048576", &[], StatusCode::SERVICE_UNAVAILABLE, "replica"),
         ("/replica?lag=much", &[], StatusCode::BAD_REQUEST, "lag=much"),
+        ("/replica?branch=main&instance=reads", &[], StatusCode::OK, "replica"),
+        ("/replica?branch=other", &[], StatusCode::SERVICE_UNAVAILABLE, "another branch"),
+        ("/read-only?instance=other", &[], StatusCode::SERVICE_UNAVAILABLE, "another branch or instance"),
+        ("/replica?brunch=other", &[], StatusCode::BAD_REQUEST, "brunch=other"),
+        ("/replica?instance=", &[], StatusCode::BAD_REQUEST, "instance=NAME"),
         ("/nothing", &[], StatusCode::NOT_FOUND, "/v1/status"),
     ];
     for (path, reasons, status, text) in cases {

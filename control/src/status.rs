@@ -149,13 +149,22 @@ pub enum Role {
     None,
 }
 
+/// The branch and the instance that a compute serves.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Assignment {
+    /// Name of the branch; empty before the compute has had a role.
+    pub branch: String,
+    /// Name of the instance; empty for a compute with a fixed role.
+    pub instance: String,
+}
+
 /// Source of the tiers' status. Answers within about a second: a tier that does not answer is left out and named
 /// in the reasons.
 #[async_trait]
 pub trait StatusSource: Send + Sync {
-    /// What the compute of this process is good for now; asks no other tier.
-    fn role(&self) -> Role {
-        Role::None
+    /// The role of this process's compute and the assignment that it applies to, read together. Asks no other tier.
+    fn role(&self) -> (Role, Assignment) {
+        (Role::None, Assignment::default())
     }
 
     /// Bytes of the log that a replica has not applied yet.

@@ -68,6 +68,8 @@ pub struct WireConfig {
     pub requires_tls: bool,
     /// Every connection begins with a header of the PROXY protocol, which names the client.
     pub proxy_protocol: bool,
+    /// Name of the branch that is served. A connection whose PROXY header names another one is refused.
+    pub branch: String,
 }
 
 impl Default for WireConfig {
@@ -79,6 +81,7 @@ impl Default for WireConfig {
             tls: None,
             requires_tls: false,
             proxy_protocol: false,
+            branch: String::new(),
         }
     }
 }
@@ -248,14 +251,10 @@ impl Front {
         &self,
         stream: &mut Stream,
         input: &mut BytesMut,
-        (mut peer, server): (SocketAddr, String),
+        (peer, server): (SocketAddr, String),
     ) -> Result<Option<(Vec<u8>, sql::session::Session, Place<'_>)>, OpeningError> {
-        if self.config.proxy_protocol {
-            match proxy::client_address(stream, input, peer).await? {
-                Some(client) => peer = client,
-                None => return Ok(None),
-            }
-        }
+        let Some(origin) = proxy::origin(stream, input, peer, self.config.proxy_protocol).await? else { return Ok(None) };
+        let peer = origin.client;
         let mut opening = startup::open(stream, input, self.config.tls.is_some()).await?;
         if let (Opening::Encryption, Some(tls)) = (&opening, &self.config.tls) {
             let tls = tls.borrow().clone();
@@ -274,6 +273,7 @@ impl Front {
             }
             Opening::Closed | Opening::Encryption => return Ok(None),
         };
+        origin.check_branch(&self.config.branch)?;
         if startup.minor_version > 0 || !startup.unknown_options.is_empty() {
             let mut out = Vec::new();
             backend::negotiate_protocol_version(&mut out, &startup.unknown_options);

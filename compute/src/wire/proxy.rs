@@ -1,5 +1,8 @@
 //! The PROXY protocol, version 2: a proxy says first whose connection it hands on.
 //! Format: <https://www.haproxy.org/download/2.9/doc/proxy-protocol.txt>, section 2.2.
+//!
+//! The header may also name the branch that the connection is meant for. Health checks alone cannot keep branches apart: a load
+//! balancer takes every server for healthy until its first check, and a compute can change its branch between two checks.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -15,22 +18,46 @@ const HEAD_BYTES: usize = 16;
 /// Longest rest: addresses, and what else proxies tell.
 const MAX_REST_BYTES: usize = 4096;
 
-/// Reads the header, and answers the client's address; `None` when the connection was closed before. A proxy that connects for
-/// itself, to see whether somebody listens, has its own.
-pub async fn client_address<S: AsyncRead + Unpin>(
+/// Type of the optional field PP2_TYPE_UNIQUE_ID, the one that every HAProxy since 2.2 can fill with a text.
+const UNIQUE_ID: u8 = 5;
+/// Prefix of that field when it names a branch.
+const BRANCH_PREFIX: &[u8] = b"alluvium-branch=";
+
+/// The origin of a connection.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Origin {
+    /// The client's address. A proxy that connects for a health check has its own.
+    pub client: SocketAddr,
+    /// The branch that the proxy's address belongs to, if its header names one.
+    branch: Option<String>,
+}
+
+impl Origin {
+    /// Refuses a connection that was meant for another branch than `served`.
+    pub fn check_branch(&self, served: &str) -> Result<(), SqlError> {
+        let Some(wanted) = self.branch.as_ref().filter(|wanted| *wanted != served) else { return Ok(()) };
+        let message = format!("this compute does not serve branch \"{wanted}\": connect again");
+        Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, message))
+    }
+}
+
+/// Reads the header; `None` when the connection was closed before. Unless `is_trusted`, the header is optional and the address in it is
+/// not used, because any client can send one. A branch in it always counts: it can only cause a refusal.
+pub async fn origin<S: AsyncRead + Unpin>(
     stream: &mut S,
     input: &mut BytesMut,
     peer: SocketAddr,
-) -> Result<Option<SocketAddr>, OpeningError> {
+    is_trusted: bool,
+) -> Result<Option<Origin>, OpeningError> {
     let violation = |message: &str| OpeningError::Tell(SqlError::new(SqlState::PROTOCOL_VIOLATION, message));
     let unknown = || violation("this server takes connections from a proxy that speaks the PROXY protocol, version 2");
     // A client that comes by itself sends less than a header at first, and waits for an answer.
-    for bytes in [1, HEAD_BYTES] {
+    for bytes in 1..=HEAD_BYTES {
         if !fill(stream, input, bytes).await? {
             return Ok(None);
         }
         if input.iter().zip(SIGNATURE).any(|(found, expected)| found != expected) {
-            return Err(unknown());
+            return if is_trusted { Err(unknown()) } else { Ok(Some(Origin { client: peer, branch: None })) };
         }
     }
     if input[12] >> 4 != 2 {
@@ -46,21 +73,35 @@ pub async fn client_address<S: AsyncRead + Unpin>(
     }
     let mut rest = input.split_to(HEAD_BYTES + length);
     rest.advance(HEAD_BYTES);
-    match (command, family) {
+    let (client, mut fields): (SocketAddr, &[u8]) = match (command, family) {
         // Both ends' addresses, then both ports.
         (1, 0x11) if length >= 12 => {
             let client = Ipv4Addr::from(rest.get_u32());
             rest.advance(4);
-            Ok(Some((IpAddr::V4(client), rest.get_u16()).into()))
+            ((IpAddr::V4(client), rest.get_u16()).into(), &rest[2..])
         }
         (1, 0x21) if length >= 36 => {
             let client = Ipv6Addr::from(rest.get_u128());
             rest.advance(16);
-            Ok(Some((IpAddr::V6(client), rest.get_u16()).into()))
+            ((IpAddr::V6(client), rest.get_u16()).into(), &rest[2..])
         }
-        (0, _) | (1, 0) => Ok(Some(peer)),
-        _ => Err(violation("the proxy's header names no address that this server knows")),
+        (0 | 1, 0) => (peer, &rest[..]),
+        (0, _) => (peer, &[]),
+        _ => return Err(violation("the proxy's header names no address that this server knows")),
+    };
+    let mut branch = None;
+    while let [kind, high, low, tail @ ..] = fields {
+        let field = tail.split_at_checked(usize::from(u16::from_be_bytes([*high, *low])));
+        let (value, tail) = field.ok_or_else(|| violation("a field of the proxy's header is truncated"))?;
+        if let Some(name) = value.strip_prefix(BRANCH_PREFIX).filter(|_| *kind == UNIQUE_ID) {
+            branch = Some(name.escape_ascii().to_string());
+        }
+        fields = tail;
     }
+    if !is_trusted && branch.is_none() {
+        return Err(violation("this server takes client addresses from a proxy only with --proxy-protocol"));
+    }
+    Ok(Some(Origin { client: if is_trusted { client } else { peer }, branch }))
 }
 
 #[cfg(test)]
@@ -71,7 +112,8 @@ mod tests {
         let peer = SocketAddr::from(([127, 0, 0, 1], 9));
         let mut input = BytesMut::new();
         let mut stream = bytes;
-        client_address(&mut stream, &mut input, peer).await.map_err(|error| format!("{error:?}"))
+        let found = origin(&mut stream, &mut input, peer, true).await.map_err(|error| format!("{error:?}"))?;
+        Ok(found.map(|found| found.client))
     }
 
     fn header(command: u8, family: u8, rest: &[u8]) -> Vec<u8> {
