@@ -4,10 +4,12 @@ use std::sync::Arc;
 
 use cluster::{Computes, NodeState};
 use control::status::{ActivityStatus, ColumnarStatus, StatementStatus};
+use logstore::secret::Secret;
 use sql::session::Server;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+use crate::admin::status_token;
 use crate::shell::MAIN_BRANCH;
 
 /// Statements, and tables, that are told.
@@ -47,12 +49,13 @@ pub fn of(server: &Arc<Server>) -> ActivityStatus {
 }
 
 /// Of the clients of the main branch's primary, which is asked at its admin port. `None` if there is none, or it does not answer.
-pub async fn of_primary(computes: &Computes) -> Option<ActivityStatus> {
+pub async fn of_primary(computes: &Computes, secret: &Secret) -> Option<ActivityStatus> {
     let (instances, _) = computes.instances().await.ok()?;
     let mut nodes = instances.iter().filter(|instance| instance.branch == MAIN_BRANCH).flat_map(|instance| &instance.nodes);
     let primary = nodes.find(|node| node.is_present && node.node.state == NodeState::Primary)?;
     let mut stream = TcpStream::connect(&primary.node.admin_address).await.ok()?;
-    stream.write_all(b"GET /v1/status HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").await.ok()?;
+    let headers = format!("Host: localhost\r\nAuthorization: Bearer {}\r\nConnection: close", status_token(secret));
+    stream.write_all(format!("GET /v1/status HTTP/1.1\r\n{headers}\r\n\r\n").as_bytes()).await.ok()?;
     let mut answer = String::new();
     stream.take(MAX_STATUS_BYTES).read_to_string(&mut answer).await.ok()?;
     let (_, body) = answer.split_once("\r\n\r\n")?;

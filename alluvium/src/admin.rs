@@ -1,18 +1,43 @@
 //! The admin port: `control`'s API over the tiers of this process.
 
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::Arc;
 
+use axum::Router;
 use axum::serve::Listener;
 use cluster::{Computes, Storage};
-use control::admin::{Access, Admin};
+use control::admin::{Access, Admin, Scope};
 use control::metrics::Metrics;
 use control::status::StatusSource;
 use logstore::client::{LogClient, MetadataClient};
+use logstore::secret::Secret;
 use pageserver::client::PageClient;
+use sha2::{Digest, Sha256};
 
-use crate::read_pool::MAX_REPLICAS;
 use crate::shell;
+
+/// Access to the admin port of a tier: reading only, with the cluster token or [`status_token`]. A cluster without a token is open
+/// to its own machine anyway, so there a loopback port needs none, and any other port accepts none.
+pub fn tier_access(secret: &Secret, address: SocketAddr) -> Access {
+    if secret.is_empty() {
+        return if address.ip().is_loopback() { Access::Look } else { Access::Tokens(Vec::new()) };
+    }
+    let reader = |token: &str| (Sha256::digest(token).into(), Scope::Read);
+    Access::Tokens(vec![reader(secret.text()), reader(&status_token(secret))])
+}
+
+/// The token with which one process reads another's status. Admin ports are not encrypted, so it is derived from the cluster
+/// token and grants nothing else.
+pub fn status_token(secret: &Secret) -> String {
+    Sha256::digest(format!("status:{}", secret.text())).iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// Reads the file of a `--tokens` option.
+pub fn read_tokens(path: &Path) -> Result<Access, String> {
+    let text = std::fs::read_to_string(path).map_err(|error| format!("cannot read the tokens in {}: {error}", path.display()))?;
+    Access::parse(&text).map_err(|error| format!("{}: {error}", path.display()))
+}
 
 /// What the admin API works on: the cluster that a log service belongs to.
 pub fn api(
@@ -21,27 +46,21 @@ pub fn api(
     pages: Arc<dyn PageClient>,
     access: Access,
 ) -> Admin {
-    let mut computes = Computes::new(log.clone(), metadata.clone(), shell::clock_since_1970);
-    if access == Access::Open {
-        computes = computes.of_one_process(MAX_REPLICAS);
-    }
+    let computes = Computes::new(log.clone(), metadata.clone(), shell::clock_since_1970);
     let storage = Arc::new(Storage::new(log, metadata, pages, shell::clock_since_1970));
     Admin { cluster: cluster.to_owned(), computes: Arc::new(computes), storage, access }
 }
 
-/// Serves until the process ends. Without it the database goes on, unseen.
+/// Serves the status routes and `routes` until the process ends. Without it the database goes on, unseen.
 pub fn serve(
     listener: impl Listener<Addr = SocketAddr>,
     metrics: Metrics,
     tiers: impl StatusSource + 'static,
-    admin: Option<Admin>,
+    access: Access,
+    routes: Router,
 ) {
     tokio::spawn(control::metrics::keep_up(metrics.clone()));
-    let access = admin.as_ref().map_or(Access::Open, |admin| admin.access.clone());
-    let mut router = control::router(Arc::new(tiers), metrics, access);
-    if let Some(admin) = admin {
-        router = router.merge(control::admin::router(admin));
-    }
+    let router = control::router(Arc::new(tiers), metrics, access).merge(routes);
     tokio::spawn(async move {
         if let Err(error) = axum::serve(listener, router).await {
             tracing::error!(%error, "the admin port has stopped serving");

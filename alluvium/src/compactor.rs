@@ -27,6 +27,7 @@ pub async fn serve(arguments: PageServerArguments) -> Result<(), String> {
     let admin_address = shell::local_address(&admin_listener)?;
     let cluster = arguments.cluster.cluster()?;
     cluster.renew_certificates()?;
+    let access = admin::tier_access(&cluster.secret, admin_address);
     let log = cluster.log()?;
     let store = arguments.store.open().await?;
     let processors = std::thread::available_parallelism().map_or(1, |count| count.get() as u64);
@@ -47,7 +48,7 @@ pub async fn serve(arguments: PageServerArguments) -> Result<(), String> {
         running.spawn(worker.clone().run(slot, servers.clone(), stopped.clone()));
     }
     let tiers = Tiers::without_compute(log);
-    admin::serve(admin_listener, metrics, tiers, None);
+    admin::serve(admin_listener, metrics, tiers, access, axum::Router::new());
     let mut signals = shell::Signals::listen()?;
     say!("");
     say!("  Alluvium compactor {} is ready.", env!("CARGO_PKG_VERSION"));

@@ -10,7 +10,6 @@ use cluster::agent::Agent;
 use cluster::{InstanceType, Node, NodeState};
 use compute::ComputeConfig;
 use compute::wire::Authentication;
-use control::admin::Access;
 use logstore::client::{LogClient, MetadataClient};
 use pageserver::client::PageClient;
 use pageserver::cluster::directory::{Directory, DirectoryError};
@@ -70,7 +69,7 @@ pub struct ComputeArguments {
     #[arg(long, env = "ALLUVIUM_BRANCH", default_value = "main")]
     branch: String,
 
-    /// Address for /metrics and /healthz. Keep it on loopback: it has no authentication.
+    /// Address for /metrics and the health checks, which need no token, and for the status, which needs the cluster token.
     #[arg(long, env = "ALLUVIUM_ADMIN_LISTEN", default_value = "127.0.0.1:8432")]
     admin_listen: SocketAddr,
 
@@ -203,9 +202,10 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
         node: watch::Sender::new(node),
         served,
     };
-    let api = admin::api(CLUSTER, (log.clone(), metadata.clone()), pages.clone(), Access::Look);
+    let access = admin::tier_access(&remote.secret, admin_address);
+    let api = admin::api(CLUSTER, (log.clone(), metadata.clone()), pages.clone(), access.clone());
     let tiers = Tiers { served: station.served.subscribe(), pages: Some(pages), page_problems: None, computes: None };
-    admin::serve(admin_listener, metrics, tiers, Some(api));
+    admin::serve(admin_listener, metrics, tiers, access, control::admin::router(api));
 
     let roles = watch::Sender::new(None);
     let duties = match arguments.pool {

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use clap::Args;
 use cluster::scaling::Scaler;
-use control::admin::Access;
 
 use crate::certificates::{TlsArguments, TlsListener};
 use crate::remote::ClusterArguments;
@@ -48,9 +47,7 @@ pub fn run(arguments: ControlArguments) -> Result<(), String> {
 
 async fn serve(arguments: ControlArguments) -> Result<(), String> {
     let metrics = control::metrics::install()?;
-    let tokens = std::fs::read_to_string(&arguments.tokens)
-        .map_err(|error| format!("cannot read the tokens in {}: {error}", arguments.tokens.display()))?;
-    let access = Access::parse(&tokens).map_err(|error| format!("{}: {error}", arguments.tokens.display()))?;
+    let access = admin::read_tokens(&arguments.tokens)?;
     let listener = shell::bind(arguments.listen, "--listen").await?;
     let address = shell::local_address(&listener)?;
     let mut stop = shell::Signals::noted()?;
@@ -60,15 +57,15 @@ async fn serve(arguments: ControlArguments) -> Result<(), String> {
     let pages = Arc::new(remote.pages(log.clone()));
     let api = admin::api(&arguments.cluster_name, (log.clone(), log.clone()), pages.clone(), access);
     let computes = api.computes.clone();
-    let tiers = Tiers { pages: Some(pages), computes: Some(computes.clone()), ..Tiers::without_compute(log.clone()) };
+    let tiers = Tiers { pages: Some(pages), computes: Some((computes.clone(), remote.secret.clone())), ..Tiers::without_compute(log.clone()) };
     let scheme = match arguments.tls.load()? {
         None => {
-            admin::serve(listener, metrics, tiers, Some(api));
+            admin::serve(listener, metrics, tiers, api.access.clone(), control::admin::router(api));
             "http"
         }
         Some(certificate) => {
             let listener = TlsListener::new(listener, certificate).map_err(|error| error.to_string())?;
-            admin::serve(listener, metrics, tiers, Some(api));
+            admin::serve(listener, metrics, tiers, api.access.clone(), control::admin::router(api));
             "https"
         }
     };

@@ -11,7 +11,7 @@ use cluster::Computes;
 use cluster::agent::PRIMARY;
 use compute::wire::{Authentication, WireConfig};
 use compute::{Compute, ComputeConfig};
-use control::admin::Access;
+use control::admin::{Access, Admin};
 use control::status::Assignment;
 use logstore::archive::give_up;
 use logstore::secret::Secret;
@@ -50,9 +50,13 @@ pub struct DevArguments {
     #[command(flatten)]
     backpressure: BackpressureArguments,
 
-    /// Address of the admin API: status, health, metrics. Keep it on loopback: it has no authentication.
+    /// Address of the admin API: status, health, metrics. On loopback it needs no token; elsewhere all but health and metrics need one of --tokens.
     #[arg(long, env = "ALLUVIUM_ADMIN_LISTEN", default_value = "127.0.0.1:8432")]
     admin_listen: SocketAddr,
+
+    /// File with the tokens that callers of the admin API must show, as for `alluvium control`.
+    #[arg(long, env = "ALLUVIUM_TOKENS")]
+    tokens: Option<PathBuf>,
 
     /// Read replicas beside the primary, each with a sixteenth of the memory. The admin API can change their number, which
     /// stays from one start to the next. 0 at first.
@@ -100,6 +104,14 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
     let listener = shell::bind(arguments.front.listen, "--listen").await?;
     let admin_listener = shell::bind(arguments.admin_listen, "--admin-listen").await?;
     let (address, admin_address) = (shell::local_address(&listener)?, shell::local_address(&admin_listener)?);
+    let access = match &arguments.tokens {
+        Some(path) => admin::read_tokens(path)?,
+        None if admin_address.ip().is_loopback() => Access::Open,
+        None => {
+            tracing::warn!("--admin-listen is not a loopback address: the console and the admin API need --tokens");
+            Access::Tokens(Vec::new())
+        }
+    };
     let archive = arguments.archive.archive()?;
     let directory = DataDirectory::open(&arguments.data_dir)?;
     step("data directory locked");
@@ -197,10 +209,9 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
         page_problems: Some(Box::new(move || own.problems())),
         computes: None,
     };
-    // Without tokens, changes are allowed on a loopback address only.
-    let access = if arguments.admin_listen.ip().is_loopback() { Access::Open } else { Access::Look };
     let api = admin::api("dev", (log.client(), log.metadata()), pages.client(), access);
-    admin::serve(admin_listener, metrics, tiers, Some(api));
+    let api = Admin { computes: Arc::new(computes().of_one_process(MAX_REPLICAS)), ..api };
+    admin::serve(admin_listener, metrics, tiers, api.access.clone(), control::admin::router(api));
     let mut signals = shell::Signals::listen()?;
     banner(&arguments.data_dir, address, replicas.address, admin_address);
 

@@ -43,7 +43,7 @@ pub struct LogstoreArguments {
     #[arg(long, env = "ALLUVIUM_DATA_DIR")]
     data_dir: PathBuf,
 
-    /// Address for /metrics and /healthz. Keep it on loopback: it has no authentication.
+    /// Address for /metrics and the health checks, which need no token, and for the status, which needs the cluster token.
     #[arg(long, env = "ALLUVIUM_ADMIN_LISTEN", default_value = "127.0.0.1:0")]
     admin_listen: SocketAddr,
 
@@ -119,6 +119,7 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
         ..LogStoreConfig::new(directory.sub("log")?)
     };
     let nodes = peers.len();
+    let access = admin::tier_access(&token, admin_address);
     let credentials = Credentials { cluster: cluster.cluster_id, token, node_id };
     let config = MemberConfig { store, credentials, peers, filtering: Some(Arc::new(PageFiltering)) };
     let member = tokio::task::block_in_place(|| LogMember::start(config))
@@ -126,7 +127,7 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
 
     archive::read_from(member.store(), archive.as_ref());
     let serving = tokio::spawn(serve_grpc(member.incoming(listener), member.services()));
-    admin::serve(admin_listener, metrics, LogNode { store: member.store().clone() }, None);
+    admin::serve(admin_listener, metrics, LogNode { store: member.store().clone() }, access, axum::Router::new());
     let mut signals = shell::Signals::listen()?;
     say!("");
     let others = if nodes > 1 { format!(" It serves once most of the {nodes} nodes have.") } else { String::new() };

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use control::admin::Access;
 use logstore::stream::incoming_calls;
 use pageserver::cluster::agent::{Agent, Identity};
 use pageserver::cluster::descendants::RegisteredDescendants;
@@ -55,7 +54,7 @@ pub struct PageServerArguments {
         value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_SHARDS)))]
     shards: u32,
 
-    /// Address for /metrics and /healthz. Keep it on loopback: it has no authentication.
+    /// Address for /metrics and the health checks, which need no token, and for the status, which needs the cluster token.
     #[arg(long, env = "ALLUVIUM_PAGESERVER_ADMIN_LISTEN", default_value = "127.0.0.1:8433")]
     pub admin_listen: SocketAddr,
 
@@ -162,8 +161,9 @@ async fn serve(arguments: PageServerArguments) -> Result<(), String> {
         page_problems: Some(Box::new(move || own.problems())),
         ..Tiers::without_compute(log.clone())
     };
-    let api = admin::api(shell::CLUSTER, (log.clone(), log.clone()), Arc::new(cluster.pages(log)), Access::Look);
-    admin::serve(admin_listener, metrics, tiers, Some(api));
+    let access = admin::tier_access(&cluster.secret, admin_address);
+    let api = admin::api(shell::CLUSTER, (log.clone(), log.clone()), Arc::new(cluster.pages(log)), access);
+    admin::serve(admin_listener, metrics, tiers, api.access.clone(), control::admin::router(api));
     let mut signals = shell::Signals::listen()?;
     say!("");
     say!("  Alluvium page server {} is ready.", env!("CARGO_PKG_VERSION"));

@@ -8,6 +8,7 @@ use cluster::Computes;
 use compute::Compute;
 use control::status::{Assignment, ClusterStatus, ComputeStatus, LimitStatus, LogStatus, PageServerStatus, Role, StatusSource};
 use logstore::client::{BranchStatus, LogClient, LogError};
+use logstore::secret::Secret;
 use pageserver::client::PageClient;
 use sql::session::Server;
 use sql::store::LogLimit;
@@ -60,8 +61,8 @@ pub struct Tiers {
     pub pages: Option<Arc<dyn PageClient>>,
     /// What is wrong with the page server that runs in this process, by its own account.
     pub page_problems: Option<Box<dyn Fn() -> Vec<String> + Send + Sync>>,
-    /// Where to find the primary, in a process without a compute.
-    pub computes: Option<Arc<Computes>>,
+    /// The directory of computes and the secret for asking the primary, in a process without a compute.
+    pub computes: Option<(Arc<Computes>, Secret)>,
 }
 
 impl Tiers {
@@ -101,7 +102,7 @@ impl StatusSource for Tiers {
         let Served { branch, log, compute, server, .. } = self.served.borrow().clone();
         let activity = match (&server, &self.computes) {
             (Some(server), _) => Some(activity::of(server)),
-            (None, Some(computes)) => timeout(ANSWER_WITHIN, activity::of_primary(computes)).await.ok().flatten(),
+            (None, Some((computes, secret))) => timeout(ANSWER_WITHIN, activity::of_primary(computes, secret)).await.ok().flatten(),
             _ => None,
         };
         let (mut problems, mut remarks) = (Vec::new(), Vec::new());

@@ -11,7 +11,7 @@ use metrics_exporter_prometheus::PrometheusHandle;
 
 use crate::admin::{Access, ErrorBody, Scope};
 use crate::balancer;
-use crate::status::{Assignment, Role, StatusSource};
+use crate::status::{Assignment, ClusterStatus, Role, StatusSource};
 
 /// The page at `/`: a picture of the tiers, drawn from `/v1/status` once a second. It loads nothing from elsewhere.
 const PAGE: &str = include_str!("page.html");
@@ -26,7 +26,7 @@ struct Shared {
     access: Access,
 }
 
-/// All routes. `/v1/status` leaves out the texts of statements and the names of tables if the request has no token with the scope `read`.
+/// All routes. `/v1/status` shows only the version and the health to a request that lacks the scope `read`.
 pub fn router(source: Arc<dyn StatusSource>, metrics_handle: PrometheusHandle, access: Access) -> Router {
     Router::new()
         .route("/", get(|| std::future::ready(Html(PAGE))))
@@ -136,11 +136,8 @@ fn bytes(text: &str) -> Option<u64> {
 /// Where every tier stands.
 async fn status(State(shared): State<Shared>, headers: HeaderMap) -> Response {
     let mut status = shared.source.status().await;
-    if let Some(activity) = &mut status.activity
-        && shared.access.check(&headers, Scope::Read).is_err()
-    {
-        activity.slowest.clear();
-        activity.columnar.clear();
+    if shared.access.check(&headers, Scope::Read).is_err() {
+        status = ClusterStatus { version: status.version, healthy: status.healthy, ..ClusterStatus::default() };
     }
     let status = serde_json::to_vec(&status).expect("text, numbers and truth values are JSON");
     ([(header::CONTENT_TYPE, "application/json")], status).into_response()

@@ -92,7 +92,7 @@ async fn every_route_answers() {
 }
 
 #[tokio::test]
-async fn texts_of_statements_and_names_of_tables_need_a_token() {
+async fn statements_and_topology_need_a_token() {
     let slowest = vec![StatementStatus { text: "SELECT secret".to_owned(), ..StatementStatus::default() }];
     let columnar = vec![ColumnarStatus { table: "secret_table".to_owned(), ..ColumnarStatus::default() }];
     let activity = Some(ActivityStatus { clients: 77, slowest, columnar, ..ActivityStatus::default() });
@@ -103,7 +103,8 @@ async fn texts_of_statements_and_names_of_tables_need_a_token() {
         open.contains("SELECT secret")
             && open.contains("secret_table")
             && !closed.contains("secret")
-            && closed.contains("77"),
+            && !closed.contains("77")
+&& !closed.contains("PRIMARY"),
         "{open}\n{closed}"
     );
 }

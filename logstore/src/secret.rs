@@ -75,8 +75,8 @@ impl Secret {
         self.text.is_empty()
     }
 
-    /// As it is shown.
-    pub(crate) fn text(&self) -> &str {
+    /// The secret in clear text. It must not get into logs.
+    pub fn text(&self) -> &str {
         &self.text
     }
 
