@@ -10,7 +10,7 @@ use cluster::agent::Agent;
 use cluster::{InstanceType, Node, NodeState};
 use compute::ComputeConfig;
 use compute::wire::Authentication;
-use logstore::client::{LogClient, MetadataClient};
+use logstore::client::MetadataClient;
 use pageserver::client::PageClient;
 use pageserver::cluster::directory::{Directory, DirectoryError};
 use parking_lot::Mutex;
@@ -27,7 +27,7 @@ use crate::server_log::say;
 use crate::shell::CLUSTER;
 use crate::status::{Served, Tiers};
 use crate::store::{S3Arguments, probe_key};
-use crate::{admin, load, shares, shell, size};
+use crate::{admin, load, readiness, shares, shell, size};
 
 /// Settings of `alluvium compute`.
 #[derive(Args)]
@@ -55,6 +55,11 @@ pub struct ComputeArguments {
     /// What this compute is called in the cluster. No other may have the name. Without this: the address of --listen.
     #[arg(long, env = "ALLUVIUM_NODE_NAME")]
     node_name: Option<String>,
+
+    /// Host name by which clients and other processes reach the ports of this compute that are not on loopback. Without this: the
+    /// address it listens on, or the machine's name.
+    #[arg(long, env = "ALLUVIUM_ADVERTISE_HOST")]
+    advertise_host: Option<String>,
 
     /// How long a standby waits for a sign of life of the primary. Shorter than --log-silence, two computes could answer.
     #[arg(long, env = "ALLUVIUM_TAKEOVER_AFTER", default_value = "700ms", value_parser = size::parse_duration)]
@@ -143,10 +148,6 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
         None => Arc::new(remote.pages(log.clone())),
     };
     let mut stop = shell::Signals::noted()?;
-    tokio::select! {
-        () = remote.wait_for_log(&log) => {}
-        _ = stop.wait_for(Option::is_some) => return Ok(()),
-    }
     // Some of it is headroom for sessions.
     let memory = usize::try_from(arguments.memory / 4 * 3).map_err(|_| "--memory is too large".to_owned())?;
     let temporary = directory.sub("spilled")?;
@@ -161,10 +162,14 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
     };
     let served = watch::Sender::new(Served::new(shell::MAIN_BRANCH, log.clone()));
     let peer_address = shares::listen(arguments.peer_listen, address.ip(), &remote.secret, served.subscribe()).await?;
+    let advertised = |address: SocketAddr| match &arguments.advertise_host {
+        Some(host) if !address.ip().is_loopback() => format!("{host}:{}", address.port()),
+        _ => shell::reachable(address),
+    };
     let node = Node {
-        address: shell::reachable(address),
-        admin_address: shell::reachable(admin_address),
-        peer_address,
+        address: advertised(address),
+        admin_address: advertised(admin_address),
+        peer_address: advertised(peer_address),
         state: NodeState::Starting,
         load: 0.0,
         obeyed: None,
@@ -173,14 +178,7 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
         Some(url) => Some(open_without_waiting(&arguments.s3, url)?),
         None => None,
     };
-    // Copies of columns in another database's store would answer queries with that one's rows.
-    if let Some(objects) = &objects
-        && let Ok(Err(DirectoryError::Mismatch(reason))) =
-            timeout(STORE_ANSWERS_WITHIN, Directory::new(log.clone()).is_store(objects)).await
-    {
-        return Err(reason);
-    }
-    let (log, metadata): (Arc<dyn LogClient>, Arc<dyn MetadataClient>) = (log.clone(), log);
+    let metadata: Arc<dyn MetadataClient> = log.clone();
     let station = Station {
         front: Arc::new(arguments.front),
         place: Place { address, is_shared: false, listener: Mutex::new(Some(listener)) },
@@ -205,7 +203,20 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
     let access = admin::tier_access(&remote.secret, admin_address);
     let api = admin::api(CLUSTER, (log.clone(), metadata.clone()), pages.clone(), access.clone());
     let tiers = Tiers { served: station.served.subscribe(), pages: Some(pages), page_problems: None, computes: None };
-    admin::serve(admin_listener, metrics, tiers, access, control::admin::router(api));
+    let routes = readiness::of_compute(station.node.subscribe(), station.served.subscribe(), api.computes.clone());
+    // Before the wait for the log service: a liveness probe must not kill a compute for another tier's outage.
+    admin::serve(admin_listener, metrics, tiers, access, routes.merge(control::admin::router(api)));
+    tokio::select! {
+        () = remote.wait_for_log(&log) => {}
+        _ = stop.wait_for(Option::is_some) => return Ok(()),
+    }
+    // Copies of columns in another database's store would answer queries with that one's rows.
+    if let Some(objects) = &station.objects
+        && let Ok(Err(DirectoryError::Mismatch(reason))) =
+            timeout(STORE_ANSWERS_WITHIN, Directory::new(log.clone()).is_store(objects)).await
+    {
+        return Err(reason);
+    }
 
     let roles = watch::Sender::new(None);
     let duties = match arguments.pool {
@@ -220,7 +231,7 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
         }
     };
     let takes = if arguments.pool { vec![InstanceType::Primary, InstanceType::ReadPool] } else { Vec::new() };
-    Agent::claim_name(&*log, &*metadata, &name, &shell::reachable(address)).await.map_err(|error| error.to_string())?;
+    Agent::claim_name(&*log, &*metadata, &name, &advertised(address)).await.map_err(|error| error.to_string())?;
     let agent = Agent {
         log: log.clone(),
         metadata: metadata.clone(),

@@ -23,7 +23,7 @@ pub struct HealthArguments {
     /// The port speaks HTTPS, and a certificate in this file vouches for it (PEM).
     #[arg(long, env = "ALLUVIUM_HEALTH_AUTHORITY")]
     authority: Option<PathBuf>,
-    /// What to ask for: /healthz, /primary, /replica or /read-only.
+    /// What to ask for: /healthz, /readyz, /primary, /replica or /read-only.
     #[arg(default_value = "/healthz")]
     path: String,
 }

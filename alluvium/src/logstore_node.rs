@@ -18,7 +18,7 @@ use crate::archive::ArchiveArguments;
 use crate::directory::DataDirectory;
 use crate::log_options::{ClusterOptions, parse_peers};
 use crate::server_log::say;
-use crate::{admin, archive, shell, size};
+use crate::{admin, archive, readiness, shell, size};
 
 /// Settings of `alluvium logstore`.
 #[derive(Args)]
@@ -121,13 +121,14 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
     let nodes = peers.len();
     let access = admin::tier_access(&token, admin_address);
     let credentials = Credentials { cluster: cluster.cluster_id, token, node_id };
-    let config = MemberConfig { store, credentials, peers, filtering: Some(Arc::new(PageFiltering)) };
+    let config = MemberConfig { store, credentials: credentials.clone(), peers, filtering: Some(Arc::new(PageFiltering)) };
     let member = tokio::task::block_in_place(|| LogMember::start(config))
         .map_err(|error| format!("cannot open the log: {error}"))?;
 
     archive::read_from(member.store(), archive.as_ref());
     let serving = tokio::spawn(serve_grpc(member.incoming(listener), member.services()));
-    admin::serve(admin_listener, metrics, LogNode { store: member.store().clone() }, access, axum::Router::new());
+    let routes = readiness::of_log_node(member.store().clone(), credentials);
+    admin::serve(admin_listener, metrics, LogNode { store: member.store().clone() }, access, routes);
     let mut signals = shell::Signals::listen()?;
     say!("");
     let others = if nodes > 1 { format!(" It serves once most of the {nodes} nodes have.") } else { String::new() };

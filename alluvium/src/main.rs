@@ -30,6 +30,7 @@ mod pageserver;
 #[cfg(feature = "columnar")]
 mod peers;
 mod read_pool;
+mod readiness;
 mod remote;
 mod server_log;
 mod shares;

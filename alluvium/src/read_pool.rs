@@ -152,7 +152,7 @@ impl ReadPool {
         };
         let served = watch::Sender::new(Served::new(shell::MAIN_BRANCH, self.log.clone()));
         let (ip, secret) = (IpAddr::V4(Ipv4Addr::LOCALHOST), self.secret.clone());
-        let peer_address = shares::listen(None, ip, &secret, served.subscribe()).await?;
+        let peer_address = shares::listen(None, ip, &secret, served.subscribe()).await?.to_string();
         let node = Node {
             address: shell::reachable(address),
             admin_address: String::new(),

@@ -26,14 +26,14 @@ use crate::status::Served;
 /// Batches that are ready and not sent yet.
 const READY_BATCHES: usize = 2;
 
-/// Listens for other computes; answers where they reach it. `address`: to listen at; none: any port of `ip`, or of this machine alone where
+/// Listens for other computes; returns the bound address. `address`: to listen at; none: any port of `ip`, or of this machine alone where
 /// the cluster has no secret.
 pub async fn listen(
     address: Option<SocketAddr>,
     ip: IpAddr,
     secret: &Secret,
     served: watch::Receiver<Served>,
-) -> Result<String, String> {
+) -> Result<SocketAddr, String> {
     let ip = if secret.is_empty() { IpAddr::V4(Ipv4Addr::LOCALHOST) } else { ip };
     let listener = shell::bind(address.unwrap_or(SocketAddr::new(ip, 0)), "--peer-listen").await?;
     let address = shell::local_address(&listener)?;
@@ -47,7 +47,7 @@ pub async fn listen(
             tracing::error!(%error, "this compute takes no shares of queries any more");
         }
     });
-    Ok(shell::reachable(address))
+    Ok(address)
 }
 
 /// The service.
