@@ -13,6 +13,7 @@ use crate::ctl_local::{HealthArguments, SecretsArguments, health, secrets};
 use crate::ctl_pages::ShardArguments;
 use crate::ctl_status::StatusArguments;
 use crate::log_options::{ClusterOptions, check_address};
+use crate::store::{self, PrepareArguments};
 
 /// Settings of `alluvium ctl`.
 #[derive(Args)]
@@ -31,6 +32,8 @@ enum CtlCommand {
     Health(HealthArguments),
     /// Makes the passwords and tokens of a new cluster, as files, and prints those that people need.
     Secrets(SecretsArguments),
+    /// Waits for the object store, creates the bucket on a store with --store-endpoint, and checks conditional PUT.
+    PrepareStore(PrepareArguments),
     /// Makes certificates for trials: an authority, and one certificate that all processes can use.
     Certificates(CertificatesArguments),
     /// Instances: the computes that write, and pools of those that read.
@@ -46,7 +49,7 @@ enum CtlCommand {
 #[derive(Args)]
 struct LogArguments {
     /// Where some of the log nodes listen: host:port,host:port.
-    #[arg(long, env = "ALLUVIUM_LOG_NODES", value_delimiter = ',', value_parser = check_address)]
+    #[arg(long = "log", alias = "nodes", env = "ALLUVIUM_LOG_SERVICE", required = true, value_delimiter = ',', value_parser = check_address)]
     nodes: Vec<String>,
 
     #[command(flatten)]
@@ -93,6 +96,7 @@ pub fn run(arguments: CtlArguments) -> Result<(), String> {
     match arguments.command {
         CtlCommand::Health(arguments) => health(&arguments),
         CtlCommand::Secrets(arguments) => secrets(&arguments),
+        CtlCommand::PrepareStore(arguments) => runtime.block_on(store::prepare(arguments)),
         CtlCommand::Status(arguments) => runtime.block_on(crate::ctl_status::run(arguments)),
         CtlCommand::Certificates(arguments) => certificates::make(arguments),
         CtlCommand::Log(arguments) => runtime.block_on(log(arguments)),
@@ -105,9 +109,6 @@ pub fn run(arguments: CtlArguments) -> Result<(), String> {
 
 async fn log(arguments: LogArguments) -> Result<(), String> {
     let LogArguments { nodes, cluster, command } = arguments;
-    if nodes.is_empty() {
-        return Err("--nodes names no log node".to_owned());
-    }
     let secret = cluster.secret.read(&nodes)?;
     let config = RemoteConfig { secret: secret.clone(), ..RemoteConfig::new(nodes.clone()) };
     let operator = Operator::new(cluster.cluster_id, secret, nodes);

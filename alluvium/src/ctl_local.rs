@@ -33,6 +33,12 @@ pub struct HealthArguments {
 pub struct SecretsArguments {
     /// Directory for the files. Those that are there stay as they are.
     directory: PathBuf,
+    /// Access key of an existing S3 store. With --store-secret-key it replaces the stored credentials.
+    #[arg(long, env = "ALLUVIUM_STORE_ACCESS_KEY", requires = "store_secret_key")]
+    store_access_key: Option<String>,
+    /// Secret key of that store.
+    #[arg(long, env = "ALLUVIUM_STORE_SECRET_KEY", hide_env_values = true, requires = "store_access_key")]
+    store_secret_key: Option<String>,
 }
 
 /// A process answers at once, or is not well.
@@ -132,9 +138,13 @@ pub fn secrets(arguments: &SecretsArguments) -> Result<(), String> {
     let password = kept(directory, "postgres-password", random_text)?;
     let user = kept(directory, "s3-user", || "alluvium".to_owned())?;
     let secret = kept(directory, "s3-password", random_text)?;
-    kept(directory, "s3-credentials", || {
-        format!("[default]\naws_access_key_id = {user}\naws_secret_access_key = {secret}\n")
-    })?;
+    let credentials = |key: &str, secret: &str| format!("[default]\naws_access_key_id = {key}\naws_secret_access_key = {secret}\n");
+    kept(directory, "s3-credentials", || credentials(&user, &secret))?;
+    if let (Some(key), Some(secret)) = (&arguments.store_access_key, &arguments.store_secret_key) {
+        // The file exists by now, and keeps its mode.
+        let path = directory.join("s3-credentials");
+        std::fs::write(&path, credentials(key, secret)).map_err(|error| format!("{}: {error}", path.display()))?;
+    }
     let tokens = [("operate", "operator-token"), ("read", "reader-token")]
         .map(|(scope, name)| kept(directory, name, random_text).map(|token| (scope, name, token)));
     let [operator, reader] = tokens;

@@ -34,7 +34,7 @@ fn cell(text: &str) -> String {
 }
 
 fn option(arg: &Arg) -> String {
-    let name = arg.get_long().map_or_else(String::new, |long| format!("`--{long}`"));
+    let name = arg.get_long().map_or_else(|| format!("`{}`", arg.get_id().as_str().to_uppercase()), |long| format!("`--{long}`"));
     let environment = arg.get_env().map_or_else(String::new, |name| format!("`{}`", name.to_string_lossy()));
     let takes_value = arg.get_action().takes_values();
     let default = arg.get_default_values().first().map(|value| format!("`{}`", value.to_string_lossy()));
@@ -77,17 +77,24 @@ fn session_setting(definition: &Definition) -> String {
     )
 }
 
+/// Adds a section for each subcommand of `parent`, at any depth.
+fn render_subcommands(page: &mut String, path: &str, parent: &Command) {
+    for command in parent.get_subcommands() {
+        let path = format!("{path} {}", command.get_name());
+        let level = if parent.get_name() == "alluvium" { "##" } else { "###" };
+        let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+        let _ = write!(page, "{level} `{path}`\n\n{about}.\n\n");
+        let options: Vec<String> = command.get_arguments().filter(|arg| arg.get_id() != "help").map(option).collect();
+        if !options.is_empty() {
+            let _ = write!(page, "| option | environment | default | |\n|---|---|---|---|\n{}\n\n", options.join("\n"));
+        }
+        render_subcommands(page, &path, command);
+    }
+}
+
 fn render() -> String {
     let mut page = INTRODUCTION.to_owned();
-    let command = super::Arguments::command();
-    let has_options = |subcommand: &&Command| subcommand.get_arguments().any(|arg| arg.get_id() != "help");
-    for subcommand in command.get_subcommands().filter(has_options) {
-        let _ = write!(page, "## `alluvium {}`\n\n", subcommand.get_name());
-        page.push_str("| option | environment | default | |\n|---|---|---|---|\n");
-        for arg in subcommand.get_arguments().filter(|arg| arg.get_id() != "help") {
-            let _ = writeln!(page, "{}", option(arg));
-        }
-    }
+    render_subcommands(&mut page, "alluvium", &super::Arguments::command());
     page.push_str(SESSION);
     for definition in DEFINITIONS {
         let _ = writeln!(page, "{}", session_setting(definition));

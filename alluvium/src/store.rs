@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::Args;
 use storage::object::{ObjectStore, S3Credentials, S3Options, create_bucket};
 
-use crate::shell;
+use crate::{shell, size};
 
 /// Where the object store is.
 #[derive(Args)]
@@ -62,6 +62,30 @@ impl StoreArguments {
             Err(error) => Err(format!("the object store {} cannot be used: {error}", self.store)),
         }
     }
+}
+
+/// Settings of `alluvium ctl prepare-store`.
+#[derive(Args)]
+pub struct PrepareArguments {
+    #[command(flatten)]
+    store: StoreArguments,
+
+    /// How long to retry while the store cannot be used.
+    #[arg(long, default_value = "60s", value_parser = size::parse_duration)]
+    wait: Duration,
+}
+
+/// Waits until the store can be used, as [`StoreArguments::open`] decides it.
+pub async fn prepare(arguments: PrepareArguments) -> Result<(), String> {
+    let begun = tokio::time::Instant::now();
+    while let Err(error) = arguments.store.open().await {
+        if begun.elapsed() >= arguments.wait {
+            return Err(error);
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    println!("the object store {} is ready", arguments.store.store);
+    Ok(())
 }
 
 /// Below which conditional PUT is to be tried out, for a store where that must be done.
