@@ -54,8 +54,11 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 /// settings (10 s). `MALLOC_CONF` in the environment, prefixed with `_RJEM_`, goes before it.
 // SAFETY: jemalloc looks for a string under this name, ended by a zero.
 #[unsafe(export_name = "_rjem_malloc_conf")]
-static ALLOCATOR_SETTINGS: Settings =
-    Settings(c"percpu_arena:percpu,background_thread:true,dirty_decay_ms:200,muzzy_decay_ms:0".as_ptr());
+static ALLOCATOR_SETTINGS: Settings = Settings(if cfg!(target_os = "linux") {
+    c"percpu_arena:percpu,background_thread:true,dirty_decay_ms:200,muzzy_decay_ms:0".as_ptr()
+} else {
+    c"dirty_decay_ms:200,muzzy_decay_ms:0".as_ptr()
+});
 
 /// A pointer to a constant, as jemalloc reads it.
 #[repr(transparent)]

@@ -96,11 +96,19 @@ pub async fn bind(address: SocketAddr, option: &str) -> Result<TcpListener, Stri
 /// that means the machine itself.
 pub fn own_name(address: SocketAddr) -> String {
     let is_own = address.ip().is_unspecified() || address.ip().is_loopback();
-    let host = || std::fs::read_to_string("/proc/sys/kernel/hostname").ok().map(|name| name.trim().to_owned());
-    match host().filter(|name| is_own && !name.is_empty()) {
+    match host_name().filter(|name| is_own && !name.is_empty()) {
         Some(host) => format!("{host}:{}", address.port()),
         None => address.to_string(),
     }
+}
+
+fn host_name() -> Option<String> {
+    let mut name = [0u8; 256];
+    // SAFETY: writes at most `name.len()` bytes to `name`.
+    if unsafe { libc::gethostname(name.as_mut_ptr().cast(), name.len()) } != 0 {
+        return None;
+    }
+    Some(std::ffi::CStr::from_bytes_until_nul(&name).ok()?.to_string_lossy().into_owned())
 }
 
 /// How others reach a process that listens at an address.

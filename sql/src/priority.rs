@@ -1,6 +1,7 @@
 //! The priority of threads: transactions go first.
 
 /// Gives this thread a low priority: it runs while threads of transactions wait, and gives way when one of them wakes up.
+#[cfg(target_os = "linux")]
 pub fn lower_priority() {
     const NICE: i32 = 10;
     /// The longest slice that Linux gives. From version 6.12 on a thread that wakes up goes before one whose slice is longer, at once; older
@@ -19,3 +20,7 @@ pub fn lower_priority() {
     // SAFETY: changes the calling thread's scheduling, which Linux has for each thread, and reads `attributes`, which are `size` bytes.
     unsafe { libc::syscall(libc::SYS_sched_setattr, 0, &attributes, 0) };
 }
+
+/// Does nothing: on other systems a nice value applies to the whole process.
+#[cfg(not(target_os = "linux"))]
+pub fn lower_priority() {}

@@ -47,6 +47,7 @@ const PREFACE: [u8; 8] = [0xA1, b'A', b'L', b'V', b'L', b'O', b'G', 1];
 const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// What was sent and not acknowledged by the other machine for so long breaks the connection.
+#[cfg(target_os = "linux")]
 const UNACKNOWLEDGED: Duration = Duration::from_secs(4);
 /// An idle connection is probed after this.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
@@ -65,6 +66,7 @@ async fn open(address: &str, secret: &Secret) -> std::io::Result<TierStream> {
 fn prepare(stream: &TcpStream) -> std::io::Result<()> {
     stream.set_nodelay(true)?;
     let socket = SockRef::from(stream);
+    #[cfg(target_os = "linux")]
     socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED))?;
     let probes = TcpKeepalive::new().with_time(KEEP_ALIVE).with_interval(Duration::from_secs(2));
     socket.set_tcp_keepalive(&probes)

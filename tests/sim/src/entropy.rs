@@ -2,8 +2,10 @@
 //!
 //! The program's own code draws from the seed. But order also comes from where nobody thinks of chance: `HashMap` hashes
 //! with random keys, the runtime picks among the ready branches of a `select!`, ids are random numbers. All of them ask
-//! `getrandom`, which the linker finds here first. Before [`begin`] it is the system's.
+//! `getrandom`, which the linker finds here first. Before [`begin`] it is the system's. Other systems than Linux have other
+//! sources of randomness, so a seed does not repeat there.
 
+#[cfg(target_os = "linux")]
 use std::ffi::{c_uint, c_void};
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -17,6 +19,7 @@ pub fn begin(seed: u64) {
 }
 
 /// Splitmix64.
+#[cfg(target_os = "linux")]
 fn next(state: u64) -> (u64, u64) {
     let state = state.wrapping_add(0x9E37_79B9_7F4A_7C15);
     let mixed = (state ^ state >> 30).wrapping_mul(0xBF58_476D_1CE4_E5B9);
@@ -24,7 +27,8 @@ fn next(state: u64) -> (u64, u64) {
     (state.max(1), mixed ^ mixed >> 31)
 }
 
-/// What the C library calls by this name.
+#[cfg(target_os = "linux")]
+/// The C library's function of this name.
 ///
 /// # Safety
 /// `buffer` points to `length` bytes that may be written.
