@@ -16,6 +16,7 @@ mod new_collation;
 mod other_dialects;
 mod parts;
 mod position;
+mod redact;
 mod rewrite;
 mod shape;
 mod table_elements;
@@ -39,6 +40,7 @@ pub(crate) use locking::{lock_clause, lock_clause_name};
 pub use new_collation::new_collation;
 use position::Places;
 pub use position::{byte_offset, character_position};
+pub use redact::{without_literals, without_passwords};
 pub use rewrite::{
     Overriding, copy_forces_all_quotes, copy_matches_header, is_unlogged, is_without_data, overriding, symmetric,
 };

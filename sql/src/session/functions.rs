@@ -373,7 +373,7 @@ impl SystemInformation for SessionContext {
                         None if now.state == ActivityState::Active => None,
                         None => Some(("Client".to_owned(), "ClientRead".to_owned())),
                     },
-                    query: now.query.to_string(),
+                    query: crate::parser::without_passwords(&now.query).into_owned(),
                 }
             })
             .collect()

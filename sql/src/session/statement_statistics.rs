@@ -7,15 +7,12 @@ use hashbrown::HashMap;
 use parking_lot::Mutex;
 
 use crate::catalog::StatementTotals;
-use crate::parser::shape;
+use crate::parser::without_literals;
 
 /// Parts with locks of their own.
 const SHARDS: usize = 16;
 /// Statements in each. Beyond it, the half that has run least is forgotten.
 const MAX_STATEMENTS: usize = 320;
-/// Longest text that is looked at for literals, and what is kept of a longer one, in bytes.
-const MAX_SHAPED_BYTES: usize = 16 << 10;
-const MAX_LONG_BYTES: usize = 1 << 10;
 
 /// A statement's text with `$1` … in place of its literals, and a number for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,10 +23,7 @@ pub(super) struct Shaped {
 
 impl Shaped {
     pub(super) fn new(text: &str) -> Shaped {
-        let text = match text.len() {
-            0..=MAX_SHAPED_BYTES => shape(text).map_or_else(|| text.to_owned(), |shaped| shaped.text),
-            _ => format!("{}…", &text[..text.floor_char_boundary(MAX_LONG_BYTES)]),
-        };
+        let text = without_literals(text);
         let id = foldhash::quality::FixedState::default().hash_one(text.as_str()) as i64;
         Shaped { text: text.into(), id }
     }
