@@ -7,6 +7,7 @@
 
 mod harness;
 
+mod admin_ports;
 mod analytic;
 mod any_statement;
 mod backpressure;
