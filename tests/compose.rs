@@ -1,5 +1,6 @@
 //! `deploy/compose/compose.yaml` without a container engine: each service that runs our program becomes a process with the same
 //! command, environment and volumes, in a network namespace where the services' names mean their addresses.
+//! Static checks of the other files in `deploy/` follow. `tests/deployment` runs the real containers.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -25,8 +26,29 @@ struct Service {
 fn text(value: &Value) -> String {
     match value {
         Value::Number(number) => number.to_string(),
-        other => other.as_str().unwrap_or_else(|| panic!("a text: {other:?}")).to_owned(),
+        other => {
+            let text = other.as_str().unwrap_or_else(|| panic!("a text: {other:?}"));
+            // `${VARIABLE:-default}` in an empty environment.
+            let default = text.strip_prefix("${").and_then(|rest| rest.strip_suffix('}')?.split_once(":-"));
+            default.map_or(text, |(_, default)| default).to_owned()
+        }
     }
+}
+
+fn read(path: &str) -> String {
+    std::fs::read_to_string(tools::repository().join("deploy").join(path)).expect(path)
+}
+
+fn yaml(text: &str) -> Value {
+    let mut file: Value = serde_yaml_ng::from_str(text).expect("it is YAML");
+    file.apply_merge().expect("its anchors exist");
+    file
+}
+
+/// The services of a Compose file that run our image.
+fn own_services(file: &Value) -> Vec<(String, &Value)> {
+    let services = file["services"].as_mapping().expect("services").iter();
+    services.filter(|(_, found)| text(&found["image"]) == "alluvium").map(|(name, found)| (text(name), found)).collect()
 }
 
 /// What the file says of a service, with directories below `volumes` in place of its volumes.
@@ -46,19 +68,15 @@ fn service(found: &Value, volumes: &Path) -> Service {
     let environment = found["environment"].as_mapping().expect("an environment").iter();
     Service {
         arguments: text(&found["command"]).split_whitespace().map(|word| place(word.to_owned())).collect(),
-        environment: environment.map(|(name, value)| (text(name), place(text(value)))).collect(),
+        environment: environment.filter(|(_, value)| !value.is_null()).map(|(name, value)| (text(name), place(text(value)))).collect(),
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_compose_file_brings_up_a_cluster() {
-    let file = std::fs::read_to_string(tools::repository().join("deploy/compose/compose.yaml")).expect("it is there");
-    let mut file: Value = serde_yaml_ng::from_str(&file).expect("it is YAML");
-    file.apply_merge().expect("what it merges is there");
-    let services = file["services"].as_mapping().expect("services").iter();
-    let services: Vec<(String, &Value)> =
-        services.filter(|(_, found)| found["image"] == "alluvium").map(|(name, found)| (text(name), found)).collect();
-    assert_eq!(services.len(), 12, "secrets, three log nodes, three page servers, four computes, control");
+    let file = yaml(&read("compose/compose.yaml"));
+    let services = own_services(&file);
+    assert_eq!(services.len(), 13, "secrets, bucket, three log nodes, three page servers, four computes, control");
 
     let network = match Network::new(services.len() as u64) {
         Ok(network) => network,
@@ -84,8 +102,8 @@ async fn the_compose_file_brings_up_a_cluster() {
     let mut running = BTreeMap::new();
     for (name, found) in &services {
         let mut command = command(name, found);
-        if name == "secrets" {
-            tools::succeeded("ctl secrets", command.output().expect("it starts"));
+        if found["restart"] == "no" {
+            tools::succeeded(name, command.output().expect("it starts"));
             continue;
         }
         let child = command.stdout(Stdio::piped()).stderr(Stdio::inherit()).spawn().expect("it starts");
@@ -136,5 +154,74 @@ async fn the_compose_file_brings_up_a_cluster() {
         let address = format!("{}:8432", network.host(nodes[name.as_str()]));
         let health = Command::new(binary()).args(["ctl", "health", &address, "/metrics"]).output();
         tools::succeeded(name, health.expect("it starts"));
+    }
+}
+
+#[test]
+fn the_image_is_built_once_and_has_every_mount_point() {
+    let (file, dockerfile) = (yaml(&read("compose/compose.yaml")), read("Dockerfile"));
+    let services = own_services(&file);
+    assert_eq!(file["name"], "alluvium");
+    assert_eq!(services.iter().filter(|(_, found)| !found["build"].is_null()).count(), 1);
+    assert!(dockerfile.contains("--chown=10001:10001 /mounts /\nUSER 10001:10001"));
+    for (name, found) in services {
+        assert_eq!(found["pull_policy"], "never", "{name}");
+        for mount in found["volumes"].as_sequence().expect("volumes").iter().map(text) {
+            let target = mount.split(':').nth(1).expect("a mount point");
+            assert!(dockerfile.contains(&format!(" /mounts{target} ")), "{name}: the image lacks {target}");
+        }
+    }
+    let endpoint = file["x-alluvium"]["environment"]["ALLUVIUM_STORE_ENDPOINT"].as_str().expect("a text");
+    assert!(endpoint.starts_with("${ALLUVIUM_STORE_ENDPOINT:-"), "the shell cannot set {endpoint}");
+}
+
+#[test]
+fn every_balancer_names_its_branch() {
+    for path in ["haproxy.cfg", "compose/haproxy.cfg", "kubernetes/haproxy.cfg"] {
+        let file = read(path);
+        let checks: Vec<&str> = file.lines().filter(|line| line.contains("option httpchk")).collect();
+        assert!(checks.len() >= 2 && checks.iter().all(|check| check.contains("?branch=main")), "{path}: {checks:?}");
+        assert!(checks.iter().all(|check| !check.contains("/replica") || check.contains("&instance=")), "{path}");
+        assert!(file.contains("unique-id-format alluvium-branch=main") && file.contains("proxy-v2-options unique-id"), "{path}");
+        assert!(!file.contains("nameserver"), "{path}: the name server's address depends on the engine");
+    }
+    assert!(read("kubernetes/balancer.yaml").contains("{name: COMPUTES, value: compute.$(NAMESPACE).svc."));
+    let file = read("kubernetes/haproxy.cfg");
+    assert!(file.lines().filter(|line| line.contains("server-template")).all(|line| line.contains("${COMPUTES}")));
+}
+
+#[test]
+fn kubernetes_workloads_have_probes_resources_and_known_settings() {
+    let list = |value: &Value| value.as_sequence().cloned().unwrap_or_default();
+    let kustomization = yaml(&read("kubernetes/kustomization.yaml"));
+    let files = list(&kustomization["resources"]).into_iter().map(|name| read(&format!("kubernetes/{}", text(&name))));
+    let objects = files.flat_map(|file| file.split("\n---\n").map(yaml).collect::<Vec<_>>());
+    let workloads: Vec<Value> = objects.filter(|object| !object["spec"]["template"].is_null()).collect();
+    assert_eq!(workloads.len(), 6);
+    for workload in workloads {
+        let (name, pod) = (text(&workload["metadata"]["name"]), &workload["spec"]["template"]["spec"]);
+        let container = &pod["containers"][0];
+        assert!(!container["readinessProbe"].is_null() && !container["resources"]["requests"]["memory"].is_null(), "{name}");
+        let is_bounded = |volume: &Value| volume["emptyDir"].is_null() || !volume["emptyDir"]["sizeLimit"].is_null();
+        assert!(list(&pod["volumes"]).iter().all(is_bounded), "{name}");
+        if name == "log" || name == "compute" {
+            assert_eq!(container["readinessProbe"]["httpGet"]["path"], "/readyz", "{name}");
+            assert!(!pod["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"].is_null(), "{name}");
+        }
+        if name == "balancer" {
+            continue;
+        }
+        assert!(list(&kustomization["images"]).iter().any(|image| image["name"] == container["image"]), "{name}");
+        // A misspelled variable would be ignored without a word.
+        let help = Command::new(binary()).args([&text(&container["args"][0]), "--help"]).output().expect("it starts");
+        let help = tools::succeeded(&name, help);
+        let maps = list(&kustomization["configMapGenerator"]).into_iter().filter(|map| text(&map["name"]) == name);
+        let variables = list(&container["env"]).into_iter().map(|variable| variable["name"].clone());
+        for setting in maps.flat_map(|map| list(&map["literals"])).chain(variables).chain(list(&container["args"])) {
+            let setting = text(&setting);
+            let setting = setting.split('=').next().expect("one part at least");
+            let is_ours = setting.starts_with("--") || setting.starts_with("ALLUVIUM_");
+            assert!(!is_ours || help.split([' ', '=', '\n']).any(|word| word == setting), "{name}: {setting}");
+        }
     }
 }

@@ -5,43 +5,64 @@
 #     docker compose -f deploy/compose/compose.yaml run --rm secrets        prints the passwords
 #
 # With --profile metrics also Prometheus (port 9090) and Grafana (port 3000).
+#
+# For an existing S3 store, export ALLUVIUM_STORE_ENDPOINT, ALLUVIUM_STORE_ACCESS_KEY and ALLUVIUM_STORE_SECRET_KEY, if necessary
+# also ALLUVIUM_STORE and ALLUVIUM_STORE_REGION, and add `--scale store=0` to the first command.
+name: alluvium
+
 x-alluvium: &alluvium
-  image: alluvium
-  build: {context: ../.., dockerfile: deploy/Dockerfile}
+  image: ${ALLUVIUM_IMAGE:-alluvium}
+  # The service `secrets` builds the image. Several concurrent builds of one tag fail.
+  pull_policy: never
   restart: unless-stopped
   stop_grace_period: 30s
-  depends_on: {secrets: {condition: service_completed_successfully}}
+  depends_on: {bucket: {condition: service_completed_successfully}}
   environment: &environment
     ALLUVIUM_CLUSTER_ID: compose
     ALLUVIUM_CLUSTER_TOKEN_FILE: /secrets/cluster-token
     ALLUVIUM_LOG_SERVICE: log1:6300,log2:6300,log3:6300
     ALLUVIUM_PEERS: 1=log1:6300,2=log2:6300,3=log3:6300
-    ALLUVIUM_STORE: s3://alluvium/database
-    ALLUVIUM_STORE_ENDPOINT: http://store:9000
-    ALLUVIUM_STORE_REGION: us-east-1
+    ALLUVIUM_STORE: ${ALLUVIUM_STORE:-s3://alluvium/database}
+    ALLUVIUM_STORE_ENDPOINT: ${ALLUVIUM_STORE_ENDPOINT:-http://store:9000}
+    ALLUVIUM_STORE_REGION: ${ALLUVIUM_STORE_REGION:-us-east-1}
     ALLUVIUM_STORE_CREDENTIALS: /secrets/s3-credentials
     ALLUVIUM_INITIAL_PASSWORD_FILE: /secrets/postgres-password
     ALLUVIUM_ADMIN_LISTEN: 0.0.0.0:8432
     ALLUVIUM_PAGESERVER_ADMIN_LISTEN: 0.0.0.0:8432
 
 services:
-  # Makes what is missing, and prints where the passwords are.
+  # Creates the secrets that are missing, and prints the passwords.
   secrets:
     <<: *alluvium
+    build: {context: ../.., dockerfile: deploy/Dockerfile}
     restart: "no"
     depends_on: []
     healthcheck: {disable: true}
     command: ctl secrets /secrets
+    # Without a value: taken from the shell, if they are set there.
+    environment:
+      ALLUVIUM_STORE_ACCESS_KEY:
+      ALLUVIUM_STORE_SECRET_KEY:
     volumes: ["secrets:/secrets"]
 
   # MinIO's maintained fork, with MinIO's variables and routes. Any store that honours conditional PUT will do.
   store:
-    image: pgsty/silo:RELEASE.2026-09-03T13-18-01Z
+    image: docker.io/pgsty/silo:RELEASE.2026-09-03T13-18-01Z
     restart: unless-stopped
     depends_on: {secrets: {condition: service_completed_successfully}}
     command: server /data
     environment: {MINIO_ROOT_USER_FILE: /secrets/s3-user, MINIO_ROOT_PASSWORD_FILE: /secrets/s3-password}
     volumes: ["store:/data", "secrets:/secrets:ro"]
+
+  # The store's health check, which also fits an external store: waits for it, creates the bucket and tries conditional PUT.
+  bucket:
+    <<: *alluvium
+    restart: "no"
+    depends_on: {secrets: {condition: service_completed_successfully}}
+    healthcheck: {disable: true}
+    command: ctl prepare-store --wait 2min
+    environment: {<<: *environment, ALLUVIUM_LOG: error}
+    volumes: ["secrets:/secrets:ro"]
 
   log1: {<<: *alluvium, command: "logstore --node-id 1 --listen 0.0.0.0:6300 --data-dir /data", volumes: ["log1:/data", "secrets:/secrets:ro"]}
   log2: {<<: *alluvium, command: "logstore --node-id 2 --listen 0.0.0.0:6300 --data-dir /data", volumes: ["log2:/data", "secrets:/secrets:ro"]}
@@ -51,34 +72,35 @@ services:
   pages2: {<<: *alluvium, command: "pageserver --id pages2 --listen 0.0.0.0:6400 --advertise pages2:6400 --data-dir /data --memory 512MiB", volumes: ["pages2:/data", "secrets:/secrets:ro"]}
   compactor: {<<: *alluvium, command: "pageserver --role compactor --memory 256MiB", volumes: ["secrets:/secrets:ro"]}
 
-  compute1: {<<: *alluvium, command: "compute --pool --node-name compute1 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute1:/data", "secrets:/secrets:ro"]}
-  compute2: {<<: *alluvium, command: "compute --pool --node-name compute2 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute2:/data", "secrets:/secrets:ro"]}
-  compute3: {<<: *alluvium, command: "compute --pool --node-name compute3 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute3:/data", "secrets:/secrets:ro"]}
-  compute4: {<<: *alluvium, command: "compute --pool --node-name compute4 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute4:/data", "secrets:/secrets:ro"]}
+  compute1: {<<: *alluvium, command: "compute --pool --node-name compute1 --advertise-host compute1 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute1:/data", "secrets:/secrets:ro"]}
+  compute2: {<<: *alluvium, command: "compute --pool --node-name compute2 --advertise-host compute2 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute2:/data", "secrets:/secrets:ro"]}
+  compute3: {<<: *alluvium, command: "compute --pool --node-name compute3 --advertise-host compute3 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute3:/data", "secrets:/secrets:ro"]}
+  compute4: {<<: *alluvium, command: "compute --pool --node-name compute4 --advertise-host compute4 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute4:/data", "secrets:/secrets:ro"]}
 
   control:
     <<: *alluvium
     command: control --listen 0.0.0.0:8430 --tokens /secrets/tokens
     healthcheck: {test: [CMD, /alluvium, ctl, health, "127.0.0.1:8430"]}
     volumes: ["secrets:/secrets:ro"]
-    ports: ["127.0.0.1:8430:8430"]
+    ports: ["127.0.0.1:${ALLUVIUM_CONTROL_PORT:-8430}:8430"]
 
-  # Port 5432 leads to the primary, port 5433 to the read replicas.
+  # Both ports belong to the branch main: 5432 leads to its primary, 5433 to its read pool `reads`, or else to the standby.
   balancer:
-    image: haproxy:3.2-alpine
+    image: docker.io/library/haproxy:3.2-alpine
     restart: unless-stopped
     volumes: ["./haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro"]
-    ports: ["127.0.0.1:5432:5432", "127.0.0.1:5433:5433"]
+    ports: ["127.0.0.1:${ALLUVIUM_WRITE_PORT:-5432}:5432", "127.0.0.1:${ALLUVIUM_READ_PORT:-5433}:5433"]
 
   prometheus:
-    image: prom/prometheus:v3.5.0
+    image: docker.io/prom/prometheus:v3.5.0
     profiles: [metrics]
     volumes: ["./prometheus.yml:/etc/prometheus/prometheus.yml:ro", "./rules.yml:/etc/prometheus/rules.yml:ro", "prometheus:/prometheus"]
     ports: ["127.0.0.1:9090:9090"]
 
   grafana:
-    image: grafana/grafana:12.1.0
+    image: docker.io/grafana/grafana:12.1.0
     profiles: [metrics]
+    depends_on: {secrets: {condition: service_completed_successfully}}
     environment: {GF_SECURITY_ADMIN_PASSWORD__FILE: /secrets/postgres-password}
     user: "0"
     volumes: ["./grafana:/etc/grafana/provisioning:ro", "secrets:/secrets:ro"]

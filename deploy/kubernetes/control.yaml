@@ -16,10 +16,13 @@ spec:
       securityContext: {runAsNonRoot: true, runAsUser: 10001, fsGroup: 10001}
       containers:
         - name: control
-          image: alluvium
+          image: alluvium-control
+          imagePullPolicy: IfNotPresent
           args: [control, --listen, "0.0.0.0:8430", --tokens, /secrets/tokens]
           envFrom: [{configMapRef: {name: cluster}}]
           ports: [{name: http, containerPort: 8430}]
-          readinessProbe: {httpGet: {path: /healthz, port: http}, periodSeconds: 2}
+          resources: {requests: {cpu: 50m, memory: 128Mi}, limits: {memory: 256Mi}}
+          # Not /healthz, which reports on the cluster: the console must stay reachable during an outage.
+          readinessProbe: {httpGet: {path: /metrics, port: http}, periodSeconds: 2}
           volumeMounts: [{name: secrets, mountPath: /secrets, readOnly: true}]
       volumes: [{name: secrets, secret: {secretName: alluvium, defaultMode: 0440}}]

@@ -12,26 +12,32 @@ spec:
   replicas: 3
   ordinals: {start: 1}
   podManagementPolicy: Parallel
+  minReadySeconds: 10
   selector: {matchLabels: {app: log}}
   template:
     metadata: {labels: {app: log}, annotations: {prometheus.io/scrape: "true", prometheus.io/port: "8432"}}
     spec:
       terminationGracePeriodSeconds: 30
       securityContext: {runAsNonRoot: true, runAsUser: 10001, fsGroup: 10001}
+      # One log node per machine: the loss of a machine must leave a quorum.
       affinity:
         podAntiAffinity:
-          preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              podAffinityTerm: {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {app: log}}}
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {app: log}}}
+      topologySpreadConstraints:
+        - {maxSkew: 1, topologyKey: topology.kubernetes.io/zone, whenUnsatisfiable: ScheduleAnyway, labelSelector: {matchLabels: {app: log}}}
       containers:
         - name: log
-          image: alluvium
+          image: alluvium-log
+          imagePullPolicy: IfNotPresent
           args: [logstore, --listen, "0.0.0.0:6300", --data-dir, /data]
-          envFrom: [{configMapRef: {name: cluster}}]
+          envFrom: [{configMapRef: {name: cluster}}, {configMapRef: {name: log}}]
           env:
             - {name: ALLUVIUM_NODE_ID, valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}}
+          # A pod that stays within its request is evicted last.
+          resources: {requests: {cpu: 500m, memory: 1Gi}, limits: {memory: 1Gi}}
           ports: [{name: log, containerPort: 6300}, {name: admin, containerPort: 8432}]
-          readinessProbe: {httpGet: {path: /healthz, port: admin}, periodSeconds: 2}
+          readinessProbe: {httpGet: {path: /readyz, port: admin}, periodSeconds: 2, timeoutSeconds: 2}
           volumeMounts: [{name: data, mountPath: /data}, {name: secrets, mountPath: /secrets, readOnly: true}]
       volumes: [{name: secrets, secret: {secretName: alluvium, defaultMode: 0440}}]
   volumeClaimTemplates:

@@ -1,0 +1,21 @@
+# TLS between the tiers, for Postgres clients and for the admin API. Enable it in ../kustomization.yaml before the first start: all
+# processes of a cluster use TLS, or none does. The secret needs authority.pem, certificate.pem and key.pem. For a trial:
+#
+#     alluvium ctl certificates ./secrets log-{1..3}.log pages-{0..9}.pages compute-{0..19}.compute \
+#         {postgres,postgres-reads,control}.alluvium
+apiVersion: kustomize.config.k8s.io/v1alpha1
+kind: Component
+configMapGenerator:
+  - name: cluster
+    behavior: merge
+    options: {disableNameSuffixHash: true}
+    literals:
+      - ALLUVIUM_CLUSTER_TLS_AUTHORITY=/secrets/authority.pem
+      - ALLUVIUM_CLUSTER_TLS_CERTIFICATE=/secrets/certificate.pem
+      - ALLUVIUM_CLUSTER_TLS_KEY=/secrets/key.pem
+      - ALLUVIUM_TLS_CERTIFICATE=/secrets/certificate.pem
+      - ALLUVIUM_TLS_KEY=/secrets/key.pem
+      - ALLUVIUM_REQUIRE_TLS=true
+patches:
+  - target: {kind: Deployment, name: control}
+    patch: '[{"op": "add", "path": "/spec/template/spec/containers/0/readinessProbe/httpGet/scheme", "value": "HTTPS"}]'
