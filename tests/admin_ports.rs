@@ -53,7 +53,9 @@ fn a_cluster_routes_by_branch_and_guards_its_status() {
     };
     let start = |line: String| Tier::of(launch(line.clone()), &line);
     let common = format!("--log {log} --listen 127.0.0.1:0 --memory 64MiB --admin-listen");
-    let compute = |name: &str, admin: &str| format!("compute --pool --takeover-after 3s --temp-dir {root}/{name} {common} {admin}");
+    let compute = |name: &str, admin: &str| {
+        format!("compute --pool --takeover-after 3s --temp-dir {root}/{name} {common} {admin}")
+    };
 
     // Without a log service a compute is alive, and not ready.
     let early = SocketAddr::from(([127, 0, 0, 1], free_port()));
@@ -81,7 +83,11 @@ fn a_cluster_routes_by_branch_and_guards_its_status() {
         found["nodes"].as_array()?.iter().find(|node| node["state"] == state)?["address"].as_str()?.parse().ok()
     };
     let selected = |path: &str| -> Vec<SocketAddr> {
-        computes.iter().filter(|tier| code(tier.address("watch"), path) == 200).map(|tier| tier.address("psql")).collect()
+        computes
+            .iter()
+            .filter(|tier| code(tier.address("watch"), path) == 200)
+            .map(|tier| tier.address("psql"))
+            .collect()
     };
     for (path, instance, state) in [
         ("/primary?branch=copy", "copy", "PRIMARY"),

@@ -68,7 +68,10 @@ fn service(found: &Value, volumes: &Path) -> Service {
     let environment = found["environment"].as_mapping().expect("an environment").iter();
     Service {
         arguments: text(&found["command"]).split_whitespace().map(|word| place(word.to_owned())).collect(),
-        environment: environment.filter(|(_, value)| !value.is_null()).map(|(name, value)| (text(name), place(text(value)))).collect(),
+        environment: environment
+            .filter(|(_, value)| !value.is_null())
+            .map(|(name, value)| (text(name), place(text(value))))
+            .collect(),
     }
 }
 
@@ -182,7 +185,10 @@ fn every_balancer_names_its_branch() {
         let checks: Vec<&str> = file.lines().filter(|line| line.contains("option httpchk")).collect();
         assert!(checks.len() >= 2 && checks.iter().all(|check| check.contains("?branch=main")), "{path}: {checks:?}");
         assert!(checks.iter().all(|check| !check.contains("/replica") || check.contains("&instance=")), "{path}");
-        assert!(file.contains("unique-id-format alluvium-branch=main") && file.contains("proxy-v2-options unique-id"), "{path}");
+        assert!(
+            file.contains("unique-id-format alluvium-branch=main") && file.contains("proxy-v2-options unique-id"),
+            "{path}"
+        );
         assert!(!file.contains("nameserver"), "{path}: the name server's address depends on the engine");
     }
     assert!(read("kubernetes/balancer.yaml").contains("{name: COMPUTES, value: compute.$(NAMESPACE).svc."));
@@ -201,12 +207,18 @@ fn kubernetes_workloads_have_probes_resources_and_known_settings() {
     for workload in workloads {
         let (name, pod) = (text(&workload["metadata"]["name"]), &workload["spec"]["template"]["spec"]);
         let container = &pod["containers"][0];
-        assert!(!container["readinessProbe"].is_null() && !container["resources"]["requests"]["memory"].is_null(), "{name}");
+        assert!(
+            !container["readinessProbe"].is_null() && !container["resources"]["requests"]["memory"].is_null(),
+            "{name}"
+        );
         let is_bounded = |volume: &Value| volume["emptyDir"].is_null() || !volume["emptyDir"]["sizeLimit"].is_null();
         assert!(list(&pod["volumes"]).iter().all(is_bounded), "{name}");
         if name == "log" || name == "compute" {
             assert_eq!(container["readinessProbe"]["httpGet"]["path"], "/readyz", "{name}");
-            assert!(!pod["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"].is_null(), "{name}");
+            assert!(
+                !pod["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"].is_null(),
+                "{name}"
+            );
         }
         if name == "balancer" {
             continue;

@@ -51,7 +51,8 @@ pub fn of(server: &Arc<Server>) -> ActivityStatus {
 /// Of the clients of the main branch's primary, which is asked at its admin port. `None` if there is none, or it does not answer.
 pub async fn of_primary(computes: &Computes, secret: &Secret) -> Option<ActivityStatus> {
     let (instances, _) = computes.instances().await.ok()?;
-    let mut nodes = instances.iter().filter(|instance| instance.branch == MAIN_BRANCH).flat_map(|instance| &instance.nodes);
+    let mut nodes =
+        instances.iter().filter(|instance| instance.branch == MAIN_BRANCH).flat_map(|instance| &instance.nodes);
     let primary = nodes.find(|node| node.is_present && node.node.state == NodeState::Primary)?;
     let mut stream = TcpStream::connect(&primary.node.admin_address).await.ok()?;
     let headers = format!("Host: localhost\r\nAuthorization: Bearer {}\r\nConnection: close", status_token(secret));

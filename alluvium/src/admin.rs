@@ -35,7 +35,8 @@ pub fn status_token(secret: &Secret) -> String {
 
 /// Reads the file of a `--tokens` option.
 pub fn read_tokens(path: &Path) -> Result<Access, String> {
-    let text = std::fs::read_to_string(path).map_err(|error| format!("cannot read the tokens in {}: {error}", path.display()))?;
+    let text = std::fs::read_to_string(path)
+        .map_err(|error| format!("cannot read the tokens in {}: {error}", path.display()))?;
     Access::parse(&text).map_err(|error| format!("{}: {error}", path.display()))
 }
 

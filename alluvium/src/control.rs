@@ -57,7 +57,11 @@ async fn serve(arguments: ControlArguments) -> Result<(), String> {
     let pages = Arc::new(remote.pages(log.clone()));
     let api = admin::api(&arguments.cluster_name, (log.clone(), log.clone()), pages.clone(), access);
     let computes = api.computes.clone();
-    let tiers = Tiers { pages: Some(pages), computes: Some((computes.clone(), remote.secret.clone())), ..Tiers::without_compute(log.clone()) };
+    let tiers = Tiers {
+        pages: Some(pages),
+        computes: Some((computes.clone(), remote.secret.clone())),
+        ..Tiers::without_compute(log.clone())
+    };
     let scheme = match arguments.tls.load()? {
         None => {
             admin::serve(listener, metrics, tiers, api.access.clone(), control::admin::router(api));

@@ -138,7 +138,8 @@ pub fn secrets(arguments: &SecretsArguments) -> Result<(), String> {
     let password = kept(directory, "postgres-password", random_text)?;
     let user = kept(directory, "s3-user", || "alluvium".to_owned())?;
     let secret = kept(directory, "s3-password", random_text)?;
-    let credentials = |key: &str, secret: &str| format!("[default]\naws_access_key_id = {key}\naws_secret_access_key = {secret}\n");
+    let credentials =
+        |key: &str, secret: &str| format!("[default]\naws_access_key_id = {key}\naws_secret_access_key = {secret}\n");
     kept(directory, "s3-credentials", || credentials(&user, &secret))?;
     if let (Some(key), Some(secret)) = (&arguments.store_access_key, &arguments.store_secret_key) {
         // The file exists by now, and keeps its mode.

@@ -34,7 +34,9 @@ fn cell(text: &str) -> String {
 }
 
 fn option(arg: &Arg) -> String {
-    let name = arg.get_long().map_or_else(|| format!("`{}`", arg.get_id().as_str().to_uppercase()), |long| format!("`--{long}`"));
+    let name = arg
+        .get_long()
+        .map_or_else(|| format!("`{}`", arg.get_id().as_str().to_uppercase()), |long| format!("`--{long}`"));
     let environment = arg.get_env().map_or_else(String::new, |name| format!("`{}`", name.to_string_lossy()));
     let takes_value = arg.get_action().takes_values();
     let default = arg.get_default_values().first().map(|value| format!("`{}`", value.to_string_lossy()));

@@ -121,7 +121,8 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
     let nodes = peers.len();
     let access = admin::tier_access(&token, admin_address);
     let credentials = Credentials { cluster: cluster.cluster_id, token, node_id };
-    let config = MemberConfig { store, credentials: credentials.clone(), peers, filtering: Some(Arc::new(PageFiltering)) };
+    let config =
+        MemberConfig { store, credentials: credentials.clone(), peers, filtering: Some(Arc::new(PageFiltering)) };
     let member = tokio::task::block_in_place(|| LogMember::start(config))
         .map_err(|error| format!("cannot open the log: {error}"))?;
 

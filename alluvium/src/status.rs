@@ -6,7 +6,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use cluster::Computes;
 use compute::Compute;
-use control::status::{Assignment, ClusterStatus, ComputeStatus, LimitStatus, LogStatus, PageServerStatus, Role, StatusSource};
+use control::status::{
+    Assignment, ClusterStatus, ComputeStatus, LimitStatus, LogStatus, PageServerStatus, Role, StatusSource,
+};
 use logstore::client::{BranchStatus, LogClient, LogError};
 use logstore::secret::Secret;
 use pageserver::client::PageClient;
@@ -102,7 +104,9 @@ impl StatusSource for Tiers {
         let Served { branch, log, compute, server, .. } = self.served.borrow().clone();
         let activity = match (&server, &self.computes) {
             (Some(server), _) => Some(activity::of(server)),
-            (None, Some((computes, secret))) => timeout(ANSWER_WITHIN, activity::of_primary(computes, secret)).await.ok().flatten(),
+            (None, Some((computes, secret))) => {
+                timeout(ANSWER_WITHIN, activity::of_primary(computes, secret)).await.ok().flatten()
+            }
             _ => None,
         };
         let (mut problems, mut remarks) = (Vec::new(), Vec::new());

@@ -221,7 +221,8 @@ impl Computes {
             return refuse(RefusalKind::FailedPrecondition, message);
         }
         let is_pool = |(instance, _): &(Instance, u64)| instance.instance_type == InstanceType::ReadPool;
-        if self.replicas_within.is_some() && !found.instances.contains_key(id) && found.instances.values().any(is_pool) {
+        if self.replicas_within.is_some() && !found.instances.contains_key(id) && found.instances.values().any(is_pool)
+        {
             let message = "`alluvium dev` has one read address, and therefore one read pool";
             return refuse(RefusalKind::FailedPrecondition, message);
         }
@@ -244,7 +245,10 @@ impl Computes {
             return refuse(RefusalKind::NotFound, format!("there is no branch {:?}", wanted.branch));
         };
         if self.replicas_within.is_some() && branch != MAIN_BRANCH {
-            return refuse(RefusalKind::FailedPrecondition, "the read address of `alluvium dev` serves the branch main");
+            return refuse(
+                RefusalKind::FailedPrecondition,
+                "the read address of `alluvium dev` serves the branch main",
+            );
         }
         if wanted.instance_type != InstanceType::Primary {
             return Ok(branch);

@@ -9,7 +9,7 @@ use axum::response::{Html, IntoResponse, Response};
 use axum::routing::get;
 use metrics_exporter_prometheus::PrometheusHandle;
 
-use crate::admin::{Access, ErrorBody, Scope};
+use crate::admin::{Access, ErrorBody, Scope, decoded};
 use crate::balancer;
 use crate::status::{Assignment, ClusterStatus, Role, StatusSource};
 
@@ -55,35 +55,39 @@ async fn healthz(State(shared): State<Shared>) -> (StatusCode, String) {
 }
 
 /// The query of a role route: the computes that belong behind one address of a load balancer.
-struct Selector<'a> {
-    branch: Option<&'a str>,
-    instance: Option<&'a str>,
+struct Selector {
+    branch: Option<String>,
+    instance: Option<String>,
     max_lag_bytes: u64,
 }
 
-impl<'a> Selector<'a> {
+impl Selector {
     /// An unknown parameter is an error: ignoring a misspelled one would select the computes of another branch.
-    fn parse(query: &'a str) -> Result<Selector<'a>, String> {
+    fn parse(query: &str) -> Result<Selector, String> {
         let mut selector = Selector { branch: None, instance: None, max_lag_bytes: u64::MAX };
         for part in query.split('&').filter(|part| !part.is_empty()) {
-            match part.split_once('=').filter(|(_, value)| !value.is_empty()) {
+            match part
+                .split_once('=')
+                .and_then(|(name, value)| Some((name, decoded(value)?)))
+                .filter(|(_, value)| !value.is_empty())
+            {
                 Some(("branch", name)) => selector.branch = Some(name),
                 Some(("instance", name)) => selector.instance = Some(name),
                 Some(("lag", size)) => {
-                    selector.max_lag_bytes = bytes(size).ok_or_else(|| format!("{part}: write bytes, or 16MB\n"))?;
+                    selector.max_lag_bytes = bytes(&size).ok_or_else(|| format!("{part}: write bytes, or 16MB\n"))?;
                 }
                 _ => return Err(format!("{part}: the parameters are branch=NAME, instance=NAME and lag=SIZE\n")),
             }
         }
         if selector.instance.is_none() {
-            selector.branch.get_or_insert(DEFAULT_BRANCH);
+            selector.branch.get_or_insert_with(|| DEFAULT_BRANCH.to_owned());
         }
         Ok(selector)
     }
 
     fn selects(&self, assignment: &Assignment) -> bool {
-        self.branch.is_none_or(|name| name == assignment.branch)
-            && self.instance.is_none_or(|name| name == assignment.instance)
+        self.branch.as_deref().is_none_or(|name| name == assignment.branch)
+            && self.instance.as_deref().is_none_or(|name| name == assignment.instance)
     }
 }
 

@@ -104,7 +104,7 @@ async fn statements_and_topology_need_a_token() {
             && open.contains("secret_table")
             && !closed.contains("secret")
             && !closed.contains("77")
-&& !closed.contains("PRIMARY"),
+            && !closed.contains("PRIMARY"),
         "{open}\n{closed}"
     );
 }

@@ -253,7 +253,9 @@ impl Front {
         input: &mut BytesMut,
         (peer, server): (SocketAddr, String),
     ) -> Result<Option<(Vec<u8>, sql::session::Session, Place<'_>)>, OpeningError> {
-        let Some(origin) = proxy::origin(stream, input, peer, self.config.proxy_protocol).await? else { return Ok(None) };
+        let Some(origin) = proxy::origin(stream, input, peer, self.config.proxy_protocol).await? else {
+            return Ok(None);
+        };
         let peer = origin.client;
         let mut opening = startup::open(stream, input, self.config.tls.is_some()).await?;
         if let (Opening::Encryption, Some(tls)) = (&opening, &self.config.tls) {

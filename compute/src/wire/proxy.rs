@@ -36,7 +36,7 @@ impl Origin {
     /// Refuses a connection that was meant for another branch than `served`.
     pub fn check_branch(&self, served: &str) -> Result<(), SqlError> {
         let Some(wanted) = self.branch.as_ref().filter(|wanted| *wanted != served) else { return Ok(()) };
-        let message = format!("this compute does not serve branch \"{wanted}\": connect again");
+        let message = format!("this compute does not serve branch {wanted:?}: connect again");
         Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, message))
     }
 }
@@ -94,7 +94,7 @@ pub async fn origin<S: AsyncRead + Unpin>(
         let field = tail.split_at_checked(usize::from(u16::from_be_bytes([*high, *low])));
         let (value, tail) = field.ok_or_else(|| violation("a field of the proxy's header is truncated"))?;
         if let Some(name) = value.strip_prefix(BRANCH_PREFIX).filter(|_| *kind == UNIQUE_ID) {
-            branch = Some(name.escape_ascii().to_string());
+            branch = Some(String::from_utf8_lossy(name).into_owned());
         }
         fields = tail;
     }

@@ -29,6 +29,7 @@ pub use access::{Access, Scope};
 pub use error::{ErrorAnswer, ErrorBody};
 pub use openapi::document;
 use query::Query;
+pub(crate) use query::decoded;
 pub use resource::{
     Availability, Branch, Cluster, InstanceResource, Node, OperationMetadata, OperationResource, PageServer,
     ReadPoolConfig,

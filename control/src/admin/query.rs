@@ -58,7 +58,7 @@ impl Query {
 }
 
 /// Text with `%2C` and `+` replaced by what they stand for.
-fn decoded(text: &str) -> Option<String> {
+pub(crate) fn decoded(text: &str) -> Option<String> {
     let (mut bytes, mut rest) = (Vec::with_capacity(text.len()), text.as_bytes());
     while let Some((first, after)) = rest.split_first() {
         rest = after;
