@@ -189,6 +189,7 @@ fn every_balancer_names_its_branch() {
             file.contains("unique-id-format alluvium-branch=main") && file.contains("proxy-v2-options unique-id"),
             "{path}"
         );
+        assert!(file.contains("http-check send-state"), "{path}: a pause of the log would end sessions");
         assert!(!file.contains("nameserver"), "{path}: the name server's address depends on the engine");
     }
     assert!(read("kubernetes/balancer.yaml").contains("{name: COMPUTES, value: compute.$(NAMESPACE).svc."));

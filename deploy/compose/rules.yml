@@ -10,6 +10,9 @@ groups:
         expr: sum(alluvium_log_is_leader) < 1
         for: 10s
         annotations: {summary: "The log has no leader: nothing can be committed"}
+      - alert: LogDiskFull
+        expr: alluvium_log_disk_full == 1
+        annotations: {summary: "The disk of log node {{ $labels.instance }} is full"}
       - alert: WritersSlowed
         expr: max(alluvium_backpressure_delay_ns_per_byte) > 0
         for: 5m
