@@ -1,0 +1,183 @@
+"""The Compose cluster under test, and clients of its published ports."""
+
+import contextlib
+import itertools
+import json
+import os
+import re
+import socket
+import subprocess
+import threading
+import time
+import urllib.error
+import urllib.request
+
+from .engine import Failure, program, run, wait_for
+
+LOG_NODES = ["log1", "log2", "log3"]
+
+
+class Cluster:
+    """compose.yaml as it is shipped, with an override file for the images and the test's own needs."""
+
+    def __init__(self, engine, images):
+        self.engine, self.images = engine, images
+        self.is_reusable = False
+        self.override = engine.directory / "override.json"
+        self.override.write_text('{"services": {}}')
+        with contextlib.ExitStack() as held:
+            listeners = {name: held.enter_context(socket.create_server(("127.0.0.1", 0))) for name in ("write", "read", "control")}
+            self.ports = {name: listener.getsockname()[1] for name, listener in listeners.items()}
+        os.environ.update({f"ALLUVIUM_{name.upper()}_PORT": str(port) for name, port in self.ports.items()})
+        os.environ.update(ALLUVIUM_IMAGE=images["alluvium"], PGHOST="127.0.0.1", PGUSER="postgres", PGCONNECT_TIMEOUT="10")
+        self.services = json.loads(self.compose("config", "--format", "json"))["services"]
+
+    def compose(self, *arguments):
+        return run(*self.engine.compose, "--file", self.override, *arguments)
+
+    def container(self, service):
+        return f"{self.engine.project}-{service}-1"
+
+    def logs(self, *arguments):
+        return self.compose("logs", "--no-color", *arguments)
+
+    def start(self, log_disk_mib=None):
+        """Waits for a complete cluster: the previous drill's if possible. `log_disk_mib` puts each log node on a tmpfs."""
+        if log_disk_mib or not self.is_reusable:
+            self.remove()
+            self.write_override(log_disk_mib)
+            self.compose("up", "--detach", "--no-build")
+            printed = self.compose("run", "--rm", "-T", "secrets")
+            os.environ["PGPASSWORD"] = re.search(r"role postgres +(\S+)", printed)[1]
+            self.token = re.search(r"to operate +(\S+)", printed)[1]
+            self.is_reusable = not log_disk_mib
+        wait_for("a primary and its standby", lambda: self.api("clusters/main/instances/primary")["state"] == "READY")
+        for service in LOG_NODES:
+            wait_for(f"{service} to be ready", lambda: self.health(service, "/readyz"))
+        wait_for("the write address", lambda: self.sql("SELECT pg_is_in_recovery()") == "f")
+
+    def write_override(self, log_disk_mib):
+        # A relative parent keeps podman's containers within the resource limits of this process.
+        services = {name: {"cgroup_parent": "."} if self.engine.name == "podman" else {} for name in self.services}
+        for name in ("store", "balancer"):
+            services[name]["image"] = self.images[name]
+        volumes = {}
+        for name in LOG_NODES if log_disk_mib else []:
+            volumes[name] = {"driver_opts": {"type": "tmpfs", "device": "tmpfs", "o": f"size={log_disk_mib}m,mode=1777"}}
+            services[name]["environment"] = {"ALLUVIUM_SEGMENT_SIZE": "32MiB"}
+        self.override.write_text(json.dumps({"services": services, "volumes": volumes}))
+
+    def remove(self):
+        self.is_reusable = False
+        self.compose("down", "--volumes", "--timeout", "0")
+
+    def ctl(self, *arguments):
+        return self.engine.call("exec", self.container("control"), "/alluvium", "ctl", *arguments)
+
+    def health(self, service, path):
+        """The body of an admin port's answer to a request without a token. Any status but 200 is a failure."""
+        return self.ctl("health", f"{service}:8432", path)
+
+    def problem(self, service):
+        """The reason that a service's /healthz gives, or None if it is healthy."""
+        try:
+            self.health(service, "/healthz")
+        except Failure as error:
+            if "is not well: " not in str(error):
+                raise
+            return str(error).split("is not well: ")[1]
+        return None
+
+    def on_volume(self, volume, script):
+        """Runs a shell script with a volume mounted at /volume."""
+        options = ["--rm", "--network=none", f"--volume={self.engine.project}_{volume}:/volume"]
+        options += ["--cgroup-parent=."] if self.engine.name == "podman" else []
+        return self.engine.call("run", *options, self.images["build"], "sh", "-c", script)
+
+    def api(self, path, method="GET", body=None):
+        url, data = f"http://127.0.0.1:{self.ports['control']}/v1/{path}", body and json.dumps(body).encode()
+        request = urllib.request.Request(url, data, {"Authorization": f"Bearer {self.token}"}, method=method)
+        try:
+            with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=60) as answer:
+                return json.load(answer)
+        except urllib.error.HTTPError as error:
+            raise Failure(f"{method} {path}: {error.read().decode()}") from error
+
+    def operate(self, path, method, body=None):
+        """Starts an operation on instances and waits for its end."""
+        name = self.api(f"clusters/main/{path}", method, body)["name"]
+        wait_for(f"{method} {path}", lambda: self.api(name).get("done"))
+        if error := self.api(name).get("error"):
+            raise Failure(f"{method} {path}: {error}")
+
+    def node(self, instance, state):
+        """The service of an instance's node in that state."""
+
+        def find():
+            return [node["id"] for node in self.api(f"clusters/main/instances/{instance}")["nodes"] if node["state"] == state]
+
+        return wait_for(f"a {state} node of {instance}", find)[0]
+
+    def address(self, service):
+        return self.engine.call("inspect", "--format={{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}", self.container(service))
+
+    def log_leader(self):
+        return wait_for("a leader of the log", lambda: re.search(r"(log\d):\d+ +leader", self.ctl("log", "status")))[1]
+
+    def psql(self, port="write"):
+        return [program("psql"), "-XAtq", "--set=ON_ERROR_STOP=1", f"--port={self.ports[port]}"]
+
+    def sql(self, statement, port="write"):
+        """The result of a statement on a new connection through the balancer."""
+        return run(*self.psql(port), "--command", statement, timeout=120)
+
+
+class Writer:
+    """A client that inserts rows for the duration of a `with` block, reconnects after errors, and records acknowledgements."""
+
+    def __init__(self, cluster):
+        self.cluster = cluster
+        self.acknowledged = {}  # The time of each key's acknowledgement.
+        self.errors = []
+        self.stopped = threading.Event()
+        self.thread = threading.Thread(target=self.insert, daemon=True)
+
+    def __enter__(self):
+        self.cluster.sql("DROP TABLE IF EXISTS written; CREATE TABLE written (key int PRIMARY KEY)")
+        self.thread.start()
+        return self
+
+    def __exit__(self, *_):
+        self.stopped.set()
+        self.thread.join(30)
+
+    def insert(self):
+        keys, pipe = itertools.count(), subprocess.PIPE
+        while not self.stopped.wait(0.05):
+            with subprocess.Popen(self.cluster.psql(), stdin=pipe, stdout=pipe, stderr=subprocess.STDOUT, bufsize=0) as client:
+                while not self.stopped.wait(0.02):
+                    key = next(keys)
+                    with contextlib.suppress(BrokenPipeError):
+                        # psql reaches \echo only after the commit, because it ends at the first error.
+                        client.stdin.write(f"INSERT INTO written VALUES ({key});\n\\echo committed\n".encode())
+                    answer = client.stdout.readline().decode().strip()
+                    if answer != "committed":
+                        self.errors.append(answer)
+                        break
+                    self.acknowledged[key] = time.monotonic()
+
+    def wait_for_progress(self):
+        target = len(self.acknowledged) + 50
+        wait_for("acknowledged inserts", lambda: len(self.acknowledged) >= target)
+
+    def longest_pause(self):
+        return max(later - earlier for earlier, later in itertools.pairwise(self.acknowledged.values()))
+
+    def verify(self):
+        """Checks that every acknowledged row exists and that the database is consistent. Returns a summary."""
+        stored = {int(key) for key in self.cluster.sql("SELECT key FROM written").split()}
+        if lost := sorted(set(self.acknowledged) - stored):
+            raise Failure(f"{len(lost)} acknowledged inserts are lost, beginning with {lost[:5]}")
+        if damage := self.cluster.sql("SELECT * FROM alluvium_check()"):
+            raise Failure(damage)
+        return f"0 of {len(self.acknowledged)} inserts lost, {len(self.errors)} errors, longest pause {self.longest_pause():.2f} s"

@@ -1,0 +1,206 @@
+"""The container engine, Docker or podman, and the images that the cluster needs."""
+
+import ctypes
+import json
+import os
+import re
+import resource
+import shutil
+import subprocess
+import time
+from pathlib import Path
+
+REPOSITORY = Path(__file__).resolve().parents[2]
+DOCKERFILE = REPOSITORY / "deploy/Dockerfile"
+COMPOSE_FILE = REPOSITORY / "deploy/compose/compose.yaml"
+CLONE_NEWNET = 0x4000_0000
+
+# For each third-party service: the program of its stand-in, and the settings of the real image that matter here.
+STAND_INS = {
+    "store": ("minio", ['ENTRYPOINT ["minio"]', "ENV HOME=/tmp", "ENV MINIO_UPDATE=off"]),
+    "balancer": ("haproxy", ['CMD ["haproxy", "-W", "-db", "-f", "/usr/local/etc/haproxy/haproxy.cfg"]', "USER 99"]),
+}
+# The programs that the Dockerfile and the drills call in the build image.
+BUILD_TOOLS = ["sh", "bash", "cat", "chmod", "cp", "grep", "ldd", "mkdir", "rm", "xargs"]
+
+
+class Skipped(Exception):
+    """This machine cannot run the drills."""
+
+
+class Failure(Exception):
+    """A command or an expectation failed."""
+
+
+def program(name):
+    """The path of a program that is required."""
+    found = shutil.which(name) or shutil.which(name, path="/usr/lib/postgresql/15/bin:/usr/sbin")
+    if not found:
+        raise Skipped(f"{name} is not installed")
+    return found
+
+
+def run(*command, timeout=600):
+    """The standard output of a command that must succeed."""
+    command = [str(word) for word in command]
+    try:
+        done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=timeout)
+    except (subprocess.TimeoutExpired, FileNotFoundError) as error:
+        raise Failure(str(error)) from error
+    if done.returncode != 0:
+        raise Failure(f"{' '.join(command)}: {(done.stderr or done.stdout).strip()[-2000:]}")
+    return done.stdout.strip()
+
+
+def succeeds(*command):
+    try:
+        run(*command)
+    except Failure:
+        return False
+    return True
+
+
+def wait_for(what, probe, seconds=120):
+    """The first true result of `probe`. Errors count as false."""
+    deadline = time.monotonic() + seconds
+    while True:
+        try:
+            if last := probe():
+                return last
+        except (Failure, OSError) as error:
+            last = error
+        if time.monotonic() > deadline:
+            raise Failure(f"timed out waiting for {what}: {last}")
+        time.sleep(0.3)
+
+
+def install(source, target):
+    target.parent.mkdir(parents=True, exist_ok=True)
+    shutil.copy(source, target)
+
+
+class Engine:
+    """Docker if its daemon answers, else podman with private storage and a private network namespace."""
+
+    def __init__(self, directory, cleanup):
+        self.directory, self.cleanup = directory, cleanup
+        self.project = f"alluvium-test-{os.getpid()}"
+        # The caller's settings could point the drills at a real store.
+        for name in [name for name in os.environ if name.startswith(("ALLUVIUM_", "COMPOSE_", "PG"))]:
+            del os.environ[name]
+        if succeeds("docker", "info"):
+            self.name = "docker"
+        elif not shutil.which("podman"):
+            raise Skipped("no container engine: no Docker daemon answers, and podman is not installed")
+        elif os.geteuid() != 0:
+            raise Skipped("no Docker daemon answers, and the drills need root with podman")
+        else:
+            self.name = "podman"
+            self.configure_podman()
+        has_plugin = self.name == "docker" and succeeds("docker", "compose", "version")
+        compose = ["docker", "compose"] if has_plugin else [program("docker-compose")]
+        self.compose = [*compose, "--project-name", self.project, "--file", COMPOSE_FILE]
+        print(f"engine: {self.call('--version')}, Compose {run(*compose, 'version', '--short')}")
+
+    def call(self, *arguments, **options):
+        return run(self.name, *arguments, **options)
+
+    def configure_podman(self):
+        # Podman's default limits can exceed the hard limits of a machine that is a container itself.
+        hard = {"nofile": resource.getrlimit(resource.RLIMIT_NOFILE)[1], "nproc": resource.getrlimit(resource.RLIMIT_NPROC)[1]}
+        self.limits = [f"{name}={limit if 0 < limit < 16384 else 16384}" for name, limit in hard.items()]
+        files = {
+            "CONTAINERS_STORAGE_CONF": {
+                "storage": {"driver": "overlay", "graphroot": f"{self.directory}/storage", "runroot": f"{self.directory}/run"},
+            },
+            "CONTAINERS_CONF": {
+                "containers": {"default_ulimits": self.limits, "cgroups": "no-conmon", "log_driver": "k8s-file"},
+                # Older versions of crun refuse hybrid cgroup hierarchies.
+                "engine": {"runtime": "runc"} if shutil.which("runc") else {},
+                "network": {"network_backend": "netavark", "network_config_dir": f"{self.directory}/networks"},
+            },
+        }
+        for variable, tables in files.items():
+            os.environ[variable] = str(self.directory / variable.lower())
+            with open(os.environ[variable], "w") as file:
+                for table, settings in tables.items():
+                    print(f"[{table}]", *(f"{key} = {json.dumps(value)}" for key, value in settings.items()), sep="\n", file=file)
+        self.cleanup.callback(succeeds, "umount", self.directory / "storage/overlay")
+        try:
+            self.call("info")
+        except Failure as error:
+            raise Skipped(f"podman does not work here: {error}") from error
+
+    def start(self):
+        """Makes the engine available to Compose. With podman, this process has no route to other machines afterwards."""
+        if self.name == "docker":
+            return
+        if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNET) != 0:
+            raise Skipped(f"cannot create a network namespace: {os.strerror(ctypes.get_errno())}")
+        run(program("ip"), "link", "set", "lo", "up")
+        socket = self.directory / "podman.sock"
+        os.environ["DOCKER_HOST"] = f"unix://{socket}"
+        # In its own session, so that it outlives Ctrl-C and the cluster can still be removed.
+        command = ["podman", "system", "service", "--time", "0", os.environ["DOCKER_HOST"]]
+        service = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, start_new_session=True)
+        self.cleanup.enter_context(service)
+        self.cleanup.callback(service.terminate)
+        wait_for("podman's socket", socket.exists)
+
+    def prepare_images(self, binary, pull):
+        """Returns the names of the images `alluvium`, `build`, `store` and `balancer`."""
+
+        def is_available(image):
+            return succeeds(self.name, "image", "inspect", image) or pull and succeeds(self.name, "pull", image)
+
+        images = {"build": re.search(r"^ARG BUILD_IMAGE=(.+)", DOCKERFILE.read_text(), re.MULTILINE)[1]}
+        if not binary and not is_available(images["build"]):
+            raise Skipped(f"{images['build']} is not available: pass --binary")
+        services = json.loads(run(*self.compose, "config", "--format", "json"))["services"]
+        for service, (name, settings) in STAND_INS.items():
+            images[service] = services[service]["image"]
+            if not is_available(images[service]):
+                version = " ".join(run(program(name), "-v").split()[:3])
+                print(f"stand-in: {images[service]} is not available; using this machine's {version}")
+                images[service] = self.stand_in(service, {name: program(name)}, settings)
+        context = REPOSITORY
+        if binary:
+            print(f"stand-in: {images['build']} is not used; `cargo build` is replaced by a copy of {binary}")
+            context = self.directory / "context"
+            context.mkdir()
+            cargo = context / "cargo"
+            cargo.write_text('#!/bin/sh\nmkdir -p "target/$PROFILE" && cp /bin/alluvium "target/$PROFILE/"\n')
+            cargo.chmod(0o755)
+            tools = {name: program(name) for name in BUILD_TOOLS}
+            images["build"] = self.stand_in("build", {**tools, "cargo": cargo, "alluvium": binary.resolve()}, [])
+        images["alluvium"] = self.tag("alluvium")
+        options = ["--file", DOCKERFILE, "--tag", images["alluvium"], "--build-arg", f"BUILD_IMAGE={images['build']}"]
+        if self.name == "podman":
+            # The OCI format has no HEALTHCHECK.
+            options += ["--format=docker", "--isolation=chroot", "--layers=false", *(f"--ulimit={limit}" for limit in self.limits)]
+        self.call("build", *options, context, timeout=4 * 3600)
+        return images
+
+    def tag(self, name):
+        """A name for an image that is removed at the end."""
+        tag = f"localhost/{self.project}/{name}"
+        self.cleanup.callback(succeeds, self.name, "rmi", tag)
+        return tag
+
+    def stand_in(self, name, programs, settings):
+        """Imports an image that consists of this machine's `programs`, their libraries and the trusted certificates."""
+        root, archive = self.directory / name, self.directory / f"{name}.tar"
+        files = {"/etc/ssl/certs/ca-certificates.crt"}
+        for command, path in programs.items():
+            install(path, root / "bin" / command)
+            # ldd fails on scripts and static programs, which need no libraries.
+            files.update(re.findall(r"(/\S+) \(0x", subprocess.run(["ldd", path], capture_output=True, text=True).stdout))
+        for path in files:
+            install(path, root / path.lstrip("/"))
+        (root / "tmp").mkdir(exist_ok=True)
+        run("tar", "--create", "--file", archive, "--directory", root, ".")
+        tag = self.tag(name)
+        self.call("import", *(f"--change={setting}" for setting in ["ENV PATH=/bin", *settings]), archive, tag)
+        shutil.rmtree(root)
+        archive.unlink()
+        return tag
