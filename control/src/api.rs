@@ -93,7 +93,12 @@ impl Selector {
 
 /// For load balancers: 200 if the query selects the compute and it has one of the roles now, 404 if it is about to leave, else
 /// 503. The paths are those of Patroni.
-async fn role(State(shared): State<Shared>, uri: Uri, headers: HeaderMap, accepted: &'static [Role]) -> (StatusCode, String) {
+async fn role(
+    State(shared): State<Shared>,
+    uri: Uri,
+    headers: HeaderMap,
+    accepted: &'static [Role],
+) -> (StatusCode, String) {
     let selector = match Selector::parse(uri.query().unwrap_or_default()) {
         Ok(selector) => selector,
         Err(message) => return (StatusCode::BAD_REQUEST, message),
