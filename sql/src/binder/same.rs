@@ -208,6 +208,13 @@ impl Scalar {
     }
 }
 
+impl Order {
+    /// Whether both sort by the same expression in the same direction.
+    pub fn same(&self, other: &Order) -> bool {
+        Renaming::NONE.order(std::slice::from_ref(self), std::slice::from_ref(other))
+    }
+}
+
 impl Aggregate {
     /// Whether both are the same call.
     pub fn same(&self, other: &Aggregate) -> bool {

@@ -283,8 +283,10 @@ impl Planner<'_> {
                 continue;
             }
             let Some(column) = columns.get(at) else {
-                // Everything after a whole unique key is decided.
-                return if unique { Some(backward.unwrap_or(false)) } else { None };
+                // Keys after a whole unique key decide nothing, except among rows that have a NULL in it.
+                let without_nulls = path.is_none_or(|path| path.nulls.is_empty())
+                    && columns[fixed..].iter().all(|column| scan.table.columns[column.column].not_null);
+                return (unique && without_nulls).then_some(backward.unwrap_or(false));
             };
             if scan.first + column.column != *id {
                 return None;

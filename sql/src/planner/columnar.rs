@@ -109,7 +109,7 @@ impl<'c> Planner<'c> {
             return self.by_rows(|planner| planner.plan_operator(rel, demand));
         }
         let rows = self.trial(self.scans, |planner| planner.plan_operator(rel, demand))?;
-        let (Plan { rows: count, startup_cost, total_cost, .. }, is_sorted) = (&rows.plan, rows.sorted);
+        let (Plan { rows: count, startup_cost, total_cost, .. }, is_sorted) = (&rows.plan, !rows.order.is_empty());
         let is_limited = demand.limit.is_some() && (demand.order.is_empty() || is_sorted);
         let share = if is_limited { demand.fetched(*count) / count.max(1.0) } else { 1.0 };
         let sort = if is_sorted { cost::sort(*count, demand.limit) } else { 0.0 };

@@ -44,14 +44,20 @@ impl<'a> Demand<'a> {
 pub(super) struct Physical {
     pub plan: Plan,
     pub layout: Vec<ColumnId>,
-    /// It delivers the order that was asked for.
-    pub sorted: bool,
+    /// The keys that its rows are known to be sorted by.
+    pub order: Vec<Order>,
 }
 
 impl Physical {
-    pub fn with_order(mut self, sorted: bool, demand: &Demand<'_>) -> Self {
-        self.sorted = sorted && !demand.order.is_empty();
+    /// Records the demanded order if the plan delivers it, and no order otherwise.
+    pub fn with_order(mut self, delivered: bool, demand: &Demand<'_>) -> Self {
+        self.order = if delivered { demand.order.to_vec() } else { Vec::new() };
         self
+    }
+
+    /// Whether its order begins with these keys.
+    fn is_sorted_by(&self, keys: &[Order]) -> bool {
+        keys.len() <= self.order.len() && keys.iter().zip(&self.order).all(|(key, own)| key.same(own))
     }
 }
 
@@ -66,7 +72,7 @@ impl Planner<'_> {
     ) -> Physical {
         let columns = layout.iter().map(|id| self.output_column(*id)).collect();
         let plan = Plan { node, columns, rows: rows.max(0.0), startup_cost, total_cost: total_cost.max(startup_cost) };
-        Physical { plan, layout, sorted: false }
+        Physical { plan, layout, order: Vec::new() }
     }
 
     pub(super) fn output_column(&self, id: ColumnId) -> OutputColumn {
@@ -196,7 +202,7 @@ impl Planner<'_> {
                 self.keep_available(input, &mut wanted);
                 let inner = Demand { columns: &wanted, order: keys, limit: demand.limit, top: None };
                 let input = self.plan_rel(input, &inner)?;
-                if input.sorted {
+                if input.is_sorted_by(keys) {
                     return Ok(input);
                 }
                 let lowered = self.lower_order(keys, &input.layout)?;
@@ -315,11 +321,9 @@ impl Planner<'_> {
         let Some(predicate) = self.lower_conjunction(predicates, &input.layout)? else { return Ok(input) };
         let rows = (input.plan.rows * self.selectivity_of_all(predicates)).max(1.0);
         let total = input.plan.total_cost + input.plan.rows * cost::OPERATOR * predicates.len() as f64;
-        let (startup, sorted) = (input.plan.startup_cost, input.sorted);
+        let startup = input.plan.startup_cost;
         let node = Node::Filter { input: Box::new(input.plan), predicate };
-        let mut filtered = self.physical(node, input.layout, rows, startup, total);
-        filtered.sorted = sorted;
-        Ok(filtered)
+        Ok(Physical { order: input.order, ..self.physical(node, input.layout, rows, startup, total) })
     }
 
     fn plan_map(&mut self, input: &Rel, exprs: &[(ColumnId, Scalar)], demand: &Demand<'_>) -> Result<Physical> {
@@ -338,8 +342,9 @@ impl Planner<'_> {
         }
         let inner = Demand { columns: &wanted, order: &order, limit: demand.limit, top: demand.top };
         let input = self.plan_rel(input, &inner)?;
+        let sorted = input.is_sorted_by(&order);
         if !demand.columns.iter().any(|id| defined(*id).is_some()) {
-            return Ok(input);
+            return Ok(input.with_order(sorted, demand));
         }
         let mut layout: Vec<ColumnId> = Vec::with_capacity(demand.columns.len());
         let mut lowered = Vec::with_capacity(demand.columns.len());
@@ -355,12 +360,10 @@ impl Planner<'_> {
             lowered.push(self.lower(&expr, &input.layout)?);
             layout.push(*id);
         }
-        let (rows, startup, sorted) = (input.plan.rows, input.plan.startup_cost, input.sorted);
+        let (rows, startup) = (input.plan.rows, input.plan.startup_cost);
         let total = input.plan.total_cost + rows * cost::OPERATOR * lowered.len() as f64;
         let node = Node::Project { input: Box::new(input.plan), exprs: lowered };
-        let mut mapped = self.physical(node, layout, rows, startup, total);
-        mapped.sorted = sorted;
-        Ok(mapped)
+        Ok(self.physical(node, layout, rows, startup, total).with_order(sorted, demand))
     }
 
     fn plan_project_set(&mut self, input: &Rel, sets: &[SetCall], demand: &Demand<'_>) -> Result<Physical> {
