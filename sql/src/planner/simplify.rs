@@ -91,6 +91,8 @@ pub(super) fn rejects_null(predicate: &Scalar, columns: &ColumnSet) -> bool {
         Scalar::IsNull { expr, negated: true } => null_with(expr, columns),
         Scalar::BooleanTest { expr, negated: false, .. } => null_with(expr, columns),
         Scalar::Literal { value: Datum::Null | Datum::Bool(false), .. } => true,
+        // Never true, but false rather than NULL over an empty array: its negation rejects nothing.
+        Scalar::Quantified { expr, operator, all: false, .. } => operator.strict && null_with(expr, columns),
         other => null_with(other, columns),
     }
 }
@@ -102,7 +104,6 @@ fn null_with(scalar: &Scalar, columns: &ColumnSet) -> bool {
         Scalar::Call { function, args, .. } => function.strict && args.iter().any(|arg| null_with(arg, columns)),
         Scalar::Cast { expr, .. } | Scalar::Not(expr) => null_with(expr, columns),
         Scalar::InList { expr, .. } => null_with(expr, columns),
-        Scalar::Quantified { expr, operator, all: false, .. } => operator.strict && null_with(expr, columns),
         Scalar::Literal { value, .. } => value.is_null(),
         Scalar::And(terms) | Scalar::Or(terms) => terms.iter().all(|term| null_with(term, columns)),
         _ => false,
