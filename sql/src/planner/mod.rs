@@ -71,7 +71,7 @@ pub(crate) struct Planner<'c> {
     outer: Vec<Vec<ColumnId>>,
     /// Estimated rows of CTEs by id.
     cte_rows: Vec<f64>,
-    /// Columns that an outer join may fill with NULL.
+    /// Columns that an outer join or a grouping set may fill with NULL.
     null_extended: ColumnSet,
     /// Columns of rows to be changed or locked whose long values nothing reads.
     unread: ColumnSet,
@@ -124,7 +124,7 @@ pub(crate) fn plan_bound(bound: Bound, context: &PlanContext<'_>) -> Result<Plan
         ctes::merge(&mut rel, &mut output);
     }
     subquery::run_locking_once(&mut rel);
-    note_null_extended(&rel, &mut planner.null_extended);
+    rel.for_each_rel_mut(&mut |rel| note_null_extended(rel, &mut planner.null_extended));
     let rel = planner.optimize(rel);
     let mut plan = match kind {
         StatementKind::Select if !writes => planner.plan_for_both_engines(&rel, &output)?,
@@ -183,5 +183,8 @@ fn note_null_extended(rel: &Rel, set: &mut ColumnSet) {
             set.union_with(&ColumnSet::output(left));
         }
     }
-    rel.for_each_input(&mut |input| note_null_extended(input, set));
+    // Grouping sets, also as a union of aggregations, put out their keys under the ids of the input columns.
+    if matches!(rel, Rel::Aggregate { sets: Some(_), .. } | Rel::SetOp { .. }) {
+        set.union_with(&ColumnSet::output(rel));
+    }
 }
