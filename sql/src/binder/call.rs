@@ -204,6 +204,9 @@ impl Binder<'_> {
                     true => self.coerce(left, other, resolve::Context::Implicit)?,
                     false => self.settle(left)?,
                 };
+                // The result is the first operand as the operator takes it.
+                let resolved = resolve::operator("=", Some(left.data_type()), right.data_type())?;
+                let left = self.coerce(left, resolved.args[0], Context::Implicit)?;
                 let test = self.operator("=", left.clone(), right)?;
                 let data_type = left.data_type();
                 Scalar::Case {

@@ -4,6 +4,7 @@ use sqlparser::ast::{self, BinaryOperator, Expr, Spanned, UnaryOperator};
 use sqlparser::tokenizer::{Location, Span};
 
 use super::Binder;
+use super::comparison::list_agrees_with_operators;
 use super::names::{Found, Scope, fold};
 use super::resolve::{self, Context};
 use super::row::{is_constructor, settled_row};
@@ -343,22 +344,7 @@ impl Binder<'_> {
 
     fn distinct(&mut self, left: &Expr, right: &Expr, negated: bool, scope: &Scope<'_>) -> Result<Scalar> {
         let (bound_left, bound_right) = (self.expr(left, scope)?, self.expr(right, scope)?);
-        // `=` decides the common type.
-        match self.operator("=", bound_left, bound_right).map_err(|error| self.place_operator(error, left))? {
-            Scalar::Call { mut args, .. } if args.len() == 2 => {
-                let right = args.pop().expect("two arguments");
-                let left = args.pop().expect("two arguments");
-                Ok(Scalar::Distinct { left: Box::new(left), right: Box::new(right), negated })
-            }
-            Scalar::Literal { .. } | Scalar::And(_) => {
-                let (left, right) = (self.expr(left, scope)?, self.expr(right, scope)?);
-                let (mut pair, _) = self.unify(vec![left, right], "IS DISTINCT FROM")?;
-                let right = pair.pop().expect("two values");
-                let left = pair.pop().expect("two values");
-                Ok(Scalar::Distinct { left: Box::new(left), right: Box::new(right), negated })
-            }
-            _ => Err(SqlError::unsupported("IS DISTINCT FROM on these operands")),
-        }
+        self.distinct_from(bound_left, bound_right, negated).map_err(|error| self.place_operator(error, left))
     }
 
     fn in_list(&mut self, expr: &Expr, list: &[Expr], negated: bool, scope: &Scope<'_>) -> Result<Scalar> {
@@ -378,6 +364,7 @@ impl Binder<'_> {
                     .args
                     .first()
                     .is_some_and(|arg| arg.same_type(common) || resolve::is_relabelling(common, *arg))
+                && list_agrees_with_operators(left.data_type(), &items, common)
             {
                 let left = self.coerce_common(left, common, "IN")?;
                 let mut coerced = Vec::with_capacity(items.len());

@@ -10,6 +10,7 @@ mod access;
 mod call;
 mod coerce;
 mod collation;
+mod comparison;
 mod conflict;
 pub(crate) mod constant;
 mod data_types;
@@ -51,6 +52,7 @@ use sqlparser::ast::{self, Statement};
 use sqlparser::tokenizer::Span;
 
 pub(crate) use coerce::fold_cast;
+pub(crate) use comparison::same_type_operator;
 pub use data_types::data_type_of;
 pub use names::{fold, split_name};
 pub(crate) use resolve::{add_int8, equal_operator, unnest};

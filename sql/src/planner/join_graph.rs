@@ -11,9 +11,8 @@ use super::column_set::ColumnSet;
 use super::simplify::substitute;
 use crate::binder::logical::{Rel, Scan};
 use crate::binder::scalar::{ColumnId, Scalar};
-use crate::functions::resolve_operator;
+use crate::binder::same_type_operator;
 use crate::plan::JoinKind;
-use crate::types::DataType;
 
 /// Leaves are numbered; sets of leaves are bits.
 pub(super) type Leaves = u64;
@@ -199,23 +198,9 @@ fn of_one_type(condition: &mut Scalar) {
     if !function.operator || function.name != "=" || args.len() != 2 {
         return;
     }
-    let rank = |scalar: &Scalar| match scalar.data_type() {
-        data_type if data_type.array => 0,
-        data_type if data_type.same_type(DataType::DATE) => 1,
-        data_type if data_type.same_type(DataType::TIMESTAMP) => 2,
-        data_type if data_type.same_type(DataType::TIMESTAMPTZ) => 3,
-        _ => 0,
-    };
-    let (left, right) = (rank(&args[0]), rank(&args[1]));
-    if left == right || left == 0 || right == 0 {
-        return;
-    }
-    let (narrow, wide) = if left < right { (0, 1) } else { (1, 0) };
-    let to = args[wide].data_type().bare();
-    if let Ok(resolved) = resolve_operator("=", Some(to), to) {
-        let expr = Box::new(std::mem::replace(&mut args[narrow], Scalar::null(to)));
-        args[narrow] = Scalar::Cast { expr, to, explicit: false };
-        *function = resolved.function;
+    if let Some(operator) = same_type_operator(function) {
+        *args = std::mem::take(args).into_iter().map(|arg| arg.widened(operator)).collect();
+        *function = operator;
     }
 }
 

@@ -11,6 +11,7 @@ use super::column_set::ColumnSet;
 use super::decorrelate::{pull_up, strip_for_exists};
 use crate::binder::logical::Rel;
 use crate::binder::scalar::{ColumnId, Scalar, Subquery, SubqueryKind};
+use crate::binder::same_type_operator;
 use crate::error::Result;
 use crate::plan::{self, Expr, HashedExists};
 use crate::types::DataType;
@@ -21,6 +22,9 @@ pub(super) type Identity = (ColumnId, Vec<ColumnId>, std::mem::Discriminant<Subq
 
 impl Planner<'_> {
     pub(super) fn lower_subquery(&mut self, subquery: &Subquery, layout: &[ColumnId]) -> Result<Expr> {
+        let output = &subquery.output;
+        let widened = self.with_same_type_operands(subquery);
+        let subquery = widened.as_ref().unwrap_or(subquery);
         let kind = match &subquery.kind {
             SubqueryKind::Scalar => plan::SubqueryKind::Scalar,
             SubqueryKind::Exists { negated } => plan::SubqueryKind::Exists { negated: *negated },
@@ -35,7 +39,7 @@ impl Planner<'_> {
         let identity = ColumnSet::defined(&subquery.query)
             .first()
             .filter(|_| !correlated)
-            .map(|first| (first, subquery.output.clone(), std::mem::discriminant(&subquery.kind)));
+            .map(|first| (first, output.clone(), std::mem::discriminant(&subquery.kind)));
         let known = self.run_once.iter().find(|(known, _)| Some(known) == identity.as_ref());
         let planned = match known.map(|(_, plan)| plan.clone()) {
             Some(plan) => plan,
@@ -65,6 +69,26 @@ impl Planner<'_> {
             hashed,
             data_type: subquery.data_type,
         })))
+    }
+
+    /// ANY or ALL with the conversions of its operators made explicit, if they make any: the executor answers IN by hashing.
+    fn with_same_type_operands(&mut self, subquery: &Subquery) -> Option<Subquery> {
+        let SubqueryKind::Quantified { left, operators, all } = &subquery.kind else { return None };
+        if operators.iter().all(|operator| same_type_operator(operator).is_none()) {
+            return None;
+        }
+        let (mut left, mut operators, mut output) = (left.clone(), operators.clone(), subquery.output.clone());
+        let mut converted = Vec::new();
+        for ((value, operator), column) in left.iter_mut().zip(&mut operators).zip(&mut output) {
+            let Some(wider) = same_type_operator(operator) else { continue };
+            let read = self.columns.scalar(*column).widened(wider);
+            *column = self.columns.add(read.data_type(), "key");
+            converted.push((*column, read));
+            *value = value.clone().widened(wider);
+            *operator = wider;
+        }
+        let kind = SubqueryKind::Quantified { left, operators, all: *all };
+        Some(Subquery { kind, query: subquery.query.clone().mapped(converted), output, data_type: subquery.data_type })
     }
 
     /// The set that answers EXISTS, if all that ties the subquery to the rows around it are equalities.

@@ -1,0 +1,75 @@
+//! IS DISTINCT FROM, and the operand types of comparisons that are answered without a call of their operator.
+//!
+//! Hash tables, IN lists and IS DISTINCT FROM compare values directly. That agrees with the resolved operator only after the
+//! conversions that the operator would make.
+
+use super::resolve::{self, Context};
+use super::scalar::Scalar;
+use super::{Binder, constant};
+use crate::error::{Result, SqlError, SqlState};
+use crate::functions::ScalarFunction;
+use crate::types::{BaseType, DataType};
+
+/// For an operator that converts one of its operands itself (date, timestamp and timestamptz with each other): the equivalent
+/// operator over the wider type alone.
+pub(crate) fn same_type_operator(operator: &ScalarFunction) -> Option<&'static ScalarFunction> {
+    const WIDENING: [DataType; 3] = [DataType::DATE, DataType::TIMESTAMP, DataType::TIMESTAMPTZ];
+    let rank = |at: usize| operator.args.get(at).and_then(|arg| WIDENING.iter().position(|own| own.same_type(*arg)));
+    let (left, right) = (rank(0)?, rank(1)?);
+    if left == right {
+        return None;
+    }
+    let wider = WIDENING[left.max(right)];
+    resolve::operator(operator.name, Some(wider), wider).ok().map(|resolved| resolved.function)
+}
+
+/// Whether `left IN (items)` may be answered in the common type of all. PostgreSQL does so for two or more items that read no
+/// column, and resolves an operator for each other item.
+pub(super) fn list_agrees_with_operators(left: DataType, items: &[Scalar], common: DataType) -> bool {
+    let reads_column = |item: &Scalar| item.any(&|part| matches!(part, Scalar::Column { .. }));
+    let constants = items.iter().filter(|item| !reads_column(item)).count();
+    let integer = |of: DataType| matches!(of.base, BaseType::Int2 | BaseType::Int4 | BaseType::Int8);
+    let fits = |arg: &DataType| resolve::is_relabelling(common, *arg) || integer(common) && integer(*arg);
+    let agrees = |item: &Scalar| {
+        resolve::operator("=", Some(left), item.data_type()).is_ok_and(|resolved| resolved.args.iter().all(fits))
+    };
+    left.is_unknown() || items.iter().filter(|item| constants < 2 || reads_column(item)).all(agrees)
+}
+
+impl Scalar {
+    /// The value cast to the operand type of a [`same_type_operator`].
+    pub(crate) fn widened(self, operator: &ScalarFunction) -> Scalar {
+        let to = operator.args[0];
+        if self.data_type().same_type(to) { self } else { Scalar::Cast { expr: Box::new(self), to, explicit: false } }
+    }
+}
+
+impl Binder<'_> {
+    /// `left IS [NOT] DISTINCT FROM right`. Row constructors are compared field by field.
+    pub(super) fn distinct_from(&mut self, left: Scalar, right: Scalar, negated: bool) -> Result<Scalar> {
+        let is_null = |scalar: &Scalar| scalar.data_type().is_unknown() && constant::known(scalar) == Some(None);
+        match (left, right) {
+            (Scalar::Record { fields: left, names: None }, Scalar::Record { fields: right, names: None }) => {
+                if left.len() != right.len() {
+                    return Err(SqlError::new(SqlState::SYNTAX_ERROR, "unequal number of entries in row expressions"));
+                }
+                let terms = left.into_iter().zip(right).map(|(left, right)| self.distinct_from(left, right, negated));
+                let terms = terms.collect::<Result<_>>()?;
+                Ok(if negated { constant::and(terms) } else { constant::or(terms) })
+            }
+            // A test against a plain NULL needs no operator.
+            (left, right) if is_null(&left) || is_null(&right) => {
+                let value = self.settle(if is_null(&left) { right } else { left })?;
+                let null = Scalar::null(value.data_type());
+                Ok(Scalar::Distinct { left: Box::new(value), right: Box::new(null), negated })
+            }
+            (left, right) => {
+                let resolved = resolve::operator("=", Some(left.data_type()), right.data_type())?;
+                let types = same_type_operator(resolved.function).map_or(&resolved.args[..], |operator| operator.args);
+                let left = self.coerce(left, types[0], Context::Implicit)?;
+                let right = self.coerce(right, types[1], Context::Implicit)?;
+                Ok(Scalar::Distinct { left: Box::new(self.settle(left)?), right: Box::new(self.settle(right)?), negated })
+            }
+        }
+    }
+}
