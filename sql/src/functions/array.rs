@@ -34,9 +34,9 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
         Ok(if dimensions.is_empty() { Datum::Null } else { Datum::text(shown.collect::<String>()) })
     }),
     scalar("cardinality", &[ANY], T::INT4, |_, args| Ok(Datum::Int4(array(&args[0])?.elements.len() as i32))),
-    typed("array_append", &[ARRAY, ELEMENT], ARRAY, |_, args, types| add(&args[0], &args[1], types[1], true))
+    typed("array_append", &[ARRAY, ELEMENT], ARRAY, append)
         .nullable(),
-    typed("array_prepend", &[ELEMENT, ARRAY], ARRAY, |_, args, types| add(&args[1], &args[0], types[0], false))
+    typed("array_prepend", &[ELEMENT, ARRAY], ARRAY, prepend)
         .nullable(),
     scalar("array_cat", &[ARRAY, ARRAY], ARRAY, |_, args| match (&args[0], &args[1]) {
         (Datum::Null, other) | (other, Datum::Null) => Ok(other.clone()),
@@ -204,6 +204,16 @@ fn add(to: &Datum, element: &Datum, data_type: T, at_end: bool) -> Result<Datum>
         Datum::Null => Ok(Datum::Array(Arc::new(Array::one_dimensional(data_type.bare(), vec![element.clone()])))),
         to => with_element(array(to)?, element.clone(), at_end),
     }
+}
+
+/// `array || element`. A NULL array counts as empty.
+pub(super) fn append(_: &super::EvalContext, args: &[Datum], types: &[T]) -> Result<Datum> {
+    add(&args[0], &args[1], types[1], true)
+}
+
+/// `element || array`. A NULL array counts as empty.
+pub(super) fn prepend(_: &super::EvalContext, args: &[Datum], types: &[T]) -> Result<Datum> {
+    add(&args[1], &args[0], types[0], false)
 }
 
 /// The lower bound of an array that must have one dimension.

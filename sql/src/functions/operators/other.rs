@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use super::super::{EvalContext, ScalarFunction, Volatility};
+use super::super::array::{append, prepend};
+use super::super::define::typed;
 use super::{mistyped, operator};
 use crate::error::{Result, SqlError, SqlState};
 use crate::types::{Array, BaseType, DataType, Datum};
@@ -100,22 +102,6 @@ pub fn with_element(array: &Array, element: Datum, at_end: bool) -> Result<Datum
     Ok(Datum::Array(Arc::new(Array { element: array.element, dimensions: vec![(length, lower)], elements })))
 }
 
-fn array_with_element(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
-    match args {
-        [Datum::Array(array), element] => with_element(array, element.clone(), true),
-        [Datum::Null, _] => Ok(Datum::Null),
-        _ => Err(mistyped("||", args)),
-    }
-}
-
-fn element_with_array(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
-    match args {
-        [element, Datum::Array(array)] => with_element(array, element.clone(), false),
-        [_, Datum::Null] => Ok(Datum::Null),
-        _ => Err(mistyped("||", args)),
-    }
-}
-
 const fn lenient(mut function: ScalarFunction) -> ScalarFunction {
     function.strict = false;
     function.volatility = Volatility::Immutable;
@@ -128,6 +114,6 @@ pub const OPERATORS: &[ScalarFunction] = &[
     operator("<@", &[ANY_ARRAY, ANY_ARRAY], DataType::BOOL, contained),
     operator("&&", &[ANY_ARRAY, ANY_ARRAY], DataType::BOOL, overlaps),
     lenient(operator("||", &[COMPATIBLE_ARRAY, COMPATIBLE_ARRAY], COMPATIBLE_ARRAY, array_with_array)),
-    lenient(operator("||", &[COMPATIBLE_ARRAY, COMPATIBLE], COMPATIBLE_ARRAY, array_with_element)),
-    lenient(operator("||", &[COMPATIBLE, COMPATIBLE_ARRAY], COMPATIBLE_ARRAY, element_with_array)),
+    lenient(typed("||", &[COMPATIBLE_ARRAY, COMPATIBLE], COMPATIBLE_ARRAY, append).infix()),
+    lenient(typed("||", &[COMPATIBLE, COMPATIBLE_ARRAY], COMPATIBLE_ARRAY, prepend).infix()),
 ];
