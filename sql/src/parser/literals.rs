@@ -1,7 +1,7 @@
 //! Tokens as Postgres has them: white space gone, strings that continue on the next line joined, numbers that run into a word
-//! refused.
+//! refused, signs split from the operator before them.
 
-use sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer, Whitespace};
+use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Tokenizer, Whitespace};
 
 use super::grammar::Postgres;
 use super::{byte_offset, character_position};
@@ -54,12 +54,36 @@ pub(super) fn settle(tokens: Vec<TokenWithSpan>, text: &str) -> Result<Vec<Token
             Token::HexStringLiteral(_) if text[byte_offset(text, token.span.start)..].starts_with('0') => {
                 return Err(junk(&token, &token, text));
             }
+            Token::CustomBinaryOperator(name) => {
+                if let Some(parts) = split_signs(name, token.span.start) {
+                    settled.extend(parts);
+                    gap = Gap::Nothing;
+                    continue;
+                }
+            }
             _ => {}
         }
         gap = Gap::Nothing;
         settled.push(token);
     }
     Ok(settled)
+}
+
+/// Splits trailing signs from an operator: `>-` is `>` and `-`. A name may end in a sign only if it has a character that the
+/// operators of standard SQL do not use.
+fn split_signs(name: &str, mut start: Location) -> Option<Vec<TokenWithSpan>> {
+    let is_standard = name.chars().all(|character| "+-*/<>=".contains(character));
+    if !is_standard || !name.ends_with(['+', '-']) || name.contains("--") || name.contains("/*") {
+        return None;
+    }
+    let (operator, signs) = name.split_at(name.trim_end_matches(['+', '-']).len());
+    let mut tokens = Tokenizer::new(&Postgres::default(), operator).tokenize().ok()?;
+    tokens.extend(signs.chars().map(|sign| if sign == '+' { Token::Plus } else { Token::Minus }));
+    let place = |token: Token| {
+        let end = Location { column: start.column + token.to_string().len() as u64, ..start };
+        TokenWithSpan { token, span: Span { start: std::mem::replace(&mut start, end), end } }
+    };
+    Some(tokens.into_iter().map(place).collect())
 }
 
 /// Appends the next line's part to a string; false when the token is none.
