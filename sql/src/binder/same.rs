@@ -7,7 +7,6 @@
 use super::logical::{Rel, Scan};
 use super::scalar::{Aggregate, ColumnId, Order, Scalar, Subquery, SubqueryKind};
 use crate::functions::Volatility;
-use crate::types::Datum;
 
 /// How the right side names the columns that belong to a subquery: those from `first` on lie `offset` further.
 #[derive(Clone, Copy)]
@@ -31,7 +30,7 @@ impl Renaming {
         use Scalar as S;
         match (left, right) {
             (S::Literal { value: a, data_type: s }, S::Literal { value: b, data_type: t }) => {
-                s == t && same_datum(a, b)
+                s == t && a.is_identical(b)
             }
             (S::Column { id: a, .. }, S::Column { id: b, .. }) => self.column(*a, *b),
             (S::Parameter { index: a, .. }, S::Parameter { index: b, .. }) => a == b,
@@ -56,8 +55,10 @@ impl Renaming {
                     && a.iter().zip(b).all(|((a, b), (c, d))| self.scalar(a, c) && self.scalar(b, d))
                     && self.option(e.as_deref(), f.as_deref())
             }
-            (S::Coalesce { args: a, .. }, S::Coalesce { args: b, .. })
-            | (S::ArrayLiteral { elements: a, .. }, S::ArrayLiteral { elements: b, .. }) => self.scalars(a, b),
+            (S::Coalesce { args: a, .. }, S::Coalesce { args: b, .. }) => self.scalars(a, b),
+            (S::ArrayLiteral { elements: a, data_type: s }, S::ArrayLiteral { elements: b, data_type: t }) => {
+                s.same_type(*t) && self.scalars(a, b)
+            }
             (S::Extremum { args: a, greatest: s, .. }, S::Extremum { args: b, greatest: t, .. }) => {
                 s == t && self.scalars(a, b)
             }
@@ -219,44 +220,5 @@ impl Aggregate {
     /// Whether both are the same call.
     pub fn same(&self, other: &Aggregate) -> bool {
         Renaming::NONE.aggregate(self, other)
-    }
-}
-
-/// Whether two values of one type are the same for the planner (NULL is the same as NULL).
-fn same_datum(a: &Datum, b: &Datum) -> bool {
-    match (a, b) {
-        (Datum::Null, Datum::Null) => true,
-        (Datum::Null, _) | (_, Datum::Null) => false,
-        (Datum::Text(a), Datum::Text(b)) => a == b,
-        (Datum::Bool(a), Datum::Bool(b)) => a == b,
-        (Datum::Int2(a), Datum::Int2(b)) => a == b,
-        (Datum::Int4(a), Datum::Int4(b)) => a == b,
-        (Datum::Int8(a), Datum::Int8(b)) => a == b,
-        (Datum::Numeric(a), Datum::Numeric(b)) => a == b,
-        (Datum::Date(a), Datum::Date(b)) => a == b,
-        (Datum::Time(a), Datum::Time(b)) | (Datum::Timestamp(a), Datum::Timestamp(b)) => a == b,
-        (Datum::Timestamptz(a), Datum::Timestamptz(b)) => a == b,
-        (Datum::Interval(a), Datum::Interval(b)) => a == b,
-        (Datum::Oid(a), Datum::Oid(b)) => a == b,
-        (Datum::Float8(a), Datum::Float8(b)) => a.to_bits() == b.to_bits(),
-        (Datum::Float4(a), Datum::Float4(b)) => a.to_bits() == b.to_bits(),
-        (Datum::Uuid(a), Datum::Uuid(b)) => a == b,
-        (Datum::Bytea(a), Datum::Bytea(b)) => a == b,
-        (Datum::Inet(a), Datum::Inet(b)) => a == b,
-        (Datum::Bits(a), Datum::Bits(b)) => a == b,
-        (Datum::Macaddr(a), Datum::Macaddr(b)) => a == b,
-        (Datum::Macaddr8(a), Datum::Macaddr8(b)) => a == b,
-        (Datum::Money(a), Datum::Money(b)) => a == b,
-        (Datum::Enum(a), Datum::Enum(b)) => a == b,
-        (Datum::Timetz(a, s), Datum::Timetz(b, t)) => a == b && s == t,
-        (Datum::Json(a), Datum::Json(b)) => a == b,
-        (Datum::Jsonb(a), Datum::Jsonb(b)) => a == b,
-        (Datum::Array(a), Datum::Array(b)) => {
-            a.element == b.element
-                && a.dimensions == b.dimensions
-                && a.elements.len() == b.elements.len()
-                && a.elements.iter().zip(&b.elements).all(|(a, b)| same_datum(a, b))
-        }
-        _ => false,
     }
 }

@@ -5,7 +5,7 @@ use std::hash::{BuildHasher, Hash, Hasher};
 use foldhash::fast::FixedState;
 use hashbrown::HashTable;
 
-use crate::types::{Datum, Row};
+use crate::types::{Datum, Row, rows_identical};
 
 /// Seed of all hash tables here: executions are repeatable.
 const SEED: u64 = 0x616c_6c75_7669_756d;
@@ -45,6 +45,12 @@ impl RowSet {
     /// The number of an equal row.
     pub(crate) fn find(&self, row: &[Datum]) -> Option<usize> {
         self.find_hashed(hash_row(row), row)
+    }
+
+    /// The number of a row with identical values, given the row's [`hash_row`].
+    pub(crate) fn find_identical(&self, hash: u64, row: &[Datum]) -> Option<usize> {
+        let found = self.table.find(hash, |index| rows_identical(&self.rows[*index as usize], row));
+        found.map(|index| *index as usize)
     }
 
     /// [`RowSet::find`] with the row's [`hash_row`].

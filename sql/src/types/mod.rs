@@ -12,6 +12,7 @@ pub mod encoding;
 #[cfg(test)]
 pub(crate) mod golden;
 pub mod hstore;
+mod identity;
 mod interval_fields;
 pub mod json;
 pub mod jsonpath;
@@ -29,6 +30,7 @@ mod type_info;
 pub use bits::BitString;
 pub use data_type::{BaseType, DataType};
 pub use datum::{Array, Datum, Interval, Row};
+pub(crate) use identity::rows_identical;
 pub use interval_fields::IntervalFields;
 pub use network::Inet;
 pub use numeric::Numeric;

@@ -1,14 +1,14 @@
 //! Subqueries inside expressions.
 //!
 //! One that depends on nothing outside is run once and its answer kept: a value, a boolean, or for `IN` a
-//! hash set. One that depends on enclosing rows is run for each, but not twice for the same values of the
+//! hash set. One that depends on enclosing rows is run for each, but not twice for identical values of the
 //! columns that it reads, as long as it calls nothing volatile.
 
 use super::CompiledExpr;
 use super::eval::{array_of, call_predicate};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::Context;
-use crate::executor::hash::{RowSet, row_bytes};
+use crate::executor::hash::{RowSet, hash_row, row_bytes};
 use crate::executor::operators::Node;
 use crate::functions::ScalarFunction;
 use crate::types::{DataType, Datum, Row};
@@ -161,9 +161,10 @@ impl SubqueryCode {
             if depth == 1 { row[index].clone() } else { cx.outer(depth - 1, index) }
         };
         let key: Row = reads.iter().map(column).collect();
+        let hash = hash_row(&key);
         {
             let state = cx.subquery(self.slot).borrow();
-            if let Some(found) = state.remembered.find(&key) {
+            if let Some(found) = state.remembered.find_identical(hash, &key) {
                 return Ok(state.answers[found].clone());
             }
         }
@@ -171,7 +172,7 @@ impl SubqueryCode {
         let mut state = cx.subquery(self.slot).borrow_mut();
         if state.answers.len() < REMEMBERED_ANSWERS {
             cx.charge(row_bytes(&key) * 2)?;
-            state.remembered.insert(&key);
+            state.remembered.insert_hashed(hash, &key);
             state.answers.push(answer.clone());
         }
         Ok(answer)
