@@ -28,6 +28,7 @@ mod order;
 mod output_names;
 mod query;
 mod record_function;
+mod recursion;
 mod resolve;
 mod row;
 mod rows_from;

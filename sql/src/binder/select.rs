@@ -107,6 +107,10 @@ impl Binder<'_> {
         rel = with_sets(rel, below);
         level.sets.replace(above);
         let aggregates = level.aggregates.take();
+        if !aggregates.is_empty() && select.from.iter().any(|table| self.names_working_table(table)) {
+            let message = "aggregate functions are not allowed in a recursive query's recursive term";
+            return Err(SqlError::new(SqlState::INVALID_RECURSION, message));
+        }
         if !aggregates.is_empty() || has_group_by || select.having.is_some() {
             self.forbid_locks(tail, if has_group_by { "GROUP BY clause" } else { "aggregate functions" })?;
             let mut windows = level.windows.borrow_mut();

@@ -5,7 +5,7 @@ use sqlparser::ast::{self, CteAsMaterialized, SetExpr, SetOperator, SetQuantifie
 use super::logical::{Cte, Rel};
 use super::names::{Scope, fold};
 use super::scalar::{ColumnId, Scalar};
-use super::{Binder, Query};
+use super::{Binder, Query, recursion, split_name};
 use crate::error::{Result, SqlError, SqlState};
 use crate::parser::{TreeVisitor, visit};
 use crate::types::DataType;
@@ -20,6 +20,8 @@ pub(super) struct CteEntry {
     columns: Vec<(String, DataType)>,
     /// The columns of its query.
     output: Vec<ColumnId>,
+    /// Its recursive term is being bound: a reference reads the working table.
+    working: bool,
 }
 
 impl Binder<'_> {
@@ -48,7 +50,7 @@ impl Binder<'_> {
                 let query = self.nested(|binder| binder.query(&cte.query, parent, true))?;
                 let columns = self.cte_columns(cte, &query)?;
                 let output: Vec<ColumnId> = query.output.iter().map(|output| output.id).collect();
-                self.ctes.push(CteEntry { name: name.clone(), id, columns, output: output.clone() });
+                self.ctes.push(CteEntry { name: name.clone(), id, columns, output: output.clone(), working: false });
                 let materialized = matches!(cte.materialized, Some(CteAsMaterialized::Materialized));
                 Cte { id, name, query: query.rel, output, recursive: None, materialized }
             };
@@ -91,11 +93,14 @@ impl Binder<'_> {
         else {
             return Err(not_recursive());
         };
-        if cte.query.order_by.is_some() || cte.query.limit_clause.is_some() {
+        if cte.query.order_by.is_some() || cte.query.limit_clause.is_some() || cte.query.fetch.is_some() {
             return Err(SqlError::unsupported("ORDER BY or LIMIT in a recursive query"));
         }
+        if !cte.query.locks.is_empty() {
+            return Err(SqlError::unsupported("FOR UPDATE or FOR SHARE in a recursive query"));
+        }
         if mentions(left.as_ref(), name) {
-            return Err(not_recursive());
+            return Err(recursion::misplaced(name, "within its non-recursive term"));
         }
         let outer = self.ctes.len();
         let inner_with = match &cte.query.with {
@@ -114,8 +119,9 @@ impl Binder<'_> {
         let columns = self.cte_columns(cte, &base)?;
         let columns: Vec<_> = columns.into_iter().zip(&types).map(|((name, _), t)| (name, *t)).collect();
         let (query, output) = self.convert_output(base, &types, "UNION")?;
-        self.ctes.push(CteEntry { name: name.to_owned(), id, columns: columns.clone(), output: output.clone() });
+        self.ctes.push(CteEntry { name: name.to_owned(), id, columns: columns.clone(), output: output.clone(), working: true });
         let term = self.nested(|binder| binder.branch(right, parent))?;
+        recursion::check_term(&term.rel, id, name)?;
         if term.output.len() != output.len() {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "each UNION query must have the same number of columns"));
         }
@@ -136,7 +142,7 @@ impl Binder<'_> {
         }
         let (term, term_output) = self.convert_output(term, &types, "UNION")?;
         self.ctes.truncate(outer);
-        self.ctes.push(CteEntry { name: name.to_owned(), id, columns, output: output.clone() });
+        self.ctes.push(CteEntry { name: name.to_owned(), id, columns, output: output.clone(), working: false });
         let all = matches!(set_quantifier, SetQuantifier::All);
         let query = if inner_with.is_empty() {
             query
@@ -150,6 +156,18 @@ impl Binder<'_> {
             output,
             recursive: Some((term, term_output, all)),
             materialized: true,
+        })
+    }
+
+    /// Whether a FROM entry names the working table of a recursive query, outside any subquery.
+    pub(super) fn names_working_table(&self, table: &ast::TableWithJoins) -> bool {
+        let mut factors = table.joins.iter().map(|join| &join.relation).chain([&table.relation]);
+        factors.any(|factor| match factor {
+            ast::TableFactor::Table { name, args: None, .. } => split_name(name).is_ok_and(|(schema, name)| {
+                schema.is_none() && self.ctes.iter().rfind(|entry| entry.name == name).is_some_and(|entry| entry.working)
+            }),
+            ast::TableFactor::NestedJoin { table_with_joins, .. } => self.names_working_table(table_with_joins),
+            _ => false,
         })
     }
 

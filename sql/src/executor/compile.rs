@@ -51,6 +51,8 @@ struct CteBinding {
     slot: usize,
     /// Its recursive term is being compiled: reads go to the working table.
     working: bool,
+    /// Its WITH may run again with other rows: it stands in a subquery, a lateral join or a recursive term.
+    reruns: bool,
     /// Number of enclosing rows where its WITH stands.
     level: usize,
 }
@@ -60,6 +62,8 @@ struct Compiler {
     shape: Shape,
     /// Number of enclosing rows where we are.
     level: usize,
+    /// Number of enclosing recursive terms.
+    recursive_terms: usize,
     scopes: Vec<Scope>,
     ctes: HashMap<usize, CteBinding>,
     accesses: HashMap<*const Table, Arc<TableAccess>>,
@@ -498,14 +502,18 @@ impl Compiler {
     fn cte(&mut self, cte: &plan::Cte) -> Result<Arc<CteCode>> {
         let slot = self.shape.ctes;
         self.shape.ctes += 1;
-        let binding = CteBinding { slot, working: false, level: self.level };
+        let reruns = self.level > 0 || self.recursive_terms > 0;
+        let binding = CteBinding { slot, working: false, reruns, level: self.level };
         let modifies = matches!(cte.plan.node, plan::Node::Insert(_) | plan::Node::Update(_) | plan::Node::Delete(_));
         let node = self.boxed(&cte.plan)?;
         let recursive = match &cte.recursive {
             None => None,
             Some((term, all)) => {
                 self.ctes.insert(cte.id, CteBinding { working: true, ..binding });
-                Some((self.boxed(term)?, *all))
+                self.recursive_terms += 1;
+                let term = self.boxed(term);
+                self.recursive_terms -= 1;
+                Some((term?, *all))
             }
         };
         self.ctes.insert(cte.id, binding);
@@ -516,7 +524,7 @@ impl Compiler {
         let binding = *self.ctes.get(&id).ok_or_else(|| SqlError::internal(format!("CTE {id} is not in scope")))?;
         for scope in &mut self.scopes {
             // A CTE inside the subquery is part of it; one outside stands still unless its WITH runs again.
-            if binding.level < scope.level && (binding.working || binding.level > 0) {
+            if binding.level < scope.level && (binding.working || binding.reruns) {
                 scope.changing_cte = true;
             }
         }
