@@ -44,17 +44,18 @@ impl Binder<'_> {
         let level = Level::default();
         let scope = Scope { namespace: &namespace, parent, level: &level, clause: Clause::Update };
         // Postgres' order, which decides the types of parameters and the error among several.
-        let mut recheck = seen.conditions;
-        if let Some(condition) = &update.selection {
-            recheck.extend(self.conjuncts(condition, &scope.in_clause(Clause::Where), "WHERE")?);
-        }
+        let conditions = match &update.selection {
+            Some(condition) => self.conjuncts(condition, &scope.in_clause(Clause::Where), "WHERE")?,
+            None => Vec::new(),
+        };
+        let recheck = seen.recheck(&conditions);
         let (returning, output) = self.returning(update.returning.as_deref(), &namespace, parent)?;
         let assignments = self.assignments(&update.assignments, &target, &scan, &scope)?;
         let assigned: Vec<usize> = assignments.iter().map(|(position, _)| *position).collect();
         self.write_columns(&target, opened, Write::Update, &assigned);
         let mut checks = self.checks(&scan)?;
         checks.extend(seen.checks);
-        let input = input.filtered(recheck.clone());
+        let input = input.filtered(conditions);
         let update = Update { target: scan, input, recheck, assignments, checks, returning };
         Ok(Query { rel: Rel::Update(Box::new(update)), output })
     }
@@ -73,12 +74,13 @@ impl Binder<'_> {
         self.write_columns(&target, opened, Write::Delete, &[]);
         let level = Level::default();
         let scope = Scope { namespace: &namespace, parent, level: &level, clause: Clause::Where };
-        let mut recheck = seen.conditions;
-        if let Some(condition) = &delete.selection {
-            recheck.extend(self.conjuncts(condition, &scope, "WHERE")?);
-        }
+        let conditions = match &delete.selection {
+            Some(condition) => self.conjuncts(condition, &scope, "WHERE")?,
+            None => Vec::new(),
+        };
+        let recheck = seen.recheck(&conditions);
         let (returning, output) = self.returning(delete.returning.as_deref(), &namespace, parent)?;
-        let input = input.filtered(recheck.clone());
+        let input = input.filtered(conditions);
         let delete = Delete { target: scan, input, recheck, returning };
         Ok(Query { rel: Rel::Delete(Box::new(delete)), output })
     }
@@ -105,7 +107,7 @@ impl Binder<'_> {
         let privilege = if write == Write::Delete { Privilege::Delete } else { Privilege::Update };
         let opened = self.open_target(&target, &seen, &scan, &[privilege]);
         let mut namespace = Namespace { items: vec![seen.item.clone()], merged: None };
-        let mut input = Rel::Scan(scan.clone());
+        let mut input = seen.rows(&scan);
         if !others.is_empty() {
             let (rel, names) = self.from(others, parent)?;
             namespace.join(names)?;

@@ -52,6 +52,10 @@ pub enum Rel {
         input: Box<Rel>,
         predicates: Vec<Scalar>,
     },
+    /// The rows of a `security_barrier` view. Only leakproof predicates move below it.
+    Barrier {
+        input: Box<Rel>,
+    },
     /// Adds columns to the input's.
     Map {
         input: Box<Rel>,
@@ -281,6 +285,7 @@ macro_rules! visit_inputs {
                 $visit(right);
             }
             Rel::Filter { input, .. }
+            | Rel::Barrier { input }
             | Rel::Map { input, .. }
             | Rel::ProjectSet { input, .. }
             | Rel::Aggregate { input, .. }
@@ -310,7 +315,8 @@ macro_rules! visit_inputs {
 macro_rules! visit_scalars {
     ($of:expr, $visit:ident, $walk:ident, $iter:ident $(, $mut:tt)?) => {
         match $of {
-            Rel::Scan(_) | Rel::System { .. } | Rel::Cte { .. } | Rel::SetOp { .. } | Rel::With { .. } => {}
+            Rel::Scan(_) | Rel::System { .. } | Rel::Cte { .. } | Rel::SetOp { .. } => {}
+            Rel::With { .. } | Rel::Barrier { .. } => {}
             Rel::Values { rows, .. } => rows.$iter().flatten().for_each($visit),
             Rel::Function { args, .. } => args.$iter().for_each($visit),
             Rel::Join { on, .. } => on.$iter().for_each($visit),
@@ -413,6 +419,13 @@ impl Rel {
         self.for_each_input(&mut |input| input.for_each_scalar_deep(visit));
     }
 
+    /// Whether any expression in the tree is volatile.
+    pub fn is_volatile(&self) -> bool {
+        let mut volatile = false;
+        self.for_each_scalar_deep(&mut |scalar| volatile = volatile || scalar.is_volatile());
+        volatile
+    }
+
     /// All scalars of the tree, mutably; queries inside scalars are left to the visitor.
     pub fn for_each_scalar_deep_mut(&mut self, visit: &mut dyn FnMut(&mut Scalar)) {
         self.for_each_scalar_mut(visit);
@@ -445,6 +458,7 @@ impl Rel {
                 }
             }
             Rel::Filter { input, .. }
+            | Rel::Barrier { input }
             | Rel::Sort { input, .. }
             | Rel::Limit { input, .. }
             | Rel::Distinct { input, .. }

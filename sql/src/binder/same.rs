@@ -138,7 +138,7 @@ impl Renaming {
             }
             (R::Cte { id: a, .. }, R::Cte { id: b, .. }) => a == b,
             (R::Join { kind: a, .. }, R::Join { kind: b, .. }) => a == b,
-            (R::Filter { .. }, R::Filter { .. }) | (R::Map { .. }, R::Map { .. }) => true,
+            (R::Filter { .. }, R::Filter { .. }) | (R::Map { .. }, R::Map { .. }) | (R::Barrier { .. }, R::Barrier { .. }) => true,
             (R::ProjectSet { sets: a, .. }, R::ProjectSet { sets: b, .. }) => {
                 a.len() == b.len() && a.iter().zip(b).all(|(a, b)| std::ptr::eq(a.function, b.function))
             }

@@ -227,11 +227,7 @@ impl Scalar {
     pub fn is_volatile(&self) -> bool {
         self.any(&|scalar| match scalar {
             Scalar::Call { function, .. } => function.volatility == Volatility::Volatile,
-            Scalar::Subquery(subquery) => {
-                let mut volatile = false;
-                subquery.query.for_each_scalar_deep(&mut |scalar| volatile = volatile || scalar.is_volatile());
-                volatile
-            }
+            Scalar::Subquery(subquery) => subquery.query.is_volatile(),
             _ => false,
         })
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use sqlparser::ast::{ObjectName, Spanned};
 
 use super::Binder;
-use super::logical::Scan;
+use super::logical::{Rel, Scan};
 use super::names::{Clause, Item, ItemColumns, Level, Namespace, Scope, fold, split_name};
 use super::scalar::{ColumnId, Scalar};
 pub(super) use super::updatable::Write;
@@ -30,10 +30,33 @@ pub(super) struct WriteTarget {
 /// The rows of a target as the statement sees them.
 pub(super) struct Seen {
     pub item: Item,
-    /// Conditions of views: rows that do not meet them are not there for the statement.
-    pub conditions: Vec<Scalar>,
+    /// Conditions of views, innermost first: rows that do not meet them are not there for the statement.
+    filters: Vec<ViewFilter>,
     /// WITH CHECK OPTION.
     pub checks: Vec<(RowCheck, Scalar)>,
+}
+
+/// The WHERE clause of a view that is written through.
+struct ViewFilter {
+    conditions: Vec<Scalar>,
+    security_barrier: bool,
+}
+
+impl Seen {
+    /// The rows of a scan that the views show.
+    pub fn rows(&self, scan: &Scan) -> Rel {
+        self.filters.iter().fold(Rel::Scan(scan.clone()), |rel, filter| {
+            let rel = rel.filtered(filter.conditions.clone());
+            if filter.security_barrier { Rel::Barrier { input: Box::new(rel) } } else { rel }
+        })
+    }
+
+    /// The test of a row that has changed concurrently: the views' conditions, then the statement's. They form a single
+    /// predicate, which the planner does not reorder, because the change may have hidden the row.
+    pub fn recheck(&self, own: &[Scalar]) -> Vec<Scalar> {
+        let all: Vec<Scalar> = self.filters.iter().flat_map(|filter| &filter.conditions).chain(own).cloned().collect();
+        if all.len() == own.len() { all } else { vec![Scalar::And(all)] }
+    }
 }
 
 impl WriteTarget {
@@ -150,13 +173,17 @@ impl Binder<'_> {
                 // NULL does not meet it.
                 let holds =
                     |expr: &Scalar| Scalar::BooleanTest { expr: Box::new(expr.clone()), value: true, negated: false };
-                checks.extend(conditions.iter().map(|condition| (name.clone(), holds(condition))));
+                checks.extend(conditions.iter().rev().map(|condition| (name.clone(), holds(condition))));
             }
             cascades |= option == Some(true);
         }
         checks.reverse();
         let item = Item::new(alias.to_owned(), schema, columns, oid);
-        Ok(Seen { item, conditions: conditions.into_iter().flatten().collect(), checks })
+        let filters = target.layers.iter().zip(conditions).rev().map(|(layer, conditions)| ViewFilter {
+            conditions,
+            security_barrier: layer.view.has_option("security_barrier"),
+        });
+        Ok(Seen { item, filters: filters.collect(), checks })
     }
 
     /// The columns and conditions of one view over what it reads.

@@ -6,6 +6,7 @@ use super::column_set::ColumnSet;
 use super::cost;
 use super::inverted::InvertedSearch;
 use super::key_list::ListSearch;
+use super::leakproof::is_leakproof;
 use super::physical::{Demand, Physical};
 use super::search::{IndexPath, PathEnd, Searching, is_search_value};
 use super::simplify::conjuncts;
@@ -127,13 +128,16 @@ impl Planner<'_> {
             if branches.len() > MOST_SEARCHES {
                 continue;
             }
-            let others = predicates.iter().enumerate().filter(|(other, _)| *other != at);
-            let others: Vec<Scalar> = others.map(|(_, predicate)| predicate.clone()).collect();
             let mut searched: Vec<Vec<Scalar>> = Vec::with_capacity(branches.len());
             for (number, branch) in branches.iter().enumerate() {
                 let mut terms = Vec::new();
                 conjuncts(branch.clone(), &mut terms);
-                terms.extend(others.iter().cloned());
+                // Terms that can fail stay behind the predicates that may guard them.
+                let (mut terms, guarded): (Vec<_>, Vec<_>) =
+                    terms.into_iter().partition(|term| is_leakproof(term, &ColumnSet::default()));
+                terms.extend_from_slice(&predicates[..at]);
+                terms.extend(guarded);
+                terms.extend_from_slice(&predicates[at + 1..]);
                 terms.extend(branches[..number].iter().map(|found| Scalar::BooleanTest {
                     expr: Box::new(found.clone()),
                     value: true,

@@ -78,7 +78,8 @@ impl Planner<'_> {
             if keys.iter().all(|id| self.has_statistics(*id)) {
                 info.rows = self.group_count(&scalars, info.rows);
             }
-            info.table_rows = None;
+            // A search for each left row would bypass the removal of duplicates.
+            (info.table_rows, info.lookup) = (None, None);
             let other_choices = Orderer::new(self, &other, &other_infos).solve();
             let cost_of = |choices: &HashMap<Leaves, Choice>| choices.get(&all).map_or(f64::INFINITY, |c| c.cost);
             if cost_of(&other_choices) >= cost_of(&choices) {
@@ -200,18 +201,21 @@ impl Planner<'_> {
         self.filtered(joined, &after)
     }
 
-    /// How a leaf that groups by the columns of its join condition gives the group of one left row.
+    /// A plan for the matches of one left row, in a barrier view or a leaf that groups by the columns of its join condition.
     fn lookup(&mut self, graph: &JoinGraph<'_>, at: usize, whole: f64, wanted: &[ColumnId]) -> Result<Option<Lookup>> {
         let leaf = &graph.leaves[at];
         let mut grouped = leaf.rel;
         while let Rel::Map { input, .. } | Rel::Filter { input, .. } = grouped {
             grouped = input;
         }
-        let Rel::Aggregate { keys, sets: None, .. } = grouped else { return Ok(None) };
-        if leaf.lateral || graph.leaves.len() < 2 || self.lookups_left == 0 || !self.scans.index {
+        let keys: ColumnSet = match grouped {
+            Rel::Aggregate { keys, sets: None, .. } => keys.iter().map(|(id, _)| *id).collect(),
+            Rel::Barrier { input } => ColumnSet::output(input),
+            _ => return Ok(None),
+        };
+        if leaf.lateral || graph.leaves.len() < 2 || self.lookups_left == 0 || !self.scans.index || leaf.rel.is_volatile() {
             return Ok(None);
         }
-        let keys: ColumnSet = keys.iter().map(|(id, _)| *id).collect();
         let conditions = graph.conditions.iter().map(|condition| &condition.scalar).chain(&leaf.on);
         let on_key = |condition: &&Scalar| {
             self.hash_keys(condition, &leaf.columns).is_some_and(|(_, own, null_safe)| {

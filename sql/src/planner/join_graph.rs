@@ -91,9 +91,10 @@ impl Planner<'_> {
     /// Takes a join tree with the predicates over it apart.
     pub(super) fn join_graph<'r>(&self, rel: &'r Rel, predicates: &[Scalar]) -> JoinGraph<'r> {
         let mut graph = JoinGraph::default();
-        let mut conditions: Vec<Scalar> = predicates.to_vec();
+        let mut conditions: Vec<Scalar> = Vec::new();
         let mut joins = MAX_JOINS;
         flatten(rel, &mut graph, &mut conditions, &mut joins);
+        conditions.extend_from_slice(predicates);
         let maps = graph.maps.clone();
         let settle = |condition: &mut Scalar| {
             substitute(condition, &maps);

@@ -2,6 +2,7 @@
 //! query around it.
 
 use super::Planner;
+use super::column_set::ColumnSet;
 use crate::binder::scalar::{Aggregate, ColumnId, Order, Scalar};
 use crate::error::{Result, SqlError};
 use crate::plan::{AggregateCall, Expr, SortKey};
@@ -101,10 +102,11 @@ impl Planner<'_> {
         Ok(match predicates {
             [] => None,
             [one] => Some(self.lower(one, layout)?),
-            // Those with subqueries cost the most: last.
+            // Correlated subqueries cost the most and come last. The others keep their order: one may guard the next.
             several => {
                 let mut ordered: Vec<&Scalar> = several.iter().collect();
-                ordered.sort_by_key(|predicate| predicate.has_subquery());
+                let correlated = |part: &Scalar| matches!(part, Scalar::Subquery(subquery) if !ColumnSet::free(&subquery.query).is_empty());
+                ordered.sort_by_key(|predicate| predicate.any(&correlated));
                 let lowered = ordered.into_iter().map(|predicate| self.lower(predicate, layout));
                 Some(Expr::And(lowered.collect::<Result<_>>()?))
             }

@@ -26,6 +26,7 @@ mod join_graph;
 mod join_order;
 mod key_list;
 mod known_values;
+mod leakproof;
 mod lower;
 mod physical;
 mod pushdown;

@@ -131,6 +131,7 @@ impl Planner<'_> {
                 Ok(self.physical(Node::CteScan { id: *id }, columns.clone(), rows, 0.0, rows * cost::ROW))
             }
             Rel::Filter { input, predicates } => self.plan_filter(input, predicates, demand),
+            Rel::Barrier { input } => self.plan_rel(input, demand),
             Rel::Join { .. } => self.plan_join(rel, &[], demand),
             Rel::Map { input, exprs } => self.plan_map(input, exprs, demand),
             Rel::ProjectSet { input, sets } => self.plan_project_set(input, sets, demand),

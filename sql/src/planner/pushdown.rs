@@ -3,6 +3,7 @@
 
 use super::Planner;
 use super::column_set::ColumnSet;
+use super::leakproof::{is_leakproof, leaky_columns};
 use super::simplify::{conjuncts, implied_by_or, rejects_null, substitute};
 use crate::binder::logical::Rel;
 use crate::binder::scalar::{ColumnId, Scalar};
@@ -15,14 +16,21 @@ impl Planner<'_> {
     }
 
     /// Rewrites a tree under predicates that its output must meet.
-    pub(super) fn push(&mut self, rel: Rel, mut predicates: Vec<Scalar>) -> Rel {
+    pub(super) fn push(&mut self, rel: Rel, predicates: Vec<Scalar>) -> Rel {
         match rel {
             Rel::Filter { input, predicates: own } => {
-                for predicate in own {
-                    conjuncts(predicate, &mut predicates);
-                }
-                let (input, predicates) = self.unnest(*input, predicates);
+                // The conditions of a view or subquery come first: they may guard those of its reader against errors.
+                let mut all = Vec::with_capacity(own.len() + predicates.len());
+                own.into_iter().for_each(|predicate| conjuncts(predicate, &mut all));
+                all.extend(predicates);
+                let (input, predicates) = self.unnest(*input, all);
                 self.push(input, predicates)
+            }
+            Rel::Barrier { input } => {
+                let leaky = leaky_columns(&input);
+                let (stay, go) = split(predicates, |p| !is_leakproof(p, &leaky));
+                let input = Box::new(self.push(*input, go));
+                self.above(Rel::Barrier { input }, stay)
             }
             Rel::Map { input, exprs } => {
                 let fixed: ColumnSet = exprs

@@ -93,12 +93,10 @@ impl Planner<'_> {
 
     /// The set that answers EXISTS, if all that ties the subquery to the rows around it are equalities.
     fn hashed_exists(&mut self, query: &Rel, layout: &[ColumnId], each: f64) -> Result<Option<HashedExists>> {
-        let mut volatile = false;
-        query.for_each_scalar_deep(&mut |scalar| volatile = volatile || scalar.is_volatile());
         let defined = ColumnSet::defined(query);
         let mut ties = Vec::new();
         let rel = pull_up(strip_for_exists(query.clone()), &defined, &mut ties);
-        if volatile || ties.is_empty() || !ColumnSet::free(&rel).is_empty() {
+        if query.is_volatile() || ties.is_empty() || !ColumnSet::free(&rel).is_empty() {
             return Ok(None);
         }
         let output = ColumnSet::output(&rel);

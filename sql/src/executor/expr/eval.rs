@@ -110,7 +110,14 @@ impl CompiledExpr {
     /// Whether a predicate is true (not false, not NULL).
     #[inline]
     pub(crate) fn test(&self, row: &[Datum], cx: &Context) -> Result<bool> {
-        Ok(self.logic(row, cx)? == Some(true))
+        let CompiledExpr::And(terms) = self else { return Ok(self.logic(row, cx)? == Some(true)) };
+        // A term that is NULL ends the test too: it may guard the next one against an error.
+        for term in terms {
+            if !term.test(row, cx)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// A predicate's value; `None` is NULL.
