@@ -7,6 +7,7 @@ use sqlparser::ast::{
 
 use super::logical::SetCall;
 use super::names::{Clause, Scope, split_name};
+use super::operand::SharedOperands;
 use super::resolve::{self, Context};
 use super::scalar::{Aggregate, ColumnId, Order, Scalar};
 use super::{Binder, group, order};
@@ -207,13 +208,15 @@ impl Binder<'_> {
                 // The result is the first operand as the operator takes it.
                 let resolved = resolve::operator("=", Some(left.data_type()), right.data_type())?;
                 let left = self.coerce(left, resolved.args[0], Context::Implicit)?;
+                let mut shared = SharedOperands::default();
+                let left = self.share(left, &mut shared);
                 let test = self.operator("=", left.clone(), right)?;
                 let data_type = left.data_type();
-                Scalar::Case {
+                shared.before(Scalar::Case {
                     branches: vec![(test, Scalar::null(data_type))],
                     otherwise: Some(Box::new(left)),
                     data_type,
-                }
+                })
             }
             "row" => {
                 let mut fields = Vec::with_capacity(call.args.len());

@@ -8,7 +8,8 @@ use sqlparser::ast::{
 use super::insert::is_default;
 use super::logical::{Delete, Rel, Scan, Update};
 use super::names::{Clause, Level, Namespace, Scope, fold, split_name};
-use super::scalar::{ColumnId, Scalar, Subquery, SubqueryKind};
+use super::operand::SharedOperands;
+use super::scalar::{ColumnId, Scalar};
 use super::write_target::{Seen, Write, WriteTarget};
 use super::{Binder, Output, Query};
 use crate::catalog::{Privilege, Table};
@@ -221,18 +222,14 @@ impl Binder<'_> {
                 push_assignment(assignments, positions[0], value, table)?;
             }
             Expr::Subquery(query) => {
-                for (at, position) in positions.iter().enumerate() {
-                    // One subquery for each column: rarely used, and the simplest that is right.
-                    let inner = *scope;
-                    let bound = self.query(query, Some(&inner), true)?;
-                    if bound.output.len() != positions.len() {
-                        return Err(mismatch(self));
-                    }
-                    let id = bound.output[at].id;
-                    let data_type = self.columns.infos[id].data_type;
-                    let subquery =
-                        Subquery { kind: SubqueryKind::Scalar, query: bound.rel, output: vec![id], data_type };
-                    let value = self.assign(Scalar::Subquery(Box::new(subquery)), table, *position)?;
+                let bound = self.query(query, Some(scope), true)?;
+                if bound.output.len() != positions.len() {
+                    return Err(mismatch(self));
+                }
+                let mut shared = SharedOperands::default();
+                for (position, value) in positions.iter().zip(self.single_row(bound, &mut shared)) {
+                    // Assignments are evaluated in order: the first one runs a volatile subquery for all.
+                    let value = self.assign(std::mem::take(&mut shared).before(value), table, *position)?;
                     push_assignment(assignments, *position, value, table)?;
                 }
             }

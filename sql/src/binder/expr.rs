@@ -6,6 +6,7 @@ use sqlparser::tokenizer::{Location, Span};
 use super::Binder;
 use super::comparison::list_agrees_with_operators;
 use super::names::{Found, Scope, fold};
+use super::operand::SharedOperands;
 use super::resolve::{self, Context};
 use super::row::{is_constructor, settled_row};
 use super::scalar::Scalar;
@@ -407,10 +408,12 @@ impl Binder<'_> {
         otherwise: Option<&Expr>,
         scope: &Scope<'_>,
     ) -> Result<Scalar> {
+        let mut shared = SharedOperands::default();
         let operand = match operand {
             Some(operand) => {
                 let scalar = self.expr(operand, scope)?;
-                Some(self.settle(scalar)?)
+                let scalar = self.settle(scalar)?;
+                Some(self.share(scalar, &mut shared))
             }
             None => None,
         };
@@ -438,7 +441,7 @@ impl Binder<'_> {
         let (mut unified, data_type) = self.unify(ordered, "CASE")?;
         let otherwise = has_else.then(|| Box::new(unified.remove(0)));
         let branches: Vec<_> = tests.into_iter().zip(unified).collect();
-        Ok(constant::case(branches, otherwise, data_type))
+        Ok(shared.before(constant::case(branches, otherwise, data_type)))
     }
 
     fn array(&mut self, elements: &[Expr], scope: &Scope<'_>) -> Result<Scalar> {

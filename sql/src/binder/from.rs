@@ -210,7 +210,7 @@ impl Binder<'_> {
                         .with_hint("For example, FROM (SELECT ...) [AS] foo.");
                     return Err(self.place_parenthesis(error, subquery.span()));
                 };
-                let query = self.nested(|binder| binder.query(subquery, around, true))?;
+                let query = self.derived_table(subquery, around)?;
                 let columns: Vec<_> = query.output.into_iter().map(|o| (o.name, self.columns.scalar(o.id))).collect();
                 Ok((query.rel, self.listed(fold(&alias.name), None, columns, Some(alias))?))
             }
@@ -339,7 +339,7 @@ impl Binder<'_> {
         let has_source = std::mem::replace(&mut self.has_source, false);
         self.views.push(view.oid);
         let caller = self.accesses.enter_view(view);
-        let query = self.nested(|binder| binder.query(&parsed, None, true));
+        let query = self.derived_table(&parsed, None);
         self.accesses.leave_view(caller);
         self.views.pop();
         self.has_source = has_source;

@@ -2,7 +2,7 @@
 
 use sqlparser::ast::{self, Expr, GroupByExpr, Spanned};
 
-use super::logical::{Rel, WindowCall};
+use super::logical::{Cte, Rel, WindowCall};
 use super::names::{Clause, ItemColumns, Namespace, Scope};
 use super::scalar::{Aggregate, ColumnId, Scalar};
 use super::select::Item;
@@ -15,6 +15,10 @@ use crate::types::{DataType, Datum};
 pub(super) struct Groups {
     /// Distinct key expressions.
     keys: Vec<(ColumnId, Scalar)>,
+    /// For each key of the clause, the item of the select list that it stands for.
+    items: Vec<Option<usize>>,
+    /// Items that repeat an earlier key but are keys of their own, with their columns.
+    twins: Vec<(usize, ColumnId)>,
     /// Grouping sets, as positions in `keys`; `None` for a plain GROUP BY.
     sets: Option<Vec<Vec<usize>>>,
 }
@@ -32,8 +36,8 @@ impl Groups {
 const MAX_GROUPING_SETS: usize = 4_096;
 
 impl Binder<'_> {
-    pub(super) fn group_by(&mut self, clause: &GroupByExpr, items: &[Item], scope: &Scope<'_>) -> Result<Groups> {
-        let mut groups = Groups { keys: Vec::new(), sets: None };
+    pub(super) fn group_by(&mut self, clause: &GroupByExpr, items: &mut [Item], scope: &Scope<'_>) -> Result<Groups> {
+        let mut groups = Groups { keys: Vec::new(), items: Vec::new(), twins: Vec::new(), sets: None };
         let GroupByExpr::Expressions(exprs, _) = clause else { return Ok(groups) };
         let mut sets: Vec<Vec<usize>> = vec![Vec::new()];
         let mut several = false;
@@ -83,6 +87,9 @@ impl Binder<'_> {
                 set.dedup();
             }
             groups.sets = Some(sets);
+        }
+        for (item, id) in &groups.twins {
+            items[*item].scalar = self.columns.scalar(*id);
         }
         Ok(groups)
     }
@@ -138,13 +145,18 @@ impl Binder<'_> {
             None => self.expr(expr, &scope.in_clause(Clause::GroupBy))?,
         };
         let scalar = self.settle(scalar)?;
-        if let Some(found) = groups.keys.iter().position(|(_, key)| key.same(&scalar)) {
-            return Ok(found);
+        // Two items with one expression are two keys: a grouping set may hold only one, and a volatile one has two values.
+        let item = position.or_else(|| items.iter().position(|item| item.scalar.same_key(&scalar)));
+        let alike: Vec<usize> = (0..groups.keys.len()).filter(|at| groups.keys[*at].1.same_key(&scalar)).collect();
+        if let Some(found) = alike.iter().find(|at| item.is_none() || groups.items[**at] == item) {
+            return Ok(*found);
         }
         let id = match &scalar {
-            Scalar::Column { id, .. } => *id,
+            Scalar::Column { id, .. } if alike.is_empty() => *id,
             scalar => self.columns.add(scalar.data_type(), &super::output_names::output_name(expr)),
         };
+        groups.twins.extend(item.filter(|_| !alike.is_empty()).map(|item| (item, id)));
+        groups.items.push(item);
         groups.keys.push((id, scalar));
         Ok(groups.keys.len() - 1)
     }
@@ -199,7 +211,7 @@ impl Binder<'_> {
         for (id, args) in groupings {
             let mut positions = Vec::with_capacity(args.len());
             for arg in &args {
-                let found = groups.keys.iter().position(|(_, key)| key.same(arg));
+                let found = groups.keys.iter().position(|(_, key)| key.same_key(arg));
                 positions.push(found.ok_or_else(ungrouped_arguments)?);
             }
             resolved.push((id, positions));
@@ -223,11 +235,17 @@ impl Binder<'_> {
         aggregates: Vec<(ColumnId, Aggregate)>,
         groupings: Vec<(ColumnId, Vec<usize>)>,
     ) -> Rel {
-        let keys = std::mem::take(&mut groups.keys);
+        let mut keys = std::mem::take(&mut groups.keys);
+        let volatile = keys.iter_mut().filter(|(_, key)| key.is_volatile());
+        let rel = rel.mapped(volatile.map(|(id, key)| (*id, std::mem::replace(key, self.columns.scalar(*id)))).collect());
         let sets = groups.sets.take().unwrap_or_else(|| vec![(0..keys.len()).collect()]);
         let mut columns: Vec<ColumnId> = keys.iter().map(|(id, _)| *id).collect();
         columns.extend(aggregates.iter().map(|(id, _)| *id));
         columns.extend(groupings.iter().map(|(id, _)| *id));
+        let (rel, cte) = match sets.len() > 1 && rel.is_volatile() {
+            true => self.materialized_input(rel, &keys, &aggregates),
+            false => (rel, None),
+        };
         let mut whole: Option<(Rel, Vec<ColumnId>)> = None;
         for set in sets {
             let present: Vec<_> = set.iter().map(|at| keys[*at].clone()).collect();
@@ -273,7 +291,24 @@ impl Binder<'_> {
         // A single set leaves its output under other ids than those that are read above.
         let renamed = output.iter().zip(&columns).filter(|(from, to)| from != to);
         let renamed = renamed.map(|(from, to)| (*to, self.columns.scalar(*from))).collect();
-        rel.mapped(renamed)
+        match cte {
+            Some(cte) => Rel::With { ctes: vec![cte], input: Box::new(rel.mapped(renamed)) },
+            None => rel.mapped(renamed),
+        }
+    }
+
+    /// The input of several aggregations as a CTE and a reference to it, so that all of them read the same rows.
+    fn materialized_input(&mut self, query: Rel, keys: &[(ColumnId, Scalar)], aggregates: &[(ColumnId, Aggregate)]) -> (Rel, Option<Cte>) {
+        let (mut read, mut output) = (Vec::new(), Vec::new());
+        let mut note = |scalar: &Scalar| scalar.for_each_column(&mut |id| read.push(id));
+        keys.iter().for_each(|(_, key)| note(key));
+        aggregates.iter().for_each(|(_, aggregate)| aggregate.for_each_scalar(&mut note));
+        query.for_each_output(&mut |id| output.push(id));
+        output.retain(|id| read.contains(id));
+        let (id, name) = (self.next_cte, "grouped".to_owned());
+        self.next_cte += 1;
+        let reference = Rel::Cte { id, name: name.clone(), columns: output.clone() };
+        (reference, Some(Cte { id, name, query, output, recursive: None, materialized: true }))
     }
 
     fn ungrouped(&self, id: ColumnId, in_subquery: bool, first_use: usize) -> SqlError {
@@ -305,7 +340,7 @@ fn columns_read(scalar: &Scalar, in_subquery: bool, columns: &mut Vec<(ColumnId,
 
 /// Replaces what equals a key by the key's column, outermost first.
 fn replace_keys(scalar: &mut Scalar, keys: &[(ColumnId, Scalar)]) {
-    if let Some((id, key)) = keys.iter().find(|(_, key)| key.same(scalar)) {
+    if let Some((id, key)) = keys.iter().find(|(_, key)| key.same_key(scalar)) {
         *scalar = Scalar::Column { id: *id, data_type: key.data_type() };
         return;
     }

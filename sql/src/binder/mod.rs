@@ -24,6 +24,7 @@ pub mod logical;
 mod merge;
 mod named_args;
 mod names;
+mod operand;
 mod order;
 mod output_names;
 mod query;
@@ -211,6 +212,8 @@ pub(crate) struct Binder<'c> {
     /// CTEs in scope, innermost last.
     ctes: Vec<with::CteEntry>,
     next_cte: usize,
+    /// The next free slot for a shared operand.
+    next_operand: i32,
     /// Views being expanded, against endless recursion.
     views: Vec<Oid>,
     /// Where columns were first met outside aggregates, for the grouping error.
@@ -234,6 +237,7 @@ impl<'c> Binder<'c> {
             writes: false,
             ctes: Vec::new(),
             next_cte: 0,
+            next_operand: 0,
             views: Vec::new(),
             uses: Vec::new(),
             markers: Vec::new(),

@@ -88,6 +88,20 @@ impl Binder<'_> {
         }
     }
 
+    /// Binds a query that is read as a relation. Each output gets a column of its own, even if it repeats another: grouping sets
+    /// and column privileges tell them apart.
+    pub(super) fn derived_table(&mut self, query: &ast::Query, parent: Option<&Scope<'_>>) -> Result<Query> {
+        let Query { rel, mut output } = self.nested(|binder| binder.query(query, parent, true))?;
+        let (mut seen, mut copies) = (hashbrown::HashSet::new(), Vec::new());
+        for column in output.iter_mut().filter(|column| !seen.insert(column.id)) {
+            let original = self.columns.scalar(column.id);
+            column.id = self.columns.add(original.data_type(), &column.name);
+            self.columns.describe_row(column.id, &original);
+            copies.push((column.id, original));
+        }
+        Ok(Query { rel: rel.mapped(copies), output })
+    }
+
     /// Binds the branch of a set operation: no ORDER BY of its own unless in parentheses.
     pub(super) fn branch(&mut self, body: &SetExpr, parent: Option<&Scope<'_>>) -> Result<Query> {
         self.body(body, Tail { order_by: None, locks: &[], limit: None, fetch: None }, parent, false)

@@ -371,7 +371,7 @@ impl Binder<'_> {
 }
 
 /// Column `at` of a row: what it was made of, where that can be seen.
-fn field_at(row: Scalar, at: usize, data_type: DataType) -> Scalar {
+pub(super) fn field_at(row: Scalar, at: usize, data_type: DataType) -> Scalar {
     match row {
         Scalar::Record { mut fields, .. } => fields.swap_remove(at),
         // A row of an outer join: where there is none, its columns are NULL.

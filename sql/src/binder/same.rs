@@ -6,17 +6,19 @@
 
 use super::logical::{Rel, Scan};
 use super::scalar::{Aggregate, ColumnId, Order, Scalar, Subquery, SubqueryKind};
-use crate::functions::Volatility;
+use crate::functions::{Volatility, operand};
 
 /// How the right side names the columns that belong to a subquery: those from `first` on lie `offset` further.
 #[derive(Clone, Copy)]
 struct Renaming {
     first: ColumnId,
     offset: usize,
+    /// Whether calls of volatile functions may match.
+    volatile: bool,
 }
 
 impl Renaming {
-    const NONE: Self = Self { first: ColumnId::MAX, offset: 0 };
+    const NONE: Self = Self { first: ColumnId::MAX, offset: 0, volatile: false };
 
     fn column(self, left: ColumnId, right: ColumnId) -> bool {
         left == right || left >= self.first && left.wrapping_add(self.offset) == right
@@ -35,7 +37,9 @@ impl Renaming {
             (S::Column { id: a, .. }, S::Column { id: b, .. }) => self.column(*a, *b),
             (S::Parameter { index: a, .. }, S::Parameter { index: b, .. }) => a == b,
             (S::Call { function: f, args: a, .. }, S::Call { function: g, args: b, .. }) => {
-                std::ptr::eq(*f, *g) && f.volatility != Volatility::Volatile && self.scalars(a, b)
+                // Slots are numbered in the order of binding.
+                let from = usize::from(operand::takes_slot(f));
+                std::ptr::eq(*f, *g) && (self.volatile || f.volatility != Volatility::Volatile) && self.scalars(&a[from..], &b[from..])
             }
             (S::Cast { expr: a, to: s, explicit: e }, S::Cast { expr: b, to: t, explicit: f }) => {
                 s == t && e == f && self.scalar(a, b)
@@ -121,7 +125,7 @@ impl Renaming {
             return false;
         }
         let own = match (first_own(&left.query), first_own(&right.query)) {
-            (Some(a), Some(b)) => Self { first: a.min(self.first), offset: b.wrapping_sub(a) },
+            (Some(a), Some(b)) => Self { first: a.min(self.first), offset: b.wrapping_sub(a), ..self },
             _ => self,
         };
         own.columns(&left.output, &right.output) && own.rel(&left.query, &right.query)
@@ -206,6 +210,12 @@ impl Scalar {
     /// Structural equality. What may give another value each time it is evaluated equals nothing.
     pub fn same(&self, other: &Scalar) -> bool {
         Renaming::NONE.scalar(self, other)
+    }
+
+    /// Structural equality that includes volatile calls: a grouping or sort key that repeats an expression of the select list
+    /// stands for the same evaluation of it.
+    pub fn same_key(&self, other: &Scalar) -> bool {
+        Renaming { volatile: true, ..Renaming::NONE }.scalar(self, other)
     }
 }
 

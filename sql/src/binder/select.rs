@@ -66,7 +66,7 @@ impl Binder<'_> {
                 !exprs.is_empty()
             }
         };
-        let mut groups = self.group_by(&select.group_by, &items, &scope)?;
+        let mut groups = self.group_by(&select.group_by, &mut items, &scope)?;
         let mut having = match &select.having {
             Some(condition) => self.conjuncts(condition, &scope.in_clause(Clause::Having), "HAVING")?,
             None => Vec::new(),
@@ -182,6 +182,14 @@ impl Binder<'_> {
         if !tail.locks.is_empty() {
             if select.distinct.is_some() {
                 self.forbid_locks(tail, "DISTINCT clause")?;
+            }
+            // A volatile sort key is put out with the value that it was sorted by.
+            for (target, _) in &sort {
+                if let Target::Item(position) = target && items[*position].scalar.is_volatile() {
+                    let Item { name, scalar } = &mut items[*position];
+                    let id = self.columns.add(scalar.data_type(), name);
+                    rel = rel.mapped(vec![(id, std::mem::replace(scalar, self.columns.scalar(id)))]);
+                }
             }
             let keys = sort.into_iter().map(|(target, item)| {
                 let scalar = match target {
@@ -352,7 +360,7 @@ impl Binder<'_> {
             }
         }
         let scalar = self.expr(expr, scope)?;
-        Ok(match items.iter().position(|item| item.scalar.same(&scalar)) {
+        Ok(match items.iter().position(|item| item.scalar.same_key(&scalar)) {
             Some(position) => Target::Item(position),
             None => Target::Scalar(scalar),
         })
@@ -432,6 +440,7 @@ fn collect_join_conditions(rel: &Rel, conditions: &mut Vec<Scalar>) {
             collect_join_conditions(right, conditions);
         }
         Rel::Filter { input, .. } | Rel::Sort { input, .. } => collect_join_conditions(input, conditions),
+        Rel::Map { input, exprs } if exprs.iter().all(|(_, expr)| expr.is_volatile()) => collect_join_conditions(input, conditions),
         Rel::Join { kind: JoinKind::Left, left, .. } => collect_join_conditions(left, conditions),
         _ => {}
     }

@@ -4,8 +4,10 @@ use sqlparser::ast::{self, Expr, Spanned};
 
 use super::constant;
 use super::expr::operator_symbol;
-use super::names::{Clause, Scope};
+use super::names::Scope;
+use super::operand::SharedOperands;
 use super::resolve;
+use super::row::field_at;
 use super::scalar::{Scalar, Subquery, SubqueryKind};
 use super::{Binder, Query};
 use crate::error::{Result, SqlError, SqlState};
@@ -112,14 +114,7 @@ impl Binder<'_> {
             Scalar::Record { fields, names: None } => fields,
             scalar => vec![scalar],
         };
-        if left.len() != output.len() {
-            let message = if left.len() < output.len() {
-                "subquery has too many columns"
-            } else {
-                "subquery has too few columns"
-            };
-            return Err(self.place(SqlError::new(SqlState::SYNTAX_ERROR, message), at.span()));
-        }
+        self.check_row_width(left.len(), output.len(), at)?;
         if left.len() > 1 && !matches!(symbol, "=" | "<>") {
             return Err(self.place(SqlError::unsupported("ordering of rows with ANY or ALL"), at.span()));
         }
@@ -146,6 +141,25 @@ impl Binder<'_> {
         rel = rel.mapped(converted);
         let kind = SubqueryKind::Quantified { left: coerced, operators, all };
         Ok(Scalar::Subquery(Box::new(Subquery { kind, query: rel, output: columns, data_type: DataType::BOOL })))
+    }
+
+    /// 42601 unless a subquery has as many columns as the row that it is compared with.
+    fn check_row_width(&self, fields: usize, columns: usize, at: &Expr) -> Result<()> {
+        if fields == columns {
+            return Ok(());
+        }
+        let message = if fields < columns { "subquery has too many columns" } else { "subquery has too few columns" };
+        Err(self.place(SqlError::new(SqlState::SYNTAX_ERROR, message), at.span()))
+    }
+
+    /// The columns of a subquery of at most one row. All come from one plan, so that they are of the same row.
+    pub(super) fn single_row(&mut self, query: Query, shared: &mut SharedOperands) -> Vec<Scalar> {
+        let fields: Vec<Scalar> = query.output.iter().map(|output| self.columns.scalar(output.id)).collect();
+        let id = self.columns.add(DataType::RECORD, "row");
+        let query = query.rel.mapped(vec![(id, Scalar::Record { fields: fields.clone(), names: None })]);
+        let row = Subquery { kind: SubqueryKind::Scalar, query, output: vec![id], data_type: DataType::RECORD };
+        let row = self.share(Scalar::Subquery(Box::new(row)), shared);
+        fields.iter().enumerate().map(|(at, field)| field_at(row.clone(), at, field.data_type())).collect()
     }
 
     fn place_operator_of(&self, error: SqlError, at: &Expr) -> SqlError {
@@ -185,9 +199,12 @@ impl Binder<'_> {
         let Scalar::Record { fields, names: None } = self.expr(left, scope)? else { return Ok(None) };
         match right {
             Expr::Subquery(query) => {
-                // A scalar subquery of several columns: at most one row, so ANY is the same.
-                let row = Scalar::Record { fields, names: None };
-                self.quantified(row, symbol, query, false, &scope.in_clause(Clause::Where), left).map(Some)
+                let query = self.subquery(query, scope)?;
+                self.check_row_width(fields.len(), query.output.len(), left)?;
+                let mut shared = SharedOperands::default();
+                let others = self.single_row(query, &mut shared);
+                let compared = self.compare_rows(symbol, fields, others).map_err(|error| self.place(error, left.span()))?;
+                Ok(Some(shared.before(compared)))
             }
             right => match self.expr(right, scope)? {
                 Scalar::Record { fields: others, names: None } => {
@@ -231,14 +248,16 @@ impl Binder<'_> {
                 let last = pairs.len() - 1;
                 for (position, (left, right)) in pairs.into_iter().enumerate().rev() {
                     let own = if position == last { symbol } else { strict.as_str() };
+                    let mut shared = SharedOperands::default();
+                    let (left, right) = (self.share(left, &mut shared), self.share(right, &mut shared));
                     let before = self.operator(own, left.clone(), right.clone())?;
-                    result = Some(match result {
+                    result = Some(shared.before(match result {
                         None => before,
                         Some(rest) => {
                             let equal = self.operator("=", left, right)?;
                             constant::or(vec![before, constant::and(vec![equal, rest])])
                         }
-                    });
+                    }));
                 }
                 Ok(result.unwrap_or_else(|| Scalar::Literal { value: Datum::Null, data_type: DataType::BOOL }))
             }

@@ -47,7 +47,7 @@ impl Binder<'_> {
             let bound = if recursive {
                 self.recursive(cte, id, &name, parent)?
             } else {
-                let query = self.nested(|binder| binder.query(&cte.query, parent, true))?;
+                let query = self.derived_table(&cte.query, parent)?;
                 let columns = self.cte_columns(cte, &query)?;
                 let output: Vec<ColumnId> = query.output.iter().map(|output| output.id).collect();
                 self.ctes.push(CteEntry { name: name.clone(), id, columns, output: output.clone(), working: false });

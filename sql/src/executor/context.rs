@@ -33,6 +33,8 @@ pub(crate) struct Context {
     exec: Option<ExecContext>,
     /// Rows of enclosing queries, innermost last.
     outer: RefCell<Vec<Row>>,
+    /// Values of shared operands, by slot.
+    operands: RefCell<Row>,
     subqueries: Box<[RefCell<SubqueryState>]>,
     ctes: Box<[RefCell<CteState>]>,
     lists: Box<[OnceCell<Option<ConstantList>>]>,
@@ -52,6 +54,7 @@ impl Context {
             charged: RefCell::new(Some(Reservation::new(&exec.hash_memory))),
             eval: Arc::clone(&exec.eval),
             exec: Some(exec),
+            operands: RefCell::default(),
             outer: RefCell::new(Vec::new()),
             subqueries: (0..shape.subqueries).map(|_| RefCell::default()).collect(),
             ctes: (0..shape.ctes).map(|_| RefCell::default()).collect(),
@@ -68,6 +71,7 @@ impl Context {
         Self {
             eval: Arc::clone(eval),
             exec: None,
+            operands: RefCell::default(),
             outer: RefCell::default(),
             subqueries: Box::default(),
             ctes: Box::default(),
@@ -140,6 +144,19 @@ impl Context {
         let outer = self.outer.borrow();
         let row = &outer[outer.len().checked_sub(depth).expect("an outer column has its enclosing row")];
         row[index].clone()
+    }
+
+    pub(crate) fn set_operand(&self, slot: usize, value: Datum) {
+        let mut operands = self.operands.borrow_mut();
+        if operands.len() <= slot {
+            operands.resize(slot + 1, Datum::Null);
+        }
+        operands[slot] = value;
+    }
+
+    pub(crate) fn operand(&self, slot: usize) -> Result<Datum> {
+        let value = self.operands.borrow().get(slot).cloned();
+        value.ok_or_else(|| SqlError::internal(format!("operand {slot} is read before it is evaluated")))
     }
 
     pub(crate) fn outer_depth(&self) -> usize {

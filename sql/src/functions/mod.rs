@@ -30,6 +30,7 @@ mod misc;
 mod money;
 mod network;
 pub mod oids;
+pub(crate) mod operand;
 mod operators;
 mod parse_datetime;
 pub mod pattern;

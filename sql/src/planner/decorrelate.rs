@@ -79,6 +79,12 @@ impl Planner<'_> {
             // Asked once per statement as it is.
             return Err(subquery);
         }
+        // A join would evaluate the left operand for each pair of rows, and a correlated query only once.
+        if matches!(&subquery.kind, SubqueryKind::Quantified { left, .. } if left.iter().any(Scalar::is_volatile))
+            || !free.is_empty() && subquery.query.is_volatile()
+        {
+            return Err(subquery);
+        }
         let original = subquery.clone();
         let Subquery { kind: asked, query, output, .. } = *subquery;
         let mut query = query;
@@ -150,7 +156,8 @@ impl Planner<'_> {
 
     /// The aggregate grouped by its correlation: right side, join condition, and the value to read.
     fn grouped_subquery(&mut self, subquery: &Subquery) -> Option<(Rel, Vec<Scalar>, Scalar)> {
-        if ColumnSet::free(&subquery.query).is_empty() {
+        // The copies of a subquery that gives a row share their column ids, and so cannot be joined side by side.
+        if ColumnSet::free(&subquery.query).is_empty() || subquery.query.is_volatile() || subquery.data_type.is_record() {
             return None;
         }
         let (exprs, aggregate) = match &subquery.query {

@@ -470,7 +470,7 @@ impl Planner<'_> {
             _ => return None,
         };
         let [Scalar::Column { id, .. }] = aggregate.args.as_slice() else { return None };
-        if aggregate.filter.is_some() {
+        if aggregate.filter.is_some() || input.is_volatile() {
             return None;
         }
         let (scan, predicates) = match input {
@@ -536,6 +536,8 @@ impl Planner<'_> {
         let top = match (limit, offset) {
             // How many rows equal the last one is not known.
             _ if !ties.is_empty() => None,
+            // A sort would evaluate the bound a second time.
+            _ if limit.into_iter().chain(offset).any(Scalar::is_volatile) => None,
             (Some(limit), None) => Some(limit.clone()),
             (Some(limit), Some(offset)) => crate::binder::add_int8(limit, offset, &self.context.eval),
             (None, _) => None,

@@ -50,7 +50,8 @@ impl Planner<'_> {
             Rel::Join { kind, left, right, on } => self.push_join(kind, *left, *right, on, predicates),
             Rel::Aggregate { input, keys, aggregates, sets } => {
                 let grouped: ColumnSet = keys.iter().map(|(id, _)| *id).collect();
-                let computed: ColumnSet = aggregates.iter().map(|(id, _)| *id).collect();
+                let volatile = keys.iter().filter(|(_, key)| key.is_volatile()).map(|(id, _)| *id);
+                let computed: ColumnSet = aggregates.iter().map(|(id, _)| *id).chain(volatile).collect();
                 // One group over no rows still gives a row, and a NULL key of another grouping set is not the
                 // column: only predicates on plain keys pass.
                 let pushable = sets.is_none() && !keys.is_empty();

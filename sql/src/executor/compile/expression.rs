@@ -7,7 +7,7 @@ use crate::error::{Result, SqlError};
 use crate::executor::expr::{
     Arithmetic, Comparison, CompiledExpr, ConstantList, ListSource, SubqueryCode, SubqueryQuestion,
 };
-use crate::functions::{ScalarFunction, Volatility};
+use crate::functions::{ScalarFunction, Volatility, operand};
 use crate::plan::{Expr, Node, Plan, Subquery, SubqueryKind};
 use crate::types::{BaseType, DataType, Datum};
 
@@ -89,6 +89,13 @@ impl Compiler {
     fn call(&mut self, function: &'static ScalarFunction, args: &[Expr]) -> Result<CompiledExpr> {
         if function.volatility == Volatility::Volatile {
             self.scopes.iter_mut().for_each(|scope| scope.unstable = true);
+        }
+        if operand::takes_slot(function) && let [Expr::Literal { value: Datum::Int4(slot), .. }, rest @ ..] = args {
+            let slot = *slot as usize;
+            return Ok(match rest {
+                [value, body] => CompiledExpr::WithOperand { slot, value: self.boxed_expr(value)?, body: self.boxed_expr(body)? },
+                _ => CompiledExpr::Operand(slot),
+            });
         }
         let mut codes = self.exprs(args)?;
         if function.operator && codes.len() == 2 {

@@ -59,6 +59,11 @@ impl CompiledExpr {
                 }
                 otherwise.as_ref().map_or(Ok(Datum::Null), |otherwise| otherwise.eval(row, cx))
             }
+            CompiledExpr::WithOperand { slot, value, body } => {
+                cx.set_operand(*slot, value.eval(row, cx)?);
+                body.eval(row, cx)
+            }
+            CompiledExpr::Operand(slot) => cx.operand(*slot),
             CompiledExpr::Coalesce(args) => {
                 for arg in args {
                     let value = arg.eval(row, cx)?;

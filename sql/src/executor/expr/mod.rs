@@ -72,6 +72,13 @@ pub(crate) enum CompiledExpr {
         branches: Box<[(CompiledExpr, CompiledExpr)]>,
         otherwise: Option<Box<CompiledExpr>>,
     },
+    /// See [`crate::functions::operand`].
+    WithOperand {
+        slot: usize,
+        value: Box<CompiledExpr>,
+        body: Box<CompiledExpr>,
+    },
+    Operand(usize),
     Coalesce(Box<[CompiledExpr]>),
     Extremum {
         args: Box<[CompiledExpr]>,

@@ -1,0 +1,39 @@
+//! Operands that the binder's rewrites use several times, but that must be evaluated once.
+
+use super::Binder;
+use super::scalar::Scalar;
+use crate::functions::operand::{OPERAND, WITH_OPERAND};
+use crate::types::{DataType, Datum};
+
+/// The volatile operands of one expression, each with its slot.
+#[derive(Default)]
+pub(super) struct SharedOperands(Vec<(Scalar, Scalar)>);
+
+impl SharedOperands {
+    /// Evaluates the operands, then the expression that uses them.
+    pub fn before(self, body: Scalar) -> Scalar {
+        let data_type = body.data_type();
+        self.0.into_iter().rfold(body, |body, (slot, value)| Scalar::Call {
+            function: &WITH_OPERAND,
+            args: vec![slot, value, body],
+            data_type,
+        })
+    }
+}
+
+impl Binder<'_> {
+    /// A stand-in for an operand that may be copied freely. Unless the operand is volatile, this is the operand itself.
+    pub(super) fn share(&mut self, operand: Scalar, shared: &mut SharedOperands) -> Scalar {
+        if !operand.is_volatile() {
+            return operand;
+        }
+        if let Scalar::Record { fields, names } = operand {
+            return Scalar::Record { fields: fields.into_iter().map(|field| self.share(field, shared)).collect(), names };
+        }
+        let slot = Scalar::Literal { value: Datum::Int4(self.next_operand), data_type: DataType::INT4 };
+        self.next_operand += 1;
+        let data_type = operand.data_type();
+        shared.0.push((slot.clone(), operand));
+        Scalar::Call { function: &OPERAND, args: vec![slot], data_type }
+    }
+}
