@@ -157,6 +157,10 @@ impl Binder<'_> {
             return Ok(self.columns.scalar(column));
         }
         match resolve::function(name, &types) {
+            // An untyped literal is reported as such, not as the text that other functions take it for.
+            Ok(resolved) if name == "pg_typeof" && matches!(args.as_slice(), [Scalar::Literal { .. }]) => {
+                Ok(Scalar::Call { function: resolved.function, args, data_type: resolved.result })
+            }
             Ok(resolved) => self.call(resolved, args),
             Err(error) => {
                 // `int4('1')`, `text(x)`: a type's name called with one argument is a cast.

@@ -51,9 +51,6 @@ impl Binder<'_> {
                 }
                 let mut namespace = row.clone();
                 namespace.items.push(Item { oid: None, ..seen.item });
-                // Unqualified names mean the existing row.
-                let own = Namespace { items: row.items.clone(), merged: None };
-                namespace.merged = Some(own.visible());
                 let level = Level::default();
                 let scope = Scope { namespace: &namespace, parent, level: &level, clause: Clause::Update };
                 let assignments = self.assignments(&update.assignments, target, existing, &scope)?;

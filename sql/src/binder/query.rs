@@ -20,6 +20,24 @@ pub(super) struct Tail<'a> {
     pub fetch: Option<&'a ast::Fetch>,
 }
 
+impl<'a> Tail<'a> {
+    fn of(query: &'a ast::Query) -> Self {
+        Tail { order_by: query.order_by.as_ref(), locks: &query.locks, limit: query.limit_clause.as_ref(), fetch: query.fetch.as_ref() }
+    }
+
+    /// Clauses behind a parenthesized query belong to that query, and see its WITH and FROM. `None` if both have the same clause.
+    fn merged(self, outer: Self) -> Option<Self> {
+        let present = |tail: Self| [tail.order_by.is_some(), !tail.locks.is_empty(), tail.limit.is_some() || tail.fetch.is_some()];
+        let repeated = present(self).into_iter().zip(present(outer)).any(|(inner, outer)| inner && outer);
+        (!repeated).then_some(Tail {
+            order_by: self.order_by.or(outer.order_by),
+            locks: if self.locks.is_empty() { outer.locks } else { self.locks },
+            limit: self.limit.or(outer.limit),
+            fetch: self.fetch.or(outer.fetch),
+        })
+    }
+}
+
 /// What a query's rows are sorted by, as far as its ORDER BY is the last thing that orders them.
 fn sort_keys(rel: &Rel) -> &[Order] {
     match rel {
@@ -35,6 +53,10 @@ fn sort_keys(rel: &Rel) -> &[Order] {
 impl Binder<'_> {
     /// Binds a query. `settle`: output that is still of unknown type becomes text.
     pub(super) fn query(&mut self, query: &ast::Query, parent: Option<&Scope<'_>>, settle: bool) -> Result<Query> {
+        self.query_with_tail(query, Tail::of(query), parent, settle)
+    }
+
+    fn query_with_tail(&mut self, query: &ast::Query, tail: Tail<'_>, parent: Option<&Scope<'_>>, settle: bool) -> Result<Query> {
         if query.for_clause.is_some() || !query.pipe_operators.is_empty() || query.format_clause.is_some() {
             return Err(SqlError::unsupported("this query clause"));
         }
@@ -42,12 +64,6 @@ impl Binder<'_> {
         let with = match &query.with {
             Some(with) => self.with(with, parent)?,
             None => Vec::new(),
-        };
-        let tail = Tail {
-            order_by: query.order_by.as_ref(),
-            locks: &query.locks,
-            limit: query.limit_clause.as_ref(),
-            fetch: query.fetch.as_ref(),
         };
         let bound = self.body(&query.body, tail, parent, settle);
         self.ctes.truncate(outer_ctes);
@@ -60,6 +76,9 @@ impl Binder<'_> {
         match body {
             SetExpr::Select(select) => self.select(select, tail, parent, settle),
             SetExpr::Query(query) => {
+                if let Some(tail) = Tail::of(query).merged(tail) {
+                    return self.nested(|binder| binder.query_with_tail(query, tail, parent, settle));
+                }
                 let bound = self.nested(|binder| binder.query(query, parent, settle))?;
                 self.finish_query(bound, tail, parent)
             }

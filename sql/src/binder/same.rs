@@ -4,7 +4,7 @@
 //! else: ids are given in the order of binding, hence all own ids of the second copy are those of the first plus one
 //! constant.
 
-use super::logical::{Rel, Scan};
+use super::logical::{Rel, Scan, WindowCall, WindowFunction};
 use super::scalar::{Aggregate, ColumnId, Order, Scalar, Subquery, SubqueryKind};
 use crate::functions::{Volatility, operand};
 
@@ -230,5 +230,23 @@ impl Aggregate {
     /// Whether both are the same call.
     pub fn same(&self, other: &Aggregate) -> bool {
         Renaming::NONE.aggregate(self, other)
+    }
+}
+
+impl WindowCall {
+    /// Whether both are the same call over the same window.
+    pub fn same(&self, other: &WindowCall) -> bool {
+        let function = match (&self.function, &other.function) {
+            (WindowFunction::Plain(a), WindowFunction::Plain(b)) => std::mem::discriminant(a) == std::mem::discriminant(b),
+            (WindowFunction::Aggregate(a), WindowFunction::Aggregate(b)) => a.same(b),
+            _ => false,
+        };
+        let shape = |call: &WindowCall| call.frame.try_map(&mut |_| Ok(())).ok();
+        function
+            && Renaming::NONE.scalars(&self.args, &other.args)
+            && Renaming::NONE.scalars(&self.partition_by, &other.partition_by)
+            && Renaming::NONE.order(&self.order_by, &other.order_by)
+            && shape(self) == shape(other)
+            && self.frame.exprs().zip(other.frame.exprs()).all(|(a, b)| a.same(b))
     }
 }

@@ -46,6 +46,10 @@ impl Binder<'_> {
         {
             return Err(SqlError::unsupported("this SELECT clause"));
         }
+        if let Some(into) = &select.into {
+            let error = SqlError::new(SqlState::SYNTAX_ERROR, "SELECT ... INTO is not allowed here");
+            return Err(self.place(error, into.name.span()));
+        }
         let first_use = self.uses.len();
         let (mut rel, namespace) = self.from(&select.from, parent)?;
         let level = Level::default();

@@ -61,6 +61,9 @@ impl Binder<'_> {
         let bound = self.window_parts(call, function, &window, scope);
         scope.level.in_window.set(false);
         let bound = bound?;
+        if let Some((id, _)) = scope.level.windows.borrow().iter().find(|(_, present)| present.same(&bound)) {
+            return Ok(self.columns.scalar(*id));
+        }
         let id = self.columns.add(bound.data_type, &call.name);
         scope.level.windows.borrow_mut().push((id, bound));
         Ok(self.columns.scalar(id))

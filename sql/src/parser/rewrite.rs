@@ -404,7 +404,15 @@ fn name_columns_of_query(tokens: &mut Vec<TokenWithSpan>) {
 /// `SELECT … INTO t` is `CREATE TABLE t AS SELECT …`.
 pub(super) fn select_into(mut statement: Statement) -> Result<Statement> {
     let Statement::Query(query) = &mut statement else { return Ok(statement) };
-    let SetExpr::Select(select) = query.body.as_mut() else { return Ok(statement) };
+    let mut first = query.body.as_mut();
+    let select = loop {
+        match first {
+            SetExpr::Select(select) => break select,
+            SetExpr::SetOperation { left, .. } => first = left.as_mut(),
+            SetExpr::Query(inner) => first = inner.body.as_mut(),
+            _ => return Ok(statement),
+        }
+    };
     let Some(into) = select.into.take() else { return Ok(statement) };
     let temporary = if into.temporary { "TEMPORARY " } else { "" };
     let text = format!("CREATE {temporary}TABLE {} AS SELECT 1", into.name);

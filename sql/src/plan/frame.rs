@@ -3,7 +3,7 @@
 use crate::error::Result;
 
 /// A frame; `E` is an expression of the binder, the planner or the executor.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub struct WindowFrame<E> {
     pub units: FrameUnits,
@@ -24,7 +24,7 @@ pub enum FrameUnits {
 }
 
 /// One end of a frame.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub enum FrameBound<E> {
     /// The partition's first row for the start, its last for the end.

@@ -321,12 +321,13 @@ impl Grammar<'_, '_> {
                 }
             };
             Ok(match (expr, alias) {
-                (Expr::QualifiedWildcard(name, wildcard_token), None) => SelectItem::QualifiedWildcard(
+                // A star is expanded even if it has a label.
+                (Expr::QualifiedWildcard(name, wildcard_token), _) => SelectItem::QualifiedWildcard(
                     SelectItemQualifiedWildcardKind::ObjectName(name),
                     WildcardAdditionalOptions { wildcard_token, ..Default::default() },
                 ),
                 // `(row).*`
-                (Expr::CompoundFieldAccess { root, mut access_chain }, None)
+                (Expr::CompoundFieldAccess { root, mut access_chain }, _)
                     if matches!(access_chain.last(), Some(AccessExpr::Dot(Expr::Wildcard(_)))) =>
                 {
                     access_chain.pop();
