@@ -4,18 +4,20 @@
 //! it reads a table that has a column of a language: for sorts, comparisons by `<` and the like, and smallest and largest values
 //! of such text.
 
+use std::sync::Arc;
+
 use hashbrown::HashMap;
 use sqlparser::ast::{Expr, ObjectName};
 
-use super::logical::{Rel, WindowFunction};
-use super::names::Scope;
+use super::logical::{Cte, Rel, Scan, WindowFunction};
+use super::names::{Clause, Item, ItemColumns, Level, Namespace, Scope};
 use super::scalar::{Aggregate, ColumnId, Scalar, SubqueryKind};
-use super::{Binder, Columns};
-use crate::catalog::{Oid, collation};
+use super::{Binder, Columns, Query};
+use crate::catalog::{Oid, Table, collation};
 use crate::error::{Result, SqlError};
 use crate::functions::ScalarFunction;
 use crate::functions::define::scalar;
-use crate::types::DataType;
+use crate::types::{BaseType, DataType};
 
 /// `x COLLATE "C"` where it matters.
 static BY_BYTES: ScalarFunction =
@@ -43,18 +45,36 @@ impl Binder<'_> {
         Ok(Scalar::Call { function: &BY_BYTES, args: vec![scalar], data_type })
     }
 
-    /// 0A000 where the statement orders text of a language.
-    pub(super) fn refuse_language_order(&self, rel: &Rel) -> Result<()> {
+    /// 0A000 where the query orders text of a language. Otherwise the language of each output column; empty if none has one.
+    pub(super) fn refuse_language_order(&self, query: &Query) -> Result<Vec<Option<Oid>>> {
         if !self.columns.has_languages() {
-            return Ok(());
+            return Ok(Vec::new());
         }
         let mut languages =
             Languages { columns: &self.columns, computed: HashMap::new(), ctes: HashMap::new(), found: None };
-        languages.visit(rel);
-        match languages.found.and_then(collation::name) {
-            Some(name) => Err(SqlError::unsupported(format!("ordering by collation \"{name}\""))),
-            None => Ok(()),
+        // A recursive query hands a language on from one iteration to the next.
+        let mut known = None;
+        while known.replace(languages.computed.len()) != Some(languages.computed.len()) {
+            languages.visit(&query.rel);
         }
+        if let Some(name) = languages.found.and_then(collation::name) {
+            return Err(SqlError::unsupported(format!("ordering by collation \"{name}\"")));
+        }
+        Ok(query.output.iter().map(|output| languages.of(&self.columns.scalar(output.id))).collect())
+    }
+
+    /// 0A000 where an expression in a table's definition orders text of a language.
+    pub(crate) fn refuse_language_order_in(mut self, text: &str, table: &Table) -> Result<()> {
+        if table.columns.iter().all(|column| column.collation.is_none()) {
+            return Ok(());
+        }
+        let (alias, table) = (table.name.clone(), Arc::new(table.clone()));
+        let scan = Scan { first: self.columns.add_table(&table, &alias), table, alias: alias.clone() };
+        let namespace = Namespace { items: vec![Item::new(alias, None, ItemColumns::Table(scan), None)], merged: None };
+        let level = Level::default();
+        let scope = Scope { namespace: &namespace, parent: None, level: &level, clause: Clause::Check };
+        let scalar = self.expr(&crate::parser::parse_expression(text)?, &scope)?;
+        self.refuse_language_order(&Query { rel: Rel::unit().filtered(vec![scalar]), output: Vec::new() }).map(drop)
     }
 }
 
@@ -62,8 +82,8 @@ impl Binder<'_> {
 struct Languages<'a> {
     columns: &'a Columns,
     computed: HashMap<ColumnId, Oid>,
-    /// Outputs of common table expressions.
-    ctes: HashMap<usize, &'a [ColumnId]>,
+    /// Common table expressions by id.
+    ctes: HashMap<usize, &'a Cte>,
     /// The first one that something is ordered by.
     found: Option<Oid>,
 }
@@ -76,7 +96,8 @@ impl<'a> Languages<'a> {
 
     /// The language of an expression: that of what it is made from.
     fn of(&self, scalar: &Scalar) -> Option<Oid> {
-        if !collation::is_collatable(scalar.data_type()) {
+        // Rows are ordered by their fields.
+        if !collation::is_collatable(scalar.data_type()) && scalar.data_type().base != BaseType::Record {
             return None;
         }
         match scalar {
@@ -89,6 +110,10 @@ impl<'a> Languages<'a> {
                 found
             }
         }
+    }
+
+    fn of_any(&self, scalars: &[Scalar]) -> Option<Oid> {
+        scalars.iter().find_map(|scalar| self.of(scalar))
     }
 
     fn ordered(&mut self, scalar: &Scalar) {
@@ -129,7 +154,7 @@ impl<'a> Languages<'a> {
 
     fn visit(&mut self, rel: &'a Rel) {
         if let Rel::With { ctes, .. } = rel {
-            ctes.iter().for_each(|cte| _ = self.ctes.insert(cte.id, &cte.output));
+            ctes.iter().for_each(|cte| _ = self.ctes.insert(cte.id, cte));
         }
         rel.for_each_input(&mut |input| self.visit(input));
         rel.for_each_scalar(&mut |scalar| self.scalar(scalar));
@@ -139,7 +164,7 @@ impl<'a> Languages<'a> {
                 aggregates.iter().for_each(|(_, aggregate)| self.aggregate(aggregate));
                 keys.iter().for_each(|(id, key)| self.compute(*id, self.of(key)));
                 for (id, aggregate) in aggregates {
-                    self.compute(*id, aggregate.args.first().and_then(|arg| self.of(arg)));
+                    self.compute(*id, self.of_any(&aggregate.args));
                 }
             }
             Rel::Window { calls, .. } => {
@@ -150,10 +175,10 @@ impl<'a> Languages<'a> {
                         self.aggregate(aggregate);
                         args = &aggregate.args;
                     }
-                    self.compute(*id, args.first().and_then(|arg| self.of(arg)));
+                    self.compute(*id, self.of_any(args));
                 }
             }
-            Rel::Map { exprs, .. } => exprs.iter().for_each(|(id, scalar)| self.compute(*id, self.of(scalar))),
+            Rel::Map { exprs, .. } => self.compute_all(exprs),
             Rel::Values { rows, columns } => {
                 for row in rows {
                     columns.iter().zip(row).for_each(|(id, scalar)| self.compute(*id, self.of(scalar)));
@@ -165,11 +190,24 @@ impl<'a> Languages<'a> {
                 }
             }
             Rel::Cte { id, columns, .. } => {
-                let output = self.ctes.get(id).copied().unwrap_or_default();
-                columns.iter().zip(output).for_each(|(id, from)| self.compute(*id, self.column(*from)));
+                let Some(cte) = self.ctes.get(id).copied() else { return };
+                for output in cte.recursive.iter().map(|(_, output, _)| output).chain([&cte.output]) {
+                    columns.iter().zip(output).for_each(|(id, from)| self.compute(*id, self.column(*from)));
+                }
             }
+            Rel::Function { args, columns, .. } => columns.iter().for_each(|id| self.compute(*id, self.of_any(args))),
+            Rel::ProjectSet { sets, .. } => {
+                sets.iter().for_each(|set| self.compute(set.column, self.of_any(&set.args)))
+            }
+            Rel::Insert(insert) => self.compute_all(insert.returning.as_deref().unwrap_or_default()),
+            Rel::Update(update) => self.compute_all(update.returning.as_deref().unwrap_or_default()),
+            Rel::Delete(delete) => self.compute_all(delete.returning.as_deref().unwrap_or_default()),
             _ => {}
         }
+    }
+
+    fn compute_all(&mut self, exprs: &[(ColumnId, Scalar)]) {
+        exprs.iter().for_each(|(id, scalar)| self.compute(*id, self.of(scalar)));
     }
 
     fn compute(&mut self, id: ColumnId, language: Option<Oid>) {

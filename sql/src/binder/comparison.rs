@@ -68,7 +68,11 @@ impl Binder<'_> {
                 let types = same_type_operator(resolved.function).map_or(&resolved.args[..], |operator| operator.args);
                 let left = self.coerce(left, types[0], Context::Implicit)?;
                 let right = self.coerce(right, types[1], Context::Implicit)?;
-                Ok(Scalar::Distinct { left: Box::new(self.settle(left)?), right: Box::new(self.settle(right)?), negated })
+                Ok(Scalar::Distinct {
+                    left: Box::new(self.settle(left)?),
+                    right: Box::new(self.settle(right)?),
+                    negated,
+                })
             }
         }
     }

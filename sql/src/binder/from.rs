@@ -349,7 +349,8 @@ impl Binder<'_> {
         self.accesses.open(view.oid, ids, &[Privilege::Select]);
         let columns = view.columns.iter().zip(&query.output);
         let columns = columns.map(|((name, _), output)| (name.clone(), self.columns.scalar(output.id))).collect();
-        let rel = if view.has_option("security_barrier") { Rel::Barrier { input: Box::new(query.rel) } } else { query.rel };
+        let rel =
+            if view.has_option("security_barrier") { Rel::Barrier { input: Box::new(query.rel) } } else { query.rel };
         Ok((rel, columns))
     }
 

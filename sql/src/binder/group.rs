@@ -237,7 +237,8 @@ impl Binder<'_> {
     ) -> Rel {
         let mut keys = std::mem::take(&mut groups.keys);
         let volatile = keys.iter_mut().filter(|(_, key)| key.is_volatile());
-        let rel = rel.mapped(volatile.map(|(id, key)| (*id, std::mem::replace(key, self.columns.scalar(*id)))).collect());
+        let rel =
+            rel.mapped(volatile.map(|(id, key)| (*id, std::mem::replace(key, self.columns.scalar(*id)))).collect());
         let sets = groups.sets.take().unwrap_or_else(|| vec![(0..keys.len()).collect()]);
         let mut columns: Vec<ColumnId> = keys.iter().map(|(id, _)| *id).collect();
         columns.extend(aggregates.iter().map(|(id, _)| *id));
@@ -298,7 +299,12 @@ impl Binder<'_> {
     }
 
     /// The input of several aggregations as a CTE and a reference to it, so that all of them read the same rows.
-    fn materialized_input(&mut self, query: Rel, keys: &[(ColumnId, Scalar)], aggregates: &[(ColumnId, Aggregate)]) -> (Rel, Option<Cte>) {
+    fn materialized_input(
+        &mut self,
+        query: Rel,
+        keys: &[(ColumnId, Scalar)],
+        aggregates: &[(ColumnId, Aggregate)],
+    ) -> (Rel, Option<Cte>) {
         let (mut read, mut output) = (Vec::new(), Vec::new());
         let mut note = |scalar: &Scalar| scalar.for_each_column(&mut |id| read.push(id));
         keys.iter().for_each(|(_, key)| note(key));

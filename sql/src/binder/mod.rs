@@ -181,6 +181,8 @@ pub struct Query {
 pub struct Bound {
     /// The query or DML.
     pub query: Query,
+    /// The language's collation of each output column; empty if none has one.
+    pub collations: Vec<Option<Oid>>,
     /// All columns of it.
     pub columns: Columns,
     /// Parameter types.
@@ -273,7 +275,7 @@ impl<'c> Binder<'c> {
 
     fn finish(self, mut query: Query, kind: StatementKind) -> Result<Bound> {
         self.drop_markers(&mut query.rel);
-        self.refuse_language_order(&query.rel)?;
+        let collations = self.refuse_language_order(&query)?;
         if let Some(index) = self.parameters.iter().position(|data_type| data_type.is_unknown()) {
             return Err(SqlError::new(
                 SqlState::INDETERMINATE_DATATYPE,
@@ -282,6 +284,7 @@ impl<'c> Binder<'c> {
         }
         Ok(Bound {
             query,
+            collations,
             columns: self.columns,
             parameters: self.parameters,
             tables: self.tables,

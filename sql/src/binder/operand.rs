@@ -28,7 +28,10 @@ impl Binder<'_> {
             return operand;
         }
         if let Scalar::Record { fields, names } = operand {
-            return Scalar::Record { fields: fields.into_iter().map(|field| self.share(field, shared)).collect(), names };
+            return Scalar::Record {
+                fields: fields.into_iter().map(|field| self.share(field, shared)).collect(),
+                names,
+            };
         }
         let slot = Scalar::Literal { value: Datum::Int4(self.next_operand), data_type: DataType::INT4 };
         self.next_operand += 1;

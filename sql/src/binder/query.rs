@@ -22,12 +22,19 @@ pub(super) struct Tail<'a> {
 
 impl<'a> Tail<'a> {
     fn of(query: &'a ast::Query) -> Self {
-        Tail { order_by: query.order_by.as_ref(), locks: &query.locks, limit: query.limit_clause.as_ref(), fetch: query.fetch.as_ref() }
+        Tail {
+            order_by: query.order_by.as_ref(),
+            locks: &query.locks,
+            limit: query.limit_clause.as_ref(),
+            fetch: query.fetch.as_ref(),
+        }
     }
 
     /// Clauses behind a parenthesized query belong to that query, and see its WITH and FROM. `None` if both have the same clause.
     fn merged(self, outer: Self) -> Option<Self> {
-        let present = |tail: Self| [tail.order_by.is_some(), !tail.locks.is_empty(), tail.limit.is_some() || tail.fetch.is_some()];
+        let present = |tail: Self| {
+            [tail.order_by.is_some(), !tail.locks.is_empty(), tail.limit.is_some() || tail.fetch.is_some()]
+        };
         let repeated = present(self).into_iter().zip(present(outer)).any(|(inner, outer)| inner && outer);
         (!repeated).then_some(Tail {
             order_by: self.order_by.or(outer.order_by),
@@ -56,7 +63,13 @@ impl Binder<'_> {
         self.query_with_tail(query, Tail::of(query), parent, settle)
     }
 
-    fn query_with_tail(&mut self, query: &ast::Query, tail: Tail<'_>, parent: Option<&Scope<'_>>, settle: bool) -> Result<Query> {
+    fn query_with_tail(
+        &mut self,
+        query: &ast::Query,
+        tail: Tail<'_>,
+        parent: Option<&Scope<'_>>,
+        settle: bool,
+    ) -> Result<Query> {
         if query.for_clause.is_some() || !query.pipe_operators.is_empty() || query.format_clause.is_some() {
             return Err(SqlError::unsupported("this query clause"));
         }

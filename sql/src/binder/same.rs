@@ -39,7 +39,9 @@ impl Renaming {
             (S::Call { function: f, args: a, .. }, S::Call { function: g, args: b, .. }) => {
                 // Slots are numbered in the order of binding.
                 let from = usize::from(operand::takes_slot(f));
-                std::ptr::eq(*f, *g) && (self.volatile || f.volatility != Volatility::Volatile) && self.scalars(&a[from..], &b[from..])
+                std::ptr::eq(*f, *g)
+                    && (self.volatile || f.volatility != Volatility::Volatile)
+                    && self.scalars(&a[from..], &b[from..])
             }
             (S::Cast { expr: a, to: s, explicit: e }, S::Cast { expr: b, to: t, explicit: f }) => {
                 s == t && e == f && self.scalar(a, b)
@@ -142,7 +144,9 @@ impl Renaming {
             }
             (R::Cte { id: a, .. }, R::Cte { id: b, .. }) => a == b,
             (R::Join { kind: a, .. }, R::Join { kind: b, .. }) => a == b,
-            (R::Filter { .. }, R::Filter { .. }) | (R::Map { .. }, R::Map { .. }) | (R::Barrier { .. }, R::Barrier { .. }) => true,
+            (R::Filter { .. }, R::Filter { .. })
+            | (R::Map { .. }, R::Map { .. })
+            | (R::Barrier { .. }, R::Barrier { .. }) => true,
             (R::ProjectSet { sets: a, .. }, R::ProjectSet { sets: b, .. }) => {
                 a.len() == b.len() && a.iter().zip(b).all(|(a, b)| std::ptr::eq(a.function, b.function))
             }
@@ -237,7 +241,9 @@ impl WindowCall {
     /// Whether both are the same call over the same window.
     pub fn same(&self, other: &WindowCall) -> bool {
         let function = match (&self.function, &other.function) {
-            (WindowFunction::Plain(a), WindowFunction::Plain(b)) => std::mem::discriminant(a) == std::mem::discriminant(b),
+            (WindowFunction::Plain(a), WindowFunction::Plain(b)) => {
+                std::mem::discriminant(a) == std::mem::discriminant(b)
+            }
             (WindowFunction::Aggregate(a), WindowFunction::Aggregate(b)) => a.same(b),
             _ => false,
         };

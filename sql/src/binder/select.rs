@@ -189,7 +189,9 @@ impl Binder<'_> {
             }
             // A volatile sort key is put out with the value that it was sorted by.
             for (target, _) in &sort {
-                if let Target::Item(position) = target && items[*position].scalar.is_volatile() {
+                if let Target::Item(position) = target
+                    && items[*position].scalar.is_volatile()
+                {
                     let Item { name, scalar } = &mut items[*position];
                     let id = self.columns.add(scalar.data_type(), name);
                     rel = rel.mapped(vec![(id, std::mem::replace(scalar, self.columns.scalar(id)))]);
@@ -444,7 +446,9 @@ fn collect_join_conditions(rel: &Rel, conditions: &mut Vec<Scalar>) {
             collect_join_conditions(right, conditions);
         }
         Rel::Filter { input, .. } | Rel::Sort { input, .. } => collect_join_conditions(input, conditions),
-        Rel::Map { input, exprs } if exprs.iter().all(|(_, expr)| expr.is_volatile()) => collect_join_conditions(input, conditions),
+        Rel::Map { input, exprs } if exprs.iter().all(|(_, expr)| expr.is_volatile()) => {
+            collect_join_conditions(input, conditions)
+        }
         Rel::Join { kind: JoinKind::Left, left, .. } => collect_join_conditions(left, conditions),
         _ => {}
     }

@@ -203,7 +203,8 @@ impl Binder<'_> {
                 self.check_row_width(fields.len(), query.output.len(), left)?;
                 let mut shared = SharedOperands::default();
                 let others = self.single_row(query, &mut shared);
-                let compared = self.compare_rows(symbol, fields, others).map_err(|error| self.place(error, left.span()))?;
+                let compared =
+                    self.compare_rows(symbol, fields, others).map_err(|error| self.place(error, left.span()))?;
                 Ok(Some(shared.before(compared)))
             }
             right => match self.expr(right, scope)? {

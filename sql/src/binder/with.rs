@@ -119,7 +119,13 @@ impl Binder<'_> {
         let columns = self.cte_columns(cte, &base)?;
         let columns: Vec<_> = columns.into_iter().zip(&types).map(|((name, _), t)| (name, *t)).collect();
         let (query, output) = self.convert_output(base, &types, "UNION")?;
-        self.ctes.push(CteEntry { name: name.to_owned(), id, columns: columns.clone(), output: output.clone(), working: true });
+        self.ctes.push(CteEntry {
+            name: name.to_owned(),
+            id,
+            columns: columns.clone(),
+            output: output.clone(),
+            working: true,
+        });
         let term = self.nested(|binder| binder.branch(right, parent))?;
         recursion::check_term(&term.rel, id, name)?;
         if term.output.len() != output.len() {
@@ -164,7 +170,8 @@ impl Binder<'_> {
         let mut factors = table.joins.iter().map(|join| &join.relation).chain([&table.relation]);
         factors.any(|factor| match factor {
             ast::TableFactor::Table { name, args: None, .. } => split_name(name).is_ok_and(|(schema, name)| {
-                schema.is_none() && self.ctes.iter().rfind(|entry| entry.name == name).is_some_and(|entry| entry.working)
+                schema.is_none()
+                    && self.ctes.iter().rfind(|entry| entry.name == name).is_some_and(|entry| entry.working)
             }),
             ast::TableFactor::NestedJoin { table_with_joins, .. } => self.names_working_table(table_with_joins),
             _ => false,

@@ -34,10 +34,8 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
         Ok(if dimensions.is_empty() { Datum::Null } else { Datum::text(shown.collect::<String>()) })
     }),
     scalar("cardinality", &[ANY], T::INT4, |_, args| Ok(Datum::Int4(array(&args[0])?.elements.len() as i32))),
-    typed("array_append", &[ARRAY, ELEMENT], ARRAY, append)
-        .nullable(),
-    typed("array_prepend", &[ELEMENT, ARRAY], ARRAY, prepend)
-        .nullable(),
+    typed("array_append", &[ARRAY, ELEMENT], ARRAY, append).nullable(),
+    typed("array_prepend", &[ELEMENT, ARRAY], ARRAY, prepend).nullable(),
     scalar("array_cat", &[ARRAY, ARRAY], ARRAY, |_, args| match (&args[0], &args[1]) {
         (Datum::Null, other) | (other, Datum::Null) => Ok(other.clone()),
         (Datum::Array(left), Datum::Array(right)) => concatenate_arrays(left, right),

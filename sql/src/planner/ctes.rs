@@ -67,7 +67,9 @@ fn rename(rel: &mut Rel, renames: &[(ColumnId, ColumnId)]) {
             rename_scalar(scalar, &in_scalar);
         });
         match rel {
-            Rel::Distinct { columns, .. } | Rel::Cte { columns, .. } => columns.iter_mut().for_each(|id| *id = renamed(*id, renames)),
+            Rel::Distinct { columns, .. } | Rel::Cte { columns, .. } => {
+                columns.iter_mut().for_each(|id| *id = renamed(*id, renames))
+            }
             Rel::SetOp { left_columns, right_columns, columns, .. } => {
                 left_columns.iter_mut().chain(right_columns).chain(columns).for_each(|id| *id = renamed(*id, renames));
             }

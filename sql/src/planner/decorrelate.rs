@@ -157,7 +157,8 @@ impl Planner<'_> {
     /// The aggregate grouped by its correlation: right side, join condition, and the value to read.
     fn grouped_subquery(&mut self, subquery: &Subquery) -> Option<(Rel, Vec<Scalar>, Scalar)> {
         // The copies of a subquery that gives a row share their column ids, and so cannot be joined side by side.
-        if ColumnSet::free(&subquery.query).is_empty() || subquery.query.is_volatile() || subquery.data_type.is_record() {
+        if ColumnSet::free(&subquery.query).is_empty() || subquery.query.is_volatile() || subquery.data_type.is_record()
+        {
             return None;
         }
         let (exprs, aggregate) = match &subquery.query {

@@ -213,7 +213,12 @@ impl Planner<'_> {
             Rel::Barrier { input } => ColumnSet::output(input),
             _ => return Ok(None),
         };
-        if leaf.lateral || graph.leaves.len() < 2 || self.lookups_left == 0 || !self.scans.index || leaf.rel.is_volatile() {
+        if leaf.lateral
+            || graph.leaves.len() < 2
+            || self.lookups_left == 0
+            || !self.scans.index
+            || leaf.rel.is_volatile()
+        {
             return Ok(None);
         }
         let conditions = graph.conditions.iter().map(|condition| &condition.scalar).chain(&leaf.on);

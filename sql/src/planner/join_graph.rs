@@ -10,8 +10,8 @@ use super::Planner;
 use super::column_set::ColumnSet;
 use super::simplify::substitute;
 use crate::binder::logical::{Rel, Scan};
-use crate::binder::scalar::{ColumnId, Scalar};
 use crate::binder::same_type_operator;
+use crate::binder::scalar::{ColumnId, Scalar};
 use crate::plan::JoinKind;
 
 /// Leaves are numbered; sets of leaves are bits.

@@ -14,7 +14,9 @@ pub(super) fn is_leakproof(scalar: &Scalar, leaky: &ColumnSet) -> bool {
     let mut leakproof = match scalar {
         Scalar::Column { id, .. } => !leaky.contains(*id),
         Scalar::Call { function, args, .. } => is_safe_comparison(function, args.iter()),
-        Scalar::Quantified { expr, operator, array, .. } => is_safe_comparison(operator, [&**expr, &**array].into_iter()),
+        Scalar::Quantified { expr, operator, array, .. } => {
+            is_safe_comparison(operator, [&**expr, &**array].into_iter())
+        }
         // Conversions of dates and timestamps can overflow.
         Scalar::Cast { expr, to, .. } => {
             keeps_order(expr.data_type(), *to) && !matches!(to.base, BaseType::Timestamp | BaseType::Timestamptz)

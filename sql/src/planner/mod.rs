@@ -104,7 +104,7 @@ pub(crate) fn plan_for_values(bound: &Bound, values: &[Datum], context: &PlanCon
 
 /// Plans a bound statement.
 pub(crate) fn plan_bound(bound: Bound, context: &PlanContext<'_>) -> Result<PlannedStatement> {
-    let Bound { query, columns, parameters, tables, relations, access, kind, writes, ctes } = bound;
+    let Bound { query, columns, parameters, tables, relations, access, kind, writes, ctes, collations: _ } = bound;
     let mut output: Vec<ColumnId> = query.output.iter().map(|output| output.id).collect();
     let mut rel = query.rel;
     let mut planner = Planner {

@@ -10,7 +10,7 @@ use super::options::table_options;
 use super::work::Work;
 use crate::catalog::{Column, Oid, Table};
 use crate::error::Result;
-use crate::plan::{OutputColumn, Plan};
+use crate::plan::Plan;
 use crate::store::TableLockMode;
 use crate::types::{DataType, Row};
 
@@ -29,12 +29,10 @@ pub(super) fn create(
     work.keep_on_commit(&table, statement)?;
     for output in &plan.columns {
         let data_type = if output.data_type.is_unknown() { DataType::TEXT } else { output.data_type };
-        add_column(
-            &mut table,
-            Column { collation: work.collation_of(output), ..Column::new(&output.name, data_type) },
-        )?;
+        add_column(&mut table, Column::new(&output.name, data_type))?;
     }
     work.lock(table.oid, TableLockMode::AccessExclusive)?;
+    work.inherit_collations(&mut table, query)?;
     work.make_room_for_long_values(&mut table)?;
     let table = Arc::new(table);
     let rows = work.fill(&table, plan)?;
@@ -44,12 +42,6 @@ pub(super) fn create(
 }
 
 impl Work<'_> {
-    /// The collation of a query's output, if that is a table's column.
-    pub fn collation_of(&self, output: &OutputColumn) -> Option<Oid> {
-        let (table, number) = output.origin?;
-        self.catalog.table(table)?.columns.get(usize::try_from(number - 1).ok()?)?.collation
-    }
-
     /// The plan of a query that runs with a role's rights. What it reads is locked until the transaction ends, and the
     /// statement layer is at the newest snapshot.
     pub fn locked_plan(&mut self, query: &Query, role: Oid) -> Result<Arc<Plan>> {
@@ -62,6 +54,16 @@ impl Work<'_> {
         self.refresh()?;
         self.next_layer()?;
         Ok(self.plan_query(&statement)?.plan)
+    }
+
+    /// Gives the columns of a new table the collations of the query that fills it.
+    pub fn inherit_collations(&self, table: &mut Table, query: &Query) -> Result<()> {
+        let bound = crate::planner::bind(&Statement::Query(Box::new(query.clone())), &self.plan_context())?;
+        for (at, (column, output)) in table.columns.iter_mut().zip(&bound.query.output).enumerate() {
+            let declared = bound.columns.table_column(output.id).and_then(|(from, at)| from.columns[at].collation);
+            column.collation = bound.collations.get(at).copied().flatten().or(declared);
+        }
+        Ok(())
     }
 
     /// Writes a plan's rows into a table whose trees this transaction has made; answers their number.

@@ -6,7 +6,7 @@ use sqlparser::ast::Statement;
 
 use super::build::EachRow;
 use super::work::Work;
-use crate::binder::{ScalarColumns, bind_scalar};
+use crate::binder::{Binder, ScalarColumns, bind_scalar};
 use crate::catalog::Table;
 use crate::engine::EngineUse;
 use crate::error::{Result, SqlError, SqlState};
@@ -42,7 +42,12 @@ impl Work<'_> {
     pub fn bind(&self, text: &str, table: Option<&Table>, target: Option<DataType>) -> Result<Expr> {
         let columns = table.map(scope).unwrap_or_default();
         let relation = table.map_or("", |table| &table.name);
-        bind_scalar(text, ScalarColumns { relation, columns: &columns }, target, &self.plan_context())
+        let context = self.plan_context();
+        let expr = bind_scalar(text, ScalarColumns { relation, columns: &columns }, target, &context)?;
+        if let Some(table) = table {
+            Binder::new(&context).refuse_language_order_in(text, table)?;
+        }
+        Ok(expr)
     }
 
     /// Refuses a default that does not fit its column: 42804.

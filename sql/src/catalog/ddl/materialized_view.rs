@@ -57,10 +57,11 @@ pub(super) fn create(work: &mut Work<'_>, statement: &CreateView) -> Result<Comm
         Table::new(work.allocate_oid()?, schema, name.name, Vec::new(), work.context.transaction.create_tree()?);
     (table.owner, table.options) = (work.context.role, options);
     table.materialized = Some(Materialized { query: text, dependencies, populated });
-    for ((name, data_type), output) in columns.into_iter().zip(&outputs) {
-        add_column(&mut table, Column { collation: work.collation_of(output), ..Column::new(name, data_type) })?;
+    for (name, data_type) in columns {
+        add_column(&mut table, Column::new(name, data_type))?;
     }
     work.lock(table.oid, TableLockMode::AccessExclusive)?;
+    work.inherit_collations(&mut table, &query)?;
     work.make_room_for_long_values(&mut table)?;
     let table = Arc::new(table);
     let rows = plan.map(|plan| work.fill(&table, plan)).transpose()?;

@@ -90,10 +90,14 @@ impl Compiler {
         if function.volatility == Volatility::Volatile {
             self.scopes.iter_mut().for_each(|scope| scope.unstable = true);
         }
-        if operand::takes_slot(function) && let [Expr::Literal { value: Datum::Int4(slot), .. }, rest @ ..] = args {
+        if operand::takes_slot(function)
+            && let [Expr::Literal { value: Datum::Int4(slot), .. }, rest @ ..] = args
+        {
             let slot = *slot as usize;
             return Ok(match rest {
-                [value, body] => CompiledExpr::WithOperand { slot, value: self.boxed_expr(value)?, body: self.boxed_expr(body)? },
+                [value, body] => {
+                    CompiledExpr::WithOperand { slot, value: self.boxed_expr(value)?, body: self.boxed_expr(body)? }
+                }
                 _ => CompiledExpr::Operand(slot),
             });
         }

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use super::super::{EvalContext, ScalarFunction, Volatility};
 use super::super::array::{append, prepend};
 use super::super::define::typed;
+use super::super::{EvalContext, ScalarFunction, Volatility};
 use super::{mistyped, operator};
 use crate::error::{Result, SqlError, SqlState};
 use crate::types::{Array, BaseType, DataType, Datum};
