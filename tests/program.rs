@@ -28,6 +28,7 @@ mod faults_kill;
 mod faults_namespaces;
 mod faults_network;
 mod fuzz;
+mod interleavings;
 mod isolation;
 mod large_load;
 mod log_archive;

@@ -37,7 +37,7 @@ use crate::sequencer::{Commit, CommitTree, Sequencer};
 use crate::shipper::{Destination, Group, Shipper, drive};
 use crate::snapshot::Snapshots;
 use crate::standby::{self, REPORT_EVERY, Reporting, Standby};
-use crate::transaction::{EngineTransaction, Spilling, TreeWrites, Write, Writes, get_newest, last_key};
+use crate::transaction::{EngineTransaction, MovedRows, Spilling, TreeWrites, Write, Writes, get_newest, last_key};
 
 /// One compute: the primary of its branch until another takes the next epoch, or a read replica.
 pub struct Compute {
@@ -123,6 +123,7 @@ fn assemble_around(
         standby,
         backpressure: Backpressure::default(),
         locks: LockTable::new(),
+        moved_rows: MovedRows::default(),
         reclaim: Arc::new(ReclaimQueue::default()),
         next_owner: AtomicU64::new(1),
     };

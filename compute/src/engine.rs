@@ -22,7 +22,7 @@ use crate::sequencer::Sequencer;
 use crate::shipper::Shipper;
 use crate::snapshot::Snapshots;
 use crate::standby::Standby;
-use crate::transaction::Spilling;
+use crate::transaction::{MovedRows, Spilling};
 
 /// See the module.
 pub(crate) struct Engine {
@@ -39,6 +39,7 @@ pub(crate) struct Engine {
     pub(crate) standby: Option<Standby>,
     pub(crate) backpressure: Backpressure,
     pub(crate) locks: LockTable,
+    pub(crate) moved_rows: MovedRows,
     pub(crate) spilling: Arc<Spilling>,
     pub(crate) reclaim: Arc<ReclaimQueue>,
     pub(crate) next_owner: AtomicU64,

@@ -282,6 +282,11 @@ pub trait Transaction: Send + Sync {
     /// Locks a key (of an existing row or of one to be inserted) until the transaction ends and returns
     /// what became of the row since the snapshot. Raises 40001 under REPEATABLE READ when it changed.
     fn lock_row(&self, tree: TreeId, key: &[u8], mode: RowLockMode, wait: WaitPolicy) -> Result<LockedRow>;
+    /// [`Transaction::lock_row`] for the row that the snapshot shows at `key`. If commits have moved it since, it is locked at its
+    /// new key, which replaces `key`, and is [`LockedRow::Changed`]. 40001 when it cannot be followed.
+    fn follow_row(&self, tree: TreeId, key: &mut Bytes, mode: RowLockMode, wait: WaitPolicy) -> Result<LockedRow>;
+    /// Records for [`Transaction::follow_row`] that a row gets another key. The caller holds the locks of both.
+    fn note_move(&self, tree: TreeId, from: &[u8], to: &[u8]);
     /// Locks a key that a row is to be inserted at. What stands there now decides ([`Transaction::get_latest`]), not what
     /// the snapshot shows: a later commit of the same key is a duplicate under REPEATABLE READ, too.
     fn lock_key(&self, tree: TreeId, key: &[u8]) -> Result<()>;

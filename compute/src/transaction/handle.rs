@@ -1,11 +1,12 @@
 //! [`EngineTransaction`]: the transaction that SQL holds.
 
+mod row_locks;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use smallvec::SmallVec;
 use sql::error::{Result, SqlError, SqlState};
 use sql::store::{
     AdvisoryKey, BulkLoader, Cursor, Direction, Interrupt, IsolationLevel, KeyRange, Leaf, LockedRow, PageProblem,
@@ -19,9 +20,10 @@ use super::cursor::MergeCursor;
 use super::large;
 use super::load::Loader;
 use super::locks::Locks;
+use super::moved_rows::Moves;
 use super::overlay::Overlay;
 use super::own_trees::{OwnTree, Trees, TreesMark};
-use super::read::{self, Since};
+use super::read;
 use super::writes::{TreeWrites, Write, Writes};
 use crate::engine::Engine;
 use crate::group_commit::LastWrite;
@@ -29,9 +31,6 @@ use crate::lock::{Acquired, LockModes, LockName, OwnerId};
 use crate::sequencer::{Commit, CommitTree, PageRun};
 use crate::snapshot::Snapshot;
 use crate::standby::GatePass;
-
-/// Row locks taken before the transaction is told of them.
-const LOCKS_AT_A_TIME: usize = 64;
 
 /// See the module.
 pub(crate) struct EngineTransaction {
@@ -59,6 +58,7 @@ struct State {
     overlay: Overlay,
     locks: Locks,
     trees: Trees,
+    moves: Moves,
     /// Where `trees` stood at the statement's begin and at each savepoint.
     statement_mark: TreesMark,
     savepoint_marks: Vec<(SavepointId, TreesMark)>,
@@ -98,7 +98,7 @@ impl Shared {
 
 impl State {
     fn mark(&self) -> TreesMark {
-        TreesMark { created: self.trees.created.len(), dropped: self.trees.dropped.len(), loads: self.loads }
+        TreesMark { created: self.trees.created.len(), dropped: self.trees.dropped.len(), loads: self.loads, moves: self.moves.mark() }
     }
 }
 
@@ -113,6 +113,7 @@ impl EngineTransaction {
             overlay: Overlay::new(engine.spilling.clone()),
             locks: Locks::new(owner),
             trees: Trees::default(),
+            moves: Moves::default(),
             statement_mark: TreesMark::default(),
             savepoint_marks: Vec::new(),
             loads: 0,
@@ -203,11 +204,12 @@ impl EngineTransaction {
         state.overlay.write(tree, key, write)
     }
 
-    /// Undoes creations, loads and drops after a mark.
+    /// Undoes creations, loads, drops and moves after a mark.
     fn undo_trees(&self, state: &mut State, mark: TreesMark) {
         // A cancel must not leave it half done.
         let _whole = crate::blocking::shielded();
         state.trees.dropped.truncate(mark.dropped);
+        state.moves.rollback_to(mark.moves);
         let gone: Vec<OwnTree> = state.trees.created.drain(mark.created.min(state.trees.created.len())..).collect();
         for own in gone {
             state.overlay.forget_tree(own.tree);
@@ -243,6 +245,9 @@ impl EngineTransaction {
         self.leave_gate(state);
         self.engine.shipper.group_commit.writers().ended(&mut state.last_write);
         state.overlay.clear();
+        if let Some(lsn) = committed.filter(|_| !state.moves.is_empty()) {
+            self.engine.moved_rows.publish(std::mem::take(&mut state.moves), lsn, self.engine.cache.oldest_snapshot());
+        }
         state.locks.finish(&self.engine.locks, committed.max(self.undurable()));
     }
 
@@ -295,51 +300,6 @@ impl EngineTransaction {
 }
 
 impl EngineTransaction {
-    /// Locks many keys of a tree that others can see, whatever became of their rows.
-    fn lock_rows(&self, tree: TreeId, keys: &[&[u8]]) -> Result<()> {
-        let modes = LockModes::of_row(RowLockMode::Exclusive);
-        for keys in keys.chunks(LOCKS_AT_A_TIME) {
-            let mut taken: SmallVec<[(LockName, Acquired); LOCKS_AT_A_TIME]> = SmallVec::new();
-            let outcome = keys.iter().try_for_each(|key| {
-                let name = LockName::row(tree, key);
-                let interrupt = &self.shared.interrupt;
-                taken.push((name, self.engine.locks.acquire(self.owner, name, modes, WaitPolicy::Block, interrupt)?));
-                self.build_on(name, modes);
-                Ok::<(), SqlError>(())
-            });
-            self.keep_locks(&taken)?;
-            outcome?;
-        }
-        Ok(())
-    }
-
-    /// Takes a row's or an advisory lock until the transaction ends. False: [`WaitPolicy::Skip`], and another has it.
-    fn acquire(&self, name: LockName, modes: LockModes, wait: WaitPolicy) -> Result<bool> {
-        let acquired = self.engine.locks.acquire(self.owner, name, modes, wait, &self.shared.interrupt)?;
-        if acquired == Acquired::Skipped {
-            return Ok(false);
-        }
-        self.build_on(name, modes);
-        if acquired == Acquired::Already {
-            return Ok(true);
-        }
-        self.keep_locks(&[(name, acquired)])?;
-        Ok(true)
-    }
-
-    /// Makes granted locks the transaction's, unless it has ended while it waited for them.
-    fn keep_locks(&self, taken: &[(LockName, Acquired)]) -> Result<()> {
-        let mut state = self.shared.state.lock();
-        if state.finished {
-            drop(state);
-            let new = taken.iter().filter(|(_, acquired)| *acquired == Acquired::New);
-            self.engine.locks.release(self.owner, new.map(|(name, _)| *name));
-            return Err(over());
-        }
-        taken.iter().for_each(|(name, acquired)| state.locks.add(*name, *acquired));
-        state.locks.bound(&self.engine.locks)
-    }
-
     /// Whether nothing stands at any of the keys, one by one.
     fn none_latest(&self, tree: TreeId, keys: &[&[u8]]) -> Result<bool> {
         for key in keys {
@@ -515,38 +475,21 @@ impl Transaction for EngineTransaction {
     }
 
     fn lock_row(&self, tree: TreeId, key: &[u8], mode: RowLockMode, wait: WaitPolicy) -> Result<LockedRow> {
-        {
-            let state = self.shared.state.lock();
-            if state.finished {
-                return Err(over());
-            }
-            if state.overlay.of_statement(tree, key)?.is_some() {
-                return Ok(LockedRow::WrittenByThisStatement);
-            }
-            // No other transaction can see the tree.
-            if state.trees.own(tree).is_some() {
-                return Ok(LockedRow::Unchanged);
-            }
+        Ok(self.lock_row_if(tree, key, mode, wait, || true)?.expect("the condition holds"))
+    }
+
+    fn follow_row(&self, tree: TreeId, key: &mut Bytes, mode: RowLockMode, wait: WaitPolicy) -> Result<LockedRow> {
+        match self.options.isolation.is_by_statement() {
+            true => self.lock_moving_row(tree, key, mode, wait),
+            false => self.lock_row(tree, key, mode, wait),
         }
-        if !self.acquire(LockName::row(tree, key), LockModes::of_row(mode), wait)? {
-            return Ok(LockedRow::Skipped);
+    }
+
+    fn note_move(&self, tree: TreeId, from: &[u8], to: &[u8]) {
+        let mut state = self.shared.state.lock();
+        if state.trees.own(tree).is_none() {
+            state.moves.push(tree, from, to);
         }
-        // Written by an earlier statement, so locked since then.
-        if self.shared.state.lock().overlay.joined(tree, key)?.is_some() {
-            return Ok(LockedRow::Unchanged);
-        }
-        let since = read::changed_since(&self.engine.sequencer, tree, key, self.snapshot_lsn())?;
-        let changed = match since {
-            Since::Unchanged => return Ok(LockedRow::Unchanged),
-            Since::Deleted => LockedRow::Deleted,
-            Since::Changed(value) => LockedRow::Changed(value),
-        };
-        if self.options.isolation.is_by_statement() {
-            return Ok(changed);
-        }
-        let what = if changed == LockedRow::Deleted { "delete" } else { "update" };
-        let text = format!("could not serialize access due to concurrent {what}");
-        Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text))
     }
 
     fn lock_key(&self, tree: TreeId, key: &[u8]) -> Result<()> {

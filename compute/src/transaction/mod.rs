@@ -11,6 +11,7 @@ mod handle;
 mod large;
 mod load;
 mod locks;
+mod moved_rows;
 mod overlay;
 mod own_trees;
 mod read;
@@ -22,6 +23,7 @@ mod tests;
 mod writes;
 
 pub(crate) use handle::EngineTransaction;
+pub(crate) use moved_rows::MovedRows;
 pub(crate) use read::{get_newest, last_key};
 pub(crate) use spilling::Spilling;
 pub(crate) use writes::{TreeWrites, Write, Writes};

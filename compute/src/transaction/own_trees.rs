@@ -12,12 +12,13 @@ pub(super) struct Trees {
     pub(super) dropped: Vec<TreeId>,
 }
 
-/// Where [`Trees`] stood, and how many loads had begun.
+/// Where [`Trees`] stood, how many loads had begun and how many rows had moved.
 #[derive(Clone, Copy, Default)]
 pub(super) struct TreesMark {
     pub(super) created: usize,
     pub(super) dropped: usize,
     pub(super) loads: u64,
+    pub(super) moves: usize,
 }
 
 /// A tree that no other transaction can see yet.

@@ -187,6 +187,9 @@ impl TableAccess {
         let moved = new_key != key;
         if moved {
             self.claim(context, UniqueKey::Primary, &new_key, new)?;
+            // A generated key changes without an assignment, for which the caller would have raised its lock.
+            self.lock(context, self.table.tree, key)?;
+            context.transaction.note_move(self.table.tree, key, &new_key);
             context.transaction.delete(self.table.tree, key)?;
         }
         context.transaction.put(self.table.tree, &new_key, self.stored(context, new, &long)?)?;

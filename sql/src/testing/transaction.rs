@@ -252,6 +252,13 @@ impl Transaction for MemoryTransaction {
         }
     }
 
+    /// This store does not track moves: a moved row counts as deleted.
+    fn follow_row(&self, tree: TreeId, key: &mut Bytes, mode: RowLockMode, wait: WaitPolicy) -> Result<LockedRow> {
+        self.lock_row(tree, key, mode, wait)
+    }
+
+    fn note_move(&self, _: TreeId, _: &[u8], _: &[u8]) {}
+
     fn lock_key(&self, tree: TreeId, key: &[u8]) -> Result<()> {
         let (name, mode) = (LockName::Row(tree, Bytes::copy_from_slice(key)), LockMode::Row(RowLockMode::Exclusive));
         self.shared.locks.acquire(self.owner, name, mode, WaitPolicy::Block, &self.interrupt).map(drop)

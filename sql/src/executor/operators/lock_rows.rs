@@ -48,8 +48,8 @@ impl LockRowsCode {
                 // The nullable side of an outer join.
                 continue;
             }
-            let (key, _) = target.access.locate(&row[target.key_at])?;
-            let locked = cx.transaction().lock_row(target.access.tree(), &key, target.mode, self.wait);
+            let (mut key, is_long) = target.access.locate(&row[target.key_at])?;
+            let locked = cx.transaction().follow_row(target.access.tree(), &mut key, target.mode, self.wait);
             match locked.map_err(|error| self.name_relation(error, target))? {
                 LockedRow::Unchanged | LockedRow::WrittenByThisStatement => {}
                 LockedRow::Deleted | LockedRow::Skipped => return Ok(false),
@@ -60,6 +60,7 @@ impl LockRowsCode {
                     for (old, new) in row[target.columns_at..].iter_mut().zip(latest) {
                         *old = new;
                     }
+                    row[target.key_at] = target.access.locator(&key, is_long);
                     changed = true;
                 }
             }

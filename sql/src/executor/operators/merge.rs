@@ -132,10 +132,9 @@ impl MergeCode {
     fn lock(&self, row: &mut Row, cx: &Context) -> Result<Matched> {
         let columns = self.decoders.len();
         let Some((mut clause, mode)) = self.change(row, cx)? else { return Ok(Matched::Left) };
-        let (key, is_long) = self.access.locate(&row[columns])?;
+        let (mut key, is_long) = self.access.locate(&row[columns])?;
         let transaction = cx.transaction();
-        let lock = |mode| transaction.lock_row(self.access.tree(), &key, mode, WaitPolicy::Block);
-        let long_values = match lock(mode)? {
+        let long_values = match transaction.follow_row(self.access.tree(), &mut key, mode, WaitPolicy::Block)? {
             LockedRow::Unchanged if is_long => {
                 let gone = || SqlError::internal("a locked row is gone");
                 self.long_values(&transaction.get(self.access.tree(), &key)?.ok_or_else(gone)?)?
@@ -145,13 +144,14 @@ impl MergeCode {
                 let mut latest = Row::new();
                 decode_columns(&self.access.codec().reader(&bytes)?, &self.decoders, transaction, &mut latest)?;
                 row.iter_mut().zip(latest).for_each(|(old, new)| *old = new);
+                row[columns] = self.access.locator(&key, is_long);
                 if !passes(self.recheck.as_ref(), row, cx)? {
                     return Ok(Matched::Gone);
                 }
                 let Some((now, mode)) = self.change(row, cx)? else { return Ok(Matched::Left) };
                 clause = now;
                 if mode == RowLockMode::Exclusive {
-                    lock(mode)?;
+                    transaction.lock_row(self.access.tree(), &key, mode, WaitPolicy::Block)?;
                 }
                 self.long_values(&bytes)?
             }

@@ -90,9 +90,9 @@ pub(super) fn lock_target(
     recheck: Option<&CompiledExpr>,
     cx: &Context,
 ) -> Result<Option<Target>> {
-    let (key, is_long) = access.locate(&row[decoders.len()])?;
+    let (mut key, is_long) = access.locate(&row[decoders.len()])?;
     let transaction = cx.transaction();
-    let long_values = match transaction.lock_row(access.tree(), &key, mode, WaitPolicy::Block)? {
+    let long_values = match transaction.follow_row(access.tree(), &mut key, mode, WaitPolicy::Block)? {
         LockedRow::Unchanged if is_long => {
             let gone = || SqlError::internal("a locked row is gone");
             access.codec().long_values(&transaction.get(access.tree(), &key)?.ok_or_else(gone)?)?
@@ -104,6 +104,7 @@ pub(super) fn lock_target(
             for (old, new) in row.iter_mut().zip(latest) {
                 *old = new;
             }
+            row[decoders.len()] = access.locator(&key, is_long);
             if !passes(recheck, row, cx)? {
                 return Ok(None);
             }

@@ -1,0 +1,155 @@
+//! Row locks of a transaction, and the state of a row once its lock is held.
+
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use smallvec::SmallVec;
+use sql::error::{Result, SqlError, SqlState};
+use sql::store::{LockedRow, RowLockMode, Transaction, WaitPolicy};
+use storage::TreeId;
+
+use super::{EngineTransaction, over};
+use crate::lock::{Acquired, LockModes, LockName};
+use crate::transaction::moved_rows::Location;
+use crate::transaction::read::{self, Since};
+
+/// Row locks taken before the transaction is told of them.
+const LOCKS_AT_A_TIME: usize = 64;
+
+impl EngineTransaction {
+    /// [`Transaction::lock_row`]. `None`: `is_wanted` was false after the wait, and a new lock was released again.
+    pub(super) fn lock_row_if(
+        &self,
+        tree: TreeId,
+        key: &[u8],
+        mode: RowLockMode,
+        wait: WaitPolicy,
+        is_wanted: impl FnOnce() -> bool,
+    ) -> Result<Option<LockedRow>> {
+        {
+            let state = self.shared.state.lock();
+            if state.finished {
+                return Err(over());
+            }
+            if state.overlay.of_statement(tree, key)?.is_some() {
+                return Ok(Some(LockedRow::WrittenByThisStatement));
+            }
+            // No other transaction can see the tree.
+            if state.trees.own(tree).is_some() {
+                return Ok(Some(LockedRow::Unchanged));
+            }
+        }
+        let (name, modes) = (LockName::row(tree, key), LockModes::of_row(mode));
+        let acquired = self.engine.locks.acquire(self.owner, name, modes, wait, &self.shared.interrupt)?;
+        if acquired == Acquired::New && !is_wanted() {
+            self.engine.locks.release(self.owner, [name]);
+            return Ok(None);
+        }
+        if !self.keep_lock(name, modes, acquired)? {
+            return Ok(Some(LockedRow::Skipped));
+        }
+        self.locked_row(tree, key).map(Some)
+    }
+
+    /// Compares a locked row with the snapshot.
+    fn locked_row(&self, tree: TreeId, key: &[u8]) -> Result<LockedRow> {
+        // Written by an earlier statement, so locked since then.
+        if self.shared.state.lock().overlay.joined(tree, key)?.is_some() {
+            return Ok(LockedRow::Unchanged);
+        }
+        let changed = match read::changed_since(&self.engine.sequencer, tree, key, self.snapshot_lsn())? {
+            Since::Unchanged => return Ok(LockedRow::Unchanged),
+            Since::Deleted => LockedRow::Deleted,
+            Since::Changed(value) => LockedRow::Changed(value),
+        };
+        if self.options.isolation.is_by_statement() {
+            return Ok(changed);
+        }
+        Err(concurrent(if changed == LockedRow::Deleted { "delete" } else { "update" }))
+    }
+
+    /// [`Transaction::follow_row`] under READ COMMITTED. Each further round needs another commit that moves the row.
+    pub(super) fn lock_moving_row(&self, tree: TreeId, key: &mut Bytes, mode: RowLockMode, wait: WaitPolicy) -> Result<LockedRow> {
+        let locate = || self.engine.moved_rows.locate(tree, key, self.snapshot_lsn());
+        let (location, locked) = loop {
+            let location = locate();
+            let present: &[u8] = match &location {
+                Location::Same | Location::Unknown => key,
+                Location::Moved(to) => to,
+                Location::Replaced => {
+                    // The deletion may not be durable yet.
+                    self.builds_on.fetch_max(self.engine.positions.applied().0, Ordering::AcqRel);
+                    return Ok(LockedRow::Deleted);
+                }
+            };
+            match self.lock_row_if(tree, present, mode, wait, || locate() == location)? {
+                Some(locked) => break (location, locked),
+                None => self.shared.interrupt.check()?,
+            }
+        };
+        match (location, locked) {
+            (Location::Moved(to), LockedRow::Unchanged | LockedRow::Changed(_)) => {
+                *key = to;
+                Ok(self.get_latest(tree, key)?.map_or(LockedRow::Deleted, LockedRow::Changed))
+            }
+            (Location::Unknown, locked) if !matches!(locked, LockedRow::Unchanged | LockedRow::Skipped) => {
+                Err(concurrent("update").with_detail("Too many primary keys of the table have changed to follow the row."))
+            }
+            (_, locked) => Ok(locked),
+        }
+    }
+
+    /// Locks many keys of a tree that others can see, whatever became of their rows.
+    pub(super) fn lock_rows(&self, tree: TreeId, keys: &[&[u8]]) -> Result<()> {
+        let modes = LockModes::of_row(RowLockMode::Exclusive);
+        for keys in keys.chunks(LOCKS_AT_A_TIME) {
+            let mut taken: SmallVec<[(LockName, Acquired); LOCKS_AT_A_TIME]> = SmallVec::new();
+            let outcome = keys.iter().try_for_each(|key| {
+                let name = LockName::row(tree, key);
+                let interrupt = &self.shared.interrupt;
+                taken.push((name, self.engine.locks.acquire(self.owner, name, modes, WaitPolicy::Block, interrupt)?));
+                self.build_on(name, modes);
+                Ok::<(), SqlError>(())
+            });
+            self.keep_locks(&taken)?;
+            outcome?;
+        }
+        Ok(())
+    }
+
+    /// Takes an advisory lock until the transaction ends. False: [`WaitPolicy::Skip`], and another has it.
+    pub(super) fn acquire(&self, name: LockName, modes: LockModes, wait: WaitPolicy) -> Result<bool> {
+        let acquired = self.engine.locks.acquire(self.owner, name, modes, wait, &self.shared.interrupt)?;
+        self.keep_lock(name, modes, acquired)
+    }
+
+    /// False: the lock was skipped.
+    fn keep_lock(&self, name: LockName, modes: LockModes, acquired: Acquired) -> Result<bool> {
+        if acquired == Acquired::Skipped {
+            return Ok(false);
+        }
+        self.build_on(name, modes);
+        if acquired == Acquired::Already {
+            return Ok(true);
+        }
+        self.keep_locks(&[(name, acquired)])?;
+        Ok(true)
+    }
+
+    /// Makes granted locks the transaction's, unless it has ended while it waited for them.
+    fn keep_locks(&self, taken: &[(LockName, Acquired)]) -> Result<()> {
+        let mut state = self.shared.state.lock();
+        if state.finished {
+            drop(state);
+            let new = taken.iter().filter(|(_, acquired)| *acquired == Acquired::New);
+            self.engine.locks.release(self.owner, new.map(|(name, _)| *name));
+            return Err(over());
+        }
+        taken.iter().for_each(|(name, acquired)| state.locks.add(*name, *acquired));
+        state.locks.bound(&self.engine.locks)
+    }
+}
+
+fn concurrent(change: &str) -> SqlError {
+    SqlError::new(SqlState::SERIALIZATION_FAILURE, format!("could not serialize access due to concurrent {change}"))
+}

@@ -1,0 +1,124 @@
+//! Statements of several sessions in a fixed order, from the scripts in `tests/interleavings/`.
+//!
+//! ```text
+//! a: BEGIN; UPDATE t SET n = 1      session `a` runs this, and it must succeed
+//! b: UPDATE t SET n = 2 => waits    it blocks on a lock
+//! a: COMMIT
+//! b: => #1                          the outcome of the blocked statement: the count of its command tag,
+//! b: TABLE t => 1|2; 2|NULL         rows, a SQLSTATE, or `closed`
+//! a: SELECT 1 => $one               the outcome replaces `$one` in later lines
+//! ```
+//!
+//! A session whose name begins with `replica` is connected to a read replica, which has caught up before each statement.
+//! `name@database` connects to another database. Outcomes are those of PostgreSQL 15 unless a comment says otherwise.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::JoinHandle;
+use tokio_postgres::{Client, SimpleQueryMessage};
+
+use crate::harness::{Program, config, connect, tools};
+
+/// A statement that takes longer is taken to hang.
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+struct Session {
+    client: Arc<Client>,
+    process: String,
+    running: Option<JoinHandle<Result<String, String>>>,
+}
+
+/// The rows or the count of the last statement, or the SQLSTATE of the error. COPY FROM STDIN is sent no rows.
+async fn outcome(client: &Client, statement: &str) -> Result<String, String> {
+    let state = |error: tokio_postgres::Error| error.code().map_or("closed", |code| code.code()).to_owned();
+    if statement.ends_with("FROM STDIN") {
+        let sink = client.copy_in::<_, &[u8]>(statement).await.map_err(state)?;
+        return std::pin::pin!(sink).finish().await.map(|count| format!("#{count}")).map_err(state);
+    }
+    let (mut rows, mut last) = (Vec::new(), String::new());
+    for message in client.simple_query(statement).await.map_err(state)? {
+        match message {
+            SimpleQueryMessage::Row(row) => {
+                rows.push((0..row.len()).map(|at| row.get(at).unwrap_or("NULL")).collect::<Vec<_>>().join("|"));
+            }
+            SimpleQueryMessage::CommandComplete(count) if rows.is_empty() => last = format!("#{count}"),
+            SimpleQueryMessage::CommandComplete(_) => last = std::mem::take(&mut rows).join("; "),
+            _ => {}
+        }
+    }
+    Ok(last)
+}
+
+impl Session {
+    async fn open(program: &Program, name: &str) -> Session {
+        let address = if name.starts_with("replica") { program.address_of("reads") } else { program.address };
+        let database = name.split_once('@').map_or("postgres", |(_, database)| database);
+        let client = Arc::new(connect(config(address).dbname(database)).await);
+        let process = outcome(&client, "SELECT pg_backend_pid()").await.expect("a process number");
+        Session { client, process, running: None }
+    }
+
+    /// Starts a statement unless one is running. With an `observer`, returns as soon as it waits for a lock.
+    async fn step(&mut self, statement: String, observer: Option<&Client>) -> Result<String, String> {
+        let client = self.client.clone();
+        let start = || tokio::spawn(async move { outcome(&client, &statement).await });
+        let running = self.running.take().unwrap_or_else(start);
+        let is_blocked = format!("SELECT cardinality(pg_blocking_pids({})) > 0", self.process);
+        while let Some(observer) = observer.filter(|_| !running.is_finished()) {
+            if outcome(observer, &is_blocked).await? == "t" {
+                self.running = Some(running);
+                return Ok("waits".to_owned());
+            }
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+        running.await.expect("the client does not panic")
+    }
+}
+
+async fn catch_up(program: &Program, primary: &Client) {
+    let lsn = outcome(primary, "SELECT pg_current_wal_lsn()").await.expect("an LSN");
+    let replica = connect(&config(program.address_of("reads"))).await;
+    replica.batch_execute(&format!("SET alluvium.read_after = '{lsn}'; SELECT 1")).await.expect("it catches up");
+}
+
+/// Runs a script on a new server, which is returned.
+async fn run(name: &str) -> (Program, tempfile::TempDir) {
+    let path = tools::repository().join(format!("tests/interleavings/{name}.txt"));
+    let script = std::fs::read_to_string(path).expect("a readable script");
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let replica = ["--replicas", "1", "--read-listen", "127.0.0.1:0"];
+    let program = Program::start_with(directory.path(), if script.contains("\nreplica") { &replica } else { &[] });
+    let observer = program.connect().await;
+    let (mut sessions, mut variables) = (HashMap::new(), HashMap::<&str, String>::new());
+    let mut failures = Vec::new();
+    for (line, number) in script.lines().zip(1..).filter(|(line, _)| !line.is_empty() && !line.starts_with('#')) {
+        let (step, expected) = line.rsplit_once(" => ").map_or((line, None), |(step, end)| (step, Some(end)));
+        let (session, statement) = step.split_once(':').expect("a line begins with its session");
+        let statement = variables.iter().fold(statement.to_owned(), |text, (name, value)| text.replace(name, value));
+        if session.starts_with("replica") {
+            catch_up(&program, &observer).await;
+        }
+        if !sessions.contains_key(session) {
+            sessions.insert(session, Session::open(&program, session).await);
+        }
+        let session = sessions.get_mut(session).expect("opened above");
+        let step = session.step(statement, (expected == Some("waits")).then_some(&observer));
+        let found = tokio::time::timeout(TIMEOUT, step).await.unwrap_or_else(|_| panic!("{name}:{number} hangs"));
+        match (expected, found) {
+            (None, Ok(_)) => {}
+            (Some(variable), Ok(found)) if variable.starts_with('$') => _ = variables.insert(variable, found),
+            (Some(expected), Ok(found) | Err(found)) if expected == found => {}
+            (_, Ok(found) | Err(found)) => failures.push(format!("{name}:{number}: {line}\n    found {found}")),
+        }
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+    assert_eq!(program.check(), "");
+    (program, directory)
+}
+
+#[tokio::test]
+async fn writers_follow_a_row_to_its_new_primary_key() {
+    run("moved_rows").await.0.stop();
+}
