@@ -122,3 +122,8 @@ async fn run(name: &str) -> (Program, tempfile::TempDir) {
 async fn writers_follow_a_row_to_its_new_primary_key() {
     run("moved_rows").await.0.stop();
 }
+
+#[tokio::test]
+async fn a_snapshot_keeps_its_rows_beside_ddl() {
+    run("older_snapshots").await.0.stop();
+}

@@ -248,6 +248,8 @@ pub struct PageProblem {
 pub trait Transaction: Send + Sync {
     /// The LSN that the running statement reads at.
     fn snapshot_lsn(&self) -> Lsn;
+    /// The snapshot of a REPEATABLE READ transaction, once it has taken one.
+    fn transaction_snapshot(&self) -> Result<Option<Lsn>>;
     /// Its options.
     fn options(&self) -> TransactionOptions;
     /// Refuses writes from now on.
@@ -273,7 +275,7 @@ pub trait Transaction: Send + Sync {
     /// The value at the snapshot (plus earlier statements' writes).
     fn get(&self, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>>;
     /// Rows of a range at the snapshot (plus earlier statements' writes), in key order. A tree that did
-    /// not exist at the snapshot reads as empty (a table rewritten or truncated since).
+    /// not exist at the snapshot reads as empty (`catalog::older_snapshot` keeps plans away from such trees).
     fn scan(&self, tree: TreeId, range: KeyRange, direction: Direction) -> Result<Box<dyn Cursor>>;
     /// The newest value, committed by anyone or written here, the running statement's included. Only
     /// meaningful while this transaction holds the key's row lock.

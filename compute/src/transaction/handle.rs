@@ -67,6 +67,8 @@ struct State {
     /// REPEATABLE READ takes its snapshot with its first statement. A statement at the newest LSN has one of
     /// its own.
     transaction_snapshot: Option<Lsn>,
+    /// Keeps an earlier snapshot registered while statements read at later ones.
+    retained: Option<Snapshot>,
     last_write: LastWrite,
     /// On a read replica, from the first table of a statement until its snapshot.
     gate_pass: Option<GatePass>,
@@ -118,6 +120,7 @@ impl EngineTransaction {
             savepoint_marks: Vec::new(),
             loads: 0,
             transaction_snapshot: None,
+            retained: None,
             last_write: LastWrite::default(),
             gate_pass: None,
             finished: false,
@@ -330,6 +333,14 @@ impl Transaction for EngineTransaction {
         Lsn(self.snapshot_lsn.load(Ordering::Acquire))
     }
 
+    fn transaction_snapshot(&self) -> Result<Option<Lsn>> {
+        if self.options.isolation.is_by_statement() {
+            return Ok(None);
+        }
+        self.settle()?;
+        Ok(self.shared.state.lock().transaction_snapshot)
+    }
+
     fn options(&self) -> TransactionOptions {
         let read_only = self.options.read_only || self.read_only.load(Ordering::Acquire);
         TransactionOptions { read_only, ..self.options }
@@ -367,7 +378,10 @@ impl Transaction for EngineTransaction {
             return Err(over());
         }
         let durable = self.engine.positions.durable();
-        state.transaction_snapshot.get_or_insert(durable);
+        if !self.options.isolation.is_by_statement() {
+            let lsn = *state.transaction_snapshot.get_or_insert(durable);
+            state.retained.get_or_insert_with(|| self.engine.snapshots.register(lsn));
+        }
         self.unsettled.store(0, Ordering::Release);
         self.set_snapshot(durable);
         state.statement_mark = state.mark();
@@ -388,6 +402,7 @@ impl Transaction for EngineTransaction {
         let mut state = self.shared.state.lock();
         let keep = outcome == StatementOutcome::Keep;
         self.leave_gate(&mut state);
+        self.unsettled.store(0, Ordering::Release);
         state.overlay.end_statement(keep);
         let mark = state.statement_mark;
         if !keep && !state.finished {

@@ -68,7 +68,7 @@ impl Binder<'_> {
 
     /// The unique index that a conflict target means; `None` is the primary key.
     fn arbiter(&self, wanted: &ConflictTarget, target: &WriteTarget) -> Result<Option<Arc<Index>>> {
-        let table = &*target.table;
+        let table = target.table.newest();
         match wanted {
             ConflictTarget::OnConstraint(name) => {
                 if let Some(described) = crate::parser::carried_target(name)? {

@@ -52,6 +52,12 @@ pub struct Table {
     pub privileges: Vec<Grant>,
     /// What makes it a materialized view; none: it is a table.
     pub materialized: Option<Materialized>,
+    /// Number of times that TRUNCATE has emptied it.
+    pub truncations: u64,
+    /// Number of times that DDL has computed its rows anew.
+    pub rewrites: u64,
+    /// The catalog's descriptor, if this one is adapted to an older snapshot (`older_snapshot`). Never stored.
+    pub adapted_from: Option<Arc<Table>>,
 }
 
 /// The query whose rows a materialized view holds.
@@ -84,6 +90,9 @@ impl Table {
             options: Vec::new(),
             privileges: Vec::new(),
             materialized: None,
+            truncations: 0,
+            rewrites: 0,
+            adapted_from: None,
         }
     }
 
@@ -247,7 +256,7 @@ pub struct Index {
     pub constraint_oid: Oid,
     /// Root of its tree.
     pub tree: u64,
-    /// False while it is being built: written to, never read.
+    /// False in a descriptor that is adapted to a snapshot older than the index: written to, never read.
     pub valid: bool,
     /// Storage parameters, as [`Table::options`].
     pub options: Vec<String>,
@@ -469,7 +478,7 @@ impl Deferral {
 }
 
 /// Fields that came later are written only where they say something, so that older rows and most new ones look alike.
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 

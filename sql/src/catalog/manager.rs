@@ -18,6 +18,7 @@ use storage::Lsn;
 
 use super::counter::{OidAllocator, TransactionNumbers};
 use super::object::{Object, ObjectKey, ObjectKind, decode_row};
+use super::older_snapshot::SnapshotTables;
 use super::sequence::Sequences;
 use super::{BOOTSTRAP_ROLE_OID, Catalog, Database, Oid, Role, Schema, TEMPORARY_SCHEMA_PREFIX};
 use crate::error::{Result, SqlError, SqlState};
@@ -47,6 +48,7 @@ pub struct CatalogChanges {
     /// The catalog as of the snapshot of a REPEATABLE READ transaction on a read replica, where no lock keeps the primary
     /// from changing tables that the transaction reads again.
     pinned: Option<Arc<Catalog>>,
+    pub(super) snapshot_tables: SnapshotTables,
 }
 
 /// A committed catalog with a transaction's changes on top.
@@ -68,6 +70,7 @@ impl CatalogChanges {
     pub fn rollback_to(&mut self, mark: usize) {
         if mark < self.rows.len() {
             self.rows.truncate(mark);
+            self.snapshot_tables.clear();
             self.merged.take_if(|merged| merged.applied > mark);
         }
     }

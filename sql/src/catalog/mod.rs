@@ -20,6 +20,7 @@ pub mod functions;
 mod history;
 mod manager;
 mod object;
+mod older_snapshot;
 mod predefined;
 mod privilege_functions;
 mod relation;

@@ -225,6 +225,10 @@ struct StoredTable {
     privileges: Vec<Grant>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     materialized: Option<Materialized>,
+    #[serde(default, skip_serializing_if = "super::descriptor::is_default")]
+    truncations: u64,
+    #[serde(default, skip_serializing_if = "super::descriptor::is_default")]
+    rewrites: u64,
 }
 
 /// [`Column`] as stored.
@@ -271,6 +275,8 @@ impl StoredTable {
             options: table.options.clone(),
             privileges: table.privileges.clone(),
             materialized: table.materialized.clone(),
+            truncations: table.truncations,
+            rewrites: table.rewrites,
         }
     }
 
@@ -304,6 +310,9 @@ impl StoredTable {
             options: self.options,
             privileges: self.privileges,
             materialized: self.materialized,
+            truncations: self.truncations,
+            rewrites: self.rewrites,
+            adapted_from: None,
         })
     }
 }

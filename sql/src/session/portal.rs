@@ -405,6 +405,10 @@ impl Session {
                     Some(plan) => plan,
                     None => self.locked_plan(&prepared, &parameters)?,
                 };
+                // The plan for an older snapshot may lack the index that makes the cached one quick.
+                if !plan.point && self.allowance != u32::MAX {
+                    return Err(SqlError::beyond_allowance());
+                }
                 if let Some(runs) = runs {
                     runs.note(&plan);
                 }

@@ -465,9 +465,40 @@ impl Session {
                 {
                     self.context.pin_catalog(&catalog);
                 }
-                return Ok(Some(plan));
+                return self.plan_for_snapshot(prepared, plan, &catalog, &transaction).map(Some);
             }
         }
+    }
+
+    /// `plan`, or one for this execution alone if the transaction's snapshot is older than the definitions of its tables.
+    fn plan_for_snapshot(
+        &self,
+        prepared: &Prepared,
+        plan: Arc<CachedPlan>,
+        catalog: &Arc<Catalog>,
+        transaction: &Arc<dyn Transaction>,
+    ) -> Result<Arc<CachedPlan>> {
+        // Referential actions read the newest rows.
+        if prepared.unchecked {
+            return Ok(plan);
+        }
+        let server = &self.context.server;
+        let adapted = server.catalogs.adapt_to_snapshot(catalog, &plan.planned, &**transaction, &self.context.changes)?;
+        let Some(adapted) = adapted else { return Ok(plan) };
+        let parsed = prepared.parsed.as_ref().expect("an empty query has no plan");
+        let hints: Vec<_> = prepared.parameters.iter().copied().map(Some).collect();
+        let sizes = TableSizes::new(transaction.clone());
+        let context = PlanContext {
+            catalog: catalog.clone(),
+            search_path: &plan.basis.surroundings.search_path,
+            eval: self.context.eval_context(),
+            parameter_hints: &hints,
+            source: &parsed.source,
+            row_estimate: Some(&|table| sizes.rows(table.newest())),
+            other_engine: self.other_engine(&server.engine),
+            scans: self.scan_methods(),
+        };
+        CachedPlan::new(adapted.plan(&parsed.ast, context)?, plan.basis.clone()).map(Arc::new)
     }
 
     /// A statement of the plan cache, if preparing it again would give the same.

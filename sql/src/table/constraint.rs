@@ -13,7 +13,7 @@ const SHOWN_VALUE_BYTES: usize = 64;
 pub fn check_not_null(table: &Table, row: &[Datum], context: &EvalContext) -> Result<()> {
     let violates =
         |(column, datum): &(&crate::catalog::Column, &Datum)| column.not_null && !column.dropped && datum.is_null();
-    match table.columns.iter().zip(row).find(violates) {
+    match table.newest().columns.iter().zip(row).find(violates) {
         None => Ok(()),
         Some((column, _)) => Err(not_null_violation(table, &column.name, row, context)),
     }

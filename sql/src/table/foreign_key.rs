@@ -49,6 +49,8 @@ pub enum Wanted {
 impl ForeignKeyAccess {
     /// The access to a constraint of `child` that refers to `parent`.
     pub fn new(constraint: &ForeignKey, child: &Arc<Table>, parent: &Arc<Table>) -> Result<Self> {
+        // The newest keys decide, whatever the snapshot is.
+        let parent = parent.adapted_from.as_ref().unwrap_or(parent);
         let access = TableAccess::new(parent);
         let primary = parent.primary_key.as_ref().is_some_and(|key| key.oid == constraint.parent_index);
         let position = parent.indexes.iter().position(|index| index.oid == constraint.parent_index);

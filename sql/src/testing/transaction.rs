@@ -123,6 +123,10 @@ impl Transaction for MemoryTransaction {
         self.state.lock().snapshot
     }
 
+    fn transaction_snapshot(&self) -> Result<Option<Lsn>> {
+        Ok((!self.options.isolation.is_by_statement()).then(|| self.state.lock().first_snapshot))
+    }
+
     fn options(&self) -> TransactionOptions {
         let read_only = self.options.read_only || self.read_only.load(Ordering::Acquire);
         TransactionOptions { read_only, ..self.options }

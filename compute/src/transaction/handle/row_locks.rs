@@ -48,16 +48,20 @@ impl EngineTransaction {
         if !self.keep_lock(name, modes, acquired)? {
             return Ok(Some(LockedRow::Skipped));
         }
-        self.locked_row(tree, key).map(Some)
+        self.locked_row(tree, key, mode).map(Some)
     }
 
     /// Compares a locked row with the snapshot.
-    fn locked_row(&self, tree: TreeId, key: &[u8]) -> Result<LockedRow> {
+    fn locked_row(&self, tree: TreeId, key: &[u8], mode: RowLockMode) -> Result<LockedRow> {
         // Written by an earlier statement, so locked since then.
         if self.shared.state.lock().overlay.joined(tree, key)?.is_some() {
             return Ok(LockedRow::Unchanged);
         }
-        let changed = match read::changed_since(&self.engine.sequencer, tree, key, self.snapshot_lsn())? {
+        // A referential action reads the newest rows, but REPEATABLE READ may change only those of the transaction's snapshot.
+        let is_bound = !self.options.isolation.is_by_statement() && mode != RowLockMode::KeyShare;
+        let fixed = if is_bound { self.shared.state.lock().transaction_snapshot } else { None };
+        let snapshot = fixed.unwrap_or_else(|| self.snapshot_lsn());
+        let changed = match read::changed_since(&self.engine.sequencer, tree, key, snapshot)? {
             Since::Unchanged => return Ok(LockedRow::Unchanged),
             Since::Deleted => LockedRow::Deleted,
             Since::Changed(value) => LockedRow::Changed(value),

@@ -177,31 +177,28 @@ impl Work<'_> {
         self.next_layer()?;
         let empty = self.is_empty(old)?;
         let default = match default {
-            None if !empty && column.data_type.is_domain() => Some(self.default_of_domain(column.data_type, &name)?),
+            None if column.data_type.is_domain() => Some(self.default_of_domain(column.data_type, &name)?),
             default => default,
         };
         let mut table = Table::clone(old);
         if column.generated.is_some() {
             add_column(&mut table, column)?;
             let computed = self.check_generated(&table, at)?.expect("it is generated");
-            if empty {
-                self.put_table(table)?;
-            } else {
-                self.rewrite_computed(old, table, vec![(at, computed)])?;
-            }
+            self.rewrite_computed(old, table, vec![(at, computed)])?;
             return new.constraints.into_iter().try_for_each(|constraint| {
                 let table = table_of(self, old.oid)?;
                 self.add_constraint(&table, constraint, false)
             });
         }
         match default {
-            Some(expr) if !empty && is_volatile(&expr) => {
+            Some(expr) if is_volatile(&expr) => {
                 add_column(&mut table, column)?;
                 self.rewrite_computed(old, table, vec![(at, expr)])?;
             }
             default => {
-                if let (Some(expr), false) = (default, empty) {
-                    column.missing = self.evaluate(expr)?;
+                if let Some(expr) = default {
+                    // An older snapshot may show rows of an empty table, but they do not make the statement fail.
+                    column.missing = self.evaluate(expr).or_else(|error| empty.then_some(Datum::Null).ok_or(error))?;
                 }
                 if column.not_null && column.missing.is_null() && !empty {
                     let message = format!("column \"{name}\" of relation \"{}\" contains null values", table.name);
@@ -229,7 +226,7 @@ impl Work<'_> {
     /// Writes a table anew under a changed descriptor, with some columns computed from the old row.
     fn rewrite_computed(&mut self, old: &Arc<Table>, new: Table, computed: Vec<(usize, Expr)>) -> Result<()> {
         self.next_layer()?;
-        let new = Arc::new(self.with_new_trees(&new)?);
+        let new = Arc::new(Table { rewrites: old.rewrites + 1, ..self.with_new_trees(&new)? });
         self.rewrite(old, &new, |visit| self.for_each_computed(old, computed, visit))?;
         self.put_table(Table::clone(&new))?;
         self.next_layer()

@@ -11,7 +11,7 @@ use super::work::Work;
 use crate::catalog::{Column, Oid, Table};
 use crate::error::Result;
 use crate::plan::Plan;
-use crate::store::TableLockMode;
+use crate::store::{StatementOutcome, TableLockMode};
 use crate::types::{DataType, Row};
 
 /// Creates the table; its name has been locked and found free.
@@ -22,7 +22,7 @@ pub(super) fn create(
     statement: &CreateTable,
     query: &Query,
 ) -> Result<CommandTag> {
-    let plan = work.locked_plan(query, work.context.role)?;
+    let plan = work.snapshot_plan(query)?;
     let mut table = Table::new(work.allocate_oid()?, schema, name, Vec::new(), work.context.transaction.create_tree()?);
     table.owner = work.context.role;
     table.options = table_options(&statement.table_options)?;
@@ -64,6 +64,22 @@ impl Work<'_> {
             column.collation = bound.collations.get(at).copied().flatten().or(declared);
         }
         Ok(())
+    }
+
+    /// [`Work::locked_plan`] for the current role. Under REPEATABLE READ the statement layer is at the transaction's snapshot.
+    pub fn snapshot_plan(&mut self, query: &Query) -> Result<Arc<Plan>> {
+        let plan = self.locked_plan(query, self.context.role)?;
+        let transaction = &**self.context.transaction;
+        if transaction.options().isolation.is_by_statement() {
+            return Ok(plan);
+        }
+        transaction.end_statement(StatementOutcome::Keep);
+        transaction.begin_statement()?;
+        let statement = Statement::Query(Box::new(query.clone()));
+        let planned = self.plan_query(&statement)?;
+        let adapted = self.context.manager.adapt_to_snapshot(&self.catalog, &planned, transaction, self.context.changes)?;
+        let Some(adapted) = adapted else { return Ok(plan) };
+        Ok(adapted.plan(&statement, self.plan_context())?.plan)
     }
 
     /// Writes a plan's rows into a table whose trees this transaction has made; answers their number.

@@ -52,7 +52,7 @@ pub(super) fn create(work: &mut Work<'_>, statement: &CreateView) -> Result<Comm
     let columns = name_columns(&outputs, statement)?;
     let text = named_query(&query, &outputs, columns.iter().map(|(name, _)| name.as_str()))?;
     let populated = !crate::parser::has_no_data(statement);
-    let plan = if populated { Some(work.locked_plan(&query, work.context.role)?) } else { None };
+    let plan = if populated { Some(work.snapshot_plan(&query)?) } else { None };
     let mut table =
         Table::new(work.allocate_oid()?, schema, name.name, Vec::new(), work.context.transaction.create_tree()?);
     (table.owner, table.options) = (work.context.role, options);
@@ -112,6 +112,7 @@ pub(super) fn refresh(work: &mut Work<'_>, words: &mut Words) -> Result<CommandT
         Some(plan) if concurrently => work.change_rows(&table, plan)?,
         plan => {
             let mut emptied = work.with_new_trees(&table)?;
+            emptied.rewrites += 1;
             emptied.materialized = Some(Materialized { populated: plan.is_some(), ..view.clone() });
             let emptied = Arc::new(emptied);
             plan.map(|plan| work.fill(&emptied, plan)).transpose()?;

@@ -41,7 +41,8 @@ pub(super) fn truncate(work: &mut Work<'_>, statement: &Truncate) -> Result<Comm
     }
     for oid in tables {
         let table = work.catalog.table(oid).cloned().ok_or_else(|| SqlError::internal("a locked table is gone"))?;
-        let emptied = work.with_new_trees(&table)?;
+        let mut emptied = work.with_new_trees(&table)?;
+        emptied.truncations += u64::from(!is_refill(statement));
         work.put_table(emptied)?;
         if restart {
             let owned: Vec<_> = work.catalog.owned_sequences(table.oid).cloned().collect();

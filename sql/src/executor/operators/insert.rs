@@ -123,12 +123,18 @@ impl InsertCode {
                     self.access.indexes()[*position].entry_key(row, &[], &mut key)? == Entry::Exclusive
                 }
             };
-            if exclusive && self.access.holder(cx.write_context(), *arbiter, &key)?.is_some() {
+            if exclusive && let Some(holder) = self.access.holder(cx.write_context(), *arbiter, &key)? {
                 let transaction = cx.transaction();
                 if !transaction.options().isolation.is_by_statement() {
                     // A row that the snapshot does not show must not decide what happens: 40001.
-                    let tree = self.access.unique_tree(*arbiter);
-                    transaction.lock_row(tree, &key, RowLockMode::Exclusive, WaitPolicy::Block)?;
+                    let (tree, key, mode) = match arbiter {
+                        // The snapshot has no entries of a newer index.
+                        UniqueKey::Index(position) if !self.access.indexes()[*position].index().valid => {
+                            (self.access.tree(), &holder[..], RowLockMode::KeyShare)
+                        }
+                        _ => (self.access.unique_tree(*arbiter), &key[..], RowLockMode::Exclusive),
+                    };
+                    transaction.lock_row(tree, key, mode, WaitPolicy::Block)?;
                 }
                 return Ok(Some((*arbiter, key.into())));
             }
