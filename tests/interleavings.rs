@@ -127,3 +127,15 @@ async fn writers_follow_a_row_to_its_new_primary_key() {
 async fn a_snapshot_keeps_its_rows_beside_ddl() {
     run("older_snapshots").await.0.stop();
 }
+
+#[tokio::test]
+async fn a_replica_answers_as_a_hot_standby_and_can_be_dumped() {
+    let (program, directory) = run("replicas").await;
+    let (replica, archive) = (program.address_of("reads"), directory.path().join("dump"));
+    let dump = tools::client_program("pg_dump", replica).args(["-Fd", "-j2", "-f"]).arg(&archive).output();
+    tools::succeeded("pg_dump", dump.expect("pg_dump starts"));
+    let script = tools::client_program("pg_restore", replica).args(["-f", "-"]).arg(&archive).output();
+    let script = tools::succeeded("pg_restore", script.expect("pg_restore starts"));
+    assert!(script.contains("FROM stdin;\n1\n") && script.contains("setval('public.t_id_seq', 9000"), "{script}");
+    program.stop();
+}

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use sql::catalog::CatalogDelta;
 use sql::error::{Result, SqlError, SqlState};
 use sql::store::{
-    AdvisoryKey, ChangedKeys, Interrupt, LockStatus, LogLimit, ReplicaStatus, Store, Transaction, TransactionOptions,
+    AdvisoryKey, ChangedKeys, Interrupt, LockStatus, LogLimit, ReplayStatus, ReplicaStatus, Store, Transaction, TransactionOptions,
     WaitPolicy,
 };
 use storage::page::Page;
@@ -484,6 +484,10 @@ impl Store for Compute {
 
     fn lag(&self) -> Duration {
         self.engine.standby.as_ref().map_or(Duration::ZERO, |standby| standby.lag.age())
+    }
+
+    fn replay_status(&self) -> Option<ReplayStatus> {
+        Some(self.engine.standby.as_ref()?.status(self.engine.positions.durable()))
     }
 
     fn replicas(&self) -> Result<Vec<ReplicaStatus>> {

@@ -410,6 +410,19 @@ pub struct ReplicaStatus {
     pub lag: Duration,
 }
 
+/// The progress of a read replica, as it knows it itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReplayStatus {
+    /// End of the applied log.
+    pub applied_lsn: Lsn,
+    /// End of the durable log as last reported; `applied_lsn` when no commit is left to apply.
+    pub log_end_lsn: Lsn,
+    /// Time of the last applied commit, microseconds since 2000-01-01 UTC; `None` before the first one.
+    pub last_commit_us: Option<i64>,
+    /// Time since the log service last answered.
+    pub silence: Duration,
+}
+
 /// Which keys commits have written, for those who keep rows in another form.
 pub trait ChangedKeys: Send + Sync {
     /// Notes the keys that are written to a tree from now on. Snapshots that hold every commit applied by now can be kept up to date.
@@ -465,6 +478,10 @@ pub trait Store: Send + Sync {
     /// How old the state is that a read replica shows, at most; zero on a primary.
     fn lag(&self) -> Duration {
         Duration::ZERO
+    }
+    /// The progress of a read replica; `None` on a primary.
+    fn replay_status(&self) -> Option<ReplayStatus> {
+        None
     }
     /// The read replicas of a primary.
     fn replicas(&self) -> Result<Vec<ReplicaStatus>> {

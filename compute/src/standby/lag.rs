@@ -27,6 +27,8 @@ pub(crate) struct Lag {
     delay_us: AtomicU64,
     /// End of the log as it was last heard of.
     log_end: AtomicU64,
+    /// The log's last answer: microseconds after `began`.
+    heard_us: AtomicU64,
 }
 
 impl Default for Lag {
@@ -36,6 +38,7 @@ impl Default for Lag {
             current_us: AtomicU64::new(0),
             delay_us: AtomicU64::new(0),
             log_end: AtomicU64::new(0),
+            heard_us: AtomicU64::new(0),
         }
     }
 }
@@ -50,6 +53,11 @@ impl Lag {
     /// How much of the log is not applied, in bytes.
     pub(crate) fn bytes(&self, applied: Lsn) -> u64 {
         self.log_end.load(Ordering::Acquire).saturating_sub(applied.0)
+    }
+
+    /// Time since the log last answered.
+    pub(super) fn silence(&self) -> Duration {
+        self.began.elapsed().saturating_sub(Duration::from_micros(self.heard_us.load(Ordering::Acquire)))
     }
 
     fn reached(&self, at: Instant) {
@@ -89,6 +97,7 @@ impl Reporting {
                 let answer = log.status_for(engine.config.branch, &report);
                 if let Ok(Ok(status)) = timeout(ANSWER_WITHIN, answer).await {
                     standby.lag.log_end.fetch_max(status.durable_lsn.0, Ordering::AcqRel);
+                    standby.lag.heard_us.store(standby.lag.began.elapsed().as_micros() as u64, Ordering::Release);
                     ahead.get_or_insert((asked, status.durable_lsn));
                 }
                 while let Some((at, end)) = ahead {

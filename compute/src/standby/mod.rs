@@ -18,6 +18,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use logstore::client::{LogClient, LogError};
 use sql::error::{SqlError, SqlState};
+use sql::store::ReplayStatus;
 use storage::batch::{Batch, BatchDecoder};
 use storage::{BranchId, Lsn};
 
@@ -33,9 +34,25 @@ pub(crate) struct Standby {
     /// End of the log that has come, the beginning of an unfinished batch included.
     fed: AtomicU64,
     pub(crate) lag: Lag,
+    /// Time of the last applied commit, microseconds since 1970; 0 before the first one.
+    last_commit_us: AtomicU64,
 }
 
 impl Standby {
+    /// See `Store::replay_status`.
+    pub(crate) fn status(&self, applied_lsn: Lsn) -> ReplayStatus {
+        const FROM_1970_TO_2000_US: i64 = 946_684_800_000_000;
+        let end = Lsn(applied_lsn.0 + self.lag.bytes(applied_lsn));
+        let commit_us = self.last_commit_us.load(Ordering::Acquire);
+        ReplayStatus {
+            applied_lsn,
+            // The log may end within a batch that its writer never finished.
+            log_end_lsn: if self.has_read(end) { applied_lsn } else { end },
+            last_commit_us: (commit_us > 0).then(|| commit_us.cast_signed() - FROM_1970_TO_2000_US),
+            silence: self.lag.silence(),
+        }
+    }
+
     /// Whether everything that the log holds below `end` has come and been applied, as far as it is whole.
     pub(crate) fn has_read(&self, end: Lsn) -> bool {
         self.fed.load(Ordering::Acquire) >= end.0
@@ -93,6 +110,9 @@ fn apply_ready(engine: &Engine, decoder: &mut BatchDecoder) -> Result<(), SqlErr
         let Some(last) = batches.last() else { return Ok(()) };
         for batch in &batches {
             engine.sequencer.redo_batch(batch)?;
+        }
+        if let Some(standby) = &engine.standby {
+            standby.last_commit_us.fetch_max(last.commit_time_us, Ordering::AcqRel);
         }
         let changed = batches.iter().rfind(|batch| batch.changes_catalog).map(|batch| batch.end_lsn);
         let publish = || engine.sequencer.publish(last.end_lsn, changed);

@@ -15,12 +15,8 @@ pub(super) fn call(name: &str, args: &[Datum], catalog: &Catalog, context: &Eval
     let size = |size: Option<f64>| Ok(size.map_or(Datum::Null, |bytes| Datum::Int8(bytes as i64)));
     match (name, args) {
         ("acldefault", [Datum::Text(kind), Datum::Oid(owner)]) => default_acl(kind, *owner, catalog),
-        ("pg_is_wal_replay_paused" | "pg_get_wal_replay_pause_state", []) => {
-            let error = SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "recovery is not in progress");
-            Err(error.with_hint("Recovery control functions can only be executed during recovery."))
-        }
-        // Nothing is replayed here, and a relation is no file.
-        ("pg_last_xact_replay_timestamp", []) | ("pg_relation_filepath", [_]) => Ok(Datum::Null),
+        // A relation is no file.
+        ("pg_relation_filepath", [_]) => Ok(Datum::Null),
         ("pg_relation_filenode", [Datum::Oid(oid)]) => Ok(match catalog.relation_by_oid(*oid) {
             Some(Relation::Table(_) | Relation::Index(_) | Relation::Sequence(_)) => Datum::Oid(*oid),
             _ => Datum::Null,

@@ -19,6 +19,7 @@ use storage::Lsn;
 use super::counter::{OidAllocator, TransactionNumbers};
 use super::object::{Object, ObjectKey, ObjectKind, decode_row};
 use super::older_snapshot::SnapshotTables;
+use super::pinned::PinnedCatalog;
 use super::sequence::Sequences;
 use super::{BOOTSTRAP_ROLE_OID, Catalog, Database, Oid, Role, Schema, TEMPORARY_SCHEMA_PREFIX};
 use crate::error::{Result, SqlError, SqlState};
@@ -45,9 +46,7 @@ pub struct CatalogManager {
 pub struct CatalogChanges {
     rows: Vec<(Bytes, Option<Bytes>)>,
     merged: Option<Merged>,
-    /// The catalog as of the snapshot of a REPEATABLE READ transaction on a read replica, where no lock keeps the primary
-    /// from changing tables that the transaction reads again.
-    pinned: Option<Arc<Catalog>>,
+    pinned: Option<PinnedCatalog>,
     pub(super) snapshot_tables: SnapshotTables,
 }
 
@@ -75,9 +74,14 @@ impl CatalogChanges {
         }
     }
 
-    /// The transaction goes on with this catalog, whatever is committed meanwhile.
-    pub fn pin(&mut self, catalog: &Arc<Catalog>) {
-        self.pinned.get_or_insert_with(|| catalog.clone());
+    /// The transaction goes on with the definitions of this catalog, whatever is committed meanwhile.
+    pub fn pin(&mut self, catalog: Arc<Catalog>) {
+        self.pinned = Some(PinnedCatalog::new(catalog));
+    }
+
+    /// Whether [`CatalogChanges::pin`] has been called.
+    pub fn is_pinned(&self) -> bool {
+        self.pinned.is_some()
     }
 
     /// Whether the transaction has changed the catalog.
@@ -167,10 +171,10 @@ impl CatalogManager {
     /// The catalog as a transaction sees it: the newest committed one with its own changes on top. The
     /// same `Arc` comes back as long as nothing has changed.
     pub fn catalog(&self, database: Oid, changes: &mut CatalogChanges) -> Result<Arc<Catalog>> {
-        if let Some(pinned) = &changes.pinned {
-            return Ok(pinned.clone());
-        }
         let committed = self.committed(database)?;
+        if let Some(pinned) = &mut changes.pinned {
+            return Ok(pinned.with_rights_of(&committed));
+        }
         if changes.is_empty() {
             return Ok(committed);
         }

@@ -21,6 +21,7 @@ mod history;
 mod manager;
 mod object;
 mod older_snapshot;
+mod pinned;
 mod predefined;
 mod privilege_functions;
 mod relation;

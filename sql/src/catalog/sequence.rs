@@ -13,7 +13,7 @@ use storage::TreeId;
 
 use super::{Oid, Sequence};
 use crate::error::{Result, SqlError, SqlState};
-use crate::store::Store;
+use crate::store::{Store, Transaction};
 
 /// Values reserved at first, as Postgres' `SEQ_LOG_VALS`.
 const FIRST_BLOCK: u64 = 32;
@@ -141,6 +141,18 @@ impl Sequences {
 
     fn state(&self, sequence: &Sequence) -> Arc<Mutex<State>> {
         Arc::clone(self.states.lock().entry(sequence.state).or_default())
+    }
+}
+
+impl Sequence {
+    /// The position on a read replica: the end of the primary's last block. It is never cached, since replay moves it.
+    pub(crate) fn logged_position(&self, store: &dyn Store, transaction: &dyn Transaction, counters: TreeId) -> Result<SequencePosition> {
+        let stored = match store.get_newest(counters, &key(self))? {
+            // It may have been restarted or dropped since the snapshot.
+            None => transaction.get(counters, &key(self))?,
+            newest => newest,
+        };
+        stored.map_or(Ok(SequencePosition { last_value: self.start, is_called: false }), |value| decode(&value))
     }
 }
 

@@ -109,12 +109,9 @@ impl SessionContext {
         if let Some(reads) = &mut *self.planning.lock() {
             reads.catalog = true;
         }
-        self.server.catalogs.catalog(self.database, &mut self.changes.lock())
-    }
-
-    /// The running transaction goes on with this catalog.
-    pub(super) fn pin_catalog(&self, catalog: &Arc<Catalog>) {
-        self.changes.lock().pin(catalog);
+        let catalog = self.server.catalogs.catalog(self.database, &mut self.changes.lock())?;
+        self.require_database(&catalog)?;
+        Ok(catalog)
     }
 
     /// The running transaction.

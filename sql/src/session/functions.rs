@@ -111,10 +111,8 @@ impl SessionFunctions for SessionContext {
             ("pg_current_wal_lsn" | "pg_current_wal_flush_lsn" | "pg_current_wal_insert_lsn", []) => {
                 Ok(Datum::PgLsn(self.server.store.durable_lsn().0))
             }
-            ("pg_last_wal_replay_lsn" | "pg_last_wal_receive_lsn", []) => Ok(match self.server.store.is_standby() {
-                true => Datum::PgLsn(self.server.store.durable_lsn().0),
-                false => Datum::Null,
-            }),
+            ("pg_last_wal_replay_lsn" | "pg_last_wal_receive_lsn" | "pg_last_xact_replay_timestamp", [])
+            | ("pg_is_wal_replay_paused" | "pg_get_wal_replay_pause_state", []) => self.recovery_information(function.name),
             ("pg_export_snapshot", []) => self.export_snapshot(),
             ("pg_is_in_recovery", []) => Ok(Datum::Bool(self.server.store.is_standby())),
             ("pg_postmaster_start_time", []) => Ok(Datum::Timestamptz(self.server.started_us)),
@@ -234,6 +232,14 @@ impl SessionContext {
                 Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{}\" is not a sequence", other.name())))
             }
             None => Err(SqlError::new(SqlState::UNDEFINED_TABLE, format!("relation with OID {oid} does not exist"))),
+        }
+    }
+
+    fn position_of(&self, sequence: &Sequence) -> Result<SequencePosition> {
+        let (store, counters) = (&*self.server.store, self.catalog()?.counters());
+        match self.transaction().filter(|_| store.is_standby()) {
+            Some(transaction) => sequence.logged_position(store, &*transaction, counters),
+            None => self.server.catalogs.sequences().position(store, counters, sequence),
         }
     }
 
@@ -441,8 +447,7 @@ impl SystemInformation for SessionContext {
     fn read_sequence(&self, oid: u32) -> Result<SequencePosition> {
         let (sequence, catalog) = (self.sequence(oid)?, self.catalog()?);
         catalog.require_privilege(self.role(), oid, Privilege::Select)?;
-        let server = &self.server;
-        server.catalogs.sequences().position(&*server.store, catalog.counters(), &sequence)
+        self.position_of(&sequence)
     }
 
     fn locks(&self) -> Vec<LockEntry> {
@@ -450,8 +455,6 @@ impl SystemInformation for SessionContext {
     }
 
     fn sequence_position(&self, sequence: &crate::catalog::Sequence) -> Option<SequencePosition> {
-        let catalog = self.catalog().ok()?;
-        let server = &self.server;
-        server.catalogs.sequences().position(&*server.store, catalog.counters(), sequence).ok()
+        self.position_of(sequence).ok()
     }
 }

@@ -36,6 +36,7 @@ mod notifications;
 mod plan_cache;
 mod portal;
 mod prepared;
+mod recovery;
 mod settings;
 mod share;
 mod simple;

@@ -198,6 +198,7 @@ impl SessionContext {
 
     /// NOTIFY and `pg_notify()`.
     pub(super) fn announce(&self, channel: &str, payload: &str) -> Result<()> {
+        self.refuse_during_recovery("NOTIFY")?;
         let invalid = |message| Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
         match channel.len() {
             0 => return invalid("channel name cannot be empty"),

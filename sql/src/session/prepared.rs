@@ -26,7 +26,7 @@ use crate::functions::EvalContext;
 use crate::parser::ParsedStatement;
 use crate::plan::OutputColumn;
 use crate::planner::{self, OtherEngine, PlanContext, PlannedStatement, ScanMethods, StatementKind};
-use crate::store::{IsolationLevel, Transaction};
+use crate::store::Transaction;
 use crate::types::{DataType, Datum};
 
 /// Executions that are planned for their values before the generic plan is weighed.
@@ -445,6 +445,7 @@ impl Session {
         values: &[Datum],
     ) -> Result<Option<Arc<CachedPlan>>> {
         let transaction = self.transaction()?;
+        self.context.pin_catalog(&*transaction)?;
         let read_only = transaction.options().read_only;
         loop {
             let catalog = self.context.catalog()?;
@@ -460,11 +461,6 @@ impl Session {
                 transaction.lock_table(u64::from(table), mode, crate::store::WaitPolicy::Block)?;
             }
             if Arc::ptr_eq(&self.context.catalog()?, &catalog) {
-                if self.context.server.store.is_standby()
-                    && transaction.options().isolation != IsolationLevel::ReadCommitted
-                {
-                    self.context.pin_catalog(&catalog);
-                }
                 return self.plan_for_snapshot(prepared, plan, &catalog, &transaction).map(Some);
             }
         }

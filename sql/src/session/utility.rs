@@ -143,6 +143,7 @@ impl Session {
             }
             Statement::Discard { object_type } => self.discard(object_type),
             Statement::LISTEN { channel } => {
+                self.context.refuse_during_recovery("LISTEN")?;
                 self.transaction()?;
                 self.context.listen(fold(channel));
                 done("LISTEN")
@@ -390,7 +391,7 @@ impl Session {
             // Outside a transaction they are those of the next one.
             let name = match name.as_str() {
                 "transaction_isolation" if self.block.is_idle() => "default_transaction_isolation",
-                "transaction_read_only" if self.block.is_idle() => "default_transaction_read_only",
+                "transaction_read_only" if self.block.is_idle() && !self.context.server.store.is_standby() => "default_transaction_read_only",
                 "transaction_deferrable" if self.block.is_idle() => "default_transaction_deferrable",
                 name => name,
             };
@@ -434,11 +435,12 @@ impl Session {
             ));
         }
         let transaction = self.transaction()?;
-        if self.context.server.store.is_standby() {
-            let message = "cannot execute LOCK TABLE during recovery";
-            return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
-        }
         let mode = lock.lock_mode.as_ref().map_or(TableLockMode::AccessExclusive, table_lock_mode);
+        if mode > TableLockMode::RowExclusive {
+            self.context.refuse_during_recovery("LOCK TABLE")?;
+        }
+        // A replica cannot hold up the primary's DDL: the snapshot keeps the table readable instead.
+        self.context.pin_catalog(&*transaction)?;
         let wait = if lock.nowait { WaitPolicy::Error } else { WaitPolicy::Block };
         let catalog = self.context.catalog()?;
         let search_path = self.context.search_path();
@@ -466,7 +468,9 @@ impl Session {
                     _ => &[Privilege::Update, Privilege::Delete, Privilege::Truncate],
                 };
                 catalog.require_one_of(role, relation.oid(), enough)?;
+                if !self.context.server.store.is_standby() {
                 transaction.lock_table(u64::from(relation.oid()), mode, wait)?;
+}
                 if let Relation::View(view) = &relation {
                     let role = if view.has_option("security_invoker") { role } else { view.owner };
                     let read = view.dependencies.iter().filter_map(|oid| catalog.relation_by_oid(*oid));
@@ -517,6 +521,8 @@ impl Session {
             }
             Some(actuals)
         } else {
+            // On a replica, a planned statement holds up changes of the catalog until it ends.
+            transaction.end_statement(StatementOutcome::Keep);
             None
         };
         let execution_us = (self.context.server.clock)() - started_us;

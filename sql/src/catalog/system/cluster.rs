@@ -63,6 +63,12 @@ system_views! { "pg_catalog"
         write_lsn: PG_LSN, flush_lsn: PG_LSN, replay_lsn: PG_LSN, write_lag: INTERVAL, flush_lag: INTERVAL,
         replay_lag: INTERVAL, sync_priority: INT4, sync_state: TEXT, reply_time: TIMESTAMPTZ
     }
+    12236 pg_stat_wal_receiver = pg_stat_wal_receiver {
+        pid: INT4, status: TEXT, receive_start_lsn: PG_LSN, receive_start_tli: INT4, written_lsn: PG_LSN,
+        flushed_lsn: PG_LSN, received_tli: INT4, last_msg_send_time: TIMESTAMPTZ, last_msg_receipt_time: TIMESTAMPTZ,
+        latest_end_lsn: PG_LSN, latest_end_time: TIMESTAMPTZ, slot_name: TEXT, sender_host: TEXT, sender_port: INT4,
+        conninfo: TEXT
+    }
     12249 pg_stat_ssl = pg_stat_ssl {
         pid: INT4, ssl: BOOL, version: TEXT, cipher: TEXT, bits: INT4, client_dn: TEXT, client_serial: NUMERIC,
         issuer_dn: TEXT
@@ -361,6 +367,22 @@ fn pg_stat_replication(context: &SystemContext<'_>, rows: &mut Rows) -> Result<(
             client_port: port, state: "streaming", sent_lsn: sent.clone(),
             write_lsn: applied.clone(), flush_lsn: applied.clone(), replay_lsn: applied,
             replay_lag: Datum::Interval(Arc::new(lag)), sync_priority: 0i32, sync_state: "async");
+    }
+    Ok(())
+}
+
+/// A replica that has not heard from the log for so long counts as disconnected.
+const RECEIVER_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
+
+/// One row on a read replica that is connected to the log.
+fn pg_stat_wal_receiver(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    if let Some(status) = context.store.replay_status().filter(|status| status.silence < RECEIVER_TIMEOUT) {
+        let end = Datum::PgLsn(status.log_end_lsn.0);
+        let heard = Datum::Timestamptz((context.eval.clock)() - status.silence.as_micros() as i64);
+        row!(rows,
+            pid: std::process::id() as i32, status: "streaming", written_lsn: end.clone(), flushed_lsn: end.clone(),
+            received_tli: 1i32, last_msg_send_time: heard.clone(), last_msg_receipt_time: heard.clone(),
+            latest_end_lsn: end, latest_end_time: heard);
     }
     Ok(())
 }
