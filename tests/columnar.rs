@@ -155,7 +155,9 @@ async fn columns_are_exact_at_any_snapshot() {
     let program = Program::start(directory.path());
     let client = program.connect().await;
     client.batch_execute(TABLE).await.expect("a table");
-    let snapshot = rows(&client, "SELECT pg_export_snapshot()").await.remove(0);
+    let exporter = program.connect().await;
+    exporter.batch_execute("BEGIN").await.expect("begun");
+    let snapshot = rows(&exporter, "SELECT pg_export_snapshot()").await.remove(0);
     client.batch_execute("DELETE FROM t WHERE id BETWEEN 5000 AND 6000").await.expect("a change");
     // Numbers keep the digits that each row's own branch gives them.
     let case = "CASE WHEN kind = 'none' THEN amount ELSE 0 END";

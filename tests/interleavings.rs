@@ -139,3 +139,8 @@ async fn a_replica_answers_as_a_hot_standby_and_can_be_dumped() {
     assert!(script.contains("FROM stdin;\n1\n") && script.contains("setval('public.t_id_seq', 9000"), "{script}");
     program.stop();
 }
+
+#[tokio::test]
+async fn only_snapshots_of_open_transactions_are_imported() {
+    run("exported_snapshots").await.0.stop();
+}

@@ -250,6 +250,8 @@ pub trait Transaction: Send + Sync {
     fn snapshot_lsn(&self) -> Lsn;
     /// The snapshot of a REPEATABLE READ transaction, once it has taken one.
     fn transaction_snapshot(&self) -> Result<Option<Lsn>>;
+    /// The running statement's snapshot, which is final from now on and stays readable until the transaction ends.
+    fn retain_snapshot(&self) -> Result<Lsn>;
     /// Its options.
     fn options(&self) -> TransactionOptions;
     /// Refuses writes from now on.

@@ -341,6 +341,14 @@ impl Transaction for EngineTransaction {
         Ok(self.shared.state.lock().transaction_snapshot)
     }
 
+    fn retain_snapshot(&self) -> Result<Lsn> {
+        self.settle()?;
+        let lsn = self.snapshot_lsn();
+        // History is kept from the oldest registered snapshot on.
+        self.shared.state.lock().retained.get_or_insert_with(|| self.engine.snapshots.register(lsn));
+        Ok(lsn)
+    }
+
     fn options(&self) -> TransactionOptions {
         let read_only = self.options.read_only || self.read_only.load(Ordering::Acquire);
         TransactionOptions { read_only, ..self.options }

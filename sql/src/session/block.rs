@@ -228,7 +228,6 @@ impl Session {
     /// SET TRANSACTION SNAPSHOT.
     pub(super) fn import_snapshot(&mut self, name: &str) -> Result<()> {
         self.check_not_failed()?;
-        let lsn = self.context.snapshot_of_name(name)?;
         let Some(open) = self.block.open() else { return Err(no_transaction("SET TRANSACTION SNAPSHOT")) };
         if open.started || !open.savepoints.is_empty() {
             let message = "SET TRANSACTION SNAPSHOT must be called before any query";
@@ -238,7 +237,8 @@ impl Session {
             let message = "a snapshot-importing transaction must have isolation level SERIALIZABLE or REPEATABLE READ";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
-        open.transaction.read_at(lsn)
+        open.started = true;
+        self.context.import_snapshot(name, &*open.transaction)
     }
 
     /// COMMIT. Answers the command tag: a failed transaction's COMMIT is a ROLLBACK.
@@ -398,6 +398,7 @@ impl Session {
             Block::Explicit(open) if open.savepoints.is_empty() => {
                 // Nothing can be gone back to: give the locks back at once.
                 self.end_portals();
+                self.context.end_exports();
                 open.transaction.rollback();
                 self.block = Block::Failed(None);
             }

@@ -1,5 +1,6 @@
 //! [`SessionContext`]: what statements, functions and system views of one session share.
 
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
@@ -52,6 +53,8 @@ pub struct SessionContext {
     /// What the running transaction does to channels when it commits.
     pub(super) announcements: Mutex<Announcements>,
     pub(super) inbox: Arc<Inbox>,
+    /// Whether the running transaction has exported a snapshot.
+    pub(super) has_exported: AtomicBool,
 }
 
 /// Surroundings, and what they were worked out from.
@@ -87,6 +90,7 @@ impl SessionContext {
             surroundings: Mutex::new(surroundings),
             planning: Mutex::default(),
             listed: Mutex::default(),
+            has_exported: AtomicBool::new(false),
             announcements: Mutex::default(),
             inbox: Arc::new(Inbox::new(activity.interrupt.clone())),
             interrupt: activity.interrupt.clone(),
@@ -143,6 +147,7 @@ impl SessionContext {
     }
 
     pub(super) fn end_transaction(&self, committed: bool) {
+        self.end_exports();
         *self.state.lock() = State::default();
         *self.changes.lock() = CatalogChanges::default();
         if !committed {

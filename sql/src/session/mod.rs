@@ -96,6 +96,7 @@ pub struct Server {
     plans: plan_cache::PlanCache,
     /// What statements have cost.
     statements: StatementStatistics,
+    exported_snapshots: snapshots::ExportedSnapshots,
     /// LISTEN and NOTIFY.
     channels: notifications::Channels,
     /// Runs queries that read much, where it can.
@@ -128,6 +129,7 @@ impl Server {
             plans: plan_cache::PlanCache::default(),
             statements: StatementStatistics::default(),
             channels: notifications::Channels::default(),
+            exported_snapshots: Default::default(),
             engine: None,
             clock,
             temporary_directory: Arc::from(temporary_directory),

@@ -1,29 +1,70 @@
 //! Snapshots shared between sessions: `pg_export_snapshot` and SET TRANSACTION SNAPSHOT, with which parallel workers of pg_dump
 //! read the same state.
 //!
-//! A snapshot is an LSN, so its name is that number. Nothing has to be kept for it: a transaction can read at any LSN that
-//! history still reaches.
+//! A snapshot is an LSN, and is named after it. It can be imported only while the exporting transaction is open: otherwise any role
+//! could read rows that were changed before it was given their table.
 
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
+
+use hashbrown::HashMap;
+use parking_lot::Mutex;
 use storage::Lsn;
 
 use super::SessionContext;
+use crate::catalog::Oid;
 use crate::error::{Result, SqlError, SqlState};
+use crate::store::Transaction;
 use crate::types::Datum;
 
+/// Different snapshots that one transaction may export.
+const MAX_EXPORTS: usize = 1024;
+
+/// The snapshots that open transactions have exported, by database and process number.
+pub(super) type ExportedSnapshots = Mutex<HashMap<(Oid, u32), BTreeSet<Lsn>>>;
+
 impl SessionContext {
-    /// The name of the running transaction's snapshot.
+    /// Exports the running statement's snapshot, and returns its name.
     pub(super) fn export_snapshot(&self) -> Result<Datum> {
         let transaction =
             self.transaction().ok_or_else(|| SqlError::internal("a function ran without a transaction"))?;
-        Ok(Datum::text(snapshot_name(transaction.snapshot_lsn())))
+        let lsn = transaction.retain_snapshot()?;
+        let mut exported = self.server.exported_snapshots.lock();
+        let own = exported.entry((self.database, self.activity.process)).or_default();
+        if own.len() == MAX_EXPORTS {
+            let message = format!("cannot export more than {MAX_EXPORTS} snapshots in a transaction");
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+        }
+        own.insert(lsn);
+        self.has_exported.store(true, Ordering::Relaxed);
+        Ok(Datum::text(snapshot_name(lsn)))
     }
 
-    /// The snapshot of a name; 22023 when it is none.
-    pub(super) fn snapshot_of_name(&self, name: &str) -> Result<Lsn> {
-        let newest = self.server.store.durable_lsn();
-        parse_snapshot_name(name).filter(|lsn| *lsn <= newest).ok_or_else(|| {
-            SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid snapshot identifier: \"{name}\""))
-        })
+    /// Withdraws the snapshots of a transaction that ends.
+    pub(super) fn end_exports(&self) {
+        if self.has_exported.swap(false, Ordering::Relaxed) {
+            self.server.exported_snapshots.lock().remove(&(self.database, self.activity.process));
+        }
+    }
+
+    /// Makes a transaction read at an exported snapshot; 22023 when there is none of this name.
+    pub(super) fn import_snapshot(&self, name: &str, transaction: &dyn Transaction) -> Result<()> {
+        let invalid = || SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid snapshot identifier: \"{name}\""));
+        let lsn = parse_snapshot_name(name).ok_or_else(invalid)?;
+        // Held until the importer protects the snapshot itself.
+        let exported = self.server.exported_snapshots.lock();
+        let exporters = exported.iter().filter(|(_, snapshots)| snapshots.contains(&lsn));
+        let databases: Vec<Oid> = exporters.map(|((database, _), _)| *database).collect();
+        if databases.is_empty() {
+            return Err(invalid().with_hint("The exporting transaction must still be open, on the same server."));
+        }
+        if !databases.contains(&self.database) {
+            let message = "cannot import a snapshot from a different database";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        transaction.read_at(lsn)?;
+        drop(exported);
+        self.pin_catalog(transaction)
     }
 }
 

@@ -127,6 +127,10 @@ impl Transaction for MemoryTransaction {
         Ok((!self.options.isolation.is_by_statement()).then(|| self.state.lock().first_snapshot))
     }
 
+    fn retain_snapshot(&self) -> Result<Lsn> {
+        Ok(self.snapshot_lsn())
+    }
+
     fn options(&self) -> TransactionOptions {
         let read_only = self.options.read_only || self.read_only.load(Ordering::Acquire);
         TransactionOptions { read_only, ..self.options }
