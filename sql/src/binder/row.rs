@@ -277,7 +277,7 @@ impl Binder<'_> {
 
     /// `a[1:2]`. Beside a slice, an index is a slice from 1.
     fn slice(&mut self, array: Scalar, chain: &[AccessExpr], scope: &Scope<'_>) -> Result<Scalar> {
-        let data_type = array.data_type();
+        let data_type = array.data_type().beneath();
         let mut args = vec![array];
         args.extend(self.bounds(chain, scope)?);
         Ok(Scalar::Call { function: crate::functions::array::slice_function(), args, data_type })

@@ -181,7 +181,9 @@ impl Binder<'_> {
                 args.insert(1, self.coerce(offset, DataType::INT4, Context::Implicit)?);
             }
         }
-        let data_type = result.unwrap_or_else(|| args[0].data_type());
+        // The default of lag and lead need not obey the rules of a domain.
+        let of_value = || if args.len() == 3 { args[0].data_type().beneath() } else { args[0].data_type() };
+        let data_type = result.unwrap_or_else(of_value);
         Ok((args, data_type))
     }
 }

@@ -352,7 +352,7 @@ impl Sink {
             };
             self.row.push(value);
         }
-        self.access.generate(&mut self.row)?;
+        self.access.generate(&mut self.row, self.context.eval())?;
         check_not_null(table, &self.row, self.context.eval())?;
         for (name, check) in &self.checks {
             if check.logic(&self.row, &self.context)? == Some(false) {

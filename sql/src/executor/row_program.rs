@@ -34,6 +34,11 @@ impl RowProgram {
     pub(crate) fn run<T>(&self, run: impl FnOnce(&[CompiledExpr], &Context) -> Result<T>) -> Result<T> {
         run(&self.codes, &Context::detached(&self.eval, &self.shape))
     }
+
+    /// The same with the time, settings and catalog of a statement.
+    pub(crate) fn run_with<T>(&self, eval: &EvalContext, run: impl FnOnce(&[CompiledExpr], &Context) -> Result<T>) -> Result<T> {
+        run(&self.codes, &Context::detached(&Arc::new(eval.clone()), &self.shape))
+    }
 }
 
 /// An expression of a statement that another engine has the row engine compute, on threads of its own.

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use super::define::{scalar, typed};
 use super::{ScalarFunction, TableFunction};
-use crate::error::{SqlError, SqlState};
 use crate::types::{BaseType, DataType as T, Datum};
 
 const ANY: T = T::new(BaseType::Any);
@@ -23,9 +22,7 @@ pub fn field_function() -> &'static ScalarFunction {
 /// A value as one of a domain, whose OID is the second argument: 23502 or 23514 when the domain's rules forbid it.
 static DOMAIN_VALUE: ScalarFunction = scalar("value of domain", &[ANY, T::OID], ANY, |context, args| {
     let oid = args[1].as_i64().and_then(|oid| u32::try_from(oid).ok()).unwrap_or_default();
-    let domain = context.catalog().and_then(|catalog| catalog.custom_type(oid));
-    let dropped = || SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type with OID {oid} does not exist"));
-    domain.ok_or_else(dropped)?.check_value(&args[0])?;
+    crate::table::check_domain_by_oid(&args[0], oid, context)?;
     Ok(args[0].clone())
 })
 .nullable()

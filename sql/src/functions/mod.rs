@@ -66,6 +66,7 @@ use crate::types::encoding::Encoding;
 use crate::types::{BaseType, DataType, Datum, Row};
 
 /// What a function may ask of its surroundings. The session fills it once a statement.
+#[derive(Clone)]
 pub struct EvalContext {
     /// `transaction_timestamp()`: microseconds since 2000-01-01 UTC.
     pub transaction_timestamp_us: i64,

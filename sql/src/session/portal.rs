@@ -247,6 +247,7 @@ impl Session {
             for parameter in parameters.iter().enumerate() {
                 values.push(decode(parameter)?);
             }
+            prepared.check_domains(&values, &eval)?;
             Arc::from(values)
         };
         let mut bound = self.new_portal(prepared, values, result_formats.to_vec());

@@ -215,6 +215,11 @@ impl Prepared {
         self.parsed.as_ref().map_or("", |parsed| &parsed.source)
     }
 
+    /// Tests the values of parameters whose types are domains: the plan takes them as tested.
+    pub(super) fn check_domains(&self, values: &[Datum], eval: &EvalContext) -> Result<()> {
+        values.iter().zip(&self.parameters).try_for_each(|(value, to)| crate::table::check_domain(value, *to, eval))
+    }
+
     pub(super) fn describe(&self) -> Described {
         Described { parameters: self.parameters.clone(), columns: self.columns.clone() }
     }
@@ -591,7 +596,8 @@ impl Session {
                 format!("prepared statement \"{name}\" already exists"),
             ));
         }
-        let prepared = self.prepare_parsed(Some(parsed), &oids(types))?;
+        let declared: Vec<u32> = types.iter().map(|data_type| data_type.declared_oid()).collect();
+        let prepared = self.prepare_parsed(Some(parsed), &declared)?;
         self.statements.insert(name.to_owned(), self.named(Arc::new(prepared), true));
         Ok(())
     }

@@ -237,6 +237,7 @@ impl Session {
         }
         self.park_portals("")?;
         let values = self.execute_arguments(arguments, &prepared.parameters)?;
+        prepared.check_domains(&values, &self.context.eval_context())?;
         Ok((prepared, values))
     }
 

@@ -109,10 +109,10 @@ impl TableAccess {
 
     /// Computes the generated columns of a row that is about to be written.
     #[inline]
-    pub fn generate(&self, row: &mut [Datum]) -> Result<()> {
+    pub fn generate(&self, row: &mut [Datum], eval: &EvalContext) -> Result<()> {
         match &self.generated {
             None => Ok(()),
-            Some(generated) => generated.as_ref().map_err(Clone::clone)?.fill(row),
+            Some(generated) => generated.as_ref().map_err(Clone::clone)?.fill(row, eval),
         }
     }
 

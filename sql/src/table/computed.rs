@@ -125,13 +125,14 @@ impl Table {
 
 /// The generated columns of a table, which follow from the others.
 pub(crate) struct GeneratedColumns {
-    positions: Vec<usize>,
+    /// Their positions and types.
+    columns: Vec<(usize, DataType)>,
     program: RowProgram,
 }
 
 impl std::fmt::Debug for GeneratedColumns {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "generated columns {:?}", self.positions)
+        write!(f, "generated columns {:?}", self.columns)
     }
 }
 
@@ -143,17 +144,18 @@ impl GeneratedColumns {
         if generated.is_empty() {
             return None;
         }
-        let exprs = generated.iter().map(|(_, column, text)| bind(text, table, Some(column.data_type)).map(|(_, e)| e));
+        let exprs = generated.iter().map(|(_, column, text)| bind(text, table, Some(column.data_type.beneath())).map(|(_, e)| e));
         let program = exprs.collect::<Result<Vec<_>>>().and_then(|exprs| RowProgram::new(&exprs));
-        let positions = generated.iter().map(|(at, ..)| *at).collect();
-        Some(program.map(|program| Self { positions, program }))
+        let columns = generated.iter().map(|(at, column, _)| (*at, column.data_type)).collect();
+        Some(program.map(|program| Self { columns, program }))
     }
 
-    /// Computes them from the rest of the row.
-    pub(crate) fn fill(&self, row: &mut [Datum]) -> Result<()> {
+    /// Computes them from the rest of the row. `eval` serves the rules of domains.
+    pub(crate) fn fill(&self, row: &mut [Datum], eval: &EvalContext) -> Result<()> {
         self.program.run(|codes, context| {
-            for (position, code) in self.positions.iter().zip(codes) {
+            for ((position, data_type), code) in self.columns.iter().zip(codes) {
                 row[*position] = code.eval(row, context)?;
+                super::check_domain(&row[*position], *data_type, eval)?;
             }
             Ok(())
         })

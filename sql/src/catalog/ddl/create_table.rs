@@ -272,14 +272,15 @@ impl Work<'_> {
                     .with_detail("A generated column cannot reference another generated column."));
             }
         }
-        let bound = self.bind(text, Some(table), Some(column.data_type))?;
+        // The rules of a domain need not be immutable.
+        let bound = self.bind(text, Some(table), Some(column.data_type.beneath()))?;
         require_immutable(&bound, "").map_err(|error| match error.state() {
             SqlState::INVALID_OBJECT_DEFINITION => {
                 SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, "generation expression is not immutable")
             }
             _ => SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot use subquery in column generation expression"),
         })?;
-        Ok(Some(bound))
+        self.bind(text, Some(table), Some(column.data_type)).map(Some)
     }
 
     /// Creates the sequence of an identity column.

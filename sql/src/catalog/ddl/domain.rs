@@ -220,6 +220,9 @@ impl Work<'_> {
         for table in &tables {
             self.lock(table.oid, TableLockMode::Share)?;
         }
+        // A table may have got new trees while its lock was waited for.
+        self.refresh()?;
+        let tables: Vec<Arc<Table>> = self.catalog.tables_using_type(domain.oid).cloned().collect();
         self.next_layer()?;
         for table in &tables {
             for (at, column) in table.live_columns().filter(|(_, column)| column.data_type.custom == domain.oid) {

@@ -81,7 +81,7 @@ impl Insert {
             cx.poll()?;
             number += 1;
             eval_into(&code.values, &source, cx, &mut row)?;
-            code.access.generate(&mut row)?;
+            code.access.generate(&mut row, cx.eval())?;
             check_row(table, &row, &code.checks, cx)?;
             if let Some(action) = &code.conflict
                 && let Some((arbiter, key)) = code.conflicting_key(action, &row, cx)?
@@ -175,7 +175,7 @@ impl InsertCode {
         }
         let mut new = old.clone();
         apply_assignments(&update.assignments, &both, cx, &mut new)?;
-        self.access.generate(&mut new)?;
+        self.access.generate(&mut new, cx.eval())?;
         check_row(self.access.table(), &new, &self.checks, cx)?;
         cx.take_away(&self.referenced, &old, Some(&new))?;
         let long = self.access.codec().long_values(&bytes)?;

@@ -94,7 +94,7 @@ impl Merge {
                     let Some(clause) = code.clause(false, &row, cx)? else { continue };
                     let MergeActionCode::Insert(values) = &code.clauses[clause].action else { continue };
                     eval_into(values, &row, cx, &mut new)?;
-                    code.access.generate(&mut new)?;
+                    code.access.generate(&mut new, cx.eval())?;
                     check_row(code.access.table(), &new, &code.checks, cx)?;
                     code.access.insert(cx.write_context(), &new)?;
                     cx.refer(&code.references, None, &new)?;

@@ -144,7 +144,7 @@ impl RowUpdate {
         new.clear();
         new.extend_from_slice(&row[..columns]);
         apply_assignments(&self.assignments, row, cx, new)?;
-        self.access.generate(new)?;
+        self.access.generate(new, cx.eval())?;
         if let Err(error) = check_row(self.access.table(), new, &self.checks, cx) {
             return Err(self.show_long_values(error, &long_values, new, cx));
         }
