@@ -189,8 +189,7 @@ impl Planner<'_> {
 
     /// Foreign keys of a table, over assigned columns if those are given.
     fn references(&self, table: &Arc<Table>, assigned: Option<&[usize]>) -> Result<Vec<Arc<ForeignKeyAccess>>> {
-        let touched = |columns: &[usize]| assigned.is_none_or(|list| columns.iter().any(|at| list.contains(at)));
-        let keys = table.foreign_keys.iter().filter(|key| touched(&key.columns));
+        let keys = table.foreign_keys.iter().filter(|key| may_change(table, assigned, &key.columns));
         keys.map(|key| {
             let parent = self.context.catalog.table(key.parent).ok_or_else(|| no_parent(key))?;
             ForeignKeyAccess::new(key, table, parent).map(Arc::new)
@@ -204,9 +203,8 @@ impl Planner<'_> {
         table: &Arc<Table>,
         assigned: Option<&[usize]>,
     ) -> Result<Vec<Arc<ForeignKeyAccess>>> {
-        let touched = |columns: &[usize]| assigned.is_none_or(|list| columns.iter().any(|at| list.contains(at)));
         let keys = self.context.catalog.references_to(table.oid);
-        let keys = keys.into_iter().filter(|(_, key)| touched(&key.parent_columns));
+        let keys = keys.into_iter().filter(|(_, key)| may_change(table, assigned, &key.parent_columns));
         keys.map(|(child, key)| ForeignKeyAccess::new(key, child, table).map(Arc::new)).collect()
     }
 
@@ -237,6 +235,12 @@ impl Planner<'_> {
         let exprs = returning.iter().map(|(_, expr)| self.lower(expr, layout)).collect::<Result<_>>()?;
         Ok((Some(exprs), returning.iter().map(|(id, _)| *id).collect()))
     }
+}
+
+/// Whether one of `columns` may get another value when `assigned` do; `None`: all are written.
+fn may_change(table: &Table, assigned: Option<&[usize]>, columns: &[usize]) -> bool {
+    let is_generated = |at: &usize| table.columns[*at].generated.is_some();
+    assigned.is_none_or(|list| !list.is_empty() && columns.iter().any(|at| list.contains(at) || is_generated(at)))
 }
 
 fn no_parent(key: &ForeignKey) -> SqlError {

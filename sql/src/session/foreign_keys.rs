@@ -80,7 +80,7 @@ impl Session {
         let table = catalog.qualified_name(child.schema, &child.name);
         let names: Vec<String> =
             constraint.columns.iter().map(|column| quote_identifier(&child.columns[*column].name)).collect();
-        let text = statement(&table, &names, action, key.new.is_some());
+        let text = statement(&table, &names, &key.constraint, action, key.new.is_some());
         let missing = key.missing.then(|| old.clone());
         let (mut values, mut types) = (old, types);
         if let (ForeignKeyAction::Cascade, Some(new)) = (action, &key.new) {
@@ -162,12 +162,25 @@ fn wanted_values(access: &ForeignKeyAccess, old: &[Datum], eval: &EvalContext) -
         .map(|pairs| pairs.into_iter().unzip())
 }
 
+/// The cast that makes a referencing column compare as the referenced one does, which is how its value was looked up. Empty where
+/// plain equality means the same, so that an index on the column serves.
+fn cast_to_parent((child, parent): (DataType, DataType)) -> String {
+    use BaseType::{Date, Int2, Int4, Int8, Text, Timestamp, Timestamptz, Varchar};
+    let families: [&[BaseType]; 3] = [&[Int2, Int4, Int8], &[Text, Varchar], &[Date, Timestamp, Timestamptz]];
+    let related = families.iter().any(|family| family.contains(&child.base) && family.contains(&parent.base));
+    if child.same_type(parent) || related && !parent.array {
+        return String::new();
+    }
+    format!("::pg_catalog.{}", parent.beneath().internal_name())
+}
+
 /// The statement of an action: `$1` … are the old key, then comes the new one.
-fn statement(table: &str, names: &[String], action: ForeignKeyAction, update: bool) -> String {
+fn statement(table: &str, names: &[String], access: &ForeignKeyAccess, action: ForeignKeyAction, update: bool) -> String {
     let list = |between: &str, item: &dyn Fn(usize, &str) -> String| {
         names.iter().enumerate().map(|(at, name)| item(at, name)).collect::<Vec<_>>().join(between)
     };
-    let filter = list(" AND ", &|at, name| format!("{name} = ${}", at + 1));
+    let casts: Vec<String> = access.child_types().zip(access.parent_types()).map(cast_to_parent).collect();
+    let filter = list(" AND ", &|at, name| format!("{name}{} = ${}", casts[at], at + 1));
     let width = names.len();
     match action {
         ForeignKeyAction::NoAction | ForeignKeyAction::Restrict => {
