@@ -12,6 +12,7 @@ use crate::error::{Result, SqlError, SqlState};
 use crate::executor::{DeletedKeys, TakenKey};
 use crate::store::{KeyRange, StatementOutcome};
 use crate::table::IndexAccess;
+use crate::types::DataType;
 
 /// Deferred constraints of the running transaction.
 #[derive(Default)]
@@ -136,7 +137,7 @@ impl Session {
         Ok(())
     }
 
-    /// The key with its constraint as it is now; `None`: that has been dropped.
+    /// The key with its constraint as it is now; `None`: that has been dropped, or validated for all rows.
     fn key_as_of_now(&self, key: TakenKey) -> Result<Option<TakenKey>> {
         let catalog = self.context.catalog()?;
         let known = key.constraint.constraint();
@@ -144,6 +145,12 @@ impl Session {
         let Some(constraint) = child.foreign_keys.iter().find(|found| found.oid == known.oid) else { return Ok(None) };
         let Some(parent) = catalog.table(constraint.parent) else { return Ok(None) };
         let constraint = crate::table::ForeignKeyAccess::new(constraint, child, parent)?;
+        // ALTER TYPE has validated the constraint if it has converted the referenced values, and the key has the old type.
+        let is_text = |data_type: DataType| data_type.same_type(DataType::TEXT) || data_type.same_type(DataType::VARCHAR);
+        let converted = |(old, new): (DataType, DataType)| !(old.same_type(new) || is_text(old) && is_text(new));
+        if key.constraint.parent_types().zip(constraint.parent_types()).any(converted) {
+            return Ok(None);
+        }
         Ok(Some(TakenKey { constraint: constraint.into(), ..key }))
     }
 

@@ -226,8 +226,10 @@ impl Work<'_> {
     /// Writes a table anew under a changed descriptor, with some columns computed from the old row.
     fn rewrite_computed(&mut self, old: &Arc<Table>, new: Table, computed: Vec<(usize, Expr)>) -> Result<()> {
         self.next_layer()?;
+        self.refuse_pending_duplicates(old)?;
         let new = Arc::new(Table { rewrites: old.rewrites + 1, ..self.with_new_trees(&new)? });
         self.rewrite(old, &new, |visit| self.for_each_computed(old, computed, visit))?;
+        new.indexes.iter().try_for_each(|index| self.validate_deferrable(&new, index))?;
         self.put_table(Table::clone(&new))?;
         self.next_layer()
     }

@@ -74,6 +74,22 @@ impl Work<'_> {
     /// [`Work::build_index`] for a constraint. That of a deferrable one takes any rows: they are looked at afterwards.
     pub fn build_constraint_index(&self, table: &Arc<Table>, index: &Arc<Index>) -> Result<()> {
         self.build_index(table, index)?;
+        self.validate_deferrable(table, index)
+    }
+
+    /// 55006 while a deferred UNIQUE or PRIMARY KEY constraint is violated: its pending checks name keys as they are stored now.
+    pub fn refuse_pending_duplicates(&self, table: &Table) -> Result<()> {
+        for index in table.indexes.iter().filter(|index| index.deferral.is_deferrable()) {
+            if IndexAccess::new(table, index).find_duplicate(&**self.context.transaction, KeyRange::ALL)?.is_some() {
+                let message = format!("cannot ALTER TABLE \"{}\" because it has pending trigger events", table.name);
+                return Err(SqlError::new(SqlState::OBJECT_IN_USE, message));
+            }
+        }
+        Ok(())
+    }
+
+    /// 23505 if the new index of a deferrable constraint has duplicates.
+    pub fn validate_deferrable(&self, table: &Table, index: &Arc<Index>) -> Result<()> {
         if !index.deferral.is_deferrable() {
             return Ok(());
         }
