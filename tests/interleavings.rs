@@ -144,3 +144,8 @@ async fn a_replica_answers_as_a_hot_standby_and_can_be_dumped() {
 async fn only_snapshots_of_open_transactions_are_imported() {
     run("exported_snapshots").await.0.stop();
 }
+
+#[tokio::test]
+async fn constraints_hold_on_every_way_in() {
+    run("constraints").await.0.stop();
+}

@@ -12,8 +12,8 @@ use parking_lot::Mutex;
 use sql::catalog::CatalogDelta;
 use sql::error::{Result, SqlError, SqlState};
 use sql::store::{
-    AdvisoryKey, ChangedKeys, Interrupt, LockStatus, LogLimit, ReplayStatus, ReplicaStatus, Store, Transaction, TransactionOptions,
-    WaitPolicy,
+    AdvisoryKey, ChangedKeys, Interrupt, LockStatus, LogLimit, ReplayStatus, ReplicaStatus, Store, Transaction,
+    TransactionOptions, WaitPolicy,
 };
 use storage::page::Page;
 use storage::{Epoch, Lsn, PageNo, TreeId};

@@ -256,6 +256,8 @@ pub trait Transaction: Send + Sync {
     fn options(&self) -> TransactionOptions;
     /// Refuses writes from now on.
     fn make_read_only(&self);
+    /// Accepts writes on a primary although the transaction is read-only. The caller restricts them to temporary objects.
+    fn allow_temporary_writes(&self);
     /// Opens a statement: a new snapshot under READ COMMITTED (the durable LSN now), an empty layer.
     fn begin_statement(&self) -> Result<()>;
     /// Opens a statement whose snapshot holds *every* commit applied by now, whatever the isolation level,

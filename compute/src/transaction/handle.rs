@@ -38,6 +38,7 @@ pub(crate) struct EngineTransaction {
     options: TransactionOptions,
     /// Since SET TRANSACTION READ ONLY.
     read_only: AtomicBool,
+    temporary_writes: AtomicBool,
     owner: OwnerId,
     snapshot: Snapshot,
     snapshot_lsn: AtomicU64,
@@ -100,7 +101,12 @@ impl Shared {
 
 impl State {
     fn mark(&self) -> TreesMark {
-        TreesMark { created: self.trees.created.len(), dropped: self.trees.dropped.len(), loads: self.loads, moves: self.moves.mark() }
+        TreesMark {
+            created: self.trees.created.len(),
+            dropped: self.trees.dropped.len(),
+            loads: self.loads,
+            moves: self.moves.mark(),
+        }
     }
 }
 
@@ -129,6 +135,7 @@ impl EngineTransaction {
         Ok(Self {
             options,
             read_only: AtomicBool::new(false),
+            temporary_writes: AtomicBool::new(false),
             owner,
             snapshot: engine.snapshots.register(lsn),
             snapshot_lsn: AtomicU64::new(lsn.0),
@@ -178,7 +185,7 @@ impl EngineTransaction {
     }
 
     fn check_writable(&self) -> Result<()> {
-        if self.options().read_only {
+        if self.options().read_only && !self.temporary_writes.load(Ordering::Acquire) {
             let text = "cannot write in a read-only transaction";
             return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, text));
         }
@@ -356,6 +363,10 @@ impl Transaction for EngineTransaction {
 
     fn make_read_only(&self) {
         self.read_only.store(true, Ordering::Release);
+    }
+
+    fn allow_temporary_writes(&self) {
+        self.temporary_writes.store(self.engine.standby.is_none(), Ordering::Release);
     }
 
     fn begin_statement(&self) -> Result<()> {

@@ -633,7 +633,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.tell_notices();
         match error.state() {
             _ if self.hooks.interrupt.reason() == Some(InterruptReason::ClientGone) => Err(End::Closed),
-            SqlState::ADMIN_SHUTDOWN | SqlState::DATABASE_DROPPED | SqlState::TRANSACTION_RESOLUTION_UNKNOWN => Err(End::Fatal(error.clone())),
+            SqlState::ADMIN_SHUTDOWN | SqlState::DATABASE_DROPPED | SqlState::TRANSACTION_RESOLUTION_UNKNOWN => {
+                Err(End::Fatal(error.clone()))
+            }
             _ => {
                 backend::error(&mut self.output, Severity::Error, error, self.encoding);
                 Ok(())

@@ -73,7 +73,8 @@ impl Binder<'_> {
             let id = self.columns.add(data_type, &column);
             let key = Scalar::Literal { value: Datum::text(&column), data_type: DataType::TEXT };
             let args = vec![self.columns.scalar(item), key, missing];
-            let member = Scalar::Call { function: crate::functions::member_function(), args, data_type: data_type.beneath() };
+            let member =
+                Scalar::Call { function: crate::functions::member_function(), args, data_type: data_type.beneath() };
             let member = self.coerce(member, data_type, resolve::Context::Assignment)?;
             computed.push((id, member));
             columns.push((column, self.columns.scalar(id)));

@@ -89,7 +89,12 @@ impl CatalogManager {
                 Visibility::Restricted(readable) => (readable, true),
                 Visibility::Empty(readable) => (readable, false),
                 // A referential action may have written to the new trees.
-                Visibility::OldTrees(readable) if !locks_rows_of(&planned.plan, table.oid) && transaction.written_keys(table.tree)?.is_some_and(|keys| keys.is_empty()) => (readable, false),
+                Visibility::OldTrees(readable)
+                    if !locks_rows_of(&planned.plan, table.oid)
+                        && transaction.written_keys(table.tree)?.is_some_and(|keys| keys.is_empty()) =>
+                {
+                    (readable, false)
+                }
                 Visibility::OldTrees(_) | Visibility::Rewritten => {
                     return Err(conflict(&format!("Table \"{}\" was rewritten", table.name)));
                 }
@@ -145,7 +150,8 @@ impl Comparison<'_> {
         }
         let own_trees_fit = now.trees().any(is_own) && self.is_unchanged(&then, &*past)?;
         if then.tree == now.tree {
-            let fits = |index: &Index| then.trees().any(|tree| tree == index.tree()) || own_trees_fit && is_own(index.tree());
+            let fits =
+                |index: &Index| then.trees().any(|tree| tree == index.tree()) || own_trees_fit && is_own(index.tree());
             let mut table = with_indexes(now, fits);
             let differs = relax_not_null(&mut table, &then) || table.indexes.iter().any(|index| !index.valid);
             return Ok(if differs { Visibility::Restricted(Arc::new(table)) } else { Visibility::Current });

@@ -146,7 +146,12 @@ impl Sequences {
 
 impl Sequence {
     /// The position on a read replica: the end of the primary's last block. It is never cached, since replay moves it.
-    pub(crate) fn logged_position(&self, store: &dyn Store, transaction: &dyn Transaction, counters: TreeId) -> Result<SequencePosition> {
+    pub(crate) fn logged_position(
+        &self,
+        store: &dyn Store,
+        transaction: &dyn Transaction,
+        counters: TreeId,
+    ) -> Result<SequencePosition> {
         let stored = match store.get_newest(counters, &key(self))? {
             // It may have been restarted or dropped since the snapshot.
             None => transaction.get(counters, &key(self))?,

@@ -36,7 +36,11 @@ impl RowProgram {
     }
 
     /// The same with the time, settings and catalog of a statement.
-    pub(crate) fn run_with<T>(&self, eval: &EvalContext, run: impl FnOnce(&[CompiledExpr], &Context) -> Result<T>) -> Result<T> {
+    pub(crate) fn run_with<T>(
+        &self,
+        eval: &EvalContext,
+        run: impl FnOnce(&[CompiledExpr], &Context) -> Result<T>,
+    ) -> Result<T> {
         run(&self.codes, &Context::detached(&Arc::new(eval.clone()), &self.shape))
     }
 }

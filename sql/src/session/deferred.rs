@@ -146,7 +146,8 @@ impl Session {
         let Some(parent) = catalog.table(constraint.parent) else { return Ok(None) };
         let constraint = crate::table::ForeignKeyAccess::new(constraint, child, parent)?;
         // ALTER TYPE has validated the constraint if it has converted the referenced values, and the key has the old type.
-        let is_text = |data_type: DataType| data_type.same_type(DataType::TEXT) || data_type.same_type(DataType::VARCHAR);
+        let is_text =
+            |data_type: DataType| data_type.same_type(DataType::TEXT) || data_type.same_type(DataType::VARCHAR);
         let converted = |(old, new): (DataType, DataType)| !(old.same_type(new) || is_text(old) && is_text(new));
         if key.constraint.parent_types().zip(constraint.parent_types()).any(converted) {
             return Ok(None);

@@ -175,7 +175,13 @@ fn cast_to_parent((child, parent): (DataType, DataType)) -> String {
 }
 
 /// The statement of an action: `$1` … are the old key, then comes the new one.
-fn statement(table: &str, names: &[String], access: &ForeignKeyAccess, action: ForeignKeyAction, update: bool) -> String {
+fn statement(
+    table: &str,
+    names: &[String],
+    access: &ForeignKeyAccess,
+    action: ForeignKeyAction,
+    update: bool,
+) -> String {
     let list = |between: &str, item: &dyn Fn(usize, &str) -> String| {
         names.iter().enumerate().map(|(at, name)| item(at, name)).collect::<Vec<_>>().join(between)
     };

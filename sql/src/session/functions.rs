@@ -112,7 +112,9 @@ impl SessionFunctions for SessionContext {
                 Ok(Datum::PgLsn(self.server.store.durable_lsn().0))
             }
             ("pg_last_wal_replay_lsn" | "pg_last_wal_receive_lsn" | "pg_last_xact_replay_timestamp", [])
-            | ("pg_is_wal_replay_paused" | "pg_get_wal_replay_pause_state", []) => self.recovery_information(function.name),
+            | ("pg_is_wal_replay_paused" | "pg_get_wal_replay_pause_state", []) => {
+                self.recovery_information(function.name)
+            }
             ("pg_export_snapshot", []) => self.export_snapshot(),
             ("pg_is_in_recovery", []) => Ok(Datum::Bool(self.server.store.is_standby())),
             ("pg_postmaster_start_time", []) => Ok(Datum::Timestamptz(self.server.started_us)),

@@ -456,8 +456,11 @@ impl Session {
             let catalog = self.context.catalog()?;
             let Some(plan) = self.choose_plan(prepared, values, &catalog)? else { return Ok(None) };
             if read_only && plan.planned.writes {
-                let message = format!("cannot execute {} in a read-only transaction", plan.tag());
-                return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
+                if !super::temporary::writes_only_temporary(&plan.planned, &catalog) {
+                    let message = format!("cannot execute {} in a read-only transaction", plan.tag());
+                    return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
+                }
+                transaction.allow_temporary_writes();
             }
             if !prepared.unchecked {
                 catalog.require_access(self.context.role(), &plan.planned.access)?;
@@ -484,7 +487,8 @@ impl Session {
             return Ok(plan);
         }
         let server = &self.context.server;
-        let adapted = server.catalogs.adapt_to_snapshot(catalog, &plan.planned, &**transaction, &self.context.changes)?;
+        let adapted =
+            server.catalogs.adapt_to_snapshot(catalog, &plan.planned, &**transaction, &self.context.changes)?;
         let Some(adapted) = adapted else { return Ok(plan) };
         let parsed = prepared.parsed.as_ref().expect("an empty query has no plan");
         let hints: Vec<_> = prepared.parameters.iter().copied().map(Some).collect();

@@ -47,7 +47,9 @@ impl SessionContext {
         match (function, self.server.store.replay_status()) {
             ("pg_last_wal_replay_lsn", Some(status)) => Ok(Datum::PgLsn(status.applied_lsn.0)),
             ("pg_last_wal_receive_lsn", Some(status)) => Ok(Datum::PgLsn(status.log_end_lsn.0)),
-            ("pg_last_xact_replay_timestamp", Some(status)) => Ok(status.last_commit_us.map_or(Datum::Null, Datum::Timestamptz)),
+            ("pg_last_xact_replay_timestamp", Some(status)) => {
+                Ok(status.last_commit_us.map_or(Datum::Null, Datum::Timestamptz))
+            }
             // Replay cannot be paused.
             ("pg_is_wal_replay_paused", Some(_)) => Ok(Datum::Bool(false)),
             ("pg_get_wal_replay_pause_state", Some(_)) => Ok(Datum::text("not paused")),

@@ -49,7 +49,8 @@ impl SessionContext {
 
     /// Makes a transaction read at an exported snapshot; 22023 when there is none of this name.
     pub(super) fn import_snapshot(&self, name: &str, transaction: &dyn Transaction) -> Result<()> {
-        let invalid = || SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid snapshot identifier: \"{name}\""));
+        let invalid =
+            || SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid snapshot identifier: \"{name}\""));
         let lsn = parse_snapshot_name(name).ok_or_else(invalid)?;
         // Held until the importer protects the snapshot itself.
         let exported = self.server.exported_snapshots.lock();

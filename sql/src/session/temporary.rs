@@ -6,13 +6,20 @@ use parking_lot::Mutex;
 
 use super::{Server, Session};
 use crate::catalog::ddl::{self, DdlContext};
-use crate::catalog::{BOOTSTRAP_ROLE_OID, CatalogChanges, Oid, TemporaryObjects};
+use crate::catalog::{BOOTSTRAP_ROLE_OID, Catalog, CatalogChanges, Oid, TemporaryObjects};
 use crate::error::Result;
 use crate::functions::EvalContext;
-use crate::store::{Interrupt, TransactionOptions};
+use crate::planner::PlannedStatement;
+use crate::store::{Interrupt, TableLockMode, TransactionOptions};
 
 /// Memory for sorts while objects are dropped, which sorts nothing.
 const WORK_MEM_BYTES: usize = 1 << 16;
+
+/// Whether all rows that a statement writes or locks are in temporary tables, as a read-only transaction requires.
+pub(super) fn writes_only_temporary(planned: &PlannedStatement, catalog: &Catalog) -> bool {
+    let written = planned.tables.iter().filter(|(_, mode)| *mode > TableLockMode::AccessShare);
+    written.filter_map(|(oid, _)| catalog.table(*oid)).all(|table| catalog.is_temporary(table.schema))
+}
 
 impl Session {
     /// Whether the session's end has temporary objects to drop, which takes more than microseconds.
@@ -22,9 +29,10 @@ impl Session {
 
     /// Does what ON COMMIT asks for.
     pub(super) fn run_on_commit(&mut self) -> Result<()> {
-        if self.context.temporary.on_commit().is_empty() || self.transaction()?.options().read_only {
+        if self.context.temporary.on_commit().is_empty() {
             return Ok(());
         }
+        self.transaction()?.allow_temporary_writes();
         self.with_ddl(ddl::run_on_commit)
     }
 
@@ -34,6 +42,7 @@ impl Session {
             return Ok(());
         }
         let schema = self.context.temporary.schema().to_owned();
+        self.transaction()?.allow_temporary_writes();
         self.with_ddl(|context| ddl::drop_temporary_schema(context, &schema))
     }
 

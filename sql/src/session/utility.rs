@@ -392,7 +392,9 @@ impl Session {
             // Outside a transaction they are those of the next one.
             let name = match name.as_str() {
                 "transaction_isolation" if self.block.is_idle() => "default_transaction_isolation",
-                "transaction_read_only" if self.block.is_idle() && !self.context.server.store.is_standby() => "default_transaction_read_only",
+                "transaction_read_only" if self.block.is_idle() && !self.context.server.store.is_standby() => {
+                    "default_transaction_read_only"
+                }
                 "transaction_deferrable" if self.block.is_idle() => "default_transaction_deferrable",
                 name => name,
             };
@@ -470,8 +472,8 @@ impl Session {
                 };
                 catalog.require_one_of(role, relation.oid(), enough)?;
                 if !self.context.server.store.is_standby() {
-                transaction.lock_table(u64::from(relation.oid()), mode, wait)?;
-}
+                    transaction.lock_table(u64::from(relation.oid()), mode, wait)?;
+                }
                 if let Relation::View(view) = &relation {
                     let role = if view.has_option("security_invoker") { role } else { view.owner };
                     let read = view.dependencies.iter().filter_map(|oid| catalog.relation_by_oid(*oid));

@@ -144,7 +144,9 @@ impl GeneratedColumns {
         if generated.is_empty() {
             return None;
         }
-        let exprs = generated.iter().map(|(_, column, text)| bind(text, table, Some(column.data_type.beneath())).map(|(_, e)| e));
+        let exprs = generated
+            .iter()
+            .map(|(_, column, text)| bind(text, table, Some(column.data_type.beneath())).map(|(_, e)| e));
         let program = exprs.collect::<Result<Vec<_>>>().and_then(|exprs| RowProgram::new(&exprs));
         let columns = generated.iter().map(|(at, column, _)| (*at, column.data_type)).collect();
         Some(program.map(|program| Self { columns, program }))

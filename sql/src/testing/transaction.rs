@@ -66,6 +66,7 @@ pub(super) struct MemoryTransaction {
     options: TransactionOptions,
     /// Since SET TRANSACTION READ ONLY.
     read_only: AtomicBool,
+    temporary_writes: AtomicBool,
     interrupt: Arc<Interrupt>,
     state: Arc<Mutex<State>>,
 }
@@ -88,13 +89,14 @@ impl MemoryTransaction {
             shared,
             options,
             read_only: AtomicBool::new(false),
+            temporary_writes: AtomicBool::new(false),
             interrupt,
             state: Arc::new(Mutex::new(state)),
         }
     }
 
     fn writable(&self) -> Result<()> {
-        if self.options().read_only {
+        if self.options().read_only && !self.temporary_writes.load(Ordering::Acquire) {
             let message = "cannot write in a read-only transaction";
             return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
         }
@@ -138,6 +140,10 @@ impl Transaction for MemoryTransaction {
 
     fn make_read_only(&self) {
         self.read_only.store(true, Ordering::Release);
+    }
+
+    fn allow_temporary_writes(&self) {
+        self.temporary_writes.store(true, Ordering::Release);
     }
 
     fn begin_statement(&self) -> Result<()> {

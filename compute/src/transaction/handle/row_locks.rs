@@ -73,7 +73,13 @@ impl EngineTransaction {
     }
 
     /// [`Transaction::follow_row`] under READ COMMITTED. Each further round needs another commit that moves the row.
-    pub(super) fn lock_moving_row(&self, tree: TreeId, key: &mut Bytes, mode: RowLockMode, wait: WaitPolicy) -> Result<LockedRow> {
+    pub(super) fn lock_moving_row(
+        &self,
+        tree: TreeId,
+        key: &mut Bytes,
+        mode: RowLockMode,
+        wait: WaitPolicy,
+    ) -> Result<LockedRow> {
         let locate = || self.engine.moved_rows.locate(tree, key, self.snapshot_lsn());
         let (location, locked) = loop {
             let location = locate();
@@ -97,7 +103,8 @@ impl EngineTransaction {
                 Ok(self.get_latest(tree, key)?.map_or(LockedRow::Deleted, LockedRow::Changed))
             }
             (Location::Unknown, locked) if !matches!(locked, LockedRow::Unchanged | LockedRow::Skipped) => {
-                Err(concurrent("update").with_detail("Too many primary keys of the table have changed to follow the row."))
+                Err(concurrent("update")
+                    .with_detail("Too many primary keys of the table have changed to follow the row."))
             }
             (_, locked) => Ok(locked),
         }

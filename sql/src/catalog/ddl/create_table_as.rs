@@ -77,7 +77,8 @@ impl Work<'_> {
         transaction.begin_statement()?;
         let statement = Statement::Query(Box::new(query.clone()));
         let planned = self.plan_query(&statement)?;
-        let adapted = self.context.manager.adapt_to_snapshot(&self.catalog, &planned, transaction, self.context.changes)?;
+        let adapted =
+            self.context.manager.adapt_to_snapshot(&self.catalog, &planned, transaction, self.context.changes)?;
         let Some(adapted) = adapted else { return Ok(plan) };
         Ok(adapted.plan(&statement, self.plan_context())?.plan)
     }

@@ -142,7 +142,9 @@ pub fn is_ddl(statement: &Statement) -> bool {
 
 /// Runs a DDL statement.
 pub fn execute(statement: &Statement, context: &DdlContext<'_>) -> Result<CommandTag> {
-    if context.transaction.options().read_only && (context.manager.store().is_standby() || !maintenance::is_plain_vacuum(statement)) {
+    if context.transaction.options().read_only
+        && (context.manager.store().is_standby() || !maintenance::is_plain_vacuum(statement))
+    {
         let text = syntax::carried(statement).map_or_else(|| statement.to_string(), str::to_owned);
         let command = syntax::head(&text);
         let message = format!("cannot execute {command} in a read-only transaction");
