@@ -245,7 +245,12 @@ impl Binder<'_> {
                 // It may stand in a subquery, about the groups of a query around it.
                 let mut columns = Vec::new();
                 args.iter().for_each(|arg| arg.for_each_column(&mut |id| columns.push(id)));
-                owner_of(&columns, scope).level.groupings.borrow_mut().push((id, args));
+                let owner = owner_of(&columns, scope);
+                if !owner.clause.allows_aggregates() {
+                    let message = format!("grouping operations are not allowed in {}", owner.clause.name());
+                    return Err(SqlError::new(SqlState::GROUPING_ERROR, message));
+                }
+                owner.level.groupings.borrow_mut().push((id, args));
                 self.columns.scalar(id)
             }
             _ => return Ok(None),
@@ -270,7 +275,8 @@ impl Binder<'_> {
         aggregate.for_each_scalar(&mut |scalar| scalar.for_each_column(&mut |id| columns.push(id)));
         let owner = owner_of(&columns, scope);
         // One of the same level within its arguments or its FILTER, found from a subquery.
-        let holds_aggregate = owner.level.aggregates.borrow().iter().any(|(id, _)| columns.contains(id));
+        let holds_aggregate = owner.level.aggregates.borrow().iter().any(|(id, _)| columns.contains(id))
+            || owner.level.groupings.borrow().iter().any(|(id, _)| columns.contains(id));
         if owner.level.in_aggregate.get() || holds_aggregate {
             return Err(SqlError::new(SqlState::GROUPING_ERROR, "aggregate function calls cannot be nested"));
         }

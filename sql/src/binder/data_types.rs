@@ -134,8 +134,10 @@ fn numeric(info: &ExactNumberInfo) -> Result<DataType> {
 
 fn character(base: BaseType, length: Option<&CharacterLength>, default: Option<u64>) -> Result<DataType> {
     let length = match length {
-        Some(CharacterLength::IntegerLength { length, .. }) => Some(*length),
-        Some(CharacterLength::Max) => None,
+        Some(CharacterLength::IntegerLength { length, unit: None }) => Some(*length),
+        Some(other) => {
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, format!("syntax error at or near \"{other}\"")));
+        }
         None => default,
     };
     let name = if base == BaseType::Varchar { "varchar" } else { "char" };
@@ -264,5 +266,8 @@ fn custom(name: &ObjectName, modifiers: &[String]) -> Result<DataType> {
             return Err(unknown_type(name));
         }
     };
+    if !modifiers.is_empty() && found.modifier < 0 {
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, format!("type modifier is not allowed for type \"{name}\"")));
+    }
     Ok(DataType { array, ..found })
 }

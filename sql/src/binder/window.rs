@@ -42,6 +42,10 @@ impl Binder<'_> {
         if scope.level.in_window.get() {
             return Err(SqlError::new(SqlState::WINDOWING_ERROR, "window function calls cannot be nested"));
         }
+        if scope.level.in_aggregate.get() {
+            let message = "aggregate function calls cannot contain window function calls";
+            return Err(SqlError::new(SqlState::GROUPING_ERROR, message));
+        }
         if call.distinct {
             return Err(SqlError::new(
                 SqlState::FEATURE_NOT_SUPPORTED,

@@ -332,6 +332,9 @@ pub(super) fn unsupported_clause(tokens: &[TokenWithSpan]) -> Option<&'static st
     let stands = |words: &[&str]| {
         (1..tokens.len()).any(|at| words.iter().enumerate().all(|(offset, word)| is(at + offset, word)))
     };
+    if is(0, "copy") && !is(1, "(") && stands(&["where"]) {
+        return Some("COPY with WHERE");
+    }
     CLAUSES
         .iter()
         .find(|(kind, words, _)| (kind.is_empty() || definition) && of_kind(kind) && stands(words))

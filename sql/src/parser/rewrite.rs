@@ -277,6 +277,8 @@ fn drop_deferrable(tokens: &mut Vec<TokenWithSpan>) {
     }
     if tokens[from - 1].token == Token::Comma {
         from -= 1;
+    } else if tokens.get(at + 1).is_some_and(|next| next.token == Token::Comma) {
+        tokens.remove(at + 1);
     }
     tokens.drain(from..=at);
 }

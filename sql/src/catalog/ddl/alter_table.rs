@@ -590,6 +590,11 @@ impl Work<'_> {
         let column = &old.columns[at];
         let target = column_type(self, name, &column.name)?;
         let (collation, using) = using.map(crate::parser::new_collation).unwrap_or_default();
+        if using.is_some() && column.generated.is_some() {
+            let message = "cannot specify USING when altering type of generated column";
+            return Err(SqlError::new(SqlState::INVALID_COLUMN_DEFINITION, message)
+                .with_detail(format!("Column \"{}\" is a generated column.", column.name)));
+        }
         let collation = match collation {
             Some(name) => self.declared_collation(&name, target)?,
             None => None,

@@ -111,7 +111,7 @@ pub(super) fn refuse_system_column(name: &str) -> Result<()> {
 /// Appends a column, checking its name, its type and the limit.
 pub(super) fn add_column(table: &mut Table, column: Column) -> Result<()> {
     refuse_system_column(&column.name)?;
-    if matches!(column.data_type.base, BaseType::Record | BaseType::Void | BaseType::AnyArray) {
+    if column.data_type.base.is_polymorphic() || matches!(column.data_type.base, BaseType::Record | BaseType::Void) {
         let message = format!("column \"{}\" has pseudo-type {}", column.name, column.data_type.name());
         return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
     }
@@ -163,6 +163,9 @@ impl Work<'_> {
         };
         let mut column = Column::new(&name, data_type);
         let mut constraints = Vec::new();
+        if definition.options.iter().filter(|option| matches!(option.option, ColumnOption::Collation(_))).count() > 1 {
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "multiple COLLATE clauses not allowed"));
+        }
         let (mut nullable, mut identity) = (None, None);
         for option in &definition.options {
             let mut constraint = |kind| constraints.push(NewConstraint::of_column(option.name.as_ref(), kind));
@@ -254,6 +257,7 @@ impl Work<'_> {
 
     /// COLLATE of a column or index, with a WARNING for a language's collation.
     pub fn declared_collation(&self, name: &ObjectName, data_type: DataType) -> Result<Option<Oid>> {
+        self.require_named_schema(name)?;
         let found = column_collation(name, data_type)?;
         if let Some(name) = found.filter(|oid| !collation::is_by_bytes(*oid)).and_then(collation::name) {
             self.warning(format!("collation \"{name}\" is recorded, but ordering by it is not supported"));

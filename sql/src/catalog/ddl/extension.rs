@@ -33,9 +33,9 @@ pub(super) fn create(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTa
     words.take(&["with"]);
     let (mut schema, mut version) = (None, None);
     while !words.is_end() {
-        if words.take(&["schema"]) {
+        if schema.is_none() && words.take(&["schema"]) {
             schema = Some(words.name()?);
-        } else if words.take(&["version"]) {
+        } else if version.is_none() && words.take(&["version"]) {
             version = Some(words.string().or_else(|_| words.name())?);
         } else {
             words.expect(&["cascade"])?;

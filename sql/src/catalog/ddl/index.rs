@@ -16,7 +16,7 @@ use crate::types::{BaseType, DataType};
 
 /// 42704 for types without an order.
 pub(super) fn require_indexable(data_type: DataType) -> Result<()> {
-    if data_type.base != BaseType::Json {
+    if !matches!(data_type.base, BaseType::Json | BaseType::Jsonpath | BaseType::Record) {
         return Ok(());
     }
     let message = format!("data type {} has no default operator class for access method \"btree\"", data_type.name());
@@ -214,6 +214,7 @@ impl Work<'_> {
         let options = &column.column.options;
         require_btree(index.method, options.asc.is_some(), "ASC/DESC options")?;
         require_btree(index.method, options.nulls_first.is_some(), "NULLS FIRST/LAST options")?;
+        column.operator_class.iter().try_for_each(|class| self.require_named_schema(class))?;
         let class = if index.method == IndexMethod::Gin {
             term_class(column.operator_class.as_ref(), data_type)?
         } else {

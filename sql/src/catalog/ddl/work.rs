@@ -276,6 +276,11 @@ impl<'a> Work<'a> {
             .ok_or_else(|| SqlError::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist")))
     }
 
+    /// 3F000 if a name is qualified by a schema that does not exist.
+    pub fn require_named_schema(&self, name: &ObjectName) -> Result<()> {
+        qualified(name, self)?.schema.iter().try_for_each(|schema| self.schema(schema).map(drop))
+    }
+
     /// The schema that a new object goes to, locked against being dropped.
     pub fn creation_schema(&mut self, name: &QualifiedName) -> Result<Oid> {
         let schema = match &name.schema {
