@@ -388,6 +388,8 @@ fn the_check_names_rows_and_entries_that_do_not_fit() {
     assert!(found.contains("t_c|has 21 entries, its table's rows ask for 20"), "{found}");
     assert!(found.contains("leads to no row"), "{found}");
     assert!(!found.contains("t_b|"), "{found}");
+    assert_eq!(query(&mut session, "REINDEX INDEX t_c"), "REINDEX");
+    assert_eq!(problems(&mut session), "SELECT 0", "REINDEX repairs an index");
     // A row that is there and has no entries, and stands under a foreign key.
     let access = crate::table::TableAccess::new(&table);
     let row = [Datum::Int4(1000), Datum::text("new"), Datum::Null];
@@ -399,6 +401,25 @@ fn the_check_names_rows_and_entries_that_do_not_fit() {
     store.put_immediate(table.tree, b"\x01\x80\x00\x01\xff", bytes::Bytes::from_static(b"junk")).expect("put");
     let found = problems(&mut session);
     assert!(found.contains("t|row \\x01800001ff does not decode"), "{found}");
+}
+
+#[test]
+fn maintenance_respects_the_locks_of_other_sessions() {
+    let server = server();
+    let (mut holder, mut session) = (connect(&server), connect(&server));
+    query(&mut holder, "CREATE TABLE t (a int UNIQUE)");
+    assert_eq!(query(&mut holder, "BEGIN; LOCK t IN SHARE UPDATE EXCLUSIVE MODE"), "LOCK TABLE");
+    query(&mut session, "SET lock_timeout = 10");
+    assert_eq!(query(&mut session, "ANALYZE (SKIP_LOCKED) t"), "ANALYZE");
+    assert_eq!(session.take_notices()[0].fields.message, "skipping analyze of \"t\" --- lock not available");
+    assert_eq!(query(&mut session, "ANALYZE (SKIP_LOCKED off) t"), "55P03");
+    assert_eq!(query(&mut session, "REINDEX TABLE t"), "55P03");
+}
+
+#[test]
+fn a_plan_in_json_has_the_type_json() {
+    let answer = unnamed(&mut connect(&server()), "EXPLAIN (FORMAT json) SELECT 1", &[], &[]);
+    assert!(answer.starts_with("QUERY PLAN:114 ["), "{answer}");
 }
 
 /// Every way in which rows get, keep and lose long values leaves exactly those that rows have.
