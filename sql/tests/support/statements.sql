@@ -1,6 +1,6 @@
 -- What docs/sql.md is made of. `## title` begins a section, `= label` a case: the statements below it, up to an empty
 -- line, are run one after another in one session. `!` instead of a label: preparation, not shown. Cases see what earlier
--- ones did; what a case leaves open is rolled back.
+-- ones did; what a case leaves open is rolled back. `~ label` is a case whose clauses are accepted and have no effect.
 
 !
 CREATE TABLE item (id int PRIMARY KEY, name text NOT NULL, price numeric(10, 2), tags text[], made timestamptz DEFAULT now(), doc jsonb);
@@ -292,7 +292,7 @@ CREATE TABLE t4 (a serial, b int GENERATED ALWAYS AS IDENTITY, c bigint GENERATE
 = Generated columns
 CREATE TABLE t5 (a int, b int GENERATED ALWAYS AS (a * 2) STORED);
 
-= INCLUDE in UNIQUE and PRIMARY KEY constraints
+~ INCLUDE in UNIQUE and PRIMARY KEY constraints
 CREATE TABLE t5b (a int, b int, PRIMARY KEY (a) INCLUDE (b), UNIQUE (b) INCLUDE (a));
 
 = FOREIGN KEY, actions, MATCH FULL
@@ -312,8 +312,10 @@ CREATE TABLE t6b (a int UNIQUE DEFERRABLE);
 = Temporary tables
 CREATE TEMP TABLE t7 (a int);
 
-= Unlogged tables
+~ UNLOGGED: every table and sequence is logged
 CREATE UNLOGGED TABLE t7 (a int);
+ALTER TABLE t1 SET UNLOGGED;
+CREATE UNLOGGED SEQUENCE unlogged;
 
 = Partitioned tables
 CREATE TABLE t7 (a int) PARTITION BY RANGE (a);
@@ -364,7 +366,7 @@ CREATE INDEX item_upper ON item (upper(name));
 = Partial index
 CREATE INDEX item_cheap ON item (price) WHERE price < 1;
 
-= INCLUDE
+~ INCLUDE: the columns are shown, but read from the table
 CREATE INDEX item_cover ON item (name) INCLUDE (price);
 
 = USING gin: arrays, jsonb, and trigrams of text
@@ -383,8 +385,50 @@ CREATE INDEX item_gist ON item USING gist (name);
 ALTER INDEX item_name RENAME TO item_name_price;
 DROP INDEX item_name_price;
 
-= REINDEX
+= REINDEX of secondary indexes; the tables stay locked until the transaction ends
 REINDEX TABLE item;
+
+= REINDEX CONCURRENTLY
+REINDEX INDEX CONCURRENTLY item_price;
+
+= DROP INDEX CONCURRENTLY
+DROP INDEX CONCURRENTLY item_price;
+
+## Tuning hints
+~ Storage parameters of tables and materialized views
+CREATE TABLE tuned (a int, b text) WITH (fillfactor = 70, toast_tuple_target = 256, parallel_workers = 2, user_catalog_table = false);
+ALTER TABLE tuned SET (autovacuum_enabled = off, vacuum_truncate = off, toast.log_autovacuum_min_duration = 0), RESET (fillfactor);
+
+~ Storage parameters of indexes
+CREATE INDEX tuned_a ON tuned (a) WITH (fillfactor = 70);
+ALTER INDEX tuned_a SET (deduplicate_items = off);
+CREATE INDEX ON tuned USING brin (a) WITH (pages_per_range = 8, autosummarize = true);
+CREATE INDEX ON tuned USING gin (b gin_trgm_ops) WITH (fastupdate = off, gin_pending_list_limit = 64);
+
+~ Statistics and storage of a column; they are not recorded
+ALTER TABLE tuned ALTER a SET STATISTICS 1000, ALTER a SET (n_distinct = -1), ALTER b SET STORAGE EXTERNAL;
+CREATE TABLE tuned_too (LIKE tuned INCLUDING STATISTICS INCLUDING STORAGE INCLUDING COMPRESSION);
+
+~ The default tablespace, which is the only one
+CREATE INDEX ON tuned (b) TABLESPACE pg_default;
+
+~ A column list in ANALYZE: all columns are sampled
+ANALYZE tuned (a);
+
+~ VERBOSE in ANALYZE, VACUUM and REINDEX
+ANALYZE VERBOSE tuned;
+REINDEX (VERBOSE) TABLE tuned;
+
+~ FREEZE in COPY
+COPY tuned FROM STDIN (FREEZE);
+
+~ BUFFERS, WAL and SETTINGS in EXPLAIN; SUMMARY without ANALYZE
+EXPLAIN (ANALYZE, BUFFERS, WAL, SETTINGS) SELECT * FROM tuned;
+EXPLAIN (SUMMARY) SELECT * FROM tuned;
+
+~ DEFERRABLE in BEGIN: as in PostgreSQL below SERIALIZABLE
+BEGIN DEFERRABLE, READ ONLY;
+COMMIT;
 
 ## Other objects
 = Views
@@ -546,13 +590,18 @@ EXPLAIN (FORMAT json) SELECT * FROM item;
 EXPLAIN (FORMAT xml) SELECT * FROM item;
 EXPLAIN (FORMAT yaml) SELECT * FROM item;
 
-= ANALYZE
-ANALYZE item;
+= ANALYZE, VACUUM ANALYZE, SKIP_LOCKED
+ANALYZE (SKIP_LOCKED) item, sale;
+VACUUM ANALYZE item;
 
-= VACUUM
-VACUUM item;
+~ VACUUM and its other options
+VACUUM FULL item;
+VACUUM (FREEZE, DISABLE_PAGE_SKIPPING, INDEX_CLEANUP off, PROCESS_TOAST, TRUNCATE, PARALLEL 2) item;
 
-= CHECKPOINT
+= CLUSTER
+CLUSTER item USING item_pkey;
+
+~ CHECKPOINT
 CHECKPOINT;
 
 = LISTEN, NOTIFY, UNLISTEN, pg_notify()
