@@ -362,6 +362,12 @@ impl Binder<'_> {
     /// `date '2020-01-01'` and other typed literals.
     pub(super) fn typed_string(&mut self, typed: &ast::TypedString) -> Result<Scalar> {
         let to = self.data_type(&typed.data_type)?;
+        // Without a length these types take a literal whole, although they mean a length of 1 elsewhere.
+        let unsized_type = matches!(
+            typed.data_type,
+            ast::DataType::Char(None) | ast::DataType::Character(None) | ast::DataType::Bit(None)
+        );
+        let to = if unsized_type { to.bare() } else { to };
         let Some(text) = typed.value.value.clone().into_string() else {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "a typed literal takes a string"));
         };

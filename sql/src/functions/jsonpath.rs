@@ -102,6 +102,7 @@ pub fn path_pattern(pattern: &str, flags: &str) -> Result<Arc<Pattern>> {
         dots_end_at_newline: !flags.contains('s'),
         anchors_at_lines: flags.contains('m'),
         expanded: false,
+        basic: false,
         literal: flags.contains('q'),
     };
     Pattern::new(pattern, options)

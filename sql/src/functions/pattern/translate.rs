@@ -2,7 +2,7 @@
 
 use super::greediness::Greediness;
 use super::invalid;
-use crate::error::Result;
+use crate::error::{Result, SqlError};
 
 /// Options of the functions' flags and of `(?…)` at the beginning of a pattern.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -17,6 +17,8 @@ pub struct Options {
     pub expanded: bool,
     /// No character is special (`q`).
     pub literal: bool,
+    /// POSIX basic syntax (`b`), which is refused.
+    pub basic: bool,
 }
 
 impl Options {
@@ -32,7 +34,7 @@ impl Options {
             'x' => self.expanded = true,
             't' => self.expanded = false,
             'q' => self.literal = true,
-            'b' | 'e' => {}
+            'b' | 'e' => self.basic = letter == 'b',
             _ => return false,
         }
         true
@@ -94,6 +96,9 @@ pub fn translate(pattern: &str, mut options: Options) -> Result<Translated> {
     if options.literal {
         pattern.chars().for_each(|character| translator.literal(character));
         return Ok(translator.out);
+    }
+    if options.basic {
+        return Err(SqlError::unsupported("a basic regular expression (flag \"b\")"));
     }
     translator.run()?;
     if translator.referred > translator.groups {
@@ -389,6 +394,8 @@ impl Translator<'_> {
                     "lower" if !self.options.ignore_case => self.push("\\p{Lowercase}"),
                     "upper" if !self.options.ignore_case => self.push("\\p{Uppercase}"),
                     "lower" | "upper" => self.push("\\p{Alphabetic}"),
+                    "graph" => self.push("[^\\s\\p{Cc}\\p{Cn}]"),
+                    "print" => self.push("[^\\p{Cc}\\p{Cn}\\p{Zl}\\p{Zp}]"),
                     "word" => self.push("\\w"),
                     name if CLASSES.contains(&name) => self.push(&format!("[:{name}:]")),
                     _ => return Err(invalid("invalid character class")),
