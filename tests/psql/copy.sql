@@ -14,3 +14,4 @@ copy copied to stdout with (delimiter ',', null 'none');
 6	six	x	y
 \.
 drop table copied;
+copy (select 'a''''b' as note) to stdout with (format csv, force_quote (NOTE));
