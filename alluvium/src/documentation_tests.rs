@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use clap::{Arg, Command, CommandFactory};
-use sql::session::{DEFINITIONS, Definition, Kind};
+use sql::session::{DEFINITIONS, Definition, Effect, Kind};
 
 const INTRODUCTION: &str = "\
 # Settings
@@ -24,10 +24,19 @@ const SESSION: &str = "
 `SET`, `SET LOCAL`, `SHOW` and `RESET` know these, with Postgres' names and units; a client can also give them in its
 start-up packet. *Told* ones are reported to the client whenever they change. A setting with a dot in its name belongs to
 an application and takes any text. An unknown one is 42704, a bad value 22023, one that cannot be changed 55P02.
-
-| name | values | default | who changes it | told | |
-|---|---|---|---|---|---|
+`ALTER ROLE … SET` and `ALTER DATABASE … SET` give them defaults. A setting in the context `superuser` is 42501 for other roles.
 ";
+
+const HEADER: &str = "| name | values | default | context | told | |\n|---|---|---|---|---|---|\n";
+
+/// The heading and introduction of the settings with an effect.
+fn section(effect: Effect) -> &'static str {
+    match effect {
+        Effect::Full => "### Implemented",
+        Effect::Limited(_) => "### Limited to some values\n\nPostgreSQL's other values are refused with 0A000.",
+        Effect::None => "### Accepted, no effect\n\nThese tune parts of PostgreSQL that do not exist here.",
+    }
+}
 
 fn cell(text: &str) -> String {
     text.replace('\n', " ").replace('|', "\\|")
@@ -46,7 +55,8 @@ fn option(arg: &Arg) -> String {
 }
 
 fn values(definition: &Definition) -> String {
-    match definition.kind {
+    let kind = if let Effect::Limited(supported) = definition.effect { Kind::Enum(supported) } else { definition.kind };
+    match kind {
         Kind::Bool => "on, off".to_owned(),
         Kind::Integer { min, max, unit } => {
             let unit = unit.as_str().map_or_else(String::new, |unit| format!(" {unit}"));
@@ -98,8 +108,11 @@ fn render() -> String {
     let mut page = INTRODUCTION.to_owned();
     render_subcommands(&mut page, "alluvium", &super::Arguments::command());
     page.push_str(SESSION);
-    for definition in DEFINITIONS {
-        let _ = writeln!(page, "{}", session_setting(definition));
+    for heading in [Effect::Full, Effect::Limited(&[]), Effect::None].map(section) {
+        let _ = write!(page, "\n{heading}\n\n{HEADER}");
+        for definition in DEFINITIONS.iter().filter(|definition| section(definition.effect) == heading) {
+            let _ = writeln!(page, "{}", session_setting(definition));
+        }
     }
     page
 }

@@ -28,6 +28,8 @@ pub struct Interrupt {
     reason: AtomicU8,
     /// lock_timeout in force, milliseconds; 0 is none.
     lock_timeout_ms: AtomicU64,
+    /// deadlock_timeout in force, milliseconds.
+    deadlock_timeout_ms: AtomicU64,
     waker: Mutex<Option<Box<dyn Fn() + Send>>>,
     /// Wakes the session while it waits for its client.
     idle_waker: OnceLock<Box<dyn Fn() + Send + Sync>>,
@@ -39,6 +41,8 @@ impl Default for Interrupt {
             process: 0,
             reason: AtomicU8::new(0),
             lock_timeout_ms: AtomicU64::new(0),
+            // Most lock waits are over by then.
+ deadlock_timeout_ms: AtomicU64::new(20),
             waker: Mutex::new(None),
             idle_waker: OnceLock::new(),
         }
@@ -122,6 +126,16 @@ impl Interrupt {
     /// flag, waits, and takes it away again.
     pub fn set_waker(&self, waker: Option<Box<dyn Fn() + Send>>) {
         *self.waker.lock() = waker;
+    }
+
+    /// deadlock_timeout in milliseconds.
+    pub fn deadlock_timeout_ms(&self) -> u64 {
+        self.deadlock_timeout_ms.load(Ordering::Relaxed)
+    }
+
+    /// Sets deadlock_timeout, in milliseconds.
+    pub fn set_deadlock_timeout_ms(&self, milliseconds: u64) {
+        self.deadlock_timeout_ms.store(milliseconds, Ordering::Relaxed);
     }
 
     /// lock_timeout in milliseconds; 0 is none.

@@ -23,10 +23,8 @@ use crate::threads;
 
 /// A power of two. More shards only help while many threads lock at once; deadlock detection locks all.
 const SHARDS: usize = 64;
-/// How long a waiter waits before it looks for a deadlock: most waits are over by then.
-const FIRST_DEADLOCK_CHECK: Duration = Duration::from_millis(20);
-/// How often it looks again. A cycle closes with its last waiter, whose first look finds it; this is for
-/// waiters overtaken in the queue.
+/// Time between deadlock checks after the first, which comes at `deadlock_timeout`. A cycle closes with its last waiter,
+/// whose first check finds it; the later ones are for waiters overtaken in the queue.
 const NEXT_DEADLOCK_CHECK: Duration = Duration::from_millis(500);
 
 /// All locks of one compute.
@@ -264,7 +262,7 @@ impl LockTable {
             0 => None,
             timeout_ms => Some(began + Duration::from_millis(timeout_ms)),
         };
-        let mut next_check = began + FIRST_DEADLOCK_CHECK;
+        let mut next_check = began + Duration::from_millis(interrupt.deadlock_timeout_ms());
         loop {
             {
                 let mut granted = waiter.granted.lock();

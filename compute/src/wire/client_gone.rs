@@ -88,6 +88,12 @@ pub(super) struct Watched {
     running: AtomicBool,
 }
 
+impl Watched {
+    pub(super) fn socket(&self) -> &TcpStream {
+        (*self.socket).as_ref()
+    }
+}
+
 /// Held while a statement runs.
 pub(super) struct Running<'w>(Option<&'w Watched>);
 

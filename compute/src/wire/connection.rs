@@ -8,6 +8,8 @@
 //! other connections go on: reading large values, parsing and planning (a short statement may fold long constants), and
 //! all but point work. What the plan cache knows, and short, stays on the task, which yields now and then.
 
+mod copy;
+
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +17,7 @@ use std::time::Duration;
 use bytes::{Buf, BytesMut};
 use sql::error::{Result, SqlError, SqlState};
 use sql::parser::ParsedStatement;
-use sql::session::{ActivityState, Effort, Fetched, Session, Severity, TransactionStatus};
+use sql::session::{ActivityState, Effort, Fetched, Request, Session, Severity, TransactionStatus};
 use sql::store::InterruptReason;
 use sql::table::MAX_ROW_BYTES;
 use sql::types::encoding::Encoding;
@@ -25,6 +27,7 @@ use tokio::sync::Notify;
 use super::client_gone::{self, Watched};
 use super::frontend::{self, Bind, Frontend, Malformed, Target};
 use super::hooks::Hooks;
+use super::keepalive::Keepalive;
 use super::rows::Rows;
 use super::{backend, limits};
 use crate::blocking::blocking;
@@ -52,8 +55,8 @@ enum Mode {
     Ready,
     /// An extended-protocol message failed: everything up to Sync is dropped.
     SkipToSync,
-    /// COPY FROM STDIN is taking data; `simple` if a Query message began it.
-    CopyIn { simple: bool },
+    /// COPY FROM STDIN is taking data; `simple` if a Query message began it. The statement timeout keeps running.
+    CopyIn { simple: bool, _timer: Option<StatementTimer> },
 }
 
 /// A connection with its session.
@@ -70,6 +73,7 @@ pub struct Connection<S> {
     /// Woken when the session is cancelled or terminated.
     interrupted: Arc<Notify>,
     hooks: Hooks,
+    keepalive: Keepalive,
     /// The client's, as it has been told.
     encoding: Encoding,
 }
@@ -84,7 +88,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let (mode, script, unyielding) = (Mode::Ready, VecDeque::new(), 0);
         let hooks = Hooks { interrupt, watched };
         let encoding = session.context().settings.lock().typed().client_encoding;
-        Self { stream, input, output, session, mode, script, unyielding, interrupted, hooks, encoding }
+        Self { stream, input, output, session, mode, script, unyielding, interrupted, hooks, keepalive: Keepalive::default(), encoding }
     }
 
     /// Serves the client until either side ends it.
@@ -121,7 +125,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
         let (message_type, body_bytes) = self.next_frame().await?;
         if message_type == b'd'
-            && let Mode::CopyIn { simple } = self.mode
+            && let Mode::CopyIn { simple, .. } = self.mode
         {
             return self.take_copy_data(simple).await;
         }
@@ -211,6 +215,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             () = self.interrupted.notified() => match self.session.context().interrupt.reason() {
                 Some(InterruptReason::Shutdown) => Err(End::Fatal(shutdown_error())),
                 Some(InterruptReason::ClientGone) => Err(End::Closed),
+                // The next message of the COPY fails with it.
+ _ if matches!(self.mode, Mode::CopyIn { .. }) => Ok(()),
                 // A cancel that came too late for its statement.
                 // Or a notification.
                 _ => {
@@ -219,7 +225,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                     Ok(())
                 }
             },
-            () = idle => Err(End::Fatal(too_long())),
+            () = idle, if !matches!(self.mode, Mode::CopyIn { .. }) => Err(End::Fatal(too_long())),
         }
     }
 
@@ -242,7 +248,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     async fn handle(&mut self, message: Frontend<'_>) -> Result<(), End> {
         match self.mode {
             Mode::SkipToSync if !matches!(message, Frontend::Sync | Frontend::Terminate) => return Ok(()),
-            Mode::CopyIn { simple } => return self.handle_copy(message, simple).await,
+            Mode::CopyIn { simple, .. } => return self.handle_copy(message, simple).await,
             _ => {}
         }
         match message {
@@ -272,6 +278,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                     self.tell_error(&error)?;
                     self.session.statement_failed();
                     self.mode = Mode::SkipToSync;
+                } else if matches!(self.mode, Mode::Ready) {
+                    self.session.end_request();
                 }
                 Ok(())
             }
@@ -283,6 +291,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         match message {
             Frontend::Parse { statement, query, parameter_types } => {
                 self.begin_activity(query);
+ self.session.begin_request(Request::Parse(query));
                 let session = &mut self.session;
                 if !self.hooks.run(Effort::Point, || session.prepare_known(statement, query, &parameter_types))? {
                     self.hooks.run(Effort::Normal, || session.prepare(statement, query, &parameter_types))?;
@@ -290,6 +299,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 backend::parse_complete(&mut self.output);
             }
             Frontend::Bind(Bind { portal, statement, parameter_formats, parameters, result_formats }) => {
+ self.session.begin_request(Request::Bind(statement));
                 let (effort, session) = (Effort::of(Session::is_quick_to_bind(&parameters)), &mut self.session);
                 self.hooks.run(effort, || {
                     session.bind(portal, statement, &parameter_formats, &parameters, &result_formats)
@@ -320,8 +330,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             }
             Frontend::Execute { portal, max_rows } => {
                 self.begin_portal_activity(portal);
+ self.session.begin_request(Request::Execute(portal));
                 let mut limit = u64::try_from(max_rows).ok().filter(|rows| *rows > 0).unwrap_or(u64::MAX);
-                let _timer = self.statement_timer();
+                let timer = self.statement_timer();
                 loop {
                     let effort = self.session.effort(portal);
                     let before = self.output.len();
@@ -351,7 +362,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                         }
                         Fetched::CopyIn { columns, binary } => {
                             backend::copy_response(&mut self.output, b'G', columns, binary);
-                            self.mode = Mode::CopyIn { simple: false };
+                            self.mode = Mode::CopyIn { simple: false, _timer: timer };
                             break;
                         }
                         Fetched::CopyOut { columns, binary } => {
@@ -371,6 +382,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// A Query message.
     async fn query(&mut self, text: &str) -> Result<(), End> {
         self.begin_activity(text);
+ self.session.begin_request(Request::Query(text));
         // Its locks may have to be waited for.
         let timer = self.statement_timer();
         let session = &mut self.session;
@@ -435,7 +447,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     /// Runs a statement of a script, or the one that has been started. False: it takes COPY data now.
     async fn run_scripted(&mut self, mut statement: Option<ParsedStatement>) -> Result<bool> {
-        let _timer = self.statement_timer();
+        let timer = self.statement_timer();
         loop {
             let effort = if statement.is_some() { Effort::Normal } else { self.session.simple_effort() };
             let before = self.output.len();
@@ -464,7 +476,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 }
                 Fetched::CopyIn { columns, binary } => {
                     backend::copy_response(&mut self.output, b'G', columns, binary);
-                    self.mode = Mode::CopyIn { simple: true };
+                    self.mode = Mode::CopyIn { simple: true, _timer: timer };
                     return Ok(false);
                 }
                 Fetched::CopyOut { columns, binary } => {
@@ -489,90 +501,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
         self.complete(tag);
         Ok(())
-    }
-
-    /// Messages while COPY FROM STDIN takes data.
-    async fn handle_copy(&mut self, message: Frontend<'_>, simple: bool) -> Result<(), End> {
-        let session = &mut self.session;
-        let result = match message {
-            Frontend::CopyData(_) => unreachable!("taken by `take_copy_data`"),
-            Frontend::CopyDone => self.hooks.run(Effort::Normal, || session.copy_done()).map(Some),
-            Frontend::CopyFail(reason) => Err(session.copy_fail(reason)),
-            // Ignored during COPY, as in Postgres: drivers pipeline them behind Execute.
-            Frontend::Flush | Frontend::Sync => return Ok(()),
-            Frontend::Terminate => return Err(End::Closed),
-            _ => Err(violation("unexpected message type during COPY from stdin")),
-        };
-        match result {
-            Ok(None) => Ok(()),
-            Ok(Some(tag)) => {
-                self.mode = Mode::Ready;
-                if !simple {
-                    self.complete(&tag);
-                    return Ok(());
-                }
-                if let Err(error) = self.complete_scripted(&tag).await {
-                    self.script.clear();
-                    self.tell_error(&error)?;
-                    self.session.statement_failed();
-                }
-                self.run_script().await
-            }
-            Err(error) => self.copy_failed(&error, simple),
-        }
-    }
-
-    fn copy_failed(&mut self, error: &SqlError, simple: bool) -> Result<(), End> {
-        self.script.clear();
-        self.tell_error(error)?;
-        self.session.statement_failed();
-        if simple {
-            self.mode = Mode::Ready;
-            self.ready();
-        } else {
-            self.mode = Mode::SkipToSync;
-        }
-        Ok(())
-    }
-
-    /// All CopyData messages that have arrived, in one blocking section: clients may send a message a row.
-    async fn take_copy_data(&mut self, simple: bool) -> Result<(), End> {
-        let (session, input) = (&mut self.session, &mut self.input);
-        let taken = self.hooks.run(Effort::Normal, || {
-            // Another message, one that is still arriving, or a bad one: the next round looks at it.
-            while let Ok(Arrived::Whole(b'd', body_bytes)) = arrived(input) {
-                session.copy_data(&input[5..5 + body_bytes])?;
-                input.advance(5 + body_bytes);
-            }
-            Ok(())
-        });
-        if self.input.is_empty() && self.input.capacity() > 4 * limits::COPY_READ_BYTES {
-            self.input = BytesMut::new();
-        }
-        match taken {
-            Ok(()) => Ok(()),
-            Err(error) => self.copy_failed(&error, simple),
-        }
-    }
-
-    /// Streams COPY TO STDOUT; the command tag.
-    async fn copy_out(&mut self) -> Result<String> {
-        loop {
-            let effort = self.session.bulk_effort();
-            let (session, output) = (&mut self.session, &mut self.output);
-            let tag = self.hooks.run(effort, || {
-                session.copy_out(&mut |line: &[u8]| {
-                    backend::message(output, b'd', |out| out.extend_from_slice(line));
-                    output.len() < limits::OUTPUT_FLUSH_BYTES
-                })
-            })?;
-            if let Some(tag) = tag {
-                backend::copy_done(&mut self.output);
-                self.await_commit().await?;
-                return Ok(tag);
-            }
-            self.flush_rows().await?;
-        }
     }
 
     /// Commits an implicit transaction and awaits it.
@@ -631,6 +559,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Tells the client of an error. Those after which the session cannot go on end it.
     fn tell_error(&mut self, error: &SqlError) -> Result<(), End> {
         self.tell_notices();
+        self.session.fail_request(error);
         match error.state() {
             _ if self.hooks.interrupt.reason() == Some(InterruptReason::ClientGone) => Err(End::Closed),
             SqlState::ADMIN_SHUTDOWN | SqlState::DATABASE_DROPPED | SqlState::TRANSACTION_RESOLUTION_UNKNOWN => {
@@ -645,10 +574,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     /// Tells the client that it may go on.
     fn ready(&mut self) {
+ self.session.end_request();
         self.tell_notices();
         let context = self.session.context();
         let changed = {
             let mut settings = context.settings.lock();
+            if let Some(watched) = &self.hooks.watched
+                && let Err(error) = self.keepalive.apply(watched.socket(), settings.typed().tcp)
+            {
+                tracing::warn!(%error, "cannot set the TCP options of a client's connection");
+            }
             if settings.has_changed_reports() {
                 self.encoding = settings.typed().client_encoding;
                 settings.take_changed_reports()

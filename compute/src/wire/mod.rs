@@ -11,6 +11,7 @@ mod client_gone;
 mod connection;
 mod frontend;
 mod hooks;
+mod keepalive;
 mod limits;
 mod proxy;
 mod rows;

@@ -86,6 +86,8 @@ pub struct EvalContext {
     pub encoding: Encoding,
     /// extra_float_digits setting.
     pub extra_float_digits: i32,
+    /// Whether the bytea_output setting is `escape`.
+    pub escapes_bytea: bool,
     /// The catalog, once it has been asked for: see [`EvalContext::catalog`].
     pub known_catalog: OnceLock<Option<Arc<dyn TypesCatalog>>>,
     /// What needs the session, the catalog or the store (nextval, current_user, pg_get_indexdef …).
@@ -150,6 +152,14 @@ pub trait SessionFunctions: Send + Sync {
     /// OID → name of a schema or a role.
     fn object_name(&self, _kind: BaseType, _oid: u32) -> Option<String> {
         None
+    }
+    /// Runs `run` with the rights of `owner`, as a security-restricted operation.
+    fn as_owner(&self, _owner: u32, run: &mut dyn FnMut() -> Result<()>) -> Result<()> {
+        run()
+    }
+    /// Waits a few seconds for the sessions of another database to end, terminating them if `force`. Returns how many remain.
+    fn vacate_database(&self, _database: u32, _force: bool) -> Result<usize> {
+        Ok(0)
     }
     /// The rows of `alluvium_check`: of one relation, or of everything.
     fn check(&self, _relation: Option<u32>) -> Result<Vec<Row>> {

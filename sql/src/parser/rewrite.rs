@@ -130,6 +130,18 @@ pub(super) fn word(text: &str, keyword: Keyword) -> Token {
     Token::Word(Word { value: text.to_owned(), quote_style: None, keyword })
 }
 
+/// `SET [LOCAL | SESSION] SCHEMA 'name'` is `SET search_path TO 'name'`.
+fn set_schema(tokens: &mut Vec<TokenWithSpan>) {
+    if let [_, schema, name] | [_, _, schema, name] = tokens.as_mut_slice()
+        && is_word(Some(&*schema), "schema")
+        && matches!(name.token, Token::SingleQuotedString(_))
+    {
+        schema.token = word("search_path", Keyword::NoKeyword);
+        let to = TokenWithSpan { token: word("TO", Keyword::TO), span: schema.span };
+        tokens.insert(tokens.len() - 1, to);
+    }
+}
+
 /// Rewrites tokens in place.
 pub(super) fn rewrite(tokens: &mut Vec<TokenWithSpan>) -> Notes {
     let mut notes = Notes { moves: super::cursor::write_out(tokens), ..Notes::default() };
@@ -154,6 +166,7 @@ pub(super) fn rewrite(tokens: &mut Vec<TokenWithSpan>) -> Notes {
             tokens.remove(2);
         }
         name_role(tokens);
+        set_schema(tokens);
     }
     if first == Keyword::CREATE && is_word(tokens.get(1), "unlogged") && is_word(tokens.get(2), "table") {
         notes.unlogged = true;

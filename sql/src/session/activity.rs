@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use parking_lot::Mutex;
 
+use crate::catalog::{Database, Role};
+use crate::error::{Result, SqlError, SqlState};
 use crate::interrupt::{Interrupt, InterruptReason};
 
 /// What a session is at, as `pg_stat_activity.state` words it.
@@ -38,6 +40,8 @@ pub struct SessionActivity {
     pub secret: u32,
     /// Role name.
     pub user: String,
+    /// OID of that role.
+    pub role_oid: u32,
     /// Database name.
     pub database: String,
     /// OID of the database.
@@ -99,9 +103,22 @@ impl Activity {
         (self.last_process.fetch_add(1, Ordering::Relaxed) & 0x7FFF_FFFF) + 1
     }
 
-    /// Enters a session.
-    pub fn enter(&self, session: Arc<SessionActivity>) {
-        self.sessions.lock().insert(session.process, session);
+    /// Enters a session. 53300 beyond the connection limit of its role or database; superusers are exempt.
+    pub fn enter(&self, session: Arc<SessionActivity>, role: &Role, database: &Database) -> Result<()> {
+        let mut sessions = self.sessions.lock();
+        let check = |kind: &str, name: &str, limit: i32, counts: &dyn Fn(&SessionActivity) -> bool| {
+            if usize::try_from(limit).is_ok_and(|limit| sessions.values().filter(|other| counts(other)).count() >= limit) {
+                let message = format!("too many connections for {kind} \"{name}\"");
+                return Err(SqlError::new(SqlState::TOO_MANY_CONNECTIONS, message));
+            }
+            Ok(())
+        };
+        if !role.superuser {
+            check("role", &role.name, role.connection_limit, &|other| other.role_oid == role.oid)?;
+            check("database", &database.name, database.connection_limit, &|other| other.database_oid == database.oid)?;
+        }
+        sessions.insert(session.process, session);
+        Ok(())
     }
 
     /// Takes a session out.

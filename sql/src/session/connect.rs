@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 
 use super::activity::TransactionCounts;
 use super::identity::set_role;
-use super::settings::SettingRole;
+use super::settings::{SettingRole, assignment};
 use super::{ActivityState, Now, Scope, Server, Session, SessionActivity, SessionContext, Settings, Severity};
 use crate::catalog::{POSTGRES_DATABASE_OID, Privilege, denied};
 use crate::error::{Result, SqlError, SqlState};
@@ -33,10 +33,12 @@ pub struct ConnectionRequest {
 }
 
 impl Server {
-    /// The SCRAM verifier of a role that may log in; `None` for any other.
+    /// The SCRAM verifier of a role that may log in and whose password has not expired; `None` for any other.
     pub fn verifier(&self, user: &str) -> Result<Option<String>> {
         let catalog = self.catalogs.committed(POSTGRES_DATABASE_OID)?;
-        Ok(catalog.role_by_name(user).filter(|role| role.login).and_then(|role| role.password.clone()))
+        let now_us = (self.clock)();
+        let role = catalog.role_by_name(user).filter(|role| role.login && role.valid_until_us.is_none_or(|end_us| now_us <= end_us));
+        Ok(role.and_then(|role| role.password.clone()))
     }
 
     /// Begins a session for an authenticated client.
@@ -57,6 +59,10 @@ impl Server {
         let database = catalog.database_by_name(&request.database).ok_or_else(|| {
             SqlError::new(SqlState::INVALID_CATALOG_NAME, format!("database \"{}\" does not exist", request.database))
         })?;
+        if !database.allow_connections {
+            let message = format!("database \"{}\" is not currently accepting connections", database.name);
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+        }
 
         let own = self.catalogs.committed(database.oid)?;
         if !own.has_database_privilege(role.oid, database, Privilege::Connect) {
@@ -80,7 +86,10 @@ impl Server {
         // for comes last and wins.
         let kept = database.settings.iter().chain(&role.settings);
         let invalid: Vec<_> = kept.filter_map(|(name, value)| set(&mut settings, name, value).err()).collect();
-        request.settings.iter().try_for_each(|(name, value)| set(&mut settings, name, value))?;
+        for (name, value) in &request.settings {
+            assignment::require_privilege(name, role.superuser)?;
+            set(&mut settings, name, value)?;
+        }
         settings.take_changed_reports();
         let application_name = settings.show("application_name")?;
 
@@ -90,6 +99,7 @@ impl Server {
             process,
             secret: request.secret,
             user: request.user,
+ role_oid: role.oid,
             database: request.database,
             database_oid: database.oid,
             client: request.client,
@@ -106,9 +116,10 @@ impl Server {
                 transactions: TransactionCounts::default(),
             }),
         });
+        self.activity.enter(activity.clone(), role, database)?;
         let database = database.oid;
-        self.activity.enter(activity.clone());
         let context = Arc::new(SessionContext::new(self.clone(), settings, activity, login_role, database));
+        context.settings_changed();
         invalid.into_iter().for_each(|error| context.notify(Severity::Warning, error));
         Ok(Session {
             context,
@@ -122,6 +133,7 @@ impl Server {
             holds_locks: false,
             deferrable: None,
             allowance: u32::MAX,
+ logged: None,
         })
     }
 }

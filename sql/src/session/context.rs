@@ -33,6 +33,8 @@ pub struct SessionContext {
     pub activity: Arc<SessionActivity>,
     /// The role that connected.
     pub(super) login_role: SettingRole,
+    /// The security-restricted operation in progress.
+    pub(super) restriction: Mutex<Option<super::identity::Restriction>>,
     /// OID of the database.
     pub database: Oid,
     /// Values that this session took from sequences.
@@ -99,6 +101,7 @@ impl SessionContext {
             settings: Mutex::new(settings),
             activity,
             login_role,
+ restriction: Mutex::default(),
             database,
             sequences: Mutex::default(),
             changes: Mutex::default(),
@@ -172,6 +175,7 @@ impl SessionContext {
     pub(super) fn settings_changed(&self) {
         let settings = self.settings.lock();
         self.interrupt.set_lock_timeout_ms(settings.typed().lock_timeout_ms);
+ self.interrupt.set_deadlock_timeout_ms(settings.typed().deadlock_timeout_ms);
         let mut now = self.activity.now.lock();
         if *now.application_name != *settings.raw("application_name") {
             now.application_name = Arc::from(settings.raw("application_name"));
@@ -255,6 +259,7 @@ impl SessionContext {
             interval_style: typed.interval_style,
             encoding: typed.client_encoding,
             extra_float_digits: typed.extra_float_digits,
+ escapes_bytea: typed.escapes_bytea,
             known_catalog: OnceLock::new(),
             session: self.clone(),
         })

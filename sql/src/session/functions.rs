@@ -5,9 +5,9 @@ use std::sync::Arc;
 use storage::TreeId;
 
 use super::advisory::wait_event;
-use super::{ActivityState, SessionActivity, SessionContext, Settings, Severity};
+use super::{ActivityState, SessionActivity, SessionContext, Settings};
 use crate::catalog::{
-    Activity, Catalog, CursorEntry, LockEntry, PreparedStatementEntry, Privilege, Relation, SIGNAL_BACKEND_OID,
+    Activity, Catalog, CursorEntry, LockEntry, PreparedStatementEntry, Privilege, Relation,
     Sequence, SequencePosition, Setting, StatementTotals, SystemInformation, TEMPORARY_SCHEMA_PREFIX,
 };
 use crate::engine::EngineTable;
@@ -87,14 +87,12 @@ impl SessionFunctions for SessionContext {
                 Err(_) if matches!(rest, [Datum::Bool(true)]) => Ok(Datum::Null),
                 Err(error) => Err(error),
             },
-            ("set_config", [Datum::Text(name), value, Datum::Bool(local)]) => {
-                match value {
-                    Datum::Text(value) => {
-                        let scope = if *local { Scope::Local } else { Scope::Session };
-                        self.set_setting(name, value, scope)?;
-                    }
-                    _ => self.settings.lock().reset(name)?,
-                }
+            ("set_config", [Datum::Null, ..]) => {
+                Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "SET requires parameter name"))
+            }
+            ("set_config", [Datum::Text(name), value, local]) => {
+                let scope = if matches!(local, Datum::Bool(true)) { Scope::Local } else { Scope::Session };
+                self.set_setting(name, string(value).ok(), scope)?;
                 self.settings_changed();
                 self.settings.lock().show(name).map(Datum::text)
             }
@@ -120,7 +118,8 @@ impl SessionFunctions for SessionContext {
             ("pg_postmaster_start_time", []) => Ok(Datum::Timestamptz(self.server.started_us)),
             ("pg_conf_load_time", []) => Ok(Datum::Timestamptz(self.server.started_us)),
             ("pg_cancel_backend", [Datum::Int4(process)]) => self.signal(*process, InterruptReason::UserCancel),
-            ("pg_terminate_backend", [Datum::Int4(process), ..]) => self.signal(*process, InterruptReason::Shutdown),
+            ("pg_terminate_backend", [Datum::Int4(process), Datum::Int8(wait_ms)]) => self.terminate(*process, *wait_ms),
+("pg_terminate_backend", [Datum::Int4(process)]) => self.signal(*process, InterruptReason::Shutdown),
             ("pg_notify", [channel, payload]) => {
                 let text = |value: &Datum| string(value).unwrap_or_default().to_owned();
                 self.announce(&text(channel), &text(payload))?;
@@ -197,6 +196,14 @@ impl SessionFunctions for SessionContext {
             _ => return None,
         };
         Some(crate::types::text::quote_identifier(name))
+    }
+
+    fn as_owner(&self, owner: u32, run: &mut dyn FnMut() -> Result<()>) -> Result<()> {
+        self.restricted(owner, run)
+    }
+
+    fn vacate_database(&self, database: u32, force: bool) -> Result<usize> {
+        self.vacate(database, force)
     }
 
     fn check(&self, relation: Option<u32>) -> Result<Vec<crate::types::Row>> {
@@ -279,34 +286,6 @@ impl SessionContext {
         self.catalog()?.require_one_of(self.role(), oid, enough)
     }
 
-    /// Interrupts another session, if the role has the rights of its role or may signal sessions.
-    fn signal(&self, process: i32, reason: InterruptReason) -> Result<Datum> {
-        let session = u32::try_from(process).ok().and_then(|process| self.server.activity.session(process));
-        let Some(session) = session else {
-            let message = format!("PID {process} is not a PostgreSQL backend process");
-            self.notify(Severity::Warning, SqlError::new(SqlState::WARNING, message));
-            return Ok(Datum::Bool(false));
-        };
-        let (catalog, role) = (self.catalog()?, self.role());
-        let target = catalog.role_by_name(&session.user);
-        let (superuser, other) = match reason {
-            InterruptReason::UserCancel => ("cancel superuser query", "query is being canceled"),
-            _ => ("terminate superuser process", "process is being terminated"),
-        };
-        let refused = |message: String| Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
-        if target.is_some_and(|target| target.superuser) && !catalog.is_superuser(role) {
-            return refused(format!("must be a superuser to {superuser}"));
-        }
-        let may = target.is_none_or(|target| catalog.acts_as(role, target.oid));
-        if !may && !catalog.acts_as(role, SIGNAL_BACKEND_OID) {
-            return refused(format!("must be a member of the role whose {other} or member of pg_signal_backend"));
-        }
-        session.interrupt.raise(reason);
-        // It may have been this one.
-        self.interrupt.check()?;
-        Ok(Datum::Bool(true))
-    }
-
     /// Sleeps on the waker of the session's interrupt: a cancel ends it at once.
     fn sleep(&self, seconds: f64) -> Result<Datum> {
         if seconds.is_nan() || seconds <= 0.0 {
@@ -353,9 +332,6 @@ impl SystemInformation for SessionContext {
     }
 
     fn activity(&self) -> Vec<Activity> {
-        let roles = self.catalog().ok();
-        let role_of =
-            |user: &str| roles.as_ref().and_then(|catalog| catalog.role_by_name(user)).map_or(0, |role| role.oid);
         let sessions = self.server.activity.sessions();
         let locks = self.server.store.locks();
         sessions
@@ -366,7 +342,7 @@ impl SystemInformation for SessionContext {
                 Activity {
                     pid: session.process as i32,
                     database: session.database_oid,
-                    role: role_of(&session.user),
+                    role: session.role_oid,
                     application_name: now.application_name.to_string(),
                     client_address: address,
                     client_port: port,
@@ -398,6 +374,10 @@ impl SystemInformation for SessionContext {
     fn transactions(&self, database: u32) -> Option<(i64, i64)> {
         let counts = self.server.activity.transactions(database);
         Some((counts.committed as i64, counts.rolled_back as i64))
+    }
+
+    fn setting(&self, name: &str) -> Result<String> {
+        self.settings.lock().show(name)
     }
 
     fn settings(&self) -> Vec<Setting> {
@@ -432,7 +412,7 @@ impl SystemInformation for SessionContext {
                     max,
                     enum_values: words,
                     boot_value: definition.default.to_owned(),
-                    reset_value: definition.default.to_owned(),
+                    reset_value: settings.reset_value(definition.name).to_string(),
                 }
             })
             .collect()

@@ -1,10 +1,17 @@
 //! The roles of a session: the one that logged in, SET SESSION AUTHORIZATION, SET ROLE, and the schemas that its role may look
 //! into.
 
-use super::settings::SettingRole;
-use super::{Scope, SessionContext, Settings};
+use super::settings::{Definition, SettingRole, assignment};
+use super::{Scope, SessionContext, SettingContext, Settings};
 use crate::catalog::{Catalog, Oid, Privilege};
 use crate::error::{Result, SqlError, SqlState};
+
+/// A security-restricted operation in progress: expressions that another role has defined run with that role's rights.
+#[derive(Default)]
+pub(super) struct Restriction {
+    /// The settings before the operation first changed one.
+    saved: Option<Settings>,
+}
 
 impl SessionContext {
     /// OID of the role whose rights count (`current_user`).
@@ -22,14 +29,66 @@ impl SessionContext {
         Ok(self.catalog()?.role(role).map_or_else(|| role.to_string(), |role| role.name.clone()))
     }
 
-    /// Changes a setting. Those that name a role take the right to be that role.
-    pub(super) fn set_setting(&self, name: &str, value: &str, scope: Scope) -> Result<()> {
-        let names_role = name.eq_ignore_ascii_case("role") || name.eq_ignore_ascii_case("session_authorization");
-        if !names_role {
-            return self.settings.lock().set(name, value, scope);
+    /// Changes a setting, or resets it for `None`, if the current role may do so.
+    pub(super) fn set_setting(&self, name: &str, value: Option<&str>, scope: Scope) -> Result<()> {
+        let definition = Definition::find(name);
+        let names_role = definition.is_some_and(|found| matches!(found.name, "role" | "session_authorization"));
+        let mode = definition.filter(|found| found.is_transaction_mode());
+        if let Some(restriction) = &mut *self.restriction.lock() {
+            if names_role || mode.is_some() {
+                let message = format!("cannot set parameter \"{name}\" within security-restricted operation");
+                return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+            }
+            restriction.saved.get_or_insert_with(|| self.settings.lock().clone());
         }
-        let catalog = self.catalog()?;
-        set_role(&mut self.settings.lock(), &catalog, self.login_role, name, value, scope)
+        if let Some(mode) = mode {
+            return self.set_mode_in_query(mode, value.unwrap_or(mode.default));
+        }
+        if definition.is_some_and(|found| found.context == SettingContext::Superuser) {
+            assignment::require_privilege(name, self.catalog()?.is_superuser(self.role()))?;
+        }
+        match value {
+            None => self.settings.lock().reset(name, scope),
+            Some(value) if names_role => {
+                let catalog = self.catalog()?;
+                set_role(&mut self.settings.lock(), &catalog, self.login_role, name, value, scope)
+            }
+            Some(value) => self.settings.lock().set(name, value, scope),
+        }
+    }
+
+    /// `set_config` of a transaction mode. A query is running, so the transaction can only become read-only.
+    fn set_mode_in_query(&self, mode: &'static Definition, value: &str) -> Result<()> {
+        let value = assignment::normalise(mode, value)?;
+        if self.settings.lock().raw(mode.name) == value {
+            return Ok(());
+        }
+        let message = match (mode.name, self.transaction()) {
+            ("transaction_read_only", Some(transaction)) if value == "on" => {
+                transaction.make_read_only();
+                self.settings.lock().overwrite(mode.name, &value);
+                return Ok(());
+            }
+            ("transaction_read_only", _) => "transaction read-write mode must be set before any query",
+            ("transaction_isolation", _) => "SET TRANSACTION ISOLATION LEVEL must be called before any query",
+            _ => "SET TRANSACTION [NOT] DEFERRABLE must be called before any query",
+        };
+        Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message))
+    }
+
+    /// Runs a security-restricted operation as `owner`. It cannot change the role, and other settings are restored at its end.
+    pub(super) fn restricted<T>(&self, owner: Oid, run: impl FnOnce() -> Result<T>) -> Result<T> {
+        let owner = SettingRole { oid: owner, superuser: self.catalog()?.is_superuser(owner) };
+        let outer = self.restriction.lock().replace(Restriction::default());
+        let caller = self.settings.lock().replace_role(owner);
+        let result = run();
+        let ended = std::mem::replace(&mut *self.restriction.lock(), outer);
+        if let Some(saved) = ended.and_then(|ended| ended.saved) {
+            self.settings.lock().rollback_to(&saved);
+            self.settings_changed();
+        }
+        self.settings.lock().replace_role(caller);
+        result
     }
 
     /// Schemas that unqualified names are looked up in: that of the session's temporary objects, and those of `search_path`

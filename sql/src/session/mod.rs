@@ -37,10 +37,12 @@ mod plan_cache;
 mod portal;
 mod prepared;
 mod recovery;
-mod settings;
+pub(crate) mod settings;
 mod share;
+mod signals;
 mod simple;
 mod snapshots;
+mod statement_log;
 mod statement_statistics;
 mod table_sizes;
 mod temporary;
@@ -62,8 +64,9 @@ pub use format::{Format, Severity, TransactionStatus};
 pub use notifications::Notification;
 pub use portal::{Effort, Fetched, RowSink};
 pub use prepared::{Described, Prepared};
-pub use settings::{Context as SettingContext, DEFINITIONS, Definition, Kind, Scope, Settings, Unit};
+pub use settings::{Context as SettingContext, DEFINITIONS, Definition, Effect, Kind, Scope, Settings, TcpSettings, Unit};
 pub use simple::Columns;
+pub use statement_log::Request;
 
 use statement_statistics::StatementStatistics;
 
@@ -195,6 +198,8 @@ pub struct Session {
     deferrable: Option<bool>,
     /// Rows that searches of the statement that begins now may read.
     allowance: u32,
+    /// The running request, if its end may have to be logged.
+    logged: Option<statement_log::LoggedRequest>,
 }
 
 impl Session {

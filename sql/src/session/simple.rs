@@ -20,6 +20,7 @@ pub type Columns = Option<Arc<[OutputColumn]>>;
 impl Session {
     /// Starts one statement of a simple query. Rows come from [`Session::fetch_simple`].
     pub fn run_statement(&mut self, mut parsed: ParsedStatement) -> Result<Columns> {
+        self.log_statement(&parsed.ast, &parsed.text);
         self.check_acceptable(Some(&parsed.ast))?;
         // One of many in a message, a dump for example; one that came alone has been looked up.
         if !parsed.is_alone()
@@ -57,7 +58,11 @@ impl Session {
                 None => return Ok(None),
             },
         };
-        self.start_simple(&prepared, values)
+        let started = self.start_simple(&prepared, values);
+        if !matches!(started, Ok(None)) && let Some(parsed) = &prepared.parsed {
+            self.log_statement(&parsed.ast, text);
+        }
+        started
     }
 
     /// A statement that differs from this one in its values only, and the values.

@@ -11,7 +11,8 @@ use sqlparser::ast::{
 
 use super::block::Modes;
 use super::prepared::{fold, is_plannable, oids, text_column};
-use super::{DEFINITIONS, Fetched, Prepared, Scope, Session, Severity};
+use super::settings::assignment;
+use super::{Definition, Fetched, Prepared, Scope, Session, Severity};
 use crate::catalog::ddl::{self, DdlContext};
 use crate::catalog::{Privilege, Relation};
 use crate::error::{Result, SqlError, SqlState};
@@ -98,7 +99,7 @@ impl Session {
                 match &reset.reset {
                     Reset::ALL => self.context.settings.lock().reset_all(),
                     Reset::ConfigurationParameter(name) => {
-                        self.context.settings.lock().reset(&dotted_name(name))?;
+                        self.assign(&dotted_name(name), None, Scope::Session)?;
                     }
                 }
                 self.context.settings_changed();
@@ -298,26 +299,23 @@ impl Session {
             Set::SingleAssignment { scope, variable, values, .. } => {
                 let scope = scope_of(scope.as_ref());
                 let name = dotted_name(variable);
-                if let [ast::Expr::Identifier(word)] = values.as_slice()
-                    && word.quote_style.is_none()
-                    && word.value.eq_ignore_ascii_case("default")
-                {
-                    self.context.settings.lock().reset(&name)?;
+                if matches!(values.as_slice(), [value] if is_keyword(value, "default")) {
+                    self.assign(&name, None, scope)?;
                 } else {
-                    let value = values.iter().map(value_text).collect::<Result<Vec<_>>>()?.join(", ");
-                    self.assign(&name, &value, scope)?;
+                    let arguments = values.iter().map(value_text).collect::<Result<Vec<_>>>()?;
+                    self.assign(&name, Some(&assignment::join_arguments(&name, &arguments)?), scope)?;
                 }
             }
             Set::SetTimeZone { local, value } => {
                 let scope = if *local { Scope::Local } else { Scope::Session };
-                let value = value_text(value)?;
-                let value = if value.eq_ignore_ascii_case("local") { "UTC".to_owned() } else { value };
-                self.assign("TimeZone", &value, scope)?;
+                let resets = is_keyword(value, "local") || is_keyword(value, "default");
+                let value = if resets { None } else { Some(value_text(value)?) };
+                self.assign("TimeZone", value.as_deref(), scope)?;
             }
-            Set::SetNames { charset_name, .. } => {
-                self.assign("client_encoding", &charset_name.value, Scope::Session)?
+            Set::SetNames { collation_name: None, charset_name } => {
+                self.assign("client_encoding", Some(&charset_name.value), Scope::Session)?
             }
-            Set::SetNamesDefault {} => self.context.settings.lock().reset("client_encoding")?,
+            Set::SetNamesDefault {} => self.assign("client_encoding", None, Scope::Session)?,
             Set::SetTransaction { modes, snapshot: None, session } => {
                 let modes = modes_of(modes, &parsed.text)?;
                 if *session {
@@ -346,14 +344,14 @@ impl Session {
             }
             Set::SetRole { role_name, context_modifier } => {
                 let wanted = role_name.as_ref().map_or("none".to_owned(), fold);
-                self.assign("role", &wanted, scope_of(context_modifier.as_ref()))?;
+                self.assign("role", Some(&wanted), scope_of(context_modifier.as_ref()))?;
             }
             Set::SetSessionAuthorization(ast::SetSessionAuthorizationParam { scope, kind }) => match kind {
                 ast::SetSessionAuthorizationParamKind::Default => {
-                    self.context.settings.lock().reset("session_authorization")?;
+                    self.assign("session_authorization", None, scope_of(Some(scope)))?;
                 }
                 ast::SetSessionAuthorizationParamKind::User(name) => {
-                    self.assign("session_authorization", &fold(name), scope_of(Some(scope)))?;
+                    self.assign("session_authorization", Some(&fold(name)), scope_of(Some(scope)))?;
                 }
             },
             other => return Err(SqlError::unsupported(format!("SET {other}"))),
@@ -362,20 +360,17 @@ impl Session {
         done("SET")
     }
 
-    fn assign(&mut self, name: &str, value: &str, scope: Scope) -> Result<()> {
-        match name.to_ascii_lowercase().as_str() {
-            "transaction_isolation" => {
-                let modes = Modes { isolation: Some(isolation_level(value)?), ..Modes::default() };
-                self.set_transaction_modes(modes)
-            }
-            "transaction_read_only" => {
-                self.set_transaction_modes(Modes { read_only: Some(is_on(value)), ..Modes::default() })
-            }
-            "transaction_deferrable" => {
-                self.set_transaction_modes(Modes { deferrable: Some(is_on(value)), ..Modes::default() })
-            }
-            _ => self.context.set_setting(name, value, scope),
-        }
+    /// Changes a setting, or resets it for `None`.
+    fn assign(&mut self, name: &str, value: Option<&str>, scope: Scope) -> Result<()> {
+        let Some(mode) = Definition::find(name).filter(|definition| definition.is_transaction_mode()) else {
+            return self.context.set_setting(name, value, scope);
+        };
+        let value = assignment::normalise(mode, value.unwrap_or(mode.default))?;
+        self.set_transaction_modes(match mode.name {
+            "transaction_isolation" => Modes { isolation: Some(super::settings::isolation(&value)), ..Modes::default() },
+            "transaction_read_only" => Modes { read_only: Some(value == "on"), ..Modes::default() },
+            _ => Modes { deferrable: Some(value == "on"), ..Modes::default() },
+        })
     }
 
     fn show(&mut self, variable: &[ast::Ident]) -> Result<Utility> {
@@ -414,7 +409,7 @@ impl Session {
                 }
                 self.close_statements();
                 self.portals.retain(|_, portal| portal.is_simple());
-                self.context.settings.lock().reset("session_authorization")?;
+                self.context.settings.lock().reset("session_authorization", Scope::Session)?;
                 self.context.settings.lock().reset_all();
                 self.context.unlock_all();
                 self.context.stop_listening_to_all();
@@ -540,8 +535,8 @@ fn scope_of(modifier: Option<&ContextModifier>) -> Scope {
     if matches!(modifier, Some(ContextModifier::Local)) { Scope::Local } else { Scope::Session }
 }
 
-fn is_on(value: &str) -> bool {
-    matches!(value.to_ascii_lowercase().as_str(), "on" | "true" | "yes" | "1")
+fn is_keyword(value: &ast::Expr, keyword: &str) -> bool {
+    matches!(value, ast::Expr::Identifier(word) if word.quote_style.is_none() && word.value.eq_ignore_ascii_case(keyword))
 }
 
 /// The tree has no place for `[NOT] DEFERRABLE`: it is read from the statement's text.
@@ -570,27 +565,11 @@ fn modes_of(modes: &[TransactionMode], text: &str) -> Result<Modes> {
     Ok(result)
 }
 
-fn isolation_level(text: &str) -> Result<IsolationLevel> {
-    match text.to_ascii_lowercase().as_str() {
-        "read committed" => Ok(IsolationLevel::ReadCommitted),
-        "read uncommitted" => Ok(IsolationLevel::ReadUncommitted),
-        "repeatable read" => Ok(IsolationLevel::RepeatableRead),
-        "serializable" => Ok(IsolationLevel::Serializable),
-        _ => Err(SqlError::new(
-            SqlState::INVALID_PARAMETER_VALUE,
-            format!("invalid value for parameter \"transaction_isolation\": \"{text}\""),
-        )),
-    }
-}
-
 /// A value of SET as text: words, strings and numbers stand for themselves.
 fn value_text(value: &ast::Expr) -> Result<String> {
     Ok(match value {
-        ast::Expr::Identifier(word) => word.value.clone(),
-        ast::Expr::Value(value) => match &value.value {
-            ast::Value::SingleQuotedString(text) => text.clone(),
-            other => other.to_string(),
-        },
+        ast::Expr::Identifier(word) => fold(word),
+        ast::Expr::Value(value) => value.value.clone().into_string().unwrap_or_else(|| value.to_string()),
         ast::Expr::UnaryOp { op: ast::UnaryOperator::Minus, expr } => format!("-{}", value_text(expr)?),
         ast::Expr::UnaryOp { op: ast::UnaryOperator::Plus, expr } => value_text(expr)?,
         ast::Expr::Interval(interval) => format!("INTERVAL '{}'", value_text(&interval.value)?),
@@ -600,7 +579,7 @@ fn value_text(value: &ast::Expr) -> Result<String> {
     })
 }
 
-fn object_name(name: &ast::ObjectName) -> String {
+pub(super) fn object_name(name: &ast::ObjectName) -> String {
     name.0.iter().filter_map(|part| part.as_ident()).map(fold).collect::<Vec<_>>().join(".")
 }
 
@@ -621,9 +600,7 @@ fn setting_name(variable: &[ast::Ident]) -> String {
 }
 
 fn shown_name(name: &str) -> String {
-    DEFINITIONS
-        .iter()
-        .find(|definition| definition.name.eq_ignore_ascii_case(name))
+    Definition::find(name)
         .map_or_else(|| name.to_owned(), |definition| definition.name.to_owned())
 }
 

@@ -2,7 +2,6 @@
 
 use super::CommandTag;
 use super::drop::missing;
-use super::role::change_settings;
 use super::syntax::Words;
 use super::work::Work;
 use crate::catalog::object::{Object, ObjectKey, ObjectKind};
@@ -41,7 +40,7 @@ fn options(work: &Work<'_>, words: &mut Words, database: &mut Database) -> Resul
             database.connection_limit = i32::try_from(words.integer()?).unwrap_or(-1).max(-1);
             continue;
         }
-        let value = words.setting()?;
+        let value = words.value()?;
         let truth = || match value.to_lowercase().as_str() {
             "true" | "on" | "yes" | "1" => Ok(true),
             "false" | "off" | "no" | "0" => Ok(false),
@@ -137,7 +136,7 @@ pub(super) fn alter(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag
         if words.take(&["set", "tablespace"]) {
             return Err(SqlError::unsupported("ALTER DATABASE … SET TABLESPACE"));
         }
-        change_settings(&mut database.settings, words)?;
+        super::stored_settings::change(work, &mut database.settings, words)?;
     } else {
         words.take(&["with"]);
         options(work, words, &mut database)?;

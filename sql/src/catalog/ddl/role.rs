@@ -210,7 +210,7 @@ pub(super) fn alter(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag
             work.require_superuser_or(|role| role.create_role, "permission denied")?;
         }
         let mut role = role;
-        change_settings(&mut role.settings, words)?;
+        super::stored_settings::change(work, &mut role.settings, words)?;
         work.put(Object::Role(role))?;
         return Ok(tag);
     }
@@ -247,32 +247,6 @@ fn refuse_predefined(role: &Role, what: &str) -> Result<()> {
     }
     Err(SqlError::new(SqlState::RESERVED_NAME, format!("role name \"{}\" is reserved", role.name))
         .with_detail(format!("{what} reserved roles.")))
-}
-
-/// `SET name TO value`, `SET name = value`, `RESET name`, `RESET ALL`.
-pub(super) fn change_settings(settings: &mut Vec<(String, String)>, words: &mut Words) -> Result<()> {
-    if words.take(&["reset"]) {
-        if words.take(&["all"]) {
-            settings.clear();
-        } else {
-            let name = words.name()?;
-            settings.retain(|(known, _)| *known != name);
-        }
-        return words.expect_end();
-    }
-    words.expect(&["set"])?;
-    let mut name = words.name()?;
-    while words.take_token(&sqlparser::tokenizer::Token::Period) {
-        name = format!("{name}.{}", words.name()?);
-    }
-    if !words.take(&["to"]) && !words.take_token(&sqlparser::tokenizer::Token::Eq) {
-        return Err(words.error());
-    }
-    settings.retain(|(known, _)| *known != name);
-    if !words.take(&["default"]) {
-        settings.push((name, words.setting()?));
-    }
-    words.expect_end()
 }
 
 fn lock(work: &mut Work<'_>, name: &str) -> Result<Role> {

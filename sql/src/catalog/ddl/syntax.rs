@@ -4,7 +4,7 @@
 //! inside (no Postgres statement becomes one), and is read here when it is run. `Words` is all the grammar
 //! needs: every statement is a head and a list of clauses.
 
-use sqlparser::ast::{Ident, ObjectName, ObjectNamePart, Statement, Value};
+use sqlparser::ast::{DollarQuotedString, Ident, ObjectName, ObjectNamePart, Statement, Value};
 use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::tokenizer::{Token, Tokenizer, Word};
 
@@ -348,7 +348,7 @@ impl Words {
     /// A string literal.
     pub fn string(&mut self) -> Result<String> {
         match self.tokens.get(self.at) {
-            Some(Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text)) => {
+            Some(Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) | Token::DollarQuotedString(DollarQuotedString { value: text, .. })) => {
                 let text = text.clone();
                 self.at += 1;
                 Ok(text)
@@ -376,24 +376,15 @@ impl Words {
         if self.take_token(&Token::RParen) { Ok(options) } else { Err(self.error()) }
     }
 
-    /// The value of a setting: words, strings and numbers with commas between, as text.
-    pub fn setting(&mut self) -> Result<String> {
-        let values = self.list(|words| match words.tokens.get(words.at) {
-            Some(Token::SingleQuotedString(_) | Token::EscapedStringLiteral(_)) => words.string(),
-            Some(Token::Number(..) | Token::Minus) => {
-                let negative = words.take_token(&Token::Minus);
-                match words.tokens.get(words.at) {
-                    Some(Token::Number(text, _)) => {
-                        let text = if negative { format!("-{text}") } else { text.clone() };
-                        words.at += 1;
-                        Ok(text)
-                    }
-                    _ => Err(words.error()),
-                }
-            }
-            _ => words.name(),
-        })?;
-        Ok(values.join(", "))
+    /// A word, a string or a signed number, as text.
+    pub fn value(&mut self) -> Result<String> {
+        if !self.peeks_number() {
+            return self.string().or_else(|_| self.name());
+        }
+        let negative = !self.take_token(&Token::Plus) && self.take_token(&Token::Minus);
+        let Some(Token::Number(digits, _)) = self.tokens.get(self.at) else { return Err(self.error()) };
+        self.at += 1;
+        Ok(if negative { format!("-{digits}") } else { digits.clone() })
     }
 
     /// 42601 at the next token.

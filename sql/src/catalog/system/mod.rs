@@ -126,6 +126,10 @@ pub trait SystemInformation: Send + Sync {
     fn transactions(&self, database: Oid) -> Option<(i64, i64)> {
         None
     }
+    /// The value of a setting, as SHOW prints it.
+    fn setting(&self, name: &str) -> Result<String> {
+        Err(SqlError::unsupported("reading a setting without a session"))
+    }
     /// The session's settings, for `pg_settings`.
     fn settings(&self) -> Vec<Setting> {
         Vec::new()

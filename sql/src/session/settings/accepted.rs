@@ -1,39 +1,32 @@
-//! Settings of PostgreSQL that tools set and that mean nothing here, above all those of its planner. They are kept and shown.
+//! Settings of PostgreSQL that tune machinery which does not exist here. They are stored and shown, and have no effect.
+//!
+//! A setting that concerns security, integrity or locking, or that changes a result, does not belong in this list.
 
-use super::definitions::{Context, Definition, Kind, Unit};
+use super::definitions::{Definition, Effect, Kind, Unit, integer, of_server};
 
 const fn accepted(name: &'static str, kind: Kind, default: &'static str) -> Definition {
-    let description = "Accepted for tools that set it; nothing depends on it.";
-    Definition { name, kind, default, context: Context::User, report: false, description }
-}
-
-const fn integer(min: i64, max: i64, unit: Unit) -> Kind {
-    Kind::Integer { min, max, unit }
+    Definition::new(name, kind, default, Effect::None, "Accepted, no effect.")
 }
 
 const REAL: Kind = Kind::Real;
 
-const LEVEL: Kind = Kind::Enum(&[
-    "debug5", "debug4", "debug3", "debug2", "debug1", "info", "notice", "warning", "error", "log", "fatal", "panic",
-]);
-
 /// Sorted by name.
 pub const ACCEPTED: &[Definition] = &[
-    accepted("array_nulls", Kind::Enum(&["on"]), "on"),
-    accepted("backslash_quote", Kind::Enum(&["safe_encoding"]), "safe_encoding"),
+    of_server(accepted("autovacuum_analyze_scale_factor", REAL, "0.1")),
+    of_server(accepted("autovacuum_analyze_threshold", integer(0, 2_147_483_647, Unit::None), "50")),
+    of_server(accepted("autovacuum_naptime", integer(1, 2_147_483, Unit::Seconds), "60")),
+    of_server(accepted("autovacuum_vacuum_scale_factor", REAL, "0.2")),
+    of_server(accepted("autovacuum_vacuum_threshold", integer(0, 2_147_483_647, Unit::None), "50")),
+    accepted("check_function_bodies", Kind::Bool, "on"),
     accepted("client_connection_check_interval", integer(0, 2_147_483_647, Unit::Milliseconds), "0"),
     accepted("constraint_exclusion", Kind::Enum(&["partition", "on", "off"]), "partition"),
     accepted("cpu_index_tuple_cost", REAL, "0.005"),
     accepted("cpu_operator_cost", REAL, "0.0025"),
     accepted("cpu_tuple_cost", REAL, "0.01"),
     accepted("cursor_tuple_fraction", REAL, "0.1"),
-    accepted("deadlock_timeout", integer(1, 2_147_483_647, Unit::Milliseconds), "1000"),
-    accepted("debug_print_plan", Kind::Bool, "off"),
     accepted("default_statistics_target", integer(1, 10_000, Unit::None), "100"),
     accepted("default_text_search_config", Kind::Text, "pg_catalog.simple"),
-    accepted("default_toast_compression", Kind::Enum(&["pglz"]), "pglz"),
-    accepted("default_transaction_deferrable", Kind::Bool, "off"),
-    accepted("default_with_oids", Kind::Enum(&["off"]), "off"),
+    accepted("default_toast_compression", Kind::Enum(&["pglz", "lz4"]), "pglz"),
     accepted("effective_cache_size", integer(1, 2_147_483_647, Unit::Pages), "524288"),
     accepted("effective_io_concurrency", integer(0, 1_000, Unit::None), "1"),
     accepted("enable_async_append", Kind::Bool, "on"),
@@ -62,24 +55,11 @@ pub const ACCEPTED: &[Definition] = &[
     accepted("geqo_threshold", integer(2, 2_147_483_647, Unit::None), "12"),
     accepted("gin_fuzzy_search_limit", integer(0, 2_147_483_647, Unit::None), "0"),
     accepted("hash_mem_multiplier", REAL, "2"),
+    accepted("jit", Kind::Bool, "off"),
     accepted("jit_above_cost", REAL, "100000"),
     accepted("jit_inline_above_cost", REAL, "500000"),
     accepted("jit_optimize_above_cost", REAL, "500000"),
     accepted("join_collapse_limit", integer(1, 2_147_483_647, Unit::None), "8"),
-    accepted("lc_messages", Kind::Text, ""),
-    accepted("lc_monetary", Kind::Enum(&["C"]), "C"),
-    accepted("lc_numeric", Kind::Enum(&["C"]), "C"),
-    accepted("lc_time", Kind::Enum(&["C"]), "C"),
-    accepted("log_duration", Kind::Bool, "off"),
-    accepted("log_error_verbosity", Kind::Enum(&["terse", "default", "verbose"]), "default"),
-    accepted("log_executor_stats", Kind::Bool, "off"),
-    accepted("log_min_duration_statement", integer(-1, 2_147_483_647, Unit::Milliseconds), "-1"),
-    accepted("log_min_error_statement", LEVEL, "error"),
-    accepted("log_min_messages", LEVEL, "warning"),
-    accepted("log_parser_stats", Kind::Bool, "off"),
-    accepted("log_planner_stats", Kind::Bool, "off"),
-    accepted("log_statement", Kind::Enum(&["none", "ddl", "mod", "all"]), "none"),
-    accepted("log_statement_stats", Kind::Bool, "off"),
     accepted("maintenance_io_concurrency", integer(0, 1_000, Unit::None), "10"),
     accepted("maintenance_work_mem", integer(1_024, 2_147_483_647, Unit::Kilobytes), "65536"),
     accepted("max_parallel_maintenance_workers", integer(0, 1_024, Unit::None), "2"),
@@ -90,25 +70,16 @@ pub const ACCEPTED: &[Definition] = &[
     accepted("parallel_leader_participation", Kind::Bool, "on"),
     accepted("parallel_setup_cost", REAL, "1000"),
     accepted("parallel_tuple_cost", REAL, "0.1"),
-    accepted("password_encryption", Kind::Enum(&["scram-sha-256"]), "scram-sha-256"),
     accepted("random_page_cost", REAL, "4"),
     accepted("recursive_worktable_factor", REAL, "10"),
     accepted("seq_page_cost", REAL, "1"),
     accepted("stats_fetch_consistency", Kind::Enum(&["none", "cache", "snapshot"]), "cache"),
-    accepted("tcp_keepalives_count", integer(0, 2_147_483_647, Unit::None), "0"),
-    accepted("tcp_keepalives_idle", integer(0, 2_147_483_647, Unit::Seconds), "0"),
-    accepted("tcp_keepalives_interval", integer(0, 2_147_483_647, Unit::Seconds), "0"),
-    accepted("tcp_user_timeout", integer(0, 2_147_483_647, Unit::Milliseconds), "0"),
+    accepted("synchronize_seqscans", Kind::Bool, "on"),
     accepted("temp_buffers", integer(100, 1_073_741_823, Unit::Pages), "1024"),
-    accepted("track_activities", Kind::Bool, "on"),
-    accepted("track_counts", Kind::Bool, "on"),
-    accepted("track_functions", Kind::Enum(&["none", "pl", "all"]), "none"),
-    accepted("track_io_timing", Kind::Bool, "off"),
-    accepted("transaction_deferrable", Kind::Bool, "off"),
-    accepted("transform_null_equals", Kind::Enum(&["off"]), "off"),
     accepted("vacuum_cost_delay", REAL, "0"),
     accepted("vacuum_cost_limit", integer(1, 10_000, Unit::None), "200"),
     accepted("vacuum_freeze_min_age", integer(0, 1_000_000_000, Unit::None), "50000000"),
     accepted("vacuum_freeze_table_age", integer(0, 2_000_000_000, Unit::None), "150000000"),
     accepted("xmlbinary", Kind::Enum(&["base64", "hex"]), "base64"),
+    accepted("xmloption", Kind::Enum(&["content", "document"]), "content"),
 ];

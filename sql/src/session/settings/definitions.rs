@@ -1,6 +1,7 @@
 //! Every setting that `SET` and `SHOW` know. `docs/settings.md` is generated from this table.
 
 use super::accepted::ACCEPTED;
+use super::limited::LIMITED;
 
 /// What values a setting takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,8 +58,10 @@ impl Unit {
 pub enum Context {
     /// Not by SET: it describes the server.
     Internal,
-    /// Only when the server starts.
-    Postmaster,
+    /// Not by SET: PostgreSQL takes it from its configuration file.
+    Sighup,
+    /// Superusers only.
+    Superuser,
     /// Any session.
     User,
 }
@@ -68,10 +71,22 @@ impl Context {
     pub fn as_str(self) -> &'static str {
         match self {
             Context::Internal => "internal",
-            Context::Postmaster => "postmaster",
+            Context::Sighup => "sighup",
+ Context::Superuser => "superuser",
             Context::User => "user",
         }
     }
+}
+
+/// The effect of a setting. Every setting declares one, and the reference page is grouped by it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Effect {
+    /// Every value does what the description says.
+    Full,
+    /// Only these values are implemented; other valid ones are refused with 0A000.
+    Limited(&'static [&'static str]),
+    /// A tuning hint that is accepted and has no effect. Never for security, integrity or locking.
+    None,
 }
 
 /// One setting.
@@ -85,23 +100,54 @@ pub struct Definition {
     pub default: &'static str,
     /// Who may change it.
     pub context: Context,
+    /// Its effect.
+    pub effect: Effect,
     /// Told to the client by ParameterStatus.
     pub report: bool,
     /// One sentence.
     pub description: &'static str,
 }
 
+impl Definition {
+    /// A setting that any session may change, and that is not reported.
+    pub(super) const fn new(name: &'static str, kind: Kind, default: &'static str, effect: Effect, description: &'static str) -> Self {
+        Self { name, kind, default, context: Context::User, effect, report: false, description }
+    }
+
+    /// The setting of this name, compared without case.
+    pub fn find(name: &str) -> Option<&'static Self> {
+        position(name).map(|position| &DEFINITIONS[position])
+    }
+
+    /// Whether it is a mode of the current transaction rather than state of the session.
+    pub fn is_transaction_mode(&self) -> bool {
+        matches!(self.name, "transaction_isolation" | "transaction_read_only" | "transaction_deferrable")
+    }
+}
+
 const MAX_MILLISECONDS: i64 = i32::MAX as i64;
 
 const fn internal(name: &'static str, default: &'static str, description: &'static str) -> Definition {
-    Definition { name, kind: Kind::Text, default, context: Context::Internal, report: false, description }
+    Definition { context: Context::Internal, ..user(name, Kind::Text, default, description) }
 }
 
 const fn user(name: &'static str, kind: Kind, default: &'static str, description: &'static str) -> Definition {
-    Definition { name, kind, default, context: Context::User, report: false, description }
+    Definition::new(name, kind, default, Effect::Full, description)
 }
 
-const fn reported(definition: Definition) -> Definition {
+pub(super) const fn superuser(definition: Definition) -> Definition {
+    Definition { context: Context::Superuser, ..definition }
+}
+
+pub(super) const fn of_server(definition: Definition) -> Definition {
+    Definition { context: Context::Sighup, ..definition }
+}
+
+pub(super) const fn integer(min: i64, max: i64, unit: Unit) -> Kind {
+    Kind::Integer { min, max, unit }
+}
+
+pub(super) const fn reported(definition: Definition) -> Definition {
     Definition { report: true, ..definition }
 }
 
@@ -109,6 +155,9 @@ const fn timeout(name: &'static str, description: &'static str) -> Definition {
     user(name, Kind::Integer { min: 0, max: MAX_MILLISECONDS, unit: Unit::Milliseconds }, "0", description)
 }
 
+pub(super) const LOG_LEVELS: Kind = Kind::Enum(&[
+    "debug5", "debug4", "debug3", "debug2", "debug1", "info", "notice", "warning", "error", "log", "fatal", "panic",
+]);
 const INTERVAL_STYLES: Kind = Kind::Enum(&["postgres", "postgres_verbose", "sql_standard", "iso_8601"]);
 const ISOLATION: Kind = Kind::Enum(&["read committed", "repeatable read", "serializable", "read uncommitted"]);
 
@@ -116,7 +165,8 @@ const ISOLATION: Kind = Kind::Enum(&["read committed", "repeatable read", "seria
 pub const SERVER_VERSION: &str = "15.8";
 
 /// All settings, sorted by name (compared without case).
-pub const DEFINITIONS: &[Definition] = &merged::<{ OWN.len() + ACCEPTED.len() }>(OWN, ACCEPTED);
+pub const DEFINITIONS: &[Definition] = &merged::<{ EFFECTIVE.len() + ACCEPTED.len() }>(EFFECTIVE, ACCEPTED);
+const EFFECTIVE: &[Definition] = &merged::<{ OWN.len() + LIMITED.len() }>(OWN, LIMITED);
 
 /// Two sorted lists as one.
 const fn merged<const TOTAL: usize>(left: &[Definition], right: &[Definition]) -> [Definition; TOTAL] {
@@ -146,7 +196,7 @@ const fn is_before(left: &str, right: &str) -> bool {
     left.len() < right.len()
 }
 
-/// Settings that do something, or that drivers send at connection.
+/// Settings with their full effect, sorted by name.
 const OWN: &[Definition] = &[
     user(
         "alluvium.columnar",
@@ -172,13 +222,8 @@ const OWN: &[Definition] = &[
          gave it on the primary.",
     ),
     reported(user("application_name", Kind::Text, "", "Name of the application, shown in pg_stat_activity.")),
-    user("bytea_output", Kind::Enum(&["hex"]), "hex", "Output format of bytea."),
-    user(
-        "check_function_bodies",
-        Kind::Bool,
-        "on",
-        "Accepted for tools that set it; there are no function bodies to check.",
-    ),
+    of_server(user("autovacuum", Kind::Bool, "off", "There is no autovacuum: tables hold no dead rows.")),
+    user("bytea_output", Kind::Enum(&["escape", "hex"]), "hex", "Output format of bytea."),
     reported(user("client_encoding", Kind::Encoding, "UTF8", "Encoding of the client.")),
     user(
         "client_min_messages",
@@ -187,8 +232,8 @@ const OWN: &[Definition] = &[
         "Least severe messages sent to the client.",
     ),
     reported(user("DateStyle", Kind::DateStyle, "ISO, MDY", "Output format and field order of dates.")),
-    user("default_table_access_method", Kind::Enum(&["heap"]), "heap", "Accepted for tools that set it."),
-    user("default_tablespace", Kind::Enum(&[""]), "", "Accepted for tools that set it; there are no tablespaces."),
+    superuser(user("deadlock_timeout", integer(1, MAX_MILLISECONDS, Unit::Milliseconds), "20", "Time to wait for a lock before checking for a deadlock.")),
+    user("default_transaction_deferrable", Kind::Bool, "off", "Whether new transactions are deferrable."),
     user("default_transaction_isolation", ISOLATION, "read committed", "Isolation level of new transactions."),
     reported(user("default_transaction_read_only", Kind::Bool, "off", "Whether new transactions are read-only.")),
     user(
@@ -225,10 +270,13 @@ const OWN: &[Definition] = &[
     reported(internal("integer_datetimes", "on", "Whether datetimes are 64-bit integers.")),
     reported(user("IntervalStyle", INTERVAL_STYLES, "postgres", "Output format of intervals.")),
     reported(internal("is_superuser", "off", "Whether the session's role is a superuser.")),
-    user("jit", Kind::Bool, "off", "Accepted for drivers that set it; there is no JIT compiler."),
     internal("lc_collate", "C", "Collation of text: by bytes."),
     internal("lc_ctype", "C.UTF-8", "Character classes of text."),
     timeout("lock_timeout", "Longest wait for one lock (55P03). 0 is without end."),
+    superuser(user("log_duration", Kind::Bool, "off", "Logs the duration of every statement, without its text.")),
+    superuser(user("log_min_duration_statement", integer(-1, MAX_MILLISECONDS, Unit::Milliseconds), "-1", "Logs statements that run at least so long. -1 is never.")),
+    superuser(user("log_min_error_statement", LOG_LEVELS, "panic", "At `error` or below, logs statements that fail.")),
+    superuser(user("log_statement", Kind::Enum(&["none", "ddl", "mod", "all"]), "none", "Kinds of statements that are logged when they start.")),
     internal("max_identifier_length", "63", "Longest identifier, bytes."),
     internal("max_index_keys", "32", "Most columns of an index."),
     internal("max_prepared_transactions", "0", "There is no PREPARE TRANSACTION."),
@@ -238,29 +286,20 @@ const OWN: &[Definition] = &[
         "auto",
         "Whether statements with parameters are planned for their values: while that pays, never, or always.",
     ),
-    user("quote_all_identifiers", Kind::Enum(&["off"]), "off", "Accepted for tools that set it."),
     user("role", Kind::Text, "none", "The current role."),
-    user("row_security", Kind::Bool, "on", "Accepted for tools that set it; there are no row security policies."),
+    user("row_security", Kind::Bool, "on", "When off, a query that a policy would filter fails. No query does, since CREATE POLICY is refused."),
     user("search_path", Kind::SearchPath, "\"$user\", public", "Schemas searched for unqualified names."),
     reported(internal("server_encoding", "UTF8", "Encoding of stored text.")),
     reported(internal("server_version", SERVER_VERSION, "The Postgres version whose behaviour is followed.")),
     internal("server_version_num", "150008", "The same as a number."),
     reported(user("session_authorization", Kind::Text, "", "The role that the session belongs to.")),
-    reported(user("standard_conforming_strings", Kind::Enum(&["on"]), "on", "Backslashes in '…' are ordinary.")),
     timeout("statement_timeout", "Cancels a statement that runs for so long (57014). 0 is never."),
-    user(
-        "synchronize_seqscans",
-        Kind::Bool,
-        "on",
-        "Accepted for tools that set it; sequential scans start at the first key.",
-    ),
-    user(
-        "synchronous_commit",
-        Kind::Enum(&["on", "remote_apply", "remote_write", "local"]),
-        "on",
-        "A commit is always durable on a majority of log nodes first; `off` is refused.",
-    ),
+    user("tcp_keepalives_count", integer(0, 127, Unit::None), "0", "Unanswered TCP keepalives that end the connection. 0 is the system's default."),
+    user("tcp_keepalives_idle", integer(0, 32_767, Unit::Seconds), "0", "Idle time before the first TCP keepalive. 0 is the system's default."),
+    user("tcp_keepalives_interval", integer(0, 32_767, Unit::Seconds), "0", "Time between TCP keepalives. 0 is the system's default."),
+    timeout("tcp_user_timeout", "Time for which sent data may stay unacknowledged (Linux only). 0 is the system's default."),
     reported(user("TimeZone", Kind::TimeZone, "UTC", "Time zone of timestamptz input and output.")),
+    user("transaction_deferrable", Kind::Bool, "off", "Whether the current transaction is deferrable. As in PostgreSQL, this matters only under SERIALIZABLE."),
     user("transaction_isolation", ISOLATION, "read committed", "Isolation level of the current transaction."),
     user("transaction_read_only", Kind::Bool, "off", "Whether the current transaction is read-only."),
     user(
@@ -269,25 +308,27 @@ const OWN: &[Definition] = &[
         "65536",
         "Memory of one sort or hash before it spills to disk.",
     ),
-    user("xmloption", Kind::Enum(&["content"]), "content", "Accepted for tools that set it."),
 ];
 
 /// Settings that change no plan: sessions that differ in these only share theirs. Any other one counts.
 pub const UNREAD_BY_PLANNING: &[&str] = &[
     "application_name",
     "client_min_messages",
+    "deadlock_timeout",
+    "default_transaction_deferrable",
     "default_transaction_isolation",
     "default_transaction_read_only",
     "idle_in_transaction_session_timeout",
     "idle_session_timeout",
     "is_superuser",
     "lock_timeout",
+"log_duration","log_min_duration_statement","log_min_error_statement","log_statement",
     "plan_cache_mode",
     "role",
     "search_path",
     "session_authorization",
     "statement_timeout",
-    "synchronous_commit",
+"tcp_keepalives_count","tcp_keepalives_idle","tcp_keepalives_interval","tcp_user_timeout","transaction_deferrable",
     "transaction_isolation",
     "transaction_read_only",
 ];

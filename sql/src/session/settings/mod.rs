@@ -1,7 +1,9 @@
 //! Settings (GUCs) of one session: typed where they are read often, transactional as in Postgres.
 
 mod accepted;
+pub(crate) mod assignment;
 pub(super) mod definitions;
+mod limited;
 mod values;
 
 #[cfg(test)]
@@ -10,9 +12,10 @@ mod tests;
 use hashbrown::HashMap;
 use std::sync::Arc;
 
-pub use definitions::{Context, DEFINITIONS, Definition, Kind, Unit};
+pub use definitions::{Context, DEFINITIONS, Definition, Effect, Kind, Unit};
 pub use values::isolation;
 
+use super::statement_log::{LogSettings, StatementClass};
 use crate::catalog::Oid;
 use crate::engine::EngineUse;
 use crate::error::{Result, SqlError, SqlState};
@@ -34,6 +37,8 @@ pub struct Settings {
     at_begin: Option<Box<Values>>,
     /// What `RESET` goes back to: defaults and what the start-up packet gave.
     reset: HashMap<usize, Arc<str>>,
+    /// The same for settings of extensions and applications.
+    custom_reset: HashMap<String, Arc<str>>,
     changed_reports: Vec<usize>,
     /// Rises with every change.
     changes: u64,
@@ -66,6 +71,10 @@ pub struct Typed {
     pub lock_timeout_ms: u64,
     pub idle_in_transaction_session_timeout_ms: u64,
     pub idle_session_timeout_ms: u64,
+    pub deadlock_timeout_ms: u64,
+    pub(super) log: LogSettings,
+    pub tcp: TcpSettings,
+    pub escapes_bytea: bool,
     pub work_mem_bytes: usize,
     pub extra_float_digits: i32,
     pub client_encoding: Encoding,
@@ -93,6 +102,16 @@ pub struct Typed {
     pub read_after: Lsn,
     /// How old the state may be that a read replica shows; 0: as old as it is.
     pub max_lag_ms: u64,
+}
+
+/// Options of the client's socket. Zero selects the operating system's default.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub struct TcpSettings {
+    pub keepalive_idle_s: u64,
+    pub keepalive_interval_s: u64,
+    pub keepalive_count: u32,
+    pub user_timeout_ms: u64,
 }
 
 /// Which statements with parameters are planned for their values.
@@ -129,6 +148,7 @@ impl Default for Settings {
             custom_after_transaction: HashMap::new(),
             at_begin: None,
             reset: HashMap::new(),
+ custom_reset: HashMap::new(),
             changed_reports: Vec::new(),
             changes: 0,
             roles: HashMap::new(),
@@ -154,21 +174,23 @@ impl Settings {
     }
 
     /// Sets `name` to `value`. 42704 for an unknown setting, 22023 for a bad value, 55P02 for one that
-    /// cannot be changed.
+    /// cannot be changed, 0A000 for a value that is not implemented. The caller checks privileges.
     pub fn set(&mut self, name: &str, value: &str, scope: Scope) -> Result<()> {
         let Some(position) = definitions::position(name) else {
             return self.set_custom(name, value, scope);
         };
         let definition = &DEFINITIONS[position];
-        if definition.context != Context::User {
-            return Err(SqlError::new(
-                SqlState::CANT_CHANGE_RUNTIME_PARAM,
-                format!("parameter \"{}\" cannot be changed", definition.name),
-            ));
-        }
+        assignment::require_changeable(definition)?;
         let (text, apply) = values::check(definition, value)?;
         let text: Arc<str> = Arc::from(text);
         match scope {
+            Scope::Startup if definition.is_transaction_mode() => {
+                if *text == *definition.default {
+                    return Ok(());
+                }
+                let error = SqlError::unsupported(format!("{name} as a default of a session"));
+                return Err(error.with_hint(format!("Set default_{name} instead.")));
+            }
             Scope::Startup => {
                 self.reset.insert(position, text.clone());
             }
@@ -187,11 +209,11 @@ impl Settings {
 
     /// Names with a dot belong to extensions and applications: any text.
     fn set_custom(&mut self, name: &str, value: &str, scope: Scope) -> Result<()> {
-        if !name.contains('.') {
-            return Err(unrecognized(name));
-        }
+        assignment::check_custom_name(name)?;
         let name = name.to_ascii_lowercase();
-        if scope != Scope::Startup {
+        if scope == Scope::Startup {
+ self.custom_reset.insert(name.clone(), Arc::from(value));
+} else {
             self.remember();
         }
         if scope == Scope::Local {
@@ -255,16 +277,26 @@ impl Settings {
         self.assign(position, text, apply);
     }
 
-    /// RESET: back to the value at connection.
-    pub fn reset(&mut self, name: &str) -> Result<()> {
-        if name.eq_ignore_ascii_case("session_authorization") {
-            self.reset("role")?;
+    /// The value at connection.
+    pub fn reset_value(&self, name: &str) -> Arc<str> {
+        match definitions::position(name) {
+            Some(at) => self.reset.get(&at).cloned().unwrap_or_else(|| Arc::from(DEFINITIONS[at].default)),
+            None => self.custom_reset.get(&name.to_ascii_lowercase()).cloned().unwrap_or_default(),
         }
-        let Some(position) = definitions::position(name) else {
-            return self.set_custom(name, "", Scope::Session);
-        };
-        let value = self.reset.get(&position).cloned().unwrap_or_else(|| Arc::from(DEFINITIONS[position].default));
-        self.set(name, &value, Scope::Session)
+    }
+
+    /// RESET and SET … TO DEFAULT: back to the value at connection.
+    pub fn reset(&mut self, name: &str, scope: Scope) -> Result<()> {
+        if name.eq_ignore_ascii_case("session_authorization") {
+            self.reset("role", scope)?;
+        }
+        self.set(name, &self.reset_value(name), scope)
+    }
+
+    /// Replaces the role whose rights count, leaving the setting `role` as it is. Returns the previous one.
+    pub(super) fn replace_role(&mut self, role: SettingRole) -> SettingRole {
+        self.changes += 1;
+        std::mem::replace(&mut self.current.typed.role, role)
     }
 
     /// RESET ALL.
@@ -273,11 +305,12 @@ impl Settings {
         self.after_transaction.clear();
         self.custom_after_transaction.clear();
         self.current.custom.values_mut().for_each(|value| *value = Arc::default());
+ self.current.custom.extend(self.custom_reset.clone());
         for (position, definition) in DEFINITIONS.iter().enumerate() {
             // Those of the current transaction are no session state.
-            let kept = definition.name.starts_with("transaction_")
+            let kept = definition.is_transaction_mode()
                 || matches!(definition.name, "role" | "session_authorization");
-            if definition.context == Context::User && !kept {
+            if matches!(definition.context, Context::User | Context::Superuser) && !kept {
                 let value = self.reset.get(&position).cloned().unwrap_or_else(|| Arc::from(definition.default));
                 self.assign_checked(position, value);
             }
@@ -365,7 +398,7 @@ impl Settings {
         let changed = DEFINITIONS.iter().zip(&self.current.texts).filter(|(definition, text)| {
             ***text != *definition.default
                 && !definitions::UNREAD_BY_PLANNING.contains(&definition.name)
-                && !accepted::ACCEPTED.iter().any(|accepted| accepted.name == definition.name)
+                && definition.effect == Effect::Full
         });
         changed.map(|(definition, text)| format!("{}={text}\0", definition.name)).collect()
     }

@@ -42,7 +42,7 @@ fn bad_values_and_names_are_refused() {
         ("statement_timeout", "5 parsecs", "22023"),
         ("jit", "maybe", "22023"),
         ("client_encoding", "EUC_JP", "22023"),
-        ("synchronous_commit", "off", "22023"),
+        ("synchronous_commit", "off", "0A000"),
         ("timezone", "Mars/Olympus", "22023"),
         ("datestyle", "mdy, dmy", "22023"),
         ("server_version", "16", "55P02"),
@@ -77,7 +77,7 @@ fn reset_goes_back_to_the_start_up_packet() {
     let mut settings = Settings::default();
     settings.set("application_name", "psql", Scope::Startup).unwrap();
     settings.set("application_name", "other", Scope::Session).unwrap();
-    settings.reset("application_name").unwrap();
+    settings.reset("application_name", Scope::Session).unwrap();
     assert_eq!(show(&settings, "application_name"), "psql");
     settings.set("my.own", "x", Scope::Session).unwrap();
     assert_eq!(show(&settings, "my.own"), "x");

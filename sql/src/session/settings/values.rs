@@ -1,6 +1,6 @@
 //! Checks a setting's text, normalises it, and decodes it into [`Typed`].
 
-use super::{Definition, Kind, MessageLevel, PlanCacheMode, SettingRole, Typed, Unit};
+use super::{Definition, Effect, LogSettings, StatementClass, TcpSettings, Kind, MessageLevel, PlanCacheMode, SettingRole, Typed, Unit};
 use crate::engine::EngineUse;
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::DateOrder;
@@ -19,6 +19,10 @@ pub fn defaults() -> Typed {
         lock_timeout_ms: 0,
         idle_in_transaction_session_timeout_ms: 0,
         idle_session_timeout_ms: 0,
+        deadlock_timeout_ms: 0,
+ log: LogSettings::default(),
+ tcp: TcpSettings::default(),
+ escapes_bytea: false,
         work_mem_bytes: 0,
         extra_float_digits: 1,
         client_encoding: Encoding::default(),
@@ -58,16 +62,17 @@ pub fn check(definition: &Definition, value: &str) -> Result<(String, Option<App
             let number = parse_integer(value, unit).ok_or_else(|| invalid(definition, value))?;
             if !(min..=max).contains(&number) {
                 let name = definition.name;
+                let unit = unit.as_str().map_or_else(String::new, |unit| format!(" {unit}"));
                 return Err(SqlError::new(
                     SqlState::INVALID_PARAMETER_VALUE,
-                    format!("{number} is outside the valid range for parameter \"{name}\" ({min} .. {max})"),
+                    format!("{number}{unit} is outside the valid range for parameter \"{name}\" ({min} .. {max})"),
                 ));
             }
             number.to_string()
         }
         Kind::Real => {
             let number: f64 = value.trim().parse().map_err(|_| invalid(definition, value))?;
-            if !number.is_finite() {
+            if !number.is_finite() || number < 0.0 {
                 return Err(invalid(definition, value));
             }
             number.to_string()
@@ -85,11 +90,18 @@ pub fn check(definition: &Definition, value: &str) -> Result<(String, Option<App
         Kind::TimeZone => return check_time_zone(definition, value),
         Kind::DateStyle => return check_date_style(definition, value),
         Kind::SearchPath => {
-            let path: Vec<String> = split_identifiers(value).ok_or_else(|| invalid(definition, value))?;
+            let path: Vec<String> = split_identifiers(value).ok_or_else(|| invalid(definition, value).with_detail("List syntax is invalid."))?;
             let apply: Apply = Box::new(move |typed| typed.search_path = path.into());
             return Ok((value.to_owned(), Some(apply)));
         }
     };
+    let is_supported = match definition.effect {
+        Effect::Limited(supported) => supported.iter().any(|value| value.eq_ignore_ascii_case(&text)),
+        Effect::Full | Effect::None => cfg!(target_os = "linux") || definition.name != "tcp_user_timeout" || text == "0",
+    };
+    if !is_supported {
+        return Err(SqlError::unsupported(format!("{} = {text}", definition.name)).with_hint(definition.description));
+    }
     let apply = apply(definition.name, &text);
     Ok((text, apply))
 }
@@ -105,6 +117,24 @@ fn apply(name: &str, text: &str) -> Option<Apply> {
         "lock_timeout" => {
             let value = unsigned();
             Box::new(move |typed| typed.lock_timeout_ms = value)
+        }
+        "deadlock_timeout" => field(unsigned(), |typed| &mut typed.deadlock_timeout_ms),
+        "bytea_output" => field(text == "escape", |typed| &mut typed.escapes_bytea),
+        "tcp_keepalives_idle" => field(unsigned(), |typed| &mut typed.tcp.keepalive_idle_s),
+        "tcp_keepalives_interval" => field(unsigned(), |typed| &mut typed.tcp.keepalive_interval_s),
+        "tcp_keepalives_count" => field(unsigned() as u32, |typed| &mut typed.tcp.keepalive_count),
+        "tcp_user_timeout" => field(unsigned(), |typed| &mut typed.tcp.user_timeout_ms),
+        "log_duration" => field(text == "on", |typed| &mut typed.log.durations),
+        "log_min_duration_statement" => field(u64::try_from(number()).ok(), |typed| &mut typed.log.min_duration_ms),
+        "log_min_error_statement" => field(!matches!(text, "log" | "fatal" | "panic"), |typed| &mut typed.log.errors),
+        "log_statement" => {
+            let value = match text {
+                "ddl" => Some(StatementClass::Definition),
+                "mod" => Some(StatementClass::Modification),
+                "all" => Some(StatementClass::Other),
+                _ => None,
+            };
+            field(value, |typed| &mut typed.log.statements)
         }
         "idle_in_transaction_session_timeout" => {
             let value = unsigned();
@@ -194,6 +224,10 @@ fn apply(name: &str, text: &str) -> Option<Apply> {
     })
 }
 
+fn field<T: 'static>(value: T, place: fn(&mut Typed) -> &mut T) -> Apply {
+    Box::new(move |typed| *place(typed) = value)
+}
+
 /// The isolation level of a checked setting.
 pub fn isolation(text: &str) -> IsolationLevel {
     match text {
@@ -212,17 +246,14 @@ fn invalid(definition: &Definition, value: &str) -> SqlError {
 }
 
 fn check_word(definition: &Definition, words: &[&str], value: &str) -> Result<String> {
-    let canonical = match (definition.name, value.to_ascii_lowercase().as_str()) {
-        ("standard_conforming_strings" | "synchronous_commit", "true" | "1" | "yes") => "on",
-        ("quote_all_identifiers" | "default_with_oids", "false" | "0" | "no") => "off",
-        _ => value.trim(),
+    let canonical = match parse_bool(value) {
+        Some(true) => "on",
+        Some(false) => "off",
+        None => value.trim(),
     };
     match words.iter().find(|word| word.eq_ignore_ascii_case(canonical)) {
         Some(word) => Ok((*word).to_owned()),
-        None => {
-            let shown: Vec<_> = words.iter().filter(|word| !word.is_empty()).copied().collect();
-            Err(invalid(definition, value).with_hint(format!("Available values: {}.", shown.join(", "))))
-        }
+        None => Err(invalid(definition, value).with_hint(format!("Available values: {}.", words.join(", ")))),
     }
 }
 
@@ -247,9 +278,11 @@ fn parse_integer(value: &str, unit: Unit) -> Option<i64> {
         (Unit::Milliseconds, "min") => 60_000.0,
         (Unit::Milliseconds, "h") => 3_600_000.0,
         (Unit::Milliseconds, "d") => 86_400_000.0,
+        (Unit::Seconds, "ms") => 0.001,
         (Unit::Seconds, "s") => 1.0,
         (Unit::Seconds, "min") => 60.0,
         (Unit::Seconds, "h") => 3_600.0,
+        (Unit::Seconds, "d") => 86_400.0,
         (Unit::Pages, suffix) => {
             return parse_integer(&format!("{number}{suffix}"), Unit::Kilobytes).map(|size| size / 8);
         }
@@ -332,21 +365,30 @@ pub fn combined(definition: &Definition, typed: &Typed) -> Option<String> {
 fn split_identifiers(value: &str) -> Option<Vec<String>> {
     let mut names = Vec::new();
     let mut rest = value.trim_start();
-    while !rest.is_empty() {
-        let (name, after) = if let Some(quoted) = rest.strip_prefix('"') {
-            let end = quoted.find('"')?;
-            (quoted[..end].to_owned(), &quoted[end + 1..])
+    let mut has_more = !rest.is_empty();
+    while has_more {
+        let mut name = String::new();
+        if rest.starts_with('"') {
+            while let Some(quoted) = rest.strip_prefix('"') {
+                let (part, after) = quoted.split_once('"')?;
+                name.push_str(part);
+                name.extend(after.starts_with('"').then_some('"'));
+                rest = after;
+            }
         } else {
-            let end = rest.find(',').unwrap_or(rest.len());
-            (rest[..end].trim().trim_matches('\'').to_ascii_lowercase(), &rest[end..])
-        };
+            let end = rest.find(|next: char| next == ',' || next.is_ascii_whitespace()).unwrap_or(rest.len());
+            if end == 0 {
+                return None;
+            }
+            (name, rest) = (rest[..end].to_ascii_lowercase(), &rest[end..]);
+        }
+        name.truncate(name.floor_char_boundary(crate::catalog::ddl::MAX_NAME_BYTES));
         names.push(name);
-        let after = after.trim_start();
-        rest = match after.strip_prefix(',') {
-            Some(more) => more.trim_start(),
-            None if after.is_empty() => after,
-            None => return None,
-        };
+        rest = rest.trim_start();
+        has_more = !rest.is_empty();
+        if has_more {
+            rest = rest.strip_prefix(',')?.trim_start();
+        }
     }
     names.retain(|name| !name.is_empty());
     Some(names)
@@ -356,14 +398,14 @@ fn split_identifiers(value: &str) -> Option<Vec<String>> {
 pub fn display(definition: &Definition, text: &str) -> String {
     let Kind::Integer { unit, .. } = definition.kind else { return text.to_owned() };
     let Ok(number) = text.parse::<i64>() else { return text.to_owned() };
+    let number = if unit == Unit::Pages { number * 8 } else { number };
     let units: &[(i64, &str)] = match unit {
         Unit::None => return text.to_owned(),
         Unit::Milliseconds => &[(86_400_000, "d"), (3_600_000, "h"), (60_000, "min"), (1_000, "s"), (1, "ms")],
-        Unit::Seconds => &[(3_600, "h"), (60, "min"), (1, "s")],
-        Unit::Pages => &[(128 * 1024, "GB"), (128, "MB")],
-        Unit::Kilobytes => &[(1024 * 1024 * 1024, "TB"), (1024 * 1024, "GB"), (1024, "MB"), (1, "kB")],
+        Unit::Seconds => &[(86_400, "d"), (3_600, "h"), (60, "min"), (1, "s")],
+        Unit::Pages | Unit::Kilobytes => &[(1024 * 1024 * 1024, "TB"), (1024 * 1024, "GB"), (1024, "MB"), (1, "kB")],
     };
-    match units.iter().find(|(size, _)| number != 0 && number % size == 0) {
+    match units.iter().find(|(size, _)| number > 0 && number % size == 0) {
         Some((size, name)) => format!("{}{name}", number / size),
         None => text.to_owned(),
     }

@@ -1,4 +1,4 @@
-//! bytea: hex and escape form in, hex form out.
+//! bytea: the hex and escape formats.
 
 use bytes::Bytes;
 
@@ -61,6 +61,17 @@ pub fn format_hex(bytes: &[u8], out: &mut String) {
     out.reserve(2 + bytes.len() * 2);
     out.push_str("\\x");
     put_hex(bytes, out);
+}
+
+/// Appends printable ASCII as it is, and other bytes as `\ooo`.
+pub(super) fn format_escape(bytes: &[u8], out: &mut String) {
+    for &byte in bytes {
+        match byte {
+            b'\\' => out.push_str("\\\\"),
+            b' '..=b'~' => out.push(char::from(byte)),
+            _ => out.extend([b'\\', b'0' + (byte >> 6), b'0' + ((byte >> 3) & 7), b'0' + (byte & 7)].map(char::from)),
+        }
+    }
 }
 
 /// Appends hexadecimal digits.

@@ -183,6 +183,7 @@ pub fn format(value: &Datum, data_type: DataType, context: &EvalContext, out: &m
             let _ = write!(out, "{value}");
         }
         Datum::Bytea(key) if data_type.base == BaseType::Tid => super::tid::format(key, out),
+        Datum::Bytea(bytes) if context.escapes_bytea => bytea::format_escape(bytes, out),
         Datum::Bytea(bytes) => format_hex(bytes, out),
         Datum::Date(days) => datetime::format_date(*days, context.date_style(), out),
         Datum::Time(us) => datetime::format_time(*us, out),

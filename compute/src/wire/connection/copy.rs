@@ -1,0 +1,98 @@
+//! The COPY sub-protocol of a connection.
+
+use bytes::{Buf, BytesMut};
+use sql::error::{Result, SqlError};
+use sql::session::Effort;
+use tokio::io::{AsyncRead, AsyncWrite};
+
+use super::{Arrived, Connection, End, Mode, arrived, violation};
+use crate::wire::frontend::Frontend;
+use crate::wire::{backend, limits};
+
+impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
+    /// Messages while COPY FROM STDIN takes data.
+    pub(super) async fn handle_copy(&mut self, message: Frontend<'_>, simple: bool) -> Result<(), End> {
+        let session = &mut self.session;
+        let result = match message {
+            Frontend::CopyData(_) => unreachable!("taken by `take_copy_data`"),
+            Frontend::CopyDone => self.hooks.run(Effort::Normal, || self.hooks.interrupt.check().and_then(|()| session.copy_done())).map(Some),
+            Frontend::CopyFail(reason) => Err(session.copy_fail(reason)),
+            // Ignored during COPY, as in Postgres: drivers pipeline them behind Execute.
+            Frontend::Flush | Frontend::Sync => return Ok(()),
+            Frontend::Terminate => return Err(End::Closed),
+            _ => Err(violation("unexpected message type during COPY from stdin")),
+        };
+        match result {
+            Ok(None) => Ok(()),
+            Ok(Some(tag)) => {
+                self.mode = Mode::Ready;
+                if !simple {
+                    self.complete(&tag);
+ self.session.end_request();
+                    return Ok(());
+                }
+                if let Err(error) = self.complete_scripted(&tag).await {
+                    self.script.clear();
+                    self.tell_error(&error)?;
+                    self.session.statement_failed();
+                }
+                self.run_script().await
+            }
+            Err(error) => self.copy_failed(&error, simple),
+        }
+    }
+
+    fn copy_failed(&mut self, error: &SqlError, simple: bool) -> Result<(), End> {
+        self.script.clear();
+        self.tell_error(error)?;
+        self.session.statement_failed();
+        if simple {
+            self.mode = Mode::Ready;
+            self.ready();
+        } else {
+            self.mode = Mode::SkipToSync;
+        }
+        Ok(())
+    }
+
+    /// All CopyData messages that have arrived, in one blocking section: clients may send a message a row.
+    pub(super) async fn take_copy_data(&mut self, simple: bool) -> Result<(), End> {
+        let (session, input) = (&mut self.session, &mut self.input);
+        let taken = self.hooks.run(Effort::Normal, || {
+            // Another message, one that is still arriving, or a bad one: the next round looks at it.
+            while let Ok(Arrived::Whole(b'd', body_bytes)) = arrived(input) {
+                self.hooks.interrupt.check()?;
+                session.copy_data(&input[5..5 + body_bytes])?;
+                input.advance(5 + body_bytes);
+            }
+            Ok(())
+        });
+        if self.input.is_empty() && self.input.capacity() > 4 * limits::COPY_READ_BYTES {
+            self.input = BytesMut::new();
+        }
+        match taken {
+            Ok(()) => Ok(()),
+            Err(error) => self.copy_failed(&error, simple),
+        }
+    }
+
+    /// Streams COPY TO STDOUT; the command tag.
+    pub(super) async fn copy_out(&mut self) -> Result<String> {
+        loop {
+            let effort = self.session.bulk_effort();
+            let (session, output) = (&mut self.session, &mut self.output);
+            let tag = self.hooks.run(effort, || {
+                session.copy_out(&mut |line: &[u8]| {
+                    backend::message(output, b'd', |out| out.extend_from_slice(line));
+                    output.len() < limits::OUTPUT_FLUSH_BYTES
+                })
+            })?;
+            if let Some(tag) = tag {
+                backend::copy_done(&mut self.output);
+                self.await_commit().await?;
+                return Ok(tag);
+            }
+            self.flush_rows().await?;
+        }
+    }
+}

@@ -1,0 +1,47 @@
+//! TCP keepalives and the user timeout of a client's socket. Without them, the session of a client whose host has vanished
+//! would hold its locks for ever.
+
+use std::io;
+use std::os::fd::AsFd;
+use std::time::Duration;
+
+use socket2::{SockRef, TcpKeepalive};
+use sql::session::TcpSettings;
+
+/// The options in force on one socket.
+#[derive(Default)]
+pub(super) struct Keepalive {
+    applied: Option<TcpSettings>,
+    /// The operating system's defaults, read before the first change.
+    defaults: Option<TcpKeepalive>,
+}
+
+impl Keepalive {
+    /// Brings the socket in line with the settings. Makes no system call if they have not changed.
+    pub(super) fn apply(&mut self, socket: &impl AsFd, wanted: TcpSettings) -> io::Result<()> {
+        if self.applied.replace(wanted) == Some(wanted) {
+            return Ok(());
+        }
+        let socket = SockRef::from(socket);
+        let mut probes = match &self.defaults {
+            Some(defaults) => defaults.clone(),
+            None => TcpKeepalive::new()
+                .with_time(socket.tcp_keepalive_time()?)
+                .with_interval(socket.tcp_keepalive_interval()?)
+                .with_retries(socket.tcp_keepalive_retries()?),
+        };
+        self.defaults = Some(probes.clone());
+        if wanted.keepalive_idle_s > 0 {
+            probes = probes.with_time(Duration::from_secs(wanted.keepalive_idle_s));
+        }
+        if wanted.keepalive_interval_s > 0 {
+            probes = probes.with_interval(Duration::from_secs(wanted.keepalive_interval_s));
+        }
+        if wanted.keepalive_count > 0 {
+            probes = probes.with_retries(wanted.keepalive_count);
+        }
+        #[cfg(target_os = "linux")]
+        socket.set_tcp_user_timeout(Some(Duration::from_millis(wanted.user_timeout_ms)))?;
+        socket.set_tcp_keepalive(&probes)
+    }
+}

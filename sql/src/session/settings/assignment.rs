@@ -1,0 +1,50 @@
+//! Rules that hold wherever a setting is assigned: SET, `set_config`, the start-up packet, ALTER ROLE and ALTER DATABASE.
+
+use super::{Context, Definition, Kind, unrecognized, values};
+use crate::error::{Result, SqlError, SqlState};
+use crate::types::text::quote_identifier;
+
+/// The text of the arguments in `SET name TO a, b`. Each argument of `search_path` is one name, whatever it contains.
+pub fn join_arguments(name: &str, arguments: &[String]) -> Result<String> {
+    match (Definition::find(name).map(|definition| definition.kind), arguments) {
+        (Some(Kind::SearchPath), _) => Ok(arguments.iter().map(|name| quote_identifier(name)).collect::<Vec<_>>().join(", ")),
+        (Some(Kind::DateStyle), _) | (_, [_]) => Ok(arguments.join(", ")),
+        _ => Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("SET {name} takes only one argument"))),
+    }
+}
+
+/// 42501 if the setting is reserved for superusers and the role is not one.
+pub fn require_privilege(name: &str, is_superuser: bool) -> Result<()> {
+    if is_superuser || Definition::find(name).is_none_or(|definition| definition.context != Context::Superuser) {
+        return Ok(());
+    }
+    Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("permission denied to set parameter \"{name}\"")))
+}
+
+/// The normalised text of a value, or the error that assigning it would raise.
+pub fn normalise(definition: &Definition, value: &str) -> Result<String> {
+    values::check(definition, value).map(|(text, _)| text)
+}
+
+/// 55P02 for a setting that no session can change.
+pub(super) fn require_changeable(definition: &Definition) -> Result<()> {
+    let when = match definition.context {
+        Context::User | Context::Superuser => return Ok(()),
+        Context::Sighup => " now",
+        Context::Internal => "",
+    };
+    let message = format!("parameter \"{}\" cannot be changed{when}", definition.name);
+    Err(SqlError::new(SqlState::CANT_CHANGE_RUNTIME_PARAM, message))
+}
+
+/// Checks the name of an application's setting. A misspelt setting of the server must not pass for one.
+pub(super) fn check_custom_name(name: &str) -> Result<()> {
+    match name.split_once('.') {
+        None => Err(unrecognized(name)),
+        Some((prefix, _)) if prefix.eq_ignore_ascii_case("alluvium") => {
+            let message = format!("invalid configuration parameter name \"{name}\"");
+            Err(SqlError::new(SqlState::INVALID_NAME, message).with_detail("\"alluvium\" is a reserved prefix."))
+        }
+        Some(_) => Ok(()),
+    }
+}
