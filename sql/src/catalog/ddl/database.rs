@@ -2,42 +2,40 @@
 
 use super::CommandTag;
 use super::drop::missing;
+use super::role::{connection_limit, note_option};
 use super::syntax::Words;
 use super::work::Work;
 use crate::catalog::object::{Object, ObjectKey, ObjectKind};
-use crate::catalog::{Database, Oid, Schema, class};
+use crate::catalog::{Database, Extension, Oid, Schema, TEMPLATE_DATABASE_OID, class};
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
 use sqlparser::tokenizer::Token;
 
-/// The options of CREATE and ALTER DATABASE.
-fn options(work: &Work<'_>, words: &mut Words, database: &mut Database) -> Result<()> {
+/// Applies the options of CREATE or ALTER DATABASE. Returns whether the template is `template0`.
+fn options(work: &Work<'_>, words: &mut Words, database: &mut Database) -> Result<bool> {
+    const ALTERABLE: &[&str] = &["allow_connections", "connection_limit", "is_template"];
+    const AT_CREATION: &[&str] = &["owner", "template", "encoding", "locale", "lc_collate", "lc_ctype", "locale_provider", "icu_locale", "tablespace", "strategy", "collation_version", "oid"];
+    let is_new = work.catalog.database(database.oid).is_none();
+    let (mut given, mut is_empty) = (Vec::new(), false);
     while !words.is_end() {
-        let Some(word) = words.take_any(&[
-            "owner",
-            "template",
-            "encoding",
-            "locale",
-            "lc_collate",
-            "lc_ctype",
-            "locale_provider",
-            "icu_locale",
-            "tablespace",
-            "allow_connections",
-            "connection",
-            "is_template",
-            "strategy",
-            "collation_version",
-            "oid",
-        ]) else {
-            return Err(words.error());
+        let name = if words.take(&["connection", "limit"]) { "connection_limit".to_owned() } else { words.name()? };
+        let mut known = ALTERABLE.iter().chain(AT_CREATION.iter().filter(|_| is_new)).copied();
+        let Some(word) = known.find(|word| *word == name) else {
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, format!("option \"{name}\" not recognized")));
         };
-        if word == "connection" {
-            words.expect(&["limit"])?;
-        }
+        note_option(&mut given, word)?;
         words.take_token(&Token::Eq);
-        if word == "connection" {
-            database.connection_limit = i32::try_from(words.integer()?).unwrap_or(-1).max(-1);
+        if words.take(&["default"]) {
+            match word {
+                "allow_connections" => database.allow_connections = true,
+                "connection_limit" => database.connection_limit = -1,
+                "is_template" => database.template = false,
+                _ => {}
+            }
+            continue;
+        }
+        if word == "connection_limit" {
+            database.connection_limit = connection_limit(words)?;
             continue;
         }
         let value = words.value()?;
@@ -49,30 +47,63 @@ fn options(work: &Work<'_>, words: &mut Words, database: &mut Database) -> Resul
                 Err(SqlError::new(SqlState::SYNTAX_ERROR, message))
             }
         };
+        let plain = value.to_lowercase().replace('-', "");
         match word {
             "owner" => database.owner = work.role_named(&value)?.oid,
             "allow_connections" => database.allow_connections = truth()?,
             "is_template" => database.template = truth()?,
-            "template" if !matches!(value.as_str(), "template0" | "template1" | "default") => {
-                return Err(SqlError::unsupported(format!("template database \"{value}\"")));
-            }
-            "encoding" if !matches!(value.to_uppercase().replace('-', "").as_str(), "UTF8" | "UNICODE" | "DEFAULT") => {
-                return Err(SqlError::unsupported(format!("encoding \"{value}\"")));
-            }
-            "tablespace" if !matches!(value.as_str(), "pg_default" | "default") => {
-                return Err(super::options::undefined_tablespace(&value));
-            }
-            "locale_provider" if value != "libc" => {
-                return Err(SqlError::unsupported(format!("locale provider \"{value}\"")));
-            }
-            // Text compares by bytes whatever the locale; C.UTF-8 is what is shown.
-            _ => {}
+            "template" if matches!(value.as_str(), "template0" | "template1") => is_empty = value == "template0",
+            "template" => return Err(SqlError::unsupported(format!("template database \"{value}\""))),
+            "encoding" if matches!(plain.as_str(), "utf8" | "unicode" | "6") => {}
+            "tablespace" if value == "pg_default" => {}
+            "tablespace" => return Err(super::options::undefined_tablespace(&value)),
+            "locale_provider" if plain == "libc" => {}
+            // Both strategies give the same database.
+            "strategy" if matches!(plain.as_str(), "wal_log" | "file_copy") => {}
+            "lc_collate" if matches!(plain.as_str(), "c" | "posix") => {}
+            "locale" | "lc_collate" | "lc_ctype" if plain == "c.utf8" => {}
+            "locale" | "lc_collate" | "lc_ctype" => work.warning_of(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                format!("{} \"{value}\" is not supported: the database uses C.UTF-8 and orders text by bytes", word.to_uppercase()),
+            ),
+            _ => return Err(SqlError::unsupported(format!("{} \"{value}\"", word.replace('_', " ")))),
         }
+    }
+    Ok(is_empty)
+}
+
+/// Copies the schemas of `template1`, with their privileges, and its extensions. 0A000 if it holds anything else.
+fn copy_template(work: &mut Work<'_>, database: Oid) -> Result<()> {
+    let template = work.context.manager.committed(TEMPLATE_DATABASE_OID)?;
+    let relations = template.tables().map(|table| table.schema).chain(template.views().map(|view| view.schema));
+    let relations = relations.chain(template.sequences().map(|sequence| sequence.schema));
+    let mut objects = relations.chain(template.custom_types().map(|custom| custom.schema));
+    let mut defaults = template.roles().flat_map(|role| &role.default_privileges);
+    if objects.any(|schema| !template.is_temporary(schema)) || defaults.any(|found| found.database == TEMPLATE_DATABASE_OID) {
+        let error = SqlError::unsupported("copying the relations, types or default privileges of \"template1\"");
+        return Err(error.with_hint("Use TEMPLATE template0 for an empty database."));
+    }
+    for schema in template.schemas().filter(|schema| !template.is_temporary(schema.oid)) {
+        work.put_in(database, Object::Schema(Schema::clone(schema)))?;
+    }
+    for extension in template.extensions() {
+        work.put_in(database, Object::Extension(Extension::clone(extension)))?;
     }
     Ok(())
 }
 
-/// CREATE DATABASE: a name space with schema `public`.
+/// 55006 unless the sessions in a database end within a few seconds. `force` terminates them.
+fn require_unused(work: &Work<'_>, database: &Database, force: bool) -> Result<()> {
+    let sessions = match work.context.eval.session.vacate_database(database.oid, force)? {
+        0 => return Ok(()),
+        1 => "is 1 other session".to_owned(),
+        others => format!("are {others} other sessions"),
+    };
+    let message = format!("database \"{}\" is being accessed by other users", database.name);
+    Err(SqlError::new(SqlState::OBJECT_IN_USE, message).with_detail(format!("There {sessions} using the database.")))
+}
+
+/// CREATE DATABASE.
 pub(super) fn create(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag> {
     let name = words.name()?;
     work.require_superuser_or(|role| role.create_db, "permission denied to create database")?;
@@ -82,11 +113,15 @@ pub(super) fn create(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTa
     }
     let mut database = Database::new(work.allocate_oid()?, name, work.context.role);
     words.take(&["with"]);
-    options(work, words, &mut database)?;
+    let is_empty = options(work, words, &mut database)?;
     work.require_new_owner(database.owner, 0)?;
     let oid = database.oid;
     work.put(Object::Database(database))?;
-    work.put_in(oid, Object::Schema(Schema::public()))?;
+    if is_empty || work.catalog.database(TEMPLATE_DATABASE_OID).is_none() {
+        work.put_in(oid, Object::Schema(Schema::public()))?;
+    } else {
+        copy_template(work, oid)?;
+    }
     Ok(CommandTag("CREATE DATABASE".into()))
 }
 
@@ -124,6 +159,7 @@ pub(super) fn alter(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag
         if work.catalog.database_by_name(&to).is_some() {
             return Err(duplicate(&to));
         }
+        require_unused(work, &database, false)?;
         database.name = to;
     } else if words.take(&["owner", "to"]) {
         let owner = work.role_named(&words.name()?)?.oid;
@@ -137,9 +173,15 @@ pub(super) fn alter(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag
             return Err(SqlError::unsupported("ALTER DATABASE … SET TABLESPACE"));
         }
         super::stored_settings::change(work, &mut database.settings, words)?;
+    } else if words.take(&["refresh", "collation", "version"]) {
+        words.expect_end()?;
+        work.notice(SqlState::SUCCESSFUL_COMPLETION, "version has not changed");
     } else {
         words.take(&["with"]);
         options(work, words, &mut database)?;
+        if !database.allow_connections && database.oid == work.context.database {
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "cannot disallow connections for current database"));
+        }
     }
     work.put(Object::Database(database))?;
     Ok(CommandTag("ALTER DATABASE".into()))
@@ -150,6 +192,11 @@ pub(super) fn drop(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag>
     let tag = CommandTag("DROP DATABASE".into());
     let if_exists = words.take(&["if", "exists"]);
     let name = words.name()?;
+    let force = words.take(&["with"]) || !words.is_end();
+    if force && !(words.take_token(&Token::LParen) && words.take(&["force"]) && words.take_token(&Token::RParen)) {
+        return Err(words.error());
+    }
+    words.expect_end()?;
     let Some(database) = lock(work, &name)? else {
         missing(work, if_exists, SqlState::INVALID_CATALOG_NAME, "database", &name)?;
         return Ok(tag);
@@ -160,15 +207,7 @@ pub(super) fn drop(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag>
     if database.template {
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, "cannot drop a template database"));
     }
-    let sessions = work.context.eval.session.system_information().activity();
-    let others = sessions.iter().filter(|session| session.database == database.oid).count();
-    if others > 0 {
-        let message = format!("database \"{name}\" is being accessed by other users");
-        let plural = if others == 1 { "is 1 other session" } else { &format!("are {others} other sessions") };
-        return Err(
-            SqlError::new(SqlState::OBJECT_IN_USE, message).with_detail(format!("There {plural} using the database."))
-        );
-    }
+    require_unused(work, &database, force)?;
     let inside = work.context.manager.committed(database.oid)?;
     let transaction = work.context.transaction;
     let mut keys: Vec<(ObjectKind, Oid)> = Vec::new();
@@ -182,6 +221,9 @@ pub(super) fn drop(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag>
     }
     keys.extend(inside.views().map(|view| (ObjectKind::View, view.oid)));
     keys.extend(inside.schemas().map(|schema| (ObjectKind::Schema, schema.oid)));
+    keys.extend(inside.extensions().map(|extension| (ObjectKind::Extension, extension.oid)));
+    keys.extend(inside.custom_types().map(|custom| (ObjectKind::Type, custom.oid)));
+    work.forget_defaults_where(|defaults| defaults.database == database.oid)?;
     for (kind, oid) in keys {
         work.delete_key(ObjectKey::new(kind, database.oid, oid))?;
     }

@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use super::CommandTag;
 use super::privilege::Change;
+use super::role::note_option;
 use super::syntax::Words;
 use super::work::Work;
 use crate::catalog::acl::{Acl, AclChange, Securable};
 use crate::catalog::object::Object;
-use crate::catalog::{DefaultPrivileges, Grant, Oid, Privilege, Role, denied};
+use crate::catalog::{DefaultPrivileges, Grant, Oid, Role};
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
 
@@ -16,12 +17,15 @@ use crate::store::TableLockMode;
 pub(super) fn alter(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag> {
     words.expect(&["privileges"])?;
     let (mut roles, mut schemas) = (vec![work.context.role], vec![0]);
+    let mut given = Vec::new();
     loop {
         if words.take(&["for"]) {
+ note_option(&mut given, "role")?;
             words.take_any(&["role", "user"]).ok_or_else(|| words.error())?;
             let names = words.list(Words::name)?;
             roles = names.iter().map(|name| Ok(work.role_named(name)?.oid)).collect::<Result<_>>()?;
         } else if words.take(&["in", "schema"]) {
+ note_option(&mut given, "schema")?;
             let names = words.list(Words::name)?;
             schemas = names.iter().map(|name| work.schema(name)).collect::<Result<_>>()?;
         } else {
@@ -42,9 +46,6 @@ pub(super) fn alter(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag
         work.lock(role, TableLockMode::AccessExclusive)?;
         work.refresh()?;
         for schema in schemas.iter().copied() {
-            if schema != 0 && !work.catalog.has_schema_privilege(role, schema, Privilege::Create) {
-                return Err(denied("schema", work.catalog.schema_name(schema).unwrap_or_default()));
-            }
             alter_one(work, role, schema, kind, &change)?;
         }
     }
@@ -83,6 +84,11 @@ impl Work<'_> {
     pub fn forget_defaults_in(&mut self, schema: Oid) -> Result<()> {
         let database = self.context.database;
         let here = |known: &DefaultPrivileges| known.database == database && known.schema == schema;
+        self.forget_defaults_where(here)
+    }
+
+    /// Removes the matching default privileges of all roles.
+    pub fn forget_defaults_where(&mut self, here: impl Fn(&DefaultPrivileges) -> bool + Copy) -> Result<()> {
         let with_some = |role: &&Arc<Role>| role.default_privileges.iter().any(here);
         for role in self.catalog.roles().filter(with_some).cloned().collect::<Vec<_>>() {
             let mut changed = Role::clone(&role);

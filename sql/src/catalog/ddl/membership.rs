@@ -18,10 +18,13 @@ pub(super) fn execute(
     words.expect(&[if grant { "to" } else { "from" }])?;
     let members = words.list(Words::name)?;
     let admin = grant && words.take(&["with", "admin", "option"]);
-    if words.take(&["granted", "by"]) {
-        words.name()?;
+    let grantor = if words.take(&["granted", "by"]) { work.role_named(&words.name()?)?.oid } else { work.context.role };
+    if !grant {
+        // As in PostgreSQL 15, no membership depends on another, so both mean the same.
+        words.take_any(&["cascade", "restrict"]);
+    } else if grantor != work.context.role {
+        work.current_role()?.require_superuser("must be superuser to set grantor")?;
     }
-    words.take_any(&["cascade", "restrict"]);
     words.expect_end()?;
     for role in roles {
         let role = work.role_named(role)?;
@@ -31,7 +34,7 @@ pub(super) fn execute(
             work.lock(member, TableLockMode::AccessExclusive)?;
             work.refresh()?;
             match grant {
-                true => work.add_member(role.oid, member, admin)?,
+                true => work.add_member(role.oid, member, admin, grantor)?,
                 false => work.remove_member(role.oid, member, admin_only)?,
             }
         }
@@ -55,7 +58,7 @@ impl Work<'_> {
     }
 
     /// Makes `member` a member of `role`.
-    pub fn add_member(&mut self, role: Oid, member: Oid, admin_option: bool) -> Result<()> {
+    pub fn add_member(&mut self, role: Oid, member: Oid, admin_option: bool, grantor: Oid) -> Result<()> {
         let catalog = &self.catalog;
         let name = |oid: Oid| catalog.role(oid).map_or_else(|| oid.to_string(), |role| role.name.clone());
         let invalid = |message: String| Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, message));
@@ -68,7 +71,6 @@ impl Work<'_> {
         if catalog.is_member(role, member) {
             return invalid(format!("role \"{}\" is a member of role \"{}\"", name(role), name(member)));
         }
-        let grantor = self.context.role;
         let Some(found) = catalog.role(member) else { return Err(SqlError::internal("a role is gone")) };
         let mut changed = Role::clone(found);
         match changed.member_of.iter_mut().find(|membership| membership.role == role) {
@@ -77,7 +79,7 @@ impl Work<'_> {
                 self.notice(SqlState::SUCCESSFUL_COMPLETION, message);
                 return Ok(());
             }
-            Some(known) => known.admin_option = true,
+            Some(known) => (known.admin_option, known.grantor) = (true, grantor),
             None => changed.member_of.push(Membership { role, admin_option, grantor }),
         }
         self.put(Object::Role(changed))

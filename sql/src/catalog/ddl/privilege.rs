@@ -23,13 +23,18 @@ pub(super) fn execute(work: &mut Work<'_>, words: &mut Words, grant: bool) -> Re
     let tag = CommandTag(if grant { "GRANT" } else { "REVOKE" }.into());
     let admin_only = !grant && words.take(&["admin", "option", "for"]);
     let head = head(words, grant)?;
+    // ADMIN OPTION belongs to memberships, GRANT OPTION to privileges.
+    let is_misplaced = if words.peek("on") { admin_only } else { head.option_only };
+    if is_misplaced {
+        return Err(words.error());
+    }
     if !words.take(&["on"]) {
         let roles = head.items.into_iter().map(|(name, columns)| name.filter(|_| columns.is_empty()));
         let roles = roles.collect::<Option<Vec<_>>>().ok_or_else(|| words.error())?;
         super::membership::execute(work, words, &roles, grant, admin_only)?;
         return Ok(CommandTag(format!("{} ROLE", tag.0)));
     }
-    let targets = targets(work, words)?;
+    let targets = targets(work, words, grant)?;
     let change = Change::read(work, words, head, grant)?;
     for target in targets {
         change.apply(work, target)?;
@@ -65,9 +70,9 @@ enum Target {
     Database(String),
 }
 
-fn targets(work: &mut Work<'_>, words: &mut Words) -> Result<Vec<Target>> {
+fn targets(work: &mut Work<'_>, words: &mut Words, grant: bool) -> Result<Vec<Target>> {
     if words.take(&["all"]) {
-        return all_in_schemas(work, words);
+        return all_in_schemas(work, words, grant);
     }
     if words.take(&["schema"]) {
         return Ok(words.list(Words::name)?.into_iter().map(Target::Schema).collect());
@@ -76,7 +81,7 @@ fn targets(work: &mut Work<'_>, words: &mut Words) -> Result<Vec<Target>> {
         return Ok(words.list(Words::name)?.into_iter().map(Target::Database).collect());
     }
     let others = ["function", "procedure", "routine", "type", "domain", "language", "tablespace", "large", "foreign"];
-    if let Some(kind) = words.take_any(&others) {
+    if let Some(kind) = words.take_any(&others).or_else(|| words.take_before_name("parameter").then_some("parameter")) {
         return Err(SqlError::unsupported(format!("a privilege on a {kind}")));
     }
     let kind = if words.take(&["sequence"]) { Securable::Sequence } else { Securable::Relation };
@@ -86,13 +91,14 @@ fn targets(work: &mut Work<'_>, words: &mut Words) -> Result<Vec<Target>> {
 }
 
 /// ON ALL TABLES IN SCHEMA and its kin. There are no functions of users that it could mean.
-fn all_in_schemas(work: &mut Work<'_>, words: &mut Words) -> Result<Vec<Target>> {
+fn all_in_schemas(work: &mut Work<'_>, words: &mut Words, grant: bool) -> Result<Vec<Target>> {
     let kinds = ["tables", "sequences", "functions", "procedures", "routines"];
     let kind = words.take_any(&kinds).ok_or_else(|| words.error())?;
     words.expect(&["in", "schema"])?;
     let mut found = Vec::new();
     for schema in words.list(Words::name)? {
         let oid = work.schema(&schema)?;
+        check_built_in(work, oid, kind, grant)?;
         let mut add = |of: Oid, name: &str, kind: Securable| {
             if of == oid {
                 found.push(Target::Relation(
@@ -114,6 +120,25 @@ fn all_in_schemas(work: &mut Work<'_>, words: &mut Words) -> Result<Vec<Target>>
         }
     }
     Ok(found)
+}
+
+/// Reports the built-in objects among ALL … IN SCHEMA: their privileges cannot be changed.
+fn check_built_in(work: &Work<'_>, schema: Oid, kind: &str, grant: bool) -> Result<()> {
+    let is_system = work.catalog.schema(schema).is_none();
+    match (kind, grant) {
+        ("tables" | "functions" | "routines", false) if is_system => {
+            return Err(SqlError::unsupported(format!("REVOKE on the {kind} of a system schema")));
+        }
+        ("tables" | "functions" | "routines", true) if is_system => {
+            work.warning_of(SqlState::PRIVILEGE_NOT_GRANTED, format!("no privileges were granted for built-in {kind}"));
+        }
+        ("functions" | "routines", false) if work.catalog.extensions().any(|extension| extension.schema == schema) => {
+            let message = "no privileges could be revoked for the functions of extensions";
+            work.warning_of(SqlState::PRIVILEGE_NOT_REVOKED, message.to_owned());
+        }
+        _ => {}
+    }
+    Ok(())
 }
 
 /// One GRANT or REVOKE, apart from its objects.
@@ -151,6 +176,9 @@ impl Change {
         }
         let cascade = !grant && words.take_any(&["cascade", "restrict"]) == Some("cascade");
         words.expect_end()?;
+        if with_option && grantees.contains(&PUBLIC_ROLE) {
+            return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, "grant options can only be granted to roles"));
+        }
         Ok(Self { items: head.items, grantees, grant, with_option, option_only: head.option_only, cascade })
     }
 
@@ -307,10 +335,6 @@ impl Change {
             let options = if self.with_option || !self.grant { possible } else { Privileges::NONE };
             let change = AclChange { grantee, grantor, held, options };
             match self.grant {
-                true if self.with_option && grantee == PUBLIC_ROLE => {
-                    let message = "grant options can only be granted to roles";
-                    return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, message));
-                }
                 true => acl.grant(change, acts_as)?,
                 false => acl.revoke(change, self.cascade, acts_as)?,
             }
@@ -352,6 +376,9 @@ impl Change {
             None => return Err(words.error()),
         };
         let head = head(words, grant)?;
+        if head.items.iter().any(|(_, columns)| !columns.is_empty()) {
+            return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, "default privileges cannot be set for columns"));
+        }
         words.expect(&["on"])?;
         let kinds = ["tables", "sequences", "schemas", "functions", "routines", "types"];
         let kind = match words.take_any(&kinds) {

@@ -14,13 +14,7 @@ use crate::types::{DataType, Datum};
 pub(super) fn create(work: &mut Work<'_>, words: &mut Words, login: bool) -> Result<CommandTag> {
     let name = words.name()?;
     work.require_superuser_or(|role| role.create_role, "permission denied to create role")?;
-    if name.starts_with("pg_") {
-        return Err(SqlError::new(SqlState::RESERVED_NAME, format!("role name \"{name}\" is reserved"))
-            .with_detail("Role names starting with \"pg_\" are reserved."));
-    }
-    if matches!(name.as_str(), "public" | "none") {
-        return Err(SqlError::new(SqlState::RESERVED_NAME, format!("role name \"{name}\" is reserved")));
-    }
+    refuse_reserved(&name)?;
     work.lock_name(0, &format!("role {name}"))?;
     if work.catalog.role_by_name(&name).is_some() {
         return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, format!("role \"{name}\" already exists")));
@@ -42,6 +36,33 @@ pub(super) fn create(work: &mut Work<'_>, words: &mut Words, login: bool) -> Res
     Ok(CommandTag("CREATE ROLE".into()))
 }
 
+fn refuse_reserved(name: &str) -> Result<()> {
+    if name.starts_with("pg_") {
+        return Err(SqlError::new(SqlState::RESERVED_NAME, format!("role name \"{name}\" is reserved"))
+            .with_detail("Role names starting with \"pg_\" are reserved."));
+    }
+    if matches!(name, "public" | "none" | "current_user" | "current_role" | "session_user") {
+        return Err(SqlError::new(SqlState::RESERVED_NAME, format!("role name \"{name}\" is reserved")));
+    }
+    Ok(())
+}
+
+/// Notes an option of a statement; 42601 if it has been given before.
+pub(super) fn note_option<'w>(given: &mut Vec<&'w str>, option: &'w str) -> Result<()> {
+    if given.contains(&option) {
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, "conflicting or redundant options"));
+    }
+    given.push(option);
+    Ok(())
+}
+
+/// The number after CONNECTION LIMIT; -1 is no limit.
+pub(super) fn connection_limit(words: &mut Words) -> Result<i32> {
+    let limit = words.integer()?;
+    let valid = i32::try_from(limit).ok().filter(|limit| *limit >= -1);
+    valid.ok_or_else(|| SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid connection limit: {limit}")))
+}
+
 /// Memberships that CREATE and ALTER ROLE make.
 #[derive(Default)]
 struct Memberships {
@@ -54,7 +75,14 @@ struct Memberships {
 /// Applies role options.
 fn options(work: &Work<'_>, words: &mut Words, mut role: Role) -> Result<(Role, Memberships)> {
     let mut memberships = Memberships::default();
+    let (exists, mut given) = (work.catalog.role(role.oid).is_some(), Vec::new());
     while !words.is_end() {
+        if words.peek("unencrypted") {
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "UNENCRYPTED PASSWORD is no longer supported"));
+        }
+        if exists && ["in", "role", "admin", "sysid"].iter().any(|word| words.peek(word)) {
+            return Err(words.error());
+        }
         let Some(word) = words.take_any(&[
             "superuser",
             "nosuperuser",
@@ -83,7 +111,9 @@ fn options(work: &Work<'_>, words: &mut Words, mut role: Role) -> Result<(Role, 
             return Err(words.error());
         };
         let yes = !word.starts_with("no");
-        match word.trim_start_matches("no") {
+        let option = word.trim_start_matches("no");
+        note_option(&mut given, if option == "encrypted" { "password" } else { option })?;
+        match option {
             "superuser" => role.superuser = yes,
             "createdb" => role.create_db = yes,
             "createrole" => role.create_role = yes,
@@ -98,15 +128,13 @@ fn options(work: &Work<'_>, words: &mut Words, mut role: Role) -> Result<(Role, 
             "password" => role.password = password(work, words)?,
             "connection" => {
                 words.expect(&["limit"])?;
-                role.connection_limit = i32::try_from(words.integer()?).unwrap_or(-1).max(-1);
+                role.connection_limit = connection_limit(words)?;
             }
             "valid" => {
                 words.expect(&["until"])?;
                 let text = words.string()?;
                 role.valid_until_us = match crate::types::text::parse(&text, DataType::TIMESTAMPTZ, work.context.eval)?
                 {
-                    // The infinities are no end.
-                    Datum::Timestamptz(i64::MAX | i64::MIN) => None,
                     Datum::Timestamptz(microseconds) => Some(microseconds),
                     other => return Err(SqlError::internal(format!("{other:?} is no timestamptz"))),
                 };
@@ -119,7 +147,10 @@ fn options(work: &Work<'_>, words: &mut Words, mut role: Role) -> Result<(Role, 
                     memberships.of.push(work.role_named(&name)?.oid);
                 }
             }
-            "sysid" => _ = words.integer()?,
+            "sysid" => {
+ words.integer()?;
+ work.notice(SqlState::SUCCESSFUL_COMPLETION, "SYSID can no longer be specified");
+}
             _ => {
                 for name in words.list(Words::name)? {
                     memberships.members.push((work.role_named(&name)?.oid, word == "admin"));
@@ -136,9 +167,9 @@ impl Work<'_> {
         for of in memberships.of.iter().copied() {
             let found = self.catalog.role(of).cloned().ok_or_else(|| SqlError::internal("a role is gone"))?;
             self.require_admin_of(&found)?;
-            self.add_member(of, role, false)?;
+            self.add_member(of, role, false, self.context.role)?;
         }
-        memberships.members.iter().try_for_each(|(member, admin)| self.add_member(role, *member, *admin))
+        memberships.members.iter().try_for_each(|(member, admin)| self.add_member(role, *member, *admin, self.context.role))
     }
 }
 
@@ -154,6 +185,10 @@ fn password(work: &Work<'_>, words: &mut Words) -> Result<Option<String>> {
     }
     if scram::is_verifier(&text) {
         return Ok(Some(text));
+    }
+    // Taken as plain text, the hash itself would become the password.
+    if text.strip_prefix("md5").is_some_and(|hash| hash.len() == 32 && hash.bytes().all(|byte| byte.is_ascii_hexdigit())) {
+        return Err(SqlError::unsupported("an MD5-encrypted password").with_hint("Give the password itself, or a SCRAM-SHA-256 verifier."));
     }
     let mut salt = [0; scram::SALT_BYTES];
     (work.context.random)(&mut salt);
@@ -178,7 +213,11 @@ pub(super) fn alter(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag
         if role.oid == work.context.session_role {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "session user cannot be renamed"));
         }
+        if own {
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "current user cannot be renamed"));
+        }
         let to = words.name()?;
+        refuse_reserved(&to)?;
         words.expect_end()?;
         work.lock_name(0, &format!("role {to}"))?;
         if work.catalog.role_by_name(&to).is_some() {
@@ -190,10 +229,12 @@ pub(super) fn alter(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag
     if let Some(verb @ ("add" | "drop")) = words.take_any(&["add", "drop"]) {
         words.expect(&["user"])?;
         work.require_admin_of(&role)?;
-        for name in words.list(Words::name)? {
+        let names = words.list(Words::name)?;
+ words.expect_end()?;
+ for name in names {
             let member = work.role_named(&name)?.oid;
             match verb {
-                "add" => work.add_member(role.oid, member, false)?,
+                "add" => work.add_member(role.oid, member, false, work.context.role)?,
                 _ => work.remove_member(role.oid, member, false)?,
             }
         }

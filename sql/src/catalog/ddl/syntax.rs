@@ -198,6 +198,12 @@ impl Words {
         found
     }
 
+    /// Takes a keyword of GRANT or REVOKE if a name follows it. Otherwise the word is a name itself.
+    pub fn take_before_name(&mut self, word: &str) -> bool {
+        let next = self.tokens.get(self.at + 1);
+        next.is_some_and(|next| matches!(next, Token::Word(_)) && !is_keyword(next, &["to", "from"])) && self.take(&[word])
+    }
+
     /// Takes one of several keywords.
     pub fn take_any<'w>(&mut self, words: &[&'w str]) -> Option<&'w str> {
         words.iter().find(|word| self.take(&[word])).copied()
