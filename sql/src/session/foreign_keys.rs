@@ -106,8 +106,11 @@ impl Session {
                 });
             }
             None
-        } else {
+        } else if child.owner == self.context.role() {
             execution.run_out()?.take_deleted_keys()
+        } else {
+            // The table's defaults and checks run with the rights of its owner.
+            self.context.restricted(child.owner, || Ok(execution.run_out()?.take_deleted_keys()))?
         };
         transaction.end_statement(StatementOutcome::Keep);
         Ok(taken)

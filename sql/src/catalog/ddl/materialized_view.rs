@@ -104,14 +104,21 @@ pub(super) fn refresh(work: &mut Work<'_>, words: &mut Words) -> Result<CommandT
             return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_hint(hint));
         }
     }
+    // The owner wrote the query: it must not run with the rights of a superuser that refreshes the view.
+    let session = work.context.eval.session.clone();
+    session.as_owner(table.owner, &mut || replace_rows(work, &table, view, no_data, concurrently))?;
+    Ok(CommandTag("REFRESH MATERIALIZED VIEW".into()))
+}
+
+fn replace_rows(work: &mut Work<'_>, table: &Arc<Table>, view: &Materialized, no_data: bool, concurrently: bool) -> Result<()> {
     let plan = match no_data {
         true => None,
         false => Some(work.locked_plan(&*crate::parser::parse_query(&view.query)?, table.owner)?),
     };
     match plan {
-        Some(plan) if concurrently => work.change_rows(&table, plan)?,
+        Some(plan) if concurrently => work.change_rows(table, plan)?,
         plan => {
-            let mut emptied = work.with_new_trees(&table)?;
+            let mut emptied = work.with_new_trees(table)?;
             emptied.rewrites += 1;
             emptied.materialized = Some(Materialized { populated: plan.is_some(), ..view.clone() });
             let emptied = Arc::new(emptied);
@@ -119,7 +126,7 @@ pub(super) fn refresh(work: &mut Work<'_>, words: &mut Words) -> Result<CommandT
             work.put_table(Table::clone(&emptied))?;
         }
     }
-    Ok(CommandTag("REFRESH MATERIALIZED VIEW".into()))
+    Ok(())
 }
 
 /// What tells rows apart that are not stored the same.
