@@ -68,6 +68,21 @@ impl Binder<'_> {
         fold_cast(cast, &self.context.eval)
     }
 
+    /// The value of a string literal. Plans are shared between roles, so USAGE on the schema of a regclass literal is checked
+    /// when the plan runs. Stored definitions need none: their names were resolved for the role that created them.
+    fn literal_value(&mut self, text: &str, data_type: DataType) -> Result<Datum> {
+        if data_type == DataType::REGCLASS
+            && let Some(schema) = self.context.catalog.schema_of_name(text.trim())
+            && let Some(relation) = self.context.eval.session.relation_oid(text.trim())?
+        {
+            if self.has_source {
+                self.accesses.look_into(schema);
+            }
+            return Ok(Datum::Oid(relation));
+        }
+        resolve::parse_text(text, data_type, &self.context.eval)
+    }
+
     fn resolve_unknown(&mut self, scalar: Scalar, to: DataType, context: Context) -> Result<Scalar> {
         match scalar {
             Scalar::Literal { value: Datum::Null, .. } => Ok(Scalar::null(to)),
@@ -75,7 +90,7 @@ impl Binder<'_> {
                 let bare = to.bare();
                 // The fields of an interval decide how its text is read.
                 let has_fields = bare == DataType::INTERVAL && context != Context::Implicit;
-                let value = resolve::parse_text(&text, if has_fields { to } else { bare }, &self.context.eval)?;
+                let value = self.literal_value(&text, if has_fields { to } else { bare })?;
                 let literal = Scalar::Literal { value, data_type: bare };
                 if to.modifier >= 0 && context != Context::Implicit {
                     return Ok(self.cast(literal, to, context));

@@ -1,6 +1,8 @@
 //! What pg_dump and administration tools ask of the catalog: default access control lists, sizes of relations.
 
-use super::{Catalog, Oid, Relation, SystemInformation, Table};
+use super::privilege_functions::{listed_oid, named_database};
+use super::system::{DEFAULT_TABLESPACE, TABLESPACES};
+use super::{Catalog, Oid, Privilege, READ_ALL_STATS_OID, Relation, SystemInformation, Table, denied};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
 use crate::types::text::quote_identifier;
@@ -23,6 +25,11 @@ pub(super) fn call(name: &str, args: &[Datum], catalog: &Catalog, context: &Eval
         }),
         ("pg_get_function_arg_default" | "pg_get_statisticsobjdef", _) => Ok(Datum::Null),
         ("pg_ts_parser_is_visible" | "pg_ts_dict_is_visible" | "pg_ts_template_is_visible", _) => Ok(Datum::Null),
+        ("pg_relation_size", [Datum::Oid(oid), Datum::Text(fork)]) if &**fork != "main" => match &**fork {
+            // Trees have no other forks.
+            "fsm" | "vm" | "init" => size(catalog.relation_by_oid(*oid).map(|_| 0.0)),
+            _ => Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "invalid fork name")),
+        },
         ("pg_relation_size" | "pg_table_size", [Datum::Oid(oid), ..]) => {
             size(catalog.relation_by_oid(*oid).map(|found| relation_bytes(&found, information)))
         }
@@ -32,13 +39,30 @@ pub(super) fn call(name: &str, args: &[Datum], catalog: &Catalog, context: &Eval
                 own + catalog.table(*oid).map_or(0.0, |table| index_bytes(table, information))
             }))
         }
-        ("pg_database_size" | "pg_tablespace_size", [_]) => {
-            let tables =
-                catalog.tables().map(|table| table_bytes(table, information) + index_bytes(table, information));
-            size(Some(tables.sum()))
+        ("pg_database_size", [database]) => {
+            let Some(database) = named_database(catalog, database)? else { return Ok(Datum::Null) };
+            let role = information.current_role();
+            if !catalog.has_database_privilege(role, database, Privilege::Connect) && !catalog.acts_as(role, READ_ALL_STATS_OID) {
+                return Err(denied("database", &database.name));
+            }
+            size(Some(database_bytes(database.oid, catalog, information)?))
         }
+        ("pg_tablespace_size", [tablespace]) => match listed_oid("tablespace", &TABLESPACES, tablespace)? {
+            Some(DEFAULT_TABLESPACE) => {
+                let sizes = catalog.databases().map(|database| database_bytes(database.oid, catalog, information));
+                size(Some(sizes.sum::<Result<f64>>()?))
+            }
+            other => size(other.map(|_| 0.0)),
+        },
         _ => Err(SqlError::unsupported(format!("function {name}() with {} arguments", args.len()))),
     }
+}
+
+/// The size of the tables and indexes of any database. `own` is the catalog of the session's.
+fn database_bytes(database: Oid, own: &Catalog, information: &dyn SystemInformation) -> Result<f64> {
+    let other = (database != own.database_oid()).then(|| information.catalog_of(database)).transpose()?;
+    let tables = other.as_deref().unwrap_or(own).tables();
+    Ok(tables.map(|table| table_bytes(table, information) + index_bytes(table, information)).sum())
 }
 
 fn tree_bytes(information: &dyn SystemInformation, tree: storage::TreeId) -> Option<f64> {
@@ -57,10 +81,11 @@ fn relation_bytes(relation: &Relation, information: &dyn SystemInformation) -> f
     }
 }
 
-/// By the pages of its tree, or else as ANALYZE found it.
+/// By the pages of its rows and long values, or else as ANALYZE found it.
 fn table_bytes(table: &Table, information: &dyn SystemInformation) -> f64 {
     let analysed = || table.statistics.as_ref().map_or(0.0, |found| found.rows * found.row_bytes);
-    tree_bytes(information, table.tree).unwrap_or_else(analysed)
+    let long_values = table.long_values.and_then(|tree| tree_bytes(information, tree)).unwrap_or(0.0);
+    tree_bytes(information, table.tree).unwrap_or_else(analysed) + long_values
 }
 
 fn index_bytes(table: &Table, information: &dyn SystemInformation) -> f64 {

@@ -3,9 +3,9 @@
 
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
-use crate::types::Datum;
+use crate::types::{Datum, encoding};
 
-use super::{Catalog, Oid, TEMPORARY_SCHEMA_PREFIX, class};
+use super::{Catalog, Oid, Privilege, TEMPORARY_SCHEMA_PREFIX, class};
 
 /// Calls such a function by name, with arguments of its signature; 0A000 when it is none of them.
 pub fn call(
@@ -73,12 +73,15 @@ pub fn call(
             | "pg_opclass_is_visible"
             | "pg_opfamily_is_visible"
             | "pg_collation_is_visible"
-            | "pg_conversion_is_visible"
-            | "pg_statistics_obj_is_visible"
-            | "pg_ts_config_is_visible",
+,
             [Datum::Oid(_)],
         ) => Ok(Datum::Bool(true)),
-        ("pg_relation_is_publishable", [Datum::Oid(oid)]) => Ok(Datum::Bool(catalog.table(*oid).is_some())),
+        // There are no such objects.
+        ("pg_conversion_is_visible" | "pg_statistics_obj_is_visible" | "pg_ts_config_is_visible", _) => Ok(Datum::Null),
+        ("pg_relation_is_publishable", [Datum::Oid(oid)]) => {
+            let table = catalog.table(*oid).filter(|table| table.materialized.is_none() && !catalog.is_temporary(table.schema));
+            Ok(catalog.relation_by_oid(*oid).map_or(Datum::Null, |_| Datum::Bool(table.is_some())))
+        }
         ("pg_relation_is_updatable", [Datum::Oid(oid), _]) => {
             let writable = call.updatable_columns(*oid);
             // Bits of the commands: UPDATE 4, INSERT 8, DELETE 16.
@@ -109,12 +112,14 @@ pub fn call(
         }
         ("pg_tablespace_location", [Datum::Oid(_)]) => Ok(Datum::text("")),
         ("pg_sequence_last_value", [Datum::Oid(oid)]) => {
+            catalog.require_one_of(caller, *oid, &[Privilege::Select, Privilege::Usage])?;
             let information = context.session.system_information();
             let position = catalog.sequence(*oid).and_then(|sequence| information.sequence_position(sequence));
             let last = position.filter(|position| position.is_called).map(|position| position.last_value);
             Ok(last.map_or(Datum::Null, Datum::Int8))
         }
         ("to_regclass", [Datum::Text(name)]) => {
+ catalog.require_usage_of_name(caller, name)?;
             Ok(catalog.relation_by_text(name, search_path).map_or(Datum::Null, |relation| Datum::Oid(relation.oid())))
         }
         ("to_regtype", [Datum::Text(name)]) => {
@@ -130,16 +135,13 @@ pub fn call(
         ("to_regproc", [Datum::Text(name)]) => {
             Ok(super::system::function_by_name(name).map_or(Datum::Null, Datum::Oid))
         }
-        ("pg_encoding_to_char", [Datum::Int4(encoding)]) => Ok(Datum::text(if *encoding == 6 { "UTF8" } else { "" })),
-        ("pg_char_to_encoding", [Datum::Text(name)]) => {
-            let utf8 = matches!(name.to_uppercase().replace('-', "").as_str(), "UTF8" | "UNICODE");
-            Ok(Datum::Int4(if utf8 { 6 } else { -1 }))
-        }
-        ("getdatabaseencoding" | "pg_client_encoding", []) => Ok(Datum::text("UTF8")),
+        ("pg_encoding_to_char", [Datum::Int4(number)]) => Ok(Datum::text(encoding::name_of(*number).unwrap_or_default())),
+        ("pg_char_to_encoding", [Datum::Text(name)]) => Ok(Datum::Int4(encoding::number_of(name).unwrap_or(-1))),
+        ("getdatabaseencoding", []) => Ok(Datum::text("UTF8")),
         (
             "has_function_privilege" | "has_type_privilege" | "has_tablespace_privilege" | "has_language_privilege",
             _,
-        ) => Ok(Datum::Bool(true)),
+        ) => call.has_fixed_privilege(name, args, context),
         ("pg_has_role", _) => call.has_role(args),
         _ => match call.has_privilege(name, args)? {
             Some(answer) => Ok(answer),
@@ -177,6 +179,7 @@ impl Call<'_> {
     }
 
     pub fn relation(&self, name: &str) -> Result<Oid> {
+        self.catalog.require_usage_of_name(self.caller, name)?;
         let found = self.catalog.relation_by_text(name, self.search_path);
         found
             .map(|relation| relation.oid())

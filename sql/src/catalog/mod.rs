@@ -45,7 +45,7 @@ pub use descriptor::{
 pub use history::{CatalogDelta, CatalogHistory};
 pub use manager::{CatalogChanges, CatalogManager, POSTGRES_DATABASE_OID, TEMPLATE_DATABASE_OID, is_initialized};
 pub use predefined::{
-    DATABASE_OWNER_OID, READ_ALL_STATS_OID, SIGNAL_BACKEND_OID, WRITE_SERVER_FILES_OID, is_predefined,
+    CHECKPOINT_OID, DATABASE_OWNER_OID, READ_ALL_STATS_OID, SIGNAL_BACKEND_OID, WRITE_SERVER_FILES_OID, is_predefined,
 };
 pub use relation::{Relation, TableIndex, relation_of_type, row_array_oid, row_type_oid};
 pub use rights::{Access, denied};

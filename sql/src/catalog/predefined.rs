@@ -1,6 +1,6 @@
-//! Roles that every database has, with PostgreSQL's names and OIDs. They are not stored; only memberships in them are.
+//! The roles and the extension that every database has, with PostgreSQL's names and OIDs. They are not stored; only memberships in them are.
 
-use super::{BOOTSTRAP_ROLE_OID, Membership, Oid, Role};
+use super::{BOOTSTRAP_ROLE_OID, Extension, Membership, Oid, PG_CATALOG_OID, Role};
 
 /// `pg_database_owner`: its one member is the owner of the database, without a grant.
 pub const DATABASE_OWNER_OID: Oid = 6171;
@@ -14,6 +14,8 @@ pub const SIGNAL_BACKEND_OID: Oid = 4200;
 pub const READ_ALL_STATS_OID: Oid = 3375;
 /// `pg_write_server_files`
 pub const WRITE_SERVER_FILES_OID: Oid = 4570;
+/// `pg_checkpoint`
+pub const CHECKPOINT_OID: Oid = 4544;
 
 const MONITOR_OID: Oid = 3373;
 const READ_ALL_SETTINGS_OID: Oid = 3374;
@@ -25,7 +27,7 @@ const ROLES: &[(Oid, &str)] = &[
     (READ_ALL_STATS_OID, "pg_read_all_stats"),
     (STAT_SCAN_TABLES_OID, "pg_stat_scan_tables"),
     (SIGNAL_BACKEND_OID, "pg_signal_backend"),
-    (4544, "pg_checkpoint"),
+    (CHECKPOINT_OID, "pg_checkpoint"),
     (4569, "pg_read_server_files"),
     (WRITE_SERVER_FILES_OID, "pg_write_server_files"),
     (4571, "pg_execute_server_program"),
@@ -49,4 +51,10 @@ pub fn roles() -> impl Iterator<Item = Role> {
         };
         Role { member_of, ..Role::plain(*oid, *name) }
     })
+}
+
+/// The extension `plpgsql`. Its OID is below those of users' objects, so pg_dump leaves it out.
+pub fn plpgsql() -> Extension {
+    let (name, version) = ("plpgsql".to_owned(), "1.0".to_owned());
+    Extension { oid: 13_990, name, owner: BOOTSTRAP_ROLE_OID, schema: PG_CATALOG_OID, version }
 }

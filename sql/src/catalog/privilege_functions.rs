@@ -1,10 +1,17 @@
 //! `has_table_privilege` and similar functions. They use the same rules that statements are checked by.
 
+use std::sync::Arc;
+
 use super::acl::{Acl, Privileges, Securable};
 use super::functions::Call;
-use super::{Catalog, Grant, Oid, Privilege, Relation};
+use super::system::{LANGUAGES, TABLESPACES, function_name};
+use super::{BOOTSTRAP_ROLE_OID, Catalog, Database, Grant, Oid, Privilege, Relation};
 use crate::error::{Result, SqlError, SqlState};
-use crate::types::Datum;
+use crate::functions::EvalContext;
+use crate::types::{DataType, Datum, text};
+
+/// Built-in functions that PUBLIC may not execute.
+const RESTRICTED_FUNCTIONS: &[&str] = &["pg_reload_conf", "pg_stat_statements_reset"];
 
 /// One privilege of a list such as `SELECT, INSERT WITH GRANT OPTION`.
 struct Asked {
@@ -57,6 +64,45 @@ impl Call<'_> {
         Ok(Some(answer.map_or(Datum::Null, Datum::Bool)))
     }
 
+    /// The same for functions, types, languages and tablespaces. GRANT and REVOKE refuse those, so they keep their defaults.
+    pub(super) fn has_fixed_privilege(&self, function: &str, args: &[Datum], context: &EvalContext) -> Result<Datum> {
+        let (role, object, privileges) = match args {
+            [object, Datum::Text(privileges)] => (self.caller, object, privileges),
+            [role, object, Datum::Text(privileges)] => (self.role(role)?, object, privileges),
+            _ => return Err(SqlError::unsupported(format!("{function}() with these arguments"))),
+        };
+        let oid_as = |data_type: DataType| -> Result<Oid> {
+            let object = if let Datum::Text(name) = object { text::parse(name, data_type, context)? } else { object.clone() };
+            if let Datum::Oid(oid) = object { Ok(oid) } else { Err(SqlError::internal(format!("{object:?} is no OID"))) }
+        };
+        let mut owner = BOOTSTRAP_ROLE_OID;
+        // The object's one privilege, and whether PUBLIC has it; `None` if there is no such object.
+        let (privilege, is_public) = match function {
+            "has_function_privilege" => {
+                let name = function_name(oid_as(DataType::REGPROCEDURE)?);
+                ("EXECUTE", name.map(|name| !RESTRICTED_FUNCTIONS.iter().any(|known| name.ends_with(known))))
+            }
+            "has_type_privilege" => {
+                let oid = oid_as(DataType::REGTYPE)?;
+                let found = text::type_of_oid(oid, context);
+                owner = found.and_then(|found| self.catalog.custom_type(found.custom)).map_or(owner, |custom| custom.owner);
+                ("USAGE", (found.is_some() || text::row_type_name(oid, context).is_some()).then_some(true))
+            }
+            "has_language_privilege" => {
+                ("USAGE", listed_oid("language", &LANGUAGES.map(|(oid, name, ..)| (oid, name)), object)?.map(|_| true))
+            }
+            _ => ("CREATE", listed_oid("tablespace", &TABLESPACES, object)?.map(|_| false)),
+        };
+        let mut needs_option = true;
+        for (word, with_option) in privileges.split(',').map(split_option) {
+            if word != privilege {
+                return Err(unrecognized(&word));
+            }
+            needs_option &= with_option;
+        }
+        Ok(is_public.map_or(Datum::Null, |is_public| Datum::Bool(is_public && !needs_option || self.catalog.acts_as(role, owner))))
+    }
+
     fn named_relation(&self, object: &Datum) -> Result<Option<Relation>> {
         match object {
             Datum::Oid(oid) => Ok(self.catalog.relation_by_oid(*oid)),
@@ -82,14 +128,7 @@ impl Call<'_> {
     }
 
     fn on_database(&self, role: Oid, database: &Datum, asked: &[Asked]) -> Result<Option<bool>> {
-        let found = match database {
-            Datum::Text(name) => Some(self.catalog.database_by_name(name).ok_or_else(|| {
-                SqlError::new(SqlState::INVALID_CATALOG_NAME, format!("database \"{name}\" does not exist"))
-            })?),
-            Datum::Oid(oid) => self.catalog.database(*oid),
-            other => return Err(SqlError::internal(format!("{other:?} is no database"))),
-        };
-        let Some(found) = found else { return Ok(None) };
+        let Some(found) = named_database(self.catalog, database)? else { return Ok(None) };
         let has = |asked: &Asked| match asked.with_option {
             true => self.catalog.has_option(role, Securable::Database, found.owner, &found.privileges, asked),
             false => self.catalog.has_database_privilege(role, found, asked.privilege),
@@ -146,6 +185,28 @@ impl Catalog {
                 .rights_of(role, &|role, other| self.acts_as(role, other))
                 .1
                 .contains(Privileges::of(&[asked.privilege]))
+    }
+}
+
+/// The OID of a built-in object given by name or OID: 42704 for an unknown name, `None` for an unknown OID.
+pub(super) fn listed_oid(kind: &str, list: &[(Oid, &str)], object: &Datum) -> Result<Option<Oid>> {
+    match object {
+        Datum::Text(name) => match list.iter().find(|(_, known)| **known == **name) {
+            Some((oid, _)) => Ok(Some(*oid)),
+            None => Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("{kind} \"{name}\" does not exist"))),
+        },
+        _ => Ok(list.iter().map(|(oid, _)| *oid).find(|oid| *object == Datum::Oid(*oid))),
+    }
+}
+
+/// A database given by name or OID: 3D000 for an unknown name, `None` for an unknown OID.
+pub(super) fn named_database<'c>(catalog: &'c Catalog, database: &Datum) -> Result<Option<&'c Arc<Database>>> {
+    match database {
+        Datum::Text(name) => catalog.database_by_name(name).map(Some).ok_or_else(|| {
+            SqlError::new(SqlState::INVALID_CATALOG_NAME, format!("database \"{name}\" does not exist"))
+        }),
+        Datum::Oid(oid) => Ok(catalog.database(*oid)),
+        other => Err(SqlError::internal(format!("{other:?} is no database"))),
     }
 }
 

@@ -211,6 +211,19 @@ impl Catalog {
         Err(denied("schema", self.schema_name(schema).unwrap_or_default()))
     }
 
+    /// The schema that qualifies a name given as text, if it exists.
+    pub fn schema_of_name(&self, name: &str) -> Option<Oid> {
+        match super::split_qualified_name(name).ok()?.as_slice() {
+            [.., schema, _] => self.schema_oid(schema),
+            _ => None,
+        }
+    }
+
+    /// 42501 if a name given as text is qualified by a schema that the role may not use.
+    pub fn require_usage_of_name(&self, role: Oid, name: &str) -> Result<()> {
+        self.schema_of_name(name).map_or(Ok(()), |schema| self.require_schema_privilege(role, schema, Privilege::Usage))
+    }
+
     fn denied_relation(&self, relation: Oid) -> SqlError {
         let found = self.relation_by_oid(relation);
         let (kind, name) = found.as_ref().map_or(("relation", ""), |found| {

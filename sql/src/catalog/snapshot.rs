@@ -77,6 +77,11 @@ impl Catalog {
             transaction.interrupt().check()?;
             catalog.apply_row(cursor.key(), Some(cursor.value()))?;
         }
+        // Earlier versions stored it like any other extension.
+        let plpgsql = super::predefined::plpgsql();
+        if !catalog.extensions().any(|extension| extension.name == plpgsql.name) {
+            catalog.insert(Object::Extension(plpgsql));
+        }
         Ok(Arc::new(catalog))
     }
 

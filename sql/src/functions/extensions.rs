@@ -27,6 +27,11 @@ impl AvailableExtension {
     pub fn has_operator_class(&self, class: &str) -> bool {
         (self.name, class) == ("pg_trgm", "gin_trgm_ops")
     }
+
+    /// Whether a role with CREATE on the database may create it. The others need a superuser.
+    pub fn is_trusted(&self) -> bool {
+        self.name != "pg_stat_statements"
+    }
 }
 
 /// All of them.

@@ -129,7 +129,7 @@ pub(crate) fn write_json(context: &EvalContext, value: &Datum, data_type: T, out
             // NaN and the infinities are no JSON numbers.
             if shown.ends_with(|c: char| c.is_ascii_digit()) { out.push_str(&shown) } else { json::quote(&shown, out) }
         }
-        Datum::Array(array) if !data_type.is_vector() => write_list(context, array, ",", out)?,
+        Datum::Array(array) => write_list(context, array, ",", out)?,
         Datum::Record(record) => write_object(context, record, ",", out)?,
         _ => json::quote(&plain(context, value, data_type)?, out),
     }
@@ -191,7 +191,7 @@ fn plain(context: &EvalContext, value: &Datum, data_type: T) -> Result<String> {
 pub(crate) fn key(context: &EvalContext, value: &Datum, data_type: T) -> Result<String> {
     match value {
         Datum::Bool(value) => Ok(if *value { "true" } else { "false" }.to_owned()),
-        Datum::Array(_) | Datum::Record(_) | Datum::Json(_) | Datum::Jsonb(_) if !data_type.is_vector() => {
+        Datum::Array(_) | Datum::Record(_) | Datum::Json(_) | Datum::Jsonb(_) => {
             let message = "key value must be scalar, not array, composite, or json";
             Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message))
         }

@@ -315,6 +315,22 @@ impl SystemInformation for SessionContext {
         self.role()
     }
 
+    fn may_read(&self, table: u32, column: Option<usize>) -> bool {
+        self.catalog().is_ok_and(|catalog| match column {
+            Some(column) => catalog.has_column_privilege(self.role(), table, column, Privilege::Select),
+            None => catalog.has_privilege(self.role(), table, Privilege::Select),
+        })
+    }
+
+    fn require_usage(&self, relation_name: &str) -> Result<()> {
+        let catalog = self.server.catalogs.catalog(self.database, &mut self.changes.lock())?;
+        catalog.require_usage_of_name(self.role(), relation_name)
+    }
+
+    fn catalog_of(&self, database: u32) -> Result<Arc<Catalog>> {
+        self.server.catalogs.committed(database)
+    }
+
     fn search_path(&self) -> Vec<String> {
         SessionContext::search_path(self)
     }

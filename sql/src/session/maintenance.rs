@@ -20,6 +20,10 @@ impl Session {
                 done("DO")
             }
             Command::Checkpoint => {
+                if !self.context.catalog()?.acts_as(self.context.role(), crate::catalog::CHECKPOINT_OID) {
+                    let message = "must be superuser or have privileges of pg_checkpoint to do CHECKPOINT";
+                    return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+                }
                 self.nothing_to_do(
                     "CHECKPOINT has nothing to do: a restart replays nothing",
                     "Commits are durable in the log; page servers make pages of it at their own pace.",

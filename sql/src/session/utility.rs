@@ -449,6 +449,9 @@ impl Session {
                 [schema, name] => (Some(schema.as_str()), name),
                 _ => return Err(SqlError::unsupported("LOCK TABLE of another database")),
             };
+            if let Some(schema) = schema.and_then(|schema| catalog.schema_oid(schema)) {
+                catalog.require_schema_privilege(self.context.role(), schema, Privilege::Usage)?;
+            }
             // A view's relations are locked with it, with the rights of its owner.
             let mut found = vec![(catalog.require_relation(schema, name, &search_path)?, self.context.role())];
             let named = found[0].0.clone();

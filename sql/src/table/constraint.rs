@@ -1,4 +1,4 @@
-//! Violations of constraints, worded as Postgres words them.
+//! Violations of constraints, worded as Postgres words them. Their details show only values that the current role may read.
 
 use crate::catalog::Table;
 use crate::error::{Result, SqlError, SqlState};
@@ -23,8 +23,7 @@ pub fn check_not_null(table: &Table, row: &[Datum], context: &EvalContext) -> Re
 fn not_null_violation(table: &Table, column: &str, row: &[Datum], context: &EvalContext) -> SqlError {
     let message =
         format!("null value in column \"{column}\" of relation \"{}\" violates not-null constraint", table.name);
-    SqlError::new(SqlState::NOT_NULL_VIOLATION, message)
-        .with_detail(failing_row(table, row, context))
+    with_failing_row(SqlError::new(SqlState::NOT_NULL_VIOLATION, message), table, row, context)
         .of_table(table.schema, &table.name)
         .with_column(column)
 }
@@ -33,8 +32,7 @@ fn not_null_violation(table: &Table, column: &str, row: &[Datum], context: &Eval
 #[cold]
 pub fn check_violation(table: &Table, constraint: &str, row: &[Datum], context: &EvalContext) -> SqlError {
     let message = format!("new row for relation \"{}\" violates check constraint \"{constraint}\"", table.name);
-    SqlError::new(SqlState::CHECK_VIOLATION, message)
-        .with_detail(failing_row(table, row, context))
+    with_failing_row(SqlError::new(SqlState::CHECK_VIOLATION, message), table, row, context)
         .of_table(table.schema, &table.name)
         .with_constraint(constraint)
 }
@@ -56,8 +54,7 @@ impl RowCheck {
             Self::Constraint(name) => check_violation(table, name, row, context),
             Self::View(name) => {
                 let message = format!("new row violates check option for view \"{name}\"");
-                SqlError::new(SqlState::WITH_CHECK_OPTION_VIOLATION, message)
-                    .with_detail(failing_row(table, row, context))
+                with_failing_row(SqlError::new(SqlState::WITH_CHECK_OPTION_VIOLATION, message), table, row, context)
             }
         }
     }
@@ -69,24 +66,37 @@ pub(super) fn unique_violation<'a>(
     table: &Table,
     constraint: &str,
     columns: &str,
+    positions: impl Iterator<Item = usize>,
     values: impl Iterator<Item = (&'a Datum, DataType)>,
     context: &EvalContext,
 ) -> SqlError {
-    let values = format_row_values(values, context, None);
-    SqlError::new(
-        SqlState::UNIQUE_VIOLATION,
-        format!("duplicate key value violates unique constraint \"{constraint}\""),
-    )
-    .with_detail(format!("Key ({columns})=({values}) already exists."))
-    .of_table(table.schema, &table.name)
-    .with_constraint(constraint)
+    let message = format!("duplicate key value violates unique constraint \"{constraint}\"");
+    let error = SqlError::new(SqlState::UNIQUE_VIOLATION, message).of_table(table.schema, &table.name).with_constraint(constraint);
+    if !may_read_key(table, positions, context) {
+        return error;
+    }
+    error.with_detail(format!("Key ({columns})=({}) already exists.", format_row_values(values, context, None)))
 }
 
-/// `Failing row contains (…).`
-pub fn failing_row(table: &Table, row: &[Datum], context: &EvalContext) -> String {
-    let live = table.columns.iter().zip(row).filter(|(column, _)| !column.dropped);
-    let values = live.map(|(column, datum)| (datum, column.data_type));
-    format!("Failing row contains ({}).", format_row_values(values, context, Some(SHOWN_VALUE_BYTES)))
+/// Whether the current role may read all columns of a key. An expression has no column grant, so it needs the whole table.
+pub(super) fn may_read_key(table: &Table, mut positions: impl Iterator<Item = usize>, context: &EvalContext) -> bool {
+    positions.all(|position| context.session.system_information().may_read(table.oid, Some(position)))
+}
+
+/// Adds `Failing row contains (…).` Unlike PostgreSQL, it omits unreadable columns even if the statement assigned them.
+fn with_failing_row(error: SqlError, table: &Table, row: &[Datum], context: &EvalContext) -> SqlError {
+    let session = context.session.system_information();
+    let shown: Vec<_> = table.live_columns().filter(|(at, _)| *at < row.len() && session.may_read(table.oid, Some(*at))).collect();
+    let values = shown.iter().map(|(at, column)| (&row[*at], column.data_type));
+    let values = format_row_values(values, context, Some(SHOWN_VALUE_BYTES));
+    if session.may_read(table.oid, None) {
+        return error.with_detail(format!("Failing row contains ({values})."));
+    }
+    if shown.is_empty() {
+        return error;
+    }
+    let names: Vec<_> = shown.iter().map(|(_, column)| column.name.as_str()).collect();
+    error.with_detail(format!("Failing row contains ({}) = ({values}).", names.join(", ")))
 }
 
 /// Values as text, separated by commas, each cut at `limit` bytes.

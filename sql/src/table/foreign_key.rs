@@ -10,7 +10,7 @@
 use std::sync::Arc;
 
 use super::access::{TableAccess, UniqueKey, WriteContext};
-use super::constraint::format_row_values;
+use super::constraint::{format_row_values, may_read_key};
 use super::index::Entry;
 use crate::catalog::{ForeignKey, Table};
 use crate::error::{Result, SqlError, SqlState};
@@ -172,7 +172,7 @@ impl ForeignKeyAccess {
     #[cold]
     pub fn missing_key(&self, values: &[Datum], eval: &EvalContext) -> SqlError {
         let shown = key_text(&self.child, &self.constraint.columns, values, eval);
-        self.error(self.refers_to_nothing(), format!("Key {shown} is not present in table \"{}\".", self.parent().name))
+        self.error(self.refers_to_nothing(), format!("{shown} is not present in table \"{}\".", self.parent().name))
     }
 
     /// 23503 for a row of the referenced table; `values` are its referenced columns.
@@ -183,7 +183,7 @@ impl ForeignKeyAccess {
             "update or delete on table \"{parent}\" violates foreign key constraint \"{name}\" on table \"{child}\""
         );
         let shown = key_text(self.parent(), &self.constraint.parent_columns, values, eval);
-        self.error(message, format!("Key {shown} is still referenced from table \"{child}\"."))
+        self.error(message, format!("{shown} is still referenced from table \"{child}\"."))
     }
 
     fn error(&self, message: String, detail: String) -> SqlError {
@@ -194,9 +194,12 @@ impl ForeignKeyAccess {
     }
 }
 
-/// `(a, b)=(1, 2)`.
+/// `Key (a, b)=(1, 2)`, or just `Key` if the current role may not read those columns.
 fn key_text(table: &Table, columns: &[usize], values: &[Datum], eval: &EvalContext) -> String {
+    if !may_read_key(table, columns.iter().copied(), eval) {
+ return "Key".to_owned();
+}
     let names: Vec<&str> = columns.iter().map(|column| table.columns[*column].name.as_str()).collect();
     let typed = values.iter().zip(columns).map(|(value, column)| (value, table.columns[*column].data_type));
-    format!("({})=({})", names.join(", "), format_row_values(typed, eval, None))
+    format!("Key ({})=({})", names.join(", "), format_row_values(typed, eval, None))
 }

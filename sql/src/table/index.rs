@@ -205,7 +205,8 @@ impl IndexAccess {
     pub(crate) fn violation(&self, table: &Table, values: &[Datum], eval: &EvalContext) -> SqlError {
         let names = self.index.columns.iter().map(|column| self.index.column_name(table, column));
         let typed = values.iter().zip(self.columns.iter().map(|column| column.data_type));
-        unique_violation(table, &self.index.name, &names.collect::<Vec<_>>().join(", "), typed, eval)
+        let positions = self.index.columns.iter().map(|column| column.column);
+        unique_violation(table, &self.index.name, &names.collect::<Vec<_>>().join(", "), positions, typed, eval)
     }
 
     /// The values that two entries in a range have in common although the index is of a UNIQUE constraint.

@@ -42,7 +42,7 @@ pub use codec::RowCodec;
 pub(crate) use codec::{ColumnDecoder, decode_columns};
 pub use computed::IndexProgram;
 pub(crate) use computed::require_immutable;
-pub use constraint::{RowCheck, check_not_null, check_violation, failing_row, format_row_values};
+pub use constraint::{RowCheck, check_not_null, check_violation, format_row_values};
 pub use domain::DomainProgram;
 pub(crate) use domain::{check_domain, check_domain_by_oid};
 pub use foreign_key::{ForeignKeyAccess, Wanted};

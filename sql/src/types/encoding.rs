@@ -48,6 +48,24 @@ fn plain(name: &str) -> String {
     name.chars().filter(char::is_ascii_alphanumeric).collect::<String>().to_ascii_lowercase()
 }
 
+/// PostgreSQL's encodings in the order of their numbers, including those that are not supported.
+const NUMBERED: &str = "\
+    SQL_ASCII EUC_JP EUC_CN EUC_KR EUC_TW EUC_JIS_2004 UTF8 MULE_INTERNAL LATIN1 LATIN2 LATIN3 LATIN4 LATIN5 \
+    LATIN6 LATIN7 LATIN8 LATIN9 LATIN10 WIN1256 WIN1258 WIN866 WIN874 KOI8R WIN1251 WIN1252 ISO_8859_5 ISO_8859_6 \
+    ISO_8859_7 ISO_8859_8 WIN1250 WIN1253 WIN1254 WIN1255 WIN1257 KOI8U SJIS BIG5 GBK UHC GB18030 JOHAB \
+    SHIFT_JIS_2004";
+
+/// The name of the encoding with PostgreSQL's number.
+pub fn name_of(number: i32) -> Option<&'static str> {
+    NUMBERED.split(' ').nth(usize::try_from(number).ok()?)
+}
+
+/// PostgreSQL's number of an encoding.
+pub fn number_of(name: &str) -> Option<i32> {
+    let name = plain(Encoding::find(name).map_or(name, |(_, proper)| proper));
+    NUMBERED.split(' ').zip(0..).find(|(known, _)| plain(known) == name).map(|(_, number)| number)
+}
+
 impl Encoding {
     /// The encoding of a name as PostgreSQL knows it, and its proper name.
     pub fn find(name: &str) -> Option<(Self, &'static str)> {

@@ -6,7 +6,7 @@ use super::role::{connection_limit, note_option};
 use super::syntax::Words;
 use super::work::Work;
 use crate::catalog::object::{Object, ObjectKey, ObjectKind};
-use crate::catalog::{Database, Extension, Oid, Schema, TEMPLATE_DATABASE_OID, class};
+use crate::catalog::{Database, Extension, FIRST_USER_OID, Oid, Schema, TEMPLATE_DATABASE_OID, class};
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
 use sqlparser::tokenizer::Token;
@@ -86,7 +86,7 @@ fn copy_template(work: &mut Work<'_>, database: Oid) -> Result<()> {
     for schema in template.schemas().filter(|schema| !template.is_temporary(schema.oid)) {
         work.put_in(database, Object::Schema(Schema::clone(schema)))?;
     }
-    for extension in template.extensions() {
+    for extension in template.extensions().filter(|extension| extension.oid >= FIRST_USER_OID) {
         work.put_in(database, Object::Extension(Extension::clone(extension)))?;
     }
     Ok(())

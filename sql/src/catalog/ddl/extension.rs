@@ -10,7 +10,7 @@ use super::drop::Target;
 use super::syntax::Words;
 use super::work::{QualifiedName, Work, name_parts};
 use crate::catalog::object::Object;
-use crate::catalog::{Catalog, Extension, Oid, PG_CATALOG_OID, Table};
+use crate::catalog::{Catalog, Extension, Oid, PG_CATALOG_OID, Privilege, Table};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::extensions::{AvailableExtension, EXTENSIONS};
 use crate::parser::{TreeVisitor, parse_expression, parse_query, visit};
@@ -61,6 +61,10 @@ pub(super) fn create(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTa
             format!("extension \"{name}\" has no installation script nor update path for version \"{version}\"");
         return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
     }
+    let database = work.catalog.database(work.context.database);
+    let may_create = database.is_some_and(|found| work.catalog.has_database_privilege(work.context.role, found, Privilege::Create));
+    let refusal = format!("permission denied to create extension \"{name}\"");
+    work.require_superuser_or(|_| may_create && available.is_trusted(), &refusal)?;
     let schema = match schema {
         Some(schema) => work.schema(&schema)?,
         None if available.functions.is_empty() => PG_CATALOG_OID,
@@ -87,6 +91,9 @@ pub(super) fn drop(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag>
             }
             found => found?,
         };
+        if name == "plpgsql" {
+ return Err(SqlError::unsupported("dropping the built-in extension \"plpgsql\""));
+}
         work.require_owner(found.owner, "extension", &name)?;
         roots.push(Target::Extension(found.oid));
     }

@@ -7,7 +7,7 @@ use super::create_table::add_column;
 use super::sequence::SequenceSpec;
 use super::work::{Work, qualified, undefined_relation};
 use crate::catalog::object::Object;
-use crate::catalog::{Column, Index, IndexColumn, Oid, Relation, Table, class};
+use crate::catalog::{Column, Index, IndexColumn, Oid, Privilege, Relation, Table, class};
 use crate::error::{Result, SqlError, SqlState};
 use crate::parser::TableLike;
 
@@ -19,7 +19,9 @@ impl Likenesses {
     /// Adds the columns of a source: always with NOT NULL, the rest where it is asked for.
     pub fn add_columns(&mut self, work: &mut Work<'_>, table: &mut Table, like: TableLike) -> Result<()> {
         let name = qualified(&like.source, work)?;
-        let source = match work.find(&name)?.ok_or_else(|| undefined_relation(&name))? {
+        let found = work.find(&name)?.ok_or_else(|| undefined_relation(&name))?;
+        work.catalog.require_privilege(work.context.role, found.oid(), Privilege::Select)?;
+        let source = match found {
             Relation::Table(source) => source,
             Relation::View(source) => {
                 let columns = source.columns.iter();

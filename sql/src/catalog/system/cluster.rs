@@ -126,7 +126,9 @@ system_views! { "pg_catalog"
 }
 
 /// `pg_tablespace.oid` of `pg_default`.
-const DEFAULT_TABLESPACE: u32 = 1663;
+pub const DEFAULT_TABLESPACE: u32 = 1663;
+/// The tablespaces, by OID and name.
+pub const TABLESPACES: [(u32, &str); 2] = [(DEFAULT_TABLESPACE, "pg_default"), (1664, "pg_global")];
 /// `pg_encoding_to_char(6)` is UTF8, the only encoding here.
 const UTF8: i32 = 6;
 /// What stands for a password that is not shown.
@@ -212,8 +214,9 @@ fn pg_auth_members(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 }
 
 fn pg_tablespace(_: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    row!(rows, oid: DEFAULT_TABLESPACE, spcname: "pg_default", spcowner: 10u32);
-    row!(rows, oid: 1664u32, spcname: "pg_global", spcowner: 10u32);
+    for (oid, name) in TABLESPACES {
+        row!(rows, oid: oid, spcname: name, spcowner: 10u32);
+    }
     Ok(())
 }
 
@@ -239,14 +242,23 @@ fn pg_settings(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-fn pg_stat_activity(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+/// Whether the current role may see the details of a role's sessions.
+fn sees_sessions_of(context: &SystemContext<'_>, role: u32) -> bool {
     let reader = context.information().current_role();
-    let sees_all = context.catalog.acts_as(reader, READ_ALL_STATS_OID);
+    context.catalog.acts_as(reader, READ_ALL_STATS_OID) || context.catalog.acts_as(reader, role)
+}
+
+fn pg_stat_activity(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for session in context.information().activity() {
         let name = context.catalog.database(session.database).map(|database| database.name.clone());
         let (wait_type, wait) = session.wait_event.unzip();
-        let visible = sees_all || context.catalog.acts_as(reader, session.role);
-        let query = if visible { session.query } else { "<insufficient privilege>".to_owned() };
+        if !sees_sessions_of(context, session.role) {
+            row!(rows,
+                datid: session.database, datname: name, pid: session.pid, usesysid: session.role,
+                usename: context.role_name(session.role), application_name: session.application_name,
+                query: "<insufficient privilege>");
+            continue;
+        }
         row!(rows,
             datid: session.database, datname: name, pid: session.pid, usesysid: session.role,
             usename: context.role_name(session.role), application_name: session.application_name,
@@ -254,13 +266,13 @@ fn pg_stat_activity(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
             backend_start: Datum::Timestamptz(session.backend_start_us),
             xact_start: timestamptz(session.transaction_start_us), query_start: timestamptz(session.query_start_us),
             state_change: timestamptz(session.state_change_us), wait_event_type: wait_type, wait_event: wait,
-            state: session.state, query: query, backend_type: "client backend");
+            state: session.state, query: session.query, backend_type: "client backend");
     }
     Ok(())
 }
 
 fn pg_stat_ssl(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for session in context.information().activity() {
+    for session in context.information().activity().into_iter().filter(|session| sees_sessions_of(context, session.role)) {
         let is_encrypted = session.encryption.is_some();
         let (version, cipher) = session.encryption.unzip();
         row!(rows, pid: session.pid, ssl: is_encrypted, version: version, cipher: cipher);
@@ -358,6 +370,11 @@ fn pg_stat_database(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
 fn pg_stat_replication(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     let sent = Datum::PgLsn(context.store.durable_lsn().0);
     for replica in context.store.replicas()? {
+        if !sees_sessions_of(context, READ_ALL_STATS_OID) {
+            // The name of a replica is its address.
+            row!(rows, application_name: "replica");
+            continue;
+        }
         let applied = Datum::PgLsn(replica.applied_lsn.0);
         let (address, port) = Inet::with_port(&replica.name);
         let lag = Interval { microseconds: replica.lag.as_micros() as i64, ..Interval::default() };

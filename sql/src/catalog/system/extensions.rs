@@ -43,12 +43,12 @@ fn pg_available_extensions(context: &SystemContext<'_>, rows: &mut Rows) -> Resu
 }
 
 fn pg_available_extension_versions(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for AvailableExtension { name, version, comment, .. } in EXTENSIONS {
+    for available @ AvailableExtension { name, version, comment, .. } in EXTENSIONS {
         let installed = created(context.catalog, name);
         let fixed = installed.filter(|extension| extension.schema == PG_CATALOG_OID).map(|_| "pg_catalog");
         row!(rows,
-            name: *name, version: *version, installed: installed.is_some(), superuser: true, trusted: true,
-            relocatable: true, schema: fixed, comment: *comment);
+            name: *name, version: *version, installed: installed.is_some(), superuser: true,
+            trusted: available.is_trusted(), relocatable: true, schema: fixed, comment: *comment);
     }
     Ok(())
 }

@@ -90,7 +90,9 @@ fn pg_indexes(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 
 fn pg_sequences(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for sequence in context.catalog.sequences() {
-        let position = context.information().sequence_position(sequence);
+        let has = |privilege| context.catalog.has_privilege(context.information().current_role(), sequence.oid, privilege);
+        let may_read = has(Privilege::Select) || has(Privilege::Usage);
+        let position = may_read.then(|| context.information().sequence_position(sequence)).flatten();
         let last = position.filter(|position| position.is_called).map(|position| position.last_value);
         row!(rows,
             schemaname: schema(context, sequence.schema), sequencename: &sequence.name,
@@ -109,15 +111,15 @@ fn any_array(element: DataType, elements: Vec<Datum>) -> Datum {
     Datum::Array(Array { element: element.bare(), dimensions, elements }.into())
 }
 
-/// Only of tables that the reader may read: the values are the tables' own.
+/// Only of columns that the reader may read: the values are the tables' own.
 fn pg_stats(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     let reader = context.information().current_role();
     for table in context.catalog.tables() {
         let Some(statistics) = &table.statistics else { continue };
-        if !context.catalog.has_privilege(reader, table.oid, Privilege::Select) {
-            continue;
-        }
-        for (column, found) in table.columns.iter().zip(&statistics.columns).filter(|(column, _)| !column.dropped) {
+        for (at, (column, found)) in table.columns.iter().zip(&statistics.columns).enumerate() {
+            if column.dropped || !context.catalog.has_column_privilege(reader, table.oid, at, Privilege::Select) {
+                continue;
+            }
             let shares: Vec<f32> = found.common.iter().map(|(_, share)| *share as f32).collect();
             let values = found.common.iter().map(|(value, _)| value.clone()).collect();
             row!(rows,

@@ -21,6 +21,8 @@ mod statistics;
 mod types;
 mod wanted;
 
+pub(super) use cluster::{DEFAULT_TABLESPACE, TABLESPACES};
+pub(super) use types::LANGUAGES;
 pub use relations::SEQUENCE_COLUMNS;
 pub(super) use routines::{function_arguments, function_result};
 pub use routines::{function_by_name, function_by_signature, function_name, function_signature};
@@ -157,6 +159,18 @@ pub trait SystemInformation: Send + Sync {
     /// The role whose rights count.
     fn current_role(&self) -> Oid {
         super::BOOTSTRAP_ROLE_OID
+    }
+    /// Whether that role may read a column of a table, or with `None` the whole table.
+    fn may_read(&self, table: Oid, column: Option<usize>) -> bool {
+        true
+    }
+    /// 42501 if a relation's name is qualified by a schema that the role may not use.
+    fn require_usage(&self, relation_name: &str) -> Result<()> {
+        Ok(())
+    }
+    /// The committed catalog of another database.
+    fn catalog_of(&self, database: Oid) -> Result<std::sync::Arc<Catalog>> {
+        Err(SqlError::unsupported("reading another database without a session"))
     }
     /// Roughly how many rows a table's tree has by now.
     fn tree_rows(&self, tree: TreeId) -> Option<f64> {

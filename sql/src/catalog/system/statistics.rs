@@ -113,7 +113,7 @@ fn user_tables(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             let live = context.information().tree_rows(table.tree);
             let analysed = table.statistics.as_ref().map(|statistics| statistics.rows);
             // Deleted rows leave nothing behind that a vacuum would have to remove.
-            rows.amend("n_live_tup", live.or(analysed).map(|rows| rows as i64).to_datum());
+            rows.amend("n_live_tup", live.or(analysed).map_or(0, |rows| rows as i64).to_datum());
             for counter in ["n_dead_tup", "vacuum_count", "autovacuum_count"] {
                 rows.amend(counter, Datum::Int8(0));
             }
@@ -169,12 +169,12 @@ fn all_sequences(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     user_sequences(context, rows)
 }
 
-/// There are no checkpoints: pages are never written back.
+/// There is no background writer to count anything: pages are never written back.
 fn pg_stat_bgwriter(_: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     row!(rows,
         checkpoints_timed: 0i64, checkpoints_req: 0i64, checkpoint_write_time: 0.0f64, checkpoint_sync_time: 0.0f64,
         buffers_checkpoint: 0i64, buffers_clean: 0i64, maxwritten_clean: 0i64, buffers_backend: 0i64,
-        buffers_backend_fsync: 0i64);
+        buffers_backend_fsync: 0i64, buffers_alloc: 0i64);
     Ok(())
 }
 

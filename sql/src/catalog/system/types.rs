@@ -287,10 +287,15 @@ fn pg_cast(_: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
+/// The languages: OID, name, whether it is trusted, and its validator.
+pub const LANGUAGES: [(u32, &str, bool, u32); 4] =
+    [(12, "internal", false, 2246), (13, "c", false, 2247), (14, "sql", true, 2248), (13_991, "plpgsql", true, 0)];
+
 fn pg_language(_: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    let languages = [(12u32, "internal", false, 2246u32), (13, "c", false, 2247), (14, "sql", true, 2248)];
-    for (oid, name, trusted, validator) in languages {
-        row!(rows, oid: oid, lanname: name, lanowner: 10u32, lanpltrusted: trusted, lanvalidator: validator);
+    for (oid, name, trusted, validator) in LANGUAGES {
+        row!(rows,
+            oid: oid, lanname: name, lanowner: 10u32, lanispl: name == "plpgsql", lanpltrusted: trusted,
+            lanvalidator: validator);
     }
     Ok(())
 }

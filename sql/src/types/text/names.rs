@@ -29,6 +29,9 @@ pub(super) fn parse_object(text: &str, base: BaseType, context: &EvalContext) ->
     if trimmed.starts_with(|c: char| c.is_ascii_digit()) && trimmed.bytes().all(|byte| byte.is_ascii_digit()) {
         return parse_oid(trimmed, "oid");
     }
+    if base == BaseType::Regclass {
+ context.session.system_information().require_usage(trimmed)?;
+}
     match base {
         BaseType::Regtype => type_by_name(trimmed, context).map(DataType::declared_oid),
         BaseType::Regproc => crate::catalog::system::function_by_name(trimmed),
