@@ -45,3 +45,25 @@ impl Keepalive {
         socket.set_tcp_keepalive(&probes)
     }
 }
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn options_reach_the_socket_and_zero_restores_the_defaults() {
+        let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
+        let read = || TcpSettings {
+            keepalive_idle_s: socket.tcp_keepalive_time().unwrap().as_secs(),
+            keepalive_interval_s: socket.tcp_keepalive_interval().unwrap().as_secs(),
+            keepalive_count: socket.tcp_keepalive_retries().unwrap(),
+            user_timeout_ms: socket.tcp_user_timeout().unwrap().map_or(0, |time| time.as_millis() as u64),
+        };
+        let (defaults, mut keepalive) = (read(), Keepalive::default());
+        let wanted = TcpSettings { keepalive_idle_s: 11, keepalive_interval_s: 12, keepalive_count: 13, user_timeout_ms: 14_000 };
+        keepalive.apply(&socket, wanted).unwrap();
+        assert_eq!(read(), wanted);
+        keepalive.apply(&socket, TcpSettings::default()).unwrap();
+        assert_eq!((read(), socket.keepalive().unwrap()), (defaults, true));
+    }
+}
