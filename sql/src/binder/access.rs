@@ -32,6 +32,8 @@ pub(super) struct Caller {
 pub(super) struct Accesses {
     caller: Caller,
     done: Vec<Access>,
+    /// For each table in FROM, by its first column: itself and the views above it, each with the role that reads it.
+    paths: Vec<(ColumnId, Oid, Option<Oid>)>,
 }
 
 impl Accesses {
@@ -86,9 +88,18 @@ impl Accesses {
         }
     }
 
-    /// Rows are locked, which takes the right to change some column.
+    /// A relation in FROM is, or is a view of, the table with this first column.
+    pub fn leads_to(&mut self, relation: Oid, first: ColumnId) {
+        self.paths.push((first, relation, self.caller.role));
+    }
+
+    /// Rows of a table are locked. That takes the right to change some column of it, and of each view on the way to it.
     pub fn lock(&mut self, first: ColumnId) {
-        self.update(first, std::iter::empty());
+        let privileges = Privileges::of(&[Privilege::Update]);
+        for &(_, relation, role) in self.paths.iter().filter(|(table, ..)| *table == first) {
+            let (read, inserted, updated) = (Vec::new(), Vec::new(), Vec::new());
+            self.done.push(Access::Relation { relation, role, privileges, read, inserted, updated });
+        }
     }
 
     fn find(&mut self, first: ColumnId) -> Option<&mut Open> {

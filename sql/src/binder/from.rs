@@ -7,6 +7,7 @@ use sqlparser::ast::{
 };
 
 use super::Binder;
+use super::derived_locks::{derived, tables_below};
 use super::logical::{Rel, Scan, SetCall, WindowCall};
 use super::names::{Clause, Item, ItemColumns, Level, Namespace, Scope, fold, split_name};
 use super::record_function::is_record_function;
@@ -212,7 +213,7 @@ impl Binder<'_> {
                 };
                 let query = self.derived_table(subquery, around)?;
                 let columns: Vec<_> = query.output.into_iter().map(|o| (o.name, self.columns.scalar(o.id))).collect();
-                Ok((query.rel, self.listed(fold(&alias.name), None, columns, Some(alias))?))
+                Ok(derived(query.rel, self.listed(fold(&alias.name), None, columns, Some(alias))?))
             }
             TableFactor::NestedJoin { table_with_joins, alias } => {
                 let (rel, names) = self.joins(table_with_joins, lateral, parent)?;
@@ -220,7 +221,7 @@ impl Binder<'_> {
                     None => Ok((rel, names)),
                     Some(alias) => {
                         let names = self.listed(fold(&alias.name), None, names.visible(), Some(alias))?;
-                        Ok((rel, names))
+                        Ok(derived(rel, names))
                     }
                 }
             }
@@ -279,6 +280,7 @@ impl Binder<'_> {
                 let first = self.columns.add_table(&table, &visible);
                 let scan = Scan { table, first, alias: visible.clone() };
                 self.accesses.open(scan.table.oid, scan.columns().collect(), &[Privilege::Select]);
+self.accesses.leads_to(scan.table.oid, first);
                 let columns = ItemColumns::Table(scan.clone());
                 let item = Item::new(visible.clone(), schema.clone(), columns, Some(scan.table.oid));
                 if alias.is_some_and(|alias| !alias.columns.is_empty()) {
@@ -309,7 +311,8 @@ impl Binder<'_> {
             Relation::View(view) => {
                 let schema = alias.is_none().then(|| self.schema_of(view.schema)).flatten();
                 let (rel, columns) = self.view(&view)?;
-                Ok((rel, self.listed(visible, schema, columns, alias)?))
+ tables_below(&rel).iter().for_each(|scan| self.accesses.leads_to(view.oid, scan.first));
+ Ok(derived(rel, self.listed(visible, schema, columns, alias)?))
             }
             Relation::Sequence(sequence) => self.sequence(&sequence, visible, alias),
             Relation::Index(_) => {

@@ -14,6 +14,7 @@ mod comparison;
 mod conflict;
 pub(crate) mod constant;
 mod data_types;
+mod derived_locks;
 mod dml;
 mod expr;
 mod from;

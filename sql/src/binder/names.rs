@@ -32,6 +32,8 @@ pub(super) struct Item {
     pub is_value: bool,
     /// The table whose columns the query has renamed: its whole row keeps their names.
     pub renamed: Option<Scan>,
+    /// The tables that a view or subquery reads, for locking clauses.
+    pub tables_below: Vec<Scan>,
 }
 
 #[derive(Clone, Debug)]
@@ -133,7 +135,7 @@ impl<'a> Scope<'a> {
 
 impl Item {
     pub fn new(alias: String, schema: Option<String>, columns: ItemColumns, oid: Option<u32>) -> Self {
-        Self { alias, schema, columns, oid, marker: None, is_value: false, renamed: None }
+        Self { alias, schema, columns, oid, marker: None, is_value: false, renamed: None, tables_below: Vec::new() }
     }
 
     pub fn for_each_column(&self, visit: &mut dyn FnMut(&str, Scalar)) {

@@ -2,6 +2,7 @@
 
 use sqlparser::ast::{self, Distinct, GroupByExpr, Select, SelectItem, Spanned};
 
+use super::derived_locks::Recheck;
 use super::group::ungrouped_arguments;
 use super::logical::{LockItem, Rel, SetCall};
 use super::names::{Clause, ItemColumns, Level, Namespace, Scope};
@@ -208,7 +209,7 @@ impl Binder<'_> {
             if !keys.is_empty() {
                 rel = Rel::Sort { input: Box::new(rel), keys };
             }
-            rel = self.locked(rel, tail.locks, &namespace, conditions)?;
+            rel = self.locked(rel, tail.locks, &namespace, conditions, &mut items)?;
             let (exprs, output) = self.project(items, &rel, parent);
             let rel = self.limit(rel.mapped(exprs), tail, parent)?;
             return Ok(Query { rel, output });
@@ -387,8 +388,10 @@ impl Binder<'_> {
         locks: &[ast::LockClause],
         namespace: &Namespace,
         conditions: Vec<Scalar>,
+ items: &mut [Item],
     ) -> Result<Rel> {
         let mut targets: Vec<LockItem> = Vec::new();
+        let mut is_derived = false;
         let mut wait = WaitPolicy::Block;
         for lock in locks {
             match lock.nonblock {
@@ -407,7 +410,9 @@ impl Binder<'_> {
                     continue;
                 }
                 found = true;
-                let ItemColumns::Table(scan) = &item.columns else { continue };
+is_derived |= !item.tables_below.is_empty();
+let own = if let ItemColumns::Table(scan) = &item.columns { Some(scan) } else { item.renamed.as_ref() };
+for scan in own.into_iter().chain(&item.tables_below) {
                 if scan.table.materialized.is_some() {
                     let message = format!("cannot lock rows in materialized view \"{}\"", scan.table.name);
                     return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
@@ -419,6 +424,7 @@ impl Binder<'_> {
                     None => targets.push(LockItem { scan: scan.clone(), mode }),
                 }
             }
+}
             if let (Some(name), Some(of), false) = (&only, &of, found) {
                 let error = SqlError::new(
                     SqlState::UNDEFINED_TABLE,
@@ -431,6 +437,12 @@ impl Binder<'_> {
             return Ok(rel);
         }
         self.writes = true;
+        if is_derived {
+            let tables: Vec<_> = targets.iter().map(|target| target.scan.first).collect();
+            let recheck = Recheck::of(&rel, &tables)?;
+            items.iter_mut().for_each(|item| recheck.expand(&mut item.scalar));
+            return Ok(Rel::Lock { input: Box::new(rel), targets, recheck: recheck.conditions, wait });
+        }
         let mut recheck = conditions;
         collect_join_conditions(&rel, &mut recheck);
         Ok(Rel::Lock { input: Box::new(rel), targets, recheck, wait })
