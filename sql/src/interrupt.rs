@@ -42,7 +42,7 @@ impl Default for Interrupt {
             reason: AtomicU8::new(0),
             lock_timeout_ms: AtomicU64::new(0),
             // Most lock waits are over by then.
- deadlock_timeout_ms: AtomicU64::new(20),
+            deadlock_timeout_ms: AtomicU64::new(20),
             waker: Mutex::new(None),
             idle_waker: OnceLock::new(),
         }

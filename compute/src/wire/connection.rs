@@ -88,7 +88,19 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let (mode, script, unyielding) = (Mode::Ready, VecDeque::new(), 0);
         let hooks = Hooks { interrupt, watched };
         let encoding = session.context().settings.lock().typed().client_encoding;
-        Self { stream, input, output, session, mode, script, unyielding, interrupted, hooks, keepalive: Keepalive::default(), encoding }
+        Self {
+            stream,
+            input,
+            output,
+            session,
+            mode,
+            script,
+            unyielding,
+            interrupted,
+            hooks,
+            keepalive: Keepalive::default(),
+            encoding,
+        }
     }
 
     /// Serves the client until either side ends it.
@@ -207,26 +219,26 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             }
         };
         tokio::select! {
-            biased;
-            read = self.stream.read_buf(&mut self.input) => match read? {
-                0 => Err(End::Closed),
-                _ => Ok(()),
-            },
-            () = self.interrupted.notified() => match self.session.context().interrupt.reason() {
-                Some(InterruptReason::Shutdown) => Err(End::Fatal(shutdown_error())),
-                Some(InterruptReason::ClientGone) => Err(End::Closed),
-                // The next message of the COPY fails with it.
- _ if matches!(self.mode, Mode::CopyIn { .. }) => Ok(()),
-                // A cancel that came too late for its statement.
-                // Or a notification.
-                _ => {
-                    self.session.context().interrupt.clear();
-                    self.tell_notifications();
-                    Ok(())
-                }
-            },
-            () = idle, if !matches!(self.mode, Mode::CopyIn { .. }) => Err(End::Fatal(too_long())),
-        }
+                   biased;
+                   read = self.stream.read_buf(&mut self.input) => match read? {
+                       0 => Err(End::Closed),
+                       _ => Ok(()),
+                   },
+                   () = self.interrupted.notified() => match self.session.context().interrupt.reason() {
+                       Some(InterruptReason::Shutdown) => Err(End::Fatal(shutdown_error())),
+                       Some(InterruptReason::ClientGone) => Err(End::Closed),
+                       // The next message of the COPY fails with it.
+        _ if matches!(self.mode, Mode::CopyIn { .. }) => Ok(()),
+                       // A cancel that came too late for its statement.
+                       // Or a notification.
+                       _ => {
+                           self.session.context().interrupt.clear();
+                           self.tell_notifications();
+                           Ok(())
+                       }
+                   },
+                   () = idle, if !matches!(self.mode, Mode::CopyIn { .. }) => Err(End::Fatal(too_long())),
+               }
     }
 
     /// Milliseconds that the client may stay silent now (0 is for ever), and what it is told then.
@@ -291,7 +303,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         match message {
             Frontend::Parse { statement, query, parameter_types } => {
                 self.begin_activity(query);
- self.session.begin_request(Request::Parse(query));
+                self.session.begin_request(Request::Parse(query));
                 let session = &mut self.session;
                 if !self.hooks.run(Effort::Point, || session.prepare_known(statement, query, &parameter_types))? {
                     self.hooks.run(Effort::Normal, || session.prepare(statement, query, &parameter_types))?;
@@ -299,7 +311,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 backend::parse_complete(&mut self.output);
             }
             Frontend::Bind(Bind { portal, statement, parameter_formats, parameters, result_formats }) => {
- self.session.begin_request(Request::Bind(statement));
+                self.session.begin_request(Request::Bind(statement));
                 let (effort, session) = (Effort::of(Session::is_quick_to_bind(&parameters)), &mut self.session);
                 self.hooks.run(effort, || {
                     session.bind(portal, statement, &parameter_formats, &parameters, &result_formats)
@@ -330,7 +342,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             }
             Frontend::Execute { portal, max_rows } => {
                 self.begin_portal_activity(portal);
- self.session.begin_request(Request::Execute(portal));
+                self.session.begin_request(Request::Execute(portal));
                 let mut limit = u64::try_from(max_rows).ok().filter(|rows| *rows > 0).unwrap_or(u64::MAX);
                 let timer = self.statement_timer();
                 loop {
@@ -382,7 +394,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// A Query message.
     async fn query(&mut self, text: &str) -> Result<(), End> {
         self.begin_activity(text);
- self.session.begin_request(Request::Query(text));
+        self.session.begin_request(Request::Query(text));
         // Its locks may have to be waited for.
         let timer = self.statement_timer();
         let session = &mut self.session;
@@ -574,7 +586,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     /// Tells the client that it may go on.
     fn ready(&mut self) {
- self.session.end_request();
+        self.session.end_request();
         self.tell_notices();
         let context = self.session.context();
         let changed = {

@@ -60,7 +60,12 @@ mod tests {
             user_timeout_ms: socket.tcp_user_timeout().unwrap().map_or(0, |time| time.as_millis() as u64),
         };
         let (defaults, mut keepalive) = (read(), Keepalive::default());
-        let wanted = TcpSettings { keepalive_idle_s: 11, keepalive_interval_s: 12, keepalive_count: 13, user_timeout_ms: 14_000 };
+        let wanted = TcpSettings {
+            keepalive_idle_s: 11,
+            keepalive_interval_s: 12,
+            keepalive_count: 13,
+            user_timeout_ms: 14_000,
+        };
         keepalive.apply(&socket, wanted).unwrap();
         assert_eq!(read(), wanted);
         keepalive.apply(&socket, TcpSettings::default()).unwrap();

@@ -280,7 +280,7 @@ impl Binder<'_> {
                 let first = self.columns.add_table(&table, &visible);
                 let scan = Scan { table, first, alias: visible.clone() };
                 self.accesses.open(scan.table.oid, scan.columns().collect(), &[Privilege::Select]);
-self.accesses.leads_to(scan.table.oid, first);
+                self.accesses.leads_to(scan.table.oid, first);
                 let columns = ItemColumns::Table(scan.clone());
                 let item = Item::new(visible.clone(), schema.clone(), columns, Some(scan.table.oid));
                 if alias.is_some_and(|alias| !alias.columns.is_empty()) {
@@ -311,8 +311,8 @@ self.accesses.leads_to(scan.table.oid, first);
             Relation::View(view) => {
                 let schema = alias.is_none().then(|| self.schema_of(view.schema)).flatten();
                 let (rel, columns) = self.view(&view)?;
- tables_below(&rel).iter().for_each(|scan| self.accesses.leads_to(view.oid, scan.first));
- Ok(derived(rel, self.listed(visible, schema, columns, alias)?))
+                tables_below(&rel).iter().for_each(|scan| self.accesses.leads_to(view.oid, scan.first));
+                Ok(derived(rel, self.listed(visible, schema, columns, alias)?))
             }
             Relation::Sequence(sequence) => self.sequence(&sequence, visible, alias),
             Relation::Index(_) => {

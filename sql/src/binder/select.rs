@@ -388,7 +388,7 @@ impl Binder<'_> {
         locks: &[ast::LockClause],
         namespace: &Namespace,
         conditions: Vec<Scalar>,
- items: &mut [Item],
+        items: &mut [Item],
     ) -> Result<Rel> {
         let mut targets: Vec<LockItem> = Vec::new();
         let mut is_derived = false;
@@ -410,21 +410,21 @@ impl Binder<'_> {
                     continue;
                 }
                 found = true;
-is_derived |= !item.tables_below.is_empty();
-let own = if let ItemColumns::Table(scan) = &item.columns { Some(scan) } else { item.renamed.as_ref() };
-for scan in own.into_iter().chain(&item.tables_below) {
-                if scan.table.materialized.is_some() {
-                    let message = format!("cannot lock rows in materialized view \"{}\"", scan.table.name);
-                    return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
-                }
-                self.lock_table(scan.table.oid, TableLockMode::RowShare);
-                self.accesses.lock(scan.first);
-                match targets.iter_mut().find(|target| target.scan.first == scan.first) {
-                    Some(target) => target.mode = target.mode.max(mode),
-                    None => targets.push(LockItem { scan: scan.clone(), mode }),
+                is_derived |= !item.tables_below.is_empty();
+                let own = if let ItemColumns::Table(scan) = &item.columns { Some(scan) } else { item.renamed.as_ref() };
+                for scan in own.into_iter().chain(&item.tables_below) {
+                    if scan.table.materialized.is_some() {
+                        let message = format!("cannot lock rows in materialized view \"{}\"", scan.table.name);
+                        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+                    }
+                    self.lock_table(scan.table.oid, TableLockMode::RowShare);
+                    self.accesses.lock(scan.first);
+                    match targets.iter_mut().find(|target| target.scan.first == scan.first) {
+                        Some(target) => target.mode = target.mode.max(mode),
+                        None => targets.push(LockItem { scan: scan.clone(), mode }),
+                    }
                 }
             }
-}
             if let (Some(name), Some(of), false) = (&only, &of, found) {
                 let error = SqlError::new(
                     SqlState::UNDEFINED_TABLE,

@@ -42,7 +42,9 @@ pub(super) fn call(name: &str, args: &[Datum], catalog: &Catalog, context: &Eval
         ("pg_database_size", [database]) => {
             let Some(database) = named_database(catalog, database)? else { return Ok(Datum::Null) };
             let role = information.current_role();
-            if !catalog.has_database_privilege(role, database, Privilege::Connect) && !catalog.acts_as(role, READ_ALL_STATS_OID) {
+            if !catalog.has_database_privilege(role, database, Privilege::Connect)
+                && !catalog.acts_as(role, READ_ALL_STATS_OID)
+            {
                 return Err(denied("database", &database.name));
             }
             size(Some(database_bytes(database.oid, catalog, information)?))

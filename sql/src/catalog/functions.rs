@@ -72,14 +72,14 @@ pub fn call(
             | "pg_operator_is_visible"
             | "pg_opclass_is_visible"
             | "pg_opfamily_is_visible"
-            | "pg_collation_is_visible"
-,
+            | "pg_collation_is_visible",
             [Datum::Oid(_)],
         ) => Ok(Datum::Bool(true)),
         // There are no such objects.
         ("pg_conversion_is_visible" | "pg_statistics_obj_is_visible" | "pg_ts_config_is_visible", _) => Ok(Datum::Null),
         ("pg_relation_is_publishable", [Datum::Oid(oid)]) => {
-            let table = catalog.table(*oid).filter(|table| table.materialized.is_none() && !catalog.is_temporary(table.schema));
+            let table =
+                catalog.table(*oid).filter(|table| table.materialized.is_none() && !catalog.is_temporary(table.schema));
             Ok(catalog.relation_by_oid(*oid).map_or(Datum::Null, |_| Datum::Bool(table.is_some())))
         }
         ("pg_relation_is_updatable", [Datum::Oid(oid), _]) => {
@@ -119,7 +119,7 @@ pub fn call(
             Ok(last.map_or(Datum::Null, Datum::Int8))
         }
         ("to_regclass", [Datum::Text(name)]) => {
- catalog.require_usage_of_name(caller, name)?;
+            catalog.require_usage_of_name(caller, name)?;
             Ok(catalog.relation_by_text(name, search_path).map_or(Datum::Null, |relation| Datum::Oid(relation.oid())))
         }
         ("to_regtype", [Datum::Text(name)]) => {
@@ -135,7 +135,9 @@ pub fn call(
         ("to_regproc", [Datum::Text(name)]) => {
             Ok(super::system::function_by_name(name).map_or(Datum::Null, Datum::Oid))
         }
-        ("pg_encoding_to_char", [Datum::Int4(number)]) => Ok(Datum::text(encoding::name_of(*number).unwrap_or_default())),
+        ("pg_encoding_to_char", [Datum::Int4(number)]) => {
+            Ok(Datum::text(encoding::name_of(*number).unwrap_or_default()))
+        }
         ("pg_char_to_encoding", [Datum::Text(name)]) => Ok(Datum::Int4(encoding::number_of(name).unwrap_or(-1))),
         ("getdatabaseencoding", []) => Ok(Datum::text("UTF8")),
         (

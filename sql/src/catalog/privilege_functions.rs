@@ -72,8 +72,13 @@ impl Call<'_> {
             _ => return Err(SqlError::unsupported(format!("{function}() with these arguments"))),
         };
         let oid_as = |data_type: DataType| -> Result<Oid> {
-            let object = if let Datum::Text(name) = object { text::parse(name, data_type, context)? } else { object.clone() };
-            if let Datum::Oid(oid) = object { Ok(oid) } else { Err(SqlError::internal(format!("{object:?} is no OID"))) }
+            let object =
+                if let Datum::Text(name) = object { text::parse(name, data_type, context)? } else { object.clone() };
+            if let Datum::Oid(oid) = object {
+                Ok(oid)
+            } else {
+                Err(SqlError::internal(format!("{object:?} is no OID")))
+            }
         };
         let mut owner = BOOTSTRAP_ROLE_OID;
         // The object's one privilege, and whether PUBLIC has it; `None` if there is no such object.
@@ -85,7 +90,8 @@ impl Call<'_> {
             "has_type_privilege" => {
                 let oid = oid_as(DataType::REGTYPE)?;
                 let found = text::type_of_oid(oid, context);
-                owner = found.and_then(|found| self.catalog.custom_type(found.custom)).map_or(owner, |custom| custom.owner);
+                owner =
+                    found.and_then(|found| self.catalog.custom_type(found.custom)).map_or(owner, |custom| custom.owner);
                 ("USAGE", (found.is_some() || text::row_type_name(oid, context).is_some()).then_some(true))
             }
             "has_language_privilege" => {
@@ -100,7 +106,9 @@ impl Call<'_> {
             }
             needs_option &= with_option;
         }
-        Ok(is_public.map_or(Datum::Null, |is_public| Datum::Bool(is_public && !needs_option || self.catalog.acts_as(role, owner))))
+        Ok(is_public.map_or(Datum::Null, |is_public| {
+            Datum::Bool(is_public && !needs_option || self.catalog.acts_as(role, owner))
+        }))
     }
 
     fn named_relation(&self, object: &Datum) -> Result<Option<Relation>> {

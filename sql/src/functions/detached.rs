@@ -43,7 +43,7 @@ impl EvalContext {
             interval_style: IntervalStyle::default(),
             encoding: Encoding::default(),
             extra_float_digits: 1,
- escapes_bytea: false,
+            escapes_bytea: false,
             known_catalog: OnceLock::new(),
             session: Arc::new(NoSession),
         }

@@ -107,7 +107,9 @@ impl Activity {
     pub fn enter(&self, session: Arc<SessionActivity>, role: &Role, database: &Database) -> Result<()> {
         let mut sessions = self.sessions.lock();
         let check = |kind: &str, name: &str, limit: i32, counts: &dyn Fn(&SessionActivity) -> bool| {
-            if usize::try_from(limit).is_ok_and(|limit| sessions.values().filter(|other| counts(other)).count() >= limit) {
+            if usize::try_from(limit)
+                .is_ok_and(|limit| sessions.values().filter(|other| counts(other)).count() >= limit)
+            {
                 let message = format!("too many connections for {kind} \"{name}\"");
                 return Err(SqlError::new(SqlState::TOO_MANY_CONNECTIONS, message));
             }

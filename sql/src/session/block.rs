@@ -460,7 +460,7 @@ impl Session {
             let savepoint = &open.savepoints[position];
             open.transaction.rollback_to(savepoint.id);
             self.context.settings.lock().rollback_to(&savepoint.settings);
- self.context.settings_changed();
+            self.context.settings_changed();
             self.context.rollback_catalog_to(savepoint.catalog_mark);
             self.deferred.rollback_to(savepoint.constraints_mark);
             self.context.announcements.lock().rollback_to(savepoint.announcements_mark);

@@ -37,7 +37,9 @@ impl Server {
     pub fn verifier(&self, user: &str) -> Result<Option<String>> {
         let catalog = self.catalogs.committed(POSTGRES_DATABASE_OID)?;
         let now_us = (self.clock)();
-        let role = catalog.role_by_name(user).filter(|role| role.login && role.valid_until_us.is_none_or(|end_us| now_us <= end_us));
+        let role = catalog
+            .role_by_name(user)
+            .filter(|role| role.login && role.valid_until_us.is_none_or(|end_us| now_us <= end_us));
         Ok(role.and_then(|role| role.password.clone()))
     }
 
@@ -99,7 +101,7 @@ impl Server {
             process,
             secret: request.secret,
             user: request.user,
- role_oid: role.oid,
+            role_oid: role.oid,
             database: request.database,
             database_oid: database.oid,
             client: request.client,
@@ -133,7 +135,7 @@ impl Server {
             holds_locks: false,
             deferrable: None,
             allowance: u32::MAX,
- logged: None,
+            logged: None,
         })
     }
 }

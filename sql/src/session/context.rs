@@ -101,7 +101,7 @@ impl SessionContext {
             settings: Mutex::new(settings),
             activity,
             login_role,
- restriction: Mutex::default(),
+            restriction: Mutex::default(),
             database,
             sequences: Mutex::default(),
             changes: Mutex::default(),
@@ -175,7 +175,7 @@ impl SessionContext {
     pub(super) fn settings_changed(&self) {
         let settings = self.settings.lock();
         self.interrupt.set_lock_timeout_ms(settings.typed().lock_timeout_ms);
- self.interrupt.set_deadlock_timeout_ms(settings.typed().deadlock_timeout_ms);
+        self.interrupt.set_deadlock_timeout_ms(settings.typed().deadlock_timeout_ms);
         let mut now = self.activity.now.lock();
         if *now.application_name != *settings.raw("application_name") {
             now.application_name = Arc::from(settings.raw("application_name"));
@@ -259,7 +259,7 @@ impl SessionContext {
             interval_style: typed.interval_style,
             encoding: typed.client_encoding,
             extra_float_digits: typed.extra_float_digits,
- escapes_bytea: typed.escapes_bytea,
+            escapes_bytea: typed.escapes_bytea,
             known_catalog: OnceLock::new(),
             session: self.clone(),
         })

@@ -7,8 +7,8 @@ use storage::TreeId;
 use super::advisory::wait_event;
 use super::{ActivityState, SessionActivity, SessionContext, Settings};
 use crate::catalog::{
-    Activity, Catalog, CursorEntry, LockEntry, PreparedStatementEntry, Privilege, Relation,
-    Sequence, SequencePosition, Setting, StatementTotals, SystemInformation, TEMPORARY_SCHEMA_PREFIX,
+    Activity, Catalog, CursorEntry, LockEntry, PreparedStatementEntry, Privilege, Relation, Sequence, SequencePosition,
+    Setting, StatementTotals, SystemInformation, TEMPORARY_SCHEMA_PREFIX,
 };
 use crate::engine::EngineTable;
 use crate::error::{Result, SqlError, SqlState};
@@ -118,8 +118,10 @@ impl SessionFunctions for SessionContext {
             ("pg_postmaster_start_time", []) => Ok(Datum::Timestamptz(self.server.started_us)),
             ("pg_conf_load_time", []) => Ok(Datum::Timestamptz(self.server.started_us)),
             ("pg_cancel_backend", [Datum::Int4(process)]) => self.signal(*process, InterruptReason::UserCancel),
-            ("pg_terminate_backend", [Datum::Int4(process), Datum::Int8(wait_ms)]) => self.terminate(*process, *wait_ms),
-("pg_terminate_backend", [Datum::Int4(process)]) => self.signal(*process, InterruptReason::Shutdown),
+            ("pg_terminate_backend", [Datum::Int4(process), Datum::Int8(wait_ms)]) => {
+                self.terminate(*process, *wait_ms)
+            }
+            ("pg_terminate_backend", [Datum::Int4(process)]) => self.signal(*process, InterruptReason::Shutdown),
             ("pg_notify", [channel, payload]) => {
                 let text = |value: &Datum| string(value).unwrap_or_default().to_owned();
                 self.announce(&text(channel), &text(payload))?;

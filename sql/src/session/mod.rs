@@ -64,7 +64,9 @@ pub use format::{Format, Severity, TransactionStatus};
 pub use notifications::Notification;
 pub use portal::{Effort, Fetched, RowSink};
 pub use prepared::{Described, Prepared};
-pub use settings::{Context as SettingContext, DEFINITIONS, Definition, Effect, Kind, Scope, Settings, TcpSettings, Unit};
+pub use settings::{
+    Context as SettingContext, DEFINITIONS, Definition, Effect, Kind, Scope, Settings, TcpSettings, Unit,
+};
 pub use simple::Columns;
 pub use statement_log::Request;
 

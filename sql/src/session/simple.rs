@@ -59,7 +59,9 @@ impl Session {
             },
         };
         let started = self.start_simple(&prepared, values);
-        if !matches!(started, Ok(None)) && let Some(parsed) = &prepared.parsed {
+        if !matches!(started, Ok(None))
+            && let Some(parsed) = &prepared.parsed
+        {
             self.log_statement(&parsed.ast, text);
         }
         started

@@ -93,7 +93,9 @@ impl Session {
         let text = self.logged.take().map(|request| request.text);
         if self.log_settings().errors {
             // The message may quote a part of the statement that is not at hand.
-            let is_safe = text.as_ref().is_some_and(|text| text.len() + 4 < MAX_LOGGED_BYTES && matches!(without_passwords(text), Cow::Borrowed(_)));
+            let is_safe = text.as_ref().is_some_and(|text| {
+                text.len() + 4 < MAX_LOGGED_BYTES && matches!(without_passwords(text), Cow::Borrowed(_))
+            });
             let event = match is_safe {
                 true => format!("error {}: {:?}", error.state().0, clipped(error.message())),
                 false => format!("error {}", error.state().0),
@@ -114,19 +116,31 @@ impl Session {
     }
 
     fn class_of(&self, statement: &Statement) -> StatementClass {
-        let modifies = |body: &SetExpr| matches!(body, SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_));
+        let modifies = |body: &SetExpr| {
+            matches!(body, SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_))
+        };
         match statement {
-            Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) | Statement::Merge(_) | Statement::Truncate(_) | Statement::Copy { to: false, .. } => StatementClass::Modification,
+            Statement::Insert(_)
+            | Statement::Update(_)
+            | Statement::Delete(_)
+            | Statement::Merge(_)
+            | Statement::Truncate(_)
+            | Statement::Copy { to: false, .. } => StatementClass::Modification,
             Statement::Query(query) => {
                 let mut with = query.with.iter().flat_map(|with| &with.cte_tables);
                 let writes = modifies(&query.body) || with.any(|cte| modifies(&cte.query.body));
                 if writes { StatementClass::Modification } else { StatementClass::Other }
             }
             Statement::Prepare { statement, .. } => self.class_of(statement),
-            Statement::Explain { statement: inner, .. } if ExplainOptions::of(statement).is_ok_and(|options| options.analyze) => self.class_of(inner),
+            Statement::Explain { statement: inner, .. }
+                if ExplainOptions::of(statement).is_ok_and(|options| options.analyze) =>
+            {
+                self.class_of(inner)
+            }
             Statement::Execute { name: Some(name), .. } => {
                 // Only a statement with a plan: one prepared through the protocol could be an EXECUTE of itself.
-                let named = self.statements.get(&super::utility::object_name(name)).filter(|named| named.prepared.has_plan());
+                let named =
+                    self.statements.get(&super::utility::object_name(name)).filter(|named| named.prepared.has_plan());
                 let parsed = named.and_then(|named| named.prepared.parsed.as_ref());
                 parsed.map_or(StatementClass::Other, |parsed| self.class_of(&parsed.ast))
             }

@@ -367,7 +367,9 @@ impl Session {
         };
         let value = assignment::normalise(mode, value.unwrap_or(mode.default))?;
         self.set_transaction_modes(match mode.name {
-            "transaction_isolation" => Modes { isolation: Some(super::settings::isolation(&value)), ..Modes::default() },
+            "transaction_isolation" => {
+                Modes { isolation: Some(super::settings::isolation(&value)), ..Modes::default() }
+            }
             "transaction_read_only" => Modes { read_only: Some(value == "on"), ..Modes::default() },
             _ => Modes { deferrable: Some(value == "on"), ..Modes::default() },
         })
@@ -603,8 +605,7 @@ fn setting_name(variable: &[ast::Ident]) -> String {
 }
 
 fn shown_name(name: &str) -> String {
-    Definition::find(name)
-        .map_or_else(|| name.to_owned(), |definition| definition.name.to_owned())
+    Definition::find(name).map_or_else(|| name.to_owned(), |definition| definition.name.to_owned())
 }
 
 fn show_all_columns() -> Arc<[OutputColumn]> {

@@ -313,8 +313,8 @@ impl TableAccess {
                 let columns: Vec<_> =
                     self.key.iter().map(|column| quote_identifier(&self.table.columns[column.column].name)).collect();
                 let values = self.key.iter().map(|column| (&row[column.column], column.data_type));
-let positions = self.key.iter().map(|column| column.column);
- unique_violation(&self.table, name, &columns.join(", "), positions, values, eval)
+                let positions = self.key.iter().map(|column| column.column);
+                unique_violation(&self.table, name, &columns.join(", "), positions, values, eval)
             }
             UniqueKey::Index(position) => match self.indexes[position].values(row) {
                 Ok(values) => self.indexes[position].violation(&self.table, &values.unwrap_or_default(), eval),

@@ -71,7 +71,9 @@ pub(super) fn unique_violation<'a>(
     context: &EvalContext,
 ) -> SqlError {
     let message = format!("duplicate key value violates unique constraint \"{constraint}\"");
-    let error = SqlError::new(SqlState::UNIQUE_VIOLATION, message).of_table(table.schema, &table.name).with_constraint(constraint);
+    let error = SqlError::new(SqlState::UNIQUE_VIOLATION, message)
+        .of_table(table.schema, &table.name)
+        .with_constraint(constraint);
     if !may_read_key(table, positions, context) {
         return error;
     }
@@ -86,7 +88,8 @@ pub(super) fn may_read_key(table: &Table, mut positions: impl Iterator<Item = us
 /// Adds `Failing row contains (…).` Unlike PostgreSQL, it omits unreadable columns even if the statement assigned them.
 fn with_failing_row(error: SqlError, table: &Table, row: &[Datum], context: &EvalContext) -> SqlError {
     let session = context.session.system_information();
-    let shown: Vec<_> = table.live_columns().filter(|(at, _)| *at < row.len() && session.may_read(table.oid, Some(*at))).collect();
+    let shown: Vec<_> =
+        table.live_columns().filter(|(at, _)| *at < row.len() && session.may_read(table.oid, Some(*at))).collect();
     let values = shown.iter().map(|(at, column)| (&row[*at], column.data_type));
     let values = format_row_values(values, context, Some(SHOWN_VALUE_BYTES));
     if session.may_read(table.oid, None) {

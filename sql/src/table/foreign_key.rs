@@ -197,8 +197,8 @@ impl ForeignKeyAccess {
 /// `Key (a, b)=(1, 2)`, or just `Key` if the current role may not read those columns.
 fn key_text(table: &Table, columns: &[usize], values: &[Datum], eval: &EvalContext) -> String {
     if !may_read_key(table, columns.iter().copied(), eval) {
- return "Key".to_owned();
-}
+        return "Key".to_owned();
+    }
     let names: Vec<&str> = columns.iter().map(|column| table.columns[*column].name.as_str()).collect();
     let typed = values.iter().zip(columns).map(|(value, column)| (value, table.columns[*column].data_type));
     format!("Key ({})=({})", names.join(", "), format_row_values(typed, eval, None))

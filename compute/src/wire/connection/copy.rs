@@ -15,7 +15,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let session = &mut self.session;
         let result = match message {
             Frontend::CopyData(_) => unreachable!("taken by `take_copy_data`"),
-            Frontend::CopyDone => self.hooks.run(Effort::Normal, || self.hooks.interrupt.check().and_then(|()| session.copy_done())).map(Some),
+            Frontend::CopyDone => self
+                .hooks
+                .run(Effort::Normal, || self.hooks.interrupt.check().and_then(|()| session.copy_done()))
+                .map(Some),
             Frontend::CopyFail(reason) => Err(session.copy_fail(reason)),
             // Ignored during COPY, as in Postgres: drivers pipeline them behind Execute.
             Frontend::Flush | Frontend::Sync => return Ok(()),
@@ -28,7 +31,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 self.mode = Mode::Ready;
                 if !simple {
                     self.complete(&tag);
- self.session.end_request();
+                    self.session.end_request();
                     return Ok(());
                 }
                 if let Err(error) = self.complete_scripted(&tag).await {

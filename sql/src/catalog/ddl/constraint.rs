@@ -66,6 +66,26 @@ impl NewConstraint {
     }
 }
 
+/// Merges each UNIQUE constraint of a new table into an earlier key that is the same. An unnamed key takes its name.
+pub(super) fn without_repeated_keys(constraints: Vec<NewConstraint>) -> Vec<NewConstraint> {
+    let key = |kind: &ConstraintKind| match kind {
+        ConstraintKind::PrimaryKey(columns, deferral) => Some((columns.clone(), *deferral, false)),
+        ConstraintKind::Unique(columns, deferral, nulls) => {
+            Some((columns.clone(), *deferral, *nulls == NullsDistinctOption::NotDistinct))
+        }
+        _ => None,
+    };
+    let mut kept: Vec<NewConstraint> = Vec::new();
+    for constraint in constraints {
+        let is_unique = matches!(constraint.kind, ConstraintKind::Unique(..));
+        match kept.iter_mut().find(|earlier| is_unique && key(&earlier.kind) == key(&constraint.kind)) {
+            Some(earlier) => earlier.name = earlier.name.take().or(constraint.name),
+            None => kept.push(constraint),
+        }
+    }
+    kept
+}
+
 /// When a constraint with these words is checked.
 pub(super) fn deferral(characteristics: &Option<ConstraintCharacteristics>) -> Result<Deferral> {
     let Some(given) = characteristics else { return Ok(Deferral::Never) };

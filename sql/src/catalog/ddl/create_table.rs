@@ -78,7 +78,7 @@ pub(super) fn create(work: &mut Work<'_>, statement: &CreateTable) -> Result<Com
         ConstraintKind::Check(..) => 2,
         ConstraintKind::ForeignKey(_) => 3,
     });
-    for constraint in constraints {
+    for constraint in super::constraint::without_repeated_keys(constraints) {
         work.attach_constraint(&mut table, constraint)?;
     }
     likenesses.finish(work, &mut table)?;

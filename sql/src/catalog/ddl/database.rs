@@ -14,7 +14,20 @@ use sqlparser::tokenizer::Token;
 /// Applies the options of CREATE or ALTER DATABASE. Returns whether the template is `template0`.
 fn options(work: &Work<'_>, words: &mut Words, database: &mut Database) -> Result<bool> {
     const ALTERABLE: &[&str] = &["allow_connections", "connection_limit", "is_template"];
-    const AT_CREATION: &[&str] = &["owner", "template", "encoding", "locale", "lc_collate", "lc_ctype", "locale_provider", "icu_locale", "tablespace", "strategy", "collation_version", "oid"];
+    const AT_CREATION: &[&str] = &[
+        "owner",
+        "template",
+        "encoding",
+        "locale",
+        "lc_collate",
+        "lc_ctype",
+        "locale_provider",
+        "icu_locale",
+        "tablespace",
+        "strategy",
+        "collation_version",
+        "oid",
+    ];
     let is_new = work.catalog.database(database.oid).is_none();
     let (mut given, mut is_empty) = (Vec::new(), false);
     while !words.is_end() {
@@ -64,7 +77,10 @@ fn options(work: &Work<'_>, words: &mut Words, database: &mut Database) -> Resul
             "locale" | "lc_collate" | "lc_ctype" if plain == "c.utf8" => {}
             "locale" | "lc_collate" | "lc_ctype" => work.warning_of(
                 SqlState::FEATURE_NOT_SUPPORTED,
-                format!("{} \"{value}\" is not supported: the database uses C.UTF-8 and orders text by bytes", word.to_uppercase()),
+                format!(
+                    "{} \"{value}\" is not supported: the database uses C.UTF-8 and orders text by bytes",
+                    word.to_uppercase()
+                ),
             ),
             _ => return Err(SqlError::unsupported(format!("{} \"{value}\"", word.replace('_', " ")))),
         }
@@ -79,7 +95,9 @@ fn copy_template(work: &mut Work<'_>, database: Oid) -> Result<()> {
     let relations = relations.chain(template.sequences().map(|sequence| sequence.schema));
     let mut objects = relations.chain(template.custom_types().map(|custom| custom.schema));
     let mut defaults = template.roles().flat_map(|role| &role.default_privileges);
-    if objects.any(|schema| !template.is_temporary(schema)) || defaults.any(|found| found.database == TEMPLATE_DATABASE_OID) {
+    if objects.any(|schema| !template.is_temporary(schema))
+        || defaults.any(|found| found.database == TEMPLATE_DATABASE_OID)
+    {
         let error = SqlError::unsupported("copying the relations, types or default privileges of \"template1\"");
         return Err(error.with_hint("Use TEMPLATE template0 for an empty database."));
     }
@@ -180,7 +198,10 @@ pub(super) fn alter(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag
         words.take(&["with"]);
         options(work, words, &mut database)?;
         if !database.allow_connections && database.oid == work.context.database {
-            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "cannot disallow connections for current database"));
+            return Err(SqlError::new(
+                SqlState::INVALID_PARAMETER_VALUE,
+                "cannot disallow connections for current database",
+            ));
         }
     }
     work.put(Object::Database(database))?;

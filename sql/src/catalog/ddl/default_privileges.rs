@@ -20,12 +20,12 @@ pub(super) fn alter(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag
     let mut given = Vec::new();
     loop {
         if words.take(&["for"]) {
- note_option(&mut given, "role")?;
+            note_option(&mut given, "role")?;
             words.take_any(&["role", "user"]).ok_or_else(|| words.error())?;
             let names = words.list(Words::name)?;
             roles = names.iter().map(|name| Ok(work.role_named(name)?.oid)).collect::<Result<_>>()?;
         } else if words.take(&["in", "schema"]) {
- note_option(&mut given, "schema")?;
+            note_option(&mut given, "schema")?;
             let names = words.list(Words::name)?;
             schemas = names.iter().map(|name| work.schema(name)).collect::<Result<_>>()?;
         } else {

@@ -62,7 +62,8 @@ pub(super) fn create(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTa
         return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
     }
     let database = work.catalog.database(work.context.database);
-    let may_create = database.is_some_and(|found| work.catalog.has_database_privilege(work.context.role, found, Privilege::Create));
+    let may_create =
+        database.is_some_and(|found| work.catalog.has_database_privilege(work.context.role, found, Privilege::Create));
     let refusal = format!("permission denied to create extension \"{name}\"");
     work.require_superuser_or(|_| may_create && available.is_trusted(), &refusal)?;
     let schema = match schema {
@@ -92,8 +93,8 @@ pub(super) fn drop(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag>
             found => found?,
         };
         if name == "plpgsql" {
- return Err(SqlError::unsupported("dropping the built-in extension \"plpgsql\""));
-}
+            return Err(SqlError::unsupported("dropping the built-in extension \"plpgsql\""));
+        }
         work.require_owner(found.owner, "extension", &name)?;
         roots.push(Target::Extension(found.oid));
     }

@@ -110,7 +110,13 @@ pub(super) fn refresh(work: &mut Work<'_>, words: &mut Words) -> Result<CommandT
     Ok(CommandTag("REFRESH MATERIALIZED VIEW".into()))
 }
 
-fn replace_rows(work: &mut Work<'_>, table: &Arc<Table>, view: &Materialized, no_data: bool, concurrently: bool) -> Result<()> {
+fn replace_rows(
+    work: &mut Work<'_>,
+    table: &Arc<Table>,
+    view: &Materialized,
+    no_data: bool,
+    concurrently: bool,
+) -> Result<()> {
     let plan = match no_data {
         true => None,
         false => Some(work.locked_plan(&*crate::parser::parse_query(&view.query)?, table.owner)?),

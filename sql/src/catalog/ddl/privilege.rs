@@ -377,7 +377,10 @@ impl Change {
         };
         let head = head(words, grant)?;
         if head.items.iter().any(|(_, columns)| !columns.is_empty()) {
-            return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, "default privileges cannot be set for columns"));
+            return Err(SqlError::new(
+                SqlState::INVALID_GRANT_OPERATION,
+                "default privileges cannot be set for columns",
+            ));
         }
         words.expect(&["on"])?;
         let kinds = ["tables", "sequences", "schemas", "functions", "routines", "types"];

@@ -148,9 +148,9 @@ fn options(work: &Work<'_>, words: &mut Words, mut role: Role) -> Result<(Role, 
                 }
             }
             "sysid" => {
- words.integer()?;
- work.notice(SqlState::SUCCESSFUL_COMPLETION, "SYSID can no longer be specified");
-}
+                words.integer()?;
+                work.notice(SqlState::SUCCESSFUL_COMPLETION, "SYSID can no longer be specified");
+            }
             _ => {
                 for name in words.list(Words::name)? {
                     memberships.members.push((work.role_named(&name)?.oid, word == "admin"));
@@ -169,7 +169,10 @@ impl Work<'_> {
             self.require_admin_of(&found)?;
             self.add_member(of, role, false, self.context.role)?;
         }
-        memberships.members.iter().try_for_each(|(member, admin)| self.add_member(role, *member, *admin, self.context.role))
+        memberships
+            .members
+            .iter()
+            .try_for_each(|(member, admin)| self.add_member(role, *member, *admin, self.context.role))
     }
 }
 
@@ -187,8 +190,12 @@ fn password(work: &Work<'_>, words: &mut Words) -> Result<Option<String>> {
         return Ok(Some(text));
     }
     // Taken as plain text, the hash itself would become the password.
-    if text.strip_prefix("md5").is_some_and(|hash| hash.len() == 32 && hash.bytes().all(|byte| byte.is_ascii_hexdigit())) {
-        return Err(SqlError::unsupported("an MD5-encrypted password").with_hint("Give the password itself, or a SCRAM-SHA-256 verifier."));
+    if text
+        .strip_prefix("md5")
+        .is_some_and(|hash| hash.len() == 32 && hash.bytes().all(|byte| byte.is_ascii_hexdigit()))
+    {
+        return Err(SqlError::unsupported("an MD5-encrypted password")
+            .with_hint("Give the password itself, or a SCRAM-SHA-256 verifier."));
     }
     let mut salt = [0; scram::SALT_BYTES];
     (work.context.random)(&mut salt);
@@ -230,8 +237,8 @@ pub(super) fn alter(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag
         words.expect(&["user"])?;
         work.require_admin_of(&role)?;
         let names = words.list(Words::name)?;
- words.expect_end()?;
- for name in names {
+        words.expect_end()?;
+        for name in names {
             let member = work.role_named(&name)?.oid;
             match verb {
                 "add" => work.add_member(role.oid, member, false, work.context.role)?,

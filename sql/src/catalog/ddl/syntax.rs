@@ -201,7 +201,8 @@ impl Words {
     /// Takes a keyword of GRANT or REVOKE if a name follows it. Otherwise the word is a name itself.
     pub fn take_before_name(&mut self, word: &str) -> bool {
         let next = self.tokens.get(self.at + 1);
-        next.is_some_and(|next| matches!(next, Token::Word(_)) && !is_keyword(next, &["to", "from"])) && self.take(&[word])
+        next.is_some_and(|next| matches!(next, Token::Word(_)) && !is_keyword(next, &["to", "from"]))
+            && self.take(&[word])
     }
 
     /// Takes one of several keywords.
@@ -354,7 +355,11 @@ impl Words {
     /// A string literal.
     pub fn string(&mut self) -> Result<String> {
         match self.tokens.get(self.at) {
-            Some(Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) | Token::DollarQuotedString(DollarQuotedString { value: text, .. })) => {
+            Some(
+                Token::SingleQuotedString(text)
+                | Token::EscapedStringLiteral(text)
+                | Token::DollarQuotedString(DollarQuotedString { value: text, .. }),
+            ) => {
                 let text = text.clone();
                 self.at += 1;
                 Ok(text)

@@ -272,7 +272,9 @@ fn pg_stat_activity(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
 }
 
 fn pg_stat_ssl(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for session in context.information().activity().into_iter().filter(|session| sees_sessions_of(context, session.role)) {
+    for session in
+        context.information().activity().into_iter().filter(|session| sees_sessions_of(context, session.role))
+    {
         let is_encrypted = session.encryption.is_some();
         let (version, cipher) = session.encryption.unzip();
         row!(rows, pid: session.pid, ssl: is_encrypted, version: version, cipher: cipher);

@@ -90,7 +90,8 @@ fn pg_indexes(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 
 fn pg_sequences(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for sequence in context.catalog.sequences() {
-        let has = |privilege| context.catalog.has_privilege(context.information().current_role(), sequence.oid, privilege);
+        let has =
+            |privilege| context.catalog.has_privilege(context.information().current_role(), sequence.oid, privilege);
         let may_read = has(Privilege::Select) || has(Privilege::Usage);
         let position = may_read.then(|| context.information().sequence_position(sequence)).flatten();
         let last = position.filter(|position| position.is_called).map(|position| position.last_value);

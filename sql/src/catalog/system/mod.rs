@@ -22,10 +22,10 @@ mod types;
 mod wanted;
 
 pub(super) use cluster::{DEFAULT_TABLESPACE, TABLESPACES};
-pub(super) use types::LANGUAGES;
 pub use relations::SEQUENCE_COLUMNS;
 pub(super) use routines::{function_arguments, function_result};
 pub use routines::{function_by_name, function_by_signature, function_name, function_signature};
+pub(super) use types::LANGUAGES;
 pub(crate) use wanted::{RelationKey, wanted_relations};
 
 use storage::TreeId;

@@ -42,7 +42,7 @@ pub(crate) fn eval_context() -> Arc<EvalContext> {
         interval_style: Default::default(),
         encoding: Default::default(),
         extra_float_digits: 1,
- escapes_bytea: false,
+        escapes_bytea: false,
         known_catalog: Default::default(),
         session: Arc::new(NoSession),
     })

@@ -7,7 +7,9 @@ use crate::types::text::quote_identifier;
 /// The text of the arguments in `SET name TO a, b`. Each argument of `search_path` is one name, whatever it contains.
 pub fn join_arguments(name: &str, arguments: &[String]) -> Result<String> {
     match (Definition::find(name).map(|definition| definition.kind), arguments) {
-        (Some(Kind::SearchPath), _) => Ok(arguments.iter().map(|name| quote_identifier(name)).collect::<Vec<_>>().join(", ")),
+        (Some(Kind::SearchPath), _) => {
+            Ok(arguments.iter().map(|name| quote_identifier(name)).collect::<Vec<_>>().join(", "))
+        }
         (Some(Kind::DateStyle), _) | (_, [_]) => Ok(arguments.join(", ")),
         _ => Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("SET {name} takes only one argument"))),
     }

@@ -72,7 +72,7 @@ impl Context {
         match self {
             Context::Internal => "internal",
             Context::Sighup => "sighup",
- Context::Superuser => "superuser",
+            Context::Superuser => "superuser",
             Context::User => "user",
         }
     }
@@ -110,7 +110,13 @@ pub struct Definition {
 
 impl Definition {
     /// A setting that any session may change, and that is not reported.
-    pub(super) const fn new(name: &'static str, kind: Kind, default: &'static str, effect: Effect, description: &'static str) -> Self {
+    pub(super) const fn new(
+        name: &'static str,
+        kind: Kind,
+        default: &'static str,
+        effect: Effect,
+        description: &'static str,
+    ) -> Self {
         Self { name, kind, default, context: Context::User, effect, report: false, description }
     }
 
@@ -232,7 +238,12 @@ const OWN: &[Definition] = &[
         "Least severe messages sent to the client.",
     ),
     reported(user("DateStyle", Kind::DateStyle, "ISO, MDY", "Output format and field order of dates.")),
-    superuser(user("deadlock_timeout", integer(1, MAX_MILLISECONDS, Unit::Milliseconds), "20", "Time to wait for a lock before checking for a deadlock.")),
+    superuser(user(
+        "deadlock_timeout",
+        integer(1, MAX_MILLISECONDS, Unit::Milliseconds),
+        "20",
+        "Time to wait for a lock before checking for a deadlock.",
+    )),
     user("default_transaction_deferrable", Kind::Bool, "off", "Whether new transactions are deferrable."),
     user("default_transaction_isolation", ISOLATION, "read committed", "Isolation level of new transactions."),
     reported(user("default_transaction_read_only", Kind::Bool, "off", "Whether new transactions are read-only.")),
@@ -274,9 +285,19 @@ const OWN: &[Definition] = &[
     internal("lc_ctype", "C.UTF-8", "Character classes of text."),
     timeout("lock_timeout", "Longest wait for one lock (55P03). 0 is without end."),
     superuser(user("log_duration", Kind::Bool, "off", "Logs the duration of every statement, without its text.")),
-    superuser(user("log_min_duration_statement", integer(-1, MAX_MILLISECONDS, Unit::Milliseconds), "-1", "Logs statements that run at least so long. -1 is never.")),
+    superuser(user(
+        "log_min_duration_statement",
+        integer(-1, MAX_MILLISECONDS, Unit::Milliseconds),
+        "-1",
+        "Logs statements that run at least so long. -1 is never.",
+    )),
     superuser(user("log_min_error_statement", LOG_LEVELS, "panic", "At `error` or below, logs statements that fail.")),
-    superuser(user("log_statement", Kind::Enum(&["none", "ddl", "mod", "all"]), "none", "Kinds of statements that are logged when they start.")),
+    superuser(user(
+        "log_statement",
+        Kind::Enum(&["none", "ddl", "mod", "all"]),
+        "none",
+        "Kinds of statements that are logged when they start.",
+    )),
     internal("max_identifier_length", "63", "Longest identifier, bytes."),
     internal("max_index_keys", "32", "Most columns of an index."),
     internal("max_prepared_transactions", "0", "There is no PREPARE TRANSACTION."),
@@ -287,19 +308,47 @@ const OWN: &[Definition] = &[
         "Whether statements with parameters are planned for their values: while that pays, never, or always.",
     ),
     user("role", Kind::Text, "none", "The current role."),
-    user("row_security", Kind::Bool, "on", "When off, a query that a policy would filter fails. No query does, since CREATE POLICY is refused."),
+    user(
+        "row_security",
+        Kind::Bool,
+        "on",
+        "When off, a query that a policy would filter fails. No query does, since CREATE POLICY is refused.",
+    ),
     user("search_path", Kind::SearchPath, "\"$user\", public", "Schemas searched for unqualified names."),
     reported(internal("server_encoding", "UTF8", "Encoding of stored text.")),
     reported(internal("server_version", SERVER_VERSION, "The Postgres version whose behaviour is followed.")),
     internal("server_version_num", "150008", "The same as a number."),
     reported(user("session_authorization", Kind::Text, "", "The role that the session belongs to.")),
     timeout("statement_timeout", "Cancels a statement that runs for so long (57014). 0 is never."),
-    user("tcp_keepalives_count", integer(0, 127, Unit::None), "0", "Unanswered TCP keepalives that end the connection. 0 is the system's default."),
-    user("tcp_keepalives_idle", integer(0, 32_767, Unit::Seconds), "0", "Idle time before the first TCP keepalive. 0 is the system's default."),
-    user("tcp_keepalives_interval", integer(0, 32_767, Unit::Seconds), "0", "Time between TCP keepalives. 0 is the system's default."),
-    timeout("tcp_user_timeout", "Time for which sent data may stay unacknowledged (Linux only). 0 is the system's default."),
+    user(
+        "tcp_keepalives_count",
+        integer(0, 127, Unit::None),
+        "0",
+        "Unanswered TCP keepalives that end the connection. 0 is the system's default.",
+    ),
+    user(
+        "tcp_keepalives_idle",
+        integer(0, 32_767, Unit::Seconds),
+        "0",
+        "Idle time before the first TCP keepalive. 0 is the system's default.",
+    ),
+    user(
+        "tcp_keepalives_interval",
+        integer(0, 32_767, Unit::Seconds),
+        "0",
+        "Time between TCP keepalives. 0 is the system's default.",
+    ),
+    timeout(
+        "tcp_user_timeout",
+        "Time for which sent data may stay unacknowledged (Linux only). 0 is the system's default.",
+    ),
     reported(user("TimeZone", Kind::TimeZone, "UTC", "Time zone of timestamptz input and output.")),
-    user("transaction_deferrable", Kind::Bool, "off", "Whether the current transaction is deferrable. As in PostgreSQL, this matters only under SERIALIZABLE."),
+    user(
+        "transaction_deferrable",
+        Kind::Bool,
+        "off",
+        "Whether the current transaction is deferrable. As in PostgreSQL, this matters only under SERIALIZABLE.",
+    ),
     user("transaction_isolation", ISOLATION, "read committed", "Isolation level of the current transaction."),
     user("transaction_read_only", Kind::Bool, "off", "Whether the current transaction is read-only."),
     user(
@@ -322,13 +371,20 @@ pub const UNREAD_BY_PLANNING: &[&str] = &[
     "idle_session_timeout",
     "is_superuser",
     "lock_timeout",
-"log_duration","log_min_duration_statement","log_min_error_statement","log_statement",
+    "log_duration",
+    "log_min_duration_statement",
+    "log_min_error_statement",
+    "log_statement",
     "plan_cache_mode",
     "role",
     "search_path",
     "session_authorization",
     "statement_timeout",
-"tcp_keepalives_count","tcp_keepalives_idle","tcp_keepalives_interval","tcp_user_timeout","transaction_deferrable",
+    "tcp_keepalives_count",
+    "tcp_keepalives_idle",
+    "tcp_keepalives_interval",
+    "tcp_user_timeout",
+    "transaction_deferrable",
     "transaction_isolation",
     "transaction_read_only",
 ];

@@ -3,7 +3,12 @@
 use super::definitions::{Definition, Effect, Kind, LOG_LEVELS, Unit, integer, reported, superuser};
 
 /// The first of `supported` is the default.
-const fn limited(name: &'static str, kind: Kind, supported: &'static [&'static str], description: &'static str) -> Definition {
+const fn limited(
+    name: &'static str,
+    kind: Kind,
+    supported: &'static [&'static str],
+    description: &'static str,
+) -> Definition {
     Definition::new(name, kind, supported[0], Effect::Limited(supported), description)
 }
 
@@ -14,7 +19,12 @@ const NO_USAGE: &str = "Resource usage is not logged.";
 /// Sorted by name.
 pub const LIMITED: &[Definition] = &[
     limited("array_nulls", Kind::Bool, &["on"], "An unquoted NULL in array input is a null value."),
-    limited("backslash_quote", Kind::Enum(&["safe_encoding", "on", "off"]), &["safe_encoding", "on"], "A backslash escapes a quote in E'…'."),
+    limited(
+        "backslash_quote",
+        Kind::Enum(&["safe_encoding", "on", "off"]),
+        &["safe_encoding", "on"],
+        "A backslash escapes a quote in E'…'.",
+    ),
     limited("debug_print_plan", Kind::Bool, &["off"], "Plans are not logged; use EXPLAIN."),
     limited("default_table_access_method", Kind::Text, &["heap"], "There is one table access method."),
     limited("default_tablespace", Kind::Text, &["", "pg_default"], "There are no other tablespaces."),
@@ -23,25 +33,65 @@ pub const LIMITED: &[Definition] = &[
     limited("lc_monetary", Kind::Text, C_LOCALES, "Amounts of money are formatted as in the C locale."),
     limited("lc_numeric", Kind::Text, C_LOCALES, "Numbers are formatted as in the C locale."),
     limited("lc_time", Kind::Text, C_LOCALES, "Dates and times are formatted as in the C locale."),
-    superuser(limited("log_error_verbosity", Kind::Enum(&["terse", "default", "verbose"]), &["terse"], "Errors are logged without their detail and hint.")),
+    superuser(limited(
+        "log_error_verbosity",
+        Kind::Enum(&["terse", "default", "verbose"]),
+        &["terse"],
+        "Errors are logged without their detail and hint.",
+    )),
     superuser(limited("log_executor_stats", Kind::Bool, &["off"], NO_USAGE)),
     superuser(limited("log_min_messages", LOG_LEVELS, &["warning"], "The server log is filtered by ALLUVIUM_LOG.")),
     superuser(limited("log_parser_stats", Kind::Bool, &["off"], NO_USAGE)),
     superuser(limited("log_planner_stats", Kind::Bool, &["off"], NO_USAGE)),
     superuser(limited("log_statement_stats", Kind::Bool, &["off"], NO_USAGE)),
-    limited("password_encryption", Kind::Enum(&["md5", "scram-sha-256"]), &["scram-sha-256"], "Passwords are stored as SCRAM verifiers."),
-    superuser(limited("pg_stat_statements.track", Kind::Enum(&["none", "top", "all"]), &["all"], "All statements are counted, including those in DO blocks.")),
+    limited(
+        "password_encryption",
+        Kind::Enum(&["md5", "scram-sha-256"]),
+        &["scram-sha-256"],
+        "Passwords are stored as SCRAM verifiers.",
+    ),
+    superuser(limited(
+        "pg_stat_statements.track",
+        Kind::Enum(&["none", "top", "all"]),
+        &["all"],
+        "All statements are counted, including those in DO blocks.",
+    )),
     superuser(limited("pg_stat_statements.track_planning", Kind::Bool, &["off"], "Planning is not timed separately.")),
     superuser(limited("pg_stat_statements.track_utility", Kind::Bool, &["on"], "Utility statements are counted.")),
-    limited("pg_trgm.similarity_threshold", Kind::Real, &["0.3"], "The threshold of the % operator is fixed; compare similarity() for another."),
+    limited(
+        "pg_trgm.similarity_threshold",
+        Kind::Real,
+        &["0.3"],
+        "The threshold of the % operator is fixed; compare similarity() for another.",
+    ),
     limited("quote_all_identifiers", Kind::Bool, &["off"], "Identifiers are quoted only where necessary."),
-    superuser(limited("session_replication_role", Kind::Enum(&["origin", "replica", "local"]), &["origin", "local"], "Foreign keys are always enforced.")),
+    superuser(limited(
+        "session_replication_role",
+        Kind::Enum(&["origin", "replica", "local"]),
+        &["origin", "local"],
+        "Foreign keys are always enforced.",
+    )),
     reported(limited("standard_conforming_strings", Kind::Bool, &["on"], "Backslashes in '…' are ordinary.")),
-    limited("synchronous_commit", Kind::Enum(&["local", "remote_write", "remote_apply", "on", "off"]), &["on", "remote_write", "local"], "A commit always waits for a majority of log nodes, and never for replicas (see alluvium.read_after)."),
-    superuser(limited("temp_file_limit", integer(-1, 2_147_483_647, Unit::Kilobytes), &["-1"], "Temporary files are not limited by session.")),
+    limited(
+        "synchronous_commit",
+        Kind::Enum(&["local", "remote_write", "remote_apply", "on", "off"]),
+        &["on", "remote_write", "local"],
+        "A commit always waits for a majority of log nodes, and never for replicas (see alluvium.read_after).",
+    ),
+    superuser(limited(
+        "temp_file_limit",
+        integer(-1, 2_147_483_647, Unit::Kilobytes),
+        &["-1"],
+        "Temporary files are not limited by session.",
+    )),
     superuser(limited("track_activities", Kind::Bool, &["on"], "Running statements are shown in pg_stat_activity.")),
     superuser(limited("track_counts", Kind::Bool, &["on"], "Transactions are counted in pg_stat_database.")),
-    superuser(limited("track_functions", Kind::Enum(&["none", "pl", "all"]), &["none"], "Function calls are not counted.")),
+    superuser(limited(
+        "track_functions",
+        Kind::Enum(&["none", "pl", "all"]),
+        &["none"],
+        "Function calls are not counted.",
+    )),
     superuser(limited("track_io_timing", Kind::Bool, &["off"], "I/O is not timed by statement.")),
     limited("transform_null_equals", Kind::Bool, &["off"], "A comparison with NULL yields NULL."),
 ];

@@ -148,7 +148,7 @@ impl Default for Settings {
             custom_after_transaction: HashMap::new(),
             at_begin: None,
             reset: HashMap::new(),
- custom_reset: HashMap::new(),
+            custom_reset: HashMap::new(),
             changed_reports: Vec::new(),
             changes: 0,
             roles: HashMap::new(),
@@ -212,8 +212,8 @@ impl Settings {
         assignment::check_custom_name(name)?;
         let name = name.to_ascii_lowercase();
         if scope == Scope::Startup {
- self.custom_reset.insert(name.clone(), Arc::from(value));
-} else {
+            self.custom_reset.insert(name.clone(), Arc::from(value));
+        } else {
             self.remember();
         }
         if scope == Scope::Local {
@@ -305,11 +305,10 @@ impl Settings {
         self.after_transaction.clear();
         self.custom_after_transaction.clear();
         self.current.custom.values_mut().for_each(|value| *value = Arc::default());
- self.current.custom.extend(self.custom_reset.clone());
+        self.current.custom.extend(self.custom_reset.clone());
         for (position, definition) in DEFINITIONS.iter().enumerate() {
             // Those of the current transaction are no session state.
-            let kept = definition.is_transaction_mode()
-                || matches!(definition.name, "role" | "session_authorization");
+            let kept = definition.is_transaction_mode() || matches!(definition.name, "role" | "session_authorization");
             if matches!(definition.context, Context::User | Context::Superuser) && !kept {
                 let value = self.reset.get(&position).cloned().unwrap_or_else(|| Arc::from(definition.default));
                 self.assign_checked(position, value);

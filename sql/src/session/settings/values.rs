@@ -1,6 +1,9 @@
 //! Checks a setting's text, normalises it, and decodes it into [`Typed`].
 
-use super::{Definition, Effect, LogSettings, StatementClass, TcpSettings, Kind, MessageLevel, PlanCacheMode, SettingRole, Typed, Unit};
+use super::{
+    Definition, Effect, Kind, LogSettings, MessageLevel, PlanCacheMode, SettingRole, StatementClass, TcpSettings,
+    Typed, Unit,
+};
 use crate::engine::EngineUse;
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::DateOrder;
@@ -20,9 +23,9 @@ pub fn defaults() -> Typed {
         idle_in_transaction_session_timeout_ms: 0,
         idle_session_timeout_ms: 0,
         deadlock_timeout_ms: 0,
- log: LogSettings::default(),
- tcp: TcpSettings::default(),
- escapes_bytea: false,
+        log: LogSettings::default(),
+        tcp: TcpSettings::default(),
+        escapes_bytea: false,
         work_mem_bytes: 0,
         extra_float_digits: 1,
         client_encoding: Encoding::default(),
@@ -90,14 +93,17 @@ pub fn check(definition: &Definition, value: &str) -> Result<(String, Option<App
         Kind::TimeZone => return check_time_zone(definition, value),
         Kind::DateStyle => return check_date_style(definition, value),
         Kind::SearchPath => {
-            let path: Vec<String> = split_identifiers(value).ok_or_else(|| invalid(definition, value).with_detail("List syntax is invalid."))?;
+            let path: Vec<String> = split_identifiers(value)
+                .ok_or_else(|| invalid(definition, value).with_detail("List syntax is invalid."))?;
             let apply: Apply = Box::new(move |typed| typed.search_path = path.into());
             return Ok((value.to_owned(), Some(apply)));
         }
     };
     let is_supported = match definition.effect {
         Effect::Limited(supported) => supported.iter().any(|value| value.eq_ignore_ascii_case(&text)),
-        Effect::Full | Effect::None => cfg!(target_os = "linux") || definition.name != "tcp_user_timeout" || text == "0",
+        Effect::Full | Effect::None => {
+            cfg!(target_os = "linux") || definition.name != "tcp_user_timeout" || text == "0"
+        }
     };
     if !is_supported {
         return Err(SqlError::unsupported(format!("{} = {text}", definition.name)).with_hint(definition.description));

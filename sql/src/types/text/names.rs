@@ -30,8 +30,8 @@ pub(super) fn parse_object(text: &str, base: BaseType, context: &EvalContext) ->
         return parse_oid(trimmed, "oid");
     }
     if base == BaseType::Regclass {
- context.session.system_information().require_usage(trimmed)?;
-}
+        context.session.system_information().require_usage(trimmed)?;
+    }
     match base {
         BaseType::Regtype => type_by_name(trimmed, context).map(DataType::declared_oid),
         BaseType::Regproc => crate::catalog::system::function_by_name(trimmed),
