@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use clap::Args;
 use control::status::{ClusterStatus, StatusSource};
 use logstore::cluster::{LogMember, MemberConfig};
-use logstore::stream::{Credentials, Incoming};
+use logstore::stream::{Credentials, Incoming, serve_calls};
 use logstore::{LogStore, LogStoreConfig};
 use pageserver::stream_filter::PageFiltering;
 
@@ -183,13 +183,12 @@ impl StatusSource for LogNode {
 }
 
 async fn serve_grpc(incoming: Incoming, services: tonic::service::Routes) -> Result<(), tonic::transport::Error> {
-    tonic::transport::Server::builder()
+    let server = tonic::transport::Server::builder()
         .http2_keepalive_interval(Some(Duration::from_secs(5)))
         .http2_keepalive_timeout(Some(Duration::from_secs(5)))
         .initial_stream_window_size(8 << 20)
-        .initial_connection_window_size(16 << 20)
-        .add_routes(services)
-        .serve_with_incoming(incoming)
+        .initial_connection_window_size(16 << 20);
+serve_calls(server, services, incoming)
         .await
 }
 

@@ -5,8 +5,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tonic::service::Routes;
 use clap::{Args, ValueEnum};
-use logstore::stream::incoming_calls;
+use logstore::stream::{incoming_calls, serve_calls};
 use pageserver::cluster::agent::{Agent, Identity};
 use pageserver::cluster::descendants::RegisteredDescendants;
 use pageserver::cluster::directory::Directory;
@@ -149,10 +150,9 @@ async fn serve(arguments: PageServerArguments) -> Result<(), String> {
     let pages = Arc::new(PageHost::new(config, store, log.clone()));
     let agent = Agent::new(identity, directory_of_servers, pages.clone());
 
-    let service = Server::builder()
-        .add_service(cluster.secret.asked_by(PageService::new(pages.clone())))
+    let routes = Routes::new(cluster.secret.asked_by(PageService::new(pages.clone())))
         .add_service(cluster.secret.asked_by(JobService::new(offers)));
-    let mut serving = tokio::spawn(service.serve_with_incoming(incoming_calls(listener, &cluster.secret)));
+    let mut serving = tokio::spawn(serve_calls(Server::builder(), routes, incoming_calls(listener, &cluster.secret)));
     let (stop, stopped) = watch::channel(false);
     let mut taking_part = tokio::spawn(agent.run(layout, stopped));
     let own = pages.clone();

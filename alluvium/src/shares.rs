@@ -3,11 +3,12 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
+use tonic::service::Routes;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use logstore::secret::Secret;
-use logstore::stream::incoming_calls;
+use logstore::stream::{incoming_calls, serve_calls};
 use metrics::counter;
 use proto::analytics::analytics_service_server::{AnalyticsService, AnalyticsServiceServer};
 use proto::analytics::{TakeShareRequest, TakeShareResponse};
@@ -41,7 +42,7 @@ pub async fn listen(
         return Err(format!("--peer-listen {address} is not a loopback address: it needs --cluster-token-file"));
     }
     let service = secret.asked_by(AnalyticsServiceServer::new(Shares { served }));
-    let serving = Server::builder().add_service(service).serve_with_incoming(incoming_calls(listener, secret));
+    let serving = serve_calls(Server::builder(), Routes::new(service), incoming_calls(listener, secret));
     tokio::spawn(async move {
         if let Err(error) = serving.await {
             tracing::error!(%error, "this compute takes no shares of queries any more");

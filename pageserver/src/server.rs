@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use async_trait::async_trait;
 use logstore::client::LogClient;
 use parking_lot::Mutex;
@@ -52,12 +53,13 @@ impl PageServer {
     }
 
     /// Takes the shard over and begins to read the log where its layers end. Shares caches with others of the process.
-    pub async fn start_beside(
+    pub fn start_beside(
         config: PageServerConfig,
         caches: &Caches,
         store: ObjectStore,
         log: Arc<dyn LogClient>,
-    ) -> Result<PageServer, StartError> {
+    ) -> BoxFuture<'_, Result<PageServer, StartError>> {
+Box::pin(async move {
         let branch = config.branch;
         #[expect(clippy::disallowed_methods, reason = "the shell names the owner; Shard takes the name as an argument")]
         let writer = Uuid::new_v4();
@@ -76,6 +78,7 @@ impl PageServer {
         others.extend(compactors.map(|compactor| tokio::spawn(tasks::compact(shard.clone(), compactor))));
         let ingest = tokio::spawn(tasks::ingest(shard.clone(), log));
         Ok(PageServer { shard, ingest: Mutex::new(Some(ingest)), others: Mutex::new(others) })
+})
     }
 
     /// A client in the same process.

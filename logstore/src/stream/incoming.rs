@@ -4,6 +4,9 @@ use std::io::{Error, ErrorKind, Result};
 use std::sync::Arc;
 use std::time::Duration;
 
+use tonic::transport::Server;
+use tonic::service::Routes;
+use futures::future::BoxFuture;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
@@ -19,7 +22,7 @@ const MAX_UNSORTED: usize = 256;
 /// After an accept that failed: descriptors may have run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// For `serve_with_incoming`.
+/// Connections for [`serve_calls`].
 pub type Incoming = ReceiverStream<Result<TierStream>>;
 
 /// What comes to a log node. Connections of writers, and of nodes that know `credentials`, are served by the store itself as
@@ -37,6 +40,11 @@ pub fn incoming(listener: TcpListener, store: &LogStore, credentials: Option<Cre
 /// What comes to a process that speaks only gRPC. To be called within a tokio runtime.
 pub fn incoming_calls(listener: TcpListener, secret: &Secret) -> Incoming {
     sorted(listener, secret.tls().cloned(), |_| tracing::debug!("a writer took this process for a log node"))
+}
+
+/// Serves gRPC calls on the connections. Not generic, so that the HTTP/2 server is compiled once, in this crate.
+pub fn serve_calls(mut server: Server, routes: Routes, incoming: Incoming) -> BoxFuture<'static, std::result::Result<(), tonic::transport::Error>> {
+    Box::pin(server.add_routes(routes).serve_with_incoming(incoming))
 }
 
 fn sorted(listener: TcpListener, tls: Option<Tls>, framed: impl Fn(TierStream) + Clone + Send + 'static) -> Incoming {

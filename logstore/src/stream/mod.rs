@@ -28,7 +28,7 @@ mod versions;
 
 pub(crate) use append::{Append, AppendStream, Queued, Writer};
 pub(crate) use connection::Connection;
-pub use incoming::{Incoming, incoming, incoming_calls};
+pub use incoming::{Incoming, incoming, incoming_calls, serve_calls};
 pub use peers::{Credentials, PeerTransport};
 pub(crate) use versions::NODE_AND_CLIENT;
 pub use versions::{CLIENT_VERSIONS, PEER_VERSIONS, Versions};

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use futures::future::join_all;
 use storage::layout::ShardLayout;
 use storage::{BranchId, Lsn};
@@ -101,7 +102,8 @@ impl Agent {
 
     /// Takes part until told to stop. An error means that this server must end: another one has its name, or the log is not
     /// that of its object store. A database that is new gets `layout`.
-    pub async fn run(mut self, layout: ShardLayout, stop: watch::Receiver<bool>) -> Result<(), DirectoryError> {
+    pub fn run(mut self, layout: ShardLayout, stop: watch::Receiver<bool>) -> BoxFuture<'static, Result<(), DirectoryError>> {
+Box::pin(async move {
         let outcome = self.take_part(layout, stop).await;
         if let Err(DirectoryError::Mismatch(reason)) = &outcome {
             if let Err(error) = self.directory.set_refusal(Some(reason)).await {
@@ -111,6 +113,7 @@ impl Agent {
             self.host.shutdown().await;
         }
         outcome
+})
     }
 
     async fn take_part(&mut self, layout: ShardLayout, mut stop: watch::Receiver<bool>) -> Result<(), DirectoryError> {

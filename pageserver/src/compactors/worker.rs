@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use storage::layer::{LayerCache, LayerDescriptor, LayerName, LayerReader};
 use storage::object::ObjectStore;
 use tokio::sync::watch;
@@ -48,7 +49,8 @@ impl Worker {
 
     /// Does jobs until told to stop; the one at hand is given up then. `slot` tells the runs of one worker apart: they begin
     /// with different servers.
-    pub async fn run(self: Arc<Self>, slot: usize, sources: Arc<dyn JobSources>, mut stop: watch::Receiver<bool>) {
+    pub fn run(self: Arc<Self>, slot: usize, sources: Arc<dyn JobSources>, mut stop: watch::Receiver<bool>) -> BoxFuture<'static, ()> {
+Box::pin(async move {
         let mut first = slot;
         while !*stop.borrow() {
             let mut sources = sources.sources();
@@ -71,6 +73,7 @@ impl Worker {
                 _ = stop.wait_for(|stop| *stop) => {}
             }
         }
+})
     }
 
     /// Asks one server, and does what it has; false: nothing. An error has been told already.
