@@ -181,9 +181,7 @@ async fn answer(client: &Client, query: &str) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn random_queries_have_the_same_answers_by_rows_by_columns_and_on_postgresql() {
-    let Some(postgres) = Postgres::start() else {
-        panic!("this test compares with PostgreSQL 15: run tests/setup, which installs it");
-    };
+    let postgres = Postgres::start();
     let directory = tempfile::tempdir().expect("a temporary directory");
     let program = Program::start(directory.path());
     let (by_rows, by_columns) = (program.connect().await, program.connect().await);

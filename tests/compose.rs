@@ -81,10 +81,8 @@ async fn the_compose_file_brings_up_a_cluster() {
     let services = own_services(&file);
     assert_eq!(services.len(), 13, "secrets, bucket, three log nodes, three page servers, four computes, control");
 
-    let network = match Network::new(services.len() as u64) {
-        Ok(network) => network,
-        Err(reason) => return println!("passed over: no network namespaces: {reason}"),
-    };
+    let network =
+        Network::new(services.len() as u64).expect("this test needs the privilege to create network namespaces");
     let nodes: BTreeMap<&str, u64> = services.iter().map(|(name, _)| name.as_str()).zip(1..).collect();
     let mut hosts: Vec<(String, String)> =
         nodes.iter().map(|(name, node)| ((*name).to_owned(), network.host(*node))).collect();

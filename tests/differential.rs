@@ -64,9 +64,7 @@ impl Generator {
 
 #[tokio::test]
 async fn statements_have_the_same_outcome_as_on_postgresql() {
-    let Some(postgres) = Postgres::start() else {
-        panic!("this test compares with PostgreSQL 15: run tests/setup, which installs it");
-    };
+    let postgres = Postgres::start();
     let temporary = tempfile::tempdir().expect("a temporary directory");
     let program = Program::start(&temporary.path().join("data"));
     let servers = Servers { alluvium: program.address, postgres: postgres.address };

@@ -118,7 +118,7 @@ async fn alluvium_passes() {
 /// Keeps the suite honest; says nothing where PostgreSQL 15 is not installed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn postgresql_passes() {
-    let Some(servers) = tokio::task::block_in_place(Servers::postgres) else { return };
+    let servers = tokio::task::block_in_place(Servers::postgres);
     let failed = run_all(&servers).await;
     assert!(failed.is_empty(), "failed cases: {failed:?}");
 }

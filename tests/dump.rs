@@ -41,8 +41,7 @@ fn a_schema_travels_between_servers_and_comes_back_the_same() {
     let temporary = tempfile::tempdir().expect("a temporary directory");
     let program = Program::start(&temporary.path().join("data"));
     let postgres = Postgres::start();
-    let mut servers = vec![("alluvium", program.address)];
-    servers.extend(postgres.as_ref().map(|postgres| ("postgresql", postgres.address)));
+    let servers = [("alluvium", program.address), ("postgresql", postgres.address)];
     let schema = std::fs::read_to_string(repository().join("tests/dump/schema.sql")).expect("it is there");
     for (_, address) in &servers {
         psql_text(*address, &["-q"], "CREATE ROLE dump_readers; CREATE ROLE dump_clerk LOGIN IN ROLE dump_readers");

@@ -15,15 +15,8 @@ use crate::harness::writers::{self, Writers};
 const MIB: u64 = 1 << 20;
 const RESUMES_WITHIN: Duration = Duration::from_secs(30);
 
-/// Mounts, or tells why the test has nothing to test with.
-fn disk(path: &std::path::Path, mebibytes: u64) -> Option<SmallDisk> {
-    match SmallDisk::mount(path, mebibytes) {
-        Ok(disk) => Some(disk),
-        Err(reason) => {
-            println!("SKIPPED: no small disk can be mounted here: {reason}");
-            None
-        }
-    }
+fn disk(path: &std::path::Path, mebibytes: u64) -> SmallDisk {
+    SmallDisk::mount(path, mebibytes).expect("this test needs the privilege to mount")
 }
 
 async fn connect(address: SocketAddr) -> tokio_postgres::Client {
@@ -53,7 +46,7 @@ async fn log_nodes_whose_disks_are_full_refuse_and_resume() {
     let mut nodes = LogNodes::new(directory.path(), 3);
     let mut disks = Vec::new();
     for node in 1..=3 {
-        let Some(disk) = disk(&directory.path().join(format!("disk-{node}")), 112) else { return };
+        let disk = disk(&directory.path().join(format!("disk-{node}")), 112);
         nodes.elsewhere.insert(node, disk.path().join("data"));
         disks.push(disk);
     }
@@ -127,8 +120,8 @@ async fn log_nodes_whose_disks_are_full_refuse_and_resume() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn full_disks_of_caches_and_temporary_files_cost_nothing_that_was_written() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let Some(cache) = disk(&directory.path().join("one"), 8) else { return };
-    let Some(temporary) = disk(&directory.path().join("compute"), 24) else { return };
+    let cache = disk(&directory.path().join("one"), 8);
+    let temporary = disk(&directory.path().join("compute"), 24);
     let mut cluster = Cluster::of_log(directory.path(), LogNodes::start(directory.path(), 1)).await;
     cluster.start_pages("one");
     cluster.start_compute();
@@ -170,7 +163,7 @@ async fn a_leader_whose_disk_is_full_hands_over_and_says_so() {
     let mut nodes = LogNodes::new(directory.path(), 3);
     let mut disks = Vec::new();
     for node in 1..=3 {
-        let Some(disk) = disk(&directory.path().join(format!("disk-{node}")), 144) else { return };
+        let disk = disk(&directory.path().join(format!("disk-{node}")), 144);
         nodes.elsewhere.insert(node, disk.path().join("data"));
         disks.push(disk);
     }

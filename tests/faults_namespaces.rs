@@ -13,13 +13,7 @@ const MAJORITY_WITHIN: Duration = Duration::from_secs(if cfg!(debug_assertions) 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_that_lose_packets_or_their_cable() {
-    let network = match Network::new(3) {
-        Ok(network) => network,
-        Err(reason) => {
-            println!("SKIPPED: no network namespaces can be made here: {reason}");
-            return;
-        }
-    };
+    let network = Network::new(3).expect("this test needs the privilege to create network namespaces");
     let directory = tempfile::tempdir().expect("a temporary directory");
     let mut nodes = LogNodes::new(directory.path(), 3);
     nodes.token = "a secret of the test's own".to_owned();

@@ -246,9 +246,7 @@ async fn run(client: &Client, case: &Case) -> Result<(bool, Vec<i32>), String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rows_that_postgresql_finds_by_an_index_are_found_by_an_index() {
-    let Some(postgres) = Postgres::start() else {
-        panic!("this test needs PostgreSQL 15: run tests/setup, which installs it");
-    };
+    let postgres = Postgres::start();
     let directory = tempfile::tempdir().expect("a temporary directory");
     let program = Program::start(directory.path());
     let mut config = Config::new();

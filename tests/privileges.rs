@@ -166,10 +166,9 @@ fn every_statement_needs_each_of_its_rights() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let program = Program::start(&directory.path().join("data"));
     let postgres = Postgres::start();
-    let servers = [("Alluvium", Some(program.address)), ("PostgreSQL", postgres.as_ref().map(|server| server.address))];
+    let servers = [("Alluvium", program.address), ("PostgreSQL", postgres.address)];
     let mut wrong = String::new();
     for (server, address) in servers {
-        let Some(address) = address else { continue };
         let outcomes = outcomes(address);
         let runs: usize = NEEDED.iter().map(|(_, rights)| rights.len() + 1).sum();
         assert_eq!(outcomes.len(), runs, "not every run was told of on {server}");

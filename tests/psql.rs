@@ -50,9 +50,7 @@ fn psql_prints_what_it_prints_on_postgresql() {
     let postgres = Postgres::start();
     let setup = std::fs::read_to_string(folder.join("setup.sql")).expect("it is there");
     psql_text(program.address, &["-q"], &setup);
-    if let Some(postgres) = &postgres {
-        psql_text(postgres.address, &["-q"], &setup);
-    }
+    psql_text(postgres.address, &["-q"], &setup);
 
     let mut scripts: Vec<_> = std::fs::read_dir(&folder)
         .expect("the folder is there")
@@ -67,8 +65,7 @@ fn psql_prints_what_it_prints_on_postgresql() {
         let name = script.file_name().expect("a file").to_string_lossy().into_owned();
         let differs = std::fs::read_to_string(&script).expect("readable").starts_with(DIFFERS);
         let found = transcript(program.address, &script, temporary.path());
-        let oracle = postgres.as_ref().filter(|_| !differs);
-        let oracle = oracle.map(|postgres| transcript(postgres.address, &script, temporary.path()));
+        let oracle = (!differs).then(|| transcript(postgres.address, &script, temporary.path()));
         let expected_file = script.with_extension("out");
         if store {
             std::fs::write(&expected_file, oracle.as_ref().unwrap_or(&found)).expect("the repository can be written");

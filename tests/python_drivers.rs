@@ -38,7 +38,7 @@ fn the_python_suites_pass() {
     let oracle = Servers::postgres();
     let mut failed = Vec::new();
     for suite in ["suite_psycopg.py", "suite_asyncpg.py"] {
-        for servers in oracle.iter().chain([&servers]) {
+        for servers in [&oracle, &servers] {
             if !passes(&interpreter, suite, servers) {
                 failed.push((suite, servers.is_alluvium));
             }

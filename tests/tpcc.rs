@@ -36,6 +36,6 @@ async fn the_conditions_hold_here_and_in_postgres() {
     succeeded("tpcc after a kill", run(program.address, 2));
     program.stop();
 
-    let postgres = Postgres::start().expect("PostgreSQL is installed");
+    let postgres = Postgres::start();
     assert!(new_orders(&succeeded("tpcc on PostgreSQL", run(postgres.address, 2))) > 5);
 }

@@ -112,13 +112,7 @@ fn all_queries_answer_as_postgresql() {
     generate(&files, scale);
 
     let postgres = Postgres::start();
-    if let Some(postgres) = &postgres {
-        load(postgres.address, &files);
-    }
-    assert!(
-        postgres.is_some() || scale == STORED_SCALE,
-        "at scale {scale} there are no stored answers: this needs PostgreSQL 15 (tests/setup installs it)"
-    );
+    load(postgres.address, &files);
     let begun = Instant::now();
     let program = Program::start(&directory.path().join("data"));
     load(program.address, &files);
@@ -131,14 +125,12 @@ fn all_queries_answer_as_postgresql() {
         let query = query.trim().trim_end_matches(';');
         let stored = folder.join(format!("expected/q{number:02}.txt"));
         let mut expectations = Vec::new();
-        if let Some(postgres) = &postgres {
-            let rows = answer(postgres.address, query).expect("PostgreSQL answers");
-            if store {
-                let text: String = rows.iter().map(|row| format!("{row}\n")).collect();
-                std::fs::write(&stored, text).expect("the repository can be written");
-            }
-            expectations.push(("PostgreSQL", rows));
+        let rows = answer(postgres.address, query).expect("PostgreSQL answers");
+        if store {
+            let text: String = rows.iter().map(|row| format!("{row}\n")).collect();
+            std::fs::write(&stored, text).expect("the repository can be written");
         }
+        expectations.push(("PostgreSQL", rows));
         if scale == STORED_SCALE {
             let text = std::fs::read_to_string(&stored).expect("stored answers");
             expectations.push(("the stored answer", text.lines().map(str::to_owned).collect()));

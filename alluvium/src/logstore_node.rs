@@ -188,8 +188,7 @@ async fn serve_grpc(incoming: Incoming, services: tonic::service::Routes) -> Res
         .http2_keepalive_timeout(Some(Duration::from_secs(5)))
         .initial_stream_window_size(8 << 20)
         .initial_connection_window_size(16 << 20);
-serve_calls(server, services, incoming)
-        .await
+    serve_calls(server, services, incoming).await
 }
 
 fn resolve(address: &str) -> Result<SocketAddr, String> {

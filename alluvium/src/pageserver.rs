@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tonic::service::Routes;
 use clap::{Args, ValueEnum};
 use logstore::stream::{incoming_calls, serve_calls};
 use pageserver::cluster::agent::{Agent, Identity};
@@ -18,6 +17,7 @@ use pageserver::grpc::{JobService, PageService};
 use pageserver::{PageHost, PageServerConfig};
 use storage::layout::{MAX_SHARDS, STRIPE_PAGES, ShardLayout};
 use tokio::sync::watch;
+use tonic::service::Routes;
 use tonic::transport::Server;
 use uuid::Uuid;
 

@@ -3,7 +3,6 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-use tonic::service::Routes;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::BoxStream;
@@ -18,6 +17,7 @@ use sql::stack::STACK_BYTES;
 use sql::store::{Interrupt, InterruptReason};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
+use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic::{Request, Response, Status};
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use futures::future::BoxFuture;
 use async_trait::async_trait;
+use futures::future::BoxFuture;
 use logstore::client::LogClient;
 use parking_lot::Mutex;
 use storage::layer::DiskCache;
@@ -59,26 +59,29 @@ impl PageServer {
         store: ObjectStore,
         log: Arc<dyn LogClient>,
     ) -> BoxFuture<'_, Result<PageServer, StartError>> {
-Box::pin(async move {
-        let branch = config.branch;
-        #[expect(clippy::disallowed_methods, reason = "the shell names the owner; Shard takes the name as an argument")]
-        let writer = Uuid::new_v4();
-        let shard = Shard::attach(config, caches, store, writer).await;
-        let shard = Arc::new(shard.map_err(|source| StartError { branch, source })?);
-        // Before anything else: the log must not be trimmed beyond what this server still needs.
-        tasks::report(&shard, log.as_ref(), shard.ingested()).await;
-        let mut others = vec![
-            tokio::spawn(tasks::flush(shard.clone(), log.clone())),
-            tokio::spawn(tasks::spill(shard.clone())),
-            tokio::spawn(tasks::copy_all(shard.clone())),
-            tokio::spawn(tasks::delete_garbage(shard.clone())),
-            tokio::spawn(tasks::scrub_again_and_again(shard.clone())),
-        ];
-        let compactors = Compactor::ALL.into_iter();
-        others.extend(compactors.map(|compactor| tokio::spawn(tasks::compact(shard.clone(), compactor))));
-        let ingest = tokio::spawn(tasks::ingest(shard.clone(), log));
-        Ok(PageServer { shard, ingest: Mutex::new(Some(ingest)), others: Mutex::new(others) })
-})
+        Box::pin(async move {
+            let branch = config.branch;
+            #[expect(
+                clippy::disallowed_methods,
+                reason = "the shell names the owner; Shard takes the name as an argument"
+            )]
+            let writer = Uuid::new_v4();
+            let shard = Shard::attach(config, caches, store, writer).await;
+            let shard = Arc::new(shard.map_err(|source| StartError { branch, source })?);
+            // Before anything else: the log must not be trimmed beyond what this server still needs.
+            tasks::report(&shard, log.as_ref(), shard.ingested()).await;
+            let mut others = vec![
+                tokio::spawn(tasks::flush(shard.clone(), log.clone())),
+                tokio::spawn(tasks::spill(shard.clone())),
+                tokio::spawn(tasks::copy_all(shard.clone())),
+                tokio::spawn(tasks::delete_garbage(shard.clone())),
+                tokio::spawn(tasks::scrub_again_and_again(shard.clone())),
+            ];
+            let compactors = Compactor::ALL.into_iter();
+            others.extend(compactors.map(|compactor| tokio::spawn(tasks::compact(shard.clone(), compactor))));
+            let ingest = tokio::spawn(tasks::ingest(shard.clone(), log));
+            Ok(PageServer { shard, ingest: Mutex::new(Some(ingest)), others: Mutex::new(others) })
+        })
     }
 
     /// A client in the same process.

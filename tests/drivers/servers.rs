@@ -47,18 +47,18 @@ impl Servers {
         }
     }
 
-    /// PostgreSQL 15, where it is installed.
-    pub fn postgres() -> Option<Servers> {
-        let postgres = Postgres::start()?;
+    /// PostgreSQL 15.
+    pub fn postgres() -> Servers {
+        let postgres = Postgres::start();
         create_role(postgres.address);
-        Some(Servers {
+        Servers {
             address: postgres.address,
             password_address: postgres.address,
             is_alluvium: false,
             programs: Vec::new(),
             _postgres: Some(postgres),
             _directories: Vec::new(),
-        })
+        }
     }
 
     /// Stops Alluvium, and asserts that it ends in order.

@@ -1,5 +1,5 @@
-//! Machines on a network of their own: network namespaces on a bridge. They need the right to make such; without it a test
-//! says so and passes over what it cannot do.
+//! Machines on a network of their own: network namespaces on a bridge. They need the right to make such; without it `tests/run`
+//! skips the tests that use them.
 
 use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};

@@ -19,12 +19,10 @@ pub struct Postgres {
 pub const PASSWORD_ROLE: &str = "driver_login";
 
 impl Postgres {
-    /// Starts one; none where PostgreSQL 15 is not installed.
-    pub fn start() -> Option<Postgres> {
+    /// Starts one. Panics where PostgreSQL 15 is not installed.
+    pub fn start() -> Postgres {
         let programs = Path::new(POSTGRES_PROGRAMS);
-        if !programs.join("initdb").exists() || !programs.join("postgres").exists() {
-            return None;
-        }
+        assert!(programs.join("initdb").exists(), "this test needs PostgreSQL 15: run tests/setup, which installs it");
         let directory = tempfile::tempdir().expect("a temporary directory");
         let data = directory.path().join("data");
         // SAFETY: asks for the caller's user id; touches no memory.
@@ -67,7 +65,7 @@ impl Postgres {
             assert!(begun.elapsed() < Duration::from_secs(60), "PostgreSQL did not start in a minute");
             std::thread::sleep(Duration::from_millis(50));
         }
-        Some(postgres)
+        postgres
     }
 }
 

@@ -1,5 +1,5 @@
-//! Small file systems that a test can fill: tmpfs of a given size. They need the right to mount; without it a test says so
-//! and passes over what it cannot do.
+//! Small file systems that a test can fill: tmpfs of a given size. They need the right to mount; without it `tests/run`
+//! skips the tests that use them.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -4,13 +4,13 @@ use std::io::{Error, ErrorKind, Result};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tonic::transport::Server;
-use tonic::service::Routes;
 use futures::future::BoxFuture;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::service::Routes;
+use tonic::transport::Server;
 
 use super::{Connection, Credentials, HELLO_TIMEOUT, PREFACE};
 use crate::LogStore;
@@ -43,7 +43,11 @@ pub fn incoming_calls(listener: TcpListener, secret: &Secret) -> Incoming {
 }
 
 /// Serves gRPC calls on the connections. Not generic, so that the HTTP/2 server is compiled once, in this crate.
-pub fn serve_calls(mut server: Server, routes: Routes, incoming: Incoming) -> BoxFuture<'static, std::result::Result<(), tonic::transport::Error>> {
+pub fn serve_calls(
+    mut server: Server,
+    routes: Routes,
+    incoming: Incoming,
+) -> BoxFuture<'static, std::result::Result<(), tonic::transport::Error>> {
     Box::pin(server.add_routes(routes).serve_with_incoming(incoming))
 }
 

@@ -102,18 +102,22 @@ impl Agent {
 
     /// Takes part until told to stop. An error means that this server must end: another one has its name, or the log is not
     /// that of its object store. A database that is new gets `layout`.
-    pub fn run(mut self, layout: ShardLayout, stop: watch::Receiver<bool>) -> BoxFuture<'static, Result<(), DirectoryError>> {
-Box::pin(async move {
-        let outcome = self.take_part(layout, stop).await;
-        if let Err(DirectoryError::Mismatch(reason)) = &outcome {
-            if let Err(error) = self.directory.set_refusal(Some(reason)).await {
-                tracing::warn!(%error, "the refusal could not be published");
+    pub fn run(
+        mut self,
+        layout: ShardLayout,
+        stop: watch::Receiver<bool>,
+    ) -> BoxFuture<'static, Result<(), DirectoryError>> {
+        Box::pin(async move {
+            let outcome = self.take_part(layout, stop).await;
+            if let Err(DirectoryError::Mismatch(reason)) = &outcome {
+                if let Err(error) = self.directory.set_refusal(Some(reason)).await {
+                    tracing::warn!(%error, "the refusal could not be published");
+                }
+                // The buffers may hold the only copy of the last commits.
+                self.host.shutdown().await;
             }
-            // The buffers may hold the only copy of the last commits.
-            self.host.shutdown().await;
-        }
-        outcome
-})
+            outcome
+        })
     }
 
     async fn take_part(&mut self, layout: ShardLayout, mut stop: watch::Receiver<bool>) -> Result<(), DirectoryError> {

@@ -49,31 +49,36 @@ impl Worker {
 
     /// Does jobs until told to stop; the one at hand is given up then. `slot` tells the runs of one worker apart: they begin
     /// with different servers.
-    pub fn run(self: Arc<Self>, slot: usize, sources: Arc<dyn JobSources>, mut stop: watch::Receiver<bool>) -> BoxFuture<'static, ()> {
-Box::pin(async move {
-        let mut first = slot;
-        while !*stop.borrow() {
-            let mut sources = sources.sources();
-            let count = sources.len().max(1);
-            sources.rotate_left(first % count);
-            first = first.wrapping_add(1);
-            let mut pause = IDLE;
-            for source in sources {
-                match self.work_once(source.as_ref(), stop.clone()).await {
-                    Ok(true) => pause = Duration::ZERO,
-                    Ok(false) => {}
-                    Err(_) => pause = pause.max(AFTER_FAILURE),
+    pub fn run(
+        self: Arc<Self>,
+        slot: usize,
+        sources: Arc<dyn JobSources>,
+        mut stop: watch::Receiver<bool>,
+    ) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let mut first = slot;
+            while !*stop.borrow() {
+                let mut sources = sources.sources();
+                let count = sources.len().max(1);
+                sources.rotate_left(first % count);
+                first = first.wrapping_add(1);
+                let mut pause = IDLE;
+                for source in sources {
+                    match self.work_once(source.as_ref(), stop.clone()).await {
+                        Ok(true) => pause = Duration::ZERO,
+                        Ok(false) => {}
+                        Err(_) => pause = pause.max(AFTER_FAILURE),
+                    }
+                    if *stop.borrow() {
+                        return;
+                    }
                 }
-                if *stop.borrow() {
-                    return;
+                tokio::select! {
+                    () = tokio::time::sleep(pause) => {}
+                    _ = stop.wait_for(|stop| *stop) => {}
                 }
             }
-            tokio::select! {
-                () = tokio::time::sleep(pause) => {}
-                _ = stop.wait_for(|stop| *stop) => {}
-            }
-        }
-})
+        })
     }
 
     /// Asks one server, and does what it has; false: nothing. An error has been told already.
