@@ -35,7 +35,7 @@ async fn each_subtree_gets_the_cheaper_engine() {
     let (_directory, program, client) = start(
         "CREATE TABLE reading (id int PRIMARY KEY, device int, value int);
          INSERT INTO reading SELECT g, g % 100, g % 97 FROM generate_series(1, 40000) g;
-         CREATE INDEX by_device ON reading (device, id); ANALYZE reading",
+         CREATE INDEX by_device ON reading (device, id); CREATE INDEX by_root ON reading (sqrt(value)); ANALYZE reading",
     )
     .await;
     let groups = "(SELECT a.device, max(b.id) AS last FROM reading a JOIN reading b ON a.value = b.id GROUP BY 1) AS s";
@@ -55,10 +55,17 @@ async fn each_subtree_gets_the_cheaper_engine() {
     ] {
         assert_plan(&client, &query, &[" segments, ", index]).await;
     }
+    // The columnar engine would compute the indexed expression row by row.
+    let roots = format!("SELECT last FROM {groups} UNION ALL SELECT sum(device) FROM reading WHERE sqrt(value) IN (1, 2, 3, 4, 5, 6)");
+    assert_plan(&client, &roots, &[" segments, ", "using by_root"]).await;
     let first_rows = "SELECT a.id FROM reading a JOIN reading b USING (device) LIMIT 5";
     assert_plan(&client, first_rows, &["!Columnar"]).await;
     rows(&client, "SET alluvium.columnar = force").await;
     assert_plan(&client, first_rows, &["too large to be buffered"]).await;
+    // A part delivers the order of its fallback, and the fallback still stops early.
+    let last = "SELECT id FROM reading WHERE value = 1 ORDER BY id DESC LIMIT 2";
+    check(&client, last, &[" segments, ", "Sort Key: id DESC"]).await;
+    check(&client, "SELECT id FROM reading WHERE 100 / value > 0 ORDER BY id LIMIT 2", &["not used", "!Sort"]).await;
     program.stop();
 }
 

@@ -168,6 +168,7 @@ pub(crate) struct ColumnarPart {
     plan: Arc<Plan>,
     /// The tables that it reads, with the columns.
     reads: Vec<(Arc<Table>, Vec<usize>)>,
+    cost_by_rows: f64,
     engine: Columnar,
     outcome: Outcome,
 }
@@ -186,8 +187,8 @@ impl ColumnarPart {
     pub(crate) fn new(plan: Arc<Plan>, engine: Columnar) -> Result<ColumnarPart, Refusal> {
         let mut translator = Translator::new(Source::Nothing, engine.workers.partitions);
         catching(|| translator.whole(&plan)).map_err(|error| error.fields().message.clone())?;
-        let reads = translator.reads;
-        Ok(ColumnarPart { plan, reads, engine, outcome: Arc::new(Mutex::new("not run yet".to_owned())) })
+        let (reads, cost_by_rows) = (translator.reads, translator.cost_by_rows);
+        Ok(ColumnarPart { plan, reads, cost_by_rows, engine, outcome: Arc::new(Mutex::new("not run yet".to_owned())) })
     }
 
     /// Runs the part to its end. `is_alone`: other computes are not asked to take a share.
@@ -238,16 +239,20 @@ impl Part for ColumnarPart {
         &self.plan
     }
 
-    fn run(&self, context: &ExecContext, options: PartOptions) -> Option<Box<dyn Rows>> {
+    fn run(&self, context: &ExecContext, options: PartOptions) -> Result<Box<dyn Rows>> {
         counter!("alluvium_columnar_parts_total").increment(1);
         match catching(|| self.compute(context, options, false)) {
-            Ok(result) => Some(Box::new(result)),
+            Ok(result) => Ok(Box::new(result)),
             Err(error) => {
                 counter!("alluvium_columnar_failed_parts_total").increment(1);
                 *self.outcome.lock() = format!("not used: {error}");
-                None
+                Err(error)
             }
         }
+    }
+
+    fn cost_by_rows(&self) -> f64 {
+        self.cost_by_rows
     }
 
     fn is_ready(&self) -> bool {

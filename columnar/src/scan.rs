@@ -101,7 +101,7 @@ impl Filter {
         let columns: Vec<usize> = columns.into_iter().collect();
         let schema = Arc::new(schema.project(&columns)?);
         Ok(Filter {
-            is_by_rows: cost(&expr) == BY_ROWS_COST,
+            is_by_rows: is_by_rows(&expr),
             numbers: bounds::passing_numbers(&expr),
             expr: reassign_expr_columns(expr, &schema)?,
             columns,
@@ -251,6 +251,11 @@ fn among(rows: &BooleanBuffer, passing: &BooleanBuffer) -> BooleanBuffer {
     let mut found = vec![false; rows.len()];
     rows.set_indices().zip(passing).for_each(|(row, passes)| found[row] = passes);
     bits(&found)
+}
+
+/// Whether the row engine computes a part of a filter.
+pub(crate) fn is_by_rows(filter: &Arc<dyn PhysicalExpr>) -> bool {
+    cost(filter) == BY_ROWS_COST
 }
 
 /// Disjunctions, patterns and what is left to the row engine come last: others leave them fewer rows.

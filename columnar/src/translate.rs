@@ -29,7 +29,7 @@ use sql::types::{BaseType, DataType, Datum, Numeric};
 
 use crate::copy::refused;
 use crate::part::{Workers, withheld};
-use crate::scan::{Input, ScanExec};
+use crate::scan::{Input, ScanExec, is_by_rows};
 use crate::segment::Range;
 use crate::shares::{Divided, divisible};
 use crate::tables::Tables;
@@ -62,6 +62,8 @@ pub(crate) struct Translator<'s> {
     pub(crate) seen: Vec<String>,
     /// The tables that the plan reads, with the columns.
     pub(crate) reads: Vec<(Arc<Table>, Vec<usize>)>,
+    /// See [`sql::engine::Part::cost_by_rows`].
+    pub(crate) cost_by_rows: f64,
     /// The aggregate whose rows are not all read here.
     pub(crate) divided: Option<Divided>,
     /// Stops the joins that were made, once it is set.
@@ -172,6 +174,7 @@ impl<'s> Translator<'s> {
             partitions,
             seen: Vec::new(),
             reads: Vec::new(),
+            cost_by_rows: 0.0,
             divided: None,
             has_ended: Arc::default(),
             answers: RefCell::default(),
@@ -208,7 +211,7 @@ impl<'s> Translator<'s> {
             Node::SeqScan { table, output, filter } => {
                 let divided = self.divided.as_ref().filter(|divided| std::ptr::eq(divided.scan, plan));
                 let ranges = divided.map(|divided| divided.ranges.clone());
-                self.scan((table, ranges.as_deref()), output, filter.as_ref(), wanted)
+                self.scan((table, ranges.as_deref()), output, (filter.as_ref(), plan.total_cost), wanted)
             }
             Node::Filter { input, predicate } => {
                 let mut needed = wanted.clone();
@@ -276,7 +279,7 @@ impl<'s> Translator<'s> {
         &mut self,
         (table, ranges): (&Arc<Table>, Option<&[Range]>),
         output: &ScanOutput,
-        filter: Option<&Expr>,
+        (filter, scan_cost): (Option<&Expr>, f64),
         wanted: &BTreeSet<usize>,
     ) -> Result<Piece> {
         let mut filtered = BTreeSet::new();
@@ -297,6 +300,10 @@ impl<'s> Translator<'s> {
         let schema = Arc::new(Schema::new(fields));
         let terms = filter.map(conjuncts).unwrap_or_default();
         let filters = terms.into_iter().map(|term| self.expr(term, &outputs, &schema)).collect::<Result<Vec<_>>>()?;
+        // Without a cheaper filter before them, about half of the row engine's work in this scan remains.
+        if !filters.is_empty() && filters.iter().all(is_by_rows) {
+            self.cost_by_rows += scan_cost / 2.0;
+        }
         filtered.difference(wanted).for_each(|index| outputs[*index] = Output::Left);
         let operator: Arc<dyn ExecutionPlan> = match &self.source {
             Source::Nothing => {

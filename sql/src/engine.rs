@@ -88,9 +88,12 @@ pub trait Part: Debug + Send + Sync {
     /// What it answers, as the row engine would.
     fn plan(&self) -> &Arc<Plan>;
 
-    /// Computes the whole result. None if that fails for any reason: no row has been delivered then, and the row engine takes over.
+    /// Computes the whole result. After any error but an interrupt the row engine takes over, as no row has been delivered.
     /// Errors that a client sees are therefore the row engine's.
-    fn run(&self, context: &ExecContext, options: PartOptions) -> Option<Box<dyn Rows>>;
+    fn run(&self, context: &ExecContext, options: PartOptions) -> Result<Box<dyn Rows>>;
+
+    /// The cost, in the planner's units, of filters that it has to compute row by row over whole tables.
+    fn cost_by_rows(&self) -> f64;
 
     /// Whether everything that it reads is there, so that it would answer now.
     fn is_ready(&self) -> bool;

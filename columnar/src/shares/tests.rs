@@ -14,6 +14,8 @@ use crate::tests::{MUCH, TABLES, connect, run, server_with};
 enum Does {
     All,
     Nothing,
+    /// It panics on the thread of the session that asks.
+    Panic,
     /// It ends after so many batches.
     Some(usize),
 }
@@ -30,6 +32,7 @@ impl Peer for Other {
 
     fn take(&self, request: Bytes) -> BoxFuture<'static, std::result::Result<Share, String>> {
         let (server, does) = (self.server.clone(), self.does);
+        assert_ne!(does, Does::Panic, "a deliberate panic");
         Box::pin(async move {
             if does == Does::Nothing {
                 return Err("it has no time".to_owned());
@@ -92,6 +95,7 @@ fn several_computes_answer_as_one_whatever_becomes_of_them() {
         (Does::All, Does::All, "2 other computes read t"),
         (Does::All, Does::Nothing, "1 other computes read t"),
         (Does::Nothing, Does::Nothing, "other takes no share: it has no time"),
+        (Does::All, Does::Panic, "not used: "),
         (Does::All, Does::Some(0), "3 segments"),
         (Does::Some(1), Does::All, "3 segments"),
     ] {

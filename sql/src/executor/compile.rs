@@ -332,8 +332,13 @@ impl Compiler {
                 let ctes = ctes.iter().map(|cte| self.cte(cte)).collect::<Result<_>>()?;
                 Arc::new(WithCode { ctes, input: self.node(input, main)? })
             }
-            plan::Node::Columnar { part, fallback, options } => {
-                Arc::new(ColumnarCode { part: part.clone(), fallback: self.boxed(fallback)?, options: *options })
+            plan::Node::Columnar { part, fallback, order, options } => {
+                let mut part = Node::hidden(Arc::new(PartCode { part: part.clone(), options: *options }));
+                if !order.is_empty() {
+                    let order = Arc::new(self.order(order, plan.columns.len())?);
+                    part = Node::hidden(Arc::new(SortCode { order, input: part, limit: None }));
+                }
+                Arc::new(ColumnarCode { part, fallback: self.boxed(fallback)? })
             }
             plan::Node::CteScan { id } => self.cte_scan(*id)?,
             plan::Node::LockRows { input, targets, recheck, wait } => Arc::new(LockRowsCode {

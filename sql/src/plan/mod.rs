@@ -260,6 +260,8 @@ pub enum Node {
     Columnar {
         part: Arc<dyn crate::engine::Part>,
         fallback: Box<Plan>,
+        /// The order that `fallback` has from an index. The rows of the part are sorted into it.
+        order: Vec<SortKey>,
         options: crate::engine::PartOptions,
     },
     Insert(Box<Insert>),

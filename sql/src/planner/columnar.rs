@@ -4,7 +4,7 @@
 //! accepts the second plan and is estimated to run it faster. Otherwise its top operator stays with the row engine, and the choice is made
 //! for its inputs.
 //!
-//! A part keeps the first plan as its fallback, and shows that plan's estimates to the operators above it. So the rest of the query has
+//! A part keeps the first plan as its fallback, and shows that plan's estimates and order to the operators above it. So the rest of the query has
 //! the indexes and the join order that it would have without the columnar engine.
 
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::binder::scalar::ColumnId;
 use crate::engine::{Engine, EngineUse, PartOptions};
 use crate::error::Result;
 use crate::functions::Volatility;
-use crate::plan::{BULK_COST, Expr, Node, Plan};
+use crate::plan::{BULK_COST, Expr, Node, Plan, SortKey};
 
 /// Deeper subtrees stay with the row engine, because each level plans everything below it twice more.
 const MOST_DEPTH: usize = 48;
@@ -120,8 +120,7 @@ impl<'c> Planner<'c> {
             depth: self.choice.depth + 1,
             ..self.choice
         };
-        // A part delivers no order, and below a sort its fallback could not stop early.
-        if !choice.is_forced() && (choice.budget <= cost::COLUMNAR_STARTUP || is_sorted && share < 0.5) {
+        if !choice.is_forced() && choice.budget <= cost::COLUMNAR_STARTUP {
             return Ok(rows);
         }
         self.within(choice, self.scans, |planner| match planner.whole_part(rel, demand, rows)? {
@@ -139,9 +138,15 @@ impl<'c> Planner<'c> {
                 layout.push(*id);
             }
         }
+        let (order, available) = (rows.order.clone(), layout.iter().copied().collect());
+        if !order.iter().all(|key| ColumnSet::of(&key.expr).is_subset(&available)) {
+            return Ok(None);
+        }
+        let keys = self.lower_order(&order, &layout)?;
         let Plan { rows: count, startup_cost, total_cost, .. } = rows.plan;
         let (columns, rows) = (self.arrange(columns, &layout)?, self.arrange(rows, &layout)?);
-        Ok(self.part(columns, rows).map(|node| self.physical(node, layout, count, startup_cost, total_cost)))
+        let part = self.part(columns, rows, keys);
+        Ok(part.map(|node| Physical { order, ..self.physical(node, layout, count, startup_cost, total_cost) }))
     }
 
     /// Makes one part of a join and its inputs, if possible. This serves join trees that cannot be a part as a whole.
@@ -150,18 +155,18 @@ impl<'c> Planner<'c> {
             let (mut columns, mut rows) = (joined.plan.clone(), joined.plan.clone());
             dissolve_parts(&mut columns, true);
             dissolve_parts(&mut rows, false);
-            if let Some(node) = self.part(columns, rows) {
+            if let Some(node) = self.part(columns, rows, Vec::new()) {
                 joined.plan.node = node;
             }
         }
         joined
     }
 
-    /// Offers `columns` to the engine, if it is cheaper there than `rows`, which gives the same result.
-    fn part(&mut self, columns: Plan, rows: Plan) -> Option<Node> {
+    /// Offers `columns` to the engine, if it is cheaper there than `rows`, which gives the same rows sorted by `order`.
+    fn part(&mut self, columns: Plan, rows: Plan, order: Vec<SortKey>) -> Option<Node> {
         let (engine, is_forced) = (self.choice.other?.engine, self.choice.is_forced());
-        let is_cheaper = cost::columnar(columns.total_cost, columns.rows) < self.choice.budget.min(rows.total_cost);
-        if !reduces(&columns) || !(is_forced || is_cheaper) {
+        let saving = self.choice.budget.min(rows.total_cost) - cost::columnar(columns.total_cost, columns.rows);
+        if !reduces(&columns) || !is_forced && saving <= 0.0 {
             return None;
         }
         let accepted = match has_side_effects(&columns) {
@@ -169,10 +174,11 @@ impl<'c> Planner<'c> {
             false => engine.accept(&Arc::new(columns)),
         };
         match accepted {
+            Ok(part) if !is_forced && saving <= part.cost_by_rows() => {}
             Ok(part) => {
                 let is_limited = self.choice.is_limited && rows.startup_cost < rows.total_cost / 2.0;
                 let options = PartOptions { waits: is_forced, is_limited };
-                return Some(Node::Columnar { part, fallback: Box::new(rows), options });
+                return Some(Node::Columnar { part, fallback: Box::new(rows), order, options });
             }
             Err(reason) if !self.columnar_refusals.contains(&reason) => self.columnar_refusals.push(reason),
             Err(_) => {}
@@ -193,7 +199,7 @@ fn reads_much(plan: &Plan) -> bool {
 /// Replaces the parts among the inputs of a join by their columnar plans, or by their fallbacks.
 fn dissolve_parts(plan: &mut Plan, by_columns: bool) {
     match &mut plan.node {
-        Node::Columnar { part, .. } if by_columns => *plan = Plan::clone(part.plan()),
+        Node::Columnar { part, order, .. } if by_columns && order.is_empty() => *plan = Plan::clone(part.plan()),
         Node::Columnar { fallback, .. } => *plan = Plan::clone(fallback),
         Node::Filter { input, .. } | Node::Project { input, .. } | Node::Distinct { input, .. } => {
             dissolve_parts(input, by_columns);

@@ -254,6 +254,7 @@ impl Explainer<'_> {
                 names.extend(self.scan_names(table, output));
                 names
             }
+            Node::Columnar { .. } => self.names(plan),
             Node::Update(update) => self.names(&update.input),
             Node::Delete(delete) => self.names(&delete.input),
             Node::Merge(merge) => self.names(&merge.input),
@@ -475,7 +476,7 @@ impl Explainer<'_> {
                 shown.children = children;
                 return shown;
             }
-            Node::Columnar { part, fallback, options } => {
+            Node::Columnar { part, fallback, order, options } => {
                 let falls_back = match self.actuals {
                     Some(actuals) => measured(fallback, actuals).is_some_and(|node| node.loops > 0),
                     None => !options.waits && !part.is_ready(),
@@ -484,6 +485,10 @@ impl Explainer<'_> {
                     let mut shown = self.node_of_input(fallback, outer);
                     shown.note_columnar(part.outcome());
                     return shown;
+                }
+                if !order.is_empty() {
+                    let keys: Vec<_> = order.iter().map(|key| sort_key(key, &names)).collect();
+                    properties.push(("Sort Key", keys.join(", ")));
                 }
                 properties.push(("Columnar", part.outcome()));
                 children.push((None, self.show(part.plan(), outer)));

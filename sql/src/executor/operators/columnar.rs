@@ -8,39 +8,60 @@ use crate::error::Result;
 use crate::executor::Context;
 use crate::types::Row;
 
-/// A part that the other engine runs, and the row engine's operators for the same result.
-pub(crate) struct ColumnarCode {
+/// A part that the other engine runs.
+pub(crate) struct PartCode {
     pub part: Arc<dyn Part>,
-    pub fallback: Node,
     pub options: PartOptions,
 }
 
-enum Columnar {
-    Unopened(Arc<ColumnarCode>),
-    ByColumns(Box<dyn Rows>),
-    ByRows(Box<dyn Operator>),
+struct PartScan {
+    code: Arc<PartCode>,
+    rows: Option<Box<dyn Rows>>,
+}
+
+impl Factory for PartCode {
+    fn open(self: Arc<Self>, _: &Context) -> Box<dyn Operator> {
+        Box::new(PartScan { code: self, rows: None })
+    }
+}
+
+impl Operator for PartScan {
+    fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
+        cx.poll()?;
+        match &mut self.rows {
+            Some(rows) => rows.next(out),
+            None => self.rows.insert(self.code.part.run(cx.exec(), self.code.options)?).next(out),
+        }
+    }
+}
+
+/// A part, which does all of its work before its first row, and the row engine's operators for the same result.
+pub(crate) struct ColumnarCode {
+    pub part: Node,
+    pub fallback: Node,
+}
+
+struct Columnar {
+    code: Arc<ColumnarCode>,
+    running: Option<Box<dyn Operator>>,
 }
 
 impl Factory for ColumnarCode {
     fn open(self: Arc<Self>, _: &Context) -> Box<dyn Operator> {
-        Box::new(Columnar::Unopened(self))
+        Box::new(Columnar { code: self, running: None })
     }
 }
 
 impl Operator for Columnar {
     fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
-        // An interrupt is also one of the reasons for which a part gives no result.
-        cx.poll()?;
-        match self {
-            Columnar::ByColumns(rows) => rows.next(out),
-            Columnar::ByRows(rows) => rows.next(cx, out),
-            Columnar::Unopened(code) => {
-                *self = match code.part.run(cx.exec(), code.options) {
-                    Some(rows) => Columnar::ByColumns(rows),
-                    None => Columnar::ByRows(code.fallback.open(cx)),
-                };
-                self.next(cx, out)
-            }
+        if let Some(running) = &mut self.running {
+            return running.next(cx, out);
         }
+        self.running.insert(self.code.part.open(cx)).next(cx, out).or_else(|error| {
+            // An interrupt ends the statement in either engine.
+            cx.poll()?;
+            tracing::debug!(%error, "the row engine runs a part");
+            self.running.insert(self.code.fallback.open(cx)).next(cx, out)
+        })
     }
 }

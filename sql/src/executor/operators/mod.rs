@@ -30,7 +30,7 @@ use std::sync::Arc;
 
 pub(super) use aggregate::{AggregateCode, AggregateFunctionCode};
 pub(super) use append::AppendCode;
-pub(super) use columnar::ColumnarCode;
+pub(super) use columnar::{ColumnarCode, PartCode};
 pub(super) use cte::{CteCode, CteScanCode, CteState, WithCode, WorkTableCode};
 pub(super) use delete::DeleteCode;
 pub(super) use distinct::{DistinctCode, DistinctOnCode};
