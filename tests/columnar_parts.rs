@@ -56,7 +56,9 @@ async fn each_subtree_gets_the_cheaper_engine() {
         assert_plan(&client, &query, &[" segments, ", index]).await;
     }
     // The columnar engine would compute the indexed expression row by row.
-    let roots = format!("SELECT last FROM {groups} UNION ALL SELECT sum(device) FROM reading WHERE sqrt(value) IN (1, 2, 3, 4, 5, 6)");
+    let roots = format!(
+        "SELECT last FROM {groups} UNION ALL SELECT sum(device) FROM reading WHERE sqrt(value) IN (1, 2, 3, 4, 5, 6)"
+    );
     assert_plan(&client, &roots, &[" segments, ", "using by_root"]).await;
     let first_rows = "SELECT a.id FROM reading a JOIN reading b USING (device) LIMIT 5";
     assert_plan(&client, first_rows, &["!Columnar"]).await;

@@ -248,10 +248,10 @@ fn check(folder: &str, queries: usize, by_columns: usize) {
 
 #[test]
 fn golden_scripts_have_one_answer_in_every_form() {
-    check("golden", 200, 20);
+    check("golden", 330, 65);
 }
 
 #[test]
 fn session_scripts_have_one_answer_in_every_form() {
-    check("sessions", 400, 40);
+    check("sessions", 450, 100);
 }
