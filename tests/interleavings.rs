@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::task::JoinHandle;
+use tokio_postgres::types::{Kind, Type};
 use tokio_postgres::{Client, SimpleQueryMessage};
 
 use crate::harness::{Program, config, connect, tools};
@@ -147,5 +148,12 @@ async fn only_snapshots_of_open_transactions_are_imported() {
 
 #[tokio::test]
 async fn constraints_hold_on_every_way_in() {
-    run("constraints").await.0.stop();
+    let (program, _directory) = run("constraints").await;
+    // A client declares a parameter as a domain.
+    let client = program.connect().await;
+    let oid = client.query_one("SELECT 'positive'::regtype::oid", &[]).await.expect("the domain").get(0);
+    let domain = Type::new("positive".to_owned(), oid, Kind::Domain(Type::INT4), "public".to_owned());
+    let insert = client.prepare_typed("INSERT INTO d VALUES ($1)", &[domain]).await.expect("a statement");
+    assert_eq!(crate::harness::state(client.execute(&insert, &[&-1i32]).await), "23514");
+    program.stop();
 }
