@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::datetime::{MAX_DATE_DAYS, MIN_DATE_DAYS};
 use super::{BaseType, BitString, DataType, Datum, Inet, Interval, json, text};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
@@ -45,7 +46,10 @@ fn decode_bare(bytes: &[u8], data_type: DataType, context: &EvalContext) -> Resu
         Int2 => Datum::Int2(i16::from_be_bytes(fixed(bytes, data_type)?)),
         Text | Varchar | Unknown | PgNodeTree => Datum::Text(utf8(bytes)?.into()),
         Name => Datum::Text(text::truncate_name(utf8(bytes)?).into()),
-        InternalChar => Datum::Text(char::from(fixed::<1>(bytes, data_type)?[0]).to_string().into()),
+        InternalChar => match fixed::<1>(bytes, data_type)? {
+            [0] => Datum::Text("".into()),
+            [byte] => Datum::Text(char::from(byte).to_string().into()),
+        },
         Bpchar => Datum::Bpchar(utf8(bytes)?.into()),
         Citext => Datum::Citext(utf8(bytes)?.into()),
         Hstore => Datum::Jsonb(Arc::new(super::hstore::decode(bytes).ok_or_else(|| malformed(data_type))?)),
@@ -54,7 +58,10 @@ fn decode_bare(bytes: &[u8], data_type: DataType, context: &EvalContext) -> Resu
         Float8 => Datum::Float8(f64::from_be_bytes(fixed(bytes, data_type)?)),
         Numeric => Datum::Numeric(numeric::decode(bytes)?),
         Bytea | Tid => Datum::Bytea(Bytes::copy_from_slice(bytes)),
-        Date => Datum::Date(i32::from_be_bytes(fixed(bytes, data_type)?)),
+        Date => match i32::from_be_bytes(fixed(bytes, data_type)?) {
+            days @ (i32::MIN | i32::MAX | MIN_DATE_DAYS..=MAX_DATE_DAYS) => Datum::Date(days),
+            _ => return Err(SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, "date out of range")),
+        },
         Time => match i64::from_be_bytes(fixed(bytes, data_type)?) {
             us @ 0..=super::datetime::DAY_US => Datum::Time(us),
             _ => return Err(SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, "time out of range")),
@@ -80,7 +87,7 @@ fn decode_bare(bytes: &[u8], data_type: DataType, context: &EvalContext) -> Resu
             Some((1, document)) => Datum::Jsonb(Arc::new(json::parse_jsonb(utf8(document)?)?)),
             Some((version, _)) => {
                 let message = format!("unsupported jsonb version number {version}");
-                return Err(SqlError::new(SqlState::INTERNAL_ERROR, message));
+                return Err(SqlError::new(SqlState::INVALID_BINARY_REPRESENTATION, message));
             }
             None => return Err(malformed(data_type)),
         },
@@ -91,11 +98,15 @@ fn decode_bare(bytes: &[u8], data_type: DataType, context: &EvalContext) -> Resu
         Timetz => {
             let (us, west) = bytes.split_first_chunk::<8>().ok_or_else(|| malformed(data_type))?;
             match i64::from_be_bytes(*us) {
-                us @ 0..=super::datetime::DAY_US => Datum::Timetz(us, i32::from_be_bytes(fixed(west, data_type)?)),
+                us @ 0..=super::datetime::DAY_US => Datum::Timetz(us, zone_offset(west, data_type)?),
                 _ => return Err(SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, "time out of range")),
             }
         }
-        Inet | Cidr => Datum::Inet(Arc::new(self::Inet::from_wire(bytes).ok_or_else(|| malformed(data_type))?)),
+        Inet | Cidr => {
+            let value =
+                self::Inet::from_wire(bytes).filter(|value| data_type.base == Inet || value.network() == *value);
+            Datum::Inet(Arc::new(value.ok_or_else(|| malformed(data_type))?))
+        }
         Macaddr => Datum::Macaddr(fixed(bytes, data_type)?),
         Macaddr8 => Datum::Macaddr8(fixed(bytes, data_type)?),
         Money => Datum::Money(i64::from_be_bytes(fixed(bytes, data_type)?)),
@@ -118,6 +129,18 @@ fn decode_bare(bytes: &[u8], data_type: DataType, context: &EvalContext) -> Resu
 
 fn fixed<const N: usize>(bytes: &[u8], data_type: DataType) -> Result<[u8; N]> {
     bytes.try_into().map_err(|_| malformed(data_type))
+}
+
+/// Seconds west of Greenwich: less than 16 hours either way.
+fn zone_offset(bytes: &[u8], data_type: DataType) -> Result<i32> {
+    let west = i32::from_be_bytes(fixed(bytes, data_type)?);
+    if west.unsigned_abs() >= 16 * 3_600 {
+        return Err(SqlError::new(
+            SqlState::INVALID_TIME_ZONE_DISPLACEMENT_VALUE,
+            "time zone displacement out of range",
+        ));
+    }
+    Ok(west)
 }
 
 fn timestamp(bytes: &[u8], data_type: DataType) -> Result<i64> {

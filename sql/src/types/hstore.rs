@@ -132,7 +132,7 @@ pub fn decode(bytes: &[u8]) -> Option<Value> {
         };
         let (text, behind) = behind.split_at_checked(length)?;
         rest = behind;
-        Some(Value::String(std::str::from_utf8(text).ok()?.to_owned()))
+        Some(Value::String(std::str::from_utf8(text).ok().filter(|text| !text.contains('\0'))?.to_owned()))
     };
     let mut pairs = Vec::new();
     for _ in 0..i32::from_be_bytes(*count) {

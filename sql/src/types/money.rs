@@ -22,7 +22,7 @@ pub fn parse(text: &str) -> Result<i64> {
     let end = rest.find(|c: char| match (c, &mut fraction) {
         ('0'..='9', Some(2..)) => {
             if fraction == Some(2) && c >= '5' {
-                cents += 1;
+                cents = cents.saturating_add(1);
             }
             fraction = Some(3);
             false

@@ -32,6 +32,10 @@ pub(super) fn decode(bytes: &[u8], data_type: DataType, context: &EvalContext) -
     for _ in 0..count {
         let (length, lower) = (next()?, next()?);
         let length = u32::try_from(length).map_err(|_| malformed(data_type))?;
+        if i64::from(lower) + i64::from(length) - 1 > i64::from(i32::MAX) {
+            let message = format!("array lower bound is too large: {lower}");
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+        }
         total = total.saturating_mul(length.into());
         dimensions.push((length, lower));
     }

@@ -254,7 +254,7 @@ fn parse_clock(text: &str, fields: IntervalFields) -> Result<i64, Problem> {
     };
     let (whole, fraction) = seconds.split_once('.').unwrap_or((seconds, ""));
     let whole = number(whole)?;
-    if minutes > 59 || whole > 60 {
+    if !(0..=59).contains(&minutes) || !(0..=60).contains(&whole) {
         return Err(Problem::Range);
     }
     let fraction = fraction_us(fraction).ok_or(Problem::Syntax)?;

@@ -122,12 +122,15 @@ fn parse_clock(text: &str) -> Result<i64, Problem> {
         _ => return Err(Problem::Syntax),
     };
     let seconds_us = parse_seconds(seconds)?;
-    let total = hours * HOUR_US + minutes * MINUTE_US + seconds_us;
     // 24:00:00 and a leap second are let through.
-    if minutes > 59 || seconds_us > 60 * SECOND_US || hours > 24 || total > DAY_US {
+    if !(0..=24).contains(&hours) || !(0..=59).contains(&minutes) || !(0..=60 * SECOND_US).contains(&seconds_us) {
         return Err(Problem::Range);
     }
-    Ok(total)
+    within_day(hours * HOUR_US + minutes * MINUTE_US + seconds_us)
+}
+
+fn within_day(time_us: i64) -> Result<i64, Problem> {
+    if time_us > DAY_US { Err(Problem::Range) } else { Ok(time_us) }
 }
 
 /// Seconds with an optional fraction, rounded to microseconds.
@@ -555,9 +558,10 @@ pub fn parse_timetz(text: &str, context: &EvalContext) -> Result<(i64, i32)> {
         if fields.time_us.is_none() {
             return Err(Problem::Syntax);
         }
-        let time_us = fields.time()?;
+        let time_us = within_day(fields.time()?)?;
         let day = match fields.day {
-            Some(_) => Some(fields.days()?),
+            // The date only selects the zone's offset, and may lie beyond the range of timestamps.
+            Some(_) => Some(fields.days()?.clamp(MIN_DATE_DAYS.into(), super::MAX_TIMESTAMP_US / DAY_US)),
             None => None,
         };
         let offset = |zone: &TimeZone, day: i64| {
@@ -600,7 +604,7 @@ pub fn parse_time(text: &str, context: &EvalContext) -> Result<i64> {
         if fields.day.is_some() {
             fields.days()?;
         }
-        fields.time()
+        within_day(fields.time()?)
     };
     read().map_err(|problem| problem.error(text, "time"))
 }

@@ -79,7 +79,7 @@ fn tokens(text: &str) -> Result<Vec<Token>> {
             if rest[length..].starts_with(is_word) {
                 let message = format!(
                     "trailing junk after numeric literal at or near \"{}\" of jsonpath input",
-                    &rest[..=length]
+                    &rest[..rest.ceil_char_boundary(length + 1)]
                 );
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
             }
