@@ -75,16 +75,16 @@ fn local_now(context: &EvalContext) -> i64 {
 pub(super) fn moment(value: &Datum) -> Result<i64> {
     match value {
         Datum::Timestamp(us) | Datum::Timestamptz(us) => Ok(*us),
-        Datum::Date(i32::MIN) => Ok(i64::MIN),
-        Datum::Date(i32::MAX) => Ok(i64::MAX),
-        Datum::Date(days) => Ok(i64::from(*days) * DAY_US),
+        Datum::Date(days) => super::date_to_timestamp(*days),
         other => Err(unexpected(other)),
     }
 }
 
 /// What works on moments.
 pub static MOMENTS: &[ScalarFunction] = &[
-    scalar("isfinite", &[T::DATE], T::BOOL, |_, args| Ok(Datum::Bool(!is_infinite(moment(&args[0])?)))),
+    scalar("isfinite", &[T::DATE], T::BOOL, |_, args| {
+        Ok(Datum::Bool(!matches!(args[0], Datum::Date(i32::MIN | i32::MAX))))
+    }),
     scalar("isfinite", &[T::TIMESTAMP], T::BOOL, |_, args| Ok(Datum::Bool(!is_infinite(moment(&args[0])?)))),
     scalar("isfinite", &[T::TIMESTAMPTZ], T::BOOL, |_, args| Ok(Datum::Bool(!is_infinite(moment(&args[0])?)))),
     scalar("isfinite", &[T::INTERVAL], T::BOOL, |_, _| Ok(Datum::Bool(true))),

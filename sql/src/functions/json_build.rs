@@ -174,9 +174,10 @@ fn plain(context: &EvalContext, value: &Datum, data_type: T) -> Result<String> {
         Datum::Timestamptz(us) => {
             format_timestamptz(*us, &context.time_zone, DateStyle::default(), &mut out);
             // Minutes of the offset are always written.
-            let short = out.len() >= 3 && matches!(out.as_bytes()[out.len() - 3], b'+' | b'-');
+            let end = out.trim_end_matches(" BC").len();
+            let short = end >= 3 && matches!(out.as_bytes()[end - 3], b'+' | b'-');
             if short && out.contains(':') {
-                out.push_str(":00");
+                out.insert_str(end, ":00");
             }
         }
         _ => return text::to_string(value, data_type, context),

@@ -182,12 +182,10 @@ fn among_dates(local: i64) -> Place {
     if local.rem_euclid(DAY_US) == 0 { Place::At(Datum::Date(days)) } else { Place::Above(Datum::Date(days)) }
 }
 
-/// A date or timestamp as a local time. Dates beyond the last timestamp count as the end of time.
+/// A date or timestamp as a local time.
 fn midnight(value: &Datum) -> i64 {
     match value {
-        Datum::Date(i32::MIN) => i64::MIN,
-        Datum::Date(i32::MAX) => i64::MAX,
-        Datum::Date(days) => i64::from(*days).saturating_mul(DAY_US),
+        Datum::Date(days) => datetime::comparable_midnight(*days),
         Datum::Timestamp(local) => *local,
         _ => 0,
     }

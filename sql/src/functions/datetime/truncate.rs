@@ -69,11 +69,15 @@ fn in_zone(name: &str, utc_us: i64, zone: &TimeZone) -> Result<i64> {
 }
 
 fn truncate(name: &str, us: i64, type_name: &str) -> Result<i64> {
+    if is_infinite(us) {
+        // The unit is still checked.
+        return truncate(name, 0, type_name).map(|_| us);
+    }
     let unit = unit_name(name);
     let down = |size: i64| us.div_euclid(size) * size;
     let days = us.div_euclid(DAY_US);
     let start_of = |year: i32, month: u32| days_from_civil(year, month, 1) * DAY_US;
-    let date = if is_infinite(us) { civil_from_days(0) } else { civil_from_days(days) };
+    let date = civil_from_days(days);
     // The first year of the group that a year belongs to, counting from 1.
     let first = |years: i32| match date.year > 0 {
         true => (date.year - 1) / years * years + 1,
@@ -95,7 +99,7 @@ fn truncate(name: &str, us: i64, type_name: &str) -> Result<i64> {
         "millennium" => start_of(first(1_000), 1),
         _ => return Err(wrong_unit(name, type_name)),
     };
-    if is_infinite(us) { Ok(us) } else { check_timestamp(Some(truncated)) }
+    check_timestamp(Some(truncated))
 }
 
 fn truncate_interval(name: &str, value: &Interval) -> Result<Interval> {

@@ -39,7 +39,7 @@ pub(super) fn common(left: &Datum, right: &Datum, context: &EvalContext) -> Resu
     let zoned = matches!(left, Datum::Timestamptz(_)) || matches!(right, Datum::Timestamptz(_));
     let convert = |value: &Datum| -> Result<Datum> {
         let local = match value {
-            Datum::Date(days) => date_to_timestamp(*days)?,
+            Datum::Date(days) => datetime::comparable_midnight(*days),
             Datum::Timestamp(local) => *local,
             Datum::Timestamptz(_) => return Ok(value.clone()),
             _ => return Err(mistyped("a comparison of dates", std::slice::from_ref(value))),

@@ -18,6 +18,16 @@ pub const MIN_TIMESTAMP_US: i64 = MIN_DATE_DAYS as i64 * DAY_US;
 /// The last timestamp: 294276-12-31 23:59:59.999999.
 pub const MAX_TIMESTAMP_US: i64 = 9_223_371_331_200_000_000 - 1;
 
+/// Midnight of a date, for comparing it with timestamps. A date beyond their range comes after all finite ones, in every time
+/// zone, and before infinity.
+pub fn comparable_midnight(days: i32) -> i64 {
+    match days {
+        i32::MIN => i64::MIN,
+        i32::MAX => i64::MAX,
+        days => i64::from(days).saturating_mul(DAY_US).min(MAX_TIMESTAMP_US + DAY_US),
+    }
+}
+
 /// Days from 0000-03-01 to 2000-01-01.
 const EPOCH_SHIFT_DAYS: i64 = 730_425;
 const DAYS_PER_ERA: i64 = 146_097;

@@ -15,8 +15,8 @@ mod zone;
 pub use arithmetic::{add_interval, add_interval_in_zone, check_date, check_timestamp, is_infinite};
 pub use calendar::{
     CivilDate, DAY_US, HOUR_US, MAX_DATE_DAYS, MAX_TIMESTAMP_US, MIN_DATE_DAYS, MIN_TIMESTAMP_US, MINUTE_US, SECOND_US,
-    civil_from_days, civil_from_timestamp, day_of_week, day_of_year, days_from_civil, days_in_month, is_leap_year,
-    iso_week, julian_day, round_to_digits, timestamp_from_parts,
+    civil_from_days, civil_from_timestamp, comparable_midnight, day_of_week, day_of_year, days_from_civil,
+    days_in_month, is_leap_year, iso_week, julian_day, round_to_digits, timestamp_from_parts,
 };
 pub use format::{
     DateFormat, DateStyle, format_date, format_time, format_timestamp, format_timestamptz, format_timetz,
