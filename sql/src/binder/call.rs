@@ -211,7 +211,10 @@ impl Binder<'_> {
                 };
                 // The result is the first operand as the operator takes it.
                 let resolved = resolve::operator("=", Some(left.data_type()), right.data_type())?;
-                let left = self.coerce(left, resolved.args[0], Context::Implicit)?;
+                let left = match resolve::is_polymorphic(resolved.args[0]) {
+                    true => left,
+                    false => self.coerce_common(left, resolved.args[0], "NULLIF")?,
+                };
                 let mut shared = SharedOperands::default();
                 let left = self.share(left, &mut shared);
                 let test = self.operator("=", left.clone(), right)?;

@@ -8,6 +8,7 @@ use super::scalar::Scalar;
 use super::{Binder, constant};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::ScalarFunction;
+use crate::types::cast::{CastContext, can_cast};
 use crate::types::{BaseType, DataType};
 
 /// For an operator that converts one of its operands itself (date, timestamp and timestamptz with each other): the equivalent
@@ -33,7 +34,11 @@ pub(super) fn list_agrees_with_operators(left: DataType, items: &[Scalar], commo
     let agrees = |item: &Scalar| {
         resolve::operator("=", Some(left), item.data_type()).is_ok_and(|resolved| resolved.args.iter().all(fits))
     };
-    left.is_unknown() || items.iter().filter(|item| constants < 2 || reads_column(item)).all(agrees)
+    let converts = |from: DataType| {
+        from.is_unknown() || from.same_type(common) || can_cast(from.beneath(), common, CastContext::Implicit)
+    };
+    items.iter().map(Scalar::data_type).chain([left]).all(converts)
+        && (left.is_unknown() || items.iter().filter(|item| constants < 2 || reads_column(item)).all(agrees))
 }
 
 impl Scalar {

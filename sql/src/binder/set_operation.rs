@@ -65,7 +65,7 @@ impl Binder<'_> {
             } else if pair[0] == pair[1] && !pair[0].is_unknown() {
                 pair[0]
             } else {
-                crate::functions::common_type(&pair, name).map_err(|error| self.place(error, right_item(at)))?
+                crate::functions::common_type(&pair, name).map_err(|error| self.place(error, right_item(at)))?.bare()
             };
             types.push(common);
         }

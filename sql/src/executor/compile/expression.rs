@@ -58,7 +58,8 @@ impl Compiler {
             Expr::Quantified { expr, operator, array, all } => self.any_or_all(expr, operator, array, *all)?,
             Expr::ArrayLiteral { elements, data_type } => {
                 let element_type = DataType { array: false, ..*data_type };
-                CompiledExpr::Array { elements: self.exprs(elements)?.into(), element_type }
+                let nested = elements.iter().any(|element| element.data_type().array);
+                CompiledExpr::Array { elements: self.exprs(elements)?.into(), element_type, nested }
             }
             Expr::Subscript { array, indexes, .. } => {
                 CompiledExpr::Subscript { array: self.boxed_expr(array)?, indexes: self.exprs(indexes)?.into() }

@@ -88,8 +88,11 @@ impl CompiledExpr {
                 }
                 Ok(best)
             }
-            CompiledExpr::Array { elements, element_type } => {
-                let values = elements.iter().map(|element| element.eval(row, cx)).collect::<Result<Vec<_>>>()?;
+            CompiledExpr::Array { elements, element_type, nested } => {
+                let mut values = elements.iter().map(|element| element.eval(row, cx)).collect::<Result<Vec<_>>>()?;
+                for subarray in values.iter_mut().filter(|value| *nested && value.is_null()) {
+                    *subarray = array_of(Vec::new(), *element_type)?;
+                }
                 array_of(values, *element_type)
             }
             CompiledExpr::Subscript { array, indexes } => subscript(array, indexes, row, cx),

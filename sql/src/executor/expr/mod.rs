@@ -110,6 +110,8 @@ pub(crate) enum CompiledExpr {
     Array {
         elements: Box<[CompiledExpr]>,
         element_type: DataType,
+        /// The elements are arrays themselves.
+        nested: bool,
     },
     Subscript {
         array: Box<CompiledExpr>,
