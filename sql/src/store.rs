@@ -296,6 +296,8 @@ pub trait Transaction: Send + Sync {
     /// Locks a key that a row is to be inserted at. What stands there now decides ([`Transaction::get_latest`]), not what
     /// the snapshot shows: a later commit of the same key is a duplicate under REPEATABLE READ, too.
     fn lock_key(&self, tree: TreeId, key: &[u8]) -> Result<()>;
+    /// Runs `probe`, which must not write, and releases the locks that it took unless it returns true. Calls do not nest.
+    fn keep_locks_if(&self, probe: &mut dyn FnMut() -> Result<bool>) -> Result<bool>;
     /// Takes an advisory lock until the transaction ends. False only with [`WaitPolicy::Skip`].
     fn lock_advisory(&self, key: AdvisoryKey, exclusive: bool, wait: WaitPolicy) -> Result<bool>;
     /// Locks a table (by any stable 64-bit name: its oid) until the transaction ends. False only with

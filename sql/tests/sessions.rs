@@ -215,6 +215,8 @@ fn locks_are_as_strong_as_in_postgres_and_go_with_their_savepoint() {
         (&format!("{share}; savepoint s; {update}; rollback to s"), share, false, "1\nSELECT 1"),
         (&format!("{share}; savepoint s; {update}; rollback to s"), update, true, "UPDATE 1"),
         (insert, late, true, duplicate),
+        ("insert into p values (1, 'b') on conflict do nothing", update, false, "UPDATE 1"),
+        ("insert into p values (7, 'b'), (7, 'c') on conflict do nothing", insert, true, duplicate),
         ("create view v as table p; select * from v where id = 1 for update", update, true, "UPDATE 1"),
         ("create view v as table p; select * from v where id = 2 for update", update, false, "UPDATE 1"),
         ("select * from p q (a, b) for share", update, true, "UPDATE 1"),

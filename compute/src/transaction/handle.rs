@@ -530,6 +530,19 @@ impl Transaction for EngineTransaction {
         self.lock_rows(tree, &[key])
     }
 
+    fn keep_locks_if(&self, probe: &mut dyn FnMut() -> Result<bool>) -> Result<bool> {
+        /// A savepoint of the locks alone, later than all others.
+        const PROBE: SavepointId = SavepointId(!0);
+        self.shared.state.lock().locks.savepoint(PROBE);
+        let keeps = probe();
+        let mut state = self.shared.state.lock();
+        if !matches!(keeps, Ok(true)) && !state.finished {
+            state.locks.rollback_to(&self.engine.locks, PROBE, self.undurable());
+        }
+        state.locks.release_savepoint(PROBE);
+        keeps
+    }
+
     fn lock_advisory(&self, key: AdvisoryKey, exclusive: bool, wait: WaitPolicy) -> Result<bool> {
         self.acquire(LockName::advisory(key), LockModes::of_advisory(exclusive), wait)
     }

@@ -278,6 +278,15 @@ impl Transaction for MemoryTransaction {
         self.shared.locks.acquire(self.owner, name, mode, WaitPolicy::Block, &self.interrupt).map(drop)
     }
 
+    fn keep_locks_if(&self, probe: &mut dyn FnMut() -> Result<bool>) -> Result<bool> {
+        let mark = self.shared.locks.mark(self.owner);
+        let keeps = probe();
+        if !matches!(keeps, Ok(true)) {
+            self.shared.locks.release_after(self.owner, mark);
+        }
+        keeps
+    }
+
     fn lock_advisory(&self, key: AdvisoryKey, exclusive: bool, wait: WaitPolicy) -> Result<bool> {
         let mode = LockMode::Advisory { exclusive };
         self.shared.locks.acquire(self.owner, LockName::Advisory(key), mode, wait, &self.interrupt)

@@ -83,16 +83,19 @@ impl Insert {
             eval_into(&code.values, &source, cx, &mut row)?;
             code.access.generate(&mut row, cx.eval())?;
             check_row(table, &row, &code.checks, cx)?;
-            if let Some(action) = &code.conflict
-                && let Some((arbiter, key)) = code.conflicting_key(action, &row, cx)?
-            {
+            if let Some(action) = &code.conflict {
+                let conflict = || code.conflicting_key(action, &row, cx);
                 if let Some(update) = &action.update {
-                    let updated = code.update_existing(arbiter, &key, &row, update, cx)?;
-                    if let Some(new) = updated {
-                        self.changes.add(code.returning.as_deref(), &new, cx)?;
+                    if let Some((arbiter, key)) = conflict()? {
+                        if let Some(new) = code.update_existing(arbiter, &key, &row, update, cx)? {
+                            self.changes.add(code.returning.as_deref(), &new, cx)?;
+                        }
+                        continue;
                     }
+                } else if !cx.transaction().keep_locks_if(&mut || Ok(conflict()?.is_none()))? {
+                    // DO NOTHING leaves the existing row unlocked.
+                    continue;
                 }
-                continue;
             }
             match (&mut loader, &mut batch) {
                 (Some(loader), _) => loader.push(cx.write_context(), &row)?,
