@@ -49,7 +49,7 @@ impl Generator {
     /// Two servers also agree on statements that all fail, find nothing or never meet.
     fn assert_exercised(&self) {
         let Generator { name, totals, .. } = self;
-        assert!(totals.with_rows * 6 > totals.steps, "{name}: too few steps have rows: {totals}");
+        assert!(totals.with_rows * 8 > totals.steps, "{name}: too few steps have rows: {totals}");
         assert!(totals.tolerated * 50 < totals.steps, "{name}: too many differences are tolerated: {totals}");
         if name != "sessions" {
             assert!(!totals.errors.contains_key("42601"), "{name}: the grammar makes syntax errors: {totals}");

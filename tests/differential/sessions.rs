@@ -90,10 +90,12 @@ impl Generator {
             None => self.below(CONNECTIONS.len()),
         };
         match self.below(100) {
+            // Blocks are short: after an error, the rest of one only answers 25P02.
+            0..30 if self.block.is_some() => self.transaction(connection),
             0..70 => self.statement(connection),
             70..80 => self.definition(connection),
             80..88 => self.setting(connection),
-            88..95 => self.transaction(connection),
+            88..92 => self.transaction(connection),
             _ => {
                 let table = self.tables[self.random.below(self.tables.len() as u64) as usize].name;
                 self.simple(connection, &format!("SELECT * FROM {table}"));
