@@ -75,7 +75,8 @@ impl Binder<'_> {
             && let Some(schema) = self.context.catalog.schema_of_name(text.trim())
             && let Some(relation) = self.context.eval.session.relation_oid(text.trim())?
         {
-            if self.has_source {
+            // The query of CREATE TABLE AS is bound without its text.
+            if self.has_source || self.context.source.is_empty() && self.views.is_empty() {
                 self.accesses.look_into(schema);
             }
             return Ok(Datum::Oid(relation));

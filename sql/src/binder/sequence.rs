@@ -6,8 +6,8 @@ use super::Binder;
 use super::logical::Rel;
 use super::names::Namespace;
 use super::scalar::Scalar;
-use crate::catalog::Sequence;
 use crate::catalog::system::SEQUENCE_COLUMNS;
+use crate::catalog::{Privilege, Sequence};
 use crate::error::{Result, SqlError};
 use crate::functions::TableFunction;
 use crate::types::{DataType, Datum};
@@ -34,6 +34,7 @@ impl Binder<'_> {
     ) -> Result<(Rel, Namespace)> {
         self.depends_on(sequence.oid);
         let ids: Vec<_> = SEQUENCE_COLUMNS.iter().map(|(name, data_type)| self.columns.add(*data_type, name)).collect();
+        self.accesses.open(sequence.oid, ids.clone(), &[Privilege::Select]);
         let columns = SEQUENCE_COLUMNS.iter().zip(&ids);
         let columns = columns.map(|((name, _), id)| ((*name).to_owned(), self.columns.scalar(*id))).collect();
         let schema = alias.is_none().then(|| self.schema_of(sequence.schema)).flatten();

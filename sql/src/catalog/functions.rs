@@ -48,6 +48,9 @@ pub fn call(
         ("pg_get_serial_sequence", [Datum::Text(table), Datum::Text(column)]) => {
             text(call.serial_sequence(table, column)?)
         }
+        ("pg_get_functiondef", [Datum::Oid(oid)]) if super::system::function_signature(*oid).is_some() => {
+            Err(SqlError::unsupported("the definition of a built-in function"))
+        }
         (
             "pg_get_ruledef"
             | "pg_get_triggerdef"
@@ -65,6 +68,12 @@ pub fn call(
         ("pg_table_is_visible", [Datum::Oid(oid)]) => {
             let known = catalog.relation_by_oid(*oid).is_some();
             Ok(if known { Datum::Bool(catalog.is_visible(*oid, search_path)) } else { Datum::Null })
+        }
+        ("pg_type_is_visible", [Datum::Oid(oid)]) if !super::privilege_functions::is_type(*oid, context) => {
+            Ok(Datum::Null)
+        }
+        ("pg_function_is_visible", [Datum::Oid(oid)]) if super::system::function_signature(*oid).is_none() => {
+            Ok(Datum::Null)
         }
         ("pg_type_is_visible", [Datum::Oid(oid)]) => Ok(Datum::Bool(catalog.is_type_visible(*oid, search_path))),
         (
@@ -112,6 +121,12 @@ pub fn call(
         }
         ("pg_tablespace_location", [Datum::Oid(_)]) => Ok(Datum::text("")),
         ("pg_sequence_last_value", [Datum::Oid(oid)]) => {
+            if let Some(other) = catalog.relation_by_oid(*oid).filter(|_| catalog.sequence(*oid).is_none()) {
+                return Err(SqlError::new(
+                    SqlState::WRONG_OBJECT_TYPE,
+                    format!("\"{}\" is not a sequence", other.name()),
+                ));
+            }
             catalog.require_one_of(caller, *oid, &[Privilege::Select, Privilege::Usage])?;
             let information = context.session.system_information();
             let position = catalog.sequence(*oid).and_then(|sequence| information.sequence_position(sequence));

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::acl::{Acl, Privileges, Securable};
 use super::functions::Call;
-use super::system::{LANGUAGES, TABLESPACES, function_name};
+use super::system::{LANGUAGES, PSEUDO_TYPES, SEQUENCE_COLUMNS, TABLESPACES, function_name};
 use super::{BOOTSTRAP_ROLE_OID, Catalog, Database, Grant, Oid, Privilege, Relation};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
@@ -51,7 +51,7 @@ impl Call<'_> {
                 let asked = asked(kind, privileges)?;
                 if function == "has_column_privilege" {
                     let Some(column) = column_position(&relation, &args[1])? else { return Ok(Some(Datum::Null)) };
-                    Some(self.catalog.has_on_relation(role, &relation, &asked, Some(column)))
+                    Some(self.catalog.has_on_relation(role, &relation, &asked, column))
                 } else if function == "has_any_column_privilege" {
                     let mut columns = relation.column_positions();
                     let whole = self.catalog.has_on_relation(role, &relation, &asked, None);
@@ -88,11 +88,12 @@ impl Call<'_> {
                 ("EXECUTE", name.map(|name| !RESTRICTED_FUNCTIONS.iter().any(|known| name.ends_with(known))))
             }
             "has_type_privilege" => {
-                let oid = oid_as(DataType::REGTYPE)?;
+                let row_type = self.named_relation(object).ok().flatten().map(|found| super::row_type_oid(found.oid()));
+                let oid = oid_as(DataType::REGTYPE).or_else(|error| row_type.ok_or(error))?;
                 let found = text::type_of_oid(oid, context);
                 owner =
                     found.and_then(|found| self.catalog.custom_type(found.custom)).map_or(owner, |custom| custom.owner);
-                ("USAGE", (found.is_some() || text::row_type_name(oid, context).is_some()).then_some(true))
+                ("USAGE", is_type(oid, context).then_some(true))
             }
             "has_language_privilege" => {
                 ("USAGE", listed_oid("language", &LANGUAGES.map(|(oid, name, ..)| (oid, name)), object)?.map(|_| true))
@@ -130,7 +131,8 @@ impl Call<'_> {
         };
         let has = |asked: &Asked| match self.catalog.schema(oid).filter(|_| asked.with_option) {
             Some(schema) => self.catalog.has_option(role, Securable::Schema, schema.owner, schema.grants(), asked),
-            None => !asked.with_option && self.catalog.has_schema_privilege(role, oid, asked.privilege),
+            None if asked.with_option => self.catalog.acts_as(role, BOOTSTRAP_ROLE_OID),
+            None => self.catalog.has_schema_privilege(role, oid, asked.privilege),
         };
         Ok(Some(asked.iter().any(has)))
     }
@@ -218,17 +220,33 @@ pub(super) fn named_database<'c>(catalog: &'c Catalog, database: &Datum) -> Resu
     }
 }
 
-/// A column given by name or number; `None` for a number that there is not.
-fn column_position(relation: &Relation, column: &Datum) -> Result<Option<usize>> {
+/// Whether `pg_type` has a row with this OID.
+pub(super) fn is_type(oid: Oid, context: &EvalContext) -> bool {
+    text::type_of_oid(oid, context).is_some()
+        || text::row_type_name(oid, context).is_some()
+        || PSEUDO_TYPES.iter().any(|(known, ..)| *known == oid)
+}
+
+/// A column given by name or number; `None` for an unknown number. A built-in column has no grants of its own, and no position.
+fn column_position(relation: &Relation, column: &Datum) -> Result<Option<Option<usize>>> {
+    let built_in = match relation {
+        Relation::System(view) => view.columns,
+        Relation::Sequence(_) => SEQUENCE_COLUMNS,
+        _ => &[],
+    };
+    let is_stored = !matches!(relation, Relation::View(_));
     match column {
-        Datum::Text(name) => relation.column_position(name).map(Some).ok_or_else(|| {
+        Datum::Text(name) if built_in.iter().any(|(known, _)| **known == **name) => Ok(Some(None)),
+        Datum::Text(name) if is_stored && matches!(&**name, "ctid" | "tableoid") => Ok(Some(None)),
+        Datum::Text(name) => relation.column_position(name).map(|at| Some(Some(at))).ok_or_else(|| {
             let message = format!("column \"{name}\" of relation \"{}\" does not exist", relation.name());
             SqlError::new(SqlState::UNDEFINED_COLUMN, message)
         }),
-        Datum::Int2(number) => {
-            let position = usize::try_from(*number).ok().and_then(|number| number.checked_sub(1));
-            Ok(position.filter(|position| relation.column_positions().any(|at| at == *position)))
-        }
+        Datum::Int2(-6..=-1) if is_stored => Ok(Some(None)),
+        Datum::Int2(number) => Ok(match usize::try_from(*number).ok().and_then(|number| number.checked_sub(1)) {
+            Some(position) if position < built_in.len() => Some(None),
+            position => position.filter(|position| relation.column_positions().any(|at| at == *position)).map(Some),
+        }),
         other => Err(SqlError::internal(format!("{other:?} is no column"))),
     }
 }

@@ -233,6 +233,11 @@ impl SequenceSession {
         })
     }
 
+    /// The sequence that `lastval` reads.
+    pub fn last_used(&self) -> Option<Oid> {
+        self.last
+    }
+
     /// DISCARD SEQUENCES.
     pub fn discard(&mut self) {
         *self = Self::default();

@@ -33,6 +33,10 @@ impl SessionFunctions for SessionContext {
             }
             ("lastval", []) => {
                 let catalog = self.catalog()?;
+                let last = self.sequences.lock().last_used();
+                if let Some(oid) = last.filter(|oid| catalog.sequence(*oid).is_some()) {
+                    self.require_on_sequence(oid, &[Privilege::Usage, Privilege::Select])?;
+                }
                 self.sequences.lock().lastval(|oid| catalog.sequence(oid).is_some()).map(Datum::Int8)
             }
             ("setval", [Datum::Oid(oid), Datum::Int8(value), rest @ ..]) => {
@@ -445,8 +449,7 @@ impl SystemInformation for SessionContext {
     }
 
     fn read_sequence(&self, oid: u32) -> Result<SequencePosition> {
-        let (sequence, catalog) = (self.sequence(oid)?, self.catalog()?);
-        catalog.require_privilege(self.role(), oid, Privilege::Select)?;
+        let sequence = self.sequence(oid)?;
         self.position_of(&sequence)
     }
 

@@ -98,6 +98,7 @@ fn all_in_schemas(work: &mut Work<'_>, words: &mut Words, grant: bool) -> Result
     let mut found = Vec::new();
     for schema in words.list(Words::name)? {
         let oid = work.schema(&schema)?;
+        work.catalog.require_schema_privilege(work.context.role, oid, Privilege::Usage)?;
         check_built_in(work, oid, kind, grant)?;
         let mut add = |of: Oid, name: &str, kind: Securable| {
             if of == oid {

@@ -247,7 +247,8 @@ pub(super) fn alter(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag
         }
         return Ok(tag);
     }
-    if words.peek("in") {
+    if words.take(&["in"]) {
+        words.expect(&["database"])?;
         return Err(SqlError::unsupported("ALTER ROLE … IN DATABASE"));
     }
     refuse_predefined(&role, "Cannot alter")?;

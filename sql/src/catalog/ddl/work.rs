@@ -367,6 +367,9 @@ impl<'a> Work<'a> {
     pub fn data_type(&mut self, name: &TypeName) -> Result<DataType> {
         DataType::from_name(&name.to_string()).or_else(|error| {
             let Some(found) = self.custom_type_of(name) else { return Err(error) };
+            if let TypeName::Custom(written, _) = name {
+                self.require_usage(&qualified(written, self)?)?;
+            }
             self.lock(found.custom, TableLockMode::AccessShare)?;
             self.refresh()?;
             self.custom_type_of(name).filter(|again| again.same_type(found)).ok_or(error)

@@ -294,10 +294,11 @@ fn views(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             Some(false) => "LOCAL",
             Some(true) => "CASCADED",
         };
+        let is_owner = context.catalog.acts_as(context.information().current_role(), view.owner);
         let is_updatable = yes_or_no(updatable_columns(context, view).contains(&true));
         row!(rows,
             table_catalog: context.database_name(), table_schema: schema(context, view.schema),
-            table_name: &view.name, view_definition: context.catalog.view_definition(view.oid),
+            table_name: &view.name, view_definition: context.catalog.view_definition(view.oid).filter(|_| is_owner),
             check_option: check_option, is_updatable: is_updatable, is_insertable_into: is_updatable, is_trigger_updatable: "NO", is_trigger_deletable: "NO",
             is_trigger_insertable_into: "NO");
     }
@@ -432,7 +433,10 @@ fn check_constraints(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()>
 }
 
 fn sequences(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for sequence in context.catalog.sequences().filter(|sequence| !sequence.identity) {
+    let reader = context.information().current_role();
+    let is_visible =
+        |oid| may_see(context.catalog, reader, oid) || context.catalog.has_privilege(reader, oid, Privilege::Usage);
+    for sequence in context.catalog.sequences().filter(|sequence| !sequence.identity && is_visible(sequence.oid)) {
         let sizes = sizes(sequence.data_type);
         row!(rows,
             sequence_catalog: context.database_name(), sequence_schema: schema(context, sequence.schema),

@@ -25,7 +25,7 @@ pub(super) use cluster::{DEFAULT_TABLESPACE, TABLESPACES};
 pub use relations::SEQUENCE_COLUMNS;
 pub(super) use routines::{function_arguments, function_result};
 pub use routines::{function_by_name, function_by_signature, function_name, function_signature};
-pub(super) use types::LANGUAGES;
+pub(super) use types::{LANGUAGES, PSEUDO_TYPES};
 pub(crate) use wanted::{RelationKey, wanted_relations};
 
 use storage::TreeId;
@@ -180,7 +180,7 @@ pub trait SystemInformation: Send + Sync {
     fn tree_pages(&self, tree: TreeId) -> Option<f64> {
         None
     }
-    /// Where a sequence stands, for the reader of the sequence as a relation. 42501 without the right to.
+    /// Where a sequence stands, for the reader of the sequence as a relation.
     fn read_sequence(&self, sequence: Oid) -> Result<SequencePosition> {
         Err(SqlError::unsupported("reading a sequence without a session"))
     }

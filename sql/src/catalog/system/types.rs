@@ -46,7 +46,7 @@ system_views! { "pg_catalog"
 const FIRST_CAST_OID: u32 = 10_034;
 
 /// Pseudo-types of functions that cannot be called from SQL, by OID, name and length: no value here has them.
-const PSEUDO_TYPES: &[(u32, &str, i16)] = &[
+pub const PSEUDO_TYPES: &[(u32, &str, i16)] = &[
     (CSTRING, "cstring", -2),
     (INTERNAL, "internal", 8),
     (TABLE_HANDLER, "table_am_handler", 4),

@@ -76,7 +76,7 @@ pub const ACCEPTED: &[Definition] = &[
     accepted("stats_fetch_consistency", Kind::Enum(&["none", "cache", "snapshot"]), "cache"),
     accepted("synchronize_seqscans", Kind::Bool, "on"),
     accepted("temp_buffers", integer(100, 1_073_741_823, Unit::Pages), "1024"),
-    accepted("vacuum_cost_delay", REAL, "0"),
+    accepted("vacuum_cost_delay", integer(0, 100, Unit::Milliseconds), "0"),
     accepted("vacuum_cost_limit", integer(1, 10_000, Unit::None), "200"),
     accepted("vacuum_freeze_min_age", integer(0, 1_000_000_000, Unit::None), "50000000"),
     accepted("vacuum_freeze_table_age", integer(0, 2_000_000_000, Unit::None), "150000000"),
