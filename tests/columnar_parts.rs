@@ -56,9 +56,8 @@ async fn each_subtree_gets_the_cheaper_engine() {
         assert_plan(&client, &query, &[" segments, ", index]).await;
     }
     // The columnar engine would compute the indexed expression row by row.
-    let roots = format!(
-        "SELECT last FROM {groups} UNION ALL SELECT sum(device) FROM reading WHERE sqrt(value) IN (1, 2, 3, 4, 5, 6)"
-    );
+    let roots = (1..=6).map(|root| format!("sqrt(value) = {root}")).collect::<Vec<_>>().join(" OR ");
+    let roots = format!("SELECT last FROM {groups} UNION ALL SELECT sum(device) FROM reading WHERE {roots}");
     assert_plan(&client, &roots, &[" segments, ", "using by_root"]).await;
     let first_rows = "SELECT a.id FROM reading a JOIN reading b USING (device) LIMIT 5";
     assert_plan(&client, first_rows, &["!Columnar"]).await;
