@@ -169,11 +169,14 @@ async fn instances_grow_shrink_and_change_their_primary() {
     let begun = Instant::now();
     assert_eq!(query(waiting, "DELETE FROM t WHERE a > 5 RETURNING a").lines().next(), Some("6"));
     println!("a suspended instance has answered after {:?}", begun.elapsed());
+    // Another suspension would abort the change below.
+    let keeps_awake = crate::harness::connect(&crate::harness::config(waiting)).await;
     assert_eq!(query(waiting, "SELECT count(*) FROM t"), "5");
     wait_for("its nodes", || api.get(SHOP)["state"] == "READY");
     let never = json!({ "suspendTimeoutSeconds": 0 }).to_string();
     let changed = api.operate("PATCH", &format!("{SHOP}?updateMask=suspendTimeoutSeconds"), &never);
     assert_eq!(changed["response"]["suspendTimeoutSeconds"], Value::Null);
+    drop(keeps_awake);
     let (status, refused) = api.call("DELETE", &format!("{BRANCHES}/shop"), "");
     assert!(status == 400 && refused["error"]["message"].to_string().contains("instance shop"), "{refused}");
     api.operate("DELETE", "/v1/clusters/main/instances/shop", "");
