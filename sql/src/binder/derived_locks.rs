@@ -43,9 +43,13 @@ impl Recheck {
         let mut recheck = Self::default();
         recheck.collect(rel, tables)?;
         if tables.iter().all(|table| recheck.reached.contains(table)) {
+            // The planner does not reorder a single predicate: a row that a view now hides must not meet the reader's conditions.
+            if recheck.conditions.len() > 1 {
+                recheck.conditions = vec![Scalar::And(recheck.conditions)];
+            }
             return Ok(recheck);
         }
-        let detail = "It has WITH, grouping, DISTINCT, a set operation, a window or set-returning function, a security barrier, \
+        let detail = "It has WITH, grouping, DISTINCT, a set operation, a window or set-returning function, \
                       or the nullable side of an outer join.";
         Err(SqlError::unsupported("locking rows through this view or subquery").with_detail(detail))
     }
@@ -73,6 +77,7 @@ impl Recheck {
             Rel::Join { kind: JoinKind::Left, left: input, .. }
             | Rel::Join { kind: JoinKind::Right, right: input, .. }
             | Rel::Filter { input, .. }
+            | Rel::Barrier { input }
             | Rel::Map { input, .. }
             | Rel::Sort { input, .. }
             | Rel::Limit { input, .. }
