@@ -89,7 +89,9 @@ impl Binder<'_> {
             groups.sets = Some(sets);
         }
         for (item, id) in &groups.twins {
-            items[*item].scalar = self.columns.scalar(*id);
+            if several || items[*item].scalar.is_volatile() {
+                items[*item].scalar = self.columns.scalar(*id);
+            }
         }
         Ok(groups)
     }
