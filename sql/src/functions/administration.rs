@@ -16,13 +16,15 @@ pub static NAME_CHARACTER: ScalarFunction =
         Ok(found.map_or(Datum::Null, |byte| Datum::text(char::from(byte).to_string())))
     });
 
-/// `ctid`: the key in a row's locator, which may have a byte behind it (`TableAccess::locator`). No function's name stands for it.
+/// `ctid`, which cannot be called by name. Arguments: a row's locator, whether a byte follows the key in it
+/// (`TableAccess::locator`), and whether the primary key is one integer.
 pub static ROW_POSITION: ScalarFunction =
-    scalar("ctid", &[T::BYTEA, T::BOOL], T::TID, |_, args| match (&args[0], &args[1]) {
-        (Datum::Bytea(locator), Datum::Bool(true)) => {
-            Ok(Datum::Bytea(locator.slice(..locator.len().saturating_sub(1))))
+    scalar("ctid", &[T::BYTEA, T::BOOL, T::BOOL], T::TID, |_, args| match (&args[0], &args[1], &args[2]) {
+        (Datum::Bytea(locator), Datum::Bool(marked), Datum::Bool(is_integer)) => {
+            let key = &locator[..locator.len().saturating_sub(usize::from(*marked))];
+            Ok(Datum::Bytea(crate::types::tid::of_row_key(key, *is_integer)))
         }
-        _ => Ok(args[0].clone()),
+        (other, ..) => Err(SqlError::internal(format!("the locator of a row is {other:?}"))),
     });
 
 /// The signatures.

@@ -24,7 +24,7 @@ pub mod range;
 mod row_type;
 mod search_key;
 pub mod text;
-mod tid;
+pub(crate) mod tid;
 mod type_info;
 
 pub use bits::BitString;
