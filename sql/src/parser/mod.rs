@@ -63,13 +63,8 @@ pub struct ParsedStatement {
     pub text: String,
     /// The whole query string, which error positions refer to.
     pub source: Arc<str>,
-}
-
-impl ParsedStatement {
-    /// Whether the query string holds no other statement.
-    pub fn is_alone(&self) -> bool {
-        without_semicolon(&self.source).ends_with(&self.text) && self.source.trim_start().starts_with(&self.text)
-    }
+    /// Whether the statement runs in an implicit transaction block: as one of several in a query string, or inside DO.
+    pub in_implicit_block: bool,
 }
 
 /// Parses a query string of any number of statements separated by semicolons.
@@ -84,7 +79,10 @@ pub fn parse(text: &str) -> Result<Vec<ParsedStatement>> {
         let start = places.offset_of(first.span.start);
         let own = &text[start..places.offset_of(last.span.end)];
         let ast = parse_tokens(statement.to_vec(), own, text)?;
-        statements.push(ParsedStatement { ast, text: own.to_owned(), source: source.clone() });
+        statements.push(ParsedStatement { ast, text: own.to_owned(), source: source.clone(), in_implicit_block: true });
+    }
+    if let [only] = statements.as_mut_slice() {
+        only.in_implicit_block = false;
     }
     Ok(statements)
 }

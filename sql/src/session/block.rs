@@ -94,12 +94,24 @@ impl Session {
     /// The running transaction, begun implicitly when there is none.
     pub(super) fn transaction(&mut self) -> Result<Arc<dyn Transaction>> {
         self.check_not_failed()?;
-        if matches!(self.block, Block::Idle) {
-            self.block = Block::Implicit(self.start_transaction(Modes::default())?);
-        }
+self.begin_implicit()?;
         let open = self.block.open().expect("neither idle nor failed");
         open.started = true;
         Ok(open.transaction.clone())
+    }
+
+    /// Whether a statement runs in a transaction block, explicit or implicit.
+    pub(super) fn is_in_block(&self, parsed: &crate::parser::ParsedStatement) -> bool {
+        parsed.in_implicit_block || self.block.status() != TransactionStatus::Idle
+    }
+
+    /// Begins an implicit transaction if none is running. Its modes can still be changed.
+    #[inline]
+    pub(super) fn begin_implicit(&mut self) -> Result<()> {
+        if self.block.is_idle() {
+            self.block = Block::Implicit(self.start_transaction(Modes::default())?);
+        }
+        Ok(())
     }
 
     /// The running transaction, if there is one.

@@ -13,7 +13,7 @@ use super::current_of::CursorTable;
 use super::portal::{Portal, State, missing_portal};
 use super::prepared::{fold, oids};
 use super::utility::Utility;
-use super::{Fetched, Format, Session, TransactionStatus};
+use super::{Fetched, Format, Session};
 use crate::catalog::{CursorEntry, PreparedStatementEntry};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::{Keep, Scroll, Scrolled};
@@ -188,7 +188,7 @@ impl Session {
             return Err(SqlError::unsupported("DECLARE of anything but a cursor"));
         };
         let (name, hold) = (fold(name), declare.hold == Some(true));
-        if !hold && self.transaction_status() != TransactionStatus::InTransaction && parsed.is_alone() {
+        if !hold && !self.is_in_block(parsed) {
             return Err(SqlError::new(
                 SqlState::NO_ACTIVE_SQL_TRANSACTION,
                 "DECLARE CURSOR can only be used in transaction blocks",

@@ -6,7 +6,7 @@
 use sqlparser::ast::ObjectName;
 
 use super::prepared::fold;
-use super::{Session, Severity, TransactionStatus};
+use super::Session;
 use crate::catalog::{Deferral, ForeignKeyAction, Oid};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::{DeletedKeys, TakenKey};
@@ -157,10 +157,6 @@ impl Session {
 
     /// SET CONSTRAINTS; without names, of all.
     pub(super) fn set_constraints(&mut self, names: &[ObjectName], deferred: bool) -> Result<()> {
-        if self.transaction_status() != TransactionStatus::InTransaction {
-            let message = "SET CONSTRAINTS can only be used in transaction blocks";
-            self.notify(Severity::Warning, SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
-        }
         self.transaction()?;
         let catalog = self.context.catalog()?;
         let mut constraints = Vec::new();

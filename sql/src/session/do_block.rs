@@ -393,7 +393,8 @@ impl Session {
     /// Runs statements inside of another one.
     fn run_inner(&mut self, text: &str) -> Result<FirstValue> {
         let mut found = FirstValue::default();
-        for parsed in self.parse_script(text)? {
+        for mut parsed in self.parse_script(text)? {
+parsed.in_implicit_block = true;
             let prepared = Arc::new(self.prepare_parsed(Some(parsed), &[])?);
             // A DO inside of a DO has a portal of its own.
             let name = format!("\0inner {}", self.portals.len());

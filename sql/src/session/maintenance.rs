@@ -3,7 +3,7 @@
 use super::utility::{Utility, done};
 use super::{Session, Severity};
 use crate::error::{Result, SqlError, SqlState};
-use crate::parser::Command;
+use crate::parser::{Command, ParsedStatement};
 
 impl Session {
     fn nothing_to_do(&self, message: &str, detail: &str) {
@@ -12,7 +12,7 @@ impl Session {
     }
 
     /// A command that the parser carries.
-    pub(super) fn run_command(&mut self, command: Command) -> Result<Utility> {
+    pub(super) fn run_command(&mut self, command: Command, parsed: &ParsedStatement) -> Result<Utility> {
         match command {
             Command::Refused(head) => Err(SqlError::unsupported(head)),
             Command::Do(body) => {
@@ -31,7 +31,11 @@ impl Session {
                 done("CHECKPOINT")
             }
             Command::SetConstraints { names, deferred } => {
-                self.set_constraints(&names, deferred)?;
+                if !self.is_in_block(parsed) {
+let message = "SET CONSTRAINTS can only be used in transaction blocks";
+self.notify(Severity::Warning, SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
+}
+self.set_constraints(&names, deferred)?;
                 done("SET CONSTRAINTS")
             }
         }

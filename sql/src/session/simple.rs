@@ -22,8 +22,8 @@ impl Session {
     pub fn run_statement(&mut self, mut parsed: ParsedStatement) -> Result<Columns> {
         self.log_statement(&parsed.ast, &parsed.text);
         self.check_acceptable(Some(&parsed.ast))?;
-        // One of many in a message, a dump for example; one that came alone has been looked up.
-        if !parsed.is_alone()
+        // Part of a message, in a dump for example; a whole message has been looked up already.
+        if crate::parser::without_semicolon(&parsed.source).trim_start() != parsed.text
             && parsed.text.len() <= MAX_TEXT_BYTES
             && let Some((prepared, values)) = self.known_shape(&parsed.text)?
             && let Some(columns) = self.start_simple(&prepared, values)?

@@ -160,7 +160,7 @@ impl Session {
                 self.context.announce(&fold(channel), payload.as_deref().unwrap_or_default())?;
                 done("NOTIFY")
             }
-            Statement::Lock(lock) => self.lock_tables(lock),
+            Statement::Lock(lock) => self.lock_tables(lock, parsed),
             Statement::Explain { .. } => self.explain(parsed, parameters, types),
             Statement::Copy { .. } => self.start_copy(parsed),
             statement if ddl::is_ddl(statement) => {
@@ -174,7 +174,7 @@ impl Session {
                 done(&tag)
             }
             other => match crate::parser::command(other) {
-                Some(command) => self.run_command(command),
+                Some(command) => self.run_command(command, parsed),
                 None => Err(SqlError::unsupported(format!("statement {}", first_words(&other.to_string())))),
             },
         }
@@ -291,7 +291,10 @@ impl Session {
             set,
             Set::SingleAssignment { scope: Some(ContextModifier::Local), .. } | Set::SetTimeZone { local: true, .. }
         );
-        if local && parsed.is_alone() && self.transaction_status() == super::TransactionStatus::Idle {
+        if parsed.in_implicit_block && changes_transaction(set) {
+self.begin_implicit()?;
+}
+if local && !self.is_in_block(parsed) {
             let message = "SET LOCAL can only be used in transaction blocks";
             self.notify(Severity::Warning, SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
         }
@@ -427,8 +430,8 @@ impl Session {
         done(&format!("DISCARD {object}"))
     }
 
-    fn lock_tables(&mut self, lock: &ast::Lock) -> Result<Utility> {
-        if self.transaction_status() != super::TransactionStatus::InTransaction {
+    fn lock_tables(&mut self, lock: &ast::Lock, parsed: &ParsedStatement) -> Result<Utility> {
+        if !self.is_in_block(parsed) {
             return Err(SqlError::new(
                 SqlState::NO_ACTIVE_SQL_TRANSACTION,
                 "LOCK TABLE can only be used in transaction blocks",
@@ -591,6 +594,17 @@ pub(super) fn object_name(name: &ast::ObjectName) -> String {
 fn dotted_name(name: &ast::ObjectName) -> String {
     let parts: Vec<_> = name.0.iter().filter_map(|part| part.as_ident()).map(|ident| ident.value.clone()).collect();
     parts.join(".")
+}
+
+/// Whether a SET changes the modes or the snapshot of the current transaction.
+fn changes_transaction(set: &Set) -> bool {
+    match set {
+        Set::SetTransaction { session, .. } => !session,
+        Set::SingleAssignment { variable, .. } => {
+            Definition::find(&dotted_name(variable)).is_some_and(|definition| definition.is_transaction_mode())
+        }
+        _ => false,
+    }
 }
 
 /// The name that SHOW was given: SHOW TIME ZONE and SHOW TRANSACTION ISOLATION LEVEL are several words.
