@@ -186,7 +186,7 @@ impl Binder<'_> {
     fn special_call(&mut self, call: &Call<'_>, scope: &Scope<'_>) -> Result<Option<Scalar>> {
         Ok(Some(match call.name.as_str() {
             "coalesce" => {
-                let args = self.args(call.args, scope)?;
+let args = without_sets("COALESCE", scope, || self.args(call.args, scope))?;
                 let (mut args, data_type) = self.unify(args, "COALESCE")?;
                 if args.len() == 1 {
                     return Ok(Some(args.remove(0)));
@@ -334,7 +334,10 @@ impl Binder<'_> {
         for (position, arg) in args.into_iter().enumerate() {
             let to = resolved.args.get(position).copied().unwrap_or(arg.data_type());
             let arg = self.coerce(arg, to, Context::Implicit)?;
-            coerced.push(self.settle(arg)?);
+            if call.distinct {
+order::require_equality(arg.data_type())?;
+}
+coerced.push(self.settle(arg)?);
         }
         let filter = match filter {
             Some(filter) => Some(self.condition(filter, &scope.in_clause(Clause::Filter), "FILTER")?),
@@ -350,7 +353,7 @@ impl Binder<'_> {
                     "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list",
                 ));
             }
-            order_by.push(order::key(scalar, item));
+            order_by.push(order::key(scalar, item)?);
         }
         Ok(Aggregate {
             function: resolved.function,
@@ -405,6 +408,18 @@ impl Binder<'_> {
         };
         self.coerce(super::expr::unknown(&text), to, Context::Explicit).map_err(|error| place(self, error))
     }
+}
+
+/// Binds a conditional expression. Set-returning calls in it are refused, because they would run unconditionally.
+pub(super) fn without_sets<T>(construct: &str, scope: &Scope<'_>, bind: impl FnOnce() -> Result<T>) -> Result<T> {
+    let before = scope.level.sets.borrow().len();
+    let bound = bind()?;
+    if scope.level.sets.borrow().len() == before {
+        return Ok(bound);
+    }
+    let message = format!("set-returning functions are not allowed in {construct}");
+    Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+        .with_hint("You might be able to move the set-returning function into a LATERAL FROM item."))
 }
 
 /// Refuses what Postgres refuses of ordered-set aggregates.

@@ -85,7 +85,7 @@ impl Binder<'_> {
                 self.similar(*negated, expr, pattern, escape_char.as_ref(), scope)
             }
             Expr::Case { operand, conditions, else_result, .. } => {
-                self.case(operand.as_deref(), conditions, else_result.as_deref(), scope)
+                super::call::without_sets("CASE", scope, || self.case(operand.as_deref(), conditions, else_result.as_deref(), scope))
             }
             Expr::Function(function) => self.function(function, scope),
             Expr::Exists { .. }

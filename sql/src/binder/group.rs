@@ -8,6 +8,7 @@ use super::scalar::{Aggregate, ColumnId, Scalar};
 use super::select::Item;
 use super::{Binder, fold, order};
 use crate::error::{Result, SqlError, SqlState};
+use crate::functions::aggregates::ordered_set::ORDERED_SET;
 use crate::plan::SetOperation;
 use crate::types::{DataType, Datum};
 
@@ -29,6 +30,14 @@ impl Groups {
         let mut found = false;
         self.keys.iter().for_each(|(_, key)| key.for_each_column(&mut |read| found |= read == id));
         found
+    }
+
+    /// Whether an expression over the keys reads one that some grouping set omits.
+    fn reads_omitted_key(&self, scalar: &Scalar) -> bool {
+        let mut columns = Vec::new();
+        columns_read(scalar, false, &mut columns);
+        let mut read = columns.iter().filter_map(|(id, _)| self.keys.iter().position(|(key, _)| key == id));
+        read.any(|key| self.sets.iter().flatten().any(|set| !set.contains(&key)))
     }
 }
 
@@ -147,6 +156,7 @@ impl Binder<'_> {
             None => self.expr(expr, &scope.in_clause(Clause::GroupBy))?,
         };
         let scalar = self.settle(scalar)?;
+order::require_equality(scalar.data_type()).map_err(|error| place(self, error))?;
         // Two items with one expression are two keys: a grouping set may hold only one, and a volatile one has two values.
         let item = position.or_else(|| items.iter().position(|item| item.scalar.same_key(&scalar)));
         let alike: Vec<usize> = (0..groups.keys.len()).filter(|at| groups.keys[*at].1.same_key(&scalar)).collect();
@@ -209,6 +219,15 @@ impl Binder<'_> {
                 return Err(error);
             }
         }
+let mut direct: Vec<Scalar> = aggregates.iter().flat_map(|(_, call)| direct_args(call)).cloned().collect();
+for arg in &mut direct {
+let detail = "Direct arguments of an ordered-set aggregate must use only grouped columns.";
+check(self, arg).map_err(|error| error.with_detail(detail))?;
+}
+// Direct arguments are computed from the input rows, in which a key outside the grouping set is not NULL.
+if direct.iter().any(|arg| groups.reads_omitted_key(arg)) {
+return Err(SqlError::unsupported("a percentile fraction that reads a key outside a grouping set"));
+}
         let mut resolved = Vec::with_capacity(groupings.len());
         for (id, args) in groupings {
             let mut positions = Vec::with_capacity(args.len());
@@ -332,6 +351,14 @@ impl Binder<'_> {
             Some((_, span)) => self.place(error, *span),
             None => error,
         }
+    }
+}
+
+/// The arguments before WITHIN GROUP, which have one value for each group.
+fn direct_args(call: &Aggregate) -> &[Scalar] {
+    match call.args.split_last() {
+        Some((_, direct)) if ORDERED_SET.contains(&call.function.name) => direct,
+        _ => &[],
     }
 }
 

@@ -164,7 +164,7 @@ impl Binder<'_> {
                         self.place(error, item.expr.span())
                     })?,
                 };
-                keys.push(super::order::key(self.columns.scalar(id), item));
+                keys.push(super::order::key(self.columns.scalar(id), item)?);
             }
             rel = Rel::Sort { input: Box::new(rel), keys };
         }

@@ -205,7 +205,7 @@ impl Binder<'_> {
                 };
                 order::key(scalar, item)
             });
-            let keys: Vec<Order> = keys.collect();
+            let keys: Vec<Order> = keys.collect::<Result<_>>()?;
             if !keys.is_empty() {
                 rel = Rel::Sort { input: Box::new(rel), keys };
             }
@@ -232,13 +232,14 @@ impl Binder<'_> {
                 );
                 return Err(self.place(error, item.expr.span()));
             }
-            rel = Rel::Distinct { input: Box::new(rel), columns: columns.clone(), on: None };
+columns.iter().try_for_each(|id| order::require_equality(self.columns.infos[*id].data_type))?;
+ rel = Rel::Distinct { input: Box::new(rel), columns: columns.clone(), on: None };
         }
         let mut keys: Vec<Order> = Vec::with_capacity(sort.len());
         for (target, item) in sort {
             let scalar = resolve(self, target);
             let scalar = self.settle(scalar)?;
-            keys.push(order::key(scalar, item));
+            keys.push(order::key(scalar, item)?);
         }
         let on = distinct_on.map(|targets| targets.into_iter().map(|t| resolve(self, t)).collect::<Vec<_>>());
         if let Some(on) = &on {
@@ -250,6 +251,7 @@ impl Binder<'_> {
                 ));
             }
             for expr in on {
+order::require_equality(expr.data_type())?;
                 if !keys.iter().any(|key| key.expr.same(expr)) {
                     keys.push(Order { expr: expr.clone(), descending: false, nulls_first: false });
                 }

@@ -67,7 +67,10 @@ impl Binder<'_> {
             } else {
                 crate::functions::common_type(&pair, name).map_err(|error| self.place(error, right_item(at)))?.bare()
             };
-            types.push(common);
+            if !(all && op == SetOperator::Union) {
+super::order::require_equality(common)?;
+}
+types.push(common);
         }
         let mut output = Vec::with_capacity(types.len());
         let mut columns = Vec::with_capacity(types.len());

@@ -83,13 +83,14 @@ impl Binder<'_> {
         let mut partition_by = Vec::with_capacity(spec.partition_by.len());
         for expr in &spec.partition_by {
             let scalar = self.expr(expr, scope)?;
-            partition_by.push(self.settle(scalar)?);
+            order::require_equality(scalar.data_type())?;
+partition_by.push(self.settle(scalar)?);
         }
         let mut order_by: Vec<Order> = Vec::with_capacity(spec.order_by.len());
         for item in &spec.order_by {
             let scalar = self.expr(&item.expr, scope)?;
             let scalar = self.settle(scalar)?;
-            order_by.push(order::key(scalar, item));
+            order_by.push(order::key(scalar, item)?);
         }
         let frame = WindowFrame { exclude: *exclude, ..self.frame(spec, &order_by, scope)? };
         let window =
