@@ -187,7 +187,12 @@ pub(super) fn reindex(work: &mut Work<'_>, words: &mut Words) -> Result<CommandT
     } else {
         let name = words.name()?;
         words.expect_end()?;
-        for table in tables_within(work, &name, kind)?.iter().filter(|table| !table.indexes.is_empty()) {
+        let tables = tables_within(work, &name, kind)?;
+if tables.iter().any(|table| table.primary_key.is_some()) {
+let message = "primary keys are not rebuilt: a primary key is the table's own storage";
+work.notice(SqlState::SUCCESSFUL_COMPLETION, message.to_owned());
+}
+for table in tables.iter().filter(|table| !table.indexes.is_empty()) {
             work.lock(table.oid, TableLockMode::AccessExclusive)?;
             work.refresh()?;
             rebuild(work, table.oid, None)?;
@@ -199,13 +204,14 @@ pub(super) fn reindex(work: &mut Work<'_>, words: &mut Words) -> Result<CommandT
 fn reindex_relation(work: &mut Work<'_>, name: &QualifiedName, kind: &str) -> Result<()> {
     let found = work.lock_own_relation(name, TableLockMode::AccessExclusive)?;
     match (found.ok_or_else(|| undefined_relation(name))?, kind) {
-        (Relation::Table(table), "table") => rebuild(work, table.oid, None),
+        (Relation::Table(table), "table") => {
+notice_primary_key(work, &table);
+rebuild(work, table.oid, None)
+}
         // System catalogs are computed when they are read, and have no indexes.
         (found @ Relation::System(_), "table") => work.require_owner(found.owner(), "table", found.name()),
         (Relation::Index(found), "index") if found.index.is_none() => {
-            let message =
-                format!("index \"{}\" is not rebuilt: a primary key is the table's own storage", found.name());
-            work.notice(SqlState::SUCCESSFUL_COMPLETION, message);
+notice_primary_key(work, &found.table);
             Ok(())
         }
         (Relation::Index(found), "index") => rebuild(work, found.table.oid, Some(found.oid())),
@@ -213,6 +219,14 @@ fn reindex_relation(work: &mut Work<'_>, name: &QualifiedName, kind: &str) -> Re
             let expected = if kind == "index" { "an index" } else { "a table or materialized view" };
             Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{}\" is not {expected}", other.name())))
         }
+    }
+}
+
+/// Tells the client that REINDEX skips a table's primary key, which has no other source to be rebuilt from.
+fn notice_primary_key(work: &Work<'_>, table: &Table) {
+    if let Some(key) = &table.primary_key {
+        let message = format!("index \"{}\" is not rebuilt: a primary key is the table's own storage", key.name);
+        work.notice(SqlState::SUCCESSFUL_COMPLETION, message);
     }
 }
 
