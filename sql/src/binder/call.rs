@@ -186,7 +186,7 @@ impl Binder<'_> {
     fn special_call(&mut self, call: &Call<'_>, scope: &Scope<'_>) -> Result<Option<Scalar>> {
         Ok(Some(match call.name.as_str() {
             "coalesce" => {
-let args = without_sets("COALESCE", scope, || self.args(call.args, scope))?;
+                let args = without_sets("COALESCE", scope, || self.args(call.args, scope))?;
                 let (mut args, data_type) = self.unify(args, "COALESCE")?;
                 if args.len() == 1 {
                     return Ok(Some(args.remove(0)));
@@ -335,9 +335,9 @@ let args = without_sets("COALESCE", scope, || self.args(call.args, scope))?;
             let to = resolved.args.get(position).copied().unwrap_or(arg.data_type());
             let arg = self.coerce(arg, to, Context::Implicit)?;
             if call.distinct {
-order::require_equality(arg.data_type())?;
-}
-coerced.push(self.settle(arg)?);
+                order::require_equality(arg.data_type())?;
+            }
+            coerced.push(self.settle(arg)?);
         }
         let filter = match filter {
             Some(filter) => Some(self.condition(filter, &scope.in_clause(Clause::Filter), "FILTER")?),

@@ -84,9 +84,9 @@ impl Binder<'_> {
             Expr::SimilarTo { negated, expr, pattern, escape_char } => {
                 self.similar(*negated, expr, pattern, escape_char.as_ref(), scope)
             }
-            Expr::Case { operand, conditions, else_result, .. } => {
-                super::call::without_sets("CASE", scope, || self.case(operand.as_deref(), conditions, else_result.as_deref(), scope))
-            }
+            Expr::Case { operand, conditions, else_result, .. } => super::call::without_sets("CASE", scope, || {
+                self.case(operand.as_deref(), conditions, else_result.as_deref(), scope)
+            }),
             Expr::Function(function) => self.function(function, scope),
             Expr::Exists { .. }
             | Expr::Subquery(_)

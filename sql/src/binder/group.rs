@@ -156,7 +156,7 @@ impl Binder<'_> {
             None => self.expr(expr, &scope.in_clause(Clause::GroupBy))?,
         };
         let scalar = self.settle(scalar)?;
-order::require_equality(scalar.data_type()).map_err(|error| place(self, error))?;
+        order::require_equality(scalar.data_type()).map_err(|error| place(self, error))?;
         // Two items with one expression are two keys: a grouping set may hold only one, and a volatile one has two values.
         let item = position.or_else(|| items.iter().position(|item| item.scalar.same_key(&scalar)));
         let alike: Vec<usize> = (0..groups.keys.len()).filter(|at| groups.keys[*at].1.same_key(&scalar)).collect();
@@ -219,15 +219,15 @@ order::require_equality(scalar.data_type()).map_err(|error| place(self, error))?
                 return Err(error);
             }
         }
-let mut direct: Vec<Scalar> = aggregates.iter().flat_map(|(_, call)| direct_args(call)).cloned().collect();
-for arg in &mut direct {
-let detail = "Direct arguments of an ordered-set aggregate must use only grouped columns.";
-check(self, arg).map_err(|error| error.with_detail(detail))?;
-}
-// Direct arguments are computed from the input rows, in which a key outside the grouping set is not NULL.
-if direct.iter().any(|arg| groups.reads_omitted_key(arg)) {
-return Err(SqlError::unsupported("a percentile fraction that reads a key outside a grouping set"));
-}
+        let mut direct: Vec<Scalar> = aggregates.iter().flat_map(|(_, call)| direct_args(call)).cloned().collect();
+        for arg in &mut direct {
+            let detail = "Direct arguments of an ordered-set aggregate must use only grouped columns.";
+            check(self, arg).map_err(|error| error.with_detail(detail))?;
+        }
+        // Direct arguments are computed from the input rows, in which a key outside the grouping set is not NULL.
+        if direct.iter().any(|arg| groups.reads_omitted_key(arg)) {
+            return Err(SqlError::unsupported("a percentile fraction that reads a key outside a grouping set"));
+        }
         let mut resolved = Vec::with_capacity(groupings.len());
         for (id, args) in groupings {
             let mut positions = Vec::with_capacity(args.len());

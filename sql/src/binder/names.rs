@@ -177,11 +177,14 @@ impl Item {
             (Some(_), "ctid") if let ItemColumns::Table(scan) = &self.columns => {
                 let key = Scalar::Column { id: scan.key(), data_type: DataType::BYTEA };
                 let is_integer = scan.table.primary_key.as_ref().is_some_and(|primary| {
-let first = scan.table.columns[primary.columns[0]].data_type;
-primary.columns.len() == 1 && [DataType::INT2, DataType::INT4, DataType::INT8].iter().any(|integer| first.same_type(*integer))
-});
-let args = vec![key, Scalar::bool(scan.table.long_values.is_some()), Scalar::bool(is_integer)];
-Ok(Some(Scalar::Call { function: &ROW_POSITION, args, data_type: DataType::TID }))
+                    let first = scan.table.columns[primary.columns[0]].data_type;
+                    primary.columns.len() == 1
+                        && [DataType::INT2, DataType::INT4, DataType::INT8]
+                            .iter()
+                            .any(|integer| first.same_type(*integer))
+                });
+                let args = vec![key, Scalar::bool(scan.table.long_values.is_some()), Scalar::bool(is_integer)];
+                Ok(Some(Scalar::Call { function: &ROW_POSITION, args, data_type: DataType::TID }))
             }
             // What the system catalogs show has committed for everyone.
             (Some(_), "xmin") if matches!(self.columns, ItemColumns::Listed(_)) => {

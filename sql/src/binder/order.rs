@@ -16,12 +16,12 @@ pub(super) fn items(order_by: &ast::OrderBy) -> Result<&[OrderByExpr]> {
 
 /// A sort key: NULLs come last ascending and first descending, unless told.
 pub(super) fn key(expr: Scalar, item: &OrderByExpr) -> Result<Order> {
-if !is_comparable(expr.data_type()) {
-let error = no_operator("ordering", expr.data_type());
-return Err(error.with_hint("Use an explicit ordering operator or modify the query."));
-}
+    if !is_comparable(expr.data_type()) {
+        let error = no_operator("ordering", expr.data_type());
+        return Err(error.with_hint("Use an explicit ordering operator or modify the query."));
+    }
     let descending = item.options.asc == Some(false);
-Ok(Order { expr, descending, nulls_first: item.options.nulls_first.unwrap_or(descending) })
+    Ok(Order { expr, descending, nulls_first: item.options.nulls_first.unwrap_or(descending) })
 }
 
 /// 42883 unless values of the type can be grouped, as GROUP BY, DISTINCT, PARTITION BY and set operations need.

@@ -232,8 +232,8 @@ impl Binder<'_> {
                 );
                 return Err(self.place(error, item.expr.span()));
             }
-columns.iter().try_for_each(|id| order::require_equality(self.columns.infos[*id].data_type))?;
- rel = Rel::Distinct { input: Box::new(rel), columns: columns.clone(), on: None };
+            columns.iter().try_for_each(|id| order::require_equality(self.columns.infos[*id].data_type))?;
+            rel = Rel::Distinct { input: Box::new(rel), columns: columns.clone(), on: None };
         }
         let mut keys: Vec<Order> = Vec::with_capacity(sort.len());
         for (target, item) in sort {
@@ -251,7 +251,7 @@ columns.iter().try_for_each(|id| order::require_equality(self.columns.infos[*id]
                 ));
             }
             for expr in on {
-order::require_equality(expr.data_type())?;
+                order::require_equality(expr.data_type())?;
                 if !keys.iter().any(|key| key.expr.same(expr)) {
                     keys.push(Order { expr: expr.clone(), descending: false, nulls_first: false });
                 }

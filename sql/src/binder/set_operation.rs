@@ -68,9 +68,9 @@ impl Binder<'_> {
                 crate::functions::common_type(&pair, name).map_err(|error| self.place(error, right_item(at)))?.bare()
             };
             if !(all && op == SetOperator::Union) {
-super::order::require_equality(common)?;
-}
-types.push(common);
+                super::order::require_equality(common)?;
+            }
+            types.push(common);
         }
         let mut output = Vec::with_capacity(types.len());
         let mut columns = Vec::with_capacity(types.len());

@@ -84,7 +84,7 @@ impl Binder<'_> {
         for expr in &spec.partition_by {
             let scalar = self.expr(expr, scope)?;
             order::require_equality(scalar.data_type())?;
-partition_by.push(self.settle(scalar)?);
+            partition_by.push(self.settle(scalar)?);
         }
         let mut order_by: Vec<Order> = Vec::with_capacity(spec.order_by.len());
         for item in &spec.order_by {

@@ -150,9 +150,9 @@ impl Binder<'_> {
         self.ctes.truncate(outer);
         self.ctes.push(CteEntry { name: name.to_owned(), id, columns, output: output.clone(), working: false });
         let all = matches!(set_quantifier, SetQuantifier::All);
-if !all {
-types.iter().copied().try_for_each(super::order::require_equality)?;
-}
+        if !all {
+            types.iter().copied().try_for_each(super::order::require_equality)?;
+        }
         let query = if inner_with.is_empty() {
             query
         } else {

@@ -4,7 +4,7 @@
 use super::Context;
 use crate::error::Result;
 use crate::store::{RowLockMode, WaitPolicy};
-use crate::table::TableAccess;
+use crate::table::{TableAccess, stored_key};
 use crate::types::{Datum, Row};
 
 impl Context {
@@ -21,15 +21,20 @@ impl Context {
             let index = &access.indexes()[*position];
             let (mut key, mut before) = (Vec::new(), Vec::new());
             // Without the row's own key: what rows with the same values have in common.
-            index.entry_key(row, &[], &mut key)?;
+            index.full_key(row, &[], &mut key)?;
             if let Some(old) = old {
-                index.entry_key(old, &[], &mut before)?;
+                index.full_key(old, &[], &mut before)?;
                 if key == before {
                     continue;
                 }
             }
             if !self.transaction().is_own_tree(index.tree()) {
-                self.transaction().lock_row(index.tree(), &key, RowLockMode::Exclusive, WaitPolicy::Block)?;
+                self.transaction().lock_row(
+                    index.tree(),
+                    &stored_key(&key),
+                    RowLockMode::Exclusive,
+                    WaitPolicy::Block,
+                )?;
             }
             let kept: Row = vec![Datum::Oid(index.index().oid), Datum::Bytea(key.into())];
             self.references.keep_unique(kept, self.exec())?;

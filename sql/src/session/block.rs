@@ -94,7 +94,7 @@ impl Session {
     /// The running transaction, begun implicitly when there is none.
     pub(super) fn transaction(&mut self) -> Result<Arc<dyn Transaction>> {
         self.check_not_failed()?;
-self.begin_implicit()?;
+        self.begin_implicit()?;
         let open = self.block.open().expect("neither idle nor failed");
         open.started = true;
         Ok(open.transaction.clone())

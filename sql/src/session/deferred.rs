@@ -5,13 +5,13 @@
 
 use sqlparser::ast::ObjectName;
 
-use super::prepared::fold;
 use super::Session;
+use super::prepared::fold;
 use crate::catalog::{Deferral, ForeignKeyAction, Oid};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::{DeletedKeys, TakenKey};
 use crate::store::{KeyRange, StatementOutcome};
-use crate::table::IndexAccess;
+use crate::table::{IndexAccess, RunContext};
 use crate::types::DataType;
 
 /// Deferred constraints of the running transaction.
@@ -105,7 +105,15 @@ impl Session {
                 open = Some(IndexAccess::new(&found.table, definition));
             }
             let access = open.as_ref().expect("made above");
-            if let Some(values) = access.find_duplicate(&*transaction, KeyRange::prefix(key))? {
+            let work_mem_bytes = self.context.settings.lock().typed().work_mem_bytes;
+            let context = RunContext {
+                transaction: &*transaction,
+                table: &found.table,
+                work_mem_bytes,
+                temporary_directory: &self.context.server.temporary_directory,
+                on_entry: &|| Ok(()),
+            };
+            if let Some(values) = access.find_duplicate(&context, KeyRange::prefix(key))? {
                 return Err(access.violation(&found.table, &values, &self.context.eval_context()));
             }
         }

@@ -394,7 +394,7 @@ impl Session {
     fn run_inner(&mut self, text: &str) -> Result<FirstValue> {
         let mut found = FirstValue::default();
         for mut parsed in self.parse_script(text)? {
-parsed.in_implicit_block = true;
+            parsed.in_implicit_block = true;
             let prepared = Arc::new(self.prepare_parsed(Some(parsed), &[])?);
             // A DO inside of a DO has a portal of its own.
             let name = format!("\0inner {}", self.portals.len());

@@ -32,10 +32,10 @@ impl Session {
             }
             Command::SetConstraints { names, deferred } => {
                 if !self.is_in_block(parsed) {
-let message = "SET CONSTRAINTS can only be used in transaction blocks";
-self.notify(Severity::Warning, SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
-}
-self.set_constraints(&names, deferred)?;
+                    let message = "SET CONSTRAINTS can only be used in transaction blocks";
+                    self.notify(Severity::Warning, SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
+                }
+                self.set_constraints(&names, deferred)?;
                 done("SET CONSTRAINTS")
             }
         }

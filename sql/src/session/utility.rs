@@ -292,9 +292,9 @@ impl Session {
             Set::SingleAssignment { scope: Some(ContextModifier::Local), .. } | Set::SetTimeZone { local: true, .. }
         );
         if parsed.in_implicit_block && changes_transaction(set) {
-self.begin_implicit()?;
-}
-if local && !self.is_in_block(parsed) {
+            self.begin_implicit()?;
+        }
+        if local && !self.is_in_block(parsed) {
             let message = "SET LOCAL can only be used in transaction blocks";
             self.notify(Severity::Warning, SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
         }

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use storage::TreeId;
 use storage::row::RowEncoder;
 
+use super::MAX_KEY_BYTES;
 use super::codec::{RowCodec, check_key_length};
 use super::computed::GeneratedColumns;
 use super::constraint::unique_violation;
@@ -98,7 +99,7 @@ impl TableAccess {
         for column in &self.key {
             encode_key(&row[column.column], column.data_type, column.order, out)?;
         }
-        check_key_length(&out[start..], &primary.name)?;
+        check_key_length(&out[start..], MAX_KEY_BYTES, &primary.name)?;
         Ok(true)
     }
 
@@ -264,7 +265,7 @@ impl TableAccess {
     fn delete_entry(&self, context: WriteContext<'_>, index: &IndexAccess, stands: Entry, entry: &[u8]) -> Result<()> {
         match stands {
             Entry::Absent => return Ok(()),
-            Entry::Shared => {}
+            Entry::Shared | Entry::SharedAbbreviated => {}
             Entry::Exclusive => self.lock(context, index.tree(), entry)?,
         }
         context.transaction.delete(index.tree(), entry)
@@ -281,6 +282,7 @@ impl TableAccess {
         let value = match index.entry_key(row, row_key, &mut entry)? {
             Entry::Absent => return Ok(()),
             Entry::Shared => Bytes::new(),
+            Entry::SharedAbbreviated => Bytes::copy_from_slice(row_key),
             Entry::Exclusive => {
                 self.claim(context, UniqueKey::Index(position), &entry, row)?;
                 Bytes::copy_from_slice(row_key)

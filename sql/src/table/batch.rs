@@ -116,8 +116,7 @@ impl RowBatch {
             let start = bytes.len();
             let stands = index.entry_key(row, &self.key, bytes)?;
             let exclusive = stands == IndexEntry::Exclusive;
-            // In a unique index the row's key stands behind.
-            let value = if exclusive { key.clone() } else { 0..0 };
+            let value = if stands.holds_row_key() { key.clone() } else { 0..0 };
             let end = if stands == IndexEntry::Absent { start } else { bytes.len() };
             entries.entries.push(Entry { key: start..end, value, exclusive });
         }

@@ -7,7 +7,7 @@
 use std::hash::{BuildHasher, Hasher};
 use std::sync::Arc;
 
-use super::{Entry, IndexAccess, TableAccess};
+use super::{IndexAccess, TableAccess};
 use crate::catalog::Table;
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::{Direction, KeyRange, Transaction};
@@ -48,7 +48,7 @@ pub(crate) fn check_table(
         access.codec().long_values(stored)?.numbers().for_each(|number| numbers.add(&number.to_be_bytes(), &[]));
         for (index, tally) in access.indexes().iter().zip(&mut expected) {
             index.for_each_entry(row, key, &mut entry, &mut |stands, entry| {
-                tally.add(entry, if stands == Entry::Exclusive { key } else { &[] });
+                tally.add(entry, if stands.holds_row_key() { key } else { &[] });
                 Ok(())
             })?;
         }
@@ -133,7 +133,7 @@ fn name_differences(
     // Problems of the rows themselves have been told.
     each_row(access, transaction, &mut |_, _| Ok(()), &mut |row, key, _| {
         index.for_each_entry(row, key, &mut entry, &mut |stands, entry| {
-            let expected: &[u8] = if stands == Entry::Exclusive { key } else { &[] };
+            let expected: &[u8] = if stands.holds_row_key() { key } else { &[] };
             match transaction.get(index.tree(), entry)? {
                 Some(value) if value == expected => {}
                 Some(_) => problems.push(format!("entry of row {} leads to another row", hex(key))),

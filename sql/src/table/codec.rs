@@ -4,8 +4,8 @@ use storage::row::{Field, MalformedRow, RowEncoder, RowLayout, RowReader};
 
 use storage::TreeId;
 
+use super::MAX_ROW_BYTES;
 use super::long_value::{self, LongValueSink, LongValues, UNREAD};
-use super::{MAX_KEY_BYTES, MAX_ROW_BYTES};
 use crate::catalog::Table;
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::Transaction;
@@ -215,12 +215,11 @@ fn json_bytes(json: &serde_json::Value) -> usize {
     }
 }
 
-/// 54000 for a key longer than a tree takes. `of` names what has the key.
-pub(super) fn check_key_length(key: &[u8], of: &str) -> Result<()> {
-    if key.len() <= MAX_KEY_BYTES {
+/// 54000 for a key longer than the limit. `of` names what has the key.
+pub(super) fn check_key_length(key: &[u8], limit_bytes: usize, of: &str) -> Result<()> {
+    if key.len() <= limit_bytes {
         return Ok(());
     }
-    let message = format!("index row size {} exceeds maximum {MAX_KEY_BYTES} for index \"{of}\"", key.len());
-    Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
-        .with_hint("Values larger than 1/3 of a page cannot be indexed."))
+    let message = format!("index row size {} exceeds maximum {limit_bytes} for index \"{of}\"", key.len());
+    Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message).with_hint("Consider indexing a hash of the value."))
 }

@@ -8,14 +8,16 @@ use sha2::{Digest, Sha256};
 use storage::TreeId;
 use storage::key::{KeyOrder, KeyReader};
 
+use super::MAX_KEY_BYTES;
 use super::codec::check_key_length;
 use super::computed::BoundIndex;
 use super::constraint::unique_violation;
+use super::long_key::{IndexCursor, MAX_FULL_KEY_BYTES, RunContext, abbreviate};
 use super::terms::{self, TermClass, put_term};
 use crate::catalog::{Index, IndexColumn, IndexMethod, Table};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
-use crate::store::{Direction, KeyRange, Transaction};
+use crate::store::{Direction, KeyRange};
 use crate::types::codec::{decode_key, encode_key, skip_key};
 use crate::types::{DataType, Datum, Row};
 
@@ -47,8 +49,17 @@ pub enum Entry {
     Absent,
     /// By an entry of its own. Its value is empty.
     Shared,
+    /// By an entry of its own with an abbreviated key. Its value is the row's key.
+    SharedAbbreviated,
     /// By an entry that only one row may have: the index is unique and no column is NULL. Its value is the row's key.
     Exclusive,
+}
+
+impl Entry {
+    /// Whether the entry's value is the row's key. Otherwise it is empty.
+    pub(crate) fn holds_row_key(self) -> bool {
+        matches!(self, Entry::Exclusive | Entry::SharedAbbreviated)
+    }
 }
 
 /// A secondary index, ready to encode its entries.
@@ -111,8 +122,22 @@ impl IndexAccess {
         Ok(Some(self.index.columns.iter().map(value).collect()))
     }
 
-    /// Appends the key of a row's entry.
+    /// Appends the key of a row's entry, as it is stored.
+    #[inline]
     pub fn entry_key(&self, row: &[Datum], row_key: &[u8], out: &mut Vec<u8>) -> Result<Entry> {
+        let start = out.len();
+        let entry = self.full_key(row, row_key, out)?;
+        if out.len() - start <= MAX_KEY_BYTES {
+            return Ok(entry);
+        }
+        let full = out.split_off(start);
+        check_key_length(&full, MAX_FULL_KEY_BYTES, &self.index.name)?;
+        out.extend(abbreviate(&full));
+        Ok(if entry == Entry::Shared { Entry::SharedAbbreviated } else { entry })
+    }
+
+    /// Appends the key of a row's entry without abbreviating it.
+    pub(crate) fn full_key(&self, row: &[Datum], row_key: &[u8], out: &mut Vec<u8>) -> Result<Entry> {
         let start = out.len();
         let mut has_null = false;
         if self.is_plain() {
@@ -135,7 +160,6 @@ impl IndexAccess {
         if !exclusive {
             out.extend_from_slice(row_key);
         }
-        check_key_length(&out[start..], &self.index.name)?;
         Ok(if exclusive { Entry::Exclusive } else { Entry::Shared })
     }
 
@@ -193,7 +217,7 @@ impl IndexAccess {
                 entry.clear();
                 put_term(at, &term, entry);
                 entry.extend_from_slice(row_key);
-                check_key_length(entry, &self.index.name)?;
+                check_key_length(entry, MAX_KEY_BYTES, &self.index.name)?;
                 each(Entry::Shared, entry)?;
             }
         }
@@ -210,13 +234,12 @@ impl IndexAccess {
     }
 
     /// The values that two entries in a range have in common although the index is of a UNIQUE constraint.
-    pub(crate) fn find_duplicate(&self, transaction: &dyn Transaction, range: KeyRange) -> Result<Option<Row>> {
-        let mut cursor = transaction.scan(self.tree, range, Direction::Forward)?;
+    pub(crate) fn find_duplicate(&self, context: &RunContext<'_>, range: KeyRange) -> Result<Option<Row>> {
+        let mut cursor = IndexCursor::open(context.transaction, self, range, Direction::Forward)?;
         let mut last = Vec::new();
-        while cursor.advance()? {
-            transaction.interrupt().check()?;
-            let key = cursor.key();
-            let own = &key[..key.len() - self.row_key(key, cursor.value())?.len()];
+        while let Some((key, value)) = cursor.next(self, context)? {
+            context.transaction.interrupt().check()?;
+            let own = &key[..key.len() - self.row_key(key, value)?.len()];
             if own != last {
                 last.clear();
                 last.extend_from_slice(own);

@@ -11,7 +11,7 @@ use storage::row::RowEncoder;
 use storage::spill::Sorted;
 
 use super::access::{TableAccess, UniqueKey, WriteContext};
-use super::index::Entry;
+use super::long_key::{indexed_columns, is_abbreviated};
 use super::long_value::{LoadingLongValues, LongValueLoader, LongValues};
 use crate::entry_sorter::{EntrySorter, spill_failed};
 use crate::error::{Result, SqlError};
@@ -134,7 +134,7 @@ impl TableLoader {
         for (index, entries) in self.access.indexes().iter().zip(&mut self.entries) {
             let key = &self.key;
             index.for_each_entry(row, key, &mut self.entry, &mut |stands, entry| {
-                entries.push(entry, if stands == Entry::Exclusive { key } else { &[] })
+                entries.push(entry, if stands.holds_row_key() { key } else { &[] })
             })?;
         }
         Ok(())
@@ -197,7 +197,11 @@ impl TableLoader {
             let mut target = EntryTarget::begin(context.transaction, index.tree());
             entries.finish(|key, value| {
                 context.transaction.interrupt().check()?;
-                if target.push(key, value)? { Ok(()) } else { Err(self.duplicate_entry(position, key, context)) }
+                if target.push(key, value)? {
+                    Ok(())
+                } else {
+                    Err(self.duplicate_entry(position, key, value, context)?)
+                }
             })?;
             target.finish()?;
         }
@@ -227,15 +231,23 @@ impl TableLoader {
     }
 
     #[cold]
-    fn duplicate_entry(&self, position: usize, key: &[u8], context: WriteContext<'_>) -> SqlError {
+    fn duplicate_entry(
+        &self,
+        position: usize,
+        key: &[u8],
+        row_key: &[u8],
+        context: WriteContext<'_>,
+    ) -> Result<SqlError> {
         let index = &self.access.indexes()[position];
-        let mut reader = KeyReader::new(key);
-        let columns = index.columns().iter();
-        let values = columns.map(|column| decode_key(&mut reader, column.data_type, column.order));
-        match values.collect::<Result<Row>>() {
-            Ok(values) => index.violation(self.access.table(), &values, context.eval),
-            Err(error) => error,
+        if is_abbreviated(key) {
+            let stored = context.transaction.get_latest(self.access.tree(), row_key)?;
+            let stored = stored.ok_or_else(|| SqlError::internal("a loaded row is missing"))?;
+            let row = indexed_columns(index, self.access.table(), &stored, context.transaction)?;
+            return Ok(self.access.duplicate(UniqueKey::Index(position), &row, context.eval));
         }
+        let mut reader = KeyReader::new(key);
+        let values = index.columns().iter().map(|column| decode_key(&mut reader, column.data_type, column.order));
+        Ok(index.violation(self.access.table(), &values.collect::<Result<Row>>()?, context.eval))
     }
 }
 

@@ -6,6 +6,7 @@
 //!              value = all columns, dropped ones as NULL; long values may be apart, see [`long_value`]
 //! index tree   key   = indexed columns, then the row's key (left out in a unique index without NULLs)
 //!              value = the row's key in a unique index's entries without NULL, else empty
+//!              a key that is too long for the tree is abbreviated, see [`long_key`]
 //!              a partial index has entries only for rows that meet its condition
 //! ```
 //!
@@ -26,6 +27,7 @@ mod domain;
 mod foreign_key;
 mod index;
 mod loader;
+mod long_key;
 mod long_value;
 mod row_id;
 mod terms;
@@ -49,6 +51,7 @@ pub use foreign_key::{ForeignKeyAccess, Wanted};
 pub use index::{Entry, IndexAccess};
 pub(crate) use index::{KeyColumn, ValueRange, key_range};
 pub use loader::{LoadFailure, TableLoader};
+pub(crate) use long_key::{IndexCursor, RunContext, stored_key};
 pub use long_value::may_be_long;
 pub(crate) use long_value::{LoadingLongValues, LongValueLoader, LongValues};
 pub use row_id::RowIds;

@@ -58,7 +58,7 @@ fn decode_bare(bytes: &[u8], data_type: DataType, context: &EvalContext) -> Resu
         Float8 => Datum::Float8(f64::from_be_bytes(fixed(bytes, data_type)?)),
         Numeric => Datum::Numeric(numeric::decode(bytes)?),
         Bytea => Datum::Bytea(Bytes::copy_from_slice(bytes)),
-Tid => Datum::Bytea(super::tid::decode(bytes).ok_or_else(|| malformed(data_type))?),
+        Tid => Datum::Bytea(super::tid::decode(bytes).ok_or_else(|| malformed(data_type))?),
         Date => match i32::from_be_bytes(fixed(bytes, data_type)?) {
             days @ (i32::MIN | i32::MAX | MIN_DATE_DAYS..=MAX_DATE_DAYS) => Datum::Date(days),
             _ => return Err(SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, "date out of range")),

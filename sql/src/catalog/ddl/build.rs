@@ -11,7 +11,7 @@ use crate::entry_sorter::EntrySorter;
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::{BulkPush, Direction, KeyRange};
 use crate::table::{
-    ColumnDecoder, Entry, IndexAccess, LoadingLongValues, LongValueLoader, LongValues, RowCodec, TableAccess,
+    ColumnDecoder, IndexAccess, LoadingLongValues, LongValueLoader, LongValues, RowCodec, RunContext, TableAccess,
     UniqueKey, WriteContext,
 };
 use crate::types::{Datum, Row};
@@ -59,6 +59,16 @@ impl Work<'_> {
         Ok(())
     }
 
+    fn run_context<'a>(&'a self, table: &'a Table) -> RunContext<'a> {
+        RunContext {
+            transaction: &**self.context.transaction,
+            table,
+            work_mem_bytes: self.context.work_mem_bytes,
+            temporary_directory: &self.context.temporary_directory,
+            on_entry: &|| Ok(()),
+        }
+    }
+
     fn sorter(&self) -> EntrySorter {
         EntrySorter::new(self.context.work_mem_bytes, &self.context.temporary_directory)
     }
@@ -80,7 +90,7 @@ impl Work<'_> {
     /// 55006 while a deferred UNIQUE or PRIMARY KEY constraint is violated: its pending checks name keys as they are stored now.
     pub fn refuse_pending_duplicates(&self, table: &Table) -> Result<()> {
         for index in table.indexes.iter().filter(|index| index.deferral.is_deferrable()) {
-            if IndexAccess::new(table, index).find_duplicate(&**self.context.transaction, KeyRange::ALL)?.is_some() {
+            if IndexAccess::new(table, index).find_duplicate(&self.run_context(table), KeyRange::ALL)?.is_some() {
                 let message = format!("cannot ALTER TABLE \"{}\" because it has pending trigger events", table.name);
                 return Err(SqlError::new(SqlState::OBJECT_IN_USE, message));
             }
@@ -95,7 +105,7 @@ impl Work<'_> {
         }
         self.next_layer()?;
         let access = IndexAccess::new(table, index);
-        match access.find_duplicate(&**self.context.transaction, KeyRange::ALL)? {
+        match access.find_duplicate(&self.run_context(table), KeyRange::ALL)? {
             None => Ok(()),
             Some(values) => {
                 Err(self.not_unique(access.violation(table, &values, self.context.eval), &access.index().name))
@@ -207,7 +217,7 @@ impl IndexBuilder {
     fn add(&mut self, key: &[u8], row: &Row) -> Result<()> {
         let sorter = &mut self.sorter;
         self.access.for_each_entry(row, key, &mut self.entry, &mut |stands, entry| {
-            sorter.push(entry, if stands == Entry::Exclusive { key } else { &[] })
+            sorter.push(entry, if stands.holds_row_key() { key } else { &[] })
         })
     }
 

@@ -188,11 +188,11 @@ pub(super) fn reindex(work: &mut Work<'_>, words: &mut Words) -> Result<CommandT
         let name = words.name()?;
         words.expect_end()?;
         let tables = tables_within(work, &name, kind)?;
-if tables.iter().any(|table| table.primary_key.is_some()) {
-let message = "primary keys are not rebuilt: a primary key is the table's own storage";
-work.notice(SqlState::SUCCESSFUL_COMPLETION, message.to_owned());
-}
-for table in tables.iter().filter(|table| !table.indexes.is_empty()) {
+        if tables.iter().any(|table| table.primary_key.is_some()) {
+            let message = "primary keys are not rebuilt: a primary key is the table's own storage";
+            work.notice(SqlState::SUCCESSFUL_COMPLETION, message.to_owned());
+        }
+        for table in tables.iter().filter(|table| !table.indexes.is_empty()) {
             work.lock(table.oid, TableLockMode::AccessExclusive)?;
             work.refresh()?;
             rebuild(work, table.oid, None)?;
@@ -205,13 +205,13 @@ fn reindex_relation(work: &mut Work<'_>, name: &QualifiedName, kind: &str) -> Re
     let found = work.lock_own_relation(name, TableLockMode::AccessExclusive)?;
     match (found.ok_or_else(|| undefined_relation(name))?, kind) {
         (Relation::Table(table), "table") => {
-notice_primary_key(work, &table);
-rebuild(work, table.oid, None)
-}
+            notice_primary_key(work, &table);
+            rebuild(work, table.oid, None)
+        }
         // System catalogs are computed when they are read, and have no indexes.
         (found @ Relation::System(_), "table") => work.require_owner(found.owner(), "table", found.name()),
         (Relation::Index(found), "index") if found.index.is_none() => {
-notice_primary_key(work, &found.table);
+            notice_primary_key(work, &found.table);
             Ok(())
         }
         (Relation::Index(found), "index") => rebuild(work, found.table.oid, Some(found.oid())),

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use storage::key::KeyReader;
 
-use super::index_scan::{Search, Searched};
+use super::index_scan::{Search, Searched, next_entry};
 use super::{Factory, Operator, passes};
 use crate::error::{Result, SqlError};
 use crate::executor::{CompiledExpr, Context};
 use crate::plan::ScanOutput;
-use crate::table::{IndexAccess, KeyColumn, TableAccess};
+use crate::table::{IndexAccess, KeyColumn, TableAccess, stored_key};
 use crate::types::codec::{decode_key, skip_key};
 use crate::types::{Datum, Row};
 
@@ -88,17 +88,18 @@ impl Operator for IndexOnlyScan {
         match search {
             Search::Ended => return Ok(false),
             Search::Point(key) => {
-                let found = match cx.transaction().get(index.tree(), key)? {
+                let found = match cx.transaction().get(index.tree(), &stored_key(key))? {
                     Some(row_key) => code.put(index, key, &row_key, cx, out)?,
                     None => false,
                 };
                 *search = Search::Ended;
                 return Ok(found);
             }
-            Search::Range(cursor) => {
-                while cursor.advance()? {
+            Search::Range(_) => return Err(SqlError::internal("an index-only scan of a primary key")),
+            Search::Entries(cursor) => {
+                while let Some((key, value)) = next_entry(cursor, index, &code.access, cx)? {
                     cx.poll()?;
-                    if code.put(index, cursor.key(), cursor.value(), cx, out)? {
+                    if code.put(index, key, value, cx, out)? {
                         return Ok(true);
                     }
                 }

@@ -7,7 +7,7 @@ use super::{Factory, Operator};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::{CompiledExpr, Context};
 use crate::store::{Cursor, Direction, KeyRange};
-use crate::table::{IndexAccess, KeyColumn, TableAccess, ValueRange, key_range};
+use crate::table::{IndexAccess, IndexCursor, KeyColumn, RunContext, TableAccess, ValueRange, key_range, stored_key};
 use crate::types::codec::encode_key;
 use crate::types::{Datum, Place, Row, SearchEnd, place};
 
@@ -172,10 +172,12 @@ impl Searched {
             return Ok(());
         }
         let direction = if self.backward { Direction::Backward } else { Direction::Forward };
-        let tree = self.index.as_ref().map_or(access.tree(), IndexAccess::tree);
-        *search = match self.key_range(access, row, cx)? {
-            None => Search::Ended,
-            Some(range) => Search::Range(cx.transaction().scan(tree, range, direction)?),
+        *search = match (self.key_range(access, row, cx)?, &self.index) {
+            (None, _) => Search::Ended,
+            (Some(range), None) => Search::Range(cx.transaction().scan(access.tree(), range, direction)?),
+            (Some(range), Some(index)) => {
+                Search::Entries(IndexCursor::open(cx.transaction(), index, range, direction)?)
+            }
         };
         Ok(())
     }
@@ -197,7 +199,7 @@ impl Searched {
                     let found = cx.transaction().get(access.tree(), &key)?;
                     return found.map_or(Ok(false), |value| each(&key, &value));
                 };
-                let Some(row_key) = cx.transaction().get(index.tree(), &key)? else { return Ok(false) };
+                let Some(row_key) = cx.transaction().get(index.tree(), &stored_key(&key))? else { return Ok(false) };
                 let value = cx.transaction().get(access.tree(), &row_key)?.ok_or_else(|| dangling(index))?;
                 each(&row_key, &value)
             }
@@ -205,15 +207,21 @@ impl Searched {
                 while cursor.advance()? {
                     cx.poll()?;
                     cx.spend()?;
-                    let wanted = match &self.index {
-                        None => each(cursor.key(), cursor.value())?,
-                        Some(index) => {
-                            let row_key = index.row_key(cursor.key(), cursor.value())?;
-                            let value = cx.transaction().get(access.tree(), row_key)?;
-                            each(row_key, &value.ok_or_else(|| dangling(index))?)?
-                        }
-                    };
-                    if wanted {
+                    if each(cursor.key(), cursor.value())? {
+                        return Ok(true);
+                    }
+                }
+                *search = Search::Ended;
+                Ok(false)
+            }
+            Search::Entries(cursor) => {
+                let index = self.index.as_ref().expect("entries belong to an index");
+                while let Some((key, value)) = next_entry(cursor, index, access, cx)? {
+                    cx.poll()?;
+                    cx.spend()?;
+                    let row_key = index.row_key(key, value)?;
+                    let row = cx.transaction().get(access.tree(), row_key)?.ok_or_else(|| dangling(index))?;
+                    if each(row_key, &row)? {
                         return Ok(true);
                     }
                 }
@@ -222,6 +230,24 @@ impl Searched {
             }
         }
     }
+}
+
+/// The next full key and value of a scan of a secondary index.
+#[inline]
+pub(super) fn next_entry<'a>(
+    cursor: &'a mut IndexCursor,
+    index: &IndexAccess,
+    access: &TableAccess,
+    cx: &Context,
+) -> Result<Option<(&'a [u8], &'a [u8])>> {
+    let context = RunContext {
+        transaction: cx.transaction(),
+        table: access.table(),
+        work_mem_bytes: cx.exec().work_mem_bytes,
+        temporary_directory: cx.temporary_directory(),
+        on_entry: &|| cx.spend(),
+    };
+    cursor.next(index, &context)
 }
 
 #[cold]
@@ -235,7 +261,10 @@ pub(crate) enum Search {
     Ended,
     /// The key that is still to be looked up.
     Point(Vec<u8>),
+    /// A range of the primary key.
     Range(Box<dyn Cursor>),
+    /// A range of a secondary index.
+    Entries(IndexCursor),
 }
 
 /// Rows by primary key or index, in its order or backward.
