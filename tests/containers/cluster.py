@@ -63,7 +63,9 @@ class Cluster:
             services[name]["image"] = self.images[name]
         volumes = {}
         for name in LOG_NODES if log_disk_mib else []:
-            volumes[name] = {"driver_opts": {"type": "tmpfs", "device": "tmpfs", "o": f"size={log_disk_mib}m,mode=1777"}}
+            # Not `size`, which podman takes for a quota.
+            blocks = (log_disk_mib << 20) // os.sysconf("SC_PAGE_SIZE")
+            volumes[name] = {"driver_opts": {"type": "tmpfs", "device": "tmpfs", "o": f"nr_blocks={blocks},mode=1777"}}
             services[name]["environment"] = {"ALLUVIUM_SEGMENT_SIZE": "32MiB"}
         self.override.write_text(json.dumps({"services": services, "volumes": volumes}))
 

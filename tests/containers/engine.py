@@ -108,7 +108,7 @@ class Engine:
     def configure_podman(self):
         # Podman's default limits can exceed the hard limits of a machine that is a container itself.
         hard = {"nofile": resource.getrlimit(resource.RLIMIT_NOFILE)[1], "nproc": resource.getrlimit(resource.RLIMIT_NPROC)[1]}
-        self.limits = [f"{name}={limit if 0 < limit < 16384 else 16384}" for name, limit in hard.items()]
+        self.limits = ["{0}={1}:{1}".format(name, limit if 0 < limit < 16384 else 16384) for name, limit in hard.items()]
         files = {
             "CONTAINERS_STORAGE_CONF": {
                 "storage": {"driver": "overlay", "graphroot": f"{self.directory}/storage", "runroot": f"{self.directory}/run"},
