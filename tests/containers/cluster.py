@@ -73,6 +73,21 @@ class Cluster:
         self.is_reusable = False
         self.compose("down", "--volumes", "--timeout", "0")
 
+    @contextlib.contextmanager
+    def without_health_checks(self):
+        """Keeps the balancer in the state that it starts in: every compute counts as healthy."""
+        [mount] = self.services["balancer"]["volumes"]
+        configuration, override = self.engine.directory / "unchecked.cfg", self.engine.directory / "unchecked.json"
+        with open(mount["source"]) as shipped:
+            configuration.write_text(shipped.read().replace("default-server check", "default-server no-check"))
+        configuration.chmod(0o644)
+        override.write_text(json.dumps({"services": {"balancer": {"volumes": [{**mount, "source": str(configuration)}]}}}))
+        recreate = ["up", "--detach", "--no-build", "--no-deps", "--timeout", "0", "balancer"]
+        self.compose("--file", override, *recreate)
+        wait_for("the balancer", lambda: self.sql("SELECT 1"))
+        yield
+        self.compose(*recreate)
+
     def ctl(self, *arguments):
         return self.engine.call("exec", self.container("control"), "/alluvium", "ctl", *arguments)
 

@@ -1,6 +1,5 @@
 """The drills. Each returns a line about what it observed, or raises `Failure`."""
 
-import concurrent.futures
 import contextlib
 import json
 import re
@@ -54,7 +53,7 @@ def admin_ports(cluster, _):
 
 
 def branch(cluster, options):
-    """Writes and reads stay on main beside a restored branch, also while the balancer restarts."""
+    """Writes and reads stay on main beside a restored branch, even before the balancer's first check."""
     cluster.start()
     cluster.sql("DROP TABLE IF EXISTS orders; CREATE TABLE orders (id int); CREATE TABLE dropped AS SELECT 1 AS id")
     moment = cluster.sql("SELECT to_json(now()) #>> '{}'")
@@ -74,18 +73,16 @@ def branch(cluster, options):
     reads = sum(cluster.sql(count, "read") == str(total) for _ in range(total))
     expect(reads == total, f"{reads} of {total} reads were answered from main")
 
-    # A balancer that starts takes all computes for healthy. Connections may fail then, but must not reach the branch.
-    def probe(port):
-        while not restarts.done():
-            with contextlib.suppress(Failure):
-                answers.append(cluster.sql(count, port))
+    def attempt(port):
+        try:
+            return cluster.sql(count, port)
+        except Failure as error:
+            return "refused" if 'does not serve branch "main"' in str(error) else str(error)
 
-    answers = []
-    with concurrent.futures.ThreadPoolExecutor(5) as threads:
-        restarts = threads.submit(lambda: [cluster.compose("restart", "--timeout", "0", "balancer") for _ in range(3)])
-        list(threads.map(probe, ["write", "read"] * 2))
-        restarts.result()
-    expect(set(answers) == {str(total)}, f"the counts during restarts of the balancer were {set(answers)}")
+    with cluster.without_health_checks():
+        for port in ("write", "read"):
+            answers = {attempt(port) for _ in range(3 * len(COMPUTES))}
+            expect(answers == {str(total), "refused"}, f"without health checks the {port} address answers {answers}")
 
     cluster.operate("instances/reads", "DELETE")
     cluster.operate("instances?instanceId=reads", "POST", pool)
@@ -94,7 +91,7 @@ def branch(cluster, options):
     for instance in ("reads", "restored"):
         cluster.operate(f"instances/{instance}", "DELETE")
     cluster.api("clusters/main/branches/restored", "DELETE")
-    return f"{found} of {total} inserts and {reads} of {total} reads on main, and all {len(answers)} answers during balancer restarts"
+    return f"{found} of {total} inserts and {reads} of {total} reads on main; the branch refuses misrouted connections"
 
 
 def kill(cluster, find_victim):
