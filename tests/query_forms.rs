@@ -29,8 +29,8 @@ struct Script<'s> {
     name: String,
     primary: Client,
     replica: Client,
-    /// Names of the temporary relations; none if the replica's session has yet to follow a statement.
-    temporary: Option<Vec<String>>,
+    /// Names of the temporary relations and sequences; none if the replica's session has yet to follow a statement.
+    primary_only: Option<Vec<String>>,
     exemptions: &'s str,
     report: &'s mut Report,
 }
@@ -64,10 +64,10 @@ impl Script<'_> {
         if is_query && self.primary.status != b'E' && !self.is_exempt("all", query) {
             self.compare_forms(query);
         } else {
-            self.temporary = None;
+            self.primary_only = None;
         }
         let found = self.primary.run(statement);
-        self.temporary.take_if(|_| words(query).any(|word| word == "set_config"));
+        self.primary_only.take_if(|_| words(query).any(|word| word == "set_config"));
         if !self.is_exempt("plain", statement) {
             self.count("plain");
             if !is_expected(&found, expected) {
@@ -143,20 +143,20 @@ impl Script<'_> {
         }
     }
 
-    /// A replica sees neither uncommitted rows nor temporary tables.
+    /// A replica sees neither uncommitted rows nor temporary tables. Of a sequence it shows the last reserved value, as in PostgreSQL.
     fn on_replica(&mut self, query: &str) -> Option<Answer> {
         if self.primary.status != b'I' {
             return None;
         }
-        let temporary = self.temporary.get_or_insert_with(|| {
+        let primary_only = self.primary_only.get_or_insert_with(|| {
             let lsn = self.primary.rows("SELECT pg_current_wal_lsn()").concat();
             self.replica.rows(&format!("RESET SESSION AUTHORIZATION; SET alluvium.read_after = '{lsn}'"));
             let set = "format('SELECT set_config(%L, %L, false);', name, current_setting(name))";
             self.replica
                 .rows(&self.primary.rows(&format!("SELECT {set} FROM unnest(ARRAY[{SETTINGS}]) AS name")).concat());
-            self.primary.rows("SELECT relname FROM pg_catalog.pg_class WHERE relpersistence = 't'")
+            self.primary.rows("SELECT relname FROM pg_catalog.pg_class WHERE relpersistence = 't' OR relkind = 'S'")
         });
-        (!words(query).any(|word| temporary.contains(&word))).then(|| self.replica.run(query))
+        (!words(query).any(|word| primary_only.contains(&word))).then(|| self.replica.run(query))
     }
 }
 
@@ -217,7 +217,7 @@ fn run_script(path: &Path, exemptions: &str, report: &mut Report) {
     let (primary, mut replica) = (Client::connect(program.address), Client::connect(program.address_of("reads")));
     assert_eq!(replica.rows("SELECT pg_is_in_recovery()"), ["t"]);
     let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    let mut script = Script { name, primary, replica, temporary: None, exemptions, report };
+    let mut script = Script { name, primary, replica, primary_only: None, exemptions, report };
     for block in std::fs::read_to_string(path).expect("a readable script").split("\n\n") {
         let block = block.lines().filter(|line| !line.starts_with('#')).collect::<Vec<_>>().join("\n");
         if let Some((statement, expected)) = block.split_once("\n----") {
