@@ -74,12 +74,12 @@ class Cluster:
         self.compose("down", "--volumes", "--timeout", "0")
 
     @contextlib.contextmanager
-    def without_health_checks(self):
-        """Keeps the balancer in the state that it starts in: every compute counts as healthy."""
+    def balancer_with(self, old, new):
+        """Runs the balancer with a text of its configuration replaced."""
         [mount] = self.services["balancer"]["volumes"]
-        configuration, override = self.engine.directory / "unchecked.cfg", self.engine.directory / "unchecked.json"
+        configuration, override = self.engine.directory / "balancer.cfg", self.engine.directory / "balancer.json"
         with open(mount["source"]) as shipped:
-            configuration.write_text(shipped.read().replace("default-server check", "default-server no-check"))
+            configuration.write_text(shipped.read().replace(old, new))
         configuration.chmod(0o644)
         override.write_text(json.dumps({"services": {"balancer": {"volumes": [{**mount, "source": str(configuration)}]}}}))
         recreate = ["up", "--detach", "--no-build", "--no-deps", "--timeout", "0", "balancer"]

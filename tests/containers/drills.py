@@ -56,6 +56,8 @@ def branch(cluster, options):
     """Writes and reads stay on main beside a restored branch, even before the balancer's first check."""
     cluster.start()
     cluster.sql("DROP TABLE IF EXISTS orders; CREATE TABLE orders (id int); CREATE TABLE dropped AS SELECT 1 AS id")
+    # A branch of a time may begin up to half a second before it.
+    time.sleep(1)
     moment = cluster.sql("SELECT to_json(now()) #>> '{}'")
     cluster.sql("DROP TABLE dropped")
     cluster.api("clusters/main/branches?branchId=restored", "POST", {"time": moment})
@@ -79,7 +81,11 @@ def branch(cluster, options):
         except Failure as error:
             return "refused" if 'does not serve branch "main"' in str(error) else str(error)
 
-    with cluster.without_health_checks():
+    with cluster.balancer_with("branch=main", "branch=restored"):
+        restored = wait_for("the branch", lambda: cluster.sql(f"SELECT ({count}), count(*) FROM dropped"))
+        expect(restored == "0|1", f"the branch has {restored} orders and restored rows")
+    # The state in which a balancer starts: every compute counts as healthy.
+    with cluster.balancer_with("default-server check", "default-server no-check"):
         for port in ("write", "read"):
             answers = {attempt(port) for _ in range(3 * len(COMPUTES))}
             expect(answers == {str(total), "refused"}, f"without health checks the {port} address answers {answers}")
