@@ -1,5 +1,5 @@
 //! The driver suite with tokio-postgres: every case of `tests/drivers/cases.txt`, which the suites in Python
-//! run too, against the real program and, where it is installed, against PostgreSQL 15.
+//! run too, against the real program and against PostgreSQL 15.
 
 mod blocks;
 mod copies;
@@ -115,7 +115,7 @@ async fn alluvium_passes() {
     tokio::task::block_in_place(|| servers.stop());
 }
 
-/// Keeps the suite honest; says nothing where PostgreSQL 15 is not installed.
+/// Keeps the suite honest.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn postgresql_passes() {
     let servers = tokio::task::block_in_place(Servers::postgres);

@@ -1,5 +1,5 @@
 //! pg_dump and pg_restore, unmodified: a schema with data goes from each server to each, and comes back as it was.
-//! PostgreSQL 15 is the other server; where it is not installed, Alluvium dumps for itself only.
+//! PostgreSQL 15 is the other server.
 
 use std::net::SocketAddr;
 use std::path::Path;

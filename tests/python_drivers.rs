@@ -1,5 +1,5 @@
 //! The driver suites in Python, psycopg 3 and asyncpg, against the real program; and against PostgreSQL 15
-//! where it is installed, so that a suite cannot ask for what PostgreSQL does not do.
+//! so that a suite cannot ask for what PostgreSQL does not do.
 
 use std::path::PathBuf;
 use std::process::Command;
