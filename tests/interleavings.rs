@@ -125,6 +125,11 @@ async fn writers_follow_a_row_to_its_new_primary_key() {
 }
 
 #[tokio::test]
+async fn a_cursor_follows_its_row_to_a_new_primary_key() {
+    run("current_of").await.0.stop();
+}
+
+#[tokio::test]
 async fn a_snapshot_keeps_its_rows_beside_ddl() {
     run("older_snapshots").await.0.stop();
 }

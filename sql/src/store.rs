@@ -222,6 +222,17 @@ pub enum BulkPush {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SavepointId(pub u64);
 
+/// The moment at which a cursor read its keys, for [`Transaction::find_cursor_row`].
+#[derive(Clone, Copy, Debug, Default)]
+pub struct CursorMark {
+    /// The cursor's snapshot; `None` if key changes by other transactions are not followed.
+    pub snapshot: Option<Lsn>,
+    /// The transaction's own key changes until then that were recorded.
+    pub recorded_moves: usize,
+    /// Those that exceeded the limit.
+    pub unrecorded_moves: u64,
+}
+
 /// How a statement ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StatementOutcome {
@@ -293,6 +304,11 @@ pub trait Transaction: Send + Sync {
     fn follow_row(&self, tree: TreeId, key: &mut Bytes, mode: RowLockMode, wait: WaitPolicy) -> Result<LockedRow>;
     /// Records for [`Transaction::follow_row`] that a row gets another key. The caller holds the locks of both.
     fn note_move(&self, tree: TreeId, from: &[u8], to: &[u8]);
+    /// Marks the running statement as the query of a cursor. `locks_rows`: it has FOR UPDATE or the like.
+    fn mark_cursor(&self, locks_rows: bool) -> Result<CursorMark>;
+    /// The key at which the next statement finds the row that a cursor read at `key`, unless it was deleted; `None` if another row has
+    /// moved there. A row that other transactions could still move is locked in `mode`. 40001 or 54000 when it cannot be followed.
+    fn find_cursor_row(&self, tree: TreeId, key: &[u8], mark: CursorMark, mode: RowLockMode) -> Result<Option<Bytes>>;
     /// Locks a key that a row is to be inserted at. What stands there now decides ([`Transaction::get_latest`]), not what
     /// the snapshot shows: a later commit of the same key is a duplicate under REPEATABLE READ, too.
     fn lock_key(&self, tree: TreeId, key: &[u8]) -> Result<()>;

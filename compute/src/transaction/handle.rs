@@ -1,5 +1,6 @@
 //! [`EngineTransaction`]: the transaction that SQL holds.
 
+mod cursor_rows;
 mod row_locks;
 
 use std::sync::Arc;
@@ -8,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use sql::error::{Result, SqlError, SqlState};
-use sql::store::{
+use sql::store::{CursorMark, 
     AdvisoryKey, BulkLoader, Cursor, Direction, Interrupt, IsolationLevel, KeyRange, Leaf, LockedRow, PageProblem,
     RowLockMode, SavepointId, StatementOutcome, TableLockMode, Transaction, TransactionOptions, WaitPolicy,
 };
@@ -521,9 +522,17 @@ impl Transaction for EngineTransaction {
 
     fn note_move(&self, tree: TreeId, from: &[u8], to: &[u8]) {
         let mut state = self.shared.state.lock();
-        if state.trees.own(tree).is_none() {
+        if state.trees.own(tree).is_none() || state.moves.has_cursor() {
             state.moves.push(tree, from, to);
         }
+    }
+
+    fn mark_cursor(&self, locks_rows: bool) -> Result<CursorMark> {
+        self.cursor_mark(locks_rows)
+    }
+
+    fn find_cursor_row(&self, tree: TreeId, key: &[u8], mark: CursorMark, mode: RowLockMode) -> Result<Option<Bytes>> {
+        self.cursor_row(tree, key, mark, mode)
     }
 
     fn lock_key(&self, tree: TreeId, key: &[u8]) -> Result<()> {

@@ -2,7 +2,7 @@
 //!
 //! A row is stored under its key, so a new key looks like a delete and an insert. A READ COMMITTED writer that has found the
 //! row in its snapshot must still reach it. Commits therefore publish their moves before they release their locks. Only running
-//! statements ask for them, so they are kept in memory only. Beyond the limits the answer is [`Location::Unknown`].
+//! statements and cursors ask for them, so they are kept in memory only. Beyond the limits the answer is [`Location::Unknown`].
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
+use sql::store::CursorMark;
 use storage::{Lsn, TreeId};
 
 /// Memory for the moves of one transaction.
@@ -39,6 +40,9 @@ pub(super) struct Moves {
     bytes: usize,
     /// Trees with moves that exceeded the limit.
     incomplete: Vec<TreeId>,
+    /// The number of those moves.
+    unrecorded: u64,
+    has_cursor: bool,
 }
 
 impl Moves {
@@ -47,9 +51,39 @@ impl Moves {
             let moved = Move { tree, from: Bytes::copy_from_slice(from), to: Bytes::copy_from_slice(to) };
             self.bytes += moved.bytes();
             self.list.push(moved);
-        } else if !self.incomplete.contains(&tree) {
+            return;
+        }
+        self.unrecorded += 1;
+        if !self.incomplete.contains(&tree) {
             self.incomplete.push(tree);
         }
+    }
+
+    /// A position for [`Moves::locate`].
+    pub(super) fn mark_cursor(&mut self, snapshot: Option<Lsn>) -> CursorMark {
+        self.has_cursor = true;
+        CursorMark { snapshot, recorded_moves: self.list.len(), unrecorded_moves: self.unrecorded }
+    }
+
+    /// Whether moves matter even in trees that no other transaction sees.
+    pub(super) fn has_cursor(&self) -> bool {
+        self.has_cursor
+    }
+
+    /// Follows the row at `key` through the moves after `mark`.
+    pub(super) fn locate(&self, tree: TreeId, key: &Bytes, mark: CursorMark) -> Location {
+        if self.unrecorded > mark.unrecorded_moves && self.incomplete.contains(&tree) {
+            return Location::Unknown;
+        }
+        let mut present = key;
+        for moved in self.list.iter().skip(mark.recorded_moves).filter(|moved| moved.tree == tree) {
+            if moved.from == *present {
+                present = &moved.to;
+            } else if moved.to == *present {
+                return Location::Replaced;
+            }
+        }
+        if present == key { Location::Same } else { Location::Moved(present.clone()) }
     }
 
     pub(super) fn is_empty(&self) -> bool {

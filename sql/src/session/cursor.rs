@@ -205,7 +205,7 @@ impl Session {
             let prepared = self.prepare_parsed(Some(of(keyed)), &oids(types)).ok()?;
             Some((prepared, table))
         });
-        let (prepared, table) = match keyed {
+        let (prepared, mut table) = match keyed {
             Some((prepared, table)) => (prepared, Some(table)),
             None => (self.prepare_parsed(Some(of(query.clone())), &oids(types))?, None),
         };
@@ -219,6 +219,9 @@ impl Session {
         let state = self.start_cursor(&prepared, parameters.clone(), keep)?;
         if let State::Cursor(rows) = &state {
             rows.lock().key_columns = key_columns;
+        }
+        if let Some(table) = &mut table {
+            table.mark = self.transaction()?.mark_cursor(!query.locks.is_empty())?;
         }
         let binary = declare.binary == Some(true);
         let formats = if binary { vec![Format::Binary] } else { Vec::new() };

@@ -13,7 +13,7 @@ use super::locks::{LockMode, LockName, Owner};
 use super::memory_store::{Shared, Writes};
 use crate::error::{Result, SqlError, SqlState};
 use crate::interrupt::Interrupt;
-use crate::store::{
+use crate::store::{CursorMark, 
     AdvisoryKey, BulkLoader, BulkPush, Cursor, Direction, IsolationLevel, KeyRange, LockedRow, RowLockMode,
     SavepointId, StatementOutcome, TableLockMode, Transaction, TransactionOptions, WaitPolicy,
 };
@@ -272,6 +272,14 @@ impl Transaction for MemoryTransaction {
     }
 
     fn note_move(&self, _: TreeId, _: &[u8], _: &[u8]) {}
+
+    fn mark_cursor(&self, _: bool) -> Result<CursorMark> {
+        Ok(CursorMark::default())
+    }
+
+    fn find_cursor_row(&self, _: TreeId, key: &[u8], _: CursorMark, _: RowLockMode) -> Result<Option<Bytes>> {
+        Ok(Some(Bytes::copy_from_slice(key)))
+    }
 
     fn lock_key(&self, tree: TreeId, key: &[u8]) -> Result<()> {
         let (name, mode) = (LockName::Row(tree, Bytes::copy_from_slice(key)), LockMode::Row(RowLockMode::Exclusive));

@@ -103,8 +103,7 @@ impl EngineTransaction {
                 Ok(self.get_latest(tree, key)?.map_or(LockedRow::Deleted, LockedRow::Changed))
             }
             (Location::Unknown, locked) if !matches!(locked, LockedRow::Unchanged | LockedRow::Skipped) => {
-                Err(concurrent("update")
-                    .with_detail("Too many primary keys of the table have changed to follow the row."))
+                Err(too_many_moves())
             }
             (_, locked) => Ok(locked),
         }
@@ -159,6 +158,10 @@ impl EngineTransaction {
         taken.iter().for_each(|(name, acquired)| state.locks.add(*name, *acquired));
         state.locks.bound(&self.engine.locks)
     }
+}
+
+pub(super) fn too_many_moves() -> SqlError {
+    concurrent("update").with_detail("Too many primary keys of the table have changed to follow the row.")
 }
 
 fn concurrent(change: &str) -> SqlError {

@@ -1,0 +1,73 @@
+//! The present key of a cursor's row, for WHERE CURRENT OF.
+//!
+//! The moves of other transactions are followed first, then the transaction's own. They cannot alternate, since a transaction
+//! keeps the locks of both keys of a move.
+
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use sql::error::{Result, SqlError, SqlState};
+use sql::store::{CursorMark, RowLockMode, Transaction, WaitPolicy};
+use storage::{Lsn, TreeId};
+
+use super::EngineTransaction;
+use super::row_locks::too_many_moves;
+use crate::transaction::moved_rows::Location;
+use crate::transaction::read::{self, Since};
+
+impl EngineTransaction {
+    /// [`Transaction::mark_cursor`].
+    pub(super) fn cursor_mark(&self, locks_rows: bool) -> Result<CursorMark> {
+        let follows_commits = self.options.isolation.is_by_statement() && !self.options.read_only && !locks_rows;
+        // Moves are remembered for registered snapshots only.
+        let snapshot = follows_commits.then(|| self.retain_snapshot()).transpose()?;
+        Ok(self.shared.state.lock().moves.mark_cursor(snapshot))
+    }
+
+    /// [`Transaction::find_cursor_row`].
+    pub(super) fn cursor_row(&self, tree: TreeId, key: &[u8], mark: CursorMark, mode: RowLockMode) -> Result<Option<Bytes>> {
+        let committed = match mark.snapshot.filter(|_| !self.is_own_tree(tree)) {
+            Some(snapshot) => self.lock_committed_key(tree, key, snapshot, mode)?,
+            None => Some(Bytes::copy_from_slice(key)),
+        };
+        let Some(key) = committed else { return Ok(None) };
+        let state = self.shared.state.lock();
+        // A move writes both of its keys.
+        if state.overlay.joined(tree, &key)?.is_none() {
+            return Ok(Some(key));
+        }
+        match state.moves.locate(tree, &key, mark) {
+            Location::Same => Ok(Some(key)),
+            Location::Moved(to) => Ok(Some(to)),
+            Location::Replaced => Ok(None),
+            Location::Unknown => Err(SqlError::new(
+                SqlState::PROGRAM_LIMIT_EXCEEDED,
+                "the transaction has changed too many primary keys to find the current row of the cursor",
+            )),
+        }
+    }
+
+    /// Locks the row that `snapshot` shows at `key` where commits have left it. Each further round needs another such commit.
+    fn lock_committed_key(&self, tree: TreeId, key: &[u8], snapshot: Lsn, mode: RowLockMode) -> Result<Option<Bytes>> {
+        let locate = || self.engine.moved_rows.locate(tree, key, snapshot);
+        loop {
+            self.shared.interrupt.check()?;
+            let location = locate();
+            let present = match &location {
+                Location::Same | Location::Unknown => Bytes::copy_from_slice(key),
+                Location::Moved(to) => to.clone(),
+                Location::Replaced => {
+                    // The deletion may not be durable yet.
+                    self.builds_on.fetch_max(self.engine.positions.applied().0, Ordering::AcqRel);
+                    return Ok(None);
+                }
+            };
+            if self.lock_row_if(tree, &present, mode, WaitPolicy::Block, || locate() == location)?.is_none() {
+                continue;
+            }
+            let is_lost = location == Location::Unknown
+                && !matches!(read::changed_since(&self.engine.sequencer, tree, key, snapshot)?, Since::Unchanged);
+            return if is_lost { Err(too_many_moves()) } else { Ok(Some(present)) };
+        }
+    }
+}
