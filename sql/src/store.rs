@@ -295,6 +295,9 @@ pub trait Transaction: Send + Sync {
     /// The newest value, committed by anyone or written here, the running statement's included. Only
     /// meaningful while this transaction holds the key's row lock.
     fn get_latest(&self, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>>;
+    /// Whether the snapshot of a REPEATABLE READ transaction has a key. `None` where only the newest state counts: under READ
+    /// COMMITTED, for a key that the transaction has written, and in a tree that is newer than the snapshot.
+    fn snapshot_has(&self, tree: TreeId, key: &[u8]) -> Result<Option<bool>>;
 
     /// Locks a key (of an existing row or of one to be inserted) until the transaction ends and returns
     /// what became of the row since the snapshot. Raises 40001 under REPEATABLE READ when it changed.

@@ -509,6 +509,10 @@ impl Transaction for EngineTransaction {
         }
     }
 
+    fn snapshot_has(&self, tree: TreeId, key: &[u8]) -> Result<Option<bool>> {
+        self.transaction_snapshot()?.map_or(Ok(None), |snapshot| self.had_key(tree, key, snapshot))
+    }
+
     fn lock_row(&self, tree: TreeId, key: &[u8], mode: RowLockMode, wait: WaitPolicy) -> Result<LockedRow> {
         Ok(self.lock_row_if(tree, key, mode, wait, || true)?.expect("the condition holds"))
     }

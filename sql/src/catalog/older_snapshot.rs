@@ -105,6 +105,25 @@ impl CatalogManager {
         }
         Ok(adapted)
     }
+
+    /// 40001 if commits have changed a materialized view since the snapshot of a REPEATABLE READ transaction. The view must be
+    /// locked against writers, and their commits be durable.
+    pub(crate) fn require_same_rows(&self, view: &Table, transaction: &dyn Transaction) -> Result<()> {
+        let snapshot = transaction.transaction_snapshot()?.filter(|_| !transaction.is_own_tree(view.tree));
+        let Some(snapshot) = snapshot else { return Ok(()) };
+        let store = &**self.store();
+        let (past, present) = (reader(store, snapshot)?, reader(store, store.durable_lsn())?);
+        let mut then = past.scan(view.tree, KeyRange::ALL, Direction::Forward)?;
+        let mut now = present.scan(view.tree, KeyRange::ALL, Direction::Forward)?;
+        loop {
+            transaction.interrupt().check()?;
+            match (then.advance()?, now.advance()?) {
+                (false, false) => return Ok(()),
+                (true, true) if then.key() == now.key() && then.value() == now.value() => {}
+                _ => return Err(conflict(&format!("Materialized view \"{}\" was refreshed", view.name))),
+            }
+        }
+    }
 }
 
 impl Table {
@@ -137,7 +156,7 @@ impl Comparison<'_> {
 
     fn compare(&self, now: &Arc<Table>) -> Result<Visibility> {
         let is_own = |tree| self.transaction.is_own_tree(tree);
-        let past = self.reader(self.snapshot)?;
+        let past = reader(self.store, self.snapshot)?;
         // An index that the transaction has built has entries for rows that it does not see.
         let empty = || Visibility::Empty(Arc::new(with_indexes(now, |index| !is_own(index.tree()))));
         let then = match self.descriptor(now.oid, &*past)? {
@@ -165,18 +184,9 @@ impl Comparison<'_> {
         Ok(Visibility::OldTrees(Arc::new(over_old_trees(now, &then))))
     }
 
-    /// A transaction that reads committed rows at an LSN.
-    fn reader(&self, at: Lsn) -> Result<Arc<dyn Transaction>> {
-        let options = TransactionOptions { isolation: IsolationLevel::RepeatableRead, read_only: true };
-        let reader = self.store.begin(options, Arc::default())?;
-        reader.read_at(at)?;
-        reader.begin_statement()?;
-        Ok(reader)
-    }
-
     /// Whether no commit has changed a table's rows since the snapshot. The transaction's DDL has locked out writers.
     fn is_unchanged(&self, then: &Table, past: &dyn Transaction) -> Result<bool> {
-        let present = self.reader(self.store.durable_lsn())?;
+        let present = reader(self.store, self.store.durable_lsn())?;
         if self.descriptor(then.oid, &*present)?.is_none_or(|committed| committed.tree != then.tree) {
             return Ok(false);
         }
@@ -193,6 +203,15 @@ impl Comparison<'_> {
             _ => None,
         })
     }
+}
+
+/// A transaction that reads committed rows at an LSN.
+fn reader(store: &dyn Store, at: Lsn) -> Result<Arc<dyn Transaction>> {
+    let options = TransactionOptions { isolation: IsolationLevel::RepeatableRead, read_only: true };
+    let reader = store.begin(options, Arc::default())?;
+    reader.read_at(at)?;
+    reader.begin_statement()?;
+    Ok(reader)
 }
 
 /// A copy of a descriptor in which only some indexes may be read.

@@ -213,7 +213,7 @@ impl Context {
             self.transaction().lock_table(table, TableLockMode::Share, WaitPolicy::Block)?;
             found.table_locked = true;
         }
-        let exists = reference.exists(self.write_context(), key)?;
+        let exists = reference.is_visible(self.write_context(), key)?;
         if exists && found.keys.len() < MAX_REMEMBERED {
             found.keys.insert(key.clone());
         }
@@ -232,7 +232,12 @@ impl Context {
             let deferrable = reference.constraint().deferral.is_deferrable() && matches!(wanted, Wanted::Key(_));
             match reference.referenced_values(&row, self.eval()).filter(|_| deferrable) {
                 Some(values) => self.keep_key(&reference, true, values.into_iter())?,
-                None => return Err(reference.missing(&row, wanted == Wanted::Mixed, self.eval())),
+                None => {
+                    if let Wanted::Key(key) = &wanted {
+                        reference.check_concurrent_removal(self.write_context().transaction, key)?;
+                    }
+                    return Err(reference.missing(&row, wanted == Wanted::Mixed, self.eval()));
+                }
             }
         }
         Ok(())

@@ -100,6 +100,9 @@ impl Session {
         let mut execution = Execution::open(plan.compiled.clone(), context)?;
         let taken = if matches!(action, ForeignKeyAction::NoAction | ForeignKeyAction::Restrict) {
             if execution.next(&mut Row::new())? {
+                if key.missing && let Some(bytes) = key.constraint.key_of_values(&key.old)? {
+                    key.constraint.check_concurrent_removal(&*transaction, &bytes)?;
+                }
                 return Err(match missing {
                     Some(values) => key.constraint.missing_key(&values, eval),
                     None => key.constraint.still_referenced(&key.old, eval),
@@ -128,7 +131,7 @@ impl Session {
             eval: &eval,
         };
         match key.constraint.key_of_values(&key.old)? {
-            Some(bytes) => key.constraint.exists(context, &bytes),
+            Some(bytes) => key.constraint.is_visible(context, &bytes),
             None => Ok(false),
         }
     }

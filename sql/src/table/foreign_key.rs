@@ -5,7 +5,7 @@
 //! UPDATE of other columns does not meet it, as FOR KEY SHARE and FOR NO KEY UPDATE do not meet in Postgres: without that,
 //! two transactions that insert children and then update their common parent would deadlock.
 //!
-//! With the key lock held, the newest version of the key decides, not the snapshot.
+//! With the key lock held, the newest version of the key decides. Under REPEATABLE READ the snapshot must have the key, too.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use super::index::Entry;
 use crate::catalog::{ForeignKey, Table};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
-use crate::store::{LockedRow, RowLockMode, WaitPolicy};
+use crate::store::{LockedRow, RowLockMode, Transaction, WaitPolicy};
 use crate::types::cast::cast;
 use crate::types::codec::key_is_exact;
 use crate::types::{DataType, Datum, Row, text};
@@ -49,7 +49,7 @@ pub enum Wanted {
 impl ForeignKeyAccess {
     /// The access to a constraint of `child` that refers to `parent`.
     pub fn new(constraint: &ForeignKey, child: &Arc<Table>, parent: &Arc<Table>) -> Result<Self> {
-        // The newest keys decide, whatever the snapshot is.
+        // Keys are locked and looked up in the newest trees, whatever the snapshot is.
         let parent = parent.adapted_from.as_ref().unwrap_or(parent);
         let access = TableAccess::new(parent);
         let primary = parent.primary_key.as_ref().is_some_and(|key| key.oid == constraint.parent_index);
@@ -150,6 +150,21 @@ impl ForeignKeyAccess {
     /// Whether a row of the referenced table has the key now. The key lock is held.
     pub fn exists(&self, context: WriteContext<'_>, key: &[u8]) -> Result<bool> {
         Ok(context.transaction.get_latest(self.parent.unique_tree(self.key), key)?.is_some())
+    }
+
+    /// Whether the key [exists](Self::exists), and was not added after the snapshot of a REPEATABLE READ transaction.
+    pub fn is_visible(&self, context: WriteContext<'_>, key: &[u8]) -> Result<bool> {
+        let tree = self.parent.unique_tree(self.key);
+        Ok(self.exists(context, key)? && context.transaction.snapshot_has(tree, key)? != Some(false))
+    }
+
+    /// For a key that was not found: 40001 if the snapshot of a REPEATABLE READ transaction still has it.
+    pub fn check_concurrent_removal(&self, transaction: &dyn Transaction, key: &[u8]) -> Result<()> {
+        if transaction.snapshot_has(self.parent.unique_tree(self.key), key)? == Some(true) {
+            let message = "could not serialize access due to concurrent update";
+            return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, message));
+        }
+        Ok(())
     }
 
     /// 23503 for a row of the referencing table.

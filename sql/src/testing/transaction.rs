@@ -240,6 +240,11 @@ impl Transaction for MemoryTransaction {
         Ok(self.shared.committed().get(tree, key, Lsn::MAX).cloned())
     }
 
+    /// In this store the newest state always decides.
+    fn snapshot_has(&self, _: TreeId, _: &[u8]) -> Result<Option<bool>> {
+        Ok(None)
+    }
+
     fn lock_row(&self, tree: TreeId, key: &[u8], mode: RowLockMode, wait: WaitPolicy) -> Result<LockedRow> {
         let name = LockName::Row(tree, Bytes::copy_from_slice(key));
         if !self.shared.locks.acquire(self.owner, name, LockMode::Row(mode), wait, &self.interrupt)? {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use smallvec::SmallVec;
 use sql::error::{Result, SqlError, SqlState};
 use sql::store::{LockedRow, RowLockMode, Transaction, WaitPolicy};
-use storage::TreeId;
+use storage::{Lsn, TreeId};
 
 use super::{EngineTransaction, over};
 use crate::lock::{Acquired, LockModes, LockName};
@@ -107,6 +107,20 @@ impl EngineTransaction {
             }
             (_, locked) => Ok(locked),
         }
+    }
+
+    /// [`Transaction::snapshot_has`] under REPEATABLE READ.
+    pub(super) fn had_key(&self, tree: TreeId, key: &[u8], snapshot: Lsn) -> Result<Option<bool>> {
+        let is_own = {
+            let state = self.shared.state.lock();
+            state.trees.own(tree).is_some()
+                || state.overlay.of_statement(tree, key)?.is_some()
+                || state.overlay.joined(tree, key)?.is_some()
+        };
+        if is_own || self.engine.sequencer.attached_after(tree, snapshot) {
+            return Ok(None);
+        }
+        Ok(Some(read::get_at(&self.engine.cache, tree, key, snapshot)?.is_some()))
     }
 
     /// Locks many keys of a tree that others can see, whatever became of their rows.

@@ -22,7 +22,7 @@ pub(super) fn create(
     statement: &CreateTable,
     query: &Query,
 ) -> Result<CommandTag> {
-    let plan = work.snapshot_plan(query)?;
+    let plan = work.snapshot_plan(query, work.context.role)?;
     let mut table = Table::new(work.allocate_oid()?, schema, name, Vec::new(), work.context.transaction.create_tree()?);
     table.owner = work.context.role;
     table.options = table_options(&statement.table_options)?;
@@ -44,7 +44,7 @@ pub(super) fn create(
 impl Work<'_> {
     /// The plan of a query that runs with a role's rights. What it reads is locked until the transaction ends, and the
     /// statement layer is at the newest snapshot.
-    pub fn locked_plan(&mut self, query: &Query, role: Oid) -> Result<Arc<Plan>> {
+    fn locked_plan(&mut self, query: &Query, role: Oid) -> Result<Arc<Plan>> {
         let statement = Statement::Query(Box::new(query.clone()));
         let planned = self.plan_query(&statement)?;
         self.catalog.require_access(role, &planned.access)?;
@@ -66,9 +66,9 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// [`Work::locked_plan`] for the current role. Under REPEATABLE READ the statement layer is at the transaction's snapshot.
-    pub fn snapshot_plan(&mut self, query: &Query) -> Result<Arc<Plan>> {
-        let plan = self.locked_plan(query, self.context.role)?;
+    /// Like `locked_plan`, but under REPEATABLE READ the statement layer is at the transaction's snapshot.
+    pub fn snapshot_plan(&mut self, query: &Query, role: Oid) -> Result<Arc<Plan>> {
+        let plan = self.locked_plan(query, role)?;
         let transaction = &**self.context.transaction;
         if transaction.options().isolation.is_by_statement() {
             return Ok(plan);

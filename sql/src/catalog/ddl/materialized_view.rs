@@ -52,7 +52,7 @@ pub(super) fn create(work: &mut Work<'_>, statement: &CreateView) -> Result<Comm
     let columns = name_columns(&outputs, statement)?;
     let text = named_query(&query, &outputs, columns.iter().map(|(name, _)| name.as_str()))?;
     let populated = !crate::parser::has_no_data(statement);
-    let plan = if populated { Some(work.snapshot_plan(&query)?) } else { None };
+    let plan = if populated { Some(work.snapshot_plan(&query, work.context.role)?) } else { None };
     let mut table =
         Table::new(work.allocate_oid()?, schema, name.name, Vec::new(), work.context.transaction.create_tree()?);
     (table.owner, table.options) = (work.context.role, options);
@@ -119,7 +119,7 @@ fn replace_rows(
 ) -> Result<()> {
     let plan = match no_data {
         true => None,
-        false => Some(work.locked_plan(&*crate::parser::parse_query(&view.query)?, table.owner)?),
+        false => Some(work.snapshot_plan(&*crate::parser::parse_query(&view.query)?, table.owner)?),
     };
     match plan {
         Some(plan) if concurrently => work.change_rows(table, plan)?,
@@ -129,6 +129,7 @@ fn replace_rows(
             emptied.materialized = Some(Materialized { populated: plan.is_some(), ..view.clone() });
             let emptied = Arc::new(emptied);
             plan.map(|plan| work.fill(&emptied, plan)).transpose()?;
+            work.next_layer()?;
             work.put_table(Table::clone(&emptied))?;
         }
     }
@@ -154,6 +155,7 @@ fn digest(row: &[Datum]) -> [u64; 2] {
 impl Work<'_> {
     /// Makes the rows of a table those of a plan: deletes what it does not give and inserts what is not there.
     fn change_rows(&self, table: &Arc<Table>, plan: Arc<Plan>) -> Result<()> {
+        self.context.manager.require_same_rows(table, &**self.context.transaction)?;
         let decoders = RowCodec::new(table).all_decoders(&[]);
         let mut memory = Reservation::new(self.context.hash_memory);
         let mut old: HashMap<[u64; 2], u32> = HashMap::new();
