@@ -112,7 +112,7 @@ async fn compare_meanwhile(client: &Client, writing: JoinHandle<usize>) {
 }
 
 /// Bytes that came from the object store for a table, once it has been stored there.
-async fn loaded_bytes(client: &Client) -> i64 {
+pub(crate) async fn loaded_bytes(client: &Client) -> i64 {
     let view =
         "SELECT loaded_bytes, stored_lsn FROM alluvium_columnar_tables WHERE relname = 't' AND stored_lsn IS NOT NULL";
     for _ in 0..300 {

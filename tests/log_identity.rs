@@ -19,6 +19,16 @@ fn copy(from: &Path, to: &Path) {
     tools::succeeded("cp", Command::new("cp").arg("-R").args([from, to]).output().expect("cp starts"));
 }
 
+/// The server log of a `dev` that must fail to start.
+fn refusal(data_dir: &Path) -> String {
+    let stderr = data_dir.with_extension("stderr");
+    let mut command = Command::new(binary());
+    command.args(["dev", "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--data-dir"]).arg(data_dir);
+    command.stderr(std::fs::File::create(&stderr).expect("the directory is ours"));
+    Tier::watched_at(command.spawn().expect("the program starts"), "").wait_for_failure();
+    std::fs::read_to_string(stderr).expect("it is text")
+}
+
 #[test]
 fn dev_refuses_a_log_that_is_not_its_stores() {
     let directory = tempfile::tempdir().expect("a temporary directory");
@@ -39,18 +49,39 @@ fn dev_refuses_a_log_that_is_not_its_stores() {
     rename("ours/log", "current");
     for (log, expected) in [("empty", FOREIGN), ("other/log", FOREIGN), ("older", BEHIND)] {
         rename(log, "ours/log");
-        let mut command = Command::new(binary());
-        command
-            .args(["dev", "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--data-dir"])
-            .arg(path("ours"));
-        command.stderr(std::fs::File::create(path("stderr")).expect("the directory is ours"));
-        Tier::watched_at(command.spawn().expect("the program starts"), "").wait_for_failure();
-        let complaint = std::fs::read_to_string(path("stderr")).expect("it is text");
+        let complaint = refusal(&path("ours"));
         assert!(complaint.contains(expected), "{log}: {complaint}");
         rename("ours/log", log);
     }
     rename("current", "ours/log");
     assert_eq!(run("ours", "SELECT n FROM t"), "7");
+}
+
+#[tokio::test]
+async fn a_log_that_ends_before_a_columnar_copy_is_refused() {
+    const SUM: &str = "SET alluvium.columnar = force; SELECT sum(n) FROM t";
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let path = |name: &str| directory.path().join(name);
+    let replace_log = |aside: &str, by: &str| {
+        std::fs::rename(path("ours/log"), path(aside)).expect("the directory is ours");
+        std::fs::rename(path(by), path("ours/log")).expect("the directory is ours");
+    };
+    let program = Program::start(&path("ours"));
+    query(program.address, "CREATE TABLE t AS SELECT 1 AS n FROM generate_series(1, 100)");
+    program.stop();
+    copy(&path("ours/log"), &path("older"));
+    let program = Program::start(&path("ours"));
+    query(program.address, "UPDATE t SET n = 2");
+    assert!(query(program.address, SUM).ends_with("200"));
+    crate::columnar::loaded_bytes(&program.connect().await).await;
+    program.kill();
+    replace_log("current", "older");
+    let complaint = refusal(&path("ours"));
+    assert!(complaint.contains(BEHIND), "{complaint}");
+    replace_log("older", "current");
+    let program = Program::start(&path("ours"));
+    assert!(query(program.address, SUM).ends_with("200"));
+    program.stop();
 }
 
 async fn use_log(cluster: &mut Cluster<'_>, name: &str) {

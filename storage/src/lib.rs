@@ -25,6 +25,7 @@ pub mod record;
 pub mod redo;
 pub mod row;
 pub mod spill;
+pub mod stored_columns;
 pub mod testing;
 pub mod varint;
 

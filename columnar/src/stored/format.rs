@@ -19,14 +19,13 @@ use bytes::{Buf, Bytes};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use sql::store::Leaf;
+use storage::stored_columns::{VERSION, crc_of};
 use storage::{Lsn, PageNo};
 
 use crate::copy::Layout;
 use crate::packed::Column;
 use crate::segment::Segment;
 
-/// Of all objects here. Objects of other versions are as good as none.
-const VERSION: u8 = 1;
 /// In a field's metadata: the number that the values are distances from.
 const LEAST: &str = "least";
 
@@ -95,13 +94,6 @@ impl Writer {
         self.0[..4].copy_from_slice(&crc.to_le_bytes());
         Bytes::from(self.0)
     }
-}
-
-fn crc_of(key: &str, bytes: &[u8]) -> u32 {
-    let mut crc = crc32fast::Hasher::new();
-    crc.update(key.as_bytes());
-    crc.update(bytes);
-    crc.finalize()
 }
 
 /// An object that is read part by part.

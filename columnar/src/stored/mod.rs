@@ -24,6 +24,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use sql::store::Leaf;
 use storage::object::{ObjectError, ObjectStore, SwapError, Versioned};
+use storage::stored_columns::{self, MANIFEST};
 use storage::{BranchId, Lsn, TreeId};
 use tokio::time::timeout;
 
@@ -90,7 +91,7 @@ struct Manifest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Entry {
     name: String,
-    /// As of which LSN.
+    /// As of which LSN. Page servers read it, too: [`stored_columns::newest_lsn`].
     at: u64,
     /// Positions in the table, ascending.
     columns: Vec<usize>,
@@ -155,7 +156,7 @@ type Result<T> = std::result::Result<T, StoredError>;
 
 impl StoredCopies {
     pub(crate) fn new(objects: ObjectStore, branch: BranchId, limit_bytes: usize) -> StoredCopies {
-        StoredCopies { objects, prefix: format!("branches/{branch}/columns"), limit_bytes, known: Mutex::default() }
+        StoredCopies { objects, prefix: stored_columns::prefix(branch), limit_bytes, known: Mutex::default() }
     }
 
     fn key(&self, name: &str) -> String {
@@ -174,7 +175,7 @@ impl StoredCopies {
     }
 
     async fn manifest(&self) -> Result<(Option<Versioned>, Manifest)> {
-        let key = self.key("manifest");
+        let key = self.key(MANIFEST);
         let found = self.objects.read_versioned(&key).await?;
         let manifest = match &found {
             None => Manifest::default(),
@@ -193,7 +194,7 @@ impl StoredCopies {
 
     /// Changes the manifest. Answers the one before and the one after.
     async fn change(&self, change: impl Fn(&mut Manifest)) -> Result<(Manifest, Manifest)> {
-        let key = self.key("manifest");
+        let key = self.key(MANIFEST);
         let mut trials = 0;
         loop {
             let (found, before) = self.manifest().await?;

@@ -7,6 +7,7 @@
 //! 1. Both have the same random identity. The first server writes the object `identity/<uuid>`, records the identity in the log's
 //!    metadata map, and then writes `identity/current`. A start that ends between these steps can be repeated.
 //! 2. No manifest reaches past the end of its branch's log, or belongs to a branch that the log has not created yet.
+//!    This includes the manifest of columnar copies, which are often newer than the layers and would show rows of the lost commits.
 //!
 //! A manifest is read before the log that it is compared with. Both only advance, the log first, so servers that work
 //! meanwhile cause no refusal.
@@ -20,7 +21,7 @@ use logstore::client::{LogClient, SwapOutcome};
 use storage::layer::shard_prefix;
 use storage::manifest::{Manifest, manifest_key};
 use storage::object::{ObjectError, ObjectStore};
-use storage::{BranchId, Lsn, ShardId};
+use storage::{BranchId, Lsn, ShardId, stored_columns};
 use uuid::Uuid;
 
 use super::agent::MAIN_BRANCH;
@@ -73,7 +74,7 @@ pub(crate) async fn check_log_end(
     let branch = history.branch();
     let end = ShiftedLog::new(log.clone(), history.begins()).status(branch).await?.durable_lsn;
     if end < pages_lsn {
-        return Err(log_is_behind(&format!("branch {branch} has pages up to {pages_lsn}, but its log ends at {end}")));
+        return Err(log_is_behind(&format!("branch {branch} has data up to {pages_lsn}, but its log ends at {end}")));
     }
     Ok(())
 }
@@ -107,10 +108,10 @@ async fn check_branch(
         (None, _) => (BranchHistory::root(branch), vec![ShardId(0)]),
     };
     let stored = try_join_all(shards.into_iter().map(|shard| stored_lsn(store, branch, shard))).await?;
-    match stored.into_iter().flatten().max() {
-        Some(pages_lsn) => check_log_end(log, &history, pages_lsn).await,
-        None => Ok(()),
-    }
+    let Some(pages_lsn) = stored.into_iter().flatten().max() else { return Ok(()) };
+    let key = format!("{}/{}", stored_columns::prefix(branch), stored_columns::MANIFEST);
+    let columns_lsn = read_if_present(store, &key).await?.and_then(|bytes| stored_columns::newest_lsn(&key, &bytes));
+    check_log_end(log, &history, pages_lsn.max(columns_lsn.unwrap_or(Lsn::ZERO))).await
 }
 
 fn first_unused_number(snapshot: &Snapshot) -> u64 {
