@@ -1,10 +1,18 @@
 //! A server whose log and banner cannot be written works as usual.
 
+use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
 
 use crate::harness::cluster::{query, wait_for_answer};
 use crate::harness::ports::{free_port, wait_for_listener};
 use crate::harness::tier::Tier;
+use crate::harness::{config, connect};
+
+const HANGS_AFTER: Duration = Duration::from_secs(60);
 
 fn closed_pipe() -> Stdio {
     std::io::pipe().expect("a pipe").1.into()
@@ -31,4 +39,32 @@ async fn output_that_cannot_be_written_fails_no_statement() {
         assert!(query(address, "SET alluvium.columnar = force; SELECT sum(n) FROM t").ends_with("5050"));
         server.stop();
     }
+}
+
+#[tokio::test]
+async fn a_log_that_is_not_read_blocks_neither_statements_nor_the_stop() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let (reader, writer) = std::io::pipe().expect("a pipe");
+    let listen = format!("127.0.0.1:{}", free_port());
+    let mut command = Command::new(crate::harness::binary());
+    command.args(["dev", "--listen", &listen, "--admin-listen", "127.0.0.1:0", "--data-dir"]).arg(directory.path());
+    command.env("ALLUVIUM_LOG", "warn,statements=info").stdout(Stdio::piped()).stderr(writer);
+    let server = Tier::of(command.spawn().expect("the program starts"), "dev");
+    drop(command);
+    let client = connect(&config(listen.parse().expect("an address"))).await;
+    client.batch_execute("SET log_statement = 'all'").await.expect("a setting");
+    let statement = client.prepare(&format!("SELECT 1 /* {} */", "x".repeat(8000))).await.expect("a statement");
+    let log_statements = async |count: usize| {
+        for _ in 0..count {
+            timeout(HANGS_AFTER, client.execute(&statement, &[])).await.expect("it is not blocked").expect("it runs");
+        }
+    };
+    // More than the pipe, the writer and the queue hold together.
+    log_statements(1100).await;
+    let lines = BufReader::new(reader.try_clone().expect("a descriptor")).lines();
+    let reading = spawn_blocking(|| lines.map_while(Result::ok).any(|line| line.contains("log lines were dropped")));
+    assert!(timeout(HANGS_AFTER, reading).await.expect("the loss is reported").expect("no panic"));
+    // The pipe is full again.
+    log_statements(20).await;
+    server.stop();
 }

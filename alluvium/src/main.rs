@@ -106,11 +106,13 @@ fn main() -> ExitCode {
         Command::Bench(arguments) => bench::run(arguments),
         Command::Ctl(arguments) => ctl::run(arguments),
     };
-    match result {
+    let code = match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(message) => {
             server_log::fatal(&message);
             ExitCode::FAILURE
         }
-    }
+    };
+    server_log::flush();
+    code
 }

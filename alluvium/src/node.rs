@@ -493,9 +493,10 @@ async fn next_duty(known: &Duty, duties: &mut watch::Receiver<Option<Duty>>) -> 
     }
 }
 
-/// Ends the process as the death of its machine does: nothing is flushed, nobody is told.
+/// Ends the process as the death of its machine does: only the server log is flushed, and no other process is told.
 fn crash() -> ! {
     tracing::warn!("this process was told to end without any care");
+    crate::server_log::flush();
     // SAFETY: sends this process a signal that it cannot handle.
     unsafe { libc::kill(libc::getpid(), libc::SIGKILL) };
     std::process::abort()

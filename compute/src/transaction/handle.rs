@@ -9,9 +9,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use sql::error::{Result, SqlError, SqlState};
-use sql::store::{CursorMark, 
-    AdvisoryKey, BulkLoader, Cursor, Direction, Interrupt, IsolationLevel, KeyRange, Leaf, LockedRow, PageProblem,
-    RowLockMode, SavepointId, StatementOutcome, TableLockMode, Transaction, TransactionOptions, WaitPolicy,
+use sql::store::{
+    AdvisoryKey, BulkLoader, Cursor, CursorMark, Direction, Interrupt, IsolationLevel, KeyRange, Leaf, LockedRow,
+    PageProblem, RowLockMode, SavepointId, StatementOutcome, TableLockMode, Transaction, TransactionOptions,
+    WaitPolicy,
 };
 use storage::pending_frees::PendingFree;
 use storage::{Lsn, TreeId};

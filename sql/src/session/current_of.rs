@@ -78,7 +78,9 @@ impl Session {
         let (target, mode) = match &parsed.ast {
             Statement::Update(update) => (&update.table, RowLockMode::NoKeyUpdate),
             Statement::Delete(delete) => match &delete.from {
-                FromTable::WithFromKeyword(from) | FromTable::WithoutKeyword(from) => (&from[0], RowLockMode::Exclusive),
+                FromTable::WithFromKeyword(from) | FromTable::WithoutKeyword(from) => {
+                    (&from[0], RowLockMode::Exclusive)
+                }
             },
             _ => return Err(SqlError::internal("only an UPDATE or DELETE has a current row")),
         };

@@ -100,7 +100,9 @@ impl Session {
         let mut execution = Execution::open(plan.compiled.clone(), context)?;
         let taken = if matches!(action, ForeignKeyAction::NoAction | ForeignKeyAction::Restrict) {
             if execution.next(&mut Row::new())? {
-                if key.missing && let Some(bytes) = key.constraint.key_of_values(&key.old)? {
+                if key.missing
+                    && let Some(bytes) = key.constraint.key_of_values(&key.old)?
+                {
                     key.constraint.check_concurrent_removal(&*transaction, &bytes)?;
                 }
                 return Err(match missing {

@@ -13,8 +13,8 @@ use super::locks::{LockMode, LockName, Owner};
 use super::memory_store::{Shared, Writes};
 use crate::error::{Result, SqlError, SqlState};
 use crate::interrupt::Interrupt;
-use crate::store::{CursorMark, 
-    AdvisoryKey, BulkLoader, BulkPush, Cursor, Direction, IsolationLevel, KeyRange, LockedRow, RowLockMode,
+use crate::store::{
+    AdvisoryKey, BulkLoader, BulkPush, Cursor, CursorMark, Direction, IsolationLevel, KeyRange, LockedRow, RowLockMode,
     SavepointId, StatementOutcome, TableLockMode, Transaction, TransactionOptions, WaitPolicy,
 };
 

@@ -25,7 +25,13 @@ impl EngineTransaction {
     }
 
     /// [`Transaction::find_cursor_row`].
-    pub(super) fn cursor_row(&self, tree: TreeId, key: &[u8], mark: CursorMark, mode: RowLockMode) -> Result<Option<Bytes>> {
+    pub(super) fn cursor_row(
+        &self,
+        tree: TreeId,
+        key: &[u8],
+        mark: CursorMark,
+        mode: RowLockMode,
+    ) -> Result<Option<Bytes>> {
         let committed = match mark.snapshot.filter(|_| !self.is_own_tree(tree)) {
             Some(snapshot) => self.lock_committed_key(tree, key, snapshot, mode)?,
             None => Some(Bytes::copy_from_slice(key)),
