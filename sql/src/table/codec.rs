@@ -31,8 +31,8 @@ pub(crate) struct ColumnDecoder {
 pub struct RowCodec {
     layout: RowLayout,
     columns: Vec<ColumnDecoder>,
-    /// By position: whether long values are kept apart from the row. Not those of keys and indexes, which are short or
-    /// refused.
+    /// By position: whether long values are kept apart from the row. Not those of keys and indexes, which every change
+    /// of the row reads.
     apart: Vec<bool>,
     long_values: Option<TreeId>,
 }
