@@ -53,7 +53,7 @@ async fn a_log_that_is_not_read_blocks_neither_statements_nor_the_stop() {
     drop(command);
     let client = connect(&config(listen.parse().expect("an address"))).await;
     client.batch_execute("SET log_statement = 'all'").await.expect("a setting");
-    let statement = client.prepare(&format!("SELECT 1 /* {} */", "x".repeat(8000))).await.expect("a statement");
+    let statement = client.prepare(&format!("SELECT /* {} */ 1", "x".repeat(8000))).await.expect("a statement");
     let log_statements = async |count: usize| {
         for _ in 0..count {
             timeout(HANGS_AFTER, client.execute(&statement, &[])).await.expect("it is not blocked").expect("it runs");
