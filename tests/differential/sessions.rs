@@ -173,7 +173,8 @@ impl Generator {
                 pieces.extend(condition(&column, operator));
             }
             6 => {
-                pieces.push(text(format!("SELECT {}, count(*) FROM {name} WHERE ", column.0)));
+                // The key is not shown: either of 2.5 and 2.50 may stand for their group.
+                pieces.push(text(format!("SELECT count({}), count(*) FROM {name} WHERE ", column.0)));
                 pieces.extend(condition(&column, operator));
                 pieces.push(text(" OR ".to_owned()));
                 pieces.extend(condition(&other, "="));
