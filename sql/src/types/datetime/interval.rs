@@ -226,15 +226,16 @@ fn items_of(text: &str, fields: IntervalFields) -> Result<(Vec<Item<'_>>, usize)
         }
         let sign = if negative { -1 } else { 1 };
         items.push(if number.contains(':') {
-            Item::Clock(sign * parse_clock(number, fields)?)
+            Item::Clock(parse_clock(number, sign, fields)?)
         } else if joined {
             let (years, months) = number.split_once('-').ok_or(Problem::Syntax)?;
             let parse = |part: &str| part.parse::<i64>().map_err(|_| Problem::Syntax);
             let months = parse(months)?;
-            if months >= 12 {
+            if !(0..12).contains(&months) {
                 return Err(Problem::Range);
             }
-            Item::YearMonth(sign * (parse(years)?.checked_mul(12).ok_or(Problem::Range)? + months))
+            let total = parse(years)?.checked_mul(12).and_then(|whole| whole.checked_add(months));
+            Item::YearMonth(sign * total.ok_or(Problem::Range)?)
         } else {
             Item::Number(parse_amount(number, negative)?)
         });
@@ -243,7 +244,7 @@ fn items_of(text: &str, fields: IntervalFields) -> Result<(Vec<Item<'_>>, usize)
 }
 
 /// `HH:MM`, `HH:MM:SS.fraction` or `MM:SS.fraction`; hours have no limit.
-fn parse_clock(text: &str, fields: IntervalFields) -> Result<i64, Problem> {
+fn parse_clock(text: &str, sign: i64, fields: IntervalFields) -> Result<i64, Problem> {
     let parts: Vec<&str> = text.split(':').collect();
     let number = |part: &str| part.parse::<i64>().map_err(|_| Problem::Syntax);
     let (hours, minutes, seconds) = match parts.as_slice() {
@@ -259,7 +260,7 @@ fn parse_clock(text: &str, fields: IntervalFields) -> Result<i64, Problem> {
     }
     let fraction = fraction_us(fraction).ok_or(Problem::Syntax)?;
     let below_hour = minutes * MINUTE_US + whole * SECOND_US + fraction;
-    hours.checked_mul(HOUR_US).and_then(|us| us.checked_add(below_hour)).ok_or(Problem::Range)
+    hours.checked_mul(sign * HOUR_US).and_then(|us| us.checked_add(sign * below_hour)).ok_or(Problem::Range)
 }
 
 fn parse_amount(text: &str, negative: bool) -> Result<Amount, Problem> {
