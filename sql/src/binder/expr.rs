@@ -367,10 +367,16 @@ impl Binder<'_> {
                     .is_some_and(|arg| arg.same_type(common) || resolve::is_relabelling(common, *arg))
                 && list_agrees_with_operators(left.data_type(), &items, common)
             {
-                let left = self.coerce_common(left, common, "IN")?;
+                // The operator for another number and a real takes the number as double precision.
+                let widens = common.same_type(DataType::FLOAT4)
+                    && !left.data_type().is_unknown()
+                    && !left.data_type().same_type(common);
+                let compared = if widens { DataType::FLOAT8 } else { common };
+                let left = self.coerce_common(left, compared, "IN")?;
                 let mut coerced = Vec::with_capacity(items.len());
                 for item in items {
-                    coerced.push(self.coerce_common(item, common, "IN")?);
+                    let item = self.coerce_common(item, common, "IN")?;
+                    coerced.push(self.coerce_common(item, compared, "IN")?);
                 }
                 return Ok(Scalar::InList { expr: Box::new(left), list: coerced, negated });
             }
