@@ -106,6 +106,7 @@ async fn report(servers: &Servers, run: &str, steps: &[Step], differences: &[Dif
     }
     let script = servers.reduced(steps, &differences[0], setting("ALLUVIUM_DIFFERENTIAL_REDUCTIONS", 100)).await;
     println!("-- Script for the first difference of {run}\n{}", client::reset());
+    println!("SET search_path = s0; -- on every connection");
     for step in script {
         println!("{step}");
     }

@@ -88,7 +88,8 @@ impl Connections {
         monitor.batch_execute(&reset()).await.expect("the servers can be emptied");
         let mut connections = Vec::new();
         for role in CONNECTIONS {
-            let client = connect(config(address).user(*role)).await;
+            // A reduced run may lack its SET, and must still make no table that outlives the reset.
+            let client = connect(config(address).user(*role).options("-c search_path=s0")).await;
             let process = client.query_one("SELECT pg_backend_pid()", &[]).await.expect("a process id").get(0);
             connections.push(Arc::new(Connection { client, process, prepared: Mutex::default() }));
         }
