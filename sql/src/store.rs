@@ -306,6 +306,7 @@ pub trait Transaction: Send + Sync {
     /// new key, which replaces `key`, and is [`LockedRow::Changed`]. 40001 when it cannot be followed.
     fn follow_row(&self, tree: TreeId, key: &mut Bytes, mode: RowLockMode, wait: WaitPolicy) -> Result<LockedRow>;
     /// Records for [`Transaction::follow_row`] that a row gets another key. The caller holds the locks of both.
+    /// Equal keys record an update that leaves the row as it was, which conflicts under REPEATABLE READ like any other.
     fn note_move(&self, tree: TreeId, from: &[u8], to: &[u8]);
     /// Marks the running statement as the query of a cursor. `locks_rows`: it has FOR UPDATE or the like.
     fn mark_cursor(&self, locks_rows: bool) -> Result<CursorMark>;

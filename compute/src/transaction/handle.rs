@@ -62,6 +62,7 @@ struct State {
     locks: Locks,
     trees: Trees,
     moves: Moves,
+    no_op_updates: Moves,
     /// Where `trees` stood at the statement's begin and at each savepoint.
     statement_mark: TreesMark,
     savepoint_marks: Vec<(SavepointId, TreesMark)>,
@@ -108,6 +109,7 @@ impl State {
             dropped: self.trees.dropped.len(),
             loads: self.loads,
             moves: self.moves.mark(),
+            no_op_updates: self.no_op_updates.mark(),
         }
     }
 }
@@ -124,6 +126,7 @@ impl EngineTransaction {
             locks: Locks::new(owner),
             trees: Trees::default(),
             moves: Moves::default(),
+            no_op_updates: Moves::default(),
             statement_mark: TreesMark::default(),
             savepoint_marks: Vec::new(),
             loads: 0,
@@ -222,6 +225,7 @@ impl EngineTransaction {
         let _whole = crate::blocking::shielded();
         state.trees.dropped.truncate(mark.dropped);
         state.moves.rollback_to(mark.moves);
+        state.no_op_updates.rollback_to(mark.no_op_updates);
         let gone: Vec<OwnTree> = state.trees.created.drain(mark.created.min(state.trees.created.len())..).collect();
         for own in gone {
             state.overlay.forget_tree(own.tree);
@@ -257,9 +261,7 @@ impl EngineTransaction {
         self.leave_gate(state);
         self.engine.shipper.group_commit.writers().ended(&mut state.last_write);
         state.overlay.clear();
-        if let Some(lsn) = committed.filter(|_| !state.moves.is_empty()) {
-            self.engine.moved_rows.publish(std::mem::take(&mut state.moves), lsn, self.engine.cache.oldest_snapshot());
-        }
+        self.publish_moves(state, committed);
         state.locks.finish(&self.engine.locks, committed.max(self.undurable()));
     }
 
@@ -527,7 +529,9 @@ impl Transaction for EngineTransaction {
 
     fn note_move(&self, tree: TreeId, from: &[u8], to: &[u8]) {
         let mut state = self.shared.state.lock();
-        if state.trees.own(tree).is_none() || state.moves.has_cursor() {
+        if from == to {
+            state.no_op_updates.push(tree, from, to);
+        } else if state.trees.own(tree).is_none() || state.moves.has_cursor() {
             state.moves.push(tree, from, to);
         }
     }

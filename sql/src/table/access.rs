@@ -192,6 +192,8 @@ impl TableAccess {
             self.lock(context, self.table.tree, key)?;
             context.transaction.note_move(self.table.tree, key, &new_key);
             context.transaction.delete(self.table.tree, key)?;
+        } else if old.iter().zip(new).enumerate().all(|(column, (old, new))| !assigned(column) || old == new) {
+            context.transaction.note_move(self.table.tree, key, key);
         }
         context.transaction.put(self.table.tree, &new_key, self.stored(context, new, &long)?)?;
         let (mut old_entry, mut new_entry) = (Vec::new(), Vec::new());

@@ -8,7 +8,7 @@ use sql::error::{Result, SqlError, SqlState};
 use sql::store::{LockedRow, RowLockMode, Transaction, WaitPolicy};
 use storage::{Lsn, TreeId};
 
-use super::{EngineTransaction, over};
+use super::{EngineTransaction, State, over};
 use crate::lock::{Acquired, LockModes, LockName};
 use crate::transaction::moved_rows::Location;
 use crate::transaction::read::{self, Since};
@@ -62,6 +62,9 @@ impl EngineTransaction {
         let fixed = if is_bound { self.shared.state.lock().transaction_snapshot } else { None };
         let snapshot = fixed.unwrap_or_else(|| self.snapshot_lsn());
         let changed = match read::changed_since(&self.engine.sequencer, tree, key, snapshot)? {
+            Since::Unchanged if is_bound && self.engine.no_op_updates.locate(tree, key, snapshot) != Location::Same => {
+                return Err(concurrent("update"));
+            }
             Since::Unchanged => return Ok(LockedRow::Unchanged),
             Since::Deleted => LockedRow::Deleted,
             Since::Changed(value) => LockedRow::Changed(value),
@@ -106,6 +109,18 @@ impl EngineTransaction {
                 Err(too_many_moves())
             }
             (_, locked) => Ok(locked),
+        }
+    }
+
+    /// Makes the moves of a commit known. Must precede the release of its locks.
+    pub(super) fn publish_moves(&self, state: &mut State, committed: Option<Lsn>) {
+        let engine = &self.engine;
+        for (moves, history) in
+            [(&mut state.moves, &engine.moved_rows), (&mut state.no_op_updates, &engine.no_op_updates)]
+        {
+            if let Some(lsn) = committed.filter(|_| !moves.is_empty()) {
+                history.publish(std::mem::take(moves), lsn, engine.cache.oldest_snapshot());
+            }
         }
     }
 
