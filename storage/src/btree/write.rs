@@ -135,13 +135,13 @@ impl<W: PageWriter> Run<'_, W> {
                     EntryValue::Inline(_) => None,
                 };
                 let op = if out_of_line || outdated.is_some() {
-                    Some(RedoOp::Update { slot: slot as u16, value, out_of_line })
+                    RedoOp::Update { slot: slot as u16, value, out_of_line }
                 } else {
                     update_op(slot, old, value)
                 };
-                if fits && let Some(op) = op {
+                if fits {
                     self.writer.apply(number, &op)?;
-                } else if !fits {
+                } else {
                     // It has outgrown the page: out, and in again as a new entry.
                     self.writer.apply(number, &RedoOp::Delete { slot: slot as u16, count: 1 })?;
                 }
@@ -180,21 +180,19 @@ impl<W: PageWriter> Run<'_, W> {
     }
 }
 
-/// The shortest operation that turns `old` into `new`; none when they are the same.
-fn update_op<'v>(slot: usize, old: &[u8], new: &'v [u8]) -> Option<RedoOp<'v>> {
+/// The shortest record that turns `old` into `new`. An equal value is logged too: its commit needs an LSN of its own, by which
+/// write conflicts with older snapshots are found.
+fn update_op<'v>(slot: usize, old: &[u8], new: &'v [u8]) -> RedoOp<'v> {
     let slot = slot as u16;
     let front = common_prefix_len(old, new);
-    if front == old.len() && front == new.len() {
-        return None;
-    }
     let most = old.len().min(new.len()) - front;
     let back = old.iter().rev().zip(new.iter().rev()).take(most).take_while(|(old, new)| old == new).count();
     let middle = &new[front..new.len() - back];
     // A splice names two lengths more.
     if middle.len() + 4 >= new.len() {
-        return Some(RedoOp::Update { slot, value: new, out_of_line: false });
+        return RedoOp::Update { slot, value: new, out_of_line: false };
     }
-    Some(RedoOp::Splice { slot, keep_front: front as u16, keep_back: back as u16, middle })
+    RedoOp::Splice { slot, keep_front: front as u16, keep_back: back as u16, middle }
 }
 
 /// An entry as a record carries it into a page with a prefix of that length.
