@@ -171,7 +171,8 @@ async fn put(contents: &Contents, request: &Request) -> Answer {
         if !contents.holds(&contents.inner.lock(), request) {
             return refused;
         }
-        tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+        // Long enough for a second racer to arrive on a busy machine.
+        tokio::time::sleep(std::time::Duration::from_millis(200)).await;
         let e_tag = contents.inner.lock().put(&request.path, request.body.clone());
         return Answer::new(200).header("ETag", e_tag);
     }

@@ -92,8 +92,8 @@ async fn a_log_that_is_behind_any_shard_of_any_branch_is_refused() {
         put_manifest(&store, branch, shard, lsn).await;
     }
     check(&directory, &store, &[100, 20], None).await;
-    check(&directory, &store, &[99, 20], Some("branch 1 has pages")).await;
-    check(&directory, &store, &[100, 19], Some("branch 2 has pages")).await;
+    check(&directory, &store, &[99, 20], Some("branch 1 has data")).await;
+    check(&directory, &store, &[100, 19], Some("branch 2 has data")).await;
     put_manifest(&store, 4, 0, 0).await;
     check(&directory, &store, &[100, 20], Some("holds branch 4")).await;
 }
