@@ -211,7 +211,8 @@ fn all_tests_build_with_the_same_features() {
     let is_ours = |name: &str| CRATES.iter().any(|path| path.trim_start_matches("tests/") == name);
     let mut offenders = Vec::new();
     for name in CRATES.iter().filter(|name| !["proto", "tests/features"].contains(name)) {
-        let all: BTreeSet<String> = dependencies(&read(&format!("{name}/Cargo.toml"))).into_values().flatten().collect();
+        let all: BTreeSet<String> =
+            dependencies(&read(&format!("{name}/Cargo.toml"))).into_values().flatten().collect();
         if !all.is_empty() && !all.contains("features") {
             offenders.push(format!("{name}: lacks the dev-dependency `features`"));
         }
