@@ -13,9 +13,11 @@ const CRATES: &[&str] = &[
     "logstore",
     "pageserver",
     "cluster",
+    "sql/base",
     "sql",
     "columnar",
     "compute",
+    "wire",
     "control",
     "workload",
     "alluvium",
@@ -27,7 +29,7 @@ const CRATES: &[&str] = &[
 /// Lines that a file may have. Ours are far below; beyond it nobody finds their way.
 const MAX_LINES: usize = 800;
 
-/// Dependencies that a crate must not have: the absences that ARCHITECTURE.md promises. (Crates of our own that
+/// Dependencies that the crates in a folder must not have: the absences that ARCHITECTURE.md promises. (Crates of our own that
 /// stand above are covered by their order.)
 const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("proto", &["tokio", "storage", "serde", "sqlparser", "datafusion", "arrow"]),
@@ -49,7 +51,8 @@ const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str])] = &[
             "object_store",
         ],
     ),
-    ("compute", &["object_store", "raft", "axum", "datafusion", "arrow"]),
+    ("compute", &["sql", "sqlparser", "object_store", "raft", "axum", "datafusion", "arrow"]),
+    ("wire", &["storage", "logstore", "pageserver", "sqlparser", "datafusion", "arrow"]),
     ("control", &["storage", "logstore", "pageserver", "sql", "compute", "raft", "sqlparser", "datafusion", "arrow"]),
     ("alluvium", &["raft", "sqlparser", "datafusion", "arrow"]),
 ];
@@ -58,7 +61,7 @@ const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str])] = &[
 const FORBIDDEN_TEXT: &[(&str, &[&str], &str)] = &[
     ("storage/src", &["tokio::net", "std::net", "TcpStream"], "storage opens no socket"),
     ("storage/src", &["Instant::now", "SystemTime::now"], "storage reads no clock"),
-    ("sql/src", &["tokio::", "std::net", "TcpStream"], "sql opens no socket and starts no task"),
+    ("sql", &["tokio::", "std::net", "TcpStream"], "sql opens no socket and starts no task"),
     (
         "logstore/src",
         &[
@@ -188,6 +191,11 @@ fn dependencies(manifest: &str) -> BTreeMap<String, BTreeSet<String>> {
     found
 }
 
+/// The name under which the crate in a directory is imported.
+fn crate_name(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or(path)
+}
+
 #[test]
 fn no_crate_depends_on_one_above_it() {
     let workspace = read("Cargo.toml");
@@ -197,7 +205,9 @@ fn no_crate_depends_on_one_above_it() {
     let mut offenders = Vec::new();
     for (rank, name) in CRATES.iter().enumerate() {
         for (section, dependencies) in dependencies(&read(&format!("{name}/Cargo.toml"))) {
-            for above in CRATES[rank..].iter().filter(|above| dependencies.contains(**above)) {
+            // The crates of `tests/` help the tests of any other.
+            let higher = CRATES[rank..].iter().filter(|above| !above.starts_with("tests/"));
+            for above in higher.filter(|above| dependencies.contains(crate_name(above))) {
                 offenders.push(format!("{name} [{section}]: {above}"));
             }
         }
@@ -208,7 +218,7 @@ fn no_crate_depends_on_one_above_it() {
 #[test]
 fn all_tests_build_with_the_same_features() {
     let unified = &dependencies(&read("tests/features/Cargo.toml"))["dependencies"];
-    let is_ours = |name: &str| CRATES.iter().any(|path| path.trim_start_matches("tests/") == name);
+    let is_ours = |name: &str| CRATES.iter().any(|path| crate_name(path) == name);
     let mut offenders = Vec::new();
     for name in CRATES.iter().filter(|name| !["proto", "tests/features"].contains(name)) {
         let all: BTreeSet<String> =
@@ -225,7 +235,11 @@ fn all_tests_build_with_the_same_features() {
 #[test]
 fn crates_lack_what_they_promise_to_lack() {
     let mut offenders = Vec::new();
-    for (name, forbidden) in FORBIDDEN_DEPENDENCIES {
+    let rules = CRATES.iter().flat_map(|name| {
+        let applies = move |folder: &str| Path::new(name).starts_with(folder);
+        FORBIDDEN_DEPENDENCIES.iter().filter(move |(folder, _)| applies(folder)).map(move |(_, rule)| (name, rule))
+    });
+    for (name, forbidden) in rules {
         // Tests may bring what they like: they are not linked into the program.
         let found = dependencies(&read(&format!("{name}/Cargo.toml")));
         for dependency in found.get("dependencies").into_iter().flatten() {

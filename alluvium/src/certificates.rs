@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use compute::wire::Tls;
 use logstore::tls::trial;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::timeout;
 use tokio_rustls::server::TlsStream;
+use wire::Tls;
 
 /// The certificate that clients of a process are shown.
 #[derive(Args)]

@@ -9,7 +9,6 @@ use clap::Args;
 use cluster::agent::Agent;
 use cluster::{InstanceType, Node, NodeState};
 use compute::ComputeConfig;
-use compute::wire::Authentication;
 use logstore::client::MetadataClient;
 use pageserver::client::PageClient;
 use pageserver::cluster::directory::{Directory, DirectoryError};
@@ -17,6 +16,7 @@ use parking_lot::Mutex;
 use storage::object::ObjectStore;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
+use wire::Authentication;
 
 use crate::backpressure::BackpressureArguments;
 use crate::directory::DataDirectory;

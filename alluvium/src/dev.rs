@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use cluster::Computes;
 use cluster::agent::PRIMARY;
-use compute::wire::{Authentication, WireConfig};
 use compute::{Compute, ComputeConfig};
 use control::admin::{Access, Admin};
 use control::status::Assignment;
@@ -23,6 +22,7 @@ use sql::store::Store;
 use storage::object::ObjectStore;
 use tokio::sync::watch;
 use uuid::Uuid;
+use wire::{Authentication, WireConfig};
 
 use crate::archive::ArchiveArguments;
 use crate::backpressure::BackpressureArguments;

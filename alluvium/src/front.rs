@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use clap::Args;
 use cluster::Computes;
-use compute::wire::{Authentication, WireConfig};
 use logstore::secret::Secret;
 use sql::session::Server;
 use sql::store::Store;
@@ -17,6 +16,7 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
+use wire::{Authentication, WireConfig};
 
 use crate::certificates::TlsArguments;
 use crate::{shell, size};
@@ -180,7 +180,7 @@ impl Front {
             proxy_protocol: arguments.proxy_protocol,
             ..wire
         };
-        let serving = tokio::spawn(compute::wire::serve(listener, server.clone(), wire, stopped));
+        let serving = tokio::spawn(wire::serve(listener, server.clone(), wire, stopped));
         Ok(Front { server, stop, serving })
     }
 

@@ -16,7 +16,6 @@ use std::time::Duration;
 
 use cluster::agent::{Agent, Role};
 use cluster::{Computes, InstanceType, Node, NodeState, OrderKind};
-use compute::wire::{Authentication, WireConfig};
 use compute::{Compute, ComputeConfig, StartError};
 use control::status::Assignment;
 use logstore::client::{LogClient, MetadataClient};
@@ -31,6 +30,7 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
+use wire::{Authentication, WireConfig};
 
 use crate::front::{Columns, Front, FrontArguments};
 use crate::history_lease;

@@ -7,7 +7,6 @@ use std::time::Duration;
 use cluster::agent::Agent;
 use cluster::{Computes, Instance, InstanceType, Node, NodeState, RefusalKind, Request, Verb};
 use compute::ComputeConfig;
-use compute::wire::Authentication;
 use logstore::LogStore;
 use logstore::client::{LogClient, MetadataClient};
 use logstore::secret::Secret;
@@ -18,6 +17,7 @@ use tokio::net::TcpSocket;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, timeout};
+use wire::Authentication;
 
 use crate::directory::DataDirectory;
 use crate::front::FrontArguments;

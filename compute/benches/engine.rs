@@ -7,12 +7,12 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use base::store::{
+    Interrupt, IsolationLevel, RowLockMode, StatementOutcome, Store, Transaction, TransactionOptions, WaitPolicy,
+};
 use bytes::Bytes;
 use compute::testing::{MemoryLog, ReplayPages};
 use compute::{BackpressureConfig, Compute, ComputeConfig};
-use sql::store::{
-    Interrupt, IsolationLevel, RowLockMode, StatementOutcome, Store, Transaction, TransactionOptions, WaitPolicy,
-};
 use storage::{BranchId, TreeId};
 
 const ROWS: u64 = 1_000_000;

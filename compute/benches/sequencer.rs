@@ -12,10 +12,10 @@
 use std::sync::{Arc, Barrier};
 use std::time::{Duration, Instant};
 
+use base::store::{Interrupt, StatementOutcome, Store, TransactionOptions};
 use bytes::Bytes;
 use compute::testing::{BareCommit, MemoryLog, ReplayPages};
 use compute::{BackpressureConfig, Compute, ComputeConfig};
-use sql::store::{Interrupt, StatementOutcome, Store, TransactionOptions};
 use storage::{BranchId, TreeId};
 
 const ACCOUNTS: u64 = 1_000_000;

@@ -4,14 +4,14 @@
 //! **Interrupts.** A cancel, a timeout, the end of the session or of its client must also end waits deep in the engine:
 //! for a page, for memory, for the log. A session names its statement's [`Interrupt`] with [`interruptible`] for as
 //! long as it runs on this thread; waits ask for it here instead of handing it through every call. Work that must not
-//! be given up half way is done under [`shielded`]; threads of the engine's own have none.
+//! be given up half way is done under `shielded`; threads of the engine's own have none.
 
 use std::cell::RefCell;
 use std::sync::Arc;
 use std::time::Duration;
 
-use sql::error::Result;
-use sql::store::Interrupt;
+use base::error::Result;
+use base::store::Interrupt;
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 use crate::threads;
@@ -24,7 +24,7 @@ thread_local! {
 }
 
 /// Puts back what was in force before.
-pub(crate) struct Scope(Option<Arc<Interrupt>>);
+pub struct Scope(Option<Arc<Interrupt>>);
 
 impl Drop for Scope {
     fn drop(&mut self) {
@@ -34,7 +34,7 @@ impl Drop for Scope {
 }
 
 /// Waits of this thread end when `interrupt` is raised, until the scope is dropped.
-pub(crate) fn interruptible(interrupt: &Arc<Interrupt>) -> Scope {
+pub fn interruptible(interrupt: &Arc<Interrupt>) -> Scope {
     Scope(CURRENT.with(|current| current.borrow_mut().replace(interrupt.clone())))
 }
 
@@ -49,7 +49,7 @@ pub(crate) fn check_interrupt() -> Result<()> {
 }
 
 /// Runs `wait`, which may block the thread for long.
-pub(crate) fn blocking<R>(wait: impl FnOnce() -> R) -> R {
+pub fn blocking<R>(wait: impl FnOnce() -> R) -> R {
     match Handle::try_current() {
         Ok(handle) if handle.runtime_flavor() == RuntimeFlavor::MultiThread => tokio::task::block_in_place(wait),
         _ => wait(),
@@ -81,7 +81,7 @@ pub(crate) fn block_on<F: Future>(runtime: &Handle, future: F) -> Result<F::Outp
 }
 
 /// Resolves when the interrupt has been raised.
-async fn interrupted(interrupt: &Interrupt, raised: &tokio::sync::Notify) -> sql::error::SqlError {
+async fn interrupted(interrupt: &Interrupt, raised: &tokio::sync::Notify) -> base::error::SqlError {
     loop {
         raised.notified().await;
         if let Err(error) = interrupt.check() {

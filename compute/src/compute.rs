@@ -5,16 +5,16 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
+use base::catalog_history::CatalogDelta;
+use base::error::{Result, SqlError, SqlState};
+use base::store::{
+    AdvisoryKey, ChangedKeys, Interrupt, LockStatus, LogLimit, ReplayStatus, ReplicaStatus, Store, Transaction,
+    TransactionOptions, WaitPolicy,
+};
 use bytes::Bytes;
 use logstore::client::{Asker, EpochGrant, LogClient, LogError};
 use pageserver::client::PageClient;
 use parking_lot::Mutex;
-use sql::catalog::CatalogDelta;
-use sql::error::{Result, SqlError, SqlState};
-use sql::store::{
-    AdvisoryKey, ChangedKeys, Interrupt, LockStatus, LogLimit, ReplayStatus, ReplicaStatus, Store, Transaction,
-    TransactionOptions, WaitPolicy,
-};
 use storage::page::Page;
 use storage::{Epoch, Lsn, PageNo, TreeId};
 use tokio::runtime::Handle;

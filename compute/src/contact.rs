@@ -10,11 +10,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use base::error::{Result, SqlError, SqlState};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use logstore::client::{Asker, BranchStatus, LogClient};
 use metrics::{counter, gauge, histogram};
-use sql::error::{Result, SqlError, SqlState};
 use storage::{BranchId, Epoch, Lsn};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;

@@ -6,11 +6,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::error::{Result, SqlError, SqlState};
 use futures::StreamExt;
 use hashbrown::HashMap;
 use logstore::client::{LogClient, LogError};
 use parking_lot::RwLock;
-use sql::error::{Result, SqlError, SqlState};
 use storage::batch::BatchDecoder;
 use storage::{BranchId, Lsn, PageNo};
 use tokio::time::timeout;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use sql::error::Result;
-use sql::store::Interrupt;
+use base::error::Result;
+use base::store::Interrupt;
 use storage::Lsn;
 use storage::pending_frees::PendingFree;
 use tokio::runtime::Handle;

@@ -16,7 +16,7 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 mod backpressure;
-mod blocking;
+pub mod blocking;
 mod cache;
 mod changed_keys;
 mod compute;
@@ -38,7 +38,6 @@ mod standby;
 pub mod testing;
 pub mod threads;
 mod transaction;
-pub mod wire;
 
 pub use backpressure::BackpressureConfig;
 pub use compute::{Compute, StartError};

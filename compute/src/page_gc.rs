@@ -8,8 +8,8 @@ use std::ops::ControlFlow;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use base::error::{Result, SqlError};
 use parking_lot::{Condvar, Mutex};
-use sql::error::{Result, SqlError};
 use storage::btree;
 use storage::pending_frees::PendingFree;
 

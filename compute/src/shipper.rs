@@ -26,13 +26,13 @@ use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use base::error::{Result, SqlError, SqlState};
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use logstore::client::{LogClient, LogError};
 use metrics::{Histogram, histogram};
 use parking_lot::Mutex;
-use sql::error::{Result, SqlError, SqlState};
 use storage::{BranchId, Epoch, Lsn};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior};

@@ -7,13 +7,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use base::error::SqlError;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use logstore::client::{BranchStatus, EpochGrant, LogChunk, LogClient, LogError};
 use pageserver::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus};
 use parking_lot::Mutex;
-use sql::error::SqlError;
 use storage::batch::BatchDecoder;
 use storage::page::Page;
 use storage::record::Record;

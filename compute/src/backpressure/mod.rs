@@ -27,10 +27,10 @@ use std::cell::Cell;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use base::error::Result;
+use base::store::LogLimit;
 use metrics::{counter, gauge};
 use parking_lot::Mutex;
-use sql::error::Result;
-use sql::store::LogLimit;
 
 use crate::blocking::{INTERRUPT_POLL, blocking, check_interrupt};
 use crate::threads;

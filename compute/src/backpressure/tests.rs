@@ -3,8 +3,8 @@
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use sql::error::SqlState;
-use sql::store::{Interrupt, InterruptReason};
+use base::error::SqlState;
+use base::store::{Interrupt, InterruptReason};
 
 use super::control::Component;
 use super::{Backpressure, LONGEST_COMMIT_DELAY, charge};

@@ -4,11 +4,11 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use base::store::LogLimit;
 use logstore::archive::ARCHIVE_CONSUMER;
 use logstore::client::LogClient;
 use metrics::gauge;
 use pageserver::client::{PageClient, PageServerStatus};
-use sql::store::LogLimit;
 use storage::page::PAGE_SIZE_BYTES;
 use storage::{BranchId, Epoch, Lsn};
 use tokio::task::JoinHandle;

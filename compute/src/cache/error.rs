@@ -1,7 +1,7 @@
 //! What reading a page can fail with, and which SQLSTATE that is.
 
+use base::error::{SqlError, SqlState};
 use pageserver::client::PageError;
-use sql::error::{SqlError, SqlState};
 use storage::btree::TreeError;
 use storage::{Lsn, PageNo};
 

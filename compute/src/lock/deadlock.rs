@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use base::error::{SqlError, SqlState};
 use hashbrown::{HashMap, HashSet};
-use sql::error::{SqlError, SqlState};
 
 use super::table::{Lock, LockTable, Waiter};
 use super::{LockModes, LockName, OwnerId};

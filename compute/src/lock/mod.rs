@@ -29,7 +29,7 @@ pub(crate) use table::{Acquired, LockTable};
 
 use std::hash::{BuildHasher, Hasher};
 
-use sql::store::{AdvisoryKey, LockTarget};
+use base::store::{AdvisoryKey, LockTarget};
 use storage::{PageNo, TreeId};
 
 /// What is locked.

@@ -1,6 +1,6 @@
 //! Postgres' table lock modes as sets, and which exclude which.
 
-use sql::store::{RowLockMode, TableLockMode};
+use base::store::{RowLockMode, TableLockMode};
 
 /// A set of lock modes, one bit each.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -1,6 +1,6 @@
 //! What `pg_locks` shows.
 
-use sql::store::LockStatus;
+use base::store::LockStatus;
 
 use super::LockName;
 use super::table::{Lock, LockTable, Waiter};

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use base::error::{Result, SqlError, SqlState};
+use base::store::{Interrupt, WaitPolicy};
 use hashbrown::HashMap;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use smallvec::SmallVec;
-use sql::error::{Result, SqlError, SqlState};
-use sql::store::{Interrupt, WaitPolicy};
 
 use storage::TreeId;
 use tokio::time::Instant;

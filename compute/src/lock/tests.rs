@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use sql::error::{Result, SqlState};
-use sql::store::{AdvisoryKey, Interrupt, InterruptReason, LockTarget, RowLockMode, TableLockMode, WaitPolicy};
+use base::error::{Result, SqlState};
+use base::store::{AdvisoryKey, Interrupt, InterruptReason, LockTarget, RowLockMode, TableLockMode, WaitPolicy};
 use storage::{PageNo, TreeId};
 
 use super::table::Acquired;

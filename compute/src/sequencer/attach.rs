@@ -10,7 +10,7 @@ use storage::{Lsn, PageNo};
 use super::commit::{BATCH_LIMIT_BYTES, refused};
 use super::rebuilt::RebuiltLeaves;
 use super::{Commit, CommitTree, Sequencer, SequencerError};
-use sql::error::{Result, SqlError, SqlState};
+use base::error::{Result, SqlError, SqlState};
 
 /// A commit whose leaves are built.
 pub(crate) struct LargeBatch<'a> {

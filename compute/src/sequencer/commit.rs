@@ -2,11 +2,11 @@
 
 use std::sync::atomic::Ordering;
 
+use base::error::{Result, SqlError, SqlState};
 use bytes::Bytes;
 use crossbeam_epoch as epoch;
 use parking_lot::MutexGuard;
 use smallvec::SmallVec;
-use sql::error::{Result, SqlError, SqlState};
 use storage::btree::{self, LocatedPages, Prepared};
 use storage::page::PAGE_SIZE_BYTES;
 use storage::{Lsn, TreeId};

@@ -24,12 +24,12 @@ mod writer;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use base::catalog_history::{CatalogDelta, CatalogHistory};
+use base::error::{Result, SqlError, SqlState};
 use bytes::Bytes;
 use hashbrown::HashMap;
 use pageserver::config::WallClock;
 use parking_lot::{Condvar, Mutex, MutexGuard};
-use sql::catalog::{CatalogDelta, CatalogHistory};
-use sql::error::{Result, SqlError, SqlState};
 use storage::batch::BatchEncoder;
 use storage::btree::TreeError;
 use storage::{Lsn, PageNo, TreeId};

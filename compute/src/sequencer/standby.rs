@@ -2,8 +2,8 @@
 
 use std::sync::atomic::Ordering;
 
+use base::error::{Result, SqlError, SqlState};
 use crossbeam_epoch as epoch;
-use sql::error::{Result, SqlError, SqlState};
 use storage::Lsn;
 use storage::batch::Batch;
 use storage::redo::redo;

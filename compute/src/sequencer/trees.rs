@@ -3,7 +3,7 @@
 //! Pages that no tree leads to are named in the tree of pending frees by the very batch that takes their numbers. So a
 //! crash, like an abort, leaves rows that say what to free, and never a lost page.
 
-use sql::error::Result;
+use base::error::Result;
 use storage::btree::{self, PageWriter, Prepared, Reclaimed};
 use storage::bulk::BulkTree;
 use storage::pending_frees::PendingFree;
@@ -122,7 +122,7 @@ impl Sequencer {
             .iter()
             .map(|record| Record::decode_exact(record))
             .collect::<Result<_, _>>()
-            .map_err(|error| sql::error::SqlError::internal(format!("a loaded page does not decode: {error}")))?;
+            .map_err(|error| base::error::SqlError::internal(format!("a loaded page does not decode: {error}")))?;
         let (_, lsn) = self.upkeep_batch(|writer| {
             for record in &decoded {
                 writer.apply(record.page, &record.op)?;

@@ -1,8 +1,8 @@
 //! The latest pages: [`BatchWriter`], as trees change them within one batch, and [`NewestReader`], as
 //! the holder of the sequencer reads them.
 
+use base::error::SqlError;
 use crossbeam_epoch::Guard;
-use sql::error::SqlError;
 use storage::PageNo;
 use storage::batch::BatchEncoder;
 use storage::btree::{PageReader, PageWriter, TreeError};

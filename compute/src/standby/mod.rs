@@ -15,10 +15,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use base::error::{SqlError, SqlState};
+use base::store::ReplayStatus;
 use futures::StreamExt;
 use logstore::client::{LogClient, LogError};
-use sql::error::{SqlError, SqlState};
-use sql::store::ReplayStatus;
 use storage::batch::{Batch, BatchDecoder};
 use storage::{BranchId, Lsn};
 

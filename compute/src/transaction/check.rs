@@ -8,9 +8,9 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use base::error::{Result, SqlError, SqlState};
+use base::store::PageProblem;
 use pageserver::client::PageError;
-use sql::error::{Result, SqlError, SqlState};
-use sql::store::PageProblem;
 use storage::btree::{self, Cursor, PageReader, SpaceCheck, TreeError, TreeVisitor};
 use storage::page::Page;
 use storage::pending_frees::PendingFree;
@@ -142,7 +142,7 @@ impl TreeVisitor<CheckError> for Report<'_, '_> {
     }
 }
 
-/// See [`sql::store::Transaction::check_pages`]. `trees` are none of the caller's own.
+/// See [`base::store::Transaction::check_pages`]. `trees` are none of the caller's own.
 pub(super) fn check_pages(
     sequencer: &Sequencer,
     at: Lsn,

@@ -4,8 +4,8 @@ use std::cmp::Ordering;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use sql::error::Result;
-use sql::store::{Cursor, Direction, Interrupt, KeyRange};
+use base::error::Result;
+use base::store::{Cursor, Direction, Interrupt, KeyRange};
 use storage::btree;
 use storage::{Lsn, TreeId};
 

@@ -6,14 +6,14 @@ mod row_locks;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use bytes::Bytes;
-use parking_lot::Mutex;
-use sql::error::{Result, SqlError, SqlState};
-use sql::store::{
+use base::error::{Result, SqlError, SqlState};
+use base::store::{
     AdvisoryKey, BulkLoader, Cursor, CursorMark, Direction, Interrupt, IsolationLevel, KeyRange, Leaf, LockedRow,
     PageProblem, RowLockMode, SavepointId, StatementOutcome, TableLockMode, Transaction, TransactionOptions,
     WaitPolicy,
 };
+use bytes::Bytes;
+use parking_lot::Mutex;
 use storage::pending_frees::PendingFree;
 use storage::{Lsn, TreeId};
 

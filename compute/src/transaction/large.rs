@@ -14,8 +14,8 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use sql::error::{Result, SqlError, SqlState};
-use sql::store::Interrupt;
+use base::error::{Result, SqlError, SqlState};
+use base::store::Interrupt;
 use storage::btree::{self, LeafFinder, PageReader};
 use storage::bulk::LeafRebuilder;
 use storage::page::{MAX_INLINE_VALUE_BYTES, PAGE_SIZE_BYTES};

@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use sql::error::Result;
-use sql::store::{BulkLoader, BulkPush};
+use base::error::Result;
+use base::store::{BulkLoader, BulkPush};
 use storage::TreeId;
 use storage::bulk::{BulkBuilder, Pushed};
 

@@ -1,9 +1,9 @@
 //! [`Locks`]: the locks that a transaction has taken, in order, so that a savepoint can give back what came after it.
 
+use base::error::{Result, SqlError, SqlState};
+use base::store::SavepointId;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
-use sql::error::{Result, SqlError, SqlState};
-use sql::store::SavepointId;
 use storage::{Lsn, TreeId};
 
 use crate::lock::{Acquired, LockModes, LockName, LockTable, OwnerId};

@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use base::store::CursorMark;
 use bytes::Bytes;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
-use sql::store::CursorMark;
 use storage::{Lsn, TreeId};
 
 /// Memory for the moves of one transaction.

@@ -15,9 +15,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use base::error::{Result, SqlError, SqlState};
+use base::store::SavepointId;
 use hashbrown::HashMap;
-use sql::error::{Result, SqlError, SqlState};
-use sql::store::SavepointId;
 use storage::TreeId;
 use storage::spill::{Run, RunWriter};
 

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use base::error::Result;
+use base::store::Leaf;
 use bytes::Bytes;
-use sql::error::Result;
-use sql::store::Leaf;
 use storage::btree::{self, PageReader, TreeError};
 use storage::page::{EntryValue, Page};
 use storage::{Lsn, PageNo, TreeId};

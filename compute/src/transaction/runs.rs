@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use sql::error::Result;
+use base::error::Result;
 use storage::spill::{Merge, Run, SpillSpace};
 
 use super::writes::{Write, spill_failed};

@@ -6,8 +6,8 @@
 
 use std::sync::Arc;
 
-use sql::error::{Result, SqlError};
-use sql::store::Interrupt;
+use base::error::{Result, SqlError};
+use base::store::Interrupt;
 use storage::btree::TreeError;
 use storage::bulk::BulkSink;
 use storage::record::{Record, RedoOp};

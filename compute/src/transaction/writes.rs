@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 use std::sync::Arc;
 
+use base::error::{Result, SqlError, SqlState};
 use bytes::Bytes;
-use sql::error::{Result, SqlError, SqlState};
 use storage::TreeId;
 use storage::spill::{Merge, Run, SpillError};
 

@@ -17,7 +17,6 @@ mod definition;
 mod dependents;
 mod descriptor;
 pub mod functions;
-mod history;
 mod manager;
 mod object;
 mod older_snapshot;
@@ -42,7 +41,6 @@ pub use descriptor::{
     FIRST_USER_OID, ForeignKey, ForeignKeyAction, Grant, Identity, Index, IndexColumn, IndexExpression, IndexMethod,
     Materialized, Membership, Oid, PrimaryKey, Privilege, Role, Schema, Sequence, Table, TableStatistics, View,
 };
-pub use history::{CatalogDelta, CatalogHistory};
 pub use manager::{CatalogChanges, CatalogManager, POSTGRES_DATABASE_OID, TEMPLATE_DATABASE_OID, is_initialized};
 pub use predefined::{
     CHECKPOINT_OID, DATABASE_OWNER_OID, READ_ALL_STATS_OID, SIGNAL_BACKEND_OID, WRITE_SERVER_FILES_OID, is_predefined,

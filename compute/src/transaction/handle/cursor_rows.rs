@@ -5,9 +5,9 @@
 
 use std::sync::atomic::Ordering;
 
+use base::error::{Result, SqlError, SqlState};
+use base::store::{CursorMark, RowLockMode, Transaction, WaitPolicy};
 use bytes::Bytes;
-use sql::error::{Result, SqlError, SqlState};
-use sql::store::{CursorMark, RowLockMode, Transaction, WaitPolicy};
 use storage::{Lsn, TreeId};
 
 use super::EngineTransaction;

@@ -2,10 +2,10 @@
 
 use std::sync::atomic::Ordering;
 
+use base::error::{Result, SqlError, SqlState};
+use base::store::{LockedRow, RowLockMode, Transaction, WaitPolicy};
 use bytes::Bytes;
 use smallvec::SmallVec;
-use sql::error::{Result, SqlError, SqlState};
-use sql::store::{LockedRow, RowLockMode, Transaction, WaitPolicy};
 use storage::{Lsn, TreeId};
 
 use super::{EngineTransaction, State, over};

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use bytes::Bytes;
-use sql::error::SqlState;
-use sql::store::{
+use base::error::SqlState;
+use base::store::{
     BulkPush, IsolationLevel, LockedRow, RowLockMode, StatementOutcome, Store, TableLockMode, Transaction,
     TransactionOptions, WaitPolicy,
 };
+use bytes::Bytes;
 
 use super::{World, config, put, rows, text};
 use crate::ComputeConfig;
@@ -156,7 +156,7 @@ fn a_commit_is_seen_by_writers_before_it_is_durable_and_by_snapshots_after() {
 /// lock, at a REPEATABLE READ that begins with it, and nobody is told to have read what may still be lost.
 #[test]
 fn statements_after_a_lock_see_what_its_holder_before_committed() {
-    type Lock = fn(&Arc<dyn Transaction>, storage::TreeId) -> sql::error::Result<()>;
+    type Lock = fn(&Arc<dyn Transaction>, storage::TreeId) -> base::error::Result<()>;
     let row: Lock = |one, tree| one.lock_row(tree, b"lock", RowLockMode::Exclusive, WaitPolicy::Block).map(drop);
     let changed: Lock = |one, tree| one.lock_row(tree, b"a", RowLockMode::Exclusive, WaitPolicy::Block).map(drop);
     let table: Lock = |one, _| one.lock_table(7, TableLockMode::Exclusive, WaitPolicy::Block).map(drop);

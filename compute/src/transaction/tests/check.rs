@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use base::error::SqlError;
+use base::store::{InterruptReason, IsolationLevel, PageProblem};
 use bytes::Bytes;
 use pageserver::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus};
-use sql::error::SqlError;
-use sql::store::{InterruptReason, IsolationLevel, PageProblem};
 use storage::{BranchId, PageNo, TreeId};
 
 use super::{World, begin};
@@ -21,7 +21,7 @@ fn fill(world: &World, tree: TreeId) {
         let length = if row % 500 == 7 { 60_000 } else { 60 };
         transaction.put(tree, &row.to_be_bytes(), Bytes::from(vec![row as u8; length])).expect("put");
     }
-    transaction.end_statement(sql::store::StatementOutcome::Keep);
+    transaction.end_statement(base::store::StatementOutcome::Keep);
     world.commit(&transaction).expect("commit");
 }
 

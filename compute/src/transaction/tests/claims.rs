@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Barrier};
 use std::thread;
 
+use base::error::SqlState;
+use base::store::{IsolationLevel, RowLockMode, StatementOutcome, Transaction, WaitPolicy};
 use bytes::Bytes;
-use sql::error::SqlState;
-use sql::store::{IsolationLevel, RowLockMode, StatementOutcome, Transaction, WaitPolicy};
 use storage::TreeId;
 
 use super::{World, begin};

@@ -5,11 +5,11 @@ use std::sync::{Arc, Barrier};
 use std::thread;
 use std::time::Duration;
 
-use bytes::Bytes;
-use sql::error::SqlState;
-use sql::store::{
+use base::error::SqlState;
+use base::store::{
     Direction, IsolationLevel, KeyRange, LockedRow, RowLockMode, StatementOutcome, Transaction, WaitPolicy,
 };
+use bytes::Bytes;
 use storage::TreeId;
 
 use super::{World, begin, put, rows};

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
+use base::store::{Direction, IsolationLevel, KeyRange, RowLockMode, StatementOutcome, Store, Transaction, WaitPolicy};
 use bytes::Bytes;
-use sql::store::{Direction, IsolationLevel, KeyRange, RowLockMode, StatementOutcome, Store, Transaction, WaitPolicy};
 use storage::{TreeId, btree};
 
 use super::{World, begin};
@@ -268,7 +268,7 @@ fn a_large_commit_that_is_cancelled_gives_its_pages_back() {
     let interrupt = transaction.interrupt().clone();
     let canceller = thread::spawn(move || {
         thread::sleep(std::time::Duration::from_millis(30));
-        interrupt.raise(sql::store::InterruptReason::UserCancel);
+        interrupt.raise(base::store::InterruptReason::UserCancel);
     });
     let outcome = world.commit(&transaction);
     canceller.join().expect("no panic");

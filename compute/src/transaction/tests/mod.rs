@@ -11,9 +11,9 @@ mod record;
 
 use std::sync::Arc;
 
+use base::error::Result;
+use base::store::{Interrupt, IsolationLevel, Store, Transaction, TransactionOptions};
 use bytes::Bytes;
-use sql::error::Result;
-use sql::store::{Interrupt, IsolationLevel, Store, Transaction, TransactionOptions};
 use storage::{BranchId, TreeId};
 use tokio::runtime::Runtime;
 
@@ -98,7 +98,7 @@ impl World {
         for (key, value) in rows {
             put(&transaction, tree, key, value);
         }
-        transaction.end_statement(sql::store::StatementOutcome::Keep);
+        transaction.end_statement(base::store::StatementOutcome::Keep);
         self.commit(&transaction).expect("commit");
     }
 }
@@ -137,7 +137,7 @@ pub(super) fn text(value: Option<Bytes>) -> Option<String> {
 
 /// All rows that a transaction sees, by a forward scan checked against a backward one.
 pub(super) fn rows(transaction: &Arc<dyn Transaction>, tree: TreeId) -> Vec<(String, String)> {
-    use sql::store::{Direction, KeyRange};
+    use base::store::{Direction, KeyRange};
     let read = |direction| {
         let mut cursor = transaction.scan(tree, KeyRange::ALL, direction).expect("scan");
         let mut rows = Vec::new();

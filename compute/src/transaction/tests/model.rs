@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
+use base::store::{Direction, KeyRange, SavepointId, StatementOutcome};
 use bytes::Bytes;
 use proptest::prelude::*;
-use sql::store::{Direction, KeyRange, SavepointId, StatementOutcome};
 
 use super::{World, put, rows, text};
 
@@ -56,7 +56,7 @@ fn check(world: &World, steps: Vec<Step>) {
     let mut model = Model::default();
     let mut transaction = world.begin();
     transaction.begin_statement().expect("statement");
-    let end = |transaction: &std::sync::Arc<dyn sql::store::Transaction>, model: &mut Model, keep: bool| {
+    let end = |transaction: &std::sync::Arc<dyn base::store::Transaction>, model: &mut Model, keep: bool| {
         transaction.end_statement(if keep { StatementOutcome::Keep } else { StatementOutcome::Discard });
         if keep {
             model.joined = std::mem::take(&mut model.statement);

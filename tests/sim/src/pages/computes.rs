@@ -9,15 +9,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use base::error::{Result, SqlError, SqlState};
+use base::store::{
+    Direction, Interrupt, IsolationLevel, KeyRange, RowLockMode, StatementOutcome, Store, Transaction,
+    TransactionOptions, WaitPolicy,
+};
 use compute::{BackpressureConfig, Compute, ComputeConfig, StartError};
 use logstore::client::LogError;
 use pageserver::cluster::directory::Directory;
 use pageserver::cluster::routes::RoutedPages;
-use sql::error::{Result, SqlError, SqlState};
-use sql::store::{
-    Direction, Interrupt, IsolationLevel, KeyRange, RowLockMode, StatementOutcome, Store, Transaction,
-    TransactionOptions, WaitPolicy,
-};
 use storage::{BranchId, PageNo};
 
 use super::lists::Recorded;

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ::history::{History, Isolation, Operation, Outcome, Transaction as Told};
+use base::error::{Result, SqlError, SqlState};
+use base::store::{IsolationLevel, RowLockMode, StatementOutcome, Store, Transaction, TransactionOptions, WaitPolicy};
 use compute::Compute;
-use sql::error::{Result, SqlError, SqlState};
-use sql::store::{IsolationLevel, RowLockMode, StatementOutcome, Store, Transaction, TransactionOptions, WaitPolicy};
 
 use super::computes::{Life, Work, is_expected};
 use super::tables::{LIST, TREE, key, list, list_value};

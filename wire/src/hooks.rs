@@ -9,7 +9,7 @@ use sql::stack::STACK_BYTES;
 use sql::store::Interrupt;
 
 use super::client_gone::{self, Watched};
-use crate::blocking::interruptible;
+use compute::blocking::interruptible;
 
 /// What surrounds everything that a session runs.
 pub struct Hooks {

@@ -6,8 +6,8 @@ use sql::session::Effort;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::{Arrived, Connection, End, Mode, arrived, violation};
-use crate::wire::frontend::Frontend;
-use crate::wire::{backend, limits};
+use crate::frontend::Frontend;
+use crate::{backend, limits};
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Messages while COPY FROM STDIN takes data.

@@ -1,10 +1,13 @@
-//! The Postgres front end: listener, start-up, connections.
+//! The PostgreSQL wire protocol: listener, start-up, connections.
 //!
 //! ```text
 //! accept → startup (limits, SCRAM or trust) → Server::connect → Connection::run
 //! ```
 //!
 //! The protocol is version 3.0. Frames are decoded by our own `frontend` module (why: see there).
+
+// Tests may read clocks, sleep and draw at random.
+#![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 mod backend;
 mod client_gone;

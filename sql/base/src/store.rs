@@ -19,7 +19,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use storage::{Lsn, PageNo, TreeId};
 
-use crate::catalog::CatalogDelta;
+use crate::catalog_history::CatalogDelta;
 use crate::error::{Result, SqlError};
 
 /// SQL isolation levels.

@@ -10,7 +10,7 @@ use storage::{Lsn, PageNo, TreeId};
 
 use super::locks::{LockMode, LockName, LockTable, Owner};
 use super::transaction::MemoryTransaction;
-use crate::catalog::{CatalogDelta, CatalogHistory};
+use crate::catalog_history::{CatalogDelta, CatalogHistory};
 use crate::error::{Result, SqlError, SqlState};
 use crate::interrupt::Interrupt;
 use crate::store::{AdvisoryKey, IsolationLevel, LockStatus, Store, Transaction, TransactionOptions, WaitPolicy};

@@ -7,7 +7,7 @@
 use sql::error::SqlError;
 use sql::types::encoding::Encoding;
 
-use crate::wire::limits;
+use crate::limits;
 
 /// What is wrong with a frame; the session ends with 08P01 (or 22021 for text that is not UTF-8).
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -30,7 +30,7 @@ use super::hooks::Hooks;
 use super::keepalive::Keepalive;
 use super::rows::Rows;
 use super::{backend, limits};
-use crate::blocking::blocking;
+use compute::blocking::blocking;
 
 /// Why a connection ended.
 #[derive(Debug)]

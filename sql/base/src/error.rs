@@ -202,12 +202,12 @@ const BEYOND_ALLOWANCE: SqlState = SqlState("AL001");
 impl SqlError {
     /// A statement has read more rows than it may where it runs. It is repeated elsewhere, and no client hears of it.
     #[cold]
-    pub(crate) fn beyond_allowance() -> Self {
+    pub fn beyond_allowance() -> Self {
         Self::new(BEYOND_ALLOWANCE, "this statement reads more rows than was thought")
     }
 
     /// Whether this is [`SqlError::beyond_allowance`].
-    pub(crate) fn is_beyond_allowance(&self) -> bool {
+    pub fn is_beyond_allowance(&self) -> bool {
         self.state() == BEYOND_ALLOWANCE
     }
 

@@ -37,7 +37,7 @@ pub fn room_for(levels: usize) -> Result<()> {
 
 /// The error of a statement that is too deep.
 #[cold]
-pub(crate) fn exhausted() -> SqlError {
+pub fn exhausted() -> SqlError {
     SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded").with_hint(
         "The statement nests expressions or chains operators too deeply; use lists, arrays or parameters instead.",
     )
