@@ -63,7 +63,7 @@ mod yielding;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use sql::engine::{Engine, EngineTable, ExportFile, ParquetFile, Part, ShareBatches};
+use sql::engine::{Engine, EngineTable, ExportFile, ParquetFile, PartPlanner, PlannedPart, ShareBatches};
 use sql::error::SqlError;
 use sql::executor::{ExecContext, HashMemory};
 use sql::plan::{OutputColumn, Plan};
@@ -118,12 +118,13 @@ impl Columnar {
     }
 }
 
-impl Engine for Columnar {
-    fn accept(&self, plan: &Arc<Plan>) -> Result<Arc<dyn Part>, String> {
-        let part = ColumnarPart::new(plan.clone(), self.clone())?;
-        Ok(Arc::new(part))
+impl PartPlanner for Columnar {
+    fn accept(&self, plan: &Arc<Plan>) -> Result<Arc<dyn PlannedPart>, String> {
+        ColumnarPart::new(plan.clone(), self.clone()).map(sql::engine::planned)
     }
+}
 
+impl Engine for Columnar {
     fn tables(&self) -> Vec<EngineTable> {
         self.tables.list()
     }

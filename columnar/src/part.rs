@@ -19,7 +19,7 @@ use futures::{FutureExt, StreamExt};
 use metrics::counter;
 use parking_lot::Mutex;
 use sql::catalog::Table;
-use sql::engine::{Part, PartOptions, Rows};
+use sql::engine::{Part, PartOptions, PlannedPart, Rows};
 use sql::error::{Result, SqlError, SqlState};
 use sql::executor::ExecContext;
 use sql::plan::Plan;
@@ -235,10 +235,6 @@ fn spilled_bytes(operator: &Arc<dyn ExecutionPlan>) -> usize {
 }
 
 impl Part for ColumnarPart {
-    fn plan(&self) -> &Arc<Plan> {
-        &self.plan
-    }
-
     fn run(&self, context: &ExecContext, options: PartOptions) -> Result<Box<dyn Rows>> {
         counter!("alluvium_columnar_parts_total").increment(1);
         match catching(|| self.compute(context, options, false)) {
@@ -249,6 +245,12 @@ impl Part for ColumnarPart {
                 Err(error)
             }
         }
+    }
+}
+
+impl PlannedPart for ColumnarPart {
+    fn plan(&self) -> &Arc<Plan> {
+        &self.plan
     }
 
     fn cost_by_rows(&self) -> f64 {

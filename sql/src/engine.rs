@@ -1,24 +1,23 @@
 //! The seam for a second engine: it takes over parts of plans that read much, from copies of the tables in another form. The row
 //! engine can run every plan, and does so whenever the other one cannot answer.
 
-use std::fmt::Debug;
+use std::any::Any;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use storage::Lsn;
 
-use crate::error::Result;
+use crate::error::{Result, SqlError};
 use crate::executor::ExecContext;
 use crate::functions::EvalContext;
+pub use crate::functions::information::EngineTable;
 use crate::interrupt::Interrupt;
+pub use crate::plan::{EngineUse, PartOptions, PartPlanner, PlannedPart};
 use crate::plan::{OutputColumn, Plan};
 use crate::types::{Datum, Row};
 
 /// An engine that reads whole columns. Its answers are exact at the snapshot of the transaction that asks.
-pub trait Engine: Send + Sync {
-    /// Takes over a part of a plan, which reads no rows but those of its tables; or says, for people, what it cannot do.
-    fn accept(&self, plan: &Arc<Plan>) -> Result<Arc<dyn Part>, String>;
-
+pub trait Engine: PartPlanner {
     /// The tables that it knows, for the views `alluvium_columnar_tables`, `_columns` and `_segments`.
     fn tables(&self) -> Vec<EngineTable>;
 
@@ -54,76 +53,48 @@ pub trait ParquetFile: Send {
     fn end(&mut self, out: &mut Vec<u8>) -> Result<()>;
 }
 
-/// A table of which an engine has a copy, or was to have one.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct EngineTable {
-    /// `pg_class.oid`
-    pub oid: u32,
-    /// Its name when a query last read it.
-    pub name: String,
-    /// Columns that queries have asked for: their positions in the table, and their sizes in bytes.
-    pub columns: Vec<(usize, usize)>,
-    /// The copy's segments in the order of the rows, then its patches: live rows and bytes of each.
-    pub segments: Vec<(usize, usize)>,
-    /// Rows of the copy.
-    pub rows: usize,
-    /// Size of the copy.
-    pub bytes: usize,
-    /// How much of that is in memory; the rest is on local disk.
-    pub memory_bytes: usize,
-    /// The state that the copy shows; none while there is no copy.
-    pub lsn: Option<Lsn>,
-    /// Rows that have changed since, as far as a query has asked.
-    pub changed_rows: usize,
-    /// As of when the copy is in the object store; none: it is not there.
-    pub stored_lsn: Option<Lsn>,
-    /// Bytes that came from there when the copy was asked for first; 0: it was made of rows.
-    pub loaded_bytes: usize,
-    /// Why there is no copy.
-    pub refusal: Option<String>,
-}
-
 /// A part of a plan that an engine has taken over.
-pub trait Part: Debug + Send + Sync {
-    /// What it answers, as the row engine would.
-    fn plan(&self) -> &Arc<Plan>;
-
+pub trait Part: PlannedPart {
     /// Computes the whole result. After any error but an interrupt the row engine takes over, as no row has been delivered.
     /// Errors that a client sees are therefore the row engine's.
     fn run(&self, context: &ExecContext, options: PartOptions) -> Result<Box<dyn Rows>>;
-
-    /// The cost, in the planner's units, of filters that it has to compute row by row over whole tables.
-    fn cost_by_rows(&self) -> f64;
-
-    /// Whether everything that it reads is there, so that it would answer now.
-    fn is_ready(&self) -> bool;
-
-    /// The outcome of its last execution, for EXPLAIN. It never holds a value of a row.
-    fn outcome(&self) -> String;
 }
 
-/// How a part is run.
-#[derive(Clone, Copy, Debug)]
-pub struct PartOptions {
-    /// Missing copies of tables are built now. Otherwise they are built in the background, and the row engine answers.
-    pub waits: bool,
-    /// The query may read only the first rows. A large result is then left to the row engine, which can stop early.
-    pub is_limited: bool,
+/// Wraps a part for a plan: the answer of [`PartPlanner::accept`].
+pub fn planned(part: impl Part) -> Arc<dyn PlannedPart> {
+    Arc::new(Runnable(Arc::new(part)))
+}
+
+/// The part that [`planned`] has wrapped.
+pub(crate) fn runnable(part: &Arc<dyn PlannedPart>) -> Result<Arc<dyn Part>> {
+    let found = (&**part as &dyn Any).downcast_ref::<Runnable>();
+    found.map(|found| Arc::clone(&found.0)).ok_or_else(|| SqlError::internal("a part of the plan cannot be run"))
+}
+
+/// Carries a [`Part`] through the planner, which does not know execution contexts.
+#[derive(Debug)]
+struct Runnable(Arc<dyn Part>);
+
+impl PlannedPart for Runnable {
+    fn plan(&self) -> &Arc<Plan> {
+        self.0.plan()
+    }
+
+    fn cost_by_rows(&self) -> f64 {
+        self.0.cost_by_rows()
+    }
+
+    fn is_ready(&self) -> bool {
+        self.0.is_ready()
+    }
+
+    fn outcome(&self) -> String {
+        self.0.outcome()
+    }
 }
 
 /// The result of a part.
 pub trait Rows: Send {
     /// Replaces `row` by the next one; false at the end.
     fn next(&mut self, row: &mut Row) -> Result<bool>;
-}
-
-/// Which statements another engine may run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum EngineUse {
-    /// None.
-    Off,
-    /// Those that read much, once the tables' columns are in memory.
-    On,
-    /// All that it can, also if the columns have to be read first. For tests and comparisons.
-    Force,
 }

@@ -131,7 +131,7 @@ impl Binder<'_> {
             return Ok(None);
         }
         for index in table.indexes.iter().filter(|index| index.unique && index.valid) {
-            let bound = index.bound(table)?;
+            let bound = crate::planner::stored::BoundIndex::of(index, table)?;
             let keys = index.columns.iter().map(|key| match key.expression() {
                 Some(number) => bound.expressions[number].clone(),
                 None => column(key.column),

@@ -4,6 +4,7 @@ use sqlparser::ast::{ArrayElemTypeDef, CharacterLength, DataType as Ast, ExactNu
 
 use super::Binder;
 use super::names::{fold, split_name};
+use crate::catalog::Catalog;
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
 use crate::types::{BaseType, DataType, IntervalFields};
@@ -14,7 +15,8 @@ impl Binder<'_> {
         let found = data_type_of(name, &self.context.eval, self.context.search_path)?;
         if found.custom != 0
             && matches!(name, Ast::Custom(name, _) if name.0.len() > 1)
-            && let Some(custom) = self.context.eval.catalog().and_then(|catalog| catalog.custom_type(found.custom))
+            && let Some(custom) =
+                Catalog::of_types(&self.context.eval).and_then(|catalog| catalog.custom_type(found.custom))
         {
             self.accesses.look_into(custom.schema);
         }
@@ -26,7 +28,7 @@ impl Binder<'_> {
 pub fn data_type_of(name: &Ast, eval: &EvalContext, search_path: &[String]) -> Result<DataType> {
     built_in(name).or_else(|error| match error.state() {
         SqlState::UNDEFINED_OBJECT => {
-            let Some(catalog) = eval.catalog() else { return Err(error) };
+            let Some(catalog) = Catalog::of_types(eval) else { return Err(error) };
             let schema = match name {
                 Ast::Custom(name, _) => split_name(name)?.0,
                 _ => None,

@@ -12,7 +12,7 @@ use crate::catalog::{Privilege, Table};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::IDENTITY_NEXT;
 use crate::parser::{Overriding, overriding};
-use crate::table::RowCheck;
+use crate::plan::RowCheck;
 use crate::types::{DataType, Datum};
 
 /// A column that INSERT gives a value for.
@@ -341,7 +341,7 @@ impl Binder<'_> {
     }
 
     fn default_of_domain(&self, data_type: DataType) -> Option<String> {
-        self.context.eval.catalog()?.custom_type(data_type.custom)?.domain()?.default.clone()
+        crate::catalog::Catalog::of_types(&self.context.eval)?.custom_type(data_type.custom)?.domain()?.default.clone()
     }
 
     /// The table's CHECK conditions over a scan that stands for its new rows.

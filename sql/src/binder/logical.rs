@@ -10,9 +10,9 @@ use std::sync::Arc;
 use super::scalar::{Aggregate, ColumnId, Order, Scalar, SubqueryKind};
 use crate::catalog::{Index, SystemView, Table};
 use crate::functions::TableFunction;
+use crate::plan::RowCheck;
 use crate::plan::{JoinKind, SetOperation, WindowFrame};
 use crate::store::{RowLockMode, WaitPolicy};
-use crate::table::RowCheck;
 use crate::types::{DataType, RowType};
 
 /// A relational operator with its inputs.

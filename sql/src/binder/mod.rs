@@ -43,7 +43,6 @@ mod set_operation;
 mod special;
 mod subquery;
 mod table_sample;
-mod updatable;
 mod window;
 mod with;
 mod write_target;
@@ -54,6 +53,7 @@ use hashbrown::HashMap;
 use sqlparser::ast::{self, Statement};
 use sqlparser::tokenizer::Span;
 
+use crate::catalog::updatable;
 pub(crate) use coerce::fold_cast;
 pub(crate) use comparison::same_type_operator;
 pub use data_types::data_type_of;
@@ -61,7 +61,6 @@ pub use names::{fold, split_name};
 pub(crate) use resolve::{add_int8, equal_operator, unnest};
 pub(crate) use scalar_entry::bind_over_row;
 pub use scalar_entry::{ScalarColumns, bind_scalar};
-pub(crate) use updatable::updatable_columns;
 
 use crate::catalog::{Access, Oid, Table};
 use crate::error::{Result, SqlError, SqlState};

@@ -3,12 +3,13 @@
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
-use sqlparser::ast::{Ident, ObjectName, ObjectNamePart, WindowSpec};
+use sqlparser::ast::WindowSpec;
 
 use super::logical::{Scan, SetCall, WindowCall};
 use super::scalar::{Aggregate, ColumnId, Scalar};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::ROW_POSITION;
+pub use crate::parser::{fold, split_name};
 use crate::plan::FrameExclusion;
 use crate::types::{DataType, Datum};
 
@@ -368,35 +369,5 @@ impl Scope<'_> {
                 }
             },
         }
-    }
-}
-
-/// An identifier as the catalog has it: folded to lower case unless quoted.
-pub fn fold(ident: &Ident) -> String {
-    match ident.quote_style {
-        Some(_) => ident.value.clone(),
-        None if ident.value.bytes().any(|byte| byte.is_ascii_uppercase()) => ident.value.to_ascii_lowercase(),
-        None => ident.value.clone(),
-    }
-}
-
-/// Splits `[database.][schema.]name`.
-pub fn split_name(name: &ObjectName) -> Result<(Option<String>, String)> {
-    let mut parts = Vec::with_capacity(name.0.len());
-    for part in &name.0 {
-        match part {
-            ObjectNamePart::Identifier(ident) => parts.push(fold(ident)),
-            ObjectNamePart::Function(_) => {
-                return Err(SqlError::new(SqlState::SYNTAX_ERROR, format!("improper qualified name: {name}")));
-            }
-        }
-    }
-    let last = parts.pop();
-    match (last, parts.pop(), parts.len()) {
-        (Some(name), schema, 0 | 1) => Ok((schema, name)),
-        _ => Err(SqlError::new(
-            SqlState::SYNTAX_ERROR,
-            format!("improper qualified name (too many dotted names): {name}"),
-        )),
     }
 }

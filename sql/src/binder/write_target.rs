@@ -17,7 +17,7 @@ use super::updatable::{Layer, descend, source};
 use crate::catalog::acl::Privileges;
 use crate::catalog::{Access, Oid, Privilege, Relation, Table};
 use crate::error::{Result, SqlError, SqlState};
-use crate::table::RowCheck;
+use crate::plan::RowCheck;
 
 /// A table that is written to, with the views that the statement sees it through.
 pub(super) struct WriteTarget {

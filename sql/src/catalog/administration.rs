@@ -63,7 +63,7 @@ pub(super) fn call(name: &str, args: &[Datum], catalog: &Catalog, context: &Eval
 /// The size of the tables and indexes of any database. `own` is the catalog of the session's.
 fn database_bytes(database: Oid, own: &Catalog, information: &dyn SystemInformation) -> Result<f64> {
     let other = (database != own.database_oid()).then(|| information.catalog_of(database)).transpose()?;
-    let tables = other.as_deref().unwrap_or(own).tables();
+    let tables = other.as_deref().and_then(Catalog::behind).unwrap_or(own).tables();
     Ok(tables.map(|table| table_bytes(table, information) + index_bytes(table, information)).sum())
 }
 

@@ -1,8 +1,5 @@
 //! Types that users have made, and how they are found by name.
 //!
-//! **Labels of an enum** have a position each, in their order, with gaps between: it is what rows and keys hold. It never
-//! changes, so a new label in between, or another name for one, touches no row.
-//!
 //! **Texts that the catalog keeps** (defaults, conditions, queries of views) name such a type by its OID: `"#16400"`. So they mean
 //! the same in every search path, and follow when the type gets another name.
 
@@ -13,8 +10,9 @@ use sqlparser::ast::{ArrayElemTypeDef, DataType as TypeName, Ident, ObjectName, 
 
 use super::object::ObjectKind;
 use super::{Catalog, Check, Grant, Oid, PG_CATALOG_OID, split_qualified_name};
-use crate::binder::split_name;
-use crate::table::DomainProgram;
+use crate::parser::split_name;
+pub use crate::types::EnumLabel;
+pub use crate::types::custom::type_references;
 use crate::types::text::quote_identifier;
 use crate::types::{DataType, custom};
 
@@ -57,73 +55,7 @@ pub struct Domain {
     pub checks: Vec<Check>,
     /// The conditions, compiled when they are first needed.
     #[serde(skip)]
-    pub program: DomainProgram,
-}
-
-/// A label of an enum.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct EnumLabel {
-    /// `pg_enum.oid`
-    pub oid: Oid,
-    /// Its place among all labels; see the module.
-    pub position: u64,
-    /// What it is called.
-    pub name: String,
-}
-
-/// Room between two labels that were made together: so often may another one be put between the last two.
-const GAP_BITS: u32 = 40;
-/// Room before the first label, in gaps.
-const FIRST: u64 = 1 << 22;
-
-impl EnumLabel {
-    /// Position of the *number*th label, from 0, of a new enum.
-    pub(super) fn first_position(number: usize) -> u64 {
-        (FIRST + number as u64 + 1) << GAP_BITS
-    }
-
-    /// The position of a new label that is inserted at `at`; `None` where there is no room.
-    ///
-    /// A series of labels is often added before or after the same one. Halving would use up the gap after [`GAP_BITS`] of
-    /// them, so the nth of a series takes only a share of 1/n.
-    pub(super) fn position_at(labels: &[Self], at: usize) -> Option<u64> {
-        let (before, after) = labels.split_at(at);
-        let (low, high) = match (before.last(), after.first()) {
-            (Some(low), Some(high)) => (low, high),
-            (Some(low), None) => return low.position.checked_add(1 << GAP_BITS),
-            (None, Some(high)) => return high.position.checked_sub(1 << GAP_BITS),
-            (None, None) => return Some(Self::first_position(0)),
-        };
-        let in_series = |label: &&Self| label.oid > low.oid.min(high.oid) && label.position.trailing_zeros() < GAP_BITS;
-        let step = |series: usize| ((high.position - low.position) / (series.max(1) as u64 + 1)).max(1);
-        let position = match low.oid > high.oid {
-            true => low.position + step(before.iter().rev().take_while(in_series).count()),
-            false => high.position - step(after.iter().take_while(in_series).count()),
-        };
-        (low.position < position && position < high.position).then_some(position)
-    }
-
-    /// `pg_enum.enumsortorder` of all labels. As in PostgreSQL, each label in the order of creation lies half way between
-    /// its neighbours, and all are numbered anew when a real cannot tell them apart.
-    pub fn sort_orders(labels: &[Self]) -> Vec<f32> {
-        let mut created: Vec<&Self> = labels.iter().collect();
-        created.sort_by_key(|label| label.oid);
-        let mut orders: Vec<(u64, f32)> = Vec::with_capacity(labels.len());
-        for label in created {
-            let at = orders.partition_point(|(position, _)| *position < label.position);
-            let order = match (orders[..at].last().map(|low| low.1), orders.get(at).map(|high| high.1)) {
-                (Some(low), Some(high)) if low < low.midpoint(high) && low.midpoint(high) < high => low.midpoint(high),
-                (Some(_), Some(_)) => {
-                    orders.iter_mut().enumerate().for_each(|(number, (_, order))| *order = number as f32 + 1.0);
-                    at as f32 + 0.5
-                }
-                (None, Some(high)) => high - 1.0,
-                (low, None) => low.unwrap_or(0.0) + 1.0,
-            };
-            orders.insert(at, (label.position, order));
-        }
-        orders.into_iter().map(|(_, order)| order).collect()
-    }
+    pub program: super::Derived,
 }
 
 impl CustomType {
@@ -154,17 +86,6 @@ impl CustomType {
             CustomTypeKind::Enum(labels) => labels,
             CustomTypeKind::Domain(_) => &[],
         }
-    }
-
-    /// The position of a label.
-    pub(crate) fn position_of(&self, label: &str) -> Option<u64> {
-        self.labels().iter().find(|known| known.name == label).map(|known| known.position)
-    }
-
-    /// The label at a position.
-    pub(crate) fn label_at(&self, position: u64) -> Option<&str> {
-        let labels = self.labels();
-        labels.binary_search_by_key(&position, |label| label.position).ok().map(|at| labels[at].name.as_str())
     }
 }
 
@@ -259,15 +180,6 @@ pub(super) fn reference(data_type: DataType) -> TypeName {
     }
 }
 
-/// References to types in a text of the catalog, as they are written, with their OIDs.
-pub fn type_references(text: &str) -> impl Iterator<Item = (&str, Oid)> {
-    text.match_indices("\"#").filter_map(|(at, _)| {
-        let digits = &text[at + 2..];
-        let end = digits.find('"')?;
-        Some((&text[at..at + end + 3], digits[..end].parse().ok()?))
-    })
-}
-
 /// The types that a table's columns have, and that its texts name.
 pub(super) fn types_of_table(table: &super::Table) -> Vec<Oid> {
     let columns = table.live_columns().map(|(_, column)| column.data_type.custom).filter(|custom| *custom != 0);
@@ -290,23 +202,6 @@ impl Catalog {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_label_finds_room_between_two_others_many_times() {
-        let label = |oid: usize, position| EnumLabel { oid: oid as Oid, position, name: String::new() };
-        let places: [(usize, fn(usize) -> usize); 3] =
-            [(500, |_| 1), (500, |count| count - 1), (40, |count| count / 2)];
-        for (labels_in_all, place) in places {
-            let mut labels = vec![label(0, EnumLabel::first_position(0)), label(1, EnumLabel::first_position(1))];
-            for count in 2..labels_in_all {
-                let position = EnumLabel::position_at(&labels, place(count)).expect("there is room");
-                labels.insert(place(count), label(count, position));
-            }
-            assert!(labels.is_sorted_by(|a, b| a.position < b.position));
-            assert!(EnumLabel::sort_orders(&labels).is_sorted_by(|a, b| a < b));
-        }
-        assert_eq!(EnumLabel::position_at(&[label(0, 5), label(1, 6)], 1), None);
-    }
 
     /// What stands in databases that exist must be read for ever.
     #[test]

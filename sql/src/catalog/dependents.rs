@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use super::ddl::sequences_of;
+use super::stored_expression::sequences_of;
 use super::{Catalog, Oid, Relation, Sequence, Table};
 use crate::shared_map::SharedMap;
 

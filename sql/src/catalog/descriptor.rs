@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use storage::TreeId;
 
+pub use crate::functions::information::BOOTSTRAP_ROLE_OID;
 use crate::types::{DataType, Datum};
 
 /// Object identifier, as in Postgres. User objects begin at [`FIRST_USER_OID`].
@@ -12,9 +13,6 @@ pub type Oid = u32;
 
 /// OIDs below are Postgres' own, for system objects.
 pub const FIRST_USER_OID: Oid = 16_384;
-
-/// The superuser that a new store begins with (`postgres`), as in Postgres.
-pub const BOOTSTRAP_ROLE_OID: Oid = 10;
 
 /// A table. Rows live in `tree`, keyed by the primary key's columns or, without one, by an 8-byte row id.
 #[derive(Clone, Debug)]
@@ -223,7 +221,7 @@ impl Column {
 
     /// Whether its values can be so long that they are kept apart from their rows.
     pub fn may_be_long(&self) -> bool {
-        !self.dropped && crate::table::may_be_long(self.data_type)
+        !self.dropped && super::may_be_long(self.data_type)
     }
 }
 
@@ -287,9 +285,9 @@ pub struct Index {
     /// Of a deferrable PRIMARY KEY constraint. Any other primary key is the table's own order.
     #[serde(default, skip_serializing_if = "is_default")]
     pub primary: bool,
-    /// Its expressions and condition, compiled when they are first needed.
+    /// Its expressions and condition, bound when they are first needed.
     #[serde(skip)]
-    pub program: crate::table::IndexProgram,
+    pub program: super::Derived,
 }
 
 /// An indexed expression.

@@ -129,7 +129,7 @@ pub fn call(
             }
             catalog.require_one_of(caller, *oid, &[Privilege::Select, Privilege::Usage])?;
             let information = context.session.system_information();
-            let position = catalog.sequence(*oid).and_then(|sequence| information.sequence_position(sequence));
+            let position = catalog.sequence(*oid).and_then(|sequence| information.sequence_position(sequence.oid));
             let last = position.filter(|position| position.is_called).map(|position| position.last_value);
             Ok(last.map_or(Datum::Null, Datum::Int8))
         }
@@ -205,7 +205,7 @@ impl Call<'_> {
 
     fn updatable_columns(&self, relation: Oid) -> Option<Vec<bool>> {
         let relation = self.catalog.relation_by_oid(relation)?;
-        crate::binder::updatable_columns(self.catalog, self.search_path, &relation)
+        crate::catalog::updatable::updatable_columns(self.catalog, self.search_path, &relation)
     }
 
     fn view_definition(&self, oid: Oid) -> Option<String> {

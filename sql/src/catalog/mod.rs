@@ -15,11 +15,14 @@ mod datum_codec;
 pub mod ddl;
 mod definition;
 mod dependents;
+mod derived;
 mod descriptor;
 pub mod functions;
+mod long_value;
+mod lookup;
 mod manager;
 mod object;
-mod older_snapshot;
+pub mod older_snapshot;
 mod pinned;
 mod predefined;
 mod privilege_functions;
@@ -27,25 +30,31 @@ mod relation;
 mod rights;
 mod sequence;
 mod snapshot;
+pub mod stored_expression;
 pub mod system;
 mod temporary;
+pub mod terms;
 #[cfg(test)]
 mod tests;
+pub mod updatable;
 mod version;
 
+pub use crate::types::{relation_of_type, row_array_oid, row_type_oid};
 pub use custom_type::{CustomType, CustomTypeKind, Domain, EnumLabel, type_references};
 pub use ddl::{CommandTag, DdlContext, Notice};
 pub use definition::Constraint;
+pub use derived::Derived;
 pub use descriptor::{
     BOOTSTRAP_ROLE_OID, Check, Column, ColumnStatistics, Database, DefaultPrivileges, Deferral, Extension,
     FIRST_USER_OID, ForeignKey, ForeignKeyAction, Grant, Identity, Index, IndexColumn, IndexExpression, IndexMethod,
     Materialized, Membership, Oid, PrimaryKey, Privilege, Role, Schema, Sequence, Table, TableStatistics, View,
 };
+pub use long_value::{LONG_BYTES, may_be_long};
 pub use manager::{CatalogChanges, CatalogManager, POSTGRES_DATABASE_OID, TEMPLATE_DATABASE_OID, is_initialized};
 pub use predefined::{
     CHECKPOINT_OID, DATABASE_OWNER_OID, READ_ALL_STATS_OID, SIGNAL_BACKEND_OID, WRITE_SERVER_FILES_OID, is_predefined,
 };
-pub use relation::{Relation, TableIndex, relation_of_type, row_array_oid, row_type_oid};
+pub use relation::{Relation, TableIndex};
 pub use rights::{Access, denied};
 pub use sequence::{SequencePosition, SequenceSession, Sequences};
 pub use snapshot::{Catalog, INFORMATION_SCHEMA_OID, PG_CATALOG_OID, PUBLIC_SCHEMA_OID, split_qualified_name};

@@ -18,14 +18,11 @@ use std::sync::Arc;
 
 use hashbrown::HashMap;
 use parking_lot::Mutex;
-use sqlparser::ast::Statement;
 use storage::Lsn;
 
 use super::object::{Object, ObjectKey, ObjectKind, decode_row};
 use super::{Catalog, CatalogChanges, CatalogManager, Index, Oid, Table};
 use crate::error::{Result, SqlError, SqlState};
-use crate::plan::{Node, Plan};
-use crate::planner::{PlanContext, PlannedStatement};
 use crate::store::{Direction, IsolationLevel, KeyRange, Store, Transaction, TransactionOptions};
 
 /// The descriptors that a transaction has compared with its snapshot, with the results.
@@ -47,31 +44,21 @@ pub(super) enum Visibility {
 }
 
 /// A catalog in which the tables of one statement are adapted to its snapshot.
-pub(crate) struct AdaptedCatalog {
-    catalog: Catalog,
+pub struct AdaptedCatalog {
+    /// The catalog to plan with.
+    pub catalog: Catalog,
     /// Whether all trees of rows exist both now and at the snapshot, as copies by column require.
-    allows_columnar: bool,
-}
-
-impl AdaptedCatalog {
-    /// Plans the statement again. `context` is the one for the newest catalog.
-    pub(crate) fn plan(self, statement: &Statement, context: PlanContext<'_>) -> Result<PlannedStatement> {
-        let other_engine = context.other_engine.filter(|_| self.allows_columnar);
-        let context = PlanContext { catalog: Arc::new(self.catalog), other_engine, ..context };
-        crate::planner::plan(statement, &context).map_err(|error| match error.state() {
-            SqlState::GROUPING_ERROR => conflict("GROUP BY relies on a primary key that was added"),
-            _ => error,
-        })
-    }
+    pub allows_columnar: bool,
 }
 
 impl CatalogManager {
     /// The catalog to plan a statement with again; `None` if its plan is right for the transaction's snapshot. 40001 if no plan
-    /// is. The statement's tables must be locked.
+    /// is. The statement's `tables` must be locked. `locks_rows_of` tells whether it writes or locks rows of one.
     pub(crate) fn adapt_to_snapshot(
         &self,
         catalog: &Catalog,
-        planned: &PlannedStatement,
+        tables: impl Iterator<Item = Oid>,
+        locks_rows_of: impl Fn(Oid) -> bool,
         transaction: &dyn Transaction,
         changes: &Mutex<CatalogChanges>,
     ) -> Result<Option<AdaptedCatalog>> {
@@ -83,14 +70,14 @@ impl CatalogManager {
         }
         let comparison = Comparison { store, transaction, snapshot, database: catalog.database_oid() };
         let mut adapted = None;
-        for table in planned.tables.iter().filter_map(|(oid, _)| catalog.table(*oid)) {
+        for table in tables.filter_map(|oid| catalog.table(oid)) {
             let (readable, allows_columnar) = match comparison.cached(table, changes)? {
                 Visibility::Current => continue,
                 Visibility::Restricted(readable) => (readable, true),
                 Visibility::Empty(readable) => (readable, false),
                 // A referential action may have written to the new trees.
                 Visibility::OldTrees(readable)
-                    if !locks_rows_of(&planned.plan, table.oid)
+                    if !locks_rows_of(table.oid)
                         && transaction.written_keys(table.tree)?.is_some_and(|keys| keys.is_empty()) =>
                 {
                     (readable, false)
@@ -255,20 +242,8 @@ fn over_old_trees(now: &Arc<Table>, then: &Table) -> Table {
     table
 }
 
-/// Whether a plan writes or locks rows of a table.
-fn locks_rows_of(plan: &Plan, table: Oid) -> bool {
-    let mut found = false;
-    plan.for_each_node(&mut |plan| {
-        found |= match &plan.node {
-            Node::Delete(delete) => delete.table.oid == table,
-            Node::LockRows { targets, .. } => targets.iter().any(|target| target.table.oid == table),
-            _ => plan.written_table().is_some_and(|written| written.oid == table),
-        };
-    });
-    found
-}
-
-fn conflict(change: &str) -> SqlError {
+/// 40001 for a schema change that is newer than the snapshot.
+pub fn conflict(change: &str) -> SqlError {
     SqlError::new(SqlState::SERIALIZATION_FAILURE, "could not serialize access due to concurrent schema change")
         .with_detail(format!("{change} after the transaction took its snapshot."))
         .with_hint("The transaction might succeed if retried.")

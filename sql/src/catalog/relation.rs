@@ -16,30 +16,6 @@ pub enum Relation {
     System(&'static SystemView),
 }
 
-/// Relations have a type for their rows, and one for arrays of them. Their OIDs are made from the relation's, above all that
-/// are handed out: a cluster would need a billion objects to reach them.
-const ROW_TYPES: Oid = 0x4000_0000;
-const ROW_ARRAYS: Oid = 0x6000_0000;
-
-/// `pg_class.reltype`
-pub fn row_type_oid(relation: Oid) -> Oid {
-    ROW_TYPES + relation
-}
-
-/// `pg_type.oid` of arrays of a relation's rows.
-pub fn row_array_oid(relation: Oid) -> Oid {
-    ROW_ARRAYS + relation
-}
-
-/// The relation whose rows, or arrays of rows, a type describes; and whether it is the array.
-pub fn relation_of_type(data_type: Oid) -> Option<(Oid, bool)> {
-    match data_type {
-        ROW_TYPES..ROW_ARRAYS => Some((data_type - ROW_TYPES, false)),
-        ROW_ARRAYS..0x8000_0000 => Some((data_type - ROW_ARRAYS, true)),
-        _ => None,
-    }
-}
-
 /// An index with its table. The primary key is an index by name only: the table itself is its tree.
 #[derive(Clone, Debug)]
 pub struct TableIndex {

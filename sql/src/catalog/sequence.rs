@@ -13,21 +13,13 @@ use storage::TreeId;
 
 use super::{Oid, Sequence};
 use crate::error::{Result, SqlError, SqlState};
+pub use crate::functions::information::SequencePosition;
 use crate::store::{Store, Transaction};
 
 /// Values reserved at first, as Postgres' `SEQ_LOG_VALS`.
 const FIRST_BLOCK: u64 = 32;
 /// Values reserved at most.
 const LAST_BLOCK: u64 = 4096;
-
-/// The state of a sequence, as `SELECT last_value, is_called FROM sequence` shows it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SequencePosition {
-    /// The last value given out, or the first to be.
-    pub last_value: i64,
-    /// Whether `last_value` has been given out.
-    pub is_called: bool,
-}
 
 /// Shared state of one sequence.
 #[derive(Default)]

@@ -21,6 +21,7 @@ use crate::error::{Result, SqlError, SqlState};
 use crate::shared_map::SharedMap;
 use crate::store::{Direction, KeyRange, Store, Transaction};
 use crate::types::text::quote_identifier;
+pub use crate::types::text::split_qualified_name;
 
 /// `pg_namespace.oid` of `pg_catalog`.
 pub const PG_CATALOG_OID: Oid = 11;
@@ -489,7 +490,7 @@ impl Catalog {
 impl Catalog {
     /// A relation by the text of a regclass literal: `name` or `schema.name`, quoted where needed.
     pub fn relation_by_text(&self, text: &str, search_path: &[String]) -> Option<Relation> {
-        let mut parts = split_identifier(text)?;
+        let mut parts = split_qualified_name(text).ok()?;
         let name = parts.pop()?;
         let schema = parts.pop();
         if let Some(database) = parts.pop()
@@ -509,40 +510,5 @@ impl Catalog {
             return Some(name);
         }
         Some(format!("{}.{name}", quote_identifier(self.schema_name(relation.schema()).unwrap_or_default())))
-    }
-}
-
-/// Splits `a."B".c` into its identifiers, folded; 42602 when it is no name.
-pub fn split_qualified_name(text: &str) -> Result<Vec<String>> {
-    split_identifier(text).ok_or_else(|| SqlError::new(SqlState::INVALID_NAME, "invalid name syntax"))
-}
-
-fn split_identifier(text: &str) -> Option<Vec<String>> {
-    let (mut parts, mut chars) = (Vec::new(), text.trim().chars().peekable());
-    loop {
-        let mut part = String::new();
-        if chars.peek() == Some(&'"') {
-            chars.next();
-            loop {
-                match chars.next()? {
-                    '"' if chars.peek() == Some(&'"') => part.push(chars.next()?),
-                    '"' => break,
-                    other => part.push(other),
-                }
-            }
-        } else {
-            while let Some(next) = chars.next_if(|next| *next != '.' && !next.is_whitespace()) {
-                part.extend(next.to_lowercase());
-            }
-        }
-        if part.is_empty() {
-            return None;
-        }
-        parts.push(part);
-        match chars.next() {
-            None => return Some(parts),
-            Some('.') => {}
-            Some(_) => return None,
-        }
     }
 }

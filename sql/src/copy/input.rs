@@ -30,7 +30,7 @@ pub struct CopyTarget {
     /// What new rows must meet, over a table row.
     pub checks: Vec<(RowCheck, Expr)>,
     /// Foreign keys of the table.
-    pub references: Vec<Arc<ForeignKeyAccess>>,
+    pub references: Vec<crate::plan::ForeignKeyLink>,
 }
 
 impl CopyTarget {
@@ -128,7 +128,7 @@ impl CopyIn {
         let access = Arc::new(TableAccess::new(&target.table));
         let (work_mem, directory) = (context.work_mem_bytes, Arc::clone(&context.temporary_directory));
         // Rows loaded in bulk are not found by rows that refer to them.
-        let own = target.references.iter().any(|reference| reference.parent().oid == target.table.oid);
+        let own = target.references.iter().any(|reference| reference.parent.oid == target.table.oid);
         let loader = || TableLoader::begin(&access, &*context.transaction, work_mem, &directory);
         let rows = match (!own).then(loader) {
             None => Target::Table,
@@ -159,7 +159,7 @@ impl CopyIn {
             context,
             values,
             checks,
-            references: target.references,
+            references: ForeignKeyAccess::of_links(&target.references)?,
             target: rows,
             ended: false,
             line_number: 0,
@@ -356,7 +356,7 @@ impl Sink {
         check_not_null(table, &self.row, self.context.eval())?;
         for (name, check) in &self.checks {
             if check.logic(&self.row, &self.context)? == Some(false) {
-                return Err(name.violation(table, &self.row, self.context.eval()));
+                return Err(crate::table::row_check_violation(name, table, &self.row, self.context.eval()));
             }
         }
         let context = self.context.write_context();

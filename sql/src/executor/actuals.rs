@@ -1,43 +1,10 @@
 //! What operators really did, for EXPLAIN ANALYZE.
 
-use hashbrown::HashMap;
-
 use super::context::Context;
 use super::operators::Operator;
 use crate::error::Result;
-use crate::plan::Plan;
+pub use crate::plan::{Actuals, NodeActuals, identity};
 use crate::types::Row;
-
-/// Counters of one node, over all its loops.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct NodeActuals {
-    /// Rows put out.
-    pub rows: u64,
-    /// How often the operator was started.
-    pub loops: u64,
-    /// Time to the first row of each loop, microseconds.
-    pub startup_us: u64,
-    /// Time in all calls, the node's inputs included, microseconds.
-    pub total_us: u64,
-}
-
-/// Counters of all nodes of a plan.
-#[derive(Debug, Default)]
-pub struct Actuals {
-    pub(super) nodes: HashMap<usize, NodeActuals>,
-}
-
-impl Actuals {
-    /// A node's counters; none when it was never run. `plan` must be the very node that was compiled.
-    pub fn of(&self, plan: &Plan) -> Option<NodeActuals> {
-        self.nodes.get(&identity(plan)).copied()
-    }
-}
-
-/// Names a node by its place in memory, which does not change while its plan lives.
-pub(super) fn identity(plan: &Plan) -> usize {
-    std::ptr::from_ref(plan) as usize
-}
 
 /// An operator with its counters.
 pub(super) struct Measured {

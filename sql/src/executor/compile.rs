@@ -333,7 +333,8 @@ impl Compiler {
                 Arc::new(WithCode { ctes, input: self.node(input, main)? })
             }
             plan::Node::Columnar { part, fallback, order, options } => {
-                let mut part = Node::hidden(Arc::new(PartCode { part: part.clone(), options: *options }));
+                let mut part =
+                    Node::hidden(Arc::new(PartCode { part: crate::engine::runnable(part)?, options: *options }));
                 if !order.is_empty() {
                     let order = Arc::new(self.order(order, plan.columns.len())?);
                     part = Node::hidden(Arc::new(SortCode { order, input: part, limit: None }));
@@ -343,7 +344,7 @@ impl Compiler {
             plan::Node::CteScan { id } => self.cte_scan(*id)?,
             plan::Node::LockRows { input, targets, recheck, wait } => Arc::new(LockRowsCode {
                 input: self.boxed(input)?,
-                targets: targets.iter().map(|target| self.lock_target(target)).collect(),
+                targets: targets.iter().map(|target| self.lock_target(target)).collect::<Result<_>>()?,
                 recheck: self.optional(recheck.as_ref())?,
                 wait: *wait,
             }),
@@ -354,13 +355,13 @@ impl Compiler {
                     access,
                     // Rows loaded in bulk are not found by rows that refer to them.
                     many: !matches!(insert.input.node, plan::Node::Values { .. })
-                        && insert.references.iter().all(|reference| reference.parent().oid != insert.table.oid),
+                        && insert.references.iter().all(|reference| reference.parent.oid != insert.table.oid),
                     input: self.boxed(&insert.input)?,
                     values: self.exprs(&insert.values)?,
                     checks: self.checks(&insert.checks)?,
                     conflict,
-                    references: insert.references.clone(),
-                    referenced: insert.referenced.clone(),
+                    references: ForeignKeyAccess::of_links(&insert.references)?,
+                    referenced: ForeignKeyAccess::of_links(&insert.referenced)?,
                     returning: self.returning(insert.returning.as_ref())?,
                     main,
                 })
@@ -406,8 +407,8 @@ impl Compiler {
                     recheck: self.optional(merge.recheck.as_ref())?,
                     clauses,
                     checks: self.checks(&merge.checks)?,
-                    references: merge.references.clone(),
-                    referenced: merge.referenced.clone(),
+                    references: ForeignKeyAccess::of_links(&merge.references)?,
+                    referenced: ForeignKeyAccess::of_links(&merge.referenced)?,
                     main,
                 })
             }
@@ -416,7 +417,7 @@ impl Compiler {
                 input: self.boxed(&delete.input)?,
                 recheck: self.optional(delete.recheck.as_ref())?,
                 decoders: self.access(&delete.table).codec().decoders(&delete.columns, &[]),
-                referenced: delete.referenced.clone(),
+                referenced: ForeignKeyAccess::of_links(&delete.referenced)?,
                 returning: self.returning(delete.returning.as_ref())?,
                 main,
             }),
@@ -428,7 +429,7 @@ impl Compiler {
         table: &Arc<Table>,
         assignments: &[(usize, Expr)],
         checks: &[(RowCheck, Expr)],
-        (references, referenced): (&[Arc<ForeignKeyAccess>], &[Arc<ForeignKeyAccess>]),
+        (references, referenced): (&[plan::ForeignKeyLink], &[plan::ForeignKeyLink]),
     ) -> Result<RowUpdate> {
         let access = self.access(table);
         let mut keys = access.unique_columns();
@@ -438,8 +439,8 @@ impl Compiler {
             assignments: self.assignments(assignments)?,
             keys,
             checks: self.checks(checks)?,
-            references: references.to_vec(),
-            referenced: referenced.to_vec(),
+            references: ForeignKeyAccess::of_links(references)?,
+            referenced: ForeignKeyAccess::of_links(referenced)?,
         })
     }
 
@@ -540,18 +541,18 @@ impl Compiler {
         })
     }
 
-    fn lock_target(&mut self, target: &plan::LockTarget) -> LockTargetCode {
+    fn lock_target(&mut self, target: &plan::LockTarget) -> Result<LockTargetCode> {
         let access = self.access(&target.table);
         let columns: Vec<usize> = target.table.live_columns().map(|(position, _)| position).collect();
-        LockTargetCode {
+        Ok(LockTargetCode {
             decoders: access.codec().decoders(&columns, &target.unread),
             access,
             columns_at: target.columns_at,
             key_at: target.key_at,
             mode: target.mode,
             columns,
-            referenced: target.referenced.clone(),
-        }
+            referenced: ForeignKeyAccess::of_links(&target.referenced)?,
+        })
     }
 
     fn conflict(&mut self, access: &TableAccess, action: &plan::OnConflict) -> Result<ConflictAction> {

@@ -3,11 +3,10 @@
 use std::sync::{Arc, OnceLock};
 
 use super::{DateOrder, EvalContext, ScalarFunction, SessionFunctions};
-use crate::catalog::Catalog;
 use crate::error::{Result, SqlError};
-use crate::types::Datum;
 use crate::types::datetime::{DateFormat, IntervalStyle};
 use crate::types::encoding::Encoding;
+use crate::types::{Datum, TypeLookup};
 
 struct NoSession;
 
@@ -25,8 +24,15 @@ impl SessionFunctions for NoSession {
     }
 
     /// What the catalog keeps as text is compiled without a session, but on the thread of one.
-    fn types_catalog(&self) -> Option<Arc<Catalog>> {
+    fn types_catalog(&self) -> Option<Arc<dyn TypeLookup>> {
         crate::types::custom::catalog_in_force()
+    }
+
+    fn check_domain(&self, value: &Datum, domain: u32, context: &EvalContext) -> Result<()> {
+        let session = crate::types::custom::session();
+        session
+            .ok_or_else(|| SqlError::unsupported("checking a domain without a session"))?
+            .check_domain(value, domain, context)
     }
 }
 

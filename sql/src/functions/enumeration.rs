@@ -23,8 +23,8 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
 ];
 
 fn labels(context: &EvalContext, data_type: T) -> impl Iterator<Item = Datum> {
-    let found = context.catalog().and_then(|catalog| catalog.custom_type(data_type.custom));
-    found.into_iter().flat_map(|found| found.labels()).map(|label| Datum::Enum(label.position))
+    let labels = context.types().map_or(&[][..], |catalog| catalog.enum_labels(data_type.custom));
+    labels.iter().map(|label| Datum::Enum(label.position))
 }
 
 /// The labels from one to another, both included; NULL is the first, or the last.

@@ -22,7 +22,7 @@ pub fn field_function() -> &'static ScalarFunction {
 /// A value as one of a domain, whose OID is the second argument: 23502 or 23514 when the domain's rules forbid it.
 static DOMAIN_VALUE: ScalarFunction = scalar("value of domain", &[ANY, T::OID], ANY, |context, args| {
     let oid = args[1].as_i64().and_then(|oid| u32::try_from(oid).ok()).unwrap_or_default();
-    crate::table::check_domain_by_oid(&args[0], oid, context)?;
+    context.session.check_domain(&args[0], oid, context)?;
     Ok(args[0].clone())
 })
 .nullable()

@@ -20,6 +20,7 @@ mod format_number;
 mod golden_tests;
 mod hash;
 mod hstore;
+pub mod information;
 mod json;
 mod json_build;
 mod json_member;
@@ -59,11 +60,10 @@ pub use resolve::{
 };
 pub use session::IDENTITY_NEXT;
 
-use crate::catalog::Catalog;
 use crate::error::Result;
 use crate::types::datetime::{DateFormat, DateStyle, IntervalStyle};
 use crate::types::encoding::Encoding;
-use crate::types::{BaseType, DataType, Datum, Row};
+use crate::types::{BaseType, DataType, Datum, Row, TypeLookup};
 
 /// What a function may ask of its surroundings. The session fills it once a statement.
 #[derive(Clone)]
@@ -88,8 +88,8 @@ pub struct EvalContext {
     pub extra_float_digits: i32,
     /// Whether the bytea_output setting is `escape`.
     pub escapes_bytea: bool,
-    /// The catalog, once it has been asked for: see [`EvalContext::catalog`].
-    pub known_catalog: OnceLock<Option<Arc<dyn TypesCatalog>>>,
+    /// The catalog, once it has been asked for: see [`EvalContext::types`].
+    pub known_catalog: OnceLock<Option<Arc<dyn TypeLookup>>>,
     /// What needs the session, the catalog or the store (nextval, current_user, pg_get_indexdef …).
     pub session: Arc<dyn SessionFunctions>,
 }
@@ -101,22 +101,8 @@ impl EvalContext {
     }
 
     /// The catalog, for the types that users have made. A statement sees one, whatever commits meanwhile.
-    pub fn catalog(&self) -> Option<&Catalog> {
-        let known = self.known_catalog.get_or_init(|| Some(self.session.types_catalog()? as Arc<dyn TypesCatalog>));
-        known.as_ref().map(|known| known.catalog())
-    }
-}
-
-/// The catalog, behind a trait object: to see that a context can be sent to another thread, the compiler need not look through
-/// all that the catalog holds, which is contexts again.
-pub trait TypesCatalog: Send + Sync {
-    /// The catalog itself.
-    fn catalog(&self) -> &Catalog;
-}
-
-impl TypesCatalog for Catalog {
-    fn catalog(&self) -> &Catalog {
-        self
+    pub fn types(&self) -> Option<&dyn TypeLookup> {
+        self.known_catalog.get_or_init(|| self.session.types_catalog()).as_deref()
     }
 }
 
@@ -140,8 +126,12 @@ pub trait SessionFunctions: Send + Sync {
     /// OID → name for regclass output, qualified where the search path would not find it.
     fn relation_name(&self, oid: u32) -> Option<String>;
     /// The catalog, to look up types that users have made. Planning notes that it was asked.
-    fn types_catalog(&self) -> Option<Arc<Catalog>> {
+    fn types_catalog(&self) -> Option<Arc<dyn TypeLookup>> {
         None
+    }
+    /// Tests a value against the constraints of a domain: 23502, 23514.
+    fn check_domain(&self, _value: &Datum, _domain: u32, _context: &EvalContext) -> Result<()> {
+        Err(crate::error::SqlError::unsupported("checking a domain without a session"))
     }
     /// Told when a value depended on the time of the transaction (`'now'`, `'today'`): a plan that holds it is not kept.
     fn clock_was_read(&self) {}
@@ -166,8 +156,8 @@ pub trait SessionFunctions: Send + Sync {
         Err(crate::error::SqlError::unsupported("alluvium_check without a session"))
     }
     /// What system views ask that is not in the catalog.
-    fn system_information(&self) -> &dyn crate::catalog::SystemInformation {
-        &crate::catalog::NoSystemInformation
+    fn system_information(&self) -> &dyn information::SystemInformation {
+        &information::NoSystemInformation
     }
 }
 

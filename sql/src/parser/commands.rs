@@ -178,7 +178,7 @@ pub(super) fn carrier(tokens: &[TokenWithSpan]) -> Result<Option<Statement>> {
 /// Whether it is DROP IF EXISTS of something that only built-in objects are of.
 fn may_find_none(tokens: &[TokenWithSpan], head: &str) -> bool {
     let kind = head.strip_prefix("DROP ").map(str::to_lowercase);
-    kind.is_some_and(|kind| crate::catalog::ddl::absent::KINDS.contains(&kind.as_str()))
+    kind.is_some_and(|kind| super::syntax::ABSENT_KINDS.contains(&kind.as_str()))
         && begins_with(tokens, &format!("{head} if exists"))
 }
 

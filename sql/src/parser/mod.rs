@@ -12,6 +12,7 @@ mod grammar;
 mod limits;
 mod literals;
 mod locking;
+mod names;
 mod new_collation;
 mod other_dialects;
 mod parts;
@@ -19,6 +20,7 @@ mod position;
 mod redact;
 mod rewrite;
 mod shape;
+pub mod syntax;
 mod table_elements;
 #[cfg(test)]
 mod tests;
@@ -37,6 +39,7 @@ pub use cursor::{current_of, is_move};
 pub(crate) use grammar::{ROWS_FROM, inserted_part, merge_overriding};
 pub use limits::MAX_STATEMENT_BYTES;
 pub(crate) use locking::{lock_clause, lock_clause_name};
+pub use names::{MAX_NAME_BYTES, fold, identifier, split_name, truncate_name};
 pub use new_collation::new_collation;
 use position::Places;
 pub use position::{byte_offset, character_position};
@@ -51,8 +54,20 @@ pub use view_clauses::has_no_data;
 pub(crate) use visit::{TreeVisitor, modifies_data, visit};
 
 use crate::error::{Result, SqlError, SqlState};
-use crate::plan::FrameExclusion;
 use grammar::Postgres;
+
+/// EXCLUDE: rows that are left out of the frame.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub enum FrameExclusion {
+    #[default]
+    None,
+    CurrentRow,
+    /// The current row with its peers.
+    Group,
+    /// Its peers without itself.
+    Ties,
+}
 
 /// One statement of a query string.
 #[derive(Clone, Debug)]
@@ -147,7 +162,7 @@ fn parse_tokens(mut tokens: Vec<TokenWithSpan>, own: &str, text: &str) -> Result
     if let Some(statement) = commands::carrier(&tokens)? {
         return Ok(statement);
     }
-    if let Some(statement) = crate::catalog::ddl::syntax::carrier(own) {
+    if let Some(statement) = syntax::carrier(own) {
         return Ok(statement);
     }
     let notes = rewrite::rewrite(&mut tokens);

@@ -1,6 +1,7 @@
 //! Window frames: which rows of its partition a window function reads, for each row.
 
 use crate::error::Result;
+pub use crate::parser::FrameExclusion;
 
 /// A frame; `E` is an expression of the binder, the planner or the executor.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,19 +37,6 @@ pub enum FrameBound<E> {
         preceding: bool,
         edge: Option<E>,
     },
-}
-
-/// EXCLUDE: rows that are left out of the frame.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[allow(missing_docs)]
-pub enum FrameExclusion {
-    #[default]
-    None,
-    CurrentRow,
-    /// The current row with its peers.
-    Group,
-    /// Its peers without itself.
-    Ties,
 }
 
 impl FrameExclusion {

@@ -1,22 +1,28 @@
 //! Plans: what the planner hands to the row engine (and, later, to the vectorised one), and what EXPLAIN
 //! prints. A plan is immutable and shared; everything that changes lives in the executor.
 
+mod actuals;
 mod bulk;
+mod constraint;
 mod expr;
 mod frame;
+mod part;
 mod point;
 mod walk;
 
 use std::sync::Arc;
 
+pub use actuals::{Actuals, NodeActuals, identity};
 pub(crate) use bulk::BULK_COST;
+pub use constraint::{ForeignKeyLink, RowCheck};
 pub use expr::{AggregateCall, Expr, HashedExists, RowNames, SortKey, Subquery, SubqueryKind, row_type};
 pub use frame::{FrameBound, FrameExclusion, FrameUnits, WindowFrame};
+pub use part::{EngineUse, PartOptions, PartPlanner, PlannedPart};
 
+use crate::catalog::terms::TermClass;
 use crate::catalog::{Index, Table};
 use crate::functions::TableFunction;
 use crate::store::{RowLockMode, WaitPolicy};
-use crate::table::{ForeignKeyAccess, RowCheck, TermClass};
 use crate::types::{DataType, Row, RowType};
 
 /// An operator with its inputs, and the planner's estimates.
@@ -258,11 +264,11 @@ pub enum Node {
     },
     /// A part that another engine runs, see [`crate::engine`]. `fallback` gives the same rows when that engine cannot.
     Columnar {
-        part: Arc<dyn crate::engine::Part>,
+        part: Arc<dyn PlannedPart>,
         fallback: Box<Plan>,
         /// The order that `fallback` has from an index. The rows of the part are sorted into it.
         order: Vec<SortKey>,
-        options: crate::engine::PartOptions,
+        options: PartOptions,
     },
     Insert(Box<Insert>),
     Update(Box<Update>),
@@ -334,7 +340,7 @@ pub struct LockTarget {
     /// As in [`ScanOutput`].
     pub unread: Vec<usize>,
     /// Foreign keys that refer to the table: FOR UPDATE keeps new references away.
-    pub referenced: Vec<Arc<ForeignKeyAccess>>,
+    pub referenced: Vec<ForeignKeyLink>,
 }
 
 /// INSERT.
@@ -349,9 +355,9 @@ pub struct Insert {
     /// What new rows must meet, over a table row (all columns, by position).
     pub checks: Vec<(RowCheck, Expr)>,
     /// Foreign keys of the table.
-    pub references: Vec<Arc<ForeignKeyAccess>>,
+    pub references: Vec<ForeignKeyLink>,
     /// Foreign keys that refer to it and whose key DO UPDATE may change.
-    pub referenced: Vec<Arc<ForeignKeyAccess>>,
+    pub referenced: Vec<ForeignKeyLink>,
     /// ON CONFLICT.
     pub on_conflict: Option<OnConflict>,
     /// RETURNING, over a table row.
@@ -392,9 +398,9 @@ pub struct Update {
     /// CHECK conditions, as in [`Insert`].
     pub checks: Vec<(RowCheck, Expr)>,
     /// Foreign keys of the table over assigned columns.
-    pub references: Vec<Arc<ForeignKeyAccess>>,
+    pub references: Vec<ForeignKeyLink>,
     /// Foreign keys that refer to assigned columns.
-    pub referenced: Vec<Arc<ForeignKeyAccess>>,
+    pub referenced: Vec<ForeignKeyLink>,
     /// RETURNING, over an input row whose table columns are the new ones.
     pub returning: Option<Vec<Expr>>,
 }
@@ -408,7 +414,7 @@ pub struct Delete {
     pub input: Plan,
     pub recheck: Option<Expr>,
     /// Foreign keys that refer to the table.
-    pub referenced: Vec<Arc<ForeignKeyAccess>>,
+    pub referenced: Vec<ForeignKeyLink>,
     pub returning: Option<Vec<Expr>>,
 }
 
@@ -429,9 +435,9 @@ pub struct Merge {
     /// As in [`Insert`].
     pub checks: Vec<(RowCheck, Expr)>,
     /// Foreign keys of the table.
-    pub references: Vec<Arc<ForeignKeyAccess>>,
+    pub references: Vec<ForeignKeyLink>,
     /// Foreign keys that refer to the table.
-    pub referenced: Vec<Arc<ForeignKeyAccess>>,
+    pub referenced: Vec<ForeignKeyLink>,
 }
 
 /// WHEN \[NOT\] MATCHED AND condition THEN action, over an input row.

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use super::ForeignKeyLink;
 use super::{Expr, IndexRange, MergeAction, Node, Plan, ProjectSetItem, SubqueryKind, WindowFunction};
 use crate::catalog::Table;
-use crate::table::ForeignKeyAccess;
 
 /// Visits the direct operands of an expression, by reference or, with `mut`, to change them.
 macro_rules! visit_operands {
@@ -220,7 +220,7 @@ impl Plan {
     }
 
     /// Foreign keys that the node's writes must keep: those of the table, and those that refer to it.
-    pub fn foreign_keys(&self) -> (&[Arc<ForeignKeyAccess>], &[Arc<ForeignKeyAccess>]) {
+    pub fn foreign_keys(&self) -> (&[ForeignKeyLink], &[ForeignKeyLink]) {
         match &self.node {
             Node::Insert(insert) => (&insert.references, &insert.referenced),
             Node::Update(update) => (&update.references, &update.referenced),

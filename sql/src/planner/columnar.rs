@@ -14,10 +14,10 @@ use super::physical::{Demand, Physical};
 use super::{Planner, ScanMethods, cost};
 use crate::binder::logical::Rel;
 use crate::binder::scalar::ColumnId;
-use crate::engine::{Engine, EngineUse, PartOptions};
 use crate::error::Result;
 use crate::functions::Volatility;
 use crate::plan::{BULK_COST, Expr, Node, Plan, SortKey};
+use crate::plan::{EngineUse, PartOptions, PartPlanner};
 
 /// Deeper subtrees stay with the row engine, because each level plans everything below it twice more.
 const MOST_DEPTH: usize = 48;
@@ -28,7 +28,7 @@ const SUBQUERY_DEPTH: usize = 10;
 #[derive(Clone, Copy)]
 pub struct OtherEngine<'a> {
     /// The engine.
-    pub engine: &'a dyn Engine,
+    pub engine: &'a dyn PartPlanner,
     /// When.
     pub used: EngineUse,
 }

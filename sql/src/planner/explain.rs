@@ -11,7 +11,7 @@ use sqlparser::ast::{self, Statement};
 use super::deparse::{Names, aggregate, deparse, sort_key};
 use super::explain_format::ExplainFormat;
 use crate::error::{Result, SqlError, SqlState};
-use crate::executor::Actuals;
+use crate::plan::Actuals;
 use crate::plan::{Expr, IndexRange, JoinKind, Node, Plan, ScanOutput, SetOperation};
 
 /// What EXPLAIN is to show.
@@ -571,7 +571,7 @@ impl Explainer<'_> {
     }
 }
 
-fn measured(plan: &Plan, actuals: &Actuals) -> Option<crate::executor::NodeActuals> {
+fn measured(plan: &Plan, actuals: &Actuals) -> Option<crate::plan::NodeActuals> {
     actuals.of(plan).or_else(|| match &plan.node {
         Node::Project { input, .. } | Node::Filter { input, .. } | Node::With { input, .. } => measured(input, actuals),
         _ => None,

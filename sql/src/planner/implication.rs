@@ -5,7 +5,6 @@
 use super::column_set::ColumnSet;
 use super::simplify::{comparison, rejects_null};
 use crate::binder::scalar::Scalar;
-use crate::executor::compare;
 use crate::types::Datum;
 
 /// Whether every row that meets all of `known` meets `wanted`.
@@ -48,7 +47,7 @@ fn one_implies(known: &Scalar, wanted: &Scalar) -> bool {
         return false;
     }
     let within = |operator: &str, value: &Datum| {
-        let order = compare(value, bound);
+        let order = value.compare(bound);
         match operator {
             "=" => order.is_eq(),
             "<" => order.is_lt(),
@@ -98,5 +97,5 @@ fn alike(a: &Datum, b: &Datum) -> bool {
 }
 
 fn equal(a: &Datum, b: &Datum) -> bool {
-    !a.is_null() && alike(a, b) && compare(a, b).is_eq()
+    !a.is_null() && alike(a, b) && a.compare(b).is_eq()
 }

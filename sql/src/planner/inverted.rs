@@ -10,10 +10,10 @@ use super::search::Searching;
 use super::special_indexes::over;
 use crate::binder::logical::Scan;
 use crate::binder::scalar::Scalar;
+use crate::catalog::terms::TermClass;
 use crate::catalog::{Index, IndexMethod};
 use crate::error::Result;
 use crate::plan::Node;
-use crate::table::TermClass;
 use crate::types::{BaseType, DataType};
 
 /// A predicate that an index answers by terms.
@@ -86,7 +86,7 @@ impl Planner<'_> {
 
 /// What the columns of an index are over a scan; `None` where the index may lack rows that the predicates let through.
 fn indexed_values(scan: &Scan, index: &Index, predicates: &[Scalar]) -> Option<Vec<Scalar>> {
-    let bound = if index.is_plain() { None } else { Some(index.bound(&scan.table).ok()?) };
+    let bound = if index.is_plain() { None } else { Some(super::stored::BoundIndex::of(index, &scan.table).ok()?) };
     if let Some(condition) = bound.as_ref().and_then(|bound| bound.predicate.as_ref())
         && !implies(predicates, &over(scan, condition))
     {

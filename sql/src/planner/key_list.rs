@@ -10,8 +10,8 @@ use super::simplify::{column, comparisons};
 use crate::binder::logical::Scan;
 use crate::binder::scalar::{ColumnId, Scalar};
 use crate::error::Result;
-use crate::executor::RowSet;
 use crate::plan::{JoinKind, Node};
+use crate::types::hash::RowSet;
 use crate::types::{BaseType, DataType, Datum, SearchFit, search_fit};
 
 /// Keys for columns of a table, of which its rows must have one.

@@ -28,11 +28,13 @@ mod key_list;
 mod known_values;
 mod leakproof;
 mod lower;
+mod older_snapshot;
 mod physical;
 mod pushdown;
 mod search;
 mod simplify;
 mod special_indexes;
+pub mod stored;
 mod subquery;
 #[cfg(test)]
 mod tests;
@@ -48,6 +50,7 @@ pub(crate) use cost::UNKNOWN_ROWS;
 pub use explain::{ExplainOptions, explain};
 pub use explain_format::ExplainFormat;
 pub(crate) use implication::implies;
+pub use older_snapshot::plan_adapted;
 
 use crate::binder::logical::Rel;
 use crate::binder::scalar::{ColumnId, Scalar};
@@ -137,7 +140,7 @@ pub(crate) fn plan_bound(bound: Bound, context: &PlanContext<'_>) -> Result<Plan
     let mut tables = tables;
     plan.for_each_node(&mut |node| {
         for reference in node.foreign_keys().0 {
-            let parent = reference.parent().oid;
+            let parent = reference.parent.oid;
             if !tables.iter().any(|(table, _)| *table == parent) {
                 tables.push((parent, TableLockMode::RowShare));
             }

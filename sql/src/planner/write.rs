@@ -6,12 +6,13 @@ use super::Planner;
 use super::column_set::ColumnSet;
 use super::cost;
 use super::physical::{Demand, Physical, want};
+use super::stored::needed_for_changes;
 use crate::binder::logical::{Delete, Insert, Merge, MergeAction, Rel, Scan, Update};
 use crate::binder::scalar::{ColumnId, Scalar};
 use crate::catalog::{ForeignKey, Table};
 use crate::error::{Result, SqlError};
 use crate::plan::{self, Expr, Node, Plan};
-use crate::table::{ForeignKeyAccess, RowCheck};
+use crate::plan::{ForeignKeyLink, RowCheck};
 
 /// Estimates of a plan that has moved into another.
 #[derive(Clone, Copy)]
@@ -112,8 +113,9 @@ impl Planner<'_> {
         delete.returning.iter().flatten().for_each(|(_, scalar)| want(scalar, &mut others));
         self.keep_available(&delete.input, &mut others);
         let table = delete.target.table.clone();
-        let needed =
-            |position: &usize| table.needs_for_changes(*position) || others.contains(&(delete.target.first + position));
+        let needed = |position: &usize| {
+            needed_for_changes(&table, *position) || others.contains(&(delete.target.first + position))
+        };
         let columns: Vec<usize> = (0..table.columns.len()).filter(needed).collect();
         let output = target_layout(&delete.target, columns.iter().copied(), others);
         let input = self.arranged(&delete.input, &output)?;
@@ -181,31 +183,27 @@ impl Planner<'_> {
             .live_columns()
             .filter(|(position, column)| column.may_be_long() && !read.contains(target.first + position))
             .map(|(position, _)| position)
-            .filter(|position| !table.needs_for_changes(*position))
+            .filter(|position| !needed_for_changes(table, *position))
             .collect();
         unread.iter().for_each(|position| self.unread.insert(target.first + position));
         unread
     }
 
     /// Foreign keys of a table, over assigned columns if those are given.
-    fn references(&self, table: &Arc<Table>, assigned: Option<&[usize]>) -> Result<Vec<Arc<ForeignKeyAccess>>> {
+    fn references(&self, table: &Arc<Table>, assigned: Option<&[usize]>) -> Result<Vec<ForeignKeyLink>> {
         let keys = table.foreign_keys.iter().filter(|key| may_change(table, assigned, &key.columns));
         keys.map(|key| {
             let parent = self.context.catalog.table(key.parent).ok_or_else(|| no_parent(key))?;
-            ForeignKeyAccess::new(key, table, parent).map(Arc::new)
+            Ok(ForeignKeyLink::new(key, table, parent))
         })
         .collect()
     }
 
     /// Foreign keys that refer to a table, to assigned columns if those are given.
-    pub(super) fn referenced(
-        &self,
-        table: &Arc<Table>,
-        assigned: Option<&[usize]>,
-    ) -> Result<Vec<Arc<ForeignKeyAccess>>> {
+    pub(super) fn referenced(&self, table: &Arc<Table>, assigned: Option<&[usize]>) -> Result<Vec<ForeignKeyLink>> {
         let keys = self.context.catalog.references_to(table.oid);
         let keys = keys.into_iter().filter(|(_, key)| may_change(table, assigned, &key.parent_columns));
-        keys.map(|(child, key)| ForeignKeyAccess::new(key, child, table).map(Arc::new)).collect()
+        Ok(keys.map(|(child, key)| ForeignKeyLink::new(key, child, table)).collect())
     }
 
     fn written(&self, node: Node, layout: Vec<ColumnId>, input: Estimate) -> Physical {

@@ -89,7 +89,7 @@ impl SessionContext {
                 break;
             }
             let tables: Vec<_> = catalog.tables().cloned().collect();
-            custom::with_catalog(&catalog, || check_rows(transaction, &database, &tables, problems))?;
+            custom::with_catalog(catalog.clone(), || check_rows(transaction, &database, &tables, problems))?;
         }
         Ok(())
     }

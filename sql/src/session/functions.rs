@@ -16,7 +16,7 @@ use crate::functions::define::string;
 use crate::functions::{EvalContext, IDENTITY_NEXT, ScalarFunction, SessionFunctions};
 use crate::interrupt::InterruptReason;
 use crate::session::{DEFINITIONS, Kind, Scope};
-use crate::types::{Array, BaseType, DataType, Datum, Inet};
+use crate::types::{Array, BaseType, DataType, Datum, Inet, TypeLookup};
 
 impl SessionFunctions for SessionContext {
     fn call(&self, function: &'static ScalarFunction, args: &[Datum], context: &EvalContext) -> Result<Datum> {
@@ -158,11 +158,15 @@ impl SessionFunctions for SessionContext {
         Ok(found)
     }
 
-    fn types_catalog(&self) -> Option<Arc<Catalog>> {
+    fn types_catalog(&self) -> Option<Arc<dyn TypeLookup>> {
         self.note_read(|reads| reads.types = true);
         // A type may be named while the changes are being read.
         let mut changes = self.changes.try_lock()?;
-        self.server.catalogs.catalog(self.database, &mut changes).ok()
+        Some(self.server.catalogs.catalog(self.database, &mut changes).ok()?)
+    }
+
+    fn check_domain(&self, value: &Datum, domain: u32, context: &EvalContext) -> Result<()> {
+        crate::table::check_domain_by_oid(value, domain, context)
     }
 
     fn clock_was_read(&self) {
@@ -333,8 +337,8 @@ impl SystemInformation for SessionContext {
         catalog.require_usage_of_name(self.role(), relation_name)
     }
 
-    fn catalog_of(&self, database: u32) -> Result<Arc<Catalog>> {
-        self.server.catalogs.committed(database)
+    fn catalog_of(&self, database: u32) -> Result<Arc<dyn TypeLookup>> {
+        Ok(self.server.catalogs.committed(database)?)
     }
 
     fn search_path(&self) -> Vec<String> {
@@ -457,7 +461,7 @@ impl SystemInformation for SessionContext {
         self.lock_entries().unwrap_or_default()
     }
 
-    fn sequence_position(&self, sequence: &crate::catalog::Sequence) -> Option<SequencePosition> {
-        self.position_of(sequence).ok()
+    fn sequence_position(&self, sequence: u32) -> Option<SequencePosition> {
+        self.position_of(self.catalog().ok()?.sequence(sequence)?).ok()
     }
 }

@@ -296,7 +296,7 @@ fn hinted_types(hints: &[u32], eval: &EvalContext) -> Result<Vec<Option<DataType
     let hinted = |&oid: &u32| match oid {
         0 | 705 => Ok(None),
         oid => DataType::from_oid(oid)
-            .or_else(|| eval.catalog()?.type_of_oid(oid))
+            .or_else(|| eval.types()?.type_of_oid(oid))
             .map(Some)
             .ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type with OID {oid} does not exist"))),
     };
@@ -488,7 +488,7 @@ impl Session {
         }
         let server = &self.context.server;
         let adapted =
-            server.catalogs.adapt_to_snapshot(catalog, &plan.planned, &**transaction, &self.context.changes)?;
+            plan.planned.adapt_to_snapshot(&server.catalogs, catalog, &**transaction, &self.context.changes)?;
         let Some(adapted) = adapted else { return Ok(plan) };
         let parsed = prepared.parsed.as_ref().expect("an empty query has no plan");
         let hints: Vec<_> = prepared.parameters.iter().copied().map(Some).collect();
@@ -503,7 +503,7 @@ impl Session {
             other_engine: self.other_engine(&server.engine),
             scans: self.scan_methods(),
         };
-        CachedPlan::new(adapted.plan(&parsed.ast, context)?, plan.basis.clone()).map(Arc::new)
+        CachedPlan::new(planner::plan_adapted(&parsed.ast, adapted, context)?, plan.basis.clone()).map(Arc::new)
     }
 
     /// A statement of the plan cache, if preparing it again would give the same.

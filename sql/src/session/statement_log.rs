@@ -9,30 +9,13 @@ use sqlparser::ast::{SetExpr, Statement};
 
 use super::Session;
 use super::portal::State;
+use super::settings::{LogSettings, StatementClass};
 use crate::error::SqlError;
 use crate::parser::without_passwords;
 use crate::planner::ExplainOptions;
 
 /// Longest text that is logged of a statement or a message.
 const MAX_LOGGED_BYTES: usize = 16 << 10;
-
-/// The decoded settings.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct LogSettings {
-    /// Statements up to this class are logged when they start.
-    pub statements: Option<StatementClass>,
-    pub min_duration_ms: Option<u64>,
-    pub durations: bool,
-    pub errors: bool,
-}
-
-/// The classes of `log_statement`. Each level includes the ones before it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum StatementClass {
-    Definition,
-    Modification,
-    Other,
-}
 
 /// A message of the client whose duration and failure can be logged.
 #[derive(Clone, Copy, Debug)]

@@ -3,6 +3,7 @@
 use crate::catalog::Table;
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
+pub use crate::plan::RowCheck;
 use crate::types::{DataType, Datum};
 
 /// Longest value that `Failing row contains` shows in full, bytes.
@@ -37,25 +38,14 @@ pub fn check_violation(table: &Table, constraint: &str, row: &[Datum], context: 
         .with_constraint(constraint)
 }
 
-/// What a condition that new rows must meet comes from.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum RowCheck {
-    /// A CHECK constraint of this name. NULL meets it.
-    Constraint(String),
-    /// WITH CHECK OPTION of this view, or of one over it.
-    View(String),
-}
-
-impl RowCheck {
-    /// The error of a row that does not meet it.
-    #[cold]
-    pub fn violation(&self, table: &Table, row: &[Datum], context: &EvalContext) -> SqlError {
-        match self {
-            Self::Constraint(name) => check_violation(table, name, row, context),
-            Self::View(name) => {
-                let message = format!("new row violates check option for view \"{name}\"");
-                with_failing_row(SqlError::new(SqlState::WITH_CHECK_OPTION_VIOLATION, message), table, row, context)
-            }
+/// The error of a row that does not meet a condition.
+#[cold]
+pub fn row_check_violation(check: &RowCheck, table: &Table, row: &[Datum], context: &EvalContext) -> SqlError {
+    match check {
+        RowCheck::Constraint(name) => check_violation(table, name, row, context),
+        RowCheck::View(name) => {
+            let message = format!("new row violates check option for view \"{name}\"");
+            with_failing_row(SqlError::new(SqlState::WITH_CHECK_OPTION_VIOLATION, message), table, row, context)
         }
     }
 }

@@ -15,6 +15,7 @@ use super::index::Entry;
 use crate::catalog::{ForeignKey, Table};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
+use crate::plan::ForeignKeyLink;
 use crate::store::{LockedRow, RowLockMode, Transaction, WaitPolicy};
 use crate::types::cast::cast;
 use crate::types::codec::key_is_exact;
@@ -63,6 +64,11 @@ impl ForeignKeyAccess {
             }
         };
         Ok(Self { constraint: constraint.clone(), child: Arc::clone(child), parent: access, key })
+    }
+
+    /// The accesses to the foreign keys that a plan names.
+    pub fn of_links(links: &[ForeignKeyLink]) -> Result<Vec<Arc<Self>>> {
+        links.iter().map(|link| Self::new(&link.constraint, &link.child, &link.parent).map(Arc::new)).collect()
     }
 
     /// The constraint.

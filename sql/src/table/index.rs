@@ -10,7 +10,7 @@ use storage::key::{KeyOrder, KeyReader};
 
 use super::MAX_KEY_BYTES;
 use super::codec::check_key_length;
-use super::computed::BoundIndex;
+use super::computed::CompiledIndex;
 use super::constraint::unique_violation;
 use super::long_key::{IndexCursor, MAX_FULL_KEY_BYTES, RunContext, abbreviate};
 use super::terms::{self, TermClass, put_term};
@@ -69,7 +69,7 @@ pub struct IndexAccess {
     columns: Vec<KeyColumn>,
     tree: TreeId,
     /// Of a partial index or one on expressions.
-    bound: Option<Result<Arc<BoundIndex>>>,
+    bound: Option<Result<CompiledIndex>>,
     /// Of an inverted index: how each column is taken apart.
     terms: Option<Vec<TermClass>>,
 }
@@ -82,7 +82,7 @@ impl IndexAccess {
             data_type: index.data_type(table, column),
             order: KeyOrder { descending: column.descending, nulls_first: column.nulls_first },
         });
-        let bound = (!index.is_plain()).then(|| index.bound(table));
+        let bound = (!index.is_plain()).then(|| CompiledIndex::new(index, table));
         let terms = TermClass::of_index(index, table);
         Self { index: Arc::clone(index), columns: columns.collect(), tree: index.tree(), bound, terms }
     }

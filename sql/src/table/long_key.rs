@@ -22,6 +22,7 @@ use super::{IndexAccess, MAX_KEY_BYTES, RowCodec};
 use crate::catalog::Table;
 use crate::entry_sorter::{EntrySorter, spill_failed};
 use crate::error::{Result, SqlError, SqlState};
+use crate::planner::stored::index_reads;
 use crate::store::{Cursor, Direction, KeyRange, Transaction};
 use crate::types::{Datum, Row};
 
@@ -193,7 +194,8 @@ pub(super) fn indexed_columns(
     stored: &[u8],
     transaction: &dyn Transaction,
 ) -> Result<Row> {
-    let columns: Vec<usize> = (0..table.columns.len()).filter(|column| index.index().reads(table, *column)).collect();
+    let columns: Vec<usize> =
+        (0..table.columns.len()).filter(|column| index_reads(index.index(), table, *column)).collect();
     let codec = RowCodec::new(table);
     let reader = codec.reader(stored)?;
     let mut row = vec![Datum::Null; table.columns.len()];

@@ -20,32 +20,17 @@ use storage::TreeId;
 use storage::row::RowReader;
 
 use super::access::WriteContext;
+use crate::catalog::LONG_BYTES;
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::{BulkLoader, BulkPush, Transaction};
-use crate::types::{BaseType, DataType, Datum};
+use crate::types::Datum;
 
-/// A value longer than this is long.
-const LONG_BYTES: usize = 2000;
-/// Bytes of a character, at most.
-const CHARACTER_BYTES: i32 = 4;
 /// Form, length and number.
 const STORED_BYTES: usize = 13;
 
 /// Stands in a row for a long value that the statement does not ask for. It is not NULL, and nothing else may be asked
 /// of it.
 pub(crate) const UNREAD: Datum = Datum::Bool(true);
-
-/// Whether values of a type can be long.
-pub fn may_be_long(data_type: DataType) -> bool {
-    use BaseType::*;
-    match data_type.base {
-        _ if data_type.array => true,
-        Text | Bytea | Json | Jsonb => true,
-        // The modifier is the length in characters and four.
-        Varchar | Bpchar => data_type.modifier < 0 || (data_type.modifier - 4) > LONG_BYTES as i32 / CHARACTER_BYTES,
-        _ => false,
-    }
-}
 
 /// How a row keeps a long value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -30,11 +30,12 @@ mod loader;
 mod long_key;
 mod long_value;
 mod row_id;
-mod terms;
 
 #[cfg(test)]
 mod tests;
 
+pub use crate::catalog::may_be_long;
+use crate::catalog::terms;
 pub(crate) use access::UniqueKey;
 pub(crate) use access::same_value;
 pub use access::{TableAccess, WriteContext};
@@ -42,17 +43,14 @@ pub use batch::RowBatch;
 pub(crate) use check::check_table;
 pub use codec::RowCodec;
 pub(crate) use codec::{ColumnDecoder, decode_columns};
-pub use computed::IndexProgram;
 pub(crate) use computed::require_immutable;
-pub use constraint::{RowCheck, check_not_null, check_violation, format_row_values};
-pub use domain::DomainProgram;
+pub use constraint::{RowCheck, check_not_null, check_violation, format_row_values, row_check_violation};
 pub(crate) use domain::{check_domain, check_domain_by_oid};
 pub use foreign_key::{ForeignKeyAccess, Wanted};
 pub use index::{Entry, IndexAccess};
 pub(crate) use index::{KeyColumn, ValueRange, key_range};
 pub use loader::{LoadFailure, TableLoader};
 pub(crate) use long_key::{IndexCursor, RunContext, stored_key};
-pub use long_value::may_be_long;
 pub(crate) use long_value::{LoadingLongValues, LongValueLoader, LongValues};
 pub use row_id::RowIds;
 pub use terms::TermClass;
@@ -61,5 +59,4 @@ pub(crate) use terms::{TermSearch, put_term};
 /// Longest key that a tree takes, bytes.
 pub use storage::page::MAX_KEY_BYTES;
 
-/// Longest row, bytes.
-pub const MAX_ROW_BYTES: usize = 256 * 1024 * 1024;
+pub use crate::types::MAX_ROW_BYTES;

@@ -1,21 +1,20 @@
 //! Types that users have made: what they are called and which labels an enum has stands in the catalog.
 //!
-//! Values are read and written with the catalog of their statement ([`EvalContext::catalog`]). A type is named without one, in
+//! Values are read and written with the catalog of their statement ([`EvalContext::types`]). A type is named without one, in
 //! messages and definitions: there the session is asked whose statement runs on this thread.
 
 use std::borrow::Cow;
 use std::cell::RefCell;
 use std::sync::{Arc, Weak};
 
-use super::{DataType, Datum};
-use crate::catalog::Catalog;
+use super::{DataType, Datum, TypeLookup};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::{EvalContext, SessionFunctions};
 
 thread_local! {
     static SESSION: RefCell<Option<Weak<dyn SessionFunctions>>> = const { RefCell::new(None) };
     /// Another database's catalog, while its tables are looked at.
-    static OTHER: RefCell<Option<Arc<Catalog>>> = const { RefCell::new(None) };
+    static OTHER: RefCell<Option<Arc<dyn TypeLookup>>> = const { RefCell::new(None) };
 }
 
 /// Arrays of such a type have an OID made from the type's own, above all that are handed out.
@@ -42,24 +41,24 @@ pub(crate) fn enter(session: &Arc<impl SessionFunctions + 'static>) {
     });
 }
 
-fn session() -> Option<Arc<dyn SessionFunctions>> {
+pub(crate) fn session() -> Option<Arc<dyn SessionFunctions>> {
     SESSION.with_borrow(|session| session.as_ref()?.upgrade())
 }
 
 /// Runs something that reads tables of another database than the session's.
-pub(crate) fn with_catalog<T>(catalog: &Arc<Catalog>, run: impl FnOnce() -> T) -> T {
-    struct Restore(Option<Arc<Catalog>>);
+pub(crate) fn with_catalog<T>(catalog: Arc<dyn TypeLookup>, run: impl FnOnce() -> T) -> T {
+    struct Restore(Option<Arc<dyn TypeLookup>>);
     impl Drop for Restore {
         fn drop(&mut self) {
             OTHER.set(self.0.take());
         }
     }
-    let _restore = Restore(OTHER.replace(Some(catalog.clone())));
+    let _restore = Restore(OTHER.replace(Some(catalog)));
     run()
 }
 
 /// The catalog of the session that runs on this thread.
-pub(crate) fn catalog_in_force() -> Option<Arc<Catalog>> {
+pub(crate) fn catalog_in_force() -> Option<Arc<dyn TypeLookup>> {
     OTHER.with_borrow(Clone::clone).or_else(|| session()?.types_catalog())
 }
 
@@ -70,7 +69,7 @@ pub(crate) const UNKNOWN_TYPE: &str = "???";
 pub(super) fn shown_name(oid: u32) -> String {
     let name = session().and_then(|session| {
         let catalog = session.types_catalog()?;
-        catalog.custom_type_name(oid, &session.system_information().search_path())
+        catalog.qualified_type_name(oid, &session.system_information().search_path())
     });
     name.unwrap_or_else(|| UNKNOWN_TYPE.to_owned())
 }
@@ -78,14 +77,13 @@ pub(super) fn shown_name(oid: u32) -> String {
 /// `pg_type.typname`
 pub(super) fn plain_name(oid: u32) -> String {
     let catalog = catalog_in_force();
-    let found = catalog.as_ref().and_then(|catalog| catalog.custom_type(oid));
-    found.map_or_else(|| UNKNOWN_TYPE.to_owned(), |found| found.name.clone())
+    catalog.as_ref().and_then(|catalog| catalog.type_name(oid)).unwrap_or(UNKNOWN_TYPE).to_owned()
 }
 
 /// Reads a label of an enum: 22P02 when it has no such.
 pub(super) fn parse_label(text: &str, data_type: DataType, context: &EvalContext) -> Result<Datum> {
-    let found = context.catalog().and_then(|catalog| catalog.custom_type(data_type.custom));
-    found.and_then(|found| found.position_of(text)).map(Datum::Enum).ok_or_else(|| {
+    let labels = context.types().map_or(&[][..], |catalog| catalog.enum_labels(data_type.custom));
+    labels.iter().find(|label| label.name == text).map(|label| Datum::Enum(label.position)).ok_or_else(|| {
         let message = format!("invalid input value for enum {}: \"{text}\"", data_type.name());
         SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message)
     })
@@ -93,8 +91,12 @@ pub(super) fn parse_label(text: &str, data_type: DataType, context: &EvalContext
 
 /// The label at a position. One that is newer than the statement is looked up in the newest catalog.
 pub(super) fn label(position: u64, custom: u32, context: &EvalContext) -> Cow<'_, str> {
-    let in_catalog = |catalog: &Catalog| catalog.custom_type(custom)?.label_at(position).map(str::to_owned);
-    let known = context.catalog().and_then(|catalog| catalog.custom_type(custom)?.label_at(position));
+    fn find(catalog: &dyn TypeLookup, custom: u32, position: u64) -> Option<&str> {
+        let labels = catalog.enum_labels(custom);
+        labels.binary_search_by_key(&position, |label| label.position).ok().map(|at| labels[at].name.as_str())
+    }
+    let in_catalog = |catalog: &dyn TypeLookup| find(catalog, custom, position).map(str::to_owned);
+    let known = context.types().and_then(|catalog| find(catalog, custom, position));
     match known {
         Some(label) => Cow::Borrowed(label),
         None => Cow::Owned(catalog_in_force().as_deref().and_then(in_catalog).unwrap_or_else(|| position.to_string())),
@@ -103,6 +105,15 @@ pub(super) fn label(position: u64, custom: u32, context: &EvalContext) -> Cow<'_
 
 /// A text that the catalog keeps, with the names of types in the place of references by OID.
 pub(crate) fn with_type_names(text: &str) -> Cow<'_, str> {
-    crate::catalog::type_references(text)
+    type_references(text)
         .fold(Cow::Borrowed(text), |shown, (reference, oid)| Cow::Owned(shown.replace(reference, &shown_name(oid))))
+}
+
+/// References to types in a text of the catalog, as they are written, with their OIDs.
+pub fn type_references(text: &str) -> impl Iterator<Item = (&str, u32)> {
+    text.match_indices("\"#").filter_map(|(at, _)| {
+        let digits = &text[at + 2..];
+        let end = digits.find('"')?;
+        Some((&text[at..at + end + 3], digits[..end].parse().ok()?))
+    })
 }

@@ -120,3 +120,6 @@ impl Array {
         Self { element, dimensions, elements }
     }
 }
+
+/// Longest row, bytes.
+pub const MAX_ROW_BYTES: usize = 256 * 1024 * 1024;

@@ -1,34 +1,16 @@
 //! DROP … IF EXISTS of kinds of objects that nobody can make yet: only built-in ones are found.
 
 use super::CommandTag;
-use super::syntax::Words;
+use super::syntax::{ABSENT_KINDS, Words};
 use super::work::{Work, qualified};
 use crate::catalog::system::function_by_name;
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::oids::function_oid;
 use crate::types::DataType;
 
-/// The kinds.
-pub const KINDS: &[&str] = &[
-    "aggregate",
-    "event trigger",
-    "foreign data wrapper",
-    "foreign table",
-    "function",
-    "policy",
-    "procedure",
-    "publication",
-    "routine",
-    "rule",
-    "server",
-    "statistics",
-    "subscription",
-    "trigger",
-];
-
 /// After DROP and the first word of the kind.
 pub(super) fn drop(work: &mut Work<'_>, words: &mut Words, first: &str) -> Result<CommandTag> {
-    let kind = KINDS.iter().copied().find(|kind| {
+    let kind = ABSENT_KINDS.iter().copied().find(|kind| {
         let kind: &str = kind;
         let (verb, rest) = kind.split_once(' ').unwrap_or((kind, ""));
         verb == first && words.take(&rest.split_ascii_whitespace().collect::<Vec<_>>())

@@ -9,6 +9,7 @@ use super::work::Work;
 use crate::catalog::{Index, Table};
 use crate::entry_sorter::EntrySorter;
 use crate::error::{Result, SqlError, SqlState};
+use crate::planner::stored::index_reads;
 use crate::store::{BulkPush, Direction, KeyRange};
 use crate::table::{
     ColumnDecoder, IndexAccess, LoadingLongValues, LongValueLoader, LongValues, RowCodec, RunContext, TableAccess,
@@ -76,7 +77,8 @@ impl Work<'_> {
     /// Fills an index's tree, which this transaction has made. Writers of the table are locked out.
     pub fn build_index(&self, table: &Arc<Table>, index: &Arc<Index>) -> Result<()> {
         let mut builder = IndexBuilder::new(self, table, index);
-        let columns: Vec<usize> = (0..table.columns.len()).filter(|column| index.reads(table, *column)).collect();
+        let columns: Vec<usize> =
+            (0..table.columns.len()).filter(|column| index_reads(index, table, *column)).collect();
         self.for_each_row(table, &columns, |key, row| builder.add(key, row))?;
         builder.finish(self, table)
     }

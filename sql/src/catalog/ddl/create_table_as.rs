@@ -78,9 +78,9 @@ impl Work<'_> {
         let statement = Statement::Query(Box::new(query.clone()));
         let planned = self.plan_query(&statement)?;
         let adapted =
-            self.context.manager.adapt_to_snapshot(&self.catalog, &planned, transaction, self.context.changes)?;
+            planned.adapt_to_snapshot(self.context.manager, &self.catalog, transaction, self.context.changes)?;
         let Some(adapted) = adapted else { return Ok(plan) };
-        Ok(adapted.plan(&statement, self.plan_context())?.plan)
+        Ok(crate::planner::plan_adapted(&statement, adapted, self.plan_context())?.plan)
     }
 
     /// Writes a plan's rows into a table whose trees this transaction has made; answers their number.

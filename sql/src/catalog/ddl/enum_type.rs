@@ -89,7 +89,7 @@ pub(super) fn alter(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag
             None => None,
         };
         words.expect_end()?;
-        if old.position_of(&label).is_some() {
+        if old.labels().iter().any(|known| known.name == label) {
             let error = SqlError::new(SqlState::DUPLICATE_OBJECT, existing_label(&label));
             if !if_not_exists {
                 return Err(error);

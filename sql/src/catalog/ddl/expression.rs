@@ -1,12 +1,12 @@
 //! Expressions that the catalog keeps as text: defaults and check conditions.
 
-use sqlparser::ast::{
-    CastKind, DataType as TypeName, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Value,
-};
+use sqlparser::ast::{CastKind, DataType as TypeName, Expr, Value};
 
 use super::work::{QualifiedName, Work};
 use crate::catalog::custom_type::reference;
-use crate::catalog::{Column, Oid, Relation};
+use crate::catalog::stored_expression::{column_name, literal_text, sequence_argument};
+pub(super) use crate::catalog::stored_expression::{mentions_column, sequences_of};
+use crate::catalog::{Oid, Relation};
 use crate::error::{Result, SqlError, SqlState};
 use crate::parser::{TreeVisitor, visit};
 
@@ -61,53 +61,11 @@ impl TreeVisitor for TypesByOid<'_, '_> {
     }
 }
 
-/// Whether an expression kept as text reads the column of this name.
-pub(in crate::catalog) fn mentions_column(text: &str, column: &Column) -> Result<bool> {
-    let mut found = Mentions { name: &column.name, found: false };
-    let mut expr = crate::parser::parse_expression(text)?;
-    visit(&mut expr, &mut found)?;
-    Ok(found.found)
-}
-
 /// The same expression with a column renamed.
 pub(super) fn rename_column(text: &str, from: &str, to: &str) -> Result<String> {
     let mut expr = crate::parser::parse_expression(text)?;
     visit(&mut expr, &mut Rename { from, to })?;
     Ok(expr.to_string())
-}
-
-/// OIDs of the sequences that a default draws from.
-pub(in crate::catalog) fn sequences_of(text: &str) -> Vec<Oid> {
-    let Ok(mut expr) = crate::parser::parse_expression(text) else { return Vec::new() };
-    let mut found = Sequences(Vec::new());
-    visit(&mut expr, &mut found).expect("the visitor never fails");
-    found.0
-}
-
-/// The sequence argument of `nextval`, `currval` or `setval`.
-fn sequence_argument(expr: &mut Expr) -> Option<&mut Expr> {
-    let Expr::Function(Function { name, args: FunctionArguments::List(list), .. }) = expr else { return None };
-    let function = name.0.last()?.as_ident()?.value.to_lowercase();
-    if !matches!(function.as_str(), "nextval" | "currval" | "setval") {
-        return None;
-    }
-    match list.args.first_mut()? {
-        FunctionArg::Unnamed(FunctionArgExpr::Expr(argument)) => Some(argument),
-        _ => None,
-    }
-}
-
-/// The text of a literal, also under a cast to regclass or text.
-fn literal_text(expr: &Expr) -> Option<&str> {
-    match expr {
-        Expr::Value(value) => match &value.value {
-            Value::SingleQuotedString(text) => Some(text),
-            _ => None,
-        },
-        Expr::Cast { expr, data_type: TypeName::Regclass | TypeName::Text, .. } => literal_text(expr),
-        Expr::Nested(expr) => literal_text(expr),
-        _ => None,
-    }
 }
 
 struct SequenceNames<'a> {
@@ -141,40 +99,6 @@ fn regclass(oid: Oid) -> Expr {
         data_type: TypeName::Regclass,
         array: false,
         format: None,
-    }
-}
-
-struct Sequences(Vec<Oid>);
-
-impl TreeVisitor for Sequences {
-    fn expr(&mut self, expr: &mut Expr) -> Result<()> {
-        if let Some(argument) = sequence_argument(expr)
-            && let Some(oid) = literal_text(argument).and_then(|text| text.parse().ok())
-        {
-            self.0.push(oid);
-        }
-        Ok(())
-    }
-}
-
-/// The column that an expression over one table's row names: `a`, `t.a` or `s.t.a`.
-fn column_name(expr: &mut Expr) -> Option<&mut sqlparser::ast::Ident> {
-    match expr {
-        Expr::Identifier(ident) => Some(ident),
-        Expr::CompoundIdentifier(parts) => parts.last_mut(),
-        _ => None,
-    }
-}
-
-struct Mentions<'a> {
-    name: &'a str,
-    found: bool,
-}
-
-impl TreeVisitor for Mentions<'_> {
-    fn expr(&mut self, expr: &mut Expr) -> Result<()> {
-        self.found |= column_name(expr).is_some_and(|ident| super::work::identifier(ident) == self.name);
-        Ok(())
     }
 }
 

@@ -5,7 +5,7 @@
 //! the transaction and [`CatalogChanges`] as they were before. Locks come first: names and tables are locked,
 //! then the catalog is read again, then things are decided.
 
-pub mod absent;
+mod absent;
 mod alter_relation;
 mod alter_table;
 mod analyze;
@@ -38,7 +38,6 @@ mod role;
 mod schema;
 mod sequence;
 mod stored_settings;
-pub mod syntax;
 mod temporary;
 mod truncate;
 mod using_index;
@@ -53,18 +52,17 @@ use parking_lot::Mutex;
 use sqlparser::ast::Statement;
 use sqlparser::tokenizer::Token;
 
-pub(super) use self::expression::{mentions_column, sequences_of};
 pub use self::maintenance::forbidden_in_block;
 use self::syntax::Words;
 pub use self::temporary::{drop_temporary_schema, run_on_commit};
 pub(crate) use self::truncate::mark_refill;
-pub(crate) use self::work::MAX_NAME_BYTES;
 use self::work::Work;
 use super::{CatalogChanges, CatalogManager, Oid, TemporaryObjects};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::HashMemory;
 use crate::functions::EvalContext;
 use crate::parser::ParsedStatement;
+use crate::parser::syntax;
 use crate::store::{StatementOutcome, Transaction};
 use crate::table::RowIds;
 

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use super::work::Work;
 use crate::catalog::Table;
 use crate::error::{Result, SqlError};
+use crate::planner::stored::needed_for_changes;
 use crate::store::{BulkPush, Direction, KeyRange};
 use crate::table::TableAccess;
 use crate::types::{Datum, Row};
@@ -21,7 +22,7 @@ impl Work<'_> {
         if !new.indexes.is_empty() || !self.is_in_order(old, &access)? {
             // Rows stay as they are: only what belongs to a key is asked for.
             let long = new.columns.iter().enumerate().filter(|(_, column)| column.may_be_long());
-            let unread: Vec<usize> = long.map(|(at, _)| at).filter(|at| !new.needs_for_changes(*at)).collect();
+            let unread: Vec<usize> = long.map(|(at, _)| at).filter(|at| !needed_for_changes(new, *at)).collect();
             let decoders = access.codec().all_decoders(&unread);
             return self.rewrite(old, new, |visit| self.for_each_decoded(old, &decoders, visit));
         }

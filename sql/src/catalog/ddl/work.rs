@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use sqlparser::ast::{DataType as TypeName, Ident, ObjectName, ObjectNamePart};
+use sqlparser::ast::{DataType as TypeName, ObjectName, ObjectNamePart};
 
 use super::{DdlContext, Notice};
 use crate::catalog::acl::Securable;
@@ -11,11 +11,9 @@ use crate::catalog::{
     Catalog, INFORMATION_SCHEMA_OID, Oid, PG_CATALOG_OID, Privilege, Relation, Role, TEMPORARY_SCHEMA_PREFIX, Table,
 };
 use crate::error::{Result, SqlError, SqlState};
+pub(super) use crate::parser::{MAX_NAME_BYTES, identifier, truncate_name};
 use crate::store::{RowLockMode, StatementOutcome, TableLockMode, WaitPolicy};
 use crate::types::DataType;
-
-/// Longest name, bytes; longer ones are cut, as Postgres does (`NAMEDATALEN` - 1).
-pub(crate) const MAX_NAME_BYTES: usize = 63;
 
 /// A running DDL statement.
 pub(super) struct Work<'a> {
@@ -35,21 +33,6 @@ impl std::fmt::Display for QualifiedName {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         self.schema.iter().try_for_each(|schema| write!(f, "{schema}."))?;
         f.write_str(&self.name)
-    }
-}
-
-/// An identifier as it is stored: folded to lower case unless quoted, cut to 63 bytes.
-pub(super) fn identifier(ident: &Ident) -> String {
-    let mut name = if ident.quote_style.is_some() { ident.value.clone() } else { ident.value.to_lowercase() };
-    truncate_name(&mut name);
-    name
-}
-
-/// Cuts a name to [`MAX_NAME_BYTES`] at a character boundary.
-pub(super) fn truncate_name(name: &mut String) {
-    if name.len() > MAX_NAME_BYTES {
-        let end = (0..=MAX_NAME_BYTES).rev().find(|end| name.is_char_boundary(*end)).unwrap_or(0);
-        name.truncate(end);
     }
 }
 

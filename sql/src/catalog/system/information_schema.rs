@@ -137,7 +137,7 @@ fn schemata(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 /// By column of a view: whether it can be written. Empty: none of them.
 fn updatable_columns(context: &SystemContext<'_>, view: &Arc<View>) -> Vec<bool> {
     let view = Relation::View(view.clone());
-    crate::binder::updatable_columns(context.catalog, &context.search_path(), &view).unwrap_or_default()
+    crate::catalog::updatable::updatable_columns(context.catalog, &context.search_path(), &view).unwrap_or_default()
 }
 
 fn add_table(context: &SystemContext<'_>, rows: &mut Rows, named: (&str, &str), kind: &str, is_insertable: bool) {
@@ -390,7 +390,7 @@ fn constraint_column_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Resu
         }
         for check in &table.checks {
             for (_, column) in table.live_columns() {
-                if super::super::ddl::mentions_column(&check.expression, column)? {
+                if crate::catalog::stored_expression::mentions_column(&check.expression, column)? {
                     add(&check.name, &column.name);
                 }
             }

@@ -368,9 +368,9 @@ fn pg_constraint(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
                 connoinherit: true, conkey: int2_array(index.columns().iter().map(|column| column.column as i16 + 1)));
         }
         for check in &table.checks {
-            let mentioned = table
-                .live_columns()
-                .filter(|(_, column)| super::super::ddl::mentions_column(&check.expression, column).unwrap_or(false));
+            let mentioned = table.live_columns().filter(|(_, column)| {
+                crate::catalog::stored_expression::mentions_column(&check.expression, column).unwrap_or(false)
+            });
             let columns: Vec<i16> = mentioned.map(|(at, _)| at as i16 + 1).collect();
             row!(rows,
                 oid: check.oid, conname: &check.name, connamespace: table.schema, contype: "c", convalidated: !check.not_valid,
@@ -482,7 +482,7 @@ fn pg_depend(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             let Some(default) = &column.default else { continue };
             let own = (DEFAULT, derived_oid(table.oid, at as u32), 0);
             add(own, (class::RELATION, table.oid, at as i32 + 1), "a");
-            for sequence in super::super::ddl::sequences_of(default) {
+            for sequence in crate::catalog::stored_expression::sequences_of(default) {
                 add(own, (class::RELATION, sequence, 0), "n");
             }
         }

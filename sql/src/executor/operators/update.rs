@@ -54,7 +54,7 @@ pub(super) fn check_row(table: &Table, row: &[Datum], checks: &[(RowCheck, Compi
     for (name, check) in checks {
         // NULL passes.
         if check.logic(row, cx)? == Some(false) {
-            return Err(name.violation(table, row, cx.eval()));
+            return Err(crate::table::row_check_violation(name, table, row, cx.eval()));
         }
     }
     Ok(())

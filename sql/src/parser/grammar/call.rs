@@ -13,7 +13,7 @@ use super::Grammar;
 use super::expression::MEMBERSHIP;
 use super::tokens::Parsed;
 use super::words::Class;
-use crate::plan::FrameExclusion;
+use crate::parser::FrameExclusion;
 
 impl Grammar<'_, '_> {
     /// A call; its parenthesis comes next.

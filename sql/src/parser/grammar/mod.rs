@@ -33,7 +33,7 @@ use tokens::Parsed;
 use words::Class;
 pub use write::inserted_part;
 
-use crate::plan::FrameExclusion;
+use crate::parser::FrameExclusion;
 
 /// The dialect for one list of tokens.
 #[derive(Debug, Default)]

@@ -14,7 +14,7 @@ use super::super::locking::marked;
 use super::Grammar;
 use super::tokens::Parsed;
 use super::words::{Class, label_needs_as};
-use crate::plan::FrameExclusion;
+use crate::parser::FrameExclusion;
 
 impl Grammar<'_, '_> {
     /// A query, or an INSERT, UPDATE or DELETE where one may stand for it.

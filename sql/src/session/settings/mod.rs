@@ -4,6 +4,7 @@ mod accepted;
 pub(crate) mod assignment;
 pub(super) mod definitions;
 mod limited;
+mod logging;
 mod values;
 
 #[cfg(test)]
@@ -13,13 +14,13 @@ use hashbrown::HashMap;
 use std::sync::Arc;
 
 pub use definitions::{Context, DEFINITIONS, Definition, Effect, Kind, Unit};
+pub use logging::{LogSettings, StatementClass};
 pub use values::isolation;
 
-use super::statement_log::{LogSettings, StatementClass};
 use crate::catalog::Oid;
-use crate::engine::EngineUse;
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::DateOrder;
+use crate::plan::EngineUse;
 use crate::store::IsolationLevel;
 use crate::types::datetime::{DateFormat, IntervalStyle};
 use crate::types::encoding::Encoding;

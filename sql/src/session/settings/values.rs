@@ -4,9 +4,9 @@ use super::{
     Definition, Effect, Kind, LogSettings, MessageLevel, PlanCacheMode, SettingRole, StatementClass, TcpSettings,
     Typed, Unit,
 };
-use crate::engine::EngineUse;
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::DateOrder;
+use crate::plan::EngineUse;
 use crate::store::IsolationLevel;
 use crate::types::datetime::{DateFormat, IntervalStyle, setting_zone};
 use crate::types::encoding::Encoding;
@@ -388,7 +388,7 @@ fn split_identifiers(value: &str) -> Option<Vec<String>> {
             }
             (name, rest) = (rest[..end].to_ascii_lowercase(), &rest[end..]);
         }
-        name.truncate(name.floor_char_boundary(crate::catalog::ddl::MAX_NAME_BYTES));
+        name.truncate(name.floor_char_boundary(crate::types::text::MAX_NAME_BYTES));
         names.push(name);
         rest = rest.trim_start();
         has_more = !rest.is_empty();

@@ -11,7 +11,7 @@ use crate::types::{Array, BaseType, DataType, Datum, Record};
 const MAX_DIMENSIONS: usize = 6;
 /// Longest text of an array or a record, in bytes: as long as a row may be. Quotes double with each level of nesting, so
 /// that a short statement can ask for any length. Tests have a lower limit, because they run without optimisation.
-const MAX_NESTED_BYTES: usize = if cfg!(test) { 1 << 20 } else { crate::table::MAX_ROW_BYTES };
+const MAX_NESTED_BYTES: usize = if cfg!(test) { 1 << 20 } else { crate::types::MAX_ROW_BYTES };
 
 fn malformed(text: &str, detail: &str) -> SqlError {
     let error = SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, format!("malformed array literal: \"{text}\""));

@@ -19,7 +19,7 @@ use crate::functions::EvalContext;
 pub use array::{format_array, format_record, parse_array};
 pub use bytea::{format_hex, parse_bytea};
 pub(crate) use bytea::{parse_escape, parse_hex, put_hex};
-pub use names::{format_type_oid, quote_identifier, row_type_name, type_by_name, type_of_oid};
+pub use names::{format_type_oid, quote_identifier, row_type_name, split_qualified_name, type_by_name, type_of_oid};
 pub use numbers::{format_float4, format_float8, parse_float4, parse_float8, parse_integer};
 
 /// Longest name, in bytes.

@@ -6,14 +6,14 @@ use super::keywords::{KeywordKind, keyword_kind};
 use super::numbers::parse_oid;
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
-use crate::types::{BaseType, DataType};
+use crate::types::{BaseType, DataType, TypeLookup};
 
 /// A built-in type by a name that may be in quotes: `int4`, `"pg_catalog"."int4"`.
 fn built_in_type(text: &str) -> Result<DataType> {
     if !text.contains('"') {
         return DataType::from_name(text);
     }
-    match crate::catalog::split_qualified_name(text)?.as_slice() {
+    match split_qualified_name(text)?.as_slice() {
         [name] | [_, name] if name == "char" => Ok(DataType::INTERNAL_CHAR),
         [name] => DataType::from_name(name),
         [schema, name] if schema == "pg_catalog" => DataType::from_name(name),
@@ -34,8 +34,8 @@ pub(super) fn parse_object(text: &str, base: BaseType, context: &EvalContext) ->
     }
     match base {
         BaseType::Regtype => type_by_name(trimmed, context).map(DataType::declared_oid),
-        BaseType::Regproc => crate::catalog::system::function_by_name(trimmed),
-        BaseType::Regprocedure => function_with_arguments(trimmed),
+        BaseType::Regproc => catalog(context)?.function_by_name(trimmed),
+        BaseType::Regprocedure => function_with_arguments(trimmed, catalog(context)?),
         BaseType::Regclass => context.session.relation_oid(trimmed)?.ok_or_else(|| {
             let message = format!("relation \"{trimmed}\" does not exist");
             SqlError::new(SqlState::UNDEFINED_TABLE, message)
@@ -51,17 +51,21 @@ pub(super) fn parse_object(text: &str, base: BaseType, context: &EvalContext) ->
     }
 }
 
+fn catalog(context: &EvalContext) -> Result<&dyn TypeLookup> {
+    context.types().ok_or_else(|| SqlError::unsupported("looking up a function without a catalog"))
+}
+
 /// `name(type, …)`
-fn function_with_arguments(text: &str) -> Result<u32> {
+fn function_with_arguments(text: &str, catalog: &dyn TypeLookup) -> Result<u32> {
     let syntax = |message: &str| SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message);
     let (name, args) = text.split_once('(').ok_or_else(|| syntax("expected a left parenthesis"))?;
     let args = args.trim_end().strip_suffix(')').ok_or_else(|| syntax("expected a right parenthesis"))?;
     let args = args.split(',').map(str::trim).filter(|name| !name.is_empty());
     let args: Vec<u32> = args.map(|name| DataType::from_name(name).map(DataType::oid)).collect::<Result<_>>()?;
-    let parts = crate::catalog::split_qualified_name(name)?;
+    let parts = split_qualified_name(name)?;
     let found = match parts.as_slice() {
-        [name] => crate::catalog::system::function_by_signature(name, &args),
-        [schema, name] if schema == "pg_catalog" => crate::catalog::system::function_by_signature(name, &args),
+        [name] => catalog.function_by_signature(name, &args),
+        [schema, name] if schema == "pg_catalog" => catalog.function_by_signature(name, &args),
         _ => None,
     };
     let missing = || SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("function \"{text}\" does not exist"));
@@ -73,8 +77,8 @@ pub(super) fn format_object(oid: u32, base: BaseType, context: &EvalContext, out
         _ if oid == 0 && base != BaseType::Oid && base != BaseType::Xid => Some("-".into()),
         BaseType::Regclass => context.session.relation_name(oid),
         BaseType::Regtype => type_of_oid(oid, context).map(DataType::name).or_else(|| row_type_name(oid, context)),
-        BaseType::Regproc => crate::catalog::system::function_name(oid),
-        BaseType::Regprocedure => crate::catalog::system::function_signature(oid),
+        BaseType::Regproc => context.types().and_then(|catalog| catalog.function_name(oid)),
+        BaseType::Regprocedure => context.types().and_then(|catalog| catalog.function_signature(oid)),
         BaseType::Regnamespace | BaseType::Regrole => context.session.object_name(base, oid),
         _ => None,
     };
@@ -88,7 +92,7 @@ pub(super) fn format_object(oid: u32, base: BaseType, context: &EvalContext, out
 
 /// The type of a relation's rows is called as the relation is.
 pub fn row_type_name(oid: u32, context: &EvalContext) -> Option<String> {
-    let (relation, array) = crate::catalog::relation_of_type(oid)?;
+    let (relation, array) = crate::types::relation_of_type(oid)?;
     let name = context.session.relation_name(relation)?;
     Some(if array { format!("{name}[]") } else { name })
 }
@@ -97,13 +101,13 @@ pub fn row_type_name(oid: u32, context: &EvalContext) -> Option<String> {
 pub fn type_by_name(name: &str, context: &EvalContext) -> Result<DataType> {
     built_in_type(name).or_else(|error| {
         let search_path = context.session.system_information().search_path();
-        context.catalog().and_then(|catalog| catalog.type_of_text(name, &search_path)).ok_or(error)
+        context.types().and_then(|catalog| catalog.type_of_text(name, &search_path)).ok_or(error)
     })
 }
 
 /// The type of an OID, built in or made by users.
 pub fn type_of_oid(oid: u32, context: &EvalContext) -> Option<DataType> {
-    DataType::from_oid(oid).or_else(|| context.catalog()?.type_of_oid(oid))
+    DataType::from_oid(oid).or_else(|| context.types()?.type_of_oid(oid))
 }
 
 /// What `format_type(oid, typmod)` answers.
@@ -128,4 +132,39 @@ pub fn quote_identifier(name: &str) -> String {
 /// quote_ident quotes all keywords but the unreserved ones.
 fn is_quoted_keyword(name: &str) -> bool {
     keyword_kind(name).is_some_and(|kind| kind != KeywordKind::Unreserved)
+}
+
+/// Splits `a."B".c` into its identifiers, folded; 42602 when it is no name.
+pub fn split_qualified_name(text: &str) -> Result<Vec<String>> {
+    split_identifier(text).ok_or_else(|| SqlError::new(SqlState::INVALID_NAME, "invalid name syntax"))
+}
+
+fn split_identifier(text: &str) -> Option<Vec<String>> {
+    let (mut parts, mut chars) = (Vec::new(), text.trim().chars().peekable());
+    loop {
+        let mut part = String::new();
+        if chars.peek() == Some(&'"') {
+            chars.next();
+            loop {
+                match chars.next()? {
+                    '"' if chars.peek() == Some(&'"') => part.push(chars.next()?),
+                    '"' => break,
+                    other => part.push(other),
+                }
+            }
+        } else {
+            while let Some(next) = chars.next_if(|next| *next != '.' && !next.is_whitespace()) {
+                part.extend(next.to_lowercase());
+            }
+        }
+        if part.is_empty() {
+            return None;
+        }
+        parts.push(part);
+        match chars.next() {
+            None => return Some(parts),
+            Some('.') => {}
+            Some(_) => return None,
+        }
+    }
 }

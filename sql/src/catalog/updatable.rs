@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use sqlparser::ast::{self, Expr, GroupByExpr, ObjectName, SelectItem, SetExpr, TableFactor};
 
-use super::names::{fold, split_name};
 use crate::catalog::{Catalog, Oid, Privilege, Relation, Table, View};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::registry::all_table_functions;
+use crate::parser::{fold, split_name};
 
 /// What is done with the target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Write {
+pub enum Write {
     Insert,
     Update,
     Delete,
@@ -19,7 +19,7 @@ pub(super) enum Write {
 }
 
 /// A view that is written through.
-pub(super) struct Layer {
+pub struct Layer {
     pub view: Arc<View>,
     pub select: Box<ast::Select>,
     /// What it reads.
@@ -84,7 +84,7 @@ fn updatable(query: ast::Query) -> std::result::Result<Box<ast::Select>, &'stati
 }
 
 /// The one relation that a view selects from, with the alias' names of its columns.
-pub(super) fn source(select: &ast::Select) -> Result<(&ObjectName, Option<&ast::TableAlias>)> {
+pub fn source(select: &ast::Select) -> Result<(&ObjectName, Option<&ast::TableAlias>)> {
     match select.from.as_slice() {
         [ast::TableWithJoins { relation: TableFactor::Table { name, alias, .. }, .. }] => Ok((name, alias.as_ref())),
         _ => Err(SqlError::internal("a view that is written through has one source")),
@@ -92,7 +92,7 @@ pub(super) fn source(select: &ast::Select) -> Result<(&ObjectName, Option<&ast::
 }
 
 /// The views from a relation down to the table whose rows it shows.
-pub(super) fn descend(
+pub fn descend(
     catalog: &Catalog,
     search_path: &[String],
     mut found: Relation,
@@ -149,7 +149,7 @@ fn gives_more_than_a_value(item: &SelectItem) -> bool {
 }
 
 /// Which columns of a relation can be written; none when its rows cannot be written at all.
-pub(crate) fn updatable_columns(catalog: &Catalog, search_path: &[String], relation: &Relation) -> Option<Vec<bool>> {
+pub fn updatable_columns(catalog: &Catalog, search_path: &[String], relation: &Relation) -> Option<Vec<bool>> {
     match relation {
         Relation::Table(table) if table.materialized.is_none() => {
             Some(table.columns.iter().map(|column| !column.dropped).collect())

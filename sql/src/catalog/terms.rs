@@ -18,7 +18,7 @@ use crate::types::{BaseType, DataType, Datum};
 const MAX_TERM_BYTES: usize = 64;
 
 /// A term, as it stands in an index.
-pub(crate) type Term = Vec<u8>;
+pub type Term = Vec<u8>;
 
 /// How the values of an indexed column are taken apart. The names are those of PostgreSQL's operator classes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +35,7 @@ pub enum TermClass {
 
 /// Which terms a row must have.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum TermSearch {
+pub enum TermSearch {
     /// No row matches.
     Nothing,
     /// All of these.
@@ -58,7 +58,7 @@ impl TermSearch {
 
 impl TermClass {
     /// The class of an operator class, or the default one of a type.
-    pub(crate) fn find(class: Option<&str>, data_type: DataType) -> Option<Self> {
+    pub fn find(class: Option<&str>, data_type: DataType) -> Option<Self> {
         let text = !data_type.array && matches!(data_type.base, BaseType::Text | BaseType::Varchar);
         match class {
             None | Some("array_ops") if data_type.array => Some(Self::Array),
@@ -70,7 +70,7 @@ impl TermClass {
     }
 
     /// Those of an index's columns; `None`: it is no inverted index.
-    pub(crate) fn of_index(index: &Index, table: &Table) -> Option<Vec<Self>> {
+    pub fn of_index(index: &Index, table: &Table) -> Option<Vec<Self>> {
         let class = |at: usize| {
             let named = index.classes.iter().find(|(of, _)| *of == at).map(|(_, class)| class.as_str());
             Self::find(named, index.data_type(table, &index.columns[at])).unwrap_or(Self::Array)
@@ -79,7 +79,7 @@ impl TermClass {
     }
 
     /// Whether a search by an operator, the column on its left, can use the index.
-    pub(crate) fn answers(self, operator: &str) -> bool {
+    pub fn answers(self, operator: &str) -> bool {
         match self {
             Self::Array => matches!(operator, "@>" | "&&" | "="),
             Self::Jsonb => matches!(operator, "@>" | "?" | "?|" | "?&"),
@@ -89,7 +89,7 @@ impl TermClass {
     }
 
     /// The terms of a value in ascending order, each once.
-    pub(crate) fn terms(self, value: &Datum) -> Result<Vec<Term>> {
+    pub fn terms(self, value: &Datum) -> Result<Vec<Term>> {
         let mut terms = Vec::new();
         match (self, value) {
             (Self::Array, Datum::Array(array)) => {
@@ -108,7 +108,7 @@ impl TermClass {
     }
 
     /// The rows that an operator asks for with `value` on its right.
-    pub(crate) fn search(self, operator: &str, value: &Datum) -> Result<TermSearch> {
+    pub fn search(self, operator: &str, value: &Datum) -> Result<TermSearch> {
         Ok(match (self, operator, value) {
             (_, _, Datum::Null) => TermSearch::Nothing,
             // NULL equals no element.
@@ -202,13 +202,13 @@ fn add_paths(value: &Value, path: &mut Vec<u8>, terms: &mut Vec<Term>) {
 /// ```text
 /// number of the index column u8 · term, escaped as text in keys is
 /// ```
-pub(crate) fn put_term(column: usize, term: &[u8], out: &mut Vec<u8>) {
+pub fn put_term(column: usize, term: &[u8], out: &mut Vec<u8>) {
     out.push(column as u8);
     put_bytes(out, term);
 }
 
 /// The key of the row that an entry stands for.
-pub(super) fn row_key(entry: &[u8]) -> Result<&[u8]> {
+pub fn row_key(entry: &[u8]) -> Result<&[u8]> {
     let damaged = |error: MalformedKey| SqlError::new(SqlState::DATA_CORRUPTED, error.to_string());
     let mut reader = KeyReader::new(entry);
     reader.take_u8().map_err(damaged)?;

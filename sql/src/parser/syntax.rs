@@ -13,6 +13,24 @@ use crate::error::{Result, SqlError, SqlState};
 /// Name of the carrying node.
 const CARRIER: &str = "alluvium_ddl";
 
+/// Kinds of objects that cannot be created yet.
+pub const ABSENT_KINDS: &[&str] = &[
+    "aggregate",
+    "event trigger",
+    "foreign data wrapper",
+    "foreign table",
+    "function",
+    "policy",
+    "procedure",
+    "publication",
+    "routine",
+    "rule",
+    "server",
+    "statistics",
+    "subscription",
+    "trigger",
+];
+
 /// Commands whose name is a single word.
 const MAINTENANCE: &[&str] = &["vacuum", "analyze", "analyse", "reindex"];
 
@@ -35,7 +53,7 @@ pub fn carrier(text: &str) -> Option<Statement> {
 }
 
 /// The text in a carrying node.
-pub(super) fn carried(statement: &Statement) -> Option<&str> {
+pub fn carried(statement: &Statement) -> Option<&str> {
     let Statement::Pragma { name, value: Some(value), .. } = statement else { return None };
     match &value.value {
         Value::SingleQuotedString(text) if name.to_string() == CARRIER => Some(text),
@@ -44,7 +62,7 @@ pub(super) fn carried(statement: &Statement) -> Option<&str> {
 }
 
 /// The command tag of a carried statement's first words, for read-only refusals and logs.
-pub(super) fn head(text: &str) -> String {
+pub fn head(text: &str) -> String {
     let words: Vec<String> = text.split_whitespace().take(3).map(str::to_uppercase).collect();
     if MAINTENANCE.iter().any(|verb| words.first().is_some_and(|first| first.eq_ignore_ascii_case(verb))) {
         return words[0].clone();
@@ -83,7 +101,7 @@ fn is_ours(words: &Words) -> bool {
         }
         () if words.is_at(0, "alter") => second(&kinds) || second(&["view", "materialized", "index", "default"]),
         () if words.is_at(0, "drop") => {
-            let mut absent = super::absent::KINDS.iter().map(|kind| kind.split(' ').collect::<Vec<_>>());
+            let mut absent = ABSENT_KINDS.iter().map(|kind| kind.split(' ').collect::<Vec<_>>());
             second(&["role", "user", "group", "database", "extension", "type", "domain", "owned"])
                 || words.are_at(1, &["index", "concurrently"])
                 || absent.any(|kind| words.are_at(1, &kind) && words.are_at(1 + kind.len(), &["if", "exists"]))
@@ -98,7 +116,7 @@ fn is_ours(words: &Words) -> bool {
 }
 
 /// Cuts a statement's text before each token outside of parentheses that `begins` takes.
-pub(super) fn cut(text: &str, begins: impl Fn(&Token) -> bool) -> Result<Vec<&str>> {
+pub fn cut(text: &str, begins: impl Fn(&Token) -> bool) -> Result<Vec<&str>> {
     let tokens = Tokenizer::new(&PostgreSqlDialect {}, text).tokenize_with_location();
     let tokens = tokens.map_err(|error| SqlError::new(SqlState::SYNTAX_ERROR, error.message))?;
     let (mut depth, mut start, mut pieces) = (0usize, 0, Vec::new());
@@ -119,13 +137,13 @@ pub(super) fn cut(text: &str, begins: impl Fn(&Token) -> bool) -> Result<Vec<&st
 }
 
 /// Whether a token is one of these keywords.
-pub(super) fn is_keyword(token: &Token, words: &[&str]) -> bool {
+pub fn is_keyword(token: &Token, words: &[&str]) -> bool {
     matches!(token, Token::Word(Word { value, quote_style: None, .. })
         if words.iter().any(|word| value.eq_ignore_ascii_case(word)))
 }
 
 /// The tokens of a statement, read one by one.
-pub(super) struct Words {
+pub struct Words {
     tokens: Vec<Token>,
     at: usize,
 }
@@ -254,7 +272,7 @@ impl Words {
         match self.tokens.get(self.at) {
             Some(Token::Word(word)) => {
                 let mut name = if word.quote_style.is_some() { word.value.clone() } else { word.value.to_lowercase() };
-                super::work::truncate_name(&mut name);
+                super::truncate_name(&mut name);
                 self.at += 1;
                 Ok(name)
             }

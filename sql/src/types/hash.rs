@@ -11,7 +11,8 @@ use crate::types::{Datum, Row, rows_identical};
 const SEED: u64 = 0x616c_6c75_7669_756d;
 
 /// Hash of a key of several values.
-pub(crate) fn hash_row(row: &[Datum]) -> u64 {
+#[inline]
+pub fn hash_row(row: &[Datum]) -> u64 {
     let mut hasher = FixedState::with_seed(SEED).build_hasher();
     for datum in row {
         datum.hash(&mut hasher);
@@ -20,48 +21,53 @@ pub(crate) fn hash_row(row: &[Datum]) -> u64 {
 }
 
 /// Whether two keys are equal; NULLs are equal to each other.
-pub(crate) fn rows_equal(a: &[Datum], b: &[Datum]) -> bool {
+#[inline]
+pub fn rows_equal(a: &[Datum], b: &[Datum]) -> bool {
     a == b
 }
 
 /// Bytes that a row takes in memory.
-pub(crate) fn row_bytes(row: &[Datum]) -> usize {
+#[inline]
+pub fn row_bytes(row: &[Datum]) -> usize {
     24 + row.iter().map(|datum| size_of::<Datum>() + datum.heap_bytes()).sum::<usize>()
 }
 
 /// Distinct rows, numbered from 0 as they come.
 #[derive(Default)]
-pub(crate) struct RowSet {
+pub struct RowSet {
     rows: Vec<Row>,
     table: HashTable<u32>,
 }
 
 impl RowSet {
     /// Number of rows.
-    pub(crate) fn len(&self) -> usize {
+    pub fn len(&self) -> usize {
         self.rows.len()
     }
 
     /// The number of an equal row.
-    pub(crate) fn find(&self, row: &[Datum]) -> Option<usize> {
+    #[inline]
+    pub fn find(&self, row: &[Datum]) -> Option<usize> {
         self.find_hashed(hash_row(row), row)
     }
 
     /// The number of a row with identical values, given the row's [`hash_row`].
-    pub(crate) fn find_identical(&self, hash: u64, row: &[Datum]) -> Option<usize> {
+    #[inline]
+    pub fn find_identical(&self, hash: u64, row: &[Datum]) -> Option<usize> {
         let found = self.table.find(hash, |index| rows_identical(&self.rows[*index as usize], row));
         found.map(|index| *index as usize)
     }
 
     /// [`RowSet::find`] with the row's [`hash_row`].
     #[inline]
-    pub(crate) fn find_hashed(&self, hash: u64, row: &[Datum]) -> Option<usize> {
+    pub fn find_hashed(&self, hash: u64, row: &[Datum]) -> Option<usize> {
         let found = self.table.find(hash, |index| rows_equal(&self.rows[*index as usize], row));
         found.map(|index| *index as usize)
     }
 
     /// The number of an equal row, added if there was none; and whether it was added.
-    pub(crate) fn insert(&mut self, row: &[Datum]) -> (usize, bool) {
+    #[inline]
+    pub fn insert(&mut self, row: &[Datum]) -> (usize, bool) {
         let hash = hash_row(row);
         match self.find_hashed(hash, row) {
             Some(number) => (number, false),
@@ -70,7 +76,8 @@ impl RowSet {
     }
 
     /// Adds a row that is not there, with its [`hash_row`]; answers its number.
-    pub(crate) fn insert_hashed(&mut self, hash: u64, row: &[Datum]) -> usize {
+    #[inline]
+    pub fn insert_hashed(&mut self, hash: u64, row: &[Datum]) -> usize {
         let index = self.rows.len();
         self.rows.push(row.to_vec());
         let Self { rows, table } = self;
@@ -79,7 +86,7 @@ impl RowSet {
     }
 
     /// A row by its number.
-    pub(crate) fn row(&self, index: usize) -> &Row {
+    pub fn row(&self, index: usize) -> &Row {
         &self.rows[index]
     }
 }

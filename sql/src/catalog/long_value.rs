@@ -1,0 +1,20 @@
+//! The size from which values are stored apart from their rows, and the types that can reach it.
+
+use crate::types::{BaseType, DataType};
+
+/// A value of more bytes is *long*: it is compressed, or stored apart from its row.
+pub const LONG_BYTES: usize = 2000;
+/// Bytes of a character, at most.
+const CHARACTER_BYTES: i32 = 4;
+
+/// Whether values of a type can be long.
+pub fn may_be_long(data_type: DataType) -> bool {
+    use BaseType::*;
+    match data_type.base {
+        _ if data_type.array => true,
+        Text | Bytea | Json | Jsonb => true,
+        // The modifier is the length in characters and four.
+        Varchar | Bpchar => data_type.modifier < 0 || (data_type.modifier - 4) > LONG_BYTES as i32 / CHARACTER_BYTES,
+        _ => false,
+    }
+}

@@ -1,0 +1,32 @@
+//! Constraints that a plan enforces on the rows it writes.
+
+use std::sync::Arc;
+
+use crate::catalog::{ForeignKey, Table};
+
+/// What a condition that new rows must meet comes from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RowCheck {
+    /// A CHECK constraint of this name. NULL meets it.
+    Constraint(String),
+    /// WITH CHECK OPTION of this view, or of one over it.
+    View(String),
+}
+
+/// A foreign key with the two tables that it links.
+#[derive(Clone, Debug)]
+pub struct ForeignKeyLink {
+    /// The constraint.
+    pub constraint: ForeignKey,
+    /// The referencing table.
+    pub child: Arc<Table>,
+    /// The referenced table.
+    pub parent: Arc<Table>,
+}
+
+impl ForeignKeyLink {
+    /// The link of a constraint of `child` that refers to `parent`.
+    pub fn new(constraint: &ForeignKey, child: &Arc<Table>, parent: &Arc<Table>) -> Self {
+        Self { constraint: constraint.clone(), child: Arc::clone(child), parent: Arc::clone(parent) }
+    }
+}

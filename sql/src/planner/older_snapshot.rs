@@ -1,0 +1,54 @@
+//! Planning for a snapshot that is older than a table's definition: see [`crate::catalog::older_snapshot`].
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use sqlparser::ast::Statement;
+
+use super::{PlanContext, PlannedStatement};
+use crate::catalog::older_snapshot::{AdaptedCatalog, conflict};
+use crate::catalog::{Catalog, CatalogChanges, CatalogManager, Oid};
+use crate::error::{Result, SqlState};
+use crate::plan::{Node, Plan};
+use crate::store::Transaction;
+
+impl PlannedStatement {
+    /// The catalog for [`plan_adapted`]; `None` if this plan is right for the transaction's snapshot. 40001 if no plan is.
+    pub fn adapt_to_snapshot(
+        &self,
+        manager: &CatalogManager,
+        catalog: &Catalog,
+        transaction: &dyn Transaction,
+        changes: &Mutex<CatalogChanges>,
+    ) -> Result<Option<AdaptedCatalog>> {
+        let tables = self.tables.iter().map(|(oid, _)| *oid);
+        manager.adapt_to_snapshot(catalog, tables, |table| locks_rows_of(&self.plan, table), transaction, changes)
+    }
+}
+
+/// Plans a statement again. `context` is the one for the newest catalog.
+pub fn plan_adapted(
+    statement: &Statement,
+    adapted: AdaptedCatalog,
+    context: PlanContext<'_>,
+) -> Result<PlannedStatement> {
+    let other_engine = context.other_engine.filter(|_| adapted.allows_columnar);
+    let context = PlanContext { catalog: Arc::new(adapted.catalog), other_engine, ..context };
+    super::plan(statement, &context).map_err(|error| match error.state() {
+        SqlState::GROUPING_ERROR => conflict("GROUP BY relies on a primary key that was added"),
+        _ => error,
+    })
+}
+
+/// Whether a plan writes or locks rows of a table.
+fn locks_rows_of(plan: &Plan, table: Oid) -> bool {
+    let mut found = false;
+    plan.for_each_node(&mut |plan| {
+        found |= match &plan.node {
+            Node::Delete(delete) => delete.table.oid == table,
+            Node::LockRows { targets, .. } => targets.iter().any(|target| target.table.oid == table),
+            _ => plan.written_table().is_some_and(|written| written.oid == table),
+        };
+    });
+    found
+}

@@ -1,0 +1,83 @@
+//! Binding of stored expressions over one row: index expressions, index conditions and generated columns.
+
+use std::sync::Arc;
+
+use super::{PlanContext, lower_over};
+use crate::binder::bind_over_row;
+use crate::binder::scalar::Scalar;
+use crate::catalog::{Catalog, Index, Table};
+use crate::error::Result;
+use crate::functions::EvalContext;
+use crate::plan::Expr;
+use crate::types::DataType;
+
+/// For binding what reads nothing but the row.
+pub fn detached_context() -> PlanContext<'static> {
+    PlanContext {
+        catalog: Arc::new(Catalog::default()),
+        search_path: &[],
+        eval: Arc::new(EvalContext::detached()),
+        parameter_hints: &[],
+        source: "",
+        row_estimate: None,
+        other_engine: None,
+        scans: Default::default(),
+    }
+}
+
+/// Binds an expression over a table's row: column *i* is [`Scalar::Column`] *i*.
+pub fn bind(text: &str, table: &Table, target: Option<DataType>) -> Result<(Scalar, Expr)> {
+    let context = detached_context();
+    let scalar = bind_over_row(text, table, target, &context)?;
+    let layout: Vec<usize> = (0..table.columns.len()).collect();
+    let expr = lower_over(&scalar, &layout, &context)?;
+    Ok((scalar, expr))
+}
+
+/// An index's expressions and condition, bound.
+#[derive(Debug)]
+pub struct BoundIndex {
+    /// In the order of [`Index::expressions`]; column *i* of the table is [`Scalar::Column`] *i*.
+    pub expressions: Vec<Scalar>,
+    /// The condition of a partial index.
+    pub predicate: Option<Scalar>,
+    /// The expressions, then the condition, over a table row.
+    pub lowered: Vec<Expr>,
+}
+
+impl BoundIndex {
+    /// Binds an index once; the descriptor keeps the result.
+    pub fn of<'a>(index: &'a Index, table: &Table) -> Result<&'a Self> {
+        index.program.get_or_compute(|| {
+            let texts =
+                index.expressions.iter().map(|expression| (expression.text.as_str(), Some(expression.data_type)));
+            let texts = texts.chain(index.predicate.iter().map(|predicate| (predicate.as_str(), None)));
+            let bound: Result<Vec<_>> = texts.map(|(text, target)| bind(text, table, target)).collect();
+            let (mut expressions, lowered): (Vec<Scalar>, Vec<Expr>) = bound?.into_iter().unzip();
+            let predicate = index.predicate.as_ref().and_then(|_| expressions.pop());
+            Ok(Self { expressions, predicate, lowered })
+        })
+    }
+
+    fn reads(&self, column: usize) -> bool {
+        let mut found = false;
+        let scalars = self.expressions.iter().chain(&self.predicate);
+        scalars.for_each(|scalar| scalar.for_each_column(&mut |id| found |= id == column));
+        found
+    }
+}
+
+/// Whether a row's index entry depends on a column.
+pub fn index_reads(index: &Index, table: &Table, column: usize) -> bool {
+    index.columns.iter().any(|indexed| indexed.column == column)
+        || !index.is_plain() && BoundIndex::of(index, table).map_or(true, |bound| bound.reads(column))
+}
+
+/// Whether changing a row needs the value of a column that is not assigned: for keys, index entries, foreign keys and
+/// generated columns.
+pub fn needed_for_changes(table: &Table, column: usize) -> bool {
+    table.primary_key.as_ref().is_some_and(|key| key.columns.contains(&column))
+        || table.indexes.iter().any(|index| index_reads(index, table, column))
+        || table.foreign_keys.iter().any(|key| key.columns.contains(&column))
+        || table.columns.iter().any(|column| column.generated.is_some())
+}

@@ -1,0 +1,19 @@
+//! Settings of the statement log.
+
+/// The decoded settings.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LogSettings {
+    /// Statements up to this class are logged when they start.
+    pub statements: Option<StatementClass>,
+    pub min_duration_ms: Option<u64>,
+    pub durations: bool,
+    pub errors: bool,
+}
+
+/// The classes of `log_statement`. Each level includes the ones before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum StatementClass {
+    Definition,
+    Modification,
+    Other,
+}

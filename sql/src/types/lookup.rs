@@ -1,0 +1,28 @@
+//! [`TypeLookup`]: the part of the catalog that input and output of values need.
+
+use std::any::Any;
+
+use super::{DataType, EnumLabel};
+use crate::error::Result;
+
+/// Lookups of user-defined types and of functions. The catalog implements it.
+pub trait TypeLookup: Any + Send + Sync {
+    /// `pg_type.typname` of a user-defined type.
+    fn type_name(&self, oid: u32) -> Option<&str>;
+    /// The name of a user-defined type as SQL must write it: quoted if needed, and qualified if the path does not find it.
+    fn qualified_type_name(&self, oid: u32, search_path: &[String]) -> Option<String>;
+    /// The labels of an enum, in order; empty for any other OID.
+    fn enum_labels(&self, oid: u32) -> &[EnumLabel];
+    /// The user-defined type that a `regtype` literal names.
+    fn type_of_text(&self, text: &str, search_path: &[String]) -> Option<DataType>;
+    /// The type of an OID, built in or user-defined.
+    fn type_of_oid(&self, oid: u32) -> Option<DataType>;
+    /// The only function of a name, for `regproc` input. 42883, 42725.
+    fn function_by_name(&self, text: &str) -> Result<u32>;
+    /// The function with a name and the OIDs of its argument types, for `regprocedure` input.
+    fn function_by_signature(&self, name: &str, args: &[u32]) -> Option<u32>;
+    /// `regproc` output.
+    fn function_name(&self, oid: u32) -> Option<String>;
+    /// `regprocedure` output.
+    fn function_signature(&self, oid: u32) -> Option<String>;
+}
