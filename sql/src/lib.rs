@@ -1,25 +1,10 @@
-//! SQL: types and functions, catalog, binder, planner and the row engine.
+//! The SQL engine under one name, for the crates above it and for the tests in `sql/tests`.
 //!
 //! Data flows one way: text → [`parser`] → [`binder`] → [`planner`] → [`plan`] → [`executor`] → [`store`].
-//! Nothing here opens a socket or knows of logs and page servers.
+//! Each layer is a crate in this directory. None opens a socket or knows of logs and page servers.
 
-// Tests may read clocks, sleep and draw at random.
-#![cfg_attr(test, allow(clippy::disallowed_methods))]
-
-pub mod binder;
-pub mod catalog;
-pub mod copy;
-pub mod engine;
-mod entry_sorter;
-pub mod executor;
-pub mod functions;
-pub mod parser;
-pub mod plan;
-pub mod planner;
-pub mod scram;
-pub mod session;
-mod shared_map;
-pub mod table;
-pub mod types;
-
-pub use base::{error, interrupt, priority, stack, store, testing};
+pub use base::{error, interrupt, priority, scram, stack, store, testing};
+pub use executor::{copy, engine, table};
+pub use planner::{binder, plan};
+pub use types::functions;
+pub use {catalog, ddl, executor, parser, planner, session, types};

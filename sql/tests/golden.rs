@@ -9,8 +9,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use sql::catalog::ddl::{self, DdlContext};
 use sql::catalog::{BOOTSTRAP_ROLE_OID, CatalogChanges, CatalogManager, POSTGRES_DATABASE_OID, TemporaryObjects};
+use sql::ddl::{self, DdlContext};
 use sql::engine::EngineUse;
 use sql::error::{Result, SqlError, SqlState};
 use sql::executor::{ExecContext, Execution, Prepared};

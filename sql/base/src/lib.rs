@@ -10,6 +10,7 @@ pub mod catalog_history;
 pub mod error;
 pub mod interrupt;
 pub mod priority;
+pub mod scram;
 pub mod stack;
 pub mod store;
 pub mod testing;

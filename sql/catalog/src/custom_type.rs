@@ -1,0 +1,226 @@
+//! Types that users have made, and how they are found by name.
+//!
+//! **Texts that the catalog keeps** (defaults, conditions, queries of views) name such a type by its OID: `"#16400"`. So they mean
+//! the same in every search path, and follow when the type gets another name.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use sqlparser::ast::{ArrayElemTypeDef, DataType as TypeName, Ident, ObjectName, ObjectNamePart};
+
+use super::object::ObjectKind;
+use super::{Catalog, Check, Grant, Oid, PG_CATALOG_OID, split_qualified_name};
+use crate::parser::split_name;
+pub use crate::types::EnumLabel;
+pub use crate::types::custom::type_references;
+use crate::types::text::quote_identifier;
+use crate::types::{DataType, custom};
+
+/// A type that users have made.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct CustomType {
+    /// `pg_type.oid`
+    pub oid: Oid,
+    /// Schema's OID.
+    pub schema: Oid,
+    /// Name without schema.
+    pub name: String,
+    /// Owning role's OID.
+    pub owner: Oid,
+    /// What it is.
+    pub kind: CustomTypeKind,
+    /// Privileges granted.
+    pub privileges: Vec<Grant>,
+}
+
+/// What kind of type.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum CustomTypeKind {
+    /// An enum with its labels, in order.
+    Enum(Vec<EnumLabel>),
+    /// Another type with rules for its values.
+    Domain(Domain),
+}
+
+/// What a domain is.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Domain {
+    /// The type beneath, with its modifier.
+    pub data_type: DataType,
+    /// NOT NULL.
+    pub not_null: bool,
+    /// DEFAULT as SQL text, for columns without one of their own.
+    pub default: Option<String>,
+    /// Conditions as SQL text, in which the value is called VALUE.
+    pub checks: Vec<Check>,
+    /// The conditions, compiled when they are first needed.
+    #[serde(skip)]
+    pub program: super::Derived,
+}
+
+impl CustomType {
+    /// The type of its values.
+    pub fn data_type(&self) -> DataType {
+        match &self.kind {
+            CustomTypeKind::Enum(_) => DataType::enumeration(self.oid),
+            CustomTypeKind::Domain(domain) => DataType { custom: self.oid, ..domain.data_type },
+        }
+    }
+
+    /// What it is, if it is a domain.
+    pub fn domain(&self) -> Option<&Domain> {
+        match &self.kind {
+            CustomTypeKind::Domain(domain) => Some(domain),
+            CustomTypeKind::Enum(_) => None,
+        }
+    }
+
+    /// The type of arrays of its values; there are none of domains.
+    pub fn array_type(&self) -> Option<DataType> {
+        self.domain().is_none().then(|| self.data_type().to_array())
+    }
+
+    /// The labels of an enum, in order.
+    pub fn labels(&self) -> &[EnumLabel] {
+        match &self.kind {
+            CustomTypeKind::Enum(labels) => labels,
+            CustomTypeKind::Domain(_) => &[],
+        }
+    }
+}
+
+/// Lookups.
+impl Catalog {
+    /// A type that users have made, by name: in a schema, or else in the first one of the path that has it. `_name` is an array.
+    pub fn type_named(&self, schema: Option<&str>, name: &str, search_path: &[String]) -> Option<DataType> {
+        if let (None, Some(oid)) = (schema, name.strip_prefix('#').and_then(|digits| digits.parse().ok())) {
+            return self.custom_type(oid).map(|found| found.data_type());
+        }
+        let named = |name: &str| match schema {
+            Some(schema) => self.custom_type_in(self.schema_oid(schema)?, name),
+            None => search_path.iter().find_map(|schema| self.custom_type_in(self.schema_oid(schema)?, name)),
+        };
+        let found = named(name).map(|found| found.data_type());
+        found.or_else(|| named(name.strip_prefix('_')?)?.array_type())
+    }
+
+    /// The same of a type name in a statement.
+    pub fn type_of_syntax(&self, name: &TypeName, search_path: &[String]) -> Option<DataType> {
+        match name {
+            TypeName::Array(ArrayElemTypeDef::SquareBracket(element, _) | ArrayElemTypeDef::AngleBracket(element)) => {
+                let element = self.type_of_syntax(element, search_path)?;
+                self.custom_type(element.custom)?.array_type()
+            }
+            TypeName::Custom(name, modifiers) if modifiers.is_empty() => {
+                let (schema, name) = split_name(name).ok()?;
+                self.type_named(schema.as_deref(), &name, search_path)
+            }
+            TypeName::Custom(..) => None,
+            // A word that is a type's name in other dialects.
+            other => self.type_named(None, &other.to_string().to_lowercase(), search_path),
+        }
+    }
+
+    /// The same of the text of a regtype literal.
+    pub fn type_of_text(&self, text: &str, search_path: &[String]) -> Option<DataType> {
+        let element = text.trim_end().trim_end_matches("[]");
+        let parts = split_qualified_name(element).ok()?;
+        let found = match parts.as_slice() {
+            [name] => self.type_named(None, name, search_path),
+            [schema, name] => self.type_named(Some(schema), name, search_path),
+            _ => None,
+        }?;
+        let is_array = element.len() < text.trim_end().len();
+        if is_array { self.custom_type(found.custom)?.array_type() } else { Some(found) }
+    }
+
+    /// A type by OID, whoever made it.
+    pub fn type_of_oid(&self, oid: Oid) -> Option<DataType> {
+        let array = || self.custom_type(custom::element_of_array(oid)?)?.array_type();
+        DataType::from_oid(oid).or_else(|| self.custom_type(oid).map(|found| found.data_type())).or_else(array)
+    }
+
+    /// A type's name as SQL must write it: in quotes where needed, with its schema where the search path does not find it.
+    pub fn custom_type_name(&self, oid: Oid, search_path: &[String]) -> Option<String> {
+        let found = self.custom_type(oid)?;
+        let name = quote_identifier(&found.name);
+        if self.is_type_visible(oid, search_path) {
+            return Some(name);
+        }
+        Some(format!("{}.{name}", quote_identifier(self.schema_name(found.schema).unwrap_or_default())))
+    }
+
+    /// Whether the unqualified name finds this type along the path; built-in ones are always found.
+    pub fn is_type_visible(&self, oid: Oid, search_path: &[String]) -> bool {
+        let oid = custom::element_of_array(oid).unwrap_or(oid);
+        let Some(found) = self.custom_type(oid) else { return true };
+        let first = search_path.iter().find_map(|schema| self.custom_type_in(self.schema_oid(schema)?, &found.name));
+        found.schema == PG_CATALOG_OID || first.is_some_and(|first| first.oid == oid)
+    }
+
+    /// The version of all types that users have made: plans that read any are made anew when one changes.
+    pub fn types_version(&self) -> u64 {
+        use std::hash::{BuildHasher, Hash, Hasher};
+        let mut hasher = foldhash::quality::FixedState::with_seed(1).build_hasher();
+        for found in self.custom_types() {
+            (found.oid, self.row_version(ObjectKind::Type, found.oid)).hash(&mut hasher);
+            self.schema_name(found.schema).hash(&mut hasher);
+        }
+        hasher.finish()
+    }
+}
+
+/// The name by which a text of the catalog refers to a type.
+pub fn reference(data_type: DataType) -> TypeName {
+    let name = Ident::with_quote('"', format!("#{}", data_type.custom));
+    let element = TypeName::Custom(ObjectName(vec![ObjectNamePart::Identifier(name)]), Vec::new());
+    match data_type.array {
+        true => TypeName::Array(ArrayElemTypeDef::SquareBracket(Box::new(element), None)),
+        false => element,
+    }
+}
+
+/// The types that a table's columns have, and that its texts name.
+pub(super) fn types_of_table(table: &super::Table) -> Vec<Oid> {
+    let columns = table.live_columns().map(|(_, column)| column.data_type.custom).filter(|custom| *custom != 0);
+    let mut found: Vec<Oid> = columns.collect();
+    let texts = table.columns.iter().flat_map(|column| column.default.iter().chain(&column.generated));
+    let texts = texts.chain(table.checks.iter().map(|check| &check.expression));
+    found.extend(texts.flat_map(|text| type_references(text)).map(|(_, oid)| oid));
+    found.sort_unstable();
+    found.dedup();
+    found
+}
+
+impl Catalog {
+    /// A type of a schema by name.
+    pub fn custom_type_in(&self, schema: Oid, name: &str) -> Option<&Arc<CustomType>> {
+        self.custom_type(self.type_oid_in(schema, name)?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// What stands in databases that exist must be read for ever.
+    #[test]
+    fn rows_of_types_keep_their_format() {
+        let mood = r#"{"oid":16400,"schema":2200,"name":"mood","owner":10,"kind":{"Enum":[{"oid":16401,"position":4611687117939015680,"name":"sad"}]},"privileges":[]}"#;
+        let positive = r##"{"oid":16402,"schema":2200,"name":"positive","owner":10,"kind":{"Domain":{"data_type":{"base":"Int4","array":false,"modifier":-1},"not_null":true,"default":"1","checks":[{"oid":16403,"name":"above","expression":"VALUE > 0"}]}},"privileges":[]}"##;
+        for stored in [mood, positive] {
+            let read: CustomType = serde_json::from_str(stored).expect("it is readable");
+            assert_eq!(serde_json::to_string(&read).expect("it can be written"), stored);
+        }
+        let column = r#"{"base":"Enum","array":true,"modifier":-1,"custom":16400}"#;
+        let read: DataType = serde_json::from_str(column).expect("it is readable");
+        assert_eq!(read, DataType::enumeration(16400).to_array());
+        assert_eq!(serde_json::to_string(&read).expect("it can be written"), column);
+    }
+
+    #[test]
+    fn references_to_types_are_found_in_texts() {
+        let found: Vec<_> = type_references("'a'::\"#16400\" || \"#x\" || b::\"#7\"[]").collect();
+        assert_eq!(found, [("\"#16400\"", 16400), ("\"#7\"", 7)]);
+    }
+}

@@ -1,0 +1,94 @@
+//! The catalog: which databases, roles, schemas, tables, indexes, sequences and views there are.
+//!
+//! - [`Catalog`] is an immutable view of one database's objects; [`CatalogManager`] keeps the newest one and
+//!   [`CatalogChanges`] what a transaction has changed on top.
+//! - The crate `ddl` changes it. [`system`] shows it as `pg_catalog` and `information_schema`.
+//! - Descriptors ([`Table`], [`Index`], …) are what planner and executor work with.
+
+// Tests may read clocks, sleep and draw at random.
+#![cfg_attr(test, allow(clippy::disallowed_methods))]
+
+// Modules of this crate reach these as `crate::…`.
+extern crate parser;
+extern crate self as catalog;
+extern crate types;
+
+use base::{error, store};
+use types::functions;
+
+pub mod acl;
+mod administration;
+pub mod collation;
+mod constant;
+mod counter;
+pub mod custom_type;
+mod datum_codec;
+mod definition;
+mod dependents;
+mod derived;
+mod descriptor;
+pub mod information_functions;
+mod long_value;
+mod lookup;
+mod manager;
+pub mod object;
+pub mod older_snapshot;
+mod pinned;
+mod predefined;
+mod privilege_functions;
+mod relation;
+mod rights;
+pub mod sequence;
+mod shared_map;
+mod snapshot;
+pub mod stored_expression;
+pub mod system;
+mod temporary;
+pub mod terms;
+pub mod updatable;
+mod version;
+
+pub use crate::types::{relation_of_type, row_array_oid, row_type_oid};
+pub use custom_type::{CustomType, CustomTypeKind, Domain, EnumLabel, type_references};
+pub use definition::Constraint;
+pub use derived::Derived;
+pub use descriptor::{
+    BOOTSTRAP_ROLE_OID, Check, Column, ColumnStatistics, Database, DefaultPrivileges, Deferral, Extension,
+    FIRST_USER_OID, ForeignKey, ForeignKeyAction, Grant, Identity, Index, IndexColumn, IndexExpression, IndexMethod,
+    Materialized, Membership, Oid, PrimaryKey, Privilege, Role, Schema, Sequence, Table, TableStatistics, View,
+};
+pub use long_value::{LONG_BYTES, may_be_long};
+pub use manager::{CatalogChanges, CatalogManager, POSTGRES_DATABASE_OID, TEMPLATE_DATABASE_OID, is_initialized};
+pub use predefined::{
+    CHECKPOINT_OID, DATABASE_OWNER_OID, READ_ALL_STATS_OID, SIGNAL_BACKEND_OID, WRITE_SERVER_FILES_OID, is_predefined,
+};
+pub use relation::{Relation, TableIndex};
+pub use rights::{Access, denied};
+pub use sequence::{SequencePosition, SequenceSession, Sequences};
+pub use snapshot::{Catalog, INFORMATION_SCHEMA_OID, PG_CATALOG_OID, PUBLIC_SCHEMA_OID, split_qualified_name};
+pub use system::{
+    Activity, CursorEntry, LockEntry, NoSystemInformation, PreparedStatementEntry, SESSION_VIEWS, Setting,
+    StatementTotals, SystemContext, SystemInformation, SystemView,
+};
+pub use temporary::{OnCommit, TEMPORARY_SCHEMA_PREFIX, TemporaryObjects};
+pub use version::RelationVersion;
+
+/// OIDs of the system catalogs that comments and dependencies refer to.
+pub mod class {
+    use super::Oid;
+
+    /// `pg_type`
+    pub const TYPE: Oid = 1247;
+    /// `pg_class`
+    pub const RELATION: Oid = 1259;
+    /// `pg_authid`
+    pub const ROLE: Oid = 1260;
+    /// `pg_database`
+    pub const DATABASE: Oid = 1262;
+    /// `pg_extension`
+    pub const EXTENSION: Oid = 3079;
+    /// `pg_constraint`
+    pub const CONSTRAINT: Oid = 2606;
+    /// `pg_namespace`
+    pub const SCHEMA: Oid = 2615;
+}

@@ -1,0 +1,272 @@
+//! [`CatalogManager`]: what all sessions of a store share of the catalog, and [`CatalogChanges`]: what one
+//! transaction has changed of it.
+//!
+//! The newest committed catalog of each database is kept under the LSN of the commit it holds. It is used
+//! only while that is [`Store::catalog_version`], which rises when a commit is *applied*, before its locks
+//! are released. Then the rows that commits have written since are read and applied to it, once they are durable: no
+//! session ever plans with objects that a lost log tail could take back, or whose trees its own snapshot does not hold.
+//!
+//! **Order for a statement:** take the catalog, plan, lock the tables, take the catalog again (same `Arc`:
+//! go on; else plan anew), and only then `begin_statement`: its snapshot then holds every object planned with.
+
+use hashbrown::HashMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use storage::Lsn;
+
+use super::counter::{OidAllocator, TransactionNumbers};
+use super::object::{Object, ObjectKey, ObjectKind, decode_row};
+use super::older_snapshot::SnapshotTables;
+use super::pinned::PinnedCatalog;
+use super::sequence::Sequences;
+use super::{BOOTSTRAP_ROLE_OID, Catalog, Database, Oid, Role, Schema, TEMPORARY_SCHEMA_PREFIX};
+use crate::error::{Result, SqlError, SqlState};
+use crate::store::{Direction, Interrupt, KeyRange, StatementOutcome, Store, Transaction, TransactionOptions};
+
+/// `pg_database.oid` of the database `postgres`, as in Postgres 15.
+pub const POSTGRES_DATABASE_OID: Oid = 5;
+/// `pg_database.oid` of `template1`.
+pub const TEMPLATE_DATABASE_OID: Oid = 1;
+
+/// What the sessions of one store share of the catalog. One for each [`Store`].
+pub struct CatalogManager {
+    store: Arc<dyn Store>,
+    /// Database → newest committed catalog.
+    cached: Mutex<HashMap<Oid, Arc<Catalog>>>,
+    oids: OidAllocator,
+    sequences: Sequences,
+    transactions: TransactionNumbers,
+}
+
+/// What a transaction has changed in the catalog so far: rows of the catalog tree, in order. The session
+/// keeps one for each transaction, and cuts it back when it returns to a savepoint.
+#[derive(Default)]
+pub struct CatalogChanges {
+    rows: Vec<(Bytes, Option<Bytes>)>,
+    merged: Option<Merged>,
+    pinned: Option<PinnedCatalog>,
+    pub(super) snapshot_tables: SnapshotTables,
+}
+
+/// A committed catalog with a transaction's changes on top.
+struct Merged {
+    /// The committed one.
+    base: Arc<Catalog>,
+    catalog: Arc<Catalog>,
+    /// How many of the transaction's changes it holds.
+    applied: usize,
+}
+
+impl CatalogChanges {
+    /// How many changes there are: take it at SAVEPOINT.
+    pub fn mark(&self) -> usize {
+        self.rows.len()
+    }
+
+    /// Forgets the changes after a mark: ROLLBACK TO SAVEPOINT.
+    pub fn rollback_to(&mut self, mark: usize) {
+        if mark < self.rows.len() {
+            self.rows.truncate(mark);
+            self.snapshot_tables.clear();
+            self.merged.take_if(|merged| merged.applied > mark);
+        }
+    }
+
+    /// The transaction goes on with the definitions of this catalog, whatever is committed meanwhile.
+    pub fn pin(&mut self, catalog: Arc<Catalog>) {
+        self.pinned = Some(PinnedCatalog::new(catalog));
+    }
+
+    /// Whether [`CatalogChanges::pin`] has been called.
+    pub fn is_pinned(&self) -> bool {
+        self.pinned.is_some()
+    }
+
+    /// Whether the transaction has changed the catalog.
+    pub fn is_empty(&self) -> bool {
+        self.rows.is_empty()
+    }
+
+    pub fn push(&mut self, key: Bytes, value: Option<Bytes>) {
+        self.rows.push((key, value));
+    }
+}
+
+fn has_objects(transaction: &dyn Transaction, store: &dyn Store) -> Result<bool> {
+    transaction.begin_statement_at_newest()?;
+    transaction.scan(store.catalog_tree(), KeyRange::ALL, Direction::Forward)?.advance()
+}
+
+/// Whether the first primary of a database has written the first objects: a replica cannot serve before.
+pub fn is_initialized(store: &dyn Store) -> Result<bool> {
+    let transaction = store.begin(TransactionOptions::default(), Arc::new(Interrupt::default()))?;
+    has_objects(&*transaction, store)
+}
+
+impl CatalogManager {
+    /// Opens the catalog of a store, writing the first objects when it is empty.
+    pub fn open(store: Arc<dyn Store>) -> Result<Self> {
+        let transaction = store.begin(TransactionOptions::default(), Arc::new(Interrupt::default()))?;
+        let empty = !has_objects(&*transaction, &*store)?;
+        if empty && store.is_standby() {
+            let message = "the database has not been initialized by its primary yet";
+            return Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, message));
+        }
+        if empty {
+            Catalog::bootstrap(&*transaction, &*store)?;
+        }
+        transaction.end_statement(StatementOutcome::Keep);
+        if let Some(lsn) = transaction.commit()? {
+            store.block_until_durable(lsn)?;
+        }
+        Ok(Self {
+            oids: OidAllocator::new(),
+            sequences: Sequences::new(),
+            transactions: TransactionNumbers::default(),
+            cached: Mutex::default(),
+            store,
+        })
+    }
+
+    /// The store.
+    pub fn store(&self) -> &Arc<dyn Store> {
+        &self.store
+    }
+
+    /// Sequences' shared state.
+    pub fn sequences(&self) -> &Sequences {
+        &self.sequences
+    }
+
+    /// Numbers for transactions that ask for one.
+    pub fn transactions(&self) -> &TransactionNumbers {
+        &self.transactions
+    }
+
+    /// The newest committed catalog of a database. The same `Arc` comes back as long as nothing has changed.
+    pub fn committed(&self, database: Oid) -> Result<Arc<Catalog>> {
+        let version = self.store.catalog_version();
+        let known = match self.cached.lock().get(&database).cloned() {
+            Some(catalog) if catalog.version() >= version => return Ok(catalog),
+            known => known,
+        };
+        let read = self.read(database, known, version)?;
+        let mut cached = self.cached.lock();
+        // Another session may have read it at the same time: all go on with the same one.
+        let newest = cached.entry(database).or_insert_with(|| Arc::clone(&read));
+        if newest.version() < read.version() {
+            *newest = read;
+        }
+        Ok(Arc::clone(newest))
+    }
+
+    /// Whether the newest committed catalog of a database has been read.
+    pub fn is_current(&self, database: Oid) -> bool {
+        let version = self.store.catalog_version();
+        self.cached.lock().get(&database).is_some_and(|catalog| catalog.version() >= version)
+    }
+
+    /// The catalog as a transaction sees it: the newest committed one with its own changes on top. The
+    /// same `Arc` comes back as long as nothing has changed.
+    pub fn catalog(&self, database: Oid, changes: &mut CatalogChanges) -> Result<Arc<Catalog>> {
+        let committed = self.committed(database)?;
+        if let Some(pinned) = &mut changes.pinned {
+            return Ok(pinned.with_rights_of(&committed));
+        }
+        if changes.is_empty() {
+            return Ok(committed);
+        }
+        let mut merged = match changes.merged.take() {
+            Some(merged) if Arc::ptr_eq(&merged.base, &committed) => merged,
+            _ => Merged { catalog: Arc::clone(&committed), base: committed, applied: 0 },
+        };
+        if merged.applied < changes.rows.len() {
+            let catalog = Arc::make_mut(&mut merged.catalog);
+            catalog.committed = Some(Arc::clone(&merged.base));
+            for (key, value) in &changes.rows[merged.applied..] {
+                catalog.apply_row(key, value.as_deref())?;
+            }
+            merged.applied = changes.rows.len();
+        }
+        let catalog = Arc::clone(&merged.catalog);
+        changes.merged = Some(merged);
+        Ok(catalog)
+    }
+
+    /// A new OID, unique in the cluster and never used before, also after a crash.
+    pub fn allocate_oid(&self) -> Result<Oid> {
+        let counters = self.cached.lock().values().next().map(|catalog| catalog.counters());
+        let counters = match counters {
+            Some(counters) => counters,
+            None => self.committed(POSTGRES_DATABASE_OID)?.counters(),
+        };
+        self.oids.allocate(&*self.store, counters)
+    }
+
+    /// Temporary schemas, by database and name. Those found at start-up belong to sessions that are gone.
+    pub fn temporary_schemas(&self) -> Result<Vec<(Oid, String)>> {
+        let transaction = self.store.begin(TransactionOptions::default(), Arc::new(Interrupt::default()))?;
+        transaction.begin_statement_at_newest()?;
+        let range = KeyRange::prefix(Bytes::from(vec![ObjectKind::Schema as u8]));
+        let mut cursor = transaction.scan(self.store.catalog_tree(), range, Direction::Forward)?;
+        let mut found = Vec::new();
+        while cursor.advance()? {
+            let key = ObjectKey::decode(cursor.key())?;
+            if let Object::Schema(schema) = decode_row(key, cursor.value())?
+                && schema.name.starts_with(TEMPORARY_SCHEMA_PREFIX)
+            {
+                found.push((key.database, schema.name));
+            }
+        }
+        drop(cursor);
+        transaction.rollback();
+        Ok(found)
+    }
+
+    /// Brings `known` up to date, or reads everything.
+    fn read(&self, database: Oid, known: Option<Arc<Catalog>>, version: u64) -> Result<Arc<Catalog>> {
+        self.store.block_until_durable(Lsn(version))?;
+        let transaction = self.store.begin(TransactionOptions::default(), Arc::new(Interrupt::default()))?;
+        transaction.begin_statement()?;
+        let changes = known.and_then(|known| {
+            let delta = self.store.catalog_changes(Lsn(known.version()), transaction.snapshot_lsn())?;
+            Some((known, delta))
+        });
+        let mut catalog;
+        if let Some((known, delta)) = changes {
+            catalog = Arc::unwrap_or_clone(known);
+            for key in &delta.keys {
+                let value = transaction.get(self.store.catalog_tree(), key)?;
+                catalog.apply_row(key, value.as_deref())?;
+            }
+            catalog.set_version(delta.version.0);
+        } else {
+            catalog = Arc::unwrap_or_clone(Catalog::load(&*transaction, &*self.store, database)?);
+            // It may hold later commits already; it is known to hold this one.
+            catalog.set_version(version);
+        }
+        transaction.rollback();
+        Ok(Arc::new(catalog))
+    }
+}
+
+impl Catalog {
+    /// Writes what an empty store begins with: role `postgres` (superuser), databases `postgres` and
+    /// `template1`, and their schema `public`.
+    pub fn bootstrap(transaction: &dyn Transaction, store: &dyn Store) -> Result<()> {
+        let put = |database: Oid, object: Object| {
+            transaction.put(store.catalog_tree(), &object.key(database).encode(), object.encode()?)
+        };
+        put(0, Object::Counters(transaction.create_tree()?))?;
+        put(0, Object::Role(Role::superuser(BOOTSTRAP_ROLE_OID, "postgres")))?;
+        let owner = BOOTSTRAP_ROLE_OID;
+        for (database, name) in [(POSTGRES_DATABASE_OID, "postgres"), (TEMPLATE_DATABASE_OID, "template1")] {
+            let template = database == TEMPLATE_DATABASE_OID;
+            put(0, Object::Database(Database { template, ..Database::new(database, name, owner) }))?;
+            put(database, Object::Schema(Schema::public()))?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,151 @@
+//! `pg_catalog` and `information_schema`: relations computed from a [`Catalog`] when they are scanned.
+//!
+//! Nothing of them is stored. Each relation is a [`SystemView`]: its columns, with Postgres 15's names and
+//! types, and a function from a [`SystemContext`] to rows.
+
+mod cluster;
+mod domains;
+mod empty;
+mod extensions;
+mod information_schema;
+mod listings;
+mod operator_classes;
+mod privileges;
+mod relations;
+mod routines;
+mod rows;
+mod standard_empty;
+mod standard_objects;
+mod standard_routines;
+mod statistics;
+mod types;
+mod wanted;
+
+pub(super) use cluster::{DEFAULT_TABLESPACE, TABLESPACES};
+pub use relations::SEQUENCE_COLUMNS;
+pub(super) use routines::{function_arguments, function_result};
+pub use routines::{function_by_name, function_by_signature, function_name, function_signature};
+pub(super) use types::{LANGUAGES, PSEUDO_TYPES};
+pub use wanted::{RelationKey, wanted_relations};
+
+use super::snapshot::{INFORMATION_SCHEMA_OID, PG_CATALOG_OID};
+use super::{Catalog, Oid};
+use crate::error::Result;
+use crate::functions::EvalContext;
+pub use crate::functions::information::{
+    Activity, CursorEntry, LockEntry, NoSystemInformation, PreparedStatementEntry, Setting, StatementTotals,
+    SystemInformation,
+};
+use crate::store::Store;
+use crate::types::{DataType, Row};
+
+/// A relation of `pg_catalog` or `information_schema`.
+pub struct SystemView {
+    /// `pg_class.oid`: Postgres' own for the tables that have a fixed one.
+    pub oid: Oid,
+    /// Schema.
+    pub schema: &'static str,
+    /// Name.
+    pub name: &'static str,
+    /// Columns.
+    pub columns: &'static [(&'static str, DataType)],
+    /// Computes all rows.
+    pub rows: fn(&SystemContext<'_>) -> Result<Vec<Row>>,
+}
+
+impl std::fmt::Debug for SystemView {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}.{}", self.schema, self.name)
+    }
+}
+
+impl SystemView {
+    /// Whether Postgres has it as a table rather than a view over tables.
+    pub fn is_table(&self) -> bool {
+        self.schema == "pg_catalog" && self.oid < 10_000
+    }
+
+    /// Whether everyone may read it: `pg_authid` and `pg_shadow` hold passwords, `pg_statistic` values of all tables.
+    pub fn readable_by_all(&self) -> bool {
+        !matches!(self.name, "pg_authid" | "pg_shadow" | "pg_statistic" | "pg_user_mapping" | "pg_largeobject")
+    }
+
+    /// OID of its schema.
+    pub fn schema_oid(&self) -> Oid {
+        if self.schema == "pg_catalog" { PG_CATALOG_OID } else { INFORMATION_SCHEMA_OID }
+    }
+}
+
+/// What the rows of a system view are computed from.
+pub struct SystemContext<'a> {
+    /// The catalog as the statement sees it.
+    pub catalog: &'a Catalog,
+    /// The engine.
+    pub store: &'a dyn Store,
+    /// The statement's evaluation context; [`crate::functions::SessionFunctions::system_information`] of its
+    /// session answers what is not in the catalog.
+    pub eval: &'a EvalContext,
+    /// The relations whose rows are asked for, ascending; none: all.
+    pub wanted: Option<&'a [Oid]>,
+}
+
+impl SystemContext<'_> {
+    /// Settings and identity of the session.
+    pub fn information(&self) -> &dyn SystemInformation {
+        self.eval.session.system_information()
+    }
+
+    fn search_path(&self) -> Vec<String> {
+        self.information().search_path()
+    }
+
+    /// Name of a role, or its OID where it has been dropped.
+    fn role_name(&self, oid: Oid) -> String {
+        self.catalog.role(oid).map_or_else(|| oid.to_string(), |role| role.name.clone())
+    }
+
+    /// Name of the database.
+    fn database_name(&self) -> &str {
+        self.catalog.database(self.catalog.database_oid()).map_or("", |database| &database.name)
+    }
+}
+
+/// Views of what only the running session has: `pg_prepared_statements` and `pg_cursors`.
+pub const SESSION_VIEWS: [Oid; 2] = [12095, 12077];
+
+/// All system views.
+static VIEWS: &[&[SystemView]] = &[
+    relations::VIEWS,
+    types::VIEWS,
+    cluster::VIEWS,
+    routines::VIEWS,
+    operator_classes::VIEWS,
+    listings::VIEWS,
+    privileges::VIEWS,
+    statistics::VIEWS,
+    empty::VIEWS,
+    extensions::VIEWS,
+    information_schema::VIEWS,
+    standard_routines::VIEWS,
+    standard_objects::VIEWS,
+    domains::VIEWS,
+    standard_empty::VIEWS,
+];
+
+/// All system views.
+pub fn views() -> impl Iterator<Item = &'static SystemView> {
+    VIEWS.iter().flat_map(|group| group.iter())
+}
+
+/// A system view by schema and name.
+pub fn find(schema: Oid, name: &str) -> Option<&'static SystemView> {
+    if schema != PG_CATALOG_OID && schema != INFORMATION_SCHEMA_OID {
+        return None;
+    }
+    views().find(|view| view.name == name && view.schema_oid() == schema)
+}
+
+/// A system view by OID.
+pub(super) fn find_by_oid(oid: Oid) -> Option<&'static SystemView> {
+    views().find(|view| view.oid == oid)
+}

@@ -1,0 +1,225 @@
+//! Rows of a table as bytes, and single columns of them back as values.
+
+use storage::row::{Field, MalformedRow, RowEncoder, RowLayout, RowReader};
+
+use storage::TreeId;
+
+use super::MAX_ROW_BYTES;
+use super::long_value::{self, LongValueSink, LongValues, UNREAD};
+use crate::catalog::Table;
+use crate::error::{Result, SqlError, SqlState};
+use crate::store::Transaction;
+use crate::types::codec::{column_width, decode_value, encode_value};
+use crate::types::{DataType, Datum, Row};
+
+/// How one column is read.
+#[derive(Clone, Debug)]
+pub struct ColumnDecoder {
+    /// Position in the table.
+    pub column: usize,
+    data_type: DataType,
+    missing: Datum,
+    dropped: bool,
+    /// The table's tree of long values.
+    long_values: Option<TreeId>,
+    /// A long value is given as [`UNREAD`]: nothing asks for it.
+    unread: bool,
+}
+
+/// Encodes and decodes the rows of one version of a table.
+#[derive(Debug)]
+pub struct RowCodec {
+    layout: RowLayout,
+    columns: Vec<ColumnDecoder>,
+    /// By position: whether long values are kept apart from the row. Not those of keys and indexes, which every change
+    /// of the row reads.
+    apart: Vec<bool>,
+    long_values: Option<TreeId>,
+}
+
+impl RowCodec {
+    /// The codec of a table's rows.
+    pub fn new(table: &Table) -> Self {
+        let widths = table.columns.iter().map(|column| column_width(column.data_type));
+        let columns = table.columns.iter().enumerate().map(|(position, column)| ColumnDecoder {
+            column: position,
+            data_type: column.data_type,
+            missing: column.missing.clone(),
+            dropped: column.dropped,
+            long_values: table.long_values,
+            unread: column.dropped,
+        });
+        let apart = table.columns.iter().enumerate().map(|(position, column)| {
+            table.long_values.is_some() && column.may_be_long() && !table.is_indexed(position)
+        });
+        Self {
+            layout: RowLayout::new(widths),
+            columns: columns.collect(),
+            apart: apart.collect(),
+            long_values: table.long_values,
+        }
+    }
+
+    /// Appends the bytes of a row of all columns (dropped ones are stored as NULL). `kept` are long values that stay as
+    /// they are, whatever `row` has in their columns; new ones go to `sink`.
+    pub fn encode(
+        &self,
+        row: &[Datum],
+        kept: &LongValues,
+        sink: &mut dyn LongValueSink,
+        encoder: &mut RowEncoder,
+        out: &mut Vec<u8>,
+    ) -> Result<()> {
+        assert_eq!(row.len(), self.columns.len(), "a row has every column of its table");
+        encoder.begin();
+        let mut bytes = 0;
+        for (datum, column) in row.iter().zip(&self.columns) {
+            if !kept.is_empty()
+                && let Some(stored) = kept.get(column.column)
+            {
+                encoder.push_long(&self.layout, stored);
+                continue;
+            }
+            bytes += variable_bytes(datum);
+            if bytes > MAX_ROW_BYTES {
+                let message = format!("row is too big: its size exceeds the maximum of {MAX_ROW_BYTES} bytes");
+                return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+            }
+            if datum.is_null() || column.dropped {
+                encoder.push_null(&self.layout);
+            } else {
+                encoder.push(&self.layout, |out| encode_value(datum, out));
+                if self.apart[column.column]
+                    && long_value::is_long(encoder.last_variable_bytes(&self.layout))
+                    && let Some(tree) = self.long_values
+                {
+                    let stored = long_value::put_away(encoder.take_last(), tree, sink)?;
+                    encoder.push_long(&self.layout, &stored);
+                }
+            }
+        }
+        encoder.finish(out);
+        Ok(())
+    }
+
+    /// Decoders of the columns at these positions. Those also in `unread` give [`UNREAD`] for long values.
+    pub fn decoders(&self, columns: &[usize], unread: &[usize]) -> Vec<ColumnDecoder> {
+        let decoder = |column: &usize| {
+            let decoder = self.columns[*column].clone();
+            ColumnDecoder { unread: decoder.unread || unread.contains(column), ..decoder }
+        };
+        columns.iter().map(decoder).collect()
+    }
+
+    /// Decoders of all columns. Those in `unread` give [`UNREAD`] for long values.
+    pub fn all_decoders(&self, unread: &[usize]) -> Vec<ColumnDecoder> {
+        self.decoders(&(0..self.columns.len()).collect::<Vec<_>>(), unread)
+    }
+
+    /// The long values of a row.
+    pub fn long_values(&self, bytes: &[u8]) -> Result<LongValues> {
+        Ok(LongValues::of(&self.reader(bytes)?))
+    }
+
+    /// Opens a row's bytes.
+    #[inline]
+    pub fn reader<'a>(&'a self, bytes: &'a [u8]) -> Result<RowReader<'a>> {
+        RowReader::new(&self.layout, bytes).map_err(damaged)
+    }
+
+    /// Appends the columns at `columns` to `out`.
+    pub fn decode(&self, bytes: &[u8], columns: &[usize], transaction: &dyn Transaction, out: &mut Row) -> Result<()> {
+        let reader = self.reader(bytes)?;
+        for column in columns {
+            out.push(self.columns[*column].read(&reader, transaction)?);
+        }
+        Ok(())
+    }
+
+    /// Appends all columns to `out`, by position.
+    pub fn decode_all(&self, bytes: &[u8], transaction: &dyn Transaction, out: &mut Row) -> Result<()> {
+        decode_columns(&self.reader(bytes)?, &self.columns, transaction, out)
+    }
+
+    /// Puts into `row` what [`UNREAD`] stands for there: the long values of the stored row.
+    pub(crate) fn read_long(
+        &self,
+        values: &LongValues,
+        transaction: &dyn Transaction,
+        row: &mut [Datum],
+    ) -> Result<()> {
+        for (column, stored) in values.iter() {
+            row[column] = self.columns[column].read_stored(stored, transaction)?;
+        }
+        Ok(())
+    }
+}
+
+impl ColumnDecoder {
+    /// The column's value in a row.
+    #[inline]
+    pub fn read(&self, reader: &RowReader<'_>, transaction: &dyn Transaction) -> Result<Datum> {
+        match reader.field(self.column).map_err(damaged)? {
+            Field::Value(bytes) => decode_value(self.data_type, bytes),
+            Field::Null => Ok(Datum::Null),
+            Field::Absent => Ok(self.missing.clone()),
+            Field::Long(_) if self.unread => Ok(UNREAD),
+            Field::Long(stored) => self.read_stored(stored, transaction),
+        }
+    }
+
+    #[cold]
+    fn read_stored(&self, stored: &[u8], transaction: &dyn Transaction) -> Result<Datum> {
+        decode_value(self.data_type, &long_value::read(self.long_values, stored, transaction)?)
+    }
+}
+
+/// Appends the decoders' columns to `out`.
+#[inline]
+pub fn decode_columns(
+    reader: &RowReader<'_>,
+    decoders: &[ColumnDecoder],
+    transaction: &dyn Transaction,
+    out: &mut Row,
+) -> Result<()> {
+    out.reserve(decoders.len());
+    for decoder in decoders {
+        out.push(decoder.read(reader, transaction)?);
+    }
+    Ok(())
+}
+
+#[cold]
+fn damaged(error: MalformedRow) -> SqlError {
+    SqlError::new(SqlState::DATA_CORRUPTED, error.to_string())
+}
+
+/// Bytes of the values that can be long; the others do not matter to the row limit.
+fn variable_bytes(datum: &Datum) -> usize {
+    match datum {
+        Datum::Text(text) | Datum::Bpchar(text) | Datum::Citext(text) | Datum::Json(text) => text.len(),
+        Datum::Bytea(bytes) => bytes.len(),
+        Datum::Array(array) => array.elements.iter().map(|element| 4 + variable_bytes(element)).sum(),
+        Datum::Jsonb(json) => json_bytes(json),
+        _ => 16,
+    }
+}
+
+/// Length of a JSON value's text, roughly.
+fn json_bytes(json: &serde_json::Value) -> usize {
+    match json {
+        serde_json::Value::String(text) => text.len() + 2,
+        serde_json::Value::Array(items) => items.iter().map(|item| 1 + json_bytes(item)).sum(),
+        serde_json::Value::Object(fields) => fields.iter().map(|(name, item)| 4 + name.len() + json_bytes(item)).sum(),
+        _ => 8,
+    }
+}
+
+/// 54000 for a key longer than the limit. `of` names what has the key.
+pub(super) fn check_key_length(key: &[u8], limit_bytes: usize, of: &str) -> Result<()> {
+    if key.len() <= limit_bytes {
+        return Ok(());
+    }
+    let message = format!("index row size {} exceeds maximum {limit_bytes} for index \"{of}\"", key.len());
+    Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message).with_hint("Consider indexing a hash of the value."))
+}

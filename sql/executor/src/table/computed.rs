@@ -1,0 +1,123 @@
+//! What the catalog keeps as text and a table computes from its rows: expressions and conditions of indexes, and generated
+//! columns.
+
+use crate::catalog::{Index, Table};
+use crate::error::{Result, SqlError, SqlState};
+use crate::executor::RowProgram;
+use crate::functions::{EvalContext, Volatility};
+use crate::plan::Expr;
+use crate::planner::stored::{BoundIndex, bind};
+use crate::types::{BaseType, DataType, Datum, Row};
+
+/// An index's expressions and condition, compiled.
+pub(super) struct CompiledIndex {
+    /// The expressions, then the condition.
+    program: RowProgram,
+    expressions: usize,
+}
+
+impl std::fmt::Debug for CompiledIndex {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} index expressions", self.expressions)
+    }
+}
+
+impl CompiledIndex {
+    pub(super) fn new(index: &Index, table: &Table) -> Result<Self> {
+        let bound = BoundIndex::of(index, table)?;
+        Ok(Self { program: RowProgram::new(&bound.lowered)?, expressions: bound.expressions.len() })
+    }
+
+    /// Values of the expressions for a row; `None`: the row is not in the index.
+    pub(super) fn compute(&self, row: &[Datum]) -> Result<Option<Row>> {
+        self.program.run(|codes, context| {
+            if let Some(predicate) = codes.get(self.expressions)
+                && !predicate.test(row, context)?
+            {
+                return Ok(None);
+            }
+            codes[..self.expressions].iter().map(|code| code.eval(row, context)).collect::<Result<_>>().map(Some)
+        })
+    }
+}
+
+/// The generated columns of a table, which follow from the others.
+pub(crate) struct GeneratedColumns {
+    /// Their positions and types.
+    columns: Vec<(usize, DataType)>,
+    program: RowProgram,
+}
+
+impl std::fmt::Debug for GeneratedColumns {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "generated columns {:?}", self.columns)
+    }
+}
+
+impl GeneratedColumns {
+    /// Those of a table; `None` where there are none.
+    pub(crate) fn new(table: &Table) -> Option<Result<Self>> {
+        let generated = table.live_columns().filter_map(|(at, column)| Some((at, column, column.generated.as_ref()?)));
+        let generated: Vec<_> = generated.collect();
+        if generated.is_empty() {
+            return None;
+        }
+        let exprs = generated
+            .iter()
+            .map(|(_, column, text)| bind(text, table, Some(column.data_type.beneath())).map(|(_, e)| e));
+        let program = exprs.collect::<Result<Vec<_>>>().and_then(|exprs| RowProgram::new(&exprs));
+        let columns = generated.iter().map(|(at, column, _)| (*at, column.data_type)).collect();
+        Some(program.map(|program| Self { columns, program }))
+    }
+
+    /// Computes them from the rest of the row. `eval` serves the rules of domains.
+    pub(crate) fn fill(&self, row: &mut [Datum], eval: &EvalContext) -> Result<()> {
+        self.program.run(|codes, context| {
+            for ((position, data_type), code) in self.columns.iter().zip(codes) {
+                row[*position] = code.eval(row, context)?;
+                super::check_domain(&row[*position], *data_type, eval)?;
+            }
+            Ok(())
+        })
+    }
+}
+
+/// 42P17 for an expression that might not always give the same for the same row: `what` it stands in.
+pub fn require_immutable(expr: &Expr, what: &str) -> Result<()> {
+    let fixed = match expr {
+        Expr::Call { function, .. } => function.volatility == Volatility::Immutable && !function.is_session(),
+        Expr::Cast { expr, to, .. } => is_immutable_cast(expr.data_type(), *to),
+        Expr::Subquery(_) => {
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("cannot use subquery in {what}")));
+        }
+        _ => true,
+    };
+    if !fixed {
+        let message = format!("functions in {what} must be marked IMMUTABLE");
+        return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
+    }
+    let mut result = Ok(());
+    expr.for_each_child(&mut |child| {
+        if result.is_ok() {
+            result = require_immutable(child, what);
+        }
+    });
+    result
+}
+
+/// Casts that read the time zone, DateStyle, IntervalStyle or the catalog give something else in another session.
+fn is_immutable_cast(from: DataType, to: DataType) -> bool {
+    use BaseType::{Bpchar, Date, Interval, Name, Text, Time, Timestamp, Timestamptz, Varchar};
+    let text = |data_type: DataType| matches!(data_type.base, Text | Varchar | Bpchar | Name);
+    let moment = |data_type: DataType| matches!(data_type.base, Date | Time | Timestamp | Timestamptz | Interval);
+    let zoned = |data_type: DataType| data_type.base == Timestamptz;
+    let named = |data_type: DataType| {
+        matches!(data_type.base, BaseType::Regclass | BaseType::Regproc | BaseType::Regtype | BaseType::Enum)
+    };
+    if from.same_type(to) {
+        return true;
+    }
+    !(text(from) && (moment(to) || named(to))
+        || text(to) && (moment(from) || named(from))
+        || zoned(from) != zoned(to) && moment(from) && moment(to))
+}

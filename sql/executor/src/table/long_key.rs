@@ -1,0 +1,206 @@
+//! Index keys that are longer than a tree allows.
+//!
+//! Such a key is stored *abbreviated*, and its entry's value is always the row's key:
+//!
+//! ```text
+//! the first 2404 bytes · marker, 64 bytes · SHA-256 of the full key
+//! ```
+//!
+//! Equal keys have equal abbreviations, so lookups, locks and uniqueness checks use them like any key. Order is lost only
+//! within a *run*: the entries that share their first 2404 bytes. [`IndexCursor`] restores it. It reads a whole run,
+//! computes the full keys from the rows, and sorts them.
+
+use std::borrow::Cow;
+use std::ops::{Bound, RangeBounds};
+use std::path::Path;
+
+use bytes::Bytes;
+use sha2::{Digest, Sha256};
+use storage::spill::Sorted;
+
+use super::{IndexAccess, MAX_KEY_BYTES, RowCodec};
+use crate::catalog::Table;
+use crate::entry_sorter::{EntrySorter, spill_failed};
+use crate::error::{Result, SqlError, SqlState};
+use crate::planner::stored::index_reads;
+use crate::store::{Cursor, Direction, KeyRange, Transaction};
+use crate::types::{Datum, Row};
+
+/// The longest key before abbreviation.
+pub(super) const MAX_FULL_KEY_BYTES: usize = 1 << 20;
+
+/// A sequence that occurs in no encoded key, so that no value can imitate an abbreviation. It is invalid in strings and
+/// numerics of either direction, begins no value, and is longer than any fixed-width field plus a row id.
+const MARKER: &[u8] = [[0x00, 0x80, 0xFF, 0x80]; 16].as_flattened();
+
+const HASH_BYTES: usize = 32;
+const PREFIX_BYTES: usize = 2404;
+const _: () = assert!(PREFIX_BYTES + MARKER.len() + HASH_BYTES == MAX_KEY_BYTES);
+
+/// A full key as the index stores it.
+#[inline]
+pub(crate) fn stored_key(full: &[u8]) -> Cow<'_, [u8]> {
+    if full.len() <= MAX_KEY_BYTES { Cow::Borrowed(full) } else { Cow::Owned(abbreviate(full)) }
+}
+
+#[cold]
+pub(super) fn abbreviate(full: &[u8]) -> Vec<u8> {
+    let hash: [u8; HASH_BYTES] = Sha256::digest(full).into();
+    [&full[..PREFIX_BYTES], MARKER, &hash[..]].concat()
+}
+
+pub(super) fn is_abbreviated(stored: &[u8]) -> bool {
+    stored.len() == MAX_KEY_BYTES && stored[PREFIX_BYTES..].starts_with(MARKER)
+}
+
+/// The table of an index, and the resources for sorting a run.
+pub struct RunContext<'a> {
+    pub transaction: &'a dyn Transaction,
+    pub table: &'a Table,
+    pub work_mem_bytes: usize,
+    pub temporary_directory: &'a Path,
+    /// Called for each entry of a run. Its error ends the scan.
+    pub on_entry: &'a dyn Fn() -> Result<()>,
+}
+
+/// A scan of a secondary index that returns full keys, in their order.
+pub(crate) struct IndexCursor {
+    stored: Box<dyn Cursor>,
+    /// The requested range, if `stored` reads more because a bound lies inside a run.
+    exact: Option<Box<KeyRange>>,
+    backward: bool,
+    run: Option<Box<Run>>,
+}
+
+/// A sorted run and its current entry.
+struct Run {
+    sorted: Sorted,
+    key: Vec<u8>,
+    value: Vec<u8>,
+    /// Whether the stored cursor is on the entry after the run, rather than at its end.
+    has_successor: bool,
+}
+
+impl IndexCursor {
+    /// Opens a scan of a range of full keys.
+    pub(crate) fn open(
+        transaction: &dyn Transaction,
+        index: &IndexAccess,
+        mut range: KeyRange,
+        direction: Direction,
+    ) -> Result<Self> {
+        let (first, last) = (run_around(&range.lower), run_around(&range.upper));
+        let exact = (first.is_some() || last.is_some()).then(|| Box::new(range.clone()));
+        if let Some(run) = first {
+            range.lower = run.lower;
+        }
+        if let Some(run) = last {
+            range.upper = run.upper;
+        }
+        let backward = matches!(direction, Direction::Backward);
+        Ok(Self { stored: transaction.scan(index.tree(), range, direction)?, exact, backward, run: None })
+    }
+
+    /// The next entry's full key and its value.
+    #[inline]
+    pub(crate) fn next(&mut self, index: &IndexAccess, context: &RunContext<'_>) -> Result<Option<(&[u8], &[u8])>> {
+        if self.run.is_none() {
+            if !self.stored.advance()? {
+                return Ok(None);
+            }
+            if self.stored.key().len() < PREFIX_BYTES {
+                return Ok(Some((self.stored.key(), self.stored.value())));
+            }
+        }
+        if !self.advance_in_runs(index, context)? {
+            return Ok(None);
+        }
+        Ok(Some(match &self.run {
+            Some(run) => (&run.key[..], &run.value[..]),
+            None => (self.stored.key(), self.stored.value()),
+        }))
+    }
+
+    #[cold]
+    fn advance_in_runs(&mut self, index: &IndexAccess, context: &RunContext<'_>) -> Result<bool> {
+        loop {
+            if let Some(run) = self.run.as_deref_mut() {
+                if let Some((key, value)) = run.sorted.next().map_err(spill_failed)? {
+                    run.key = directed(key, self.backward);
+                    value.clone_into(&mut run.value);
+                    return Ok(true);
+                }
+                if !run.has_successor {
+                    return Ok(false);
+                }
+                self.run = None;
+            }
+            if self.stored.key().len() < PREFIX_BYTES {
+                return Ok(true);
+            }
+            self.run = Some(Box::new(self.read_run(index, context)?));
+        }
+    }
+
+    /// Reads and sorts the run that begins at the stored cursor's entry.
+    fn read_run(&mut self, index: &IndexAccess, context: &RunContext<'_>) -> Result<Run> {
+        let prefix = self.stored.key()[..PREFIX_BYTES].to_vec();
+        let mut sorter = EntrySorter::new(context.work_mem_bytes, context.temporary_directory);
+        let mut has_successor = true;
+        while has_successor && self.stored.key().starts_with(&prefix) {
+            context.transaction.interrupt().check()?;
+            (context.on_entry)()?;
+            let key = full_key(index, self.stored.key(), self.stored.value(), context)?;
+            if self.exact.as_ref().is_none_or(|range| (range.lower.clone(), range.upper.clone()).contains(&key)) {
+                sorter.push(&directed(&key, self.backward), self.stored.value())?;
+            }
+            has_successor = self.stored.advance()?;
+        }
+        Ok(Run { sorted: sorter.sorted()?, key: Vec::new(), value: Vec::new(), has_successor })
+    }
+}
+
+/// The run that a bound lies inside of. A short bound compares alike with a key and its abbreviation.
+#[inline]
+fn run_around(bound: &Bound<Bytes>) -> Option<KeyRange> {
+    let (Bound::Included(key) | Bound::Excluded(key)) = bound else { return None };
+    (key.len() > PREFIX_BYTES).then(|| KeyRange::prefix(key.slice(..PREFIX_BYTES)))
+}
+
+/// Complements a key for a backward scan. That reverses the order, because no key is a prefix of another.
+fn directed(key: &[u8], backward: bool) -> Vec<u8> {
+    if backward { key.iter().map(|byte| !byte).collect() } else { key.to_vec() }
+}
+
+/// The full key of a stored entry.
+fn full_key(index: &IndexAccess, key: &[u8], value: &[u8], context: &RunContext<'_>) -> Result<Bytes> {
+    if !is_abbreviated(key) {
+        return Ok(Bytes::copy_from_slice(key));
+    }
+    let damaged = || {
+        let message = format!("index \"{}\" has an entry without a matching row", index.index().name);
+        SqlError::new(SqlState::DATA_CORRUPTED, message)
+    };
+    let stored = context.transaction.get(context.table.tree, value)?.ok_or_else(damaged)?;
+    let mut full = Vec::new();
+    index.full_key(&indexed_columns(index, context.table, &stored, context.transaction)?, value, &mut full)?;
+    if full.starts_with(&key[..PREFIX_BYTES]) { Ok(full.into()) } else { Err(damaged()) }
+}
+
+/// Decodes the columns of a stored row that an index reads. The others are NULL.
+pub(super) fn indexed_columns(
+    index: &IndexAccess,
+    table: &Table,
+    stored: &[u8],
+    transaction: &dyn Transaction,
+) -> Result<Row> {
+    let columns: Vec<usize> =
+        (0..table.columns.len()).filter(|column| index_reads(index.index(), table, *column)).collect();
+    let codec = RowCodec::new(table);
+    let reader = codec.reader(stored)?;
+    let mut row = vec![Datum::Null; table.columns.len()];
+    for decoder in codec.decoders(&columns, &[]) {
+        row[decoder.column] = decoder.read(&reader, transaction)?;
+    }
+    Ok(row)
+}

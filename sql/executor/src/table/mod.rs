@@ -1,0 +1,64 @@
+//! Tables over trees: how a row and its index entries become keys and values, and what it takes to insert,
+//! change or delete a row with everything that hangs on it.
+//!
+//! ```text
+//! table tree   key   = primary key columns (ASC NULLS LAST), or the row id, 8 bytes big endian
+//!              value = all columns, dropped ones as NULL; long values may be apart, see [`long_value`]
+//! index tree   key   = indexed columns, then the row's key (left out in a unique index without NULLs)
+//!              value = the row's key in a unique index's entries without NULL, else empty
+//!              a key that is too long for the tree is abbreviated, see [`long_key`]
+//!              a partial index has entries only for rows that meet its condition
+//! ```
+//!
+//! Rules that DML, COPY and DDL rely on:
+//! - A transaction takes the row lock on a key before it writes or deletes the key's entry in a unique index. That
+//!   lock is what makes two inserters of one value wait for each other.
+//! - `get_latest` on a locked key decides uniqueness, not the snapshot: a committed duplicate that the
+//!   snapshot cannot see is a duplicate all the same.
+//! - Trees made by this transaction are visible to no other: no locks are taken in them.
+
+mod access;
+mod batch;
+mod check;
+mod codec;
+mod computed;
+mod constraint;
+mod domain;
+mod foreign_key;
+mod index;
+mod loader;
+mod long_key;
+mod long_value;
+mod row_id;
+
+#[cfg(test)]
+mod tests;
+
+pub use crate::catalog::may_be_long;
+use crate::catalog::terms;
+pub use access::UniqueKey;
+pub(crate) use access::same_value;
+pub use access::{TableAccess, WriteContext};
+pub use batch::RowBatch;
+pub use check::check_table;
+pub use codec::RowCodec;
+pub use codec::{ColumnDecoder, decode_columns};
+pub use computed::require_immutable;
+pub use constraint::{RowCheck, check_not_null, check_violation, format_row_values, row_check_violation};
+pub use domain::{check_domain, check_domain_by_oid};
+pub use foreign_key::{ForeignKeyAccess, Wanted};
+pub use index::{Entry, IndexAccess};
+pub(crate) use index::{KeyColumn, ValueRange, key_range};
+pub use loader::{LoadFailure, TableLoader};
+pub use long_key::RunContext;
+pub(crate) use long_key::{IndexCursor, stored_key};
+pub use long_value::LongValueSink;
+pub use long_value::{LoadingLongValues, LongValueLoader, LongValues};
+pub use row_id::RowIds;
+pub use terms::TermClass;
+pub(crate) use terms::{TermSearch, put_term};
+
+/// Longest key that a tree takes, bytes.
+pub use storage::page::MAX_KEY_BYTES;
+
+pub use crate::types::MAX_ROW_BYTES;

@@ -1,0 +1,206 @@
+//! Bound statement → [`Plan`].
+//!
+//! 1. CTEs that are read once are merged into their reader (`ctes`).
+//! 2. Predicates move down, outer joins become inner ones, subqueries become joins (`pushdown`,
+//!    `decorrelate`).
+//! 3. From the top down every operator asks its input for columns (and an order), and picks the cheapest
+//!    way to give them: access paths (`access`), join orders (`join_order`), the engine (`columnar`).
+//! 4. Column ids become positions (`lower`).
+
+// Tests may read clocks, sleep and draw at random.
+#![cfg_attr(test, allow(clippy::disallowed_methods))]
+
+// Modules of this crate reach these as `crate::…`.
+extern crate catalog;
+extern crate parser;
+extern crate self as planner;
+extern crate types;
+
+use base::{error, stack, store};
+use types::functions;
+
+mod access;
+pub mod binder;
+mod column_set;
+mod columnar;
+mod context;
+mod cost;
+mod ctes;
+mod decorrelate;
+mod deparse;
+mod estimate;
+mod explain;
+mod explain_format;
+mod histogram;
+mod implication;
+mod inverted;
+mod join;
+mod join_graph;
+mod join_order;
+mod key_list;
+mod known_values;
+mod leakproof;
+mod lower;
+mod older_snapshot;
+mod physical;
+pub mod plan;
+mod pushdown;
+mod search;
+mod simplify;
+mod special_indexes;
+pub mod stored;
+mod subquery;
+mod write;
+
+use std::sync::Arc;
+
+use sqlparser::ast::Statement;
+
+pub use columnar::OtherEngine;
+pub use context::{PlanContext, PlannedStatement, RowEstimate, ScanMethods, StatementKind};
+pub use cost::UNKNOWN_ROWS;
+pub use explain::{ExplainOptions, explain};
+pub use explain_format::ExplainFormat;
+pub(crate) use implication::implies;
+pub use older_snapshot::plan_adapted;
+
+use crate::binder::logical::Rel;
+use crate::binder::scalar::{ColumnId, Scalar};
+use crate::binder::{Binder, Bound, Columns};
+use crate::error::Result;
+use crate::plan::{Expr, JoinKind, Plan};
+use crate::store::TableLockMode;
+use crate::types::{DataType, Datum};
+use column_set::ColumnSet;
+
+/// Plans one statement.
+pub(crate) struct Planner<'c> {
+    context: &'c PlanContext<'c>,
+    /// The access methods of the subtree that is being planned.
+    scans: ScanMethods,
+    choice: columnar::EngineChoice<'c>,
+    /// See [`PlannedStatement::columnar_refusals`].
+    columnar_refusals: Vec<String>,
+    columns: Columns,
+    parameters: Vec<DataType>,
+    /// Rows of the operators and queries around the one being planned, innermost last.
+    outer: Vec<Vec<ColumnId>>,
+    /// Estimated rows of CTEs by id.
+    cte_rows: Vec<f64>,
+    /// Columns that an outer join or a grouping set may fill with NULL.
+    null_extended: ColumnSet,
+    /// Columns of rows to be changed or locked whose long values nothing reads.
+    unread: ColumnSet,
+    /// Subqueries that are run once: a predicate that was copied asks the same one.
+    run_once: Vec<(subquery::Identity, Arc<Plan>)>,
+    /// How many more leaves may be planned a second way, see `join`: they may hold such leaves in turn.
+    lookups_left: usize,
+}
+
+/// Leaves of joins that are planned a second way, in one statement.
+const MOST_LOOKUPS: usize = 16;
+
+/// Binds and plans a SELECT, INSERT, UPDATE, DELETE, VALUES or TABLE statement.
+pub fn plan(ast: &Statement, context: &PlanContext<'_>) -> Result<PlannedStatement> {
+    plan_bound(bind(ast, context)?, context)
+}
+
+/// Resolves names and types, which do not depend on the values of parameters.
+pub fn bind(ast: &Statement, context: &PlanContext<'_>) -> Result<Bound> {
+    Binder::new(context).statement(ast)
+}
+
+/// Plans a bound statement for these values of its parameters, as if they had been written as literals.
+pub fn plan_for_values(bound: &Bound, values: &[Datum], context: &PlanContext<'_>) -> Result<PlannedStatement> {
+    let mut bound = bound.clone();
+    known_values::put(&mut bound, values, &context.eval);
+    plan_bound(bound, context)
+}
+
+/// Plans a bound statement.
+pub fn plan_bound(bound: Bound, context: &PlanContext<'_>) -> Result<PlannedStatement> {
+    let Bound { query, columns, parameters, tables, relations, access, kind, writes, ctes, collations: _ } = bound;
+    let mut output: Vec<ColumnId> = query.output.iter().map(|output| output.id).collect();
+    let mut rel = query.rel;
+    let mut planner = Planner {
+        context,
+        scans: context.scans,
+        choice: Default::default(),
+        columnar_refusals: Vec::new(),
+        columns,
+        parameters,
+        outer: Vec::new(),
+        cte_rows: Vec::new(),
+        null_extended: ColumnSet::default(),
+        unread: ColumnSet::default(),
+        run_once: Vec::new(),
+        lookups_left: MOST_LOOKUPS,
+    };
+    if ctes > 0 {
+        ctes::merge(&mut rel, &mut output);
+    }
+    subquery::run_locking_once(&mut rel);
+    rel.for_each_rel_mut(&mut |rel| note_null_extended(rel, &mut planner.null_extended));
+    let rel = planner.optimize(rel);
+    let mut plan = match kind {
+        StatementKind::Select if !writes => planner.plan_for_both_engines(&rel, &output)?,
+        _ => planner.arranged(&rel, &output)?,
+    };
+    for (column, output) in plan.columns.iter_mut().zip(query.output) {
+        column.name = output.name;
+    }
+    let mut tables = tables;
+    plan.for_each_node(&mut |node| {
+        for reference in node.foreign_keys().0 {
+            let parent = reference.parent.oid;
+            if !tables.iter().any(|(table, _)| *table == parent) {
+                tables.push((parent, TableLockMode::RowShare));
+            }
+        }
+    });
+    let parameters = planner.parameters;
+    Ok(PlannedStatement {
+        plan: Arc::new(plan),
+        parameters,
+        tables,
+        relations,
+        access: access.into(),
+        kind,
+        writes,
+        columnar_refusals: planner.columnar_refusals,
+    })
+}
+
+/// Lowers a scalar without subqueries over a row of columns.
+pub(crate) fn lower_over(scalar: &Scalar, layout: &[ColumnId], context: &PlanContext<'_>) -> Result<Expr> {
+    let mut planner = Planner {
+        context,
+        scans: context.scans,
+        choice: Default::default(),
+        columnar_refusals: Vec::new(),
+        columns: Columns::default(),
+        parameters: Vec::new(),
+        outer: Vec::new(),
+        cte_rows: Vec::new(),
+        null_extended: ColumnSet::default(),
+        unread: ColumnSet::default(),
+        run_once: Vec::new(),
+        lookups_left: MOST_LOOKUPS,
+    };
+    planner.lower(scalar, layout)
+}
+
+fn note_null_extended(rel: &Rel, set: &mut ColumnSet) {
+    if let Rel::Join { kind, left, right, .. } = rel {
+        if matches!(kind, JoinKind::Left | JoinKind::Full) {
+            set.union_with(&ColumnSet::output(right));
+        }
+        if matches!(kind, JoinKind::Right | JoinKind::Full) {
+            set.union_with(&ColumnSet::output(left));
+        }
+    }
+    // Grouping sets, also as a union of aggregations, put out their keys under the ids of the input columns.
+    if matches!(rel, Rel::Aggregate { sets: Some(_), .. } | Rel::SetOp { .. }) {
+        set.union_with(&ColumnSet::output(rel));
+    }
+}

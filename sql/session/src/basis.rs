@@ -1,0 +1,100 @@
+//! What a plan depends on: settings of its session, and the catalog objects that planning read. While both are unchanged,
+//! the plan is valid.
+
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+
+use crate::catalog::{Catalog, Oid, RelationVersion};
+use crate::planner::PlannedStatement;
+
+/// What planning reads of a session beside the catalog. Sessions with equal surroundings share plans.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Surroundings {
+    pub database: Oid,
+    /// With `$user` filled in.
+    pub search_path: Vec<String>,
+    /// The settings that planning may read, where they differ from their defaults.
+    pub settings: String,
+}
+
+/// What was asked of the session while a statement was planned.
+#[derive(Debug, Default)]
+pub(super) struct PlanningReads {
+    /// Names in regclass literals, and what they meant.
+    pub names: Vec<(Box<str>, Option<Oid>)>,
+    /// Types that users have made.
+    pub types: bool,
+    /// Something else of the catalog.
+    pub catalog: bool,
+    /// The time: `'now'` means another value in the next transaction.
+    pub clock: bool,
+}
+
+/// What a plan depends on.
+pub(super) struct Basis {
+    pub surroundings: Arc<Surroundings>,
+    relations: Vec<UsedRelation>,
+    reads: PlanningReads,
+    /// The version of the types that users have made, if any was read.
+    types: Option<u64>,
+    /// The last catalog that was compared and found to hold the same.
+    equal_catalog: Mutex<Weak<Catalog>>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+struct UsedRelation {
+    oid: Oid,
+    version: RelationVersion,
+    /// What its name alone finds along the search path: a new table may stand before it.
+    found_by_name: Option<Oid>,
+}
+
+impl UsedRelation {
+    fn observe(oid: Oid, catalog: &Catalog, search_path: &[String]) -> Self {
+        let found = catalog.relation_by_oid(oid).and_then(|used| catalog.relation(None, used.name(), search_path));
+        let found_by_name = found.map(|relation| relation.oid());
+        Self { oid, version: catalog.relation_version(oid), found_by_name }
+    }
+}
+
+impl Basis {
+    pub fn new(
+        planned: &PlannedStatement,
+        reads: PlanningReads,
+        surroundings: Arc<Surroundings>,
+        catalog: &Arc<Catalog>,
+    ) -> Self {
+        let oids = planned.tables.iter().map(|(oid, _)| *oid).chain(planned.relations.iter().copied());
+        let relations = oids.map(|oid| UsedRelation::observe(oid, catalog, &surroundings.search_path)).collect();
+        let types = reads.types.then(|| catalog.types_version());
+        Self { surroundings, relations, reads, types, equal_catalog: Mutex::new(Arc::downgrade(catalog)) }
+    }
+
+    /// Whether planning with this catalog, in these surroundings, would read the same as it did.
+    pub fn holds(&self, surroundings: &Arc<Surroundings>, catalog: &Arc<Catalog>) -> bool {
+        let same_surroundings = Arc::ptr_eq(&self.surroundings, surroundings) || self.surroundings == *surroundings;
+        if !same_surroundings {
+            return false;
+        }
+        if std::ptr::eq(self.equal_catalog.lock().as_ptr(), Arc::as_ptr(catalog)) {
+            return true;
+        }
+        let path = &surroundings.search_path;
+        let same = !self.reads.catalog
+            && self.types.is_none_or(|version| version == catalog.types_version())
+            && self.relations.iter().all(|used| UsedRelation::observe(used.oid, catalog, path) == *used)
+            && self.reads.names.iter().all(|(name, oid)| {
+                super::session_functions::find_relation(catalog, name, path).is_ok_and(|found| found == *oid)
+            });
+        if same {
+            *self.equal_catalog.lock() = Arc::downgrade(catalog);
+        }
+        same
+    }
+
+    /// Whether another statement of the same text may use what was made from it.
+    pub fn may_be_shared(&self) -> bool {
+        !self.reads.clock
+    }
+}

@@ -1,0 +1,282 @@
+//! COPY between a client and a table or a query.
+
+use std::sync::Arc;
+
+use sqlparser::ast::{CopySource, CopyTarget as Target, Ident, ObjectName, Statement};
+
+use super::copy_to::{CopyTo, Writer};
+use super::export::Export;
+use super::portal::State;
+use super::prepared::fold;
+use super::utility::Utility;
+use super::{Fetched, Prepared, Session};
+use crate::catalog::{Privilege, Relation, Table};
+use crate::copy::{CopyFormat, CopyIn, CopyOptions, CopyOut, CopyTarget};
+use crate::engine::Engine;
+use crate::error::{Result, SqlError, SqlState};
+use crate::functions::EvalContext;
+use crate::parser::ParsedStatement;
+use crate::plan::Node;
+use crate::store::{Direction, KeyRange, StatementOutcome, TableLockMode, WaitPolicy};
+use crate::types::custom;
+
+/// A COPY that is going on.
+pub(super) enum CopyInProgress {
+    /// FROM STDIN.
+    In(Box<CopyIn>),
+    /// TO STDOUT.
+    Out(Box<CopyTo>),
+}
+
+impl Session {
+    /// Begins a COPY.
+    pub(super) fn start_copy(&mut self, parsed: &ParsedStatement) -> Result<Utility> {
+        let Statement::Copy { source, to, target, options, legacy_options, .. } = &parsed.ast else {
+            return Err(SqlError::internal("start_copy was called for another statement"));
+        };
+        match (to, target) {
+            (false, Target::Stdin) | (true, Target::Stdout) => {}
+            (true, Target::File { .. }) => self.require_export_privilege()?,
+            (_, Target::File { .. } | Target::Program { .. }) => {
+                return Err(SqlError::unsupported("COPY from a file or with a program on the server")
+                    .with_hint("Use COPY FROM STDIN or COPY TO STDOUT, such as psql's \\copy does."));
+            }
+            _ => return Err(SqlError::new(SqlState::SYNTAX_ERROR, "COPY needs FROM STDIN or TO STDOUT")),
+        }
+        let options = CopyOptions::of(options, legacy_options, !to)?;
+        let binary = matches!(options.format, CopyFormat::Binary | CopyFormat::Parquet);
+        self.heavy = true;
+        self.holds_locks |= !to;
+        self.park_portals("")?;
+        if *to {
+            let (copy, columns) = self.start_copy_out(parsed, source, options)?;
+            if let Target::File { filename } = target {
+                let file = self.create_export(filename)?;
+                return Ok(Utility::Running(State::Export(Box::new(Export { copy, file }))));
+            }
+            self.copy_in = Some(CopyInProgress::Out(Box::new(copy)));
+            Ok(Utility::Fetched(Fetched::CopyOut { columns, binary }))
+        } else {
+            let columns = self.start_copy_in(source, options)?;
+            Ok(Utility::Fetched(Fetched::CopyIn { columns, binary }))
+        }
+    }
+
+    fn start_copy_in(&mut self, source: &CopySource, options: CopyOptions) -> Result<usize> {
+        let CopySource::Table { table_name, columns } = source else {
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "COPY query cannot be used with FROM"));
+        };
+        let transaction = self.transaction()?;
+        let table = self.copied_table(table_name, "to")?;
+        let table = if self.give_new_trees(&table)? { self.copied_table(table_name, "to")? } else { table };
+        let positions = column_positions(&table, columns)?;
+        // What an INSERT of one row of parameters would do with defaults, coercions and checks, COPY does.
+        let names: Vec<String> = positions.iter().map(|position| quoted(&table.columns[*position].name)).collect();
+        let values: Vec<String> = (1..=positions.len()).map(|number| format!("${number}")).collect();
+        let insert = if positions.is_empty() {
+            format!("INSERT INTO {table_name} DEFAULT VALUES")
+        } else {
+            // Identity columns take what COPY gives them.
+            let (names, values) = (names.join(", "), values.join(", "));
+            format!("INSERT INTO {table_name} ({names}) OVERRIDING SYSTEM VALUE VALUES ({values})")
+        };
+        let (prepared, eval) = self.prepare_internal(&insert)?;
+        let plan = self.locked_plan(&prepared, &[])?;
+        let Node::Insert(insert) = &plan.planned.plan.node else {
+            return Err(SqlError::internal("an INSERT was not planned as one"));
+        };
+        let target = CopyTarget::of_insert(insert, positions);
+        transaction.begin_statement()?;
+        let context = self.exec_context(transaction, Arc::from([]), eval)?;
+        let copy = CopyIn::begin(target, options, context)?;
+        let columns = copy.columns();
+        self.copy_in = Some(CopyInProgress::In(Box::new(copy)));
+        Ok(columns)
+    }
+
+    /// An empty table that no other session uses is given new trees, as TRUNCATE does: trees of this transaction
+    /// are loaded in bulk, without holding all rows in memory until the commit. Whether it was done; when not,
+    /// the rows go the way of INSERT.
+    fn give_new_trees(&mut self, table: &Table) -> Result<bool> {
+        let transaction = self.transaction()?;
+        let catalog = self.context.catalog()?;
+        if transaction.is_own_tree(table.tree)
+            || transaction.options().read_only
+            || !catalog.has_privilege(self.context.role(), table.oid, Privilege::Truncate)
+            || !transaction.lock_table(u64::from(table.oid), TableLockMode::AccessExclusive, WaitPolicy::Skip)?
+            || !Arc::ptr_eq(&catalog, &self.context.catalog()?)
+        {
+            return Ok(false);
+        }
+        transaction.begin_statement_at_newest()?;
+        let empty = transaction.scan(table.tree, KeyRange::ALL, Direction::Forward).and_then(|mut rows| rows.advance());
+        transaction.end_statement(StatementOutcome::Keep);
+        if empty? {
+            return Ok(false);
+        }
+        let schema = catalog.schema_name(table.schema).unwrap_or("public");
+        for mut statement in self.parse_script(&format!("TRUNCATE {}.{}", quoted(schema), quoted(&table.name)))? {
+            if let Statement::Truncate(truncate) = &mut statement.ast {
+                ddl::mark_refill(truncate);
+            }
+            self.run_ddl(&statement.ast)?;
+        }
+        Ok(true)
+    }
+
+    /// Also answers the number of columns.
+    fn start_copy_out(
+        &mut self,
+        parsed: &ParsedStatement,
+        source: &CopySource,
+        options: CopyOptions,
+    ) -> Result<(CopyTo, usize)> {
+        let prepared = match source {
+            CopySource::Table { table_name, columns } => {
+                let table = self.copied_table(table_name, "from")?;
+                let positions = column_positions(&table, columns)?;
+                let names: Vec<_> = positions.iter().map(|position| quoted(&table.columns[*position].name)).collect();
+                self.prepare_internal(&format!("SELECT {} FROM {table_name}", names.join(", ")))?.0
+            }
+            CopySource::Query(query) => {
+                let query = ParsedStatement { ast: Statement::Query(query.clone()), ..parsed.clone() };
+                Arc::new(self.prepare_parsed(Some(query), &[])?)
+            }
+        };
+        let Some(columns) = prepared.columns.clone() else {
+            let message = "COPY query must have a RETURNING clause";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        };
+        let is_parquet = options.format == CopyFormat::Parquet;
+        let lines = CopyOut::new(&columns, options)?;
+        let State::Running(running) = self.start_plan(&prepared, Arc::from([]))? else {
+            return Err(SqlError::internal("a query gives rows"));
+        };
+        let lsn = self.transaction()?.snapshot_lsn();
+        let writer = if is_parquet {
+            Writer::parquet(self.engine_for("COPY with format \"parquet\"")?.parquet(&columns, lsn)?)
+        } else {
+            Writer::lines(lines)
+        };
+        Ok((CopyTo::new(running.into_parts(), writer), columns.len()))
+    }
+
+    /// The columnar engine; without one, 0A000 for `feature`.
+    pub(super) fn engine_for(&self, feature: &str) -> Result<&dyn Engine> {
+        self.context.server.engine.as_deref().ok_or_else(|| {
+            SqlError::unsupported(format!("{feature} without the columnar engine"))
+                .with_hint("Start the server with --columnar-memory above 0.")
+        })
+    }
+
+    /// Prepares a statement of our own making.
+    pub(super) fn prepare_internal(&mut self, text: &str) -> Result<(Arc<Prepared>, Arc<EvalContext>)> {
+        let parsed = self.parse_script(text)?.pop();
+        let prepared = Arc::new(self.prepare_parsed(parsed, &[])?);
+        Ok((prepared, self.context.eval_context()))
+    }
+
+    /// The table of a COPY `to` or `from`.
+    fn copied_table(&self, name: &ObjectName, direction: &str) -> Result<Arc<Table>> {
+        let parts: Vec<String> = name.0.iter().filter_map(|part| part.as_ident()).map(fold).collect();
+        let (schema, name) = match parts.as_slice() {
+            [name] => (None, name),
+            [schema, name] => (Some(schema.as_str()), name),
+            _ => return Err(SqlError::unsupported("a table of another database")),
+        };
+        match self.context.catalog()?.require_relation(schema, name, &self.context.search_path())? {
+            Relation::Table(table) if table.materialized.is_none() => Ok(table),
+            other => {
+                let message = format!("cannot copy {direction} {} \"{}\"", other.kind_name(), other.name());
+                let error = SqlError::new(SqlState::WRONG_OBJECT_TYPE, message);
+                Err(match direction {
+                    "from" => error.with_hint("Try the COPY (SELECT ...) TO variant."),
+                    _ if matches!(other, Relation::View(_)) => {
+                        error.with_hint("To enable copying to a view, provide an INSTEAD OF INSERT trigger.")
+                    }
+                    _ => error,
+                })
+            }
+        }
+    }
+
+    /// CopyData from the client.
+    pub fn copy_data(&mut self, bytes: &[u8]) -> Result<()> {
+        custom::enter(&self.context);
+        match &mut self.copy_in {
+            Some(CopyInProgress::In(copy)) => copy.push(bytes).map_err(|error| self.with_schema_name(error)),
+            _ => Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, "there is no COPY that takes data")),
+        }
+    }
+
+    /// CopyDone: the command tag.
+    pub fn copy_done(&mut self) -> Result<String> {
+        custom::enter(&self.context);
+        let Some(CopyInProgress::In(copy)) = self.copy_in.take() else {
+            return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, "there is no COPY that takes data"));
+        };
+        let (rows, missing) = copy.finish().map_err(|error| self.with_schema_name(error))?;
+        self.end_copy();
+        if let Some(missing) = missing {
+            self.run_referential_actions(missing).map_err(|error| self.with_schema_name(error))?;
+        }
+        Ok(format!("COPY {rows}"))
+    }
+
+    /// CopyFail: the error to report.
+    pub fn copy_fail(&mut self, reason: &str) -> SqlError {
+        self.copy_in = None;
+        SqlError::new(SqlState::QUERY_CANCELED, format!("COPY from stdin failed: {reason}"))
+    }
+
+    /// Gives COPY TO's data, piece by piece, until `take` asks for a pause (`None`) or it is at its end: then
+    /// the command tag.
+    pub fn copy_out(&mut self, take: &mut dyn FnMut(&[u8]) -> bool) -> Result<Option<String>> {
+        custom::enter(&self.context);
+        let Some(CopyInProgress::Out(out)) = &mut self.copy_in else {
+            return Err(SqlError::internal("there is no COPY that gives data"));
+        };
+        let Some(tag) = out.give(take)? else { return Ok(None) };
+        self.copy_in = None;
+        self.end_copy();
+        Ok(Some(tag))
+    }
+
+    fn end_copy(&mut self) {
+        if let Some(transaction) = self.current_transaction() {
+            transaction.end_statement(StatementOutcome::Keep);
+        }
+    }
+}
+
+/// Positions of the named columns, or of all that are not dropped.
+fn column_positions(table: &Table, names: &[Ident]) -> Result<Vec<usize>> {
+    if names.is_empty() {
+        let given = table.live_columns().filter(|(_, column)| column.generated.is_none());
+        return Ok(given.map(|(position, _)| position).collect());
+    }
+    let mut positions = Vec::with_capacity(names.len());
+    for name in names {
+        let name = fold(name);
+        let found = table.columns.iter().position(|column| !column.dropped && column.name == name);
+        let position = found.ok_or_else(|| {
+            let message = format!("column \"{name}\" of relation \"{}\" does not exist", table.name);
+            SqlError::new(SqlState::UNDEFINED_COLUMN, message)
+        })?;
+        if table.columns[position].generated.is_some() {
+            let message = format!("column \"{name}\" is a generated column");
+            return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message)
+                .with_detail("Generated columns cannot be used in COPY."));
+        }
+        if positions.contains(&position) {
+            let message = format!("column \"{name}\" specified more than once");
+            return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
+        }
+        positions.push(position);
+    }
+    Ok(positions)
+}
+
+fn quoted(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
+}

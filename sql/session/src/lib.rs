@@ -1,0 +1,266 @@
+//! Sessions: what happens between two messages of a client. Statements, transaction blocks, prepared
+//! statements, portals, cursors, settings; no sockets. The crate `wire` drives it:
+//!
+//! ```text
+//! Query:    parse_script → for each: run_statement → fetch … → end_statement_group
+//! Extended: prepare → bind → describe → fetch … → Sync: end_statement_group
+//! ```
+//!
+//! **Transaction blocks.** Statements outside a block run in an implicit transaction that lasts until
+//! [`Session::end_statement_group`] (the end of a Query message, or Sync). A commit leaves its LSN in
+//! [`Session::take_commit_lsn`]: the caller awaits its durability before the client hears of it.
+//!
+//! Calls block (locks, page misses, long statements): see [`Session::effort`].
+
+// Tests may read clocks, sleep and draw at random.
+#![cfg_attr(test, allow(clippy::disallowed_methods))]
+
+// Modules of this crate reach these as `crate::…`.
+extern crate catalog;
+extern crate executor;
+extern crate parser;
+extern crate planner;
+extern crate self as session;
+extern crate settings;
+extern crate types;
+
+#[cfg(test)]
+use base::testing;
+use base::{error, interrupt, stack, store};
+use executor::{copy, engine, table};
+use planner::{binder, plan};
+use types::functions;
+
+mod activity;
+mod advisory;
+mod basis;
+mod block;
+mod check;
+mod connect;
+mod context;
+mod copy_from;
+mod copy_to;
+mod current_of;
+mod cursor;
+mod deferred;
+mod do_block;
+mod export;
+mod first_password;
+mod foreign_keys;
+mod format;
+mod identity;
+mod maintenance;
+mod notifications;
+mod plan_cache;
+mod portal;
+mod prepared;
+mod recovery;
+mod session_functions;
+mod share;
+mod signals;
+mod simple;
+mod snapshots;
+mod statement_log;
+mod statement_statistics;
+mod table_sizes;
+mod temporary;
+mod utility;
+
+#[cfg(test)]
+mod tests;
+
+use hashbrown::HashMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use storage::Lsn;
+
+pub use activity::{Activity, ActivityState, Now, SessionActivity};
+pub use connect::ConnectionRequest;
+pub use context::SessionContext;
+pub use format::{Format, Severity, TransactionStatus};
+pub use notifications::Notification;
+pub use portal::{Effort, Fetched, RowSink};
+pub use prepared::{Described, Prepared};
+pub use settings::{
+    Context as SettingContext, DEFINITIONS, Definition, Effect, Kind, Scope, Settings, TcpSettings, Unit,
+};
+pub use simple::Columns;
+pub use statement_log::Request;
+
+use statement_statistics::StatementStatistics;
+
+use crate::catalog::{CatalogManager, POSTGRES_DATABASE_OID, StatementTotals};
+use crate::engine::{Engine, EngineTable};
+use crate::error::{ErrorFields, Result, SqlError, SqlState};
+use crate::executor::HashMemory;
+use crate::store::Store;
+use crate::table::RowIds;
+
+/// What all sessions of one compute share.
+pub struct Server {
+    /// The engine.
+    pub store: Arc<dyn Store>,
+    /// Newest catalog of each database.
+    pub catalogs: CatalogManager,
+    /// Row id counters of tables without primary key.
+    pub row_ids: Arc<RowIds>,
+    /// Connected sessions.
+    pub activity: Activity,
+    /// Microseconds since 2000-01-01 UTC.
+    pub clock: Arc<dyn Fn() -> i64 + Send + Sync>,
+    /// What the hash tables of all statements may take together.
+    pub hash_memory: Arc<HashMemory>,
+    /// Where sorts spill.
+    pub temporary_directory: Arc<Path>,
+    /// When the server started.
+    pub started_us: i64,
+    /// Statements that come again, with their plans.
+    plans: plan_cache::PlanCache,
+    /// What statements have cost.
+    statements: StatementStatistics,
+    exported_snapshots: snapshots::ExportedSnapshots,
+    /// LISTEN and NOTIFY.
+    channels: notifications::Channels,
+    /// Runs queries that read much, where it can.
+    engine: Option<Arc<dyn Engine>>,
+}
+
+impl Server {
+    /// Opens the catalog, writing its first objects into an empty store. `clock` gives microseconds since
+    /// 2000-01-01 UTC; `temporary_directory` is where sorts and hashes spill, and is emptied.
+    pub fn open(
+        store: Arc<dyn Store>,
+        temporary_directory: PathBuf,
+        clock: Arc<dyn Fn() -> i64 + Send + Sync>,
+    ) -> Result<Self> {
+        let failed = |error: std::io::Error| {
+            let shown = temporary_directory.display();
+            SqlError::new(SqlState::IO_ERROR, format!("cannot empty the temporary directory {shown}: {error}"))
+        };
+        for left_over in std::fs::read_dir(&temporary_directory).map_err(failed)? {
+            let path = left_over.map_err(failed)?.path();
+            let removed = if path.is_dir() { std::fs::remove_dir_all(path) } else { std::fs::remove_file(path) };
+            removed.map_err(failed)?;
+        }
+        let server = Self {
+            catalogs: CatalogManager::open(store.clone())?,
+            row_ids: Arc::default(),
+            hash_memory: Arc::default(),
+            activity: Activity::default(),
+            started_us: clock(),
+            plans: plan_cache::PlanCache::default(),
+            statements: StatementStatistics::default(),
+            channels: notifications::Channels::default(),
+            exported_snapshots: Default::default(),
+            engine: None,
+            clock,
+            temporary_directory: Arc::from(temporary_directory),
+            store,
+        };
+        if !server.store.is_standby() {
+            server.drop_left_over_schemas()?;
+        }
+        Ok(server)
+    }
+
+    /// The same with an engine for queries that read much.
+    pub fn with_engine(self, engine: Arc<dyn Engine>) -> Self {
+        Self { engine: Some(engine), ..self }
+    }
+
+    /// The tables that the engine for queries that read much has copies of.
+    pub fn columnar_tables(&self) -> Vec<EngineTable> {
+        self.engine.as_ref().map_or_else(Vec::new, |engine| engine.tables())
+    }
+
+    /// What statements have cost since the server started, or since this was last reset.
+    pub fn statement_totals(&self) -> Vec<StatementTotals> {
+        self.statements.all()
+    }
+
+    /// The same with a limit to what the hash tables of all statements may take together.
+    pub fn with_hash_memory(self, bytes: usize) -> Self {
+        Self { hash_memory: Arc::new(HashMemory::new(bytes)), ..self }
+    }
+
+    /// Whether a role is a superuser; false for an unknown one.
+    pub fn is_superuser(&self, role: &str) -> Result<bool> {
+        let catalog = self.catalogs.committed(POSTGRES_DATABASE_OID)?;
+        Ok(catalog.role_by_name(role).is_some_and(|role| role.superuser))
+    }
+}
+
+/// A notice for the client.
+#[derive(Clone, Debug)]
+pub struct Notice {
+    /// NOTICE or WARNING.
+    pub severity: Severity,
+    /// What it says.
+    pub fields: ErrorFields,
+}
+
+/// One client's session.
+pub struct Session {
+    context: Arc<SessionContext>,
+    block: block::Block,
+    statements: HashMap<String, prepared::NamedStatement>,
+    portals: HashMap<String, portal::Portal>,
+    copy_in: Option<copy_from::CopyInProgress>,
+    commit_lsn: Option<Lsn>,
+    /// What constraints have still to be checked before the transaction commits.
+    deferred: deferred::Deferred,
+    /// Whether the transaction did more than point work: its commit may take long.
+    heavy: bool,
+    /// Whether the transaction has written or locked something: others may wait for its end.
+    holds_locks: bool,
+    /// Whether the transaction was asked to be deferrable.
+    deferrable: Option<bool>,
+    /// Rows that searches of the statement that begins now may read.
+    allowance: u32,
+    /// The running request, if its end may have to be logged.
+    logged: Option<statement_log::LoggedRequest>,
+}
+
+impl Session {
+    /// What functions and statements of this session share.
+    pub fn context(&self) -> &Arc<SessionContext> {
+        &self.context
+    }
+
+    /// The LSN of a commit that the client has not been told of; await its durability first.
+    pub fn take_commit_lsn(&mut self) -> Option<Lsn> {
+        self.commit_lsn.take()
+    }
+
+    /// Notices since the last call, those below `client_min_messages` left out.
+    pub fn take_notices(&mut self) -> Vec<Notice> {
+        self.context.take_notices()
+    }
+
+    /// Status for ReadyForQuery.
+    pub fn transaction_status(&self) -> TransactionStatus {
+        self.block.status()
+    }
+
+    /// Ends the session: rolls back, drops its temporary objects and leaves the activity table.
+    pub fn close(&mut self) {
+        self.portals.clear();
+        self.copy_in = None;
+        self.abort_transaction();
+        self.drop_temporary_objects();
+        self.context.unlock_all();
+        self.context.stop_listening_to_all();
+        self.context.server.activity.leave(self.context.activity.process);
+    }
+
+    pub(crate) fn notify(&self, severity: Severity, notice: SqlError) {
+        self.context.notify(severity, notice);
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        self.close();
+    }
+}

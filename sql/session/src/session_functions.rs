@@ -1,0 +1,467 @@
+//! Functions whose answer depends on the session: settings, sequences, identity, other sessions.
+
+use std::sync::Arc;
+
+use storage::TreeId;
+
+use super::advisory::wait_event;
+use super::{ActivityState, SessionActivity, SessionContext, Settings};
+use crate::catalog::{
+    Activity, Catalog, CursorEntry, LockEntry, PreparedStatementEntry, Privilege, Relation, Sequence, SequencePosition,
+    Setting, StatementTotals, SystemInformation, TEMPORARY_SCHEMA_PREFIX,
+};
+use crate::engine::EngineTable;
+use crate::error::{Result, SqlError, SqlState};
+use crate::functions::define::string;
+use crate::functions::{EvalContext, IDENTITY_NEXT, ScalarFunction, SessionFunctions};
+use crate::interrupt::InterruptReason;
+use crate::session::{DEFINITIONS, Kind, Scope};
+use crate::types::{Array, BaseType, DataType, Datum, Inet, TypeLookup};
+
+impl SessionFunctions for SessionContext {
+    fn call(&self, function: &'static ScalarFunction, args: &[Datum], context: &EvalContext) -> Result<Datum> {
+        match (function.name, args) {
+            ("nextval", [Datum::Oid(oid)]) => {
+                self.require_on_sequence(*oid, &[Privilege::Usage, Privilege::Update])?;
+                self.nextval(*oid).map(Datum::Int8)
+            }
+            (_, [Datum::Oid(oid)]) if std::ptr::eq(function, &IDENTITY_NEXT) => self.nextval(*oid).map(Datum::Int8),
+            ("currval", [Datum::Oid(oid)]) => {
+                let sequence = self.sequence(*oid)?;
+                self.require_on_sequence(*oid, &[Privilege::Usage, Privilege::Select])?;
+                self.sequences.lock().currval(&sequence).map(Datum::Int8)
+            }
+            ("lastval", []) => {
+                let catalog = self.catalog()?;
+                let last = self.sequences.lock().last_used();
+                if let Some(oid) = last.filter(|oid| catalog.sequence(*oid).is_some()) {
+                    self.require_on_sequence(oid, &[Privilege::Usage, Privilege::Select])?;
+                }
+                self.sequences.lock().lastval(|oid| catalog.sequence(oid).is_some()).map(Datum::Int8)
+            }
+            ("setval", [Datum::Oid(oid), Datum::Int8(value), rest @ ..]) => {
+                let is_called = !matches!(rest, [Datum::Bool(false)]);
+                self.require_on_sequence(*oid, &[Privilege::Update])?;
+                self.setval(*oid, SequencePosition { last_value: *value, is_called }).map(Datum::Int8)
+            }
+            ("current_user" | "user" | "current_role", []) => self.role_name(self.role()).map(Datum::text),
+            ("session_user", []) => self.role_name(self.session_role()).map(Datum::text),
+            ("current_database" | "current_catalog", []) => Ok(Datum::text(&self.activity.database)),
+            ("current_schema", []) => {
+                let catalog = self.catalog()?;
+                let path = self.search_path().into_iter().filter(|name| !name.starts_with(TEMPORARY_SCHEMA_PREFIX));
+                let existing = path.into_iter().find(|name| catalog.schema_oid(name).is_some());
+                Ok(existing.map_or(Datum::Null, Datum::text))
+            }
+            ("current_schemas", [Datum::Bool(implicit)]) => {
+                let catalog = self.catalog()?;
+                let mut path = self.search_path();
+                path.retain(|name| {
+                    catalog.schema_oid(name).is_some() && (*implicit || !name.starts_with(TEMPORARY_SCHEMA_PREFIX))
+                });
+                if *implicit && !path.iter().any(|name| name == "pg_catalog") {
+                    let temporary = path.first().is_some_and(|name| name.starts_with(TEMPORARY_SCHEMA_PREFIX));
+                    path.insert(usize::from(temporary), "pg_catalog".to_owned());
+                }
+                let elements: Vec<_> = path.into_iter().map(Datum::text).collect();
+                Ok(Datum::Array(Arc::new(Array::one_dimensional(DataType::NAME, elements))))
+            }
+            ("version", []) => Ok(Datum::text(format!(
+                "PostgreSQL {} (Alluvium {})",
+                super::settings::definitions::SERVER_VERSION,
+                env!("CARGO_PKG_VERSION")
+            ))),
+            ("current_query", []) => Ok(Datum::Text(self.activity.now.lock().query.clone())),
+            ("pg_stat_statements_reset", ids) => {
+                if !self.server.is_superuser(&self.role_name(self.role())?)? {
+                    let message = "permission denied for function pg_stat_statements_reset";
+                    return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+                }
+                let id = |at: usize| match ids.get(at) {
+                    Some(Datum::Oid(oid)) => i64::from(*oid),
+                    Some(Datum::Int8(id)) => *id,
+                    _ => 0,
+                };
+                self.server.statements.reset([id(0), id(1), id(2)]);
+                Ok(Datum::Null)
+            }
+            ("pg_backend_pid", []) => Ok(Datum::Int4(self.activity.process as i32)),
+            ("current_setting", [Datum::Text(name), rest @ ..]) => match self.settings.lock().show(name) {
+                Ok(value) => Ok(Datum::text(value)),
+                Err(_) if matches!(rest, [Datum::Bool(true)]) => Ok(Datum::Null),
+                Err(error) => Err(error),
+            },
+            ("set_config", [Datum::Null, ..]) => {
+                Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "SET requires parameter name"))
+            }
+            ("set_config", [Datum::Text(name), value, local]) => {
+                let scope = if matches!(local, Datum::Bool(true)) { Scope::Local } else { Scope::Session };
+                self.set_setting(name, string(value).ok(), scope)?;
+                self.settings_changed();
+                self.settings.lock().show(name).map(Datum::text)
+            }
+            ("txid_current" | "pg_current_xact_id", []) => self.assign_transaction_number().map(Datum::Int8),
+            ("txid_current_if_assigned" | "pg_current_xact_id_if_assigned", []) => {
+                Ok(self.transaction_number().map_or(Datum::Null, Datum::Int8))
+            }
+            ("pg_current_wal_lsn" | "pg_current_wal_flush_lsn" | "pg_current_wal_insert_lsn", [])
+                if self.server.store.is_standby() =>
+            {
+                let error = SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "recovery is in progress");
+                Err(error.with_hint("WAL control functions cannot be executed during recovery."))
+            }
+            ("pg_current_wal_lsn" | "pg_current_wal_flush_lsn" | "pg_current_wal_insert_lsn", []) => {
+                Ok(Datum::PgLsn(self.server.store.durable_lsn().0))
+            }
+            ("pg_last_wal_replay_lsn" | "pg_last_wal_receive_lsn" | "pg_last_xact_replay_timestamp", [])
+            | ("pg_is_wal_replay_paused" | "pg_get_wal_replay_pause_state", []) => {
+                self.recovery_information(function.name)
+            }
+            ("pg_export_snapshot", []) => self.export_snapshot(),
+            ("pg_is_in_recovery", []) => Ok(Datum::Bool(self.server.store.is_standby())),
+            ("pg_postmaster_start_time", []) => Ok(Datum::Timestamptz(self.server.started_us)),
+            ("pg_conf_load_time", []) => Ok(Datum::Timestamptz(self.server.started_us)),
+            ("pg_cancel_backend", [Datum::Int4(process)]) => self.signal(*process, InterruptReason::UserCancel),
+            ("pg_terminate_backend", [Datum::Int4(process), Datum::Int8(wait_ms)]) => {
+                self.terminate(*process, *wait_ms)
+            }
+            ("pg_terminate_backend", [Datum::Int4(process)]) => self.signal(*process, InterruptReason::Shutdown),
+            ("pg_notify", [channel, payload]) => {
+                let text = |value: &Datum| string(value).unwrap_or_default().to_owned();
+                self.announce(&text(channel), &text(payload))?;
+                Ok(Datum::text(""))
+            }
+            ("pg_notification_queue_usage", []) => Ok(Datum::Float8(self.notification_usage())),
+            ("pg_sleep", [Datum::Float8(seconds)]) => self.sleep(*seconds),
+            ("inet_client_addr", []) => Ok(client_of(&self.activity).0.map_or(Datum::Null, Datum::Inet)),
+            ("inet_client_port", []) => Ok(client_of(&self.activity).1.map_or(Datum::Null, Datum::Int4)),
+            ("inet_server_addr", []) => Ok(Inet::with_port(&self.activity.server).0.map_or(Datum::Null, Datum::Inet)),
+            ("inet_server_port", []) => Ok(Inet::with_port(&self.activity.server).1.map_or(Datum::Null, Datum::Int4)),
+            ("pg_blocking_pids", [Datum::Int4(process)]) => {
+                let array = Array::one_dimensional(DataType::INT4, self.blockers_of(*process));
+                Ok(Datum::Array(Arc::new(array)))
+            }
+            _ => match self.advisory(function.name, args)? {
+                Some(answer) => Ok(answer),
+                None => {
+                    let (catalog, path) = (self.catalog()?, self.search_path());
+                    crate::catalog::information_functions::call(function.name, args, &catalog, &path, context)
+                }
+            },
+        }
+    }
+
+    fn relation_oid(&self, name: &str) -> Result<Option<u32>> {
+        let catalog = self.server.catalogs.catalog(self.database, &mut self.changes.lock())?;
+        let found = find_relation(&catalog, name, &self.search_path())?;
+        self.note_read(|reads| reads.names.push((Box::from(name), found)));
+        Ok(found)
+    }
+
+    fn types_catalog(&self) -> Option<Arc<dyn TypeLookup>> {
+        self.note_read(|reads| reads.types = true);
+        // A type may be named while the changes are being read.
+        let mut changes = self.changes.try_lock()?;
+        Some(self.server.catalogs.catalog(self.database, &mut changes).ok()?)
+    }
+
+    fn check_domain(&self, value: &Datum, domain: u32, context: &EvalContext) -> Result<()> {
+        crate::table::check_domain_by_oid(value, domain, context)
+    }
+
+    fn clock_was_read(&self) {
+        self.note_read(|reads| reads.clock = true);
+    }
+
+    fn relation_name(&self, oid: u32) -> Option<String> {
+        let catalog = self.catalog().ok()?;
+        let relation = catalog.relation_by_oid(oid)?;
+        if catalog.is_visible(oid, &self.search_path()) {
+            return Some(crate::types::text::quote_identifier(relation.name()));
+        }
+        let schema = catalog.schema_name(relation.schema())?;
+        let (schema, name) =
+            (crate::types::text::quote_identifier(schema), crate::types::text::quote_identifier(relation.name()));
+        Some(format!("{schema}.{name}"))
+    }
+
+    fn object_oid(&self, kind: BaseType, name: &str) -> Result<Option<u32>> {
+        let parts = crate::catalog::split_qualified_name(name)?;
+        let [name] = parts.as_slice() else {
+            return Err(SqlError::new(SqlState::INVALID_NAME, "invalid name syntax"));
+        };
+        let catalog = self.catalog()?;
+        Ok(match kind {
+            BaseType::Regnamespace => catalog.schema_oid(name),
+            BaseType::Regrole => catalog.role_by_name(name).map(|role| role.oid),
+            _ => None,
+        })
+    }
+
+    fn object_name(&self, kind: BaseType, oid: u32) -> Option<String> {
+        let catalog = self.catalog().ok()?;
+        let name = match kind {
+            BaseType::Regnamespace => catalog.schema_name(oid)?,
+            BaseType::Regrole => &catalog.role(oid)?.name,
+            _ => return None,
+        };
+        Some(crate::types::text::quote_identifier(name))
+    }
+
+    fn as_owner(&self, owner: u32, run: &mut dyn FnMut() -> Result<()>) -> Result<()> {
+        self.restricted(owner, run)
+    }
+
+    fn vacate_database(&self, database: u32, force: bool) -> Result<usize> {
+        self.vacate(database, force)
+    }
+
+    fn check(&self, relation: Option<u32>) -> Result<Vec<crate::types::Row>> {
+        SessionContext::check(self, relation)
+    }
+
+    fn system_information(&self) -> &dyn SystemInformation {
+        self
+    }
+}
+
+/// Address and port of a session's client.
+fn client_of(session: &SessionActivity) -> (Option<Arc<Inet>>, Option<i32>) {
+    Inet::with_port(&session.client)
+}
+
+/// The relation that the text of a regclass literal means.
+pub(super) fn find_relation(catalog: &Catalog, text: &str, search_path: &[String]) -> Result<Option<u32>> {
+    let relation = match crate::catalog::split_qualified_name(text)?.as_slice() {
+        [name] => catalog.relation(None, name, search_path),
+        [schema, name] => catalog.relation(Some(schema), name, search_path),
+        // With the name of this database before it.
+        [_, _, _] => catalog.relation_by_text(text, search_path),
+        _ => None,
+    };
+    Ok(relation.map(|relation| relation.oid()))
+}
+
+impl SessionContext {
+    fn sequence(&self, oid: u32) -> Result<Arc<crate::catalog::Sequence>> {
+        let catalog = self.catalog()?;
+        match catalog.relation_by_oid(oid) {
+            Some(Relation::Sequence(sequence)) => Ok(sequence),
+            Some(other) => {
+                Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{}\" is not a sequence", other.name())))
+            }
+            None => Err(SqlError::new(SqlState::UNDEFINED_TABLE, format!("relation with OID {oid} does not exist"))),
+        }
+    }
+
+    fn position_of(&self, sequence: &Sequence) -> Result<SequencePosition> {
+        let (store, counters) = (&*self.server.store, self.catalog()?.counters());
+        match self.transaction().filter(|_| store.is_standby()) {
+            Some(transaction) => sequence.logged_position(store, &*transaction, counters),
+            None => self.server.catalogs.sequences().position(store, counters, sequence),
+        }
+    }
+
+    fn nextval(&self, oid: u32) -> Result<i64> {
+        let (sequence, catalog) = (self.sequence(oid)?, self.catalog()?);
+        self.require_writable(&sequence, "nextval()")?;
+        let server = &self.server;
+        let mut session = self.sequences.lock();
+        server.catalogs.sequences().nextval(&*server.store, catalog.counters(), &sequence, &mut session)
+    }
+
+    fn setval(&self, oid: u32, position: SequencePosition) -> Result<i64> {
+        let (sequence, catalog) = (self.sequence(oid)?, self.catalog()?);
+        self.require_writable(&sequence, "setval()")?;
+        let server = &self.server;
+        let mut session = self.sequences.lock();
+        server.catalogs.sequences().setval(&*server.store, catalog.counters(), &sequence, position, &mut session)
+    }
+
+    /// 25006 for a sequence that is not temporary, in a read-only transaction.
+    fn require_writable(&self, sequence: &Sequence, function: &str) -> Result<()> {
+        if !self.transaction().is_some_and(|transaction| transaction.options().read_only) {
+            return Ok(());
+        }
+        let catalog = self.catalog()?;
+        if catalog.schema_name(sequence.schema).is_some_and(|name| name.starts_with(TEMPORARY_SCHEMA_PREFIX)) {
+            return Ok(());
+        }
+        let message = format!("cannot execute {function} in a read-only transaction");
+        Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message))
+    }
+
+    /// 42501 unless the role has one of these privileges on a sequence.
+    fn require_on_sequence(&self, oid: u32, enough: &[Privilege]) -> Result<()> {
+        self.catalog()?.require_one_of(self.role(), oid, enough)
+    }
+
+    /// Sleeps on the waker of the session's interrupt: a cancel ends it at once.
+    fn sleep(&self, seconds: f64) -> Result<Datum> {
+        if seconds.is_nan() || seconds <= 0.0 {
+            return Ok(Datum::text(""));
+        }
+        let thread = std::thread::current();
+        self.interrupt.set_waker(Some(Box::new(move || thread.unpark())));
+        let microseconds = |seconds: f64| (seconds * 1e6) as i64;
+        let end_us = (self.server.clock)().saturating_add(microseconds(seconds));
+        let result = loop {
+            if let Err(error) = self.interrupt.check() {
+                break Err(error);
+            }
+            let left_us = end_us.saturating_sub((self.server.clock)());
+            match u64::try_from(left_us) {
+                Ok(left_us) if left_us > 0 => std::thread::park_timeout(std::time::Duration::from_micros(left_us)),
+                _ => break Ok(Datum::text("")),
+            }
+        };
+        self.interrupt.set_waker(None);
+        result
+    }
+}
+
+impl SystemInformation for SessionContext {
+    fn current_role(&self) -> u32 {
+        self.role()
+    }
+
+    fn may_read(&self, table: u32, column: Option<usize>) -> bool {
+        self.catalog().is_ok_and(|catalog| match column {
+            Some(column) => catalog.has_column_privilege(self.role(), table, column, Privilege::Select),
+            None => catalog.has_privilege(self.role(), table, Privilege::Select),
+        })
+    }
+
+    fn require_usage(&self, relation_name: &str) -> Result<()> {
+        let catalog = self.server.catalogs.catalog(self.database, &mut self.changes.lock())?;
+        catalog.require_usage_of_name(self.role(), relation_name)
+    }
+
+    fn catalog_of(&self, database: u32) -> Result<Arc<dyn TypeLookup>> {
+        Ok(self.server.catalogs.committed(database)?)
+    }
+
+    fn search_path(&self) -> Vec<String> {
+        SessionContext::search_path(self)
+    }
+
+    fn prepared_statements(&self) -> Vec<PreparedStatementEntry> {
+        self.listed.lock().0.clone()
+    }
+
+    fn cursors(&self) -> Vec<CursorEntry> {
+        self.listed.lock().1.clone()
+    }
+
+    fn listening_channels(&self) -> Vec<String> {
+        self.listening()
+    }
+
+    fn activity(&self) -> Vec<Activity> {
+        let sessions = self.server.activity.sessions();
+        let locks = self.server.store.locks();
+        sessions
+            .iter()
+            .map(|session| {
+                let now = session.now.lock().clone();
+                let (address, port) = client_of(session);
+                Activity {
+                    pid: session.process as i32,
+                    database: session.database_oid,
+                    role: session.role_oid,
+                    application_name: now.application_name.to_string(),
+                    client_address: address,
+                    client_port: port,
+                    encryption: session.encryption.clone(),
+                    backend_start_us: session.started_us,
+                    transaction_start_us: now.transaction_started_us,
+                    query_start_us: Some(now.query_started_us),
+                    state_change_us: Some(now.query_started_us),
+                    state: now.state.as_str().to_owned(),
+                    wait_event: match locks.iter().find(|lock| !lock.granted && lock.process == session.process) {
+                        Some(lock) => Some(wait_event(lock)),
+                        None if now.state == ActivityState::Active => None,
+                        None => Some(("Client".to_owned(), "ClientRead".to_owned())),
+                    },
+                    query: crate::parser::without_passwords(&now.query).into_owned(),
+                }
+            })
+            .collect()
+    }
+
+    fn columnar_tables(&self) -> Vec<EngineTable> {
+        self.server.columnar_tables()
+    }
+
+    fn statements(&self) -> Vec<StatementTotals> {
+        self.server.statements.all()
+    }
+
+    fn transactions(&self, database: u32) -> Option<(i64, i64)> {
+        let counts = self.server.activity.transactions(database);
+        Some((counts.committed as i64, counts.rolled_back as i64))
+    }
+
+    fn setting(&self, name: &str) -> Result<String> {
+        self.settings.lock().show(name)
+    }
+
+    fn settings(&self) -> Vec<Setting> {
+        let settings: Settings = self.settings.lock().clone();
+        DEFINITIONS
+            .iter()
+            .map(|definition| {
+                let (kind, unit, min, max, words) = match definition.kind {
+                    Kind::Bool => ("bool", None, None, None, Vec::new()),
+                    Kind::Integer { min, max, unit } => {
+                        ("integer", unit.as_str(), Some(min.to_string()), Some(max.to_string()), Vec::new())
+                    }
+                    Kind::Real => ("real", None, None, None, Vec::new()),
+                    Kind::Enum(words) => {
+                        ("enum", None, None, None, words.iter().map(|&word| word.to_owned()).collect())
+                    }
+                    Kind::Text | Kind::Lsn | Kind::Encoding | Kind::TimeZone | Kind::DateStyle | Kind::SearchPath => {
+                        ("string", None, None, None, Vec::new())
+                    }
+                };
+                let value = settings.raw(definition.name);
+                Setting {
+                    name: definition.name.to_owned(),
+                    source: if value == definition.default { "default" } else { "session" }.to_owned(),
+                    value: value.to_owned(),
+                    unit: unit.map(str::to_owned),
+                    category: "Alluvium".to_owned(),
+                    description: definition.description.to_owned(),
+                    context: definition.context.as_str().to_owned(),
+                    kind: kind.to_owned(),
+                    min,
+                    max,
+                    enum_values: words,
+                    boot_value: definition.default.to_owned(),
+                    reset_value: settings.reset_value(definition.name).to_string(),
+                }
+            })
+            .collect()
+    }
+
+    fn tree_rows(&self, tree: TreeId) -> Option<f64> {
+        self.transaction()?.estimated_rows(tree).ok().flatten()
+    }
+
+    fn tree_pages(&self, tree: TreeId) -> Option<f64> {
+        self.transaction()?.estimated_pages(tree).ok().flatten()
+    }
+
+    fn read_sequence(&self, oid: u32) -> Result<SequencePosition> {
+        let sequence = self.sequence(oid)?;
+        self.position_of(&sequence)
+    }
+
+    fn locks(&self) -> Vec<LockEntry> {
+        self.lock_entries().unwrap_or_default()
+    }
+
+    fn sequence_position(&self, sequence: u32) -> Option<SequencePosition> {
+        self.position_of(self.catalog().ok()?.sequence(sequence)?).ok()
+    }
+}

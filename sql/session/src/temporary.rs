@@ -1,0 +1,87 @@
+//! The end of temporary objects: at commit, with DISCARD, with the session, and after a crash.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::{Server, Session};
+use crate::catalog::{BOOTSTRAP_ROLE_OID, Catalog, CatalogChanges, Oid, TemporaryObjects};
+use crate::error::Result;
+use crate::functions::EvalContext;
+use crate::planner::PlannedStatement;
+use crate::store::{Interrupt, TableLockMode, TransactionOptions};
+use ddl::{self, DdlContext};
+
+/// Memory for sorts while objects are dropped, which sorts nothing.
+const WORK_MEM_BYTES: usize = 1 << 16;
+
+/// Whether all rows that a statement writes or locks are in temporary tables, as a read-only transaction requires.
+pub(super) fn writes_only_temporary(planned: &PlannedStatement, catalog: &Catalog) -> bool {
+    let written = planned.tables.iter().filter(|(_, mode)| *mode > TableLockMode::AccessShare);
+    written.filter_map(|(oid, _)| catalog.table(*oid)).all(|table| catalog.is_temporary(table.schema))
+}
+
+impl Session {
+    /// Whether the session's end has temporary objects to drop, which takes more than microseconds.
+    pub fn has_temporary_objects(&self) -> bool {
+        self.context.temporary.is_used()
+    }
+
+    /// Does what ON COMMIT asks for.
+    pub(super) fn run_on_commit(&mut self) -> Result<()> {
+        if self.context.temporary.on_commit().is_empty() {
+            return Ok(());
+        }
+        self.transaction()?.allow_temporary_writes();
+        self.with_ddl(ddl::run_on_commit)
+    }
+
+    /// DISCARD TEMP.
+    pub(super) fn discard_temporary_objects(&mut self) -> Result<()> {
+        if !self.has_temporary_objects() {
+            return Ok(());
+        }
+        let schema = self.context.temporary.schema().to_owned();
+        self.transaction()?.allow_temporary_writes();
+        self.with_ddl(|context| ddl::drop_temporary_schema(context, &schema))
+    }
+
+    /// At the end of the session. What cannot be dropped now is dropped when the server starts again.
+    pub(super) fn drop_temporary_objects(&mut self) {
+        if self.context.temporary.take_used() {
+            let _ = self.context.server.drop_temporary_schema(self.context.database, self.context.temporary.schema());
+        }
+    }
+}
+
+impl Server {
+    /// Drops what sessions before a crash have left behind.
+    pub(super) fn drop_left_over_schemas(&self) -> Result<()> {
+        let left_over = self.catalogs.temporary_schemas()?;
+        left_over.iter().try_for_each(|(database, schema)| self.drop_temporary_schema(*database, schema))
+    }
+
+    fn drop_temporary_schema(&self, database: Oid, schema: &str) -> Result<()> {
+        let transaction = self.store.begin(TransactionOptions::default(), Arc::new(Interrupt::default()))?;
+        let changes = Mutex::new(CatalogChanges::default());
+        let context = DdlContext {
+            transaction: &transaction,
+            manager: &self.catalogs,
+            changes: &changes,
+            database,
+            role: BOOTSTRAP_ROLE_OID,
+            session_role: BOOTSTRAP_ROLE_OID,
+            search_path: &[],
+            temporary: &TemporaryObjects::new(0),
+            eval: &Arc::new(EvalContext::detached()),
+            work_mem_bytes: WORK_MEM_BYTES,
+            hash_memory: &self.hash_memory,
+            temporary_directory: self.temporary_directory.clone(),
+            row_ids: &self.row_ids,
+            notices: &Mutex::default(),
+            random: &|_| {},
+        };
+        ddl::drop_temporary_schema(&context, schema)?;
+        transaction.commit().map(drop)
+    }
+}

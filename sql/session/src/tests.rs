@@ -1,0 +1,676 @@
+//! Sessions on the in-memory engine: blocks, savepoints, failure, prepared statements, cursors, settings.
+
+use std::sync::Arc;
+
+use super::{ConnectionRequest, Effort, Fetched, Format, RowSink, Server, Session, TransactionStatus};
+use crate::error::Result;
+use crate::functions::EvalContext;
+use crate::plan::OutputColumn;
+use crate::store::{Direction, KeyRange};
+use crate::table::{LongValueSink, LongValues};
+use crate::testing::MemoryStore;
+use crate::types::Datum;
+
+/// Collects rows as text, columns joined by `|`.
+#[derive(Default)]
+struct Lines(Vec<String>);
+
+impl RowSink for Lines {
+    fn row(&mut self, row: &[Datum], columns: &[OutputColumn], _: &[Format], eval: &EvalContext) -> Result<bool> {
+        let values = row.iter().zip(columns).map(|(value, column)| match value {
+            Datum::Null => "NULL".to_owned(),
+            value => crate::types::text::to_string(value, column.data_type, eval).expect("text"),
+        });
+        self.0.push(values.collect::<Vec<_>>().join("|"));
+        Ok(true)
+    }
+}
+
+fn server() -> Arc<Server> {
+    let directory = tempfile::tempdir().expect("a temporary directory").keep();
+    let store = Arc::new(MemoryStore::default());
+    Arc::new(Server::open(store, directory, Arc::new(|| 0)).expect("an empty store opens"))
+}
+
+fn connect(server: &Arc<Server>) -> Session {
+    connect_as(server, "postgres")
+}
+
+fn connect_as(server: &Arc<Server>, user: &str) -> Session {
+    let request = ConnectionRequest {
+        user: user.to_owned(),
+        database: "postgres".to_owned(),
+        client: "127.0.0.1:1".to_owned(),
+        server: "127.0.0.1:5432".to_owned(),
+        ..ConnectionRequest::default()
+    };
+    server.connect(request).expect("the role may connect")
+}
+
+/// Runs a Query message: its rows, then its last tag; or the SQLSTATE of its error.
+fn query(session: &mut Session, text: &str) -> String {
+    let run = |session: &mut Session| -> Result<String> {
+        let mut lines = Lines::default();
+        let mut last = String::new();
+        if session.run_repeated(text)?.is_some() {
+            match session.fetch_simple(&mut lines)? {
+                Fetched::Complete(tag) => last = tag,
+                _ => panic!("{text} did not complete"),
+            }
+            session.end_statement_group()?;
+            lines.0.push(last);
+            return Ok(lines.0.join(" "));
+        }
+        for statement in session.parse_script(text)? {
+            session.run_statement(statement)?;
+            match session.fetch_simple(&mut lines)? {
+                Fetched::Complete(tag) => last = tag,
+                _ => panic!("{text} did not complete"),
+            }
+        }
+        session.end_statement_group()?;
+        lines.0.push(last);
+        Ok(lines.0.join(" "))
+    };
+    run(session).unwrap_or_else(|error| {
+        session.statement_failed();
+        error.state().0.to_owned()
+    })
+}
+
+fn check(cases: &[(&str, &str)]) {
+    let mut session = connect(&server());
+    for (statement, wanted) in cases {
+        assert_eq!(query(&mut session, statement), *wanted, "{statement}");
+    }
+}
+
+#[test]
+fn blocks_commit_roll_back_and_fail() {
+    check(&[
+        ("CREATE TABLE t (a int PRIMARY KEY)", "CREATE TABLE"),
+        ("BEGIN", "BEGIN"),
+        ("INSERT INTO t VALUES (1)", "INSERT 0 1"),
+        ("ROLLBACK", "ROLLBACK"),
+        ("SELECT * FROM t", "SELECT 0"),
+        ("BEGIN", "BEGIN"),
+        ("INSERT INTO t VALUES (1)", "INSERT 0 1"),
+        ("SELECT 1 / 0", "22012"),
+        ("SELECT 1", "25P02"),
+        ("COMMIT", "ROLLBACK"),
+        ("SELECT * FROM t", "SELECT 0"),
+        // A group of statements is one transaction.
+        ("INSERT INTO t VALUES (1); SELECT 1 / 0", "22012"),
+        ("SELECT * FROM t", "SELECT 0"),
+        ("INSERT INTO t VALUES (1); INSERT INTO t VALUES (2)", "INSERT 0 1"),
+        ("SELECT * FROM t", "1 2 SELECT 2"),
+        ("INSERT INTO t VALUES (3), (2)", "23505"),
+        ("SELECT count(*) FROM t", "2 SELECT 1"),
+        ("BEGIN READ ONLY; DELETE FROM t", "25006"),
+        ("ROLLBACK", "ROLLBACK"),
+    ]);
+}
+
+#[test]
+fn savepoints_bring_a_failed_block_back() {
+    check(&[
+        ("CREATE TABLE t (a int PRIMARY KEY)", "CREATE TABLE"),
+        ("SAVEPOINT s", "25P01"),
+        ("BEGIN", "BEGIN"),
+        ("INSERT INTO t VALUES (1)", "INSERT 0 1"),
+        ("SAVEPOINT s", "SAVEPOINT"),
+        ("INSERT INTO t VALUES (2)", "INSERT 0 1"),
+        ("CREATE TABLE u (a int)", "CREATE TABLE"),
+        ("INSERT INTO t VALUES (1)", "23505"),
+        ("ROLLBACK TO s", "ROLLBACK"),
+        ("SELECT * FROM t", "1 SELECT 1"),
+        ("SELECT * FROM u", "42P01"),
+        ("ROLLBACK TO s", "ROLLBACK"),
+        ("ROLLBACK TO missing", "3B001"),
+        ("ROLLBACK TO s", "ROLLBACK"),
+        ("RELEASE s", "RELEASE"),
+        ("COMMIT", "COMMIT"),
+        ("SELECT * FROM t", "1 SELECT 1"),
+    ]);
+}
+
+#[test]
+fn prepared_statements_and_cursors() {
+    check(&[
+        ("CREATE TABLE t (a int PRIMARY KEY, b text)", "CREATE TABLE"),
+        ("INSERT INTO t SELECT i, 'x' || i FROM generate_series(1, 5) AS i", "INSERT 0 5"),
+        ("PREPARE p (int) AS SELECT b FROM t WHERE a = $1", "PREPARE"),
+        ("EXECUTE p (1 + 1)", "x2 SELECT 1"),
+        ("EXECUTE p", "42601"),
+        ("ALTER TABLE t ADD COLUMN c int DEFAULT 7", "ALTER TABLE"),
+        ("EXECUTE p (3)", "x3 SELECT 1"),
+        ("DEALLOCATE p", "DEALLOCATE"),
+        ("EXECUTE p (3)", "26000"),
+        ("DECLARE c CURSOR FOR SELECT a FROM t ORDER BY a", "25P01"),
+        ("BEGIN", "BEGIN"),
+        ("DECLARE c CURSOR FOR SELECT a FROM t ORDER BY a", "DECLARE CURSOR"),
+        ("FETCH 2 FROM c", "1 2 FETCH 2"),
+        ("DELETE FROM t WHERE a > 3", "DELETE 2"),
+        // A cursor goes on with its own snapshot.
+        ("FETCH ALL FROM c", "3 4 5 FETCH 3"),
+        ("FETCH NEXT FROM c", "FETCH 0"),
+        ("CLOSE c", "CLOSE CURSOR"),
+        ("FETCH NEXT FROM c", "34000"),
+        ("ROLLBACK", "ROLLBACK"),
+    ]);
+}
+
+#[test]
+fn settings_follow_the_transaction() {
+    check(&[
+        ("SET lock_timeout = '2s'", "SET"),
+        ("SHOW lock_timeout", "2s SHOW"),
+        ("BEGIN; SET LOCAL lock_timeout = 5; SHOW lock_timeout", "5ms SHOW"),
+        ("COMMIT; SHOW lock_timeout", "2s SHOW"),
+        ("BEGIN; SET lock_timeout = 5; ROLLBACK; SHOW lock_timeout", "2s SHOW"),
+        ("SET nonsense = 1", "42704"),
+        ("SET TIME ZONE 'Asia/Tokyo'; SHOW TIME ZONE", "Asia/Tokyo SHOW"),
+        ("RESET ALL; SHOW timezone", "UTC SHOW"),
+        ("SELECT current_setting('work_mem'), set_config('work_mem', '1MB', false)", "64MB|1MB SELECT 1"),
+        ("BEGIN ISOLATION LEVEL REPEATABLE READ; SHOW transaction_isolation", "repeatable read SHOW"),
+        ("COMMIT", "COMMIT"),
+        ("VACUUM", "VACUUM"),
+    ]);
+}
+
+#[test]
+fn notifications_follow_the_commit() {
+    let server = server();
+    let (mut sender, mut listener) = (connect(&server), connect(&server));
+    let told = |session: &Session| {
+        let told = session.take_notifications();
+        told.iter().map(|told| format!("{}:{}", told.channel, told.payload)).collect::<Vec<_>>().join(" ")
+    };
+    let mut run = |statements: &[&str]| statements.iter().for_each(|text| drop(query(&mut sender, text)));
+    query(&mut listener, "LISTEN a; LISTEN \"B\"");
+    assert_eq!(query(&mut listener, "SELECT * FROM pg_listening_channels()"), "B a SELECT 2");
+    run(&["BEGIN", "NOTIFY a, '1'", "SAVEPOINT s", "NOTIFY a, '2'", "ROLLBACK TO s", "SELECT pg_notify('B', NULL)"]);
+    run(&["NOTIFY a, '1'", "NOTIFY b, '3'"]);
+    assert_eq!(told(&listener), "", "nothing is told before the commit");
+    run(&["COMMIT", "BEGIN", "NOTIFY a", "ROLLBACK", "NOTIFY a, '4'; SELECT 1 / 0"]);
+    query(&mut listener, "BEGIN");
+    assert_eq!(told(&listener), "", "nothing is told amid a transaction");
+    query(&mut listener, "UNLISTEN a");
+    query(&mut listener, "COMMIT");
+    run(&["NOTIFY a, '5'", "NOTIFY \"B\", '6'"]);
+    assert_eq!(told(&listener), "a:1 B: B:6");
+    assert_eq!(query(&mut listener, "SELECT pg_notification_queue_usage()"), "0 SELECT 1");
+    assert_eq!(query(&mut listener, "SELECT pg_notify('', 'x')"), "22023");
+    assert_eq!(query(&mut listener, "SELECT pg_notify('a', repeat('x', 8000))"), "22023");
+}
+
+#[test]
+fn a_suspended_portal_keeps_its_snapshot() {
+    let mut session = connect(&server());
+    query(&mut session, "CREATE TABLE t (a int PRIMARY KEY); INSERT INTO t VALUES (1), (2), (3)");
+    session.prepare("", "SELECT a FROM t", &[]).expect("it is prepared");
+    session.bind("p", "", &[], &[], &[]).expect("it is bound");
+    let mut lines = Lines::default();
+    let mut limit = 1;
+    assert!(matches!(session.fetch("p", &mut limit, &mut lines), Ok(Fetched::Suspended)));
+    session.prepare("d", "DELETE FROM t", &[]).expect("it is prepared");
+    session.bind("", "d", &[], &[], &[]).expect("it is bound");
+    limit = u64::MAX;
+    assert!(matches!(session.fetch("", &mut limit, &mut lines), Ok(Fetched::Complete(tag)) if tag == "DELETE 3"));
+    assert!(matches!(session.fetch("p", &mut limit, &mut lines), Ok(Fetched::Complete(_))));
+    assert_eq!(lines.0, ["1", "2", "3"]);
+    // Running the finished DELETE again must not repeat it.
+    assert_eq!(session.fetch("", &mut limit, &mut lines).err().map(|error| error.state().0), Some("55000"));
+    session.statement_failed();
+    assert_eq!(session.transaction_status(), TransactionStatus::Idle);
+    assert_eq!(query(&mut session, "SELECT count(*) FROM t"), "3 SELECT 1");
+}
+
+#[test]
+fn repeated_statements_share_a_plan_and_its_literals_count() {
+    check(&[
+        ("CREATE TABLE t (a bigint PRIMARY KEY, b text)", "CREATE TABLE"),
+        ("INSERT INTO t VALUES (1, 'one')", "INSERT 0 1"),
+        ("INSERT INTO t VALUES (2, 'two')", "INSERT 0 1"),
+        ("INSERT INTO t VALUES (3, 'it''s three')", "INSERT 0 1"),
+        ("INSERT INTO t VALUES (3000000000, 'big')", "INSERT 0 1"),
+        ("SELECT b FROM t WHERE a = 1", "one SELECT 1"),
+        ("SELECT b FROM t WHERE a = 2", "two SELECT 1"),
+        ("SELECT b FROM t WHERE a = 3", "it's three SELECT 1"),
+        ("SELECT b FROM t WHERE a = 3000000000", "big SELECT 1"),
+        ("SELECT a FROM t WHERE b = 'two'", "2 SELECT 1"),
+        ("SELECT a FROM t WHERE b = 'one'", "1 SELECT 1"),
+        ("UPDATE t SET a = a + -1 WHERE a = 3", "23505"),
+        ("UPDATE t SET a = a + -5 WHERE a = 3", "UPDATE 1"),
+        ("UPDATE t SET a = a + -7 WHERE a = -2", "UPDATE 1"),
+        ("SELECT a FROM t WHERE a = 'x'", "22P02"),
+        ("SELECT a FROM t WHERE a = '1'", "1 SELECT 1"),
+        ("SELECT a FROM t WHERE a = '2'", "2 SELECT 1"),
+        ("SELECT a FROM t WHERE a = 'x'", "22P02"),
+        ("BEGIN", "BEGIN"),
+        ("COMMIT", "COMMIT"),
+        ("BEGIN", "BEGIN"),
+        ("SELECT 1 / 0", "22012"),
+        ("SELECT b FROM t WHERE a = 1", "25P02"),
+        ("COMMIT", "ROLLBACK"),
+        ("SELECT b FROM t WHERE a = 1", "one SELECT 1"),
+        ("DROP TABLE t", "DROP TABLE"),
+        ("SELECT b FROM t WHERE a = 1", "42P01"),
+    ]);
+}
+
+#[test]
+fn privileges_are_enforced() {
+    let server = server();
+    let mut owner = connect(&server);
+    for (statement, wanted) in [
+        ("CREATE TABLE t (a int PRIMARY KEY)", "CREATE TABLE"),
+        ("INSERT INTO t VALUES (1)", "INSERT 0 1"),
+        ("CREATE ROLE reader LOGIN", "CREATE ROLE"),
+        ("GRANT SELECT ON t TO reader", "GRANT"),
+    ] {
+        assert_eq!(query(&mut owner, statement), wanted, "{statement}");
+    }
+    let mut reader = connect_as(&server, "reader");
+    for (statement, wanted) in [
+        ("SELECT * FROM t", "1 SELECT 1"),
+        ("INSERT INTO t VALUES (2)", "42501"),
+        ("UPDATE t SET a = 2", "42501"),
+        ("DELETE FROM t", "42501"),
+        ("SELECT * FROM t FOR UPDATE", "42501"),
+        ("DROP TABLE t", "42501"),
+        ("TRUNCATE t", "42501"),
+    ] {
+        assert_eq!(query(&mut reader, statement), wanted, "{statement}");
+    }
+    assert_eq!(query(&mut owner, "REVOKE SELECT ON t FROM reader"), "REVOKE");
+    assert_eq!(query(&mut reader, "SELECT * FROM t"), "42501");
+}
+
+/// Parse, Bind, Describe, Execute and Sync of an unnamed statement: column names with types, rows, tag; or an error.
+fn unnamed(session: &mut Session, text: &str, hints: &[u32], parameters: &[Option<&[u8]>]) -> String {
+    let run = |session: &mut Session| -> Result<String> {
+        let mut lines = Lines::default();
+        session.prepare("", text, hints)?;
+        session.bind("", "", &[], parameters, &[])?;
+        if let Some((columns, _)) = session.describe_portal("")? {
+            lines.0.extend(columns.iter().map(|column| format!("{}:{}", column.name, column.data_type.oid())));
+        }
+        match session.fetch("", &mut u64::MAX.clone(), &mut lines)? {
+            Fetched::Complete(tag) => lines.0.push(tag),
+            _ => panic!("{text} did not complete"),
+        }
+        session.end_statement_group()?;
+        Ok(lines.0.join(" "))
+    };
+    run(session).unwrap_or_else(|error| {
+        session.statement_failed();
+        error.state().0.to_owned()
+    })
+}
+
+#[test]
+fn unnamed_statements_that_come_again_follow_the_catalog_and_the_settings() {
+    const INT8: u32 = 20;
+    let server = server();
+    let (mut session, mut other) = (connect(&server), connect(&server));
+    query(&mut session, "CREATE TABLE t (a int PRIMARY KEY); INSERT INTO t VALUES (1), (2)");
+    let (select, any) = ("SELECT * FROM t WHERE a = $1", &[Some(&b"2"[..])]);
+    for _ in 0..4 {
+        assert_eq!(unnamed(&mut session, select, &[], any), "a:23 2 SELECT 1");
+        assert_eq!(unnamed(&mut session, select, &[INT8], any), "a:23 2 SELECT 1");
+        assert_eq!(unnamed(&mut session, select, &[INT8], &[Some(&b"3000000000"[..])]), "a:23 SELECT 0");
+        assert_eq!(unnamed(&mut session, select, &[], &[Some(&b"3000000000"[..])]), "22003");
+    }
+    query(&mut other, "ALTER TABLE t RENAME COLUMN a TO b");
+    assert_eq!(unnamed(&mut session, select, &[], any), "42703");
+    let select = "SELECT * FROM t WHERE b = $1";
+    for _ in 0..4 {
+        assert_eq!(unnamed(&mut session, select, &[], any), "b:23 2 SELECT 1");
+    }
+    assert_eq!(unnamed(&mut session, "TABLE t", &[], &[]), "b:23 1 2 SELECT 2");
+    query(&mut other, "ALTER TABLE t RENAME COLUMN b TO c");
+    assert_eq!(unnamed(&mut session, "TABLE t", &[], &[]), "c:23 1 2 SELECT 2");
+    query(&mut other, "CREATE SCHEMA s; CREATE TABLE s.t (d text)");
+    query(&mut session, "SET search_path = s");
+    assert_eq!(unnamed(&mut session, "TABLE t", &[], &[]), "d:25 SELECT 0");
+    // What a string means depends on settings.
+    let date = "SELECT '1/2/2026'::date";
+    for (style, wanted) in [("MDY", "2026-01-02"), ("DMY", "2026-02-01")] {
+        query(&mut session, &format!("SET datestyle = ISO, {style}"));
+        for _ in 0..3 {
+            assert_eq!(unnamed(&mut session, date, &[], &[]), format!("date:1082 {wanted} SELECT 1"));
+        }
+    }
+    for _ in 0..3 {
+        assert_eq!(unnamed(&mut session, "BEGIN", &[], &[]), "BEGIN");
+        assert_eq!(unnamed(&mut session, "SELECT 1 / 0", &[], &[]), "22012");
+        assert_eq!(unnamed(&mut session, "SELECT 1", &[], &[]), "25P02");
+        assert_eq!(unnamed(&mut session, "COMMIT", &[], &[]), "ROLLBACK");
+        assert_eq!(unnamed(&mut session, "SELECT 1", &[], &[]), "?column?:23 1 SELECT 1");
+    }
+}
+
+#[test]
+fn the_check_names_rows_and_entries_that_do_not_fit() {
+    let server = server();
+    let mut session = connect(&server);
+    for statement in [
+        "CREATE TABLE t (a int PRIMARY KEY, b text NOT NULL, c int)",
+        "CREATE UNIQUE INDEX t_b ON t (b)",
+        "CREATE INDEX t_c ON t (c)",
+        "INSERT INTO t SELECT i, 'row ' || i, i % 3 FROM generate_series(1, 20) AS i",
+        "CREATE TABLE heap (a int, b int UNIQUE)",
+        "INSERT INTO heap VALUES (1, 1), (2, NULL), (3, NULL)",
+        "CREATE ROLE plain LOGIN",
+    ] {
+        query(&mut session, statement);
+    }
+    assert_eq!(query(&mut session, "SELECT * FROM alluvium_check()"), "SELECT 0");
+    assert_eq!(query(&mut session, "SELECT * FROM alluvium_check('t')"), "SELECT 0");
+    assert_eq!(query(&mut session, "SELECT * FROM alluvium_check('t_pkey')"), "SELECT 0");
+    assert_eq!(query(&mut session, "SELECT * FROM alluvium_check('pg_class')"), "42809");
+    assert_eq!(query(&mut session, "SELECT * FROM alluvium_check('missing')"), "42P01");
+    assert_eq!(query(&mut connect_as(&server, "plain"), "SELECT * FROM alluvium_check()"), "42501");
+    assert_eq!(query(&mut session, "BEGIN"), "BEGIN");
+    assert_eq!(query(&mut session, "CREATE TABLE own (a int PRIMARY KEY)"), "CREATE TABLE");
+    assert_eq!(query(&mut session, "SELECT * FROM alluvium_check('own')"), "SELECT 0");
+    assert_eq!(query(&mut session, "SELECT * FROM alluvium_check()"), "25001");
+    assert_eq!(query(&mut session, "ROLLBACK"), "ROLLBACK");
+
+    let catalog = server.catalogs.committed(crate::catalog::POSTGRES_DATABASE_OID).expect("readable");
+    let table = catalog.tables().find(|table| table.name == "t").expect("it is there").clone();
+    let tree = |name: &str| table.indexes.iter().find(|index| index.name == name).expect("it is there").tree();
+    let problems = |session: &mut Session| query(session, "SELECT relation, problem FROM alluvium_check('t')");
+    let store = &server.store;
+    // An entry without a row, behind the others.
+    store.put_immediate(tree("t_c"), b"\x01\xff\xff\xff\xff\x01\xff\xff\xff\xff", bytes::Bytes::new()).expect("put");
+    let found = problems(&mut session);
+    assert!(found.contains("t_c|has 21 entries, its table's rows ask for 20"), "{found}");
+    assert!(found.contains("leads to no row"), "{found}");
+    assert!(!found.contains("t_b|"), "{found}");
+    assert_eq!(query(&mut session, "REINDEX INDEX t_c"), "REINDEX");
+    assert_eq!(problems(&mut session), "SELECT 0", "REINDEX repairs an index");
+    // A row that is there and has no entries, and stands under a foreign key.
+    let access = crate::table::TableAccess::new(&table);
+    let row = [Datum::Int4(1000), Datum::text("new"), Datum::Null];
+    let (mut bytes, mut encoder) = (Vec::new(), storage::row::RowEncoder::new());
+    access.codec().encode(&row, &LongValues::default(), &mut Short, &mut encoder, &mut bytes).expect("encodes");
+    store.put_immediate(table.tree, b"\x01\x80\x00\x00\xff", bytes.into()).expect("put");
+    let found = problems(&mut session);
+    assert!(found.contains("t|row \\x01800000ff does not stand under its key"), "{found}");
+    assert!(found.contains("t_b|row \\x01800000ff has no entry"), "{found}");
+    // A row whose bytes are no row.
+    store.put_immediate(table.tree, b"\x01\x80\x00\x01\xff", bytes::Bytes::from_static(b"junk")).expect("put");
+    let found = problems(&mut session);
+    assert!(found.contains("t|row \\x01800001ff does not decode"), "{found}");
+}
+
+#[test]
+fn maintenance_respects_the_locks_of_other_sessions() {
+    let server = server();
+    let (mut holder, mut session) = (connect(&server), connect(&server));
+    query(&mut holder, "CREATE TABLE t (a int UNIQUE)");
+    assert_eq!(query(&mut holder, "BEGIN; LOCK t IN SHARE UPDATE EXCLUSIVE MODE"), "LOCK TABLE");
+    query(&mut session, "SET lock_timeout = 10");
+    assert_eq!(query(&mut session, "ANALYZE (SKIP_LOCKED) t"), "ANALYZE");
+    assert_eq!(session.take_notices()[0].fields.message, "skipping analyze of \"t\" --- lock not available");
+    assert_eq!(query(&mut session, "ANALYZE (SKIP_LOCKED off) t"), "55P03");
+    assert_eq!(query(&mut session, "REINDEX TABLE t"), "55P03");
+}
+
+#[test]
+fn a_plan_in_json_has_the_type_json() {
+    let answer = unnamed(&mut connect(&server()), "EXPLAIN (FORMAT json) SELECT 1", &[], &[]);
+    assert!(answer.starts_with("QUERY PLAN:114 ["), "{answer}");
+}
+
+/// Every way in which rows get, keep and lose long values leaves exactly those that rows have.
+#[test]
+fn long_values_go_with_their_rows() {
+    let long = "(SELECT string_agg(md5((n * 1000 + i)::text), '') FROM generate_series(1, 99) i)";
+    let insert = format!("INSERT INTO doc SELECT n, 'title', {long}, NULL FROM generate_series(1, 5) n");
+    let mut session = connect(&server());
+    for (statement, stored) in [
+        ("CREATE TABLE doc (id int PRIMARY KEY, title text, body text, other text)", 0),
+        (insert.as_str(), 5),
+        ("UPDATE doc SET title = 'other'", 5),
+        ("UPDATE doc SET id = 10 WHERE id = 5", 5),
+        ("UPDATE doc SET other = body WHERE id = 1", 6),
+        ("UPDATE doc SET body = body || 'x', other = 'short' WHERE id = 1", 5),
+        ("UPDATE doc SET body = NULL WHERE id = 2", 4),
+        ("INSERT INTO doc SELECT 1, title, body FROM doc ON CONFLICT (id) DO NOTHING", 4),
+        ("BEGIN; SAVEPOINT s; DELETE FROM doc; INSERT INTO doc VALUES (2, 'new'); ROLLBACK TO s; COMMIT", 4),
+        ("BEGIN; SAVEPOINT s; UPDATE doc SET other = body; RELEASE s; ROLLBACK", 4),
+        ("DELETE FROM doc WHERE id = 3", 3),
+        ("ALTER TABLE doc DROP COLUMN other", 3),
+        ("ALTER TABLE doc DROP CONSTRAINT doc_pkey", 3),
+        ("ALTER TABLE doc ADD PRIMARY KEY (id)", 3),
+        ("ALTER TABLE doc ALTER body TYPE varchar(9999)", 3),
+        ("ALTER TABLE doc DROP COLUMN body", 3),
+        ("UPDATE doc SET title = 'last'", 0),
+        ("TRUNCATE doc", 0),
+    ] {
+        let answer = query(&mut session, statement);
+        assert!(answer.len() != 5, "{statement}: {answer}");
+        assert_eq!(query(&mut session, "SELECT problem FROM alluvium_check('doc')"), "SELECT 0", "{statement}");
+        let server = &session.context.server;
+        let catalog = server.catalogs.committed(crate::catalog::POSTGRES_DATABASE_OID).expect("readable");
+        let tree = catalog.tables().find_map(|table| table.long_values).expect("the table can have long values");
+        let transaction = server.store.begin(Default::default(), Default::default()).expect("begins");
+        transaction.begin_statement().expect("begins");
+        let mut cursor = transaction.scan(tree, KeyRange::ALL, Direction::Forward).expect("opens");
+        let found = std::iter::from_fn(|| cursor.advance().expect("reads").then_some(())).count();
+        assert_eq!(found, stored, "after {statement}");
+    }
+}
+
+#[test]
+fn plans_know_how_large_tables_have_become() {
+    let mut session = connect(&server());
+    let keys: Vec<_> = (1..=100).map(|n| (n * 7).to_string()).collect();
+    let text = format!("EXPLAIN (COSTS off) SELECT * FROM item WHERE n IN ({})", keys.join(", "));
+    let uses_index = |session: &mut Session| query(session, &text).contains("Index Scan using item_pkey");
+    query(&mut session, "CREATE TABLE item (n int PRIMARY KEY, name text)");
+    assert!(!uses_index(&mut session), "a hundred of a few rows");
+    // What was counted then does not hold any more.
+    query(&mut session, "ANALYZE item");
+    query(&mut session, "INSERT INTO item SELECT n, 'x' FROM generate_series(1, 30000) AS n");
+    assert!(uses_index(&mut session), "a hundred of many rows");
+    query(&mut session, "ANALYZE item");
+    assert!(uses_index(&mut session));
+    query(&mut session, "TRUNCATE item");
+    assert!(!uses_index(&mut session), "a hundred of none");
+}
+
+#[test]
+fn parameters_are_planned_for_their_values_while_that_pays() {
+    let mut session = connect(&server());
+    query(&mut session, "CREATE TABLE item (n int PRIMARY KEY, at int, s text)");
+    query(&mut session, "INSERT INTO item SELECT n, n, 'code' || n FROM generate_series(1, 30000) AS n");
+    query(&mut session, "CREATE INDEX item_at ON item (at); CREATE INDEX item_s ON item (s); ANALYZE item");
+    query(&mut session, "PREPARE since (int) AS SELECT count(*) FROM item WHERE at >= $1");
+    query(&mut session, "PREPARE first (int) AS SELECT max(n) - min(n) FROM item WHERE at >= $1");
+    query(&mut session, "PREPARE begins (text) AS SELECT count(*) FROM item WHERE s LIKE $1");
+    query(&mut session, "PREPARE one (int) AS SELECT s FROM item WHERE n = $1");
+    for (execute, index) in
+        [("since (29991)", "item_at"), ("first (29991)", "item_at"), ("begins ('code2999%')", "item_s")]
+    {
+        for _ in 0..8 {
+            let plan = query(&mut session, &format!("EXPLAIN (COSTS off) EXECUTE {execute}"));
+            assert!(plan.contains(index), "{execute}: {plan}");
+        }
+    }
+    assert_eq!(query(&mut session, "EXECUTE since (29991)"), "10 SELECT 1");
+    assert_eq!(query(&mut session, "EXECUTE since (NULL)"), "0 SELECT 1");
+    assert_eq!(query(&mut session, "EXECUTE one (7)"), "code7 SELECT 1");
+    let runs = "SELECT name, generic_plans, custom_plans FROM pg_prepared_statements ORDER BY name";
+    assert_eq!(query(&mut session, runs), "begins|0|0 first|0|0 one|1|0 since|0|2 SELECT 4");
+    query(&mut session, "SET plan_cache_mode = force_generic_plan");
+    let plan = query(&mut session, "EXPLAIN (COSTS off) EXECUTE since (29991)");
+    assert!(plan.contains("$1"), "{plan}");
+}
+
+/// TPC-C's customers: their table has few warehouses and districts, all of them among the common values.
+#[test]
+fn a_parameter_may_be_any_of_the_common_values() {
+    let mut session = connect(&server());
+    query(&mut session, "CREATE TABLE people (area int, branch int, n int, name text, PRIMARY KEY (area, branch, n))");
+    query(&mut session, "CREATE INDEX people_name ON people (area, branch, name)");
+    query(
+        &mut session,
+        "INSERT INTO people SELECT n % 2, n % 10, n, 'n' || n / 100 FROM generate_series(1, 20000) AS n",
+    );
+    query(&mut session, "ANALYZE people");
+    query(
+        &mut session,
+        "PREPARE named (int, int, text) AS SELECT n FROM people WHERE area = $1 AND branch = $2 AND name = $3",
+    );
+    query(&mut session, "SET plan_cache_mode = force_generic_plan");
+    let plan = query(&mut session, "EXPLAIN (COSTS off) EXECUTE named (1, 1, 'n7')");
+    assert!(plan.contains("Index Scan using people_name"), "{plan}");
+}
+
+/// Another database's types are not the session's: what an index computes there needs them.
+#[test]
+fn a_check_knows_the_types_of_each_database() {
+    let server = server();
+    let mut here = connect(&server);
+    assert_eq!(query(&mut here, "CREATE DATABASE other"), "CREATE DATABASE");
+    let request =
+        ConnectionRequest { user: "postgres".into(), database: "other".into(), ..ConnectionRequest::default() };
+    let mut there = server.connect(request).expect("it is there");
+    query(&mut there, "CREATE TYPE mood AS ENUM ('sad', 'ok')");
+    query(&mut there, "CREATE TABLE people (feels mood)");
+    query(&mut there, "CREATE INDEX people_sad ON people (feels) WHERE feels = 'sad'::mood");
+    assert_eq!(query(&mut there, "INSERT INTO people VALUES ('sad'), ('ok')"), "INSERT 0 2");
+    assert_eq!(query(&mut here, "SELECT * FROM alluvium_check()"), "SELECT 0");
+    assert_eq!(query(&mut there, "SELECT * FROM people ORDER BY feels DESC"), "ok sad SELECT 2");
+}
+
+#[test]
+fn statements_are_counted_by_their_shape() {
+    let server = server();
+    let mut session = connect(&server);
+    query(&mut session, "CREATE TABLE t (a int)");
+    query(&mut session, "INSERT INTO t SELECT * FROM generate_series(1, 10)");
+    for number in 1..=4 {
+        query(&mut session, &format!("SELECT a FROM t WHERE a <= {number}"));
+    }
+    let found = "SELECT query, calls, rows FROM pg_stat_statements WHERE query LIKE 'SELECT a%'";
+    assert_eq!(query(&mut session, found), "SELECT a FROM t WHERE a <= $1|4|10 SELECT 1");
+    query(&mut session, "CREATE ROLE other LOGIN");
+    let mut other = connect_as(&server, "other");
+    assert_eq!(query(&mut other, found), "SELECT 0", "what others ask is not shown");
+    assert_eq!(query(&mut other, "SELECT pg_stat_statements_reset()"), "42501");
+    query(&mut session, "SELECT pg_stat_statements_reset()");
+    assert_eq!(query(&mut session, found), "SELECT 0");
+}
+
+/// What is thought to find few rows begins where others wait, and goes elsewhere if it finds many.
+#[test]
+fn a_quick_statement_that_reads_much_begins_anew() {
+    let server = server();
+    let mut session = connect(&server);
+    query(&mut session, "CREATE TABLE t (a int PRIMARY KEY, b int)");
+    // A thousand values with one row each, and one with three thousand.
+    query(
+        &mut session,
+        "INSERT INTO t SELECT n, CASE WHEN n <= 1000 THEN n ELSE 0 END FROM generate_series(1, 4000) n",
+    );
+    query(&mut session, "CREATE INDEX ON t (b)");
+    query(&mut session, "ANALYZE t");
+    query(&mut session, "SET plan_cache_mode = force_generic_plan");
+    session.prepare("find", "SELECT a FROM t WHERE b = $1", &[]).expect("it is sound");
+    session.prepare("count", "UPDATE t SET a = a + 10000 WHERE b = $1", &[]).expect("it is sound");
+    let mut run = |statement: &str, value: &[u8]| {
+        session.bind("", statement, &[], &[Some(value)], &[]).expect("a number");
+        let (mut lines, mut limit, mut again) = (Lines::default(), u64::MAX, 0);
+        loop {
+            let is_quick = session.effort("") == Effort::Point;
+            let fetched = match is_quick {
+                true => session.fetch_quickly("", &mut limit, &mut lines).expect("it runs"),
+                false => Some(session.fetch("", &mut limit, &mut lines).expect("it runs")),
+            };
+            match fetched {
+                Some(Fetched::Complete(tag)) => {
+                    session.end_statement_group().expect("it commits");
+                    return (again, lines.0.len(), tag);
+                }
+                Some(_) => panic!("{statement} did not complete"),
+                None => (again, lines) = (again + 1, Lines::default()),
+            }
+        }
+    };
+    run("find", b"7");
+    assert_eq!(run("find", b"7"), (0, 1, "SELECT 1".to_owned()));
+    assert_eq!(run("find", b"0"), (1, 3000, "SELECT 3000".to_owned()));
+    run("count", b"8");
+    assert_eq!(run("count", b"0"), (1, 0, "UPDATE 3000".to_owned()));
+    assert_eq!(query(&mut session, "SELECT count(*), min(a), max(a) FROM t WHERE b = 0"), "3000|11001|14000 SELECT 1");
+}
+
+/// Takes no rows, and wants to know what reads much.
+struct Elsewhere;
+
+impl RowSink for Elsewhere {
+    fn pauses_before_bulk(&self) -> bool {
+        true
+    }
+
+    fn row(&mut self, _: &[Datum], _: &[OutputColumn], _: &[Format], _: &EvalContext) -> Result<bool> {
+        Ok(true)
+    }
+}
+
+/// Where a thread of low priority is to run it. What locks rows holds up others, and stays.
+#[test]
+fn what_reads_much_pauses_before_its_first_row() {
+    let server = server();
+    let mut session = connect(&server);
+    query(&mut session, "CREATE TABLE t (a int PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 1000)");
+    for (text, expected) in [
+        ("SELECT count(*) FROM t a, t b, t c", Effort::Bulk),
+        ("SELECT count(*) FROM t", Effort::Normal),
+        ("SELECT a.a FROM t a, t b, t c WHERE a.a + b.a + c.a < 0 LIMIT 0 FOR UPDATE OF a", Effort::Normal),
+    ] {
+        session.prepare("", text, &[]).expect("it is sound");
+        session.bind("", "", &[], &[], &[]).expect("no parameters");
+        assert_ne!(session.effort(""), Effort::Bulk, "nothing is known yet");
+        let fetched = session.fetch("", &mut u64::MAX.clone(), &mut Elsewhere).expect("it begins");
+        let is_bulk = matches!(fetched, Fetched::Paused) && session.effort("") == Effort::Bulk;
+        assert_eq!(is_bulk, expected == Effort::Bulk, "{text}");
+        session.end_statement_group().expect("it ends");
+    }
+    query(&mut session, "BEGIN; UPDATE t SET a = a WHERE a = 1");
+    session.prepare("", "SELECT count(*) FROM t a, t b, t c", &[]).expect("it is sound");
+    session.bind("", "", &[], &[], &[]).expect("no parameters");
+    session.fetch("", &mut u64::MAX.clone(), &mut Elsewhere).expect("it begins");
+    assert_eq!(session.effort(""), Effort::Normal, "others may wait for the transaction's locks");
+}
+
+/// What depends on the TimeZone setting has no place in an index; what does not, has.
+#[test]
+fn indexes_may_be_on_parts_of_dates_but_not_in_a_zone() {
+    let server = server();
+    let mut session = connect(&server);
+    query(&mut session, "CREATE TABLE t (a date, b timestamp, c timestamptz)");
+    for (index, expected) in [
+        ("extract(year FROM a)", "CREATE INDEX"),
+        ("date_part('month', b)", "CREATE INDEX"),
+        ("(a < b)", "CREATE INDEX"),
+        ("extract(year FROM c)", "42P17"),
+        ("(a < c)", "42P17"),
+    ] {
+        assert_eq!(query(&mut session, &format!("CREATE INDEX ON t ({index})")), expected, "{index}");
+    }
+}
+
+/// Refuses long values.
+struct Short;
+
+impl LongValueSink for Short {
+    fn write(&mut self, _: storage::TreeId, _: Vec<u8>) -> Result<u64> {
+        Err(crate::error::SqlError::internal("a long value"))
+    }
+}

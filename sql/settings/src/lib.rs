@@ -1,0 +1,446 @@
+//! Settings (GUCs) of one session: typed where they are read often, transactional as in Postgres.
+
+// Tests may read clocks, sleep and draw at random.
+#![cfg_attr(test, allow(clippy::disallowed_methods))]
+
+// Modules of this crate reach these as `crate::…`.
+extern crate catalog;
+extern crate planner;
+extern crate types;
+
+use base::{error, store};
+use planner::plan;
+use types::functions;
+
+mod accepted;
+pub mod assignment;
+pub mod definitions;
+mod limited;
+mod logging;
+mod values;
+
+#[cfg(test)]
+mod tests;
+
+use hashbrown::HashMap;
+use std::sync::Arc;
+
+pub use definitions::{Context, DEFINITIONS, Definition, Effect, Kind, Unit};
+pub use logging::{LogSettings, StatementClass};
+pub use values::isolation;
+
+use crate::catalog::Oid;
+use crate::error::{Result, SqlError, SqlState};
+use crate::functions::DateOrder;
+use crate::plan::EngineUse;
+use crate::store::IsolationLevel;
+use crate::types::datetime::{DateFormat, IntervalStyle};
+use crate::types::encoding::Encoding;
+use storage::Lsn;
+
+/// The settings of one session.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    current: Values,
+    /// What holds after the transaction, where SET LOCAL differs; by position.
+    after_transaction: HashMap<usize, Arc<str>>,
+    /// The same for settings of extensions and applications.
+    custom_after_transaction: HashMap<String, Arc<str>>,
+    /// What holds after a rollback; set by the first change in a transaction or group of statements.
+    at_begin: Option<Box<Values>>,
+    /// What `RESET` goes back to: defaults and what the start-up packet gave.
+    reset: HashMap<usize, Arc<str>>,
+    /// The same for settings of extensions and applications.
+    custom_reset: HashMap<String, Arc<str>>,
+    changed_reports: Vec<usize>,
+    /// Rises with every change.
+    changes: u64,
+    /// Roles that `role` and `session_authorization` have named.
+    roles: HashMap<Arc<str>, SettingRole>,
+}
+
+/// A role as a setting names it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SettingRole {
+    /// Its OID.
+    pub oid: Oid,
+    /// Whether it is a superuser.
+    pub superuser: bool,
+}
+
+#[derive(Clone, Debug)]
+struct Values {
+    texts: Vec<Arc<str>>,
+    typed: Typed,
+    /// Names with a dot: those of extensions and applications.
+    custom: HashMap<String, Arc<str>>,
+}
+
+/// Settings that the engine reads, decoded.
+#[derive(Clone, Debug)]
+#[allow(missing_docs)]
+pub struct Typed {
+    pub statement_timeout_ms: u64,
+    pub lock_timeout_ms: u64,
+    pub idle_in_transaction_session_timeout_ms: u64,
+    pub idle_session_timeout_ms: u64,
+    pub deadlock_timeout_ms: u64,
+    pub log: LogSettings,
+    pub tcp: TcpSettings,
+    pub escapes_bytea: bool,
+    pub work_mem_bytes: usize,
+    pub extra_float_digits: i32,
+    pub client_encoding: Encoding,
+    pub time_zone: jiff::tz::TimeZone,
+    pub date_order: DateOrder,
+    pub date_format: DateFormat,
+    pub interval_style: IntervalStyle,
+    /// As written, `$user` included.
+    pub search_path: Arc<[String]>,
+    pub default_isolation: IsolationLevel,
+    pub default_read_only: bool,
+    /// The role that the session belongs to (`session_user`).
+    pub session_role: SettingRole,
+    /// The role whose rights count (`current_user`).
+    pub role: SettingRole,
+    /// Notices below are not sent.
+    pub client_min_messages: MessageLevel,
+    pub plan_cache_mode: PlanCacheMode,
+    pub scans: crate::planner::ScanMethods,
+    /// Which queries may run on columns in memory.
+    pub columnar: EngineUse,
+    /// Whether other computes may take a share of them.
+    pub distributed: EngineUse,
+    /// What a read replica must have applied before a transaction begins.
+    pub read_after: Lsn,
+    /// How old the state may be that a read replica shows; 0: as old as it is.
+    pub max_lag_ms: u64,
+}
+
+/// Options of the client's socket. Zero selects the operating system's default.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub struct TcpSettings {
+    pub keepalive_idle_s: u64,
+    pub keepalive_interval_s: u64,
+    pub keepalive_count: u32,
+    pub user_timeout_ms: u64,
+}
+
+/// Which statements with parameters are planned for their values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub enum PlanCacheMode {
+    /// Those where it pays.
+    Auto,
+    ForceGeneric,
+    ForceCustom,
+}
+
+/// Levels of `client_min_messages` that decide what a client hears of us.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[allow(missing_docs)]
+pub enum MessageLevel {
+    Notice,
+    Warning,
+    Error,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        let texts = DEFINITIONS.iter().map(|definition| Arc::from(definition.default)).collect();
+        let mut current = Values { texts, typed: values::defaults(), custom: HashMap::new() };
+        for (position, definition) in DEFINITIONS.iter().enumerate() {
+            let (_, apply) = values::check(definition, definition.default).expect("defaults are valid");
+            apply.into_iter().for_each(|apply| apply(&mut current.typed));
+            debug_assert_eq!(definitions::position(definition.name), Some(position));
+        }
+        Self {
+            current,
+            after_transaction: HashMap::new(),
+            custom_after_transaction: HashMap::new(),
+            at_begin: None,
+            reset: HashMap::new(),
+            custom_reset: HashMap::new(),
+            changed_reports: Vec::new(),
+            changes: 0,
+            roles: HashMap::new(),
+        }
+    }
+}
+
+/// For how long a SET holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// SET: for the session, if the transaction commits.
+    Session,
+    /// SET LOCAL: until the transaction ends.
+    Local,
+    /// The start-up packet: also what RESET goes back to.
+    Startup,
+}
+
+impl Settings {
+    /// The decoded settings.
+    pub fn typed(&self) -> &Typed {
+        &self.current.typed
+    }
+
+    /// Sets `name` to `value`. 42704 for an unknown setting, 22023 for a bad value, 55P02 for one that
+    /// cannot be changed, 0A000 for a value that is not implemented. The caller checks privileges.
+    pub fn set(&mut self, name: &str, value: &str, scope: Scope) -> Result<()> {
+        let Some(position) = definitions::position(name) else {
+            return self.set_custom(name, value, scope);
+        };
+        let definition = &DEFINITIONS[position];
+        assignment::require_changeable(definition)?;
+        let (text, apply) = values::check(definition, value)?;
+        let text: Arc<str> = Arc::from(text);
+        match scope {
+            Scope::Startup if definition.is_transaction_mode() => {
+                if *text == *definition.default {
+                    return Ok(());
+                }
+                let error = SqlError::unsupported(format!("{name} as a default of a session"));
+                return Err(error.with_hint(format!("Set default_{name} instead.")));
+            }
+            Scope::Startup => {
+                self.reset.insert(position, text.clone());
+            }
+            Scope::Session => {
+                self.remember();
+                self.after_transaction.remove(&position);
+            }
+            Scope::Local => {
+                self.remember();
+                self.after_transaction.entry(position).or_insert_with(|| self.current.texts[position].clone());
+            }
+        }
+        self.assign(position, text, apply);
+        Ok(())
+    }
+
+    /// Names with a dot belong to extensions and applications: any text.
+    fn set_custom(&mut self, name: &str, value: &str, scope: Scope) -> Result<()> {
+        assignment::check_custom_name(name)?;
+        let name = name.to_ascii_lowercase();
+        if scope == Scope::Startup {
+            self.custom_reset.insert(name.clone(), Arc::from(value));
+        } else {
+            self.remember();
+        }
+        if scope == Scope::Local {
+            let before = self.current.custom.get(&name).cloned().unwrap_or_default();
+            self.custom_after_transaction.entry(name.clone()).or_insert(before);
+        } else {
+            self.custom_after_transaction.remove(&name);
+        }
+        self.current.custom.insert(name, Arc::from(value));
+        Ok(())
+    }
+
+    fn remember(&mut self) {
+        if self.at_begin.is_none() {
+            self.at_begin = Some(Box::new(self.current.clone()));
+        }
+    }
+
+    fn assign(&mut self, position: usize, text: Arc<str>, apply: Option<values::Apply>) {
+        apply.into_iter().for_each(|apply| apply(&mut self.current.typed));
+        let text = values::combined(&DEFINITIONS[position], &self.current.typed).map_or(text, Arc::from);
+        if DEFINITIONS[position].report && self.current.texts[position] != text {
+            self.changed_reports.push(position);
+        }
+        self.changes += 1;
+        self.current.texts[position] = text;
+        match DEFINITIONS[position].name {
+            "session_authorization" => {
+                self.current.typed.session_role = self.named_role("session_authorization").unwrap_or_default();
+                self.choose_role();
+            }
+            "role" => self.choose_role(),
+            _ => {}
+        }
+    }
+
+    fn named_role(&self, setting: &str) -> Option<SettingRole> {
+        self.roles.get(self.raw(setting)).copied()
+    }
+
+    /// The role that `role` names, or with `none` that of the session.
+    fn choose_role(&mut self) {
+        let role = self.named_role("role").unwrap_or(self.current.typed.session_role);
+        self.current.typed.role = role;
+        self.overwrite("is_superuser", if role.superuser { "on" } else { "off" });
+    }
+
+    /// Makes a role known, before `role` or `session_authorization` is set to its name.
+    pub fn know_role(&mut self, name: &str, role: SettingRole) {
+        self.roles.insert(Arc::from(name), role);
+    }
+
+    /// Sets `session_authorization`, which also ends SET ROLE.
+    pub fn set_session_authorization(&mut self, name: &str, scope: Scope) -> Result<()> {
+        self.set("role", "none", scope)?;
+        self.set("session_authorization", name, scope)
+    }
+
+    fn assign_checked(&mut self, position: usize, text: Arc<str>) {
+        let (_, apply) = values::check(&DEFINITIONS[position], &text).expect("the value was checked when it was set");
+        self.assign(position, text, apply);
+    }
+
+    /// The value at connection.
+    pub fn reset_value(&self, name: &str) -> Arc<str> {
+        match definitions::position(name) {
+            Some(at) => self.reset.get(&at).cloned().unwrap_or_else(|| Arc::from(DEFINITIONS[at].default)),
+            None => self.custom_reset.get(&name.to_ascii_lowercase()).cloned().unwrap_or_default(),
+        }
+    }
+
+    /// RESET and SET … TO DEFAULT: back to the value at connection.
+    pub fn reset(&mut self, name: &str, scope: Scope) -> Result<()> {
+        if name.eq_ignore_ascii_case("session_authorization") {
+            self.reset("role", scope)?;
+        }
+        self.set(name, &self.reset_value(name), scope)
+    }
+
+    /// Replaces the role whose rights count, leaving the setting `role` as it is. Returns the previous one.
+    pub fn replace_role(&mut self, role: SettingRole) -> SettingRole {
+        self.changes += 1;
+        std::mem::replace(&mut self.current.typed.role, role)
+    }
+
+    /// RESET ALL.
+    pub fn reset_all(&mut self) {
+        self.remember();
+        self.after_transaction.clear();
+        self.custom_after_transaction.clear();
+        self.current.custom.values_mut().for_each(|value| *value = Arc::default());
+        self.current.custom.extend(self.custom_reset.clone());
+        for (position, definition) in DEFINITIONS.iter().enumerate() {
+            // Those of the current transaction are no session state.
+            let kept = definition.is_transaction_mode() || matches!(definition.name, "role" | "session_authorization");
+            if matches!(definition.context, Context::User | Context::Superuser) && !kept {
+                let value = self.reset.get(&position).cloned().unwrap_or_else(|| Arc::from(definition.default));
+                self.assign_checked(position, value);
+            }
+        }
+    }
+
+    /// SHOW: the value with its unit, as Postgres prints it.
+    pub fn show(&self, name: &str) -> Result<String> {
+        match definitions::position(name) {
+            Some(position) => Ok(values::display(&DEFINITIONS[position], &self.current.texts[position])),
+            None => {
+                let value = self.current.custom.get(&name.to_ascii_lowercase()).ok_or_else(|| unrecognized(name))?;
+                Ok(value.to_string())
+            }
+        }
+    }
+
+    /// The text of a defined setting, in its own unit.
+    pub fn raw(&self, name: &str) -> &str {
+        let position = definitions::position(name).unwrap_or_else(|| panic!("no setting {name}"));
+        &self.current.texts[position]
+    }
+
+    /// All settings with their shown values, by name.
+    pub fn all(&self) -> impl Iterator<Item = (&'static Definition, String)> + '_ {
+        DEFINITIONS
+            .iter()
+            .zip(&self.current.texts)
+            .map(|(definition, text)| (definition, values::display(definition, text)))
+    }
+
+    /// Overwrites one that only the server changes (`transaction_isolation`, `in_hot_standby` …).
+    pub fn overwrite(&mut self, name: &'static str, value: &str) {
+        let position = definitions::position(name).unwrap_or_else(|| panic!("no setting {name}"));
+        if &*self.current.texts[position] != value {
+            self.assign(position, Arc::from(value), None);
+        }
+    }
+
+    /// Ends the transaction, or a group of statements that needed none: a commit keeps what SET set and undoes SET
+    /// LOCAL, a rollback undoes both. Whether there was anything to keep or undo.
+    pub fn end_transaction(&mut self, committed: bool) -> bool {
+        let Some(mut before) = self.at_begin.take() else { return false };
+        if committed {
+            for (position, text) in std::mem::take(&mut self.after_transaction) {
+                self.assign_checked(position, text);
+            }
+            self.current.custom.extend(self.custom_after_transaction.drain());
+        } else {
+            self.after_transaction.clear();
+            self.custom_after_transaction.clear();
+            // As in Postgres, a name that was set once stays known.
+            for name in self.current.custom.keys() {
+                before.custom.entry_ref(name).or_default();
+            }
+            self.restore(*before);
+        }
+        true
+    }
+
+    /// Goes back to the settings of an earlier moment of this transaction (ROLLBACK TO SAVEPOINT).
+    pub fn rollback_to(&mut self, earlier: &Settings) {
+        self.after_transaction = earlier.after_transaction.clone();
+        self.custom_after_transaction = earlier.custom_after_transaction.clone();
+        self.restore(earlier.current.clone());
+    }
+
+    fn restore(&mut self, before: Values) {
+        for (position, definition) in DEFINITIONS.iter().enumerate() {
+            if definition.report && before.texts[position] != self.current.texts[position] {
+                self.changed_reports.push(position);
+            }
+        }
+        self.changes += 1;
+        self.current = before;
+    }
+
+    /// Rises whenever a setting may have changed.
+    pub fn changes(&self) -> u64 {
+        self.changes
+    }
+
+    /// The settings that planning may read, as text, where they differ from their defaults.
+    pub fn read_by_planning(&self) -> String {
+        let changed = DEFINITIONS.iter().zip(&self.current.texts).filter(|(definition, text)| {
+            ***text != *definition.default
+                && !definitions::UNREAD_BY_PLANNING.contains(&definition.name)
+                && definition.effect == Effect::Full
+        });
+        changed.map(|(definition, text)| format!("{}={text}\0", definition.name)).collect()
+    }
+
+    /// Settings changed since the last call that the client learns by ParameterStatus.
+    pub fn take_changed_reports(&mut self) -> Vec<(&'static str, Arc<str>)> {
+        let mut positions = std::mem::take(&mut self.changed_reports);
+        positions.sort_unstable();
+        positions.dedup();
+        positions
+            .into_iter()
+            .map(|position| (DEFINITIONS[position].name, self.current.texts[position].clone()))
+            .collect()
+    }
+
+    /// Whether the client has something to be told.
+    pub fn has_changed_reports(&self) -> bool {
+        !self.changed_reports.is_empty()
+    }
+
+    /// Every reported setting, for the beginning of a session.
+    pub fn reports(&self) -> impl Iterator<Item = (&'static str, &str)> + '_ {
+        DEFINITIONS
+            .iter()
+            .zip(&self.current.texts)
+            .filter(|(definition, _)| definition.report)
+            .map(|(definition, text)| (definition.name, &**text))
+    }
+}
+
+fn unrecognized(name: &str) -> SqlError {
+    SqlError::new(SqlState::UNDEFINED_OBJECT, format!("unrecognized configuration parameter \"{name}\""))
+}

@@ -1,0 +1,10 @@
+//! Plans of statements, as EXPLAIN shows them, and errors of those that cannot be planned.
+
+// Tests may unwrap.
+#![allow(clippy::unwrap_used)]
+
+mod engine;
+mod golden;
+mod plans;
+mod schema;
+mod tpch;

@@ -1,0 +1,283 @@
+//! Functions, operators and aggregates: their signatures, how calls are resolved, and what they do.
+
+mod administration;
+mod advisory;
+pub mod aggregates;
+pub mod array;
+pub mod assign;
+mod binary_string;
+mod bits;
+mod check;
+mod citext;
+mod datetime;
+pub mod define;
+mod detached;
+mod enumeration;
+pub mod extensions;
+mod format_datetime;
+mod format_number;
+#[cfg(test)]
+mod golden_tests;
+mod hash;
+mod hstore;
+pub mod information;
+mod json;
+mod json_build;
+mod json_member;
+mod json_path;
+mod jsonpath;
+mod math;
+mod misc;
+mod money;
+mod network;
+pub mod oids;
+pub mod operand;
+mod operators;
+mod parse_datetime;
+pub mod pattern;
+mod privileges;
+mod range;
+mod regexp;
+pub mod registry;
+mod resolve;
+mod series;
+mod session;
+mod string;
+mod string_format;
+pub mod trigram;
+
+use std::sync::{Arc, OnceLock};
+
+pub use administration::{NAME_CHARACTER, ROW_POSITION};
+pub use json_member::member_function;
+pub use jsonpath::path_pattern;
+pub use misc::{domain_function, field_function};
+pub use operators::datetime::{add_intervals, date_to_timestamp, scale_interval};
+pub use operators::other::{concatenate_arrays, with_element};
+pub use operators::text::like;
+pub use resolve::{
+    Resolved, common_type, resolve_aggregate, resolve_function, resolve_operator, resolve_table_function,
+};
+pub use session::IDENTITY_NEXT;
+
+use crate::error::Result;
+use crate::types::datetime::{DateFormat, DateStyle, IntervalStyle};
+use crate::types::encoding::Encoding;
+use crate::types::{BaseType, DataType, Datum, Row, TypeLookup};
+
+/// What a function may ask of its surroundings. The session fills it once a statement.
+#[derive(Clone)]
+pub struct EvalContext {
+    /// `transaction_timestamp()`: microseconds since 2000-01-01 UTC.
+    pub transaction_timestamp_us: i64,
+    /// `statement_timestamp()`.
+    pub statement_timestamp_us: i64,
+    /// Reads the clock (`clock_timestamp()`), microseconds since 2000-01-01 UTC.
+    pub clock: Arc<dyn Fn() -> i64 + Send + Sync>,
+    /// TimeZone setting.
+    pub time_zone: jiff::tz::TimeZone,
+    /// Order of fields in dates: the second word of DateStyle.
+    pub date_order: DateOrder,
+    /// How dates are printed: the first word of DateStyle.
+    pub date_format: DateFormat,
+    /// IntervalStyle setting.
+    pub interval_style: IntervalStyle,
+    /// The client's encoding, which text is converted from and to.
+    pub encoding: Encoding,
+    /// extra_float_digits setting.
+    pub extra_float_digits: i32,
+    /// Whether the bytea_output setting is `escape`.
+    pub escapes_bytea: bool,
+    /// The catalog, once it has been asked for: see [`EvalContext::types`].
+    pub known_catalog: OnceLock<Option<Arc<dyn TypeLookup>>>,
+    /// What needs the session, the catalog or the store (nextval, current_user, pg_get_indexdef …).
+    pub session: Arc<dyn SessionFunctions>,
+}
+
+impl EvalContext {
+    /// DateStyle setting.
+    pub fn date_style(&self) -> DateStyle {
+        DateStyle { format: self.date_format, order: self.date_order }
+    }
+
+    /// The catalog, for the types that users have made. A statement sees one, whatever commits meanwhile.
+    pub fn types(&self) -> Option<&dyn TypeLookup> {
+        self.known_catalog.get_or_init(|| self.session.types_catalog()).as_deref()
+    }
+}
+
+/// Order of day, month and year in ambiguous dates.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub enum DateOrder {
+    #[default]
+    Mdy,
+    Dmy,
+    Ymd,
+}
+
+/// Functions whose answer depends on session, catalog or store. Called by name with evaluated arguments;
+/// their signatures are in the same registry as all others ([`Body::Session`]).
+pub trait SessionFunctions: Send + Sync {
+    /// Calls the function. Arguments have the types of the signature.
+    fn call(&self, function: &'static ScalarFunction, args: &[Datum], context: &EvalContext) -> Result<Datum>;
+    /// Name → OID for regclass input; None when there is no such relation.
+    fn relation_oid(&self, name: &str) -> Result<Option<u32>>;
+    /// OID → name for regclass output, qualified where the search path would not find it.
+    fn relation_name(&self, oid: u32) -> Option<String>;
+    /// The catalog, to look up types that users have made. Planning notes that it was asked.
+    fn types_catalog(&self) -> Option<Arc<dyn TypeLookup>> {
+        None
+    }
+    /// Tests a value against the constraints of a domain: 23502, 23514.
+    fn check_domain(&self, _value: &Datum, _domain: u32, _context: &EvalContext) -> Result<()> {
+        Err(crate::error::SqlError::unsupported("checking a domain without a session"))
+    }
+    /// Told when a value depended on the time of the transaction (`'now'`, `'today'`): a plan that holds it is not kept.
+    fn clock_was_read(&self) {}
+    /// Name → OID of a schema (regnamespace) or a role (regrole).
+    fn object_oid(&self, _kind: BaseType, _name: &str) -> Result<Option<u32>> {
+        Ok(None)
+    }
+    /// OID → name of a schema or a role.
+    fn object_name(&self, _kind: BaseType, _oid: u32) -> Option<String> {
+        None
+    }
+    /// Runs `run` with the rights of `owner`, as a security-restricted operation.
+    fn as_owner(&self, _owner: u32, run: &mut dyn FnMut() -> Result<()>) -> Result<()> {
+        run()
+    }
+    /// Waits a few seconds for the sessions of another database to end, terminating them if `force`. Returns how many remain.
+    fn vacate_database(&self, _database: u32, _force: bool) -> Result<usize> {
+        Ok(0)
+    }
+    /// The rows of `alluvium_check`: of one relation, or of everything.
+    fn check(&self, _relation: Option<u32>) -> Result<Vec<Row>> {
+        Err(crate::error::SqlError::unsupported("alluvium_check without a session"))
+    }
+    /// What system views ask that is not in the catalog.
+    fn system_information(&self) -> &dyn information::SystemInformation {
+        &information::NoSystemInformation
+    }
+}
+
+/// Volatility, as in `pg_proc.provolatile`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub enum Volatility {
+    Immutable,
+    Stable,
+    Volatile,
+}
+
+/// A scalar function or operator with one signature.
+pub struct ScalarFunction {
+    /// Name as in `pg_proc`, or the operator's symbol.
+    pub name: &'static str,
+    /// Whether `name` is an operator.
+    pub operator: bool,
+    /// Argument types; the last repeats when `variadic`.
+    pub args: &'static [DataType],
+    /// Takes any number of the last argument.
+    pub variadic: bool,
+    /// Result type (polymorphic ones are resolved per call into `Expr::Call::data_type`).
+    pub result: DataType,
+    /// NULL in, NULL out, without a call.
+    pub strict: bool,
+    /// Volatility.
+    pub volatility: Volatility,
+    /// What it does.
+    pub body: Body,
+}
+
+/// What a scalar function does. Arguments are as many as the call has.
+#[derive(Clone, Copy)]
+pub enum Body {
+    /// Needs the values only.
+    Plain(fn(&EvalContext, &[Datum]) -> Result<Datum>),
+    /// Takes arguments of any type, and so their declared types too: a regclass is an OID that prints as a name.
+    Typed(fn(&EvalContext, &[Datum], &[DataType]) -> Result<Datum>),
+    /// Is answered by [`SessionFunctions::call`].
+    Session,
+}
+
+impl ScalarFunction {
+    /// Calls it. `types` are the arguments' declared types; only a function that [`ScalarFunction::is_typed`] reads them.
+    #[inline]
+    pub fn call(&'static self, context: &EvalContext, args: &[Datum], types: &[DataType]) -> Result<Datum> {
+        match self.body {
+            Body::Plain(eval) => eval(context, args),
+            Body::Typed(eval) => eval(context, args, types),
+            Body::Session => context.session.call(self, args, context),
+        }
+    }
+
+    /// Whether the types of its arguments are passed to it.
+    pub fn is_typed(&self) -> bool {
+        matches!(self.body, Body::Typed(_))
+    }
+
+    /// Whether the session answers it.
+    pub fn is_session(&self) -> bool {
+        matches!(self.body, Body::Session)
+    }
+}
+
+/// An aggregate with one signature.
+pub struct AggregateFunction {
+    /// Name.
+    pub name: &'static str,
+    /// Argument types; empty for `count(*)`.
+    pub args: &'static [DataType],
+    /// Result type.
+    pub result: DataType,
+    /// Makes an empty state.
+    pub state: fn() -> Box<dyn AggregateState>,
+}
+
+/// State of one aggregate over one group.
+pub trait AggregateState: Send {
+    /// Tells the declared types of the arguments, before the first row.
+    fn declare(&mut self, _types: &[DataType]) {}
+    /// Takes one row's arguments, NULLs included.
+    fn update(&mut self, context: &EvalContext, args: &[Datum]) -> Result<()>;
+    /// The result. The state is not used afterwards, unless it is [`AggregateState::resumable`].
+    fn finish(&mut self, context: &EvalContext) -> Result<Datum>;
+    /// Whether more rows may be taken after `finish`: window frames that only grow are then folded once.
+    fn resumable(&self) -> bool {
+        false
+    }
+    /// Rough bytes held, for the memory limit.
+    fn memory_bytes(&self) -> usize {
+        64
+    }
+}
+
+/// Rows of a set-returning function, made as they are asked for.
+pub type FunctionRows = Box<dyn Iterator<Item = Result<Row>> + Send>;
+
+/// A set-returning function.
+pub struct TableFunction {
+    /// Name.
+    pub name: &'static str,
+    /// Argument types.
+    pub args: &'static [DataType],
+    /// Output columns.
+    pub columns: &'static [(&'static str, DataType)],
+    /// Starts it. Rows are produced on demand.
+    pub open: fn(&EvalContext, &[Datum]) -> Result<FunctionRows>,
+}
+
+macro_rules! named_debug {
+    ($($name:ident),*) => {
+        $(impl std::fmt::Debug for $name {
+            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                write!(f, "{}", self.name)
+            }
+        })*
+    };
+}
+named_debug!(ScalarFunction, AggregateFunction, TableFunction);
+
+/// A type as polymorphic signatures write it.
+pub const ANY: DataType = DataType::new(BaseType::Unknown);
