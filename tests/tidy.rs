@@ -14,6 +14,7 @@ const CRATES: &[&str] = &[
     "pageserver",
     "cluster",
     "sql/base",
+    "sql/syntax",
     "sql/parser",
     "sql/types",
     "sql/catalog",

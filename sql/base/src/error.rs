@@ -131,6 +131,7 @@ states! {
     DUPLICATE_TABLE = "42P07",
     AMBIGUOUS_PARAMETER = "42P08",
     INVALID_COLUMN_REFERENCE = "42P10",
+    INVALID_CURSOR_DEFINITION = "42P11",
     INVALID_SCHEMA_DEFINITION = "42P15",
     INVALID_TABLE_DEFINITION = "42P16",
     INVALID_RECURSION = "42P19",
@@ -309,6 +310,13 @@ impl SqlError {
     #[must_use]
     pub fn at(mut self, position: u32) -> Self {
         self.0.position.get_or_insert(position);
+        self
+    }
+
+    /// Removes a position that refers to a text which the client did not send.
+    #[must_use]
+    pub fn without_position(mut self) -> Self {
+        self.0.position = None;
         self
     }
 }

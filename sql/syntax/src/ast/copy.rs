@@ -1,0 +1,39 @@
+//! COPY.
+
+use super::{Dml, Expr, Ident, QualifiedName, UtilityOption};
+
+/// `COPY relation {FROM | TO} endpoint [(options)] [WHERE filter]`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct CopyStatement {
+    /// The rows that are read or written.
+    pub relation: CopyRelation,
+    /// `FROM` rather than `TO`.
+    pub from: bool,
+    /// The other end.
+    pub endpoint: CopyEndpoint,
+    /// The options. Those of the older syntax without parentheses have their present names: `CSV` is `format 'csv'`.
+    pub options: Vec<UtilityOption>,
+    /// `WHERE`, with `FROM` only.
+    pub filter: Option<Expr>,
+}
+
+/// The database's side of a COPY.
+#[derive(Clone, Debug, PartialEq)]
+#[allow(missing_docs)]
+pub enum CopyRelation {
+    /// `name [(columns)]`.
+    Table { name: QualifiedName, columns: Vec<Ident> },
+    /// `(statement)`, with `TO` only.
+    Query(Dml),
+}
+
+/// The outer side of a COPY.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CopyEndpoint {
+    /// `STDIN` or `STDOUT`.
+    Client,
+    /// `'path'`.
+    File(String),
+    /// `PROGRAM 'command'`.
+    Program(String),
+}

@@ -1,0 +1,124 @@
+//! CREATE and ALTER of types, domains and collations.
+
+use crate::ast::{
+    CollationName, Constraint, Definition, Expr, Ident, QualifiedName, Qualifiers, TypeName, TypedColumn,
+};
+
+/// `CREATE TYPE name [definition]`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct CreateType {
+    pub name: QualifiedName,
+    pub definition: TypeDefinition,
+}
+
+/// The kind of a new type.
+#[derive(Clone, Debug, PartialEq)]
+pub enum TypeDefinition {
+    /// The name alone.
+    Shell,
+    /// `(INPUT = …, …)`.
+    Base(Vec<Definition>),
+    /// `AS (name type, …)`.
+    Composite(Vec<TypedColumn>),
+    /// `AS ENUM ('label', …)`.
+    Enum(Vec<String>),
+    /// `AS RANGE (SUBTYPE = …, …)`.
+    Range(Vec<Definition>),
+}
+
+/// `ALTER TYPE name action`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct AlterType {
+    pub name: QualifiedName,
+    pub action: TypeAction,
+}
+
+/// A change of a type's definition.
+#[derive(Clone, Debug, PartialEq)]
+pub enum TypeAction {
+    /// `ADD VALUE [IF NOT EXISTS] 'label' [{ BEFORE | AFTER } 'neighbour']`.
+    AddValue {
+        if_not_exists: bool,
+        label: String,
+        neighbour: Option<(Side, String)>,
+    },
+    RenameValue {
+        from: String,
+        to: String,
+    },
+    RenameAttribute {
+        from: Ident,
+        to: Ident,
+        cascade: bool,
+    },
+    /// Changes of a composite type, each with whether it is CASCADE.
+    Attributes(Vec<(AttributeAction, bool)>),
+    /// `SET (…)` of a base type.
+    Set(Vec<Definition>),
+}
+
+phrases! {
+    /// The place of a new label beside an existing one.
+    Side {
+        Before = "BEFORE",
+        After = "AFTER",
+    }
+}
+
+/// `{ ADD | DROP | ALTER } ATTRIBUTE …`.
+#[derive(Clone, Debug, PartialEq)]
+pub enum AttributeAction {
+    Add(TypedColumn),
+    Drop { if_exists: bool, name: Ident },
+    SetType { name: Ident, data_type: TypeName, collation: Option<CollationName> },
+}
+
+/// `CREATE DOMAIN name [AS] type qualifiers`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct CreateDomain {
+    pub name: QualifiedName,
+    pub data_type: TypeName,
+    pub qualifiers: Qualifiers,
+}
+
+/// `ALTER DOMAIN name action`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct AlterDomain {
+    pub name: QualifiedName,
+    pub action: DomainAction,
+}
+
+/// A change of a domain's rules.
+#[derive(Clone, Debug, PartialEq)]
+pub enum DomainAction {
+    /// `None`: `DROP DEFAULT`.
+    SetDefault(Option<Expr>),
+    /// `{ SET | DROP } NOT NULL`.
+    SetNotNull(bool),
+    AddConstraint(Box<Constraint>),
+    DropConstraint {
+        if_exists: bool,
+        name: Ident,
+        cascade: bool,
+    },
+    ValidateConstraint(Ident),
+    RenameConstraint {
+        from: Ident,
+        to: Ident,
+    },
+}
+
+/// `CREATE COLLATION [IF NOT EXISTS] name { (options) | FROM collation }`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct CreateCollation {
+    pub if_not_exists: bool,
+    pub name: QualifiedName,
+    pub source: CollationSource,
+}
+
+/// The origin of a new collation's rules.
+#[derive(Clone, Debug, PartialEq)]
+pub enum CollationSource {
+    Options(Vec<Definition>),
+    Copy(CollationName),
+}

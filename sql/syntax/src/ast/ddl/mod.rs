@@ -1,0 +1,140 @@
+//! Statements that define, change, drop or maintain the objects of the catalog.
+//!
+//! The comment of each node shows its syntax. Fields that are named after a part of it have no comment of their own.
+#![allow(missing_docs)]
+
+/// An enum whose values are written as fixed sequences of words.
+macro_rules! phrases {
+    ($(#[$doc:meta])* $name:ident { $($variant:ident = $sql:literal,)* }) => {
+        $(#[$doc])*
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum $name {
+            $($variant,)*
+        }
+
+        impl $name {
+            /// The words, in upper case.
+            pub fn sql(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $sql,)*
+                }
+            }
+        }
+
+        impl $crate::ast::Phrase for $name {
+            const ALL: &'static [(Self, &'static str)] = &[$((Self::$variant, $sql),)*];
+        }
+    };
+}
+
+mod alter_table;
+mod constraint;
+mod data_type;
+mod database;
+mod maintenance;
+mod object;
+mod role;
+mod table;
+
+pub use alter_table::*;
+pub use constraint::*;
+pub use data_type::*;
+pub use database::*;
+pub use maintenance::*;
+pub use object::*;
+pub use role::*;
+pub use table::*;
+
+/// A node that is a choice among fixed sequences of words.
+pub trait Phrase: Copy + 'static {
+    /// Each value with its words.
+    const ALL: &'static [(Self, &'static str)];
+}
+
+/// A statement of the data definition language.
+#[derive(Clone, Debug, PartialEq)]
+#[allow(clippy::large_enum_variant, reason = "a statement holds it in a box")]
+pub enum Ddl {
+    CreateTable(CreateTable),
+    CreateTableAs(CreateTableAs),
+    CreateView(CreateView),
+    CreateIndex(CreateIndex),
+    CreateSequence(CreateSequence),
+    CreateSchema(CreateSchema),
+    CreateDatabase(CreateDatabase),
+    CreateRole(CreateRole),
+    CreateType(CreateType),
+    CreateDomain(CreateDomain),
+    CreateExtension(CreateExtension),
+    CreateCollation(CreateCollation),
+    AlterTable(AlterTable),
+    MoveAll(MoveAll),
+    AlterType(AlterType),
+    AlterDomain(AlterDomain),
+    AlterDatabase(AlterDatabase),
+    AlterRole(AlterRole),
+    AlterExtension(AlterExtension),
+    AlterObject(AlterObject),
+    AlterDefaultPrivileges(AlterDefaultPrivileges),
+    Drop(DropObjects),
+    DropRole(DropRole),
+    DropDatabase(DropDatabase),
+    DropOwned(DropOwned),
+    ReassignOwned(ReassignOwned),
+    Grant(Grant),
+    GrantRole(GrantRole),
+    Comment(Comment),
+    Truncate(Truncate),
+    Refresh(Refresh),
+    Vacuum(Vacuum),
+    Reindex(Reindex),
+    Cluster(Cluster),
+}
+
+impl Ddl {
+    /// The command tag, such as `CREATE TABLE`.
+    pub fn tag(&self) -> String {
+        let of_kind = |verb: &str, kind: ObjectKind| format!("{verb} {}", kind.sql());
+        let fixed = match self {
+            Self::AlterTable(AlterTable { kind, .. })
+            | Self::MoveAll(MoveAll { kind, .. })
+            | Self::AlterObject(AlterObject { kind, .. }) => return of_kind("ALTER", *kind),
+            Self::Drop(drop) => return of_kind("DROP", drop.kind),
+            Self::CreateTable(_) => "CREATE TABLE",
+            Self::CreateTableAs(create) if create.materialized => "CREATE MATERIALIZED VIEW",
+            Self::CreateTableAs(_) => "CREATE TABLE AS",
+            Self::CreateView(_) => "CREATE VIEW",
+            Self::CreateIndex(_) => "CREATE INDEX",
+            Self::CreateSequence(_) => "CREATE SEQUENCE",
+            Self::CreateSchema(_) => "CREATE SCHEMA",
+            Self::CreateDatabase(_) => "CREATE DATABASE",
+            Self::CreateRole(_) => "CREATE ROLE",
+            Self::CreateType(_) => "CREATE TYPE",
+            Self::CreateDomain(_) => "CREATE DOMAIN",
+            Self::CreateExtension(_) => "CREATE EXTENSION",
+            Self::CreateCollation(_) => "CREATE COLLATION",
+            Self::AlterType(_) => "ALTER TYPE",
+            Self::AlterDomain(_) => "ALTER DOMAIN",
+            Self::AlterDatabase(_) => "ALTER DATABASE",
+            Self::AlterRole(_) => "ALTER ROLE",
+            Self::AlterExtension(_) => "ALTER EXTENSION",
+            Self::AlterDefaultPrivileges(_) => "ALTER DEFAULT PRIVILEGES",
+            Self::DropRole(_) => "DROP ROLE",
+            Self::DropDatabase(_) => "DROP DATABASE",
+            Self::DropOwned(_) => "DROP OWNED",
+            Self::ReassignOwned(_) => "REASSIGN OWNED",
+            Self::Grant(grant) if grant.revoke => "REVOKE",
+            Self::Grant(_) => "GRANT",
+            Self::GrantRole(grant) if grant.revoke => "REVOKE ROLE",
+            Self::GrantRole(_) => "GRANT ROLE",
+            Self::Comment(_) => "COMMENT",
+            Self::Truncate(_) => "TRUNCATE TABLE",
+            Self::Refresh(_) => "REFRESH MATERIALIZED VIEW",
+            Self::Vacuum(vacuum) if vacuum.analyze_only => "ANALYZE",
+            Self::Vacuum(_) => "VACUUM",
+            Self::Reindex(_) => "REINDEX",
+            Self::Cluster(_) => "CLUSTER",
+        };
+        fixed.to_owned()
+    }
+}

@@ -1,0 +1,205 @@
+//! Positions, names, and references to relations, functions, operators, types, collations and columns.
+//!
+//! Each kind of reference is a node type of its own, so that a visitor can find and replace it.
+
+use base::error::SqlError;
+
+use super::Expr;
+
+/// Byte offset of a node in the query string. All positions are equal, so trees compare by their contents.
+#[derive(Clone, Copy, Debug, Eq)]
+pub struct Pos(u32);
+
+impl Pos {
+    /// The position of a node that was not read from text.
+    pub const NONE: Pos = Pos(u32::MAX);
+
+    pub(crate) fn new(offset: u32) -> Self {
+        Self(offset)
+    }
+
+    /// The earlier of two positions.
+    pub(crate) fn min(self, other: Self) -> Self {
+        Self(self.0.min(other.0))
+    }
+
+    /// The byte offset, unless this is [`Pos::NONE`].
+    pub fn offset(self) -> Option<usize> {
+        (self.0 != u32::MAX).then_some(self.0 as usize)
+    }
+
+    /// The 1-based character position in `source`, as an ErrorResponse has it.
+    pub fn character(self, source: &str) -> Option<u32> {
+        Some(source.get(..self.offset()?)?.chars().count() as u32 + 1)
+    }
+
+    /// Gives the error this position in `source`, unless it has one.
+    #[cold]
+    pub fn mark(self, error: SqlError, source: &str) -> SqlError {
+        if error.fields().position.is_some() {
+            return error;
+        }
+        match self.character(source) {
+            Some(position) => error.at(position),
+            None => error,
+        }
+    }
+}
+
+impl PartialEq for Pos {
+    fn eq(&self, _other: &Self) -> bool {
+        true
+    }
+}
+
+impl Default for Pos {
+    fn default() -> Self {
+        Self::NONE
+    }
+}
+
+/// An identifier: unquoted or folded to lower case, and cut to 63 bytes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Ident {
+    /// The name as the catalog has it.
+    pub name: String,
+    /// Its position.
+    pub pos: Pos,
+}
+
+impl Ident {
+    /// An identifier without a position.
+    pub fn new(name: impl Into<String>) -> Self {
+        Self { name: name.into(), pos: Pos::NONE }
+    }
+}
+
+/// `[[database.]schema.]name`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct QualifiedName {
+    /// The parts before the name: none, the schema, or the database and the schema.
+    pub qualifiers: Vec<String>,
+    /// The last part.
+    pub name: String,
+    /// Position of the first part.
+    pub pos: Pos,
+}
+
+impl QualifiedName {
+    /// A name without a position.
+    pub fn new(schema: Option<&str>, name: impl Into<String>) -> Self {
+        Self { qualifiers: schema.into_iter().map(str::to_owned).collect(), name: name.into(), pos: Pos::NONE }
+    }
+
+    /// `pg_catalog.name`.
+    pub fn system(name: &str, pos: Pos) -> Self {
+        Self { pos, ..Self::new(Some("pg_catalog"), name) }
+    }
+
+    /// The schema, if one is written.
+    pub fn schema(&self) -> Option<&str> {
+        self.qualifiers.last().map(String::as_str)
+    }
+
+    /// The database, if one is written.
+    pub fn database(&self) -> Option<&str> {
+        self.qualifiers.iter().rev().nth(1).map(String::as_str)
+    }
+
+    /// Whether the name is qualified by `pg_catalog` alone.
+    pub fn is_system(&self) -> bool {
+        self.qualifiers == ["pg_catalog"]
+    }
+
+    /// All parts joined by dots, without quotes, as error messages show them.
+    pub fn dotted(&self) -> String {
+        self.qualifiers.iter().flat_map(|part| [part.as_str(), "."]).chain([self.name.as_str()]).collect()
+    }
+}
+
+impl From<Ident> for QualifiedName {
+    fn from(ident: Ident) -> Self {
+        Self { qualifiers: Vec::new(), name: ident.name, pos: ident.pos }
+    }
+}
+
+/// A reference to a table, view or sequence.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RelationRef {
+    /// Its name.
+    pub name: QualifiedName,
+    /// `ONLY`: without the tables that inherit from it.
+    pub only: bool,
+}
+
+/// A reference to a function.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FunctionName(pub QualifiedName);
+
+/// A reference to an operator: a symbol, or `OPERATOR(schema.symbol)`. `!=` is read as `<>`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OperatorName(pub QualifiedName);
+
+/// A reference to a collation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CollationName(pub QualifiedName);
+
+/// `column`, `table.column`, `schema.table.column`, `*` or `table.*`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ColumnRef {
+    /// The names. Empty only for a bare `*`.
+    pub parts: Vec<Ident>,
+    /// Whether `*` follows them.
+    pub star: bool,
+}
+
+/// A reference to a type. The types that SQL spells with keywords have their catalog names: `double precision` is
+/// `pg_catalog.float8`, and `char` is `pg_catalog.bpchar(1)`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct TypeName {
+    /// Its name.
+    pub name: QualifiedName,
+    /// The modifiers in parentheses. For an interval, the precision of its seconds.
+    pub modifiers: Vec<Expr>,
+    /// The first and the last field of an interval. They are the same in `INTERVAL DAY`.
+    pub fields: Option<(IntervalField, IntervalField)>,
+    /// One entry for each `[]` or `[n]`.
+    pub array_bounds: Vec<Option<u32>>,
+}
+
+impl TypeName {
+    /// A type without modifiers.
+    pub fn new(name: QualifiedName) -> Self {
+        Self { name, modifiers: Vec::new(), fields: None, array_bounds: Vec::new() }
+    }
+}
+
+/// A field of an interval type.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[allow(missing_docs)]
+pub enum IntervalField {
+    Year,
+    Month,
+    Day,
+    Hour,
+    Minute,
+    Second,
+}
+
+/// Valid syntax of a feature that Alluvium does not run. Using it is 0A000.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Unsupported {
+    /// The feature, as the error names it.
+    pub feature: String,
+    /// The source text, which is printed as it is.
+    pub text: String,
+    /// Its position.
+    pub pos: Pos,
+}
+
+impl Unsupported {
+    /// The 0A000 that names the feature.
+    pub fn error(&self) -> SqlError {
+        SqlError::unsupported(&self.feature)
+    }
+}

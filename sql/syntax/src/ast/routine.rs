@@ -1,0 +1,114 @@
+//! CREATE and ALTER of functions and procedures.
+
+use super::{
+    Expr, FunctionName, Ident, Literal, ObjectKind, RoutineParameter, RoutineSignature, SettingClause, Statement,
+    TypeName,
+};
+
+/// `CREATE [OR REPLACE] {FUNCTION | PROCEDURE} name (parameters) [RETURNS …] options [body]`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct CreateRoutine {
+    /// `OR REPLACE`.
+    pub or_replace: bool,
+    /// [`ObjectKind::Function`] or [`ObjectKind::Procedure`].
+    pub kind: ObjectKind,
+    /// Its name.
+    pub name: FunctionName,
+    /// The parameters, each with its default.
+    pub parameters: Vec<(RoutineParameter, Option<Expr>)>,
+    /// `RETURNS`. Without it, the result follows from the output parameters.
+    pub returns: Option<RoutineResult>,
+    /// The options in the order written, also those that repeat or contradict one another.
+    pub options: Vec<RoutineOption>,
+    /// A body in SQL. One in a string is [`RoutineOption::As`].
+    pub body: Option<RoutineBody>,
+}
+
+/// `ALTER {FUNCTION | PROCEDURE | ROUTINE} signature options`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct AlterRoutine {
+    /// [`ObjectKind::Function`], [`ObjectKind::Procedure`] or [`ObjectKind::Routine`].
+    pub kind: ObjectKind,
+    /// The routine.
+    pub signature: RoutineSignature,
+    /// One or more options.
+    pub options: Vec<RoutineOption>,
+}
+
+/// The RETURNS clause.
+#[derive(Clone, Debug, PartialEq)]
+#[allow(missing_docs)]
+pub enum RoutineResult {
+    /// `[SETOF] type`.
+    Type { set: bool, of: ResultType },
+    /// `TABLE (name type, …)`.
+    Table(Vec<(Ident, ResultType)>),
+}
+
+/// `type` or `table.column%TYPE`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ResultType {
+    /// The type, or the column.
+    pub name: TypeName,
+    /// `%TYPE`.
+    pub of_column: bool,
+}
+
+/// An option of a routine. The first four belong to CREATE only.
+#[derive(Clone, Debug, PartialEq)]
+#[allow(missing_docs)]
+pub enum RoutineOption {
+    /// `AS 'definition' [, 'link symbol']`.
+    As { definition: String, symbol: Option<String> },
+    /// `LANGUAGE name`.
+    Language(String),
+    /// `TRANSFORM FOR TYPE type, …`.
+    Transform(Vec<TypeName>),
+    /// `WINDOW`.
+    Window,
+    /// `IMMUTABLE`, `STABLE` or `VOLATILE`.
+    Volatility(RoutineVolatility),
+    /// `STRICT` or `RETURNS NULL ON NULL INPUT`; false for `CALLED ON NULL INPUT`.
+    Strict(bool),
+    /// `SECURITY DEFINER`; false for `SECURITY INVOKER`.
+    SecurityDefiner(bool),
+    /// `[NOT] LEAKPROOF`.
+    Leakproof(bool),
+    /// `COST number`.
+    Cost(Literal),
+    /// `ROWS number`.
+    Rows(Literal),
+    /// `SUPPORT function`.
+    Support(FunctionName),
+    /// `PARALLEL mode`.
+    Parallel(Ident),
+    /// `SET …` or `RESET …`.
+    Setting(SettingClause),
+}
+
+/// The declared volatility of a function.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub enum RoutineVolatility {
+    Immutable,
+    Stable,
+    Volatile,
+}
+
+/// A body that is parsed with the statement.
+#[derive(Clone, Debug, PartialEq)]
+pub enum RoutineBody {
+    /// `RETURN value`.
+    Return(Expr),
+    /// `BEGIN ATOMIC statement; … END`.
+    Atomic(Vec<BodyStatement>),
+}
+
+/// A statement of `BEGIN ATOMIC … END`.
+#[derive(Clone, Debug, PartialEq)]
+pub enum BodyStatement {
+    /// `RETURN value`.
+    Return(Expr),
+    /// Any other statement.
+    Sql(Statement),
+}

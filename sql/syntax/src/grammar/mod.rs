@@ -1,0 +1,58 @@
+//! The grammar, by recursive descent: each production is a method of `Parser`.
+
+mod call;
+mod copy;
+mod cursor;
+mod ddl;
+mod dml;
+mod expr;
+mod from;
+mod name;
+mod operand;
+mod option;
+mod plpgsql;
+mod policy;
+mod query;
+mod routine;
+mod setting;
+mod special;
+mod statement;
+mod stored;
+mod transaction;
+mod trigger;
+mod type_name;
+mod unsupported;
+mod utility;
+mod window;
+
+use base::error::Result;
+
+use crate::ast::{Expr, Query, TypeName};
+use crate::parser::Parser;
+use crate::token::Tk;
+
+pub use plpgsql::parse_plpgsql;
+pub use statement::parse;
+
+/// Parses a stored query: the definition of a view.
+pub fn parse_query(text: &str) -> Result<Box<Query>> {
+    parse_whole(text, Parser::query)
+}
+
+/// Parses a stored expression, such as a default or a check condition.
+pub fn parse_expression(text: &str) -> Result<Expr> {
+    parse_whole(text, Parser::expr)
+}
+
+/// Parses a text that is the name of a type.
+pub fn parse_type_name(text: &str) -> Result<TypeName> {
+    parse_whole(text, Parser::type_name)
+}
+
+fn parse_whole<'s, T>(text: &'s str, production: fn(&mut Parser<'s>) -> Result<T>) -> Result<T> {
+    let mut parser = Parser::new(text)?;
+    parser.is_stored = true;
+    let node = production(&mut parser)?;
+    parser.expect(Tk::End)?;
+    Ok(node)
+}

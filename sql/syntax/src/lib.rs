@@ -1,0 +1,36 @@
+//! SQL text → syntax tree → SQL text.
+//!
+//! ```text
+//! text ── lexer ──▶ tokens ── grammar ──▶ ast ── print ──▶ text
+//! ```
+//!
+//! The tree follows PostgreSQL's raw parse tree. Names are folded and not resolved, parentheses are gone, and different
+//! spellings of one thing make one node. Nothing here reads a catalog or a setting.
+//!
+//! - The next few tokens decide every choice, so parsing takes time in proportion to the text.
+//! - Printing loses nothing: `parse(print(tree)) == tree`. Positions take no part in equality.
+//! - PostgreSQL's syntax that Alluvium does not run is answered with 0A000 and its name, not with a syntax error.
+//! - A text has at most [`MAX_STATEMENT_BYTES`] (54000) and nests as deep as the stack allows (54001).
+
+pub mod ast;
+mod grammar;
+mod keyword;
+mod lexer;
+mod parser;
+mod precedence;
+mod print;
+mod redact;
+mod shape;
+#[cfg(test)]
+mod tests;
+mod token;
+mod unquote;
+mod visit;
+
+pub use grammar::{parse, parse_expression, parse_plpgsql, parse_query, parse_type_name};
+pub use keyword::{Category, Kw};
+pub use parser::MAX_STATEMENT_BYTES;
+pub use print::{Print, Printer};
+pub use redact::{without_literals, without_passwords};
+pub use shape::{Shape, ShapeValue, shape, takes_values, without_semicolon};
+pub use visit::{Visitor, VisitorMut, Walk};

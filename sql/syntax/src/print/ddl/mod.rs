@@ -1,0 +1,100 @@
+//! The data definition language.
+
+mod alter_table;
+mod constraint;
+mod data_type;
+mod database;
+mod maintenance;
+mod object;
+mod role;
+mod table;
+
+use super::{Print, Printer};
+use crate::ast::{Ddl, Persistence};
+
+impl Print for Ddl {
+    fn print(&self, out: &mut Printer) {
+        match self {
+            Self::CreateTable(statement) => statement.print(out),
+            Self::CreateTableAs(statement) => statement.print(out),
+            Self::CreateView(statement) => statement.print(out),
+            Self::CreateIndex(statement) => statement.print(out),
+            Self::CreateSequence(statement) => statement.print(out),
+            Self::CreateSchema(statement) => statement.print(out),
+            Self::CreateDatabase(statement) => statement.print(out),
+            Self::CreateRole(statement) => statement.print(out),
+            Self::CreateType(statement) => statement.print(out),
+            Self::CreateDomain(statement) => statement.print(out),
+            Self::CreateExtension(statement) => statement.print(out),
+            Self::CreateCollation(statement) => statement.print(out),
+            Self::AlterTable(statement) => statement.print(out),
+            Self::MoveAll(statement) => statement.print(out),
+            Self::AlterType(statement) => statement.print(out),
+            Self::AlterDomain(statement) => statement.print(out),
+            Self::AlterDatabase(statement) => statement.print(out),
+            Self::AlterRole(statement) => statement.print(out),
+            Self::AlterExtension(statement) => statement.print(out),
+            Self::AlterObject(statement) => statement.print(out),
+            Self::AlterDefaultPrivileges(statement) => statement.print(out),
+            Self::Drop(statement) => statement.print(out),
+            Self::DropRole(statement) => statement.print(out),
+            Self::DropDatabase(statement) => statement.print(out),
+            Self::DropOwned(statement) => statement.print(out),
+            Self::ReassignOwned(statement) => statement.print(out),
+            Self::Grant(statement) => statement.print(out),
+            Self::GrantRole(statement) => statement.print(out),
+            Self::Comment(statement) => statement.print(out),
+            Self::Truncate(statement) => statement.print(out),
+            Self::Refresh(statement) => statement.print(out),
+            Self::Vacuum(statement) => statement.print(out),
+            Self::Reindex(statement) => statement.print(out),
+            Self::Cluster(statement) => statement.print(out),
+        }
+    }
+}
+
+impl Printer {
+    fn if_exists(&mut self, given: bool) -> &mut Self {
+        self.text_if(given, "IF EXISTS ")
+    }
+
+    fn if_not_exists(&mut self, given: bool) -> &mut Self {
+        self.text_if(given, "IF NOT EXISTS ")
+    }
+
+    fn cascade(&mut self, given: bool) -> &mut Self {
+        self.text_if(given, " CASCADE")
+    }
+
+    /// One of two texts.
+    fn either(&mut self, condition: bool, yes: &str, no: &str) -> &mut Self {
+        self.text(if condition { yes } else { no })
+    }
+
+    /// One of two texts, or nothing.
+    fn tristate(&mut self, value: Option<bool>, yes: &str, no: &str) -> &mut Self {
+        self.text(value.map_or("", |value| if value { yes } else { no }))
+    }
+
+    /// The word before the kind of a new relation, with a space after it.
+    fn persistence_word(&mut self, persistence: Persistence) -> &mut Self {
+        self.text(match persistence {
+            Persistence::Permanent => "",
+            Persistence::Temporary => "TEMPORARY ",
+            Persistence::Unlogged => "UNLOGGED ",
+        })
+    }
+
+    /// Each node after a space.
+    fn each_after_space(&mut self, nodes: &[impl Print]) -> &mut Self {
+        nodes.iter().fold(self, |out, node| out.text(" ").node(node))
+    }
+
+    /// A string constant, or `NULL`.
+    fn string_or_null(&mut self, value: &Option<String>) -> &mut Self {
+        match value {
+            Some(value) => self.string(value),
+            None => self.text("NULL"),
+        }
+    }
+}

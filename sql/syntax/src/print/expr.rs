@@ -1,0 +1,217 @@
+//! Expressions, with the parentheses that precedence requires.
+
+use super::{Print, Printer};
+use crate::ast::{ColumnRef, Expr, ExprKind, JsonKind, LikeKind, Literal, OperatorName, Step, Test};
+use crate::precedence::Level;
+
+/// The level of an expression's outermost operator.
+fn level(expr: &Expr) -> Level {
+    use ExprKind::*;
+    match &expr.kind {
+        Or(_) => Level::Or,
+        And(_) => Level::And,
+        Not(_) | Default => Level::Not,
+        Is { .. } | Distinct { .. } => Level::Is,
+        Between { .. } | InList { .. } | InQuery { .. } | Like { .. } => Level::Membership,
+        Binary { op, .. } | QuantifiedArray { op, .. } | QuantifiedQuery { op, .. } => Level::of(op),
+        Unary { op, .. } if Level::of(op) == Level::Addition => Level::Sign,
+        Unary { .. } => Level::Other,
+        Literal(self::Literal::Integer(..0)) => Level::Sign,
+        Literal(self::Literal::Numeric(text)) if text.starts_with('-') => Level::Sign,
+        Collate { .. } => Level::Collate,
+        Cast { .. } => Level::Cast,
+        Call(call) if call.sql_syntax => match call.name.0.name.as_str() {
+            "timezone" => Level::TimeZone,
+            "overlaps" => Level::Membership,
+            "is_normalized" => Level::Is,
+            _ => Level::Operand,
+        },
+        _ => Level::Operand,
+    }
+}
+
+/// Whether the expression is printed with no keyword operator outside parentheses.
+fn is_restricted(expr: &Expr) -> bool {
+    match &expr.kind {
+        ExprKind::Binary { left, right, .. } => {
+            level(expr) > Level::Membership && is_restricted(left) && is_restricted(right)
+        }
+        ExprKind::Unary { operand, .. } => is_restricted(operand),
+        _ => level(expr) >= Level::Sign,
+    }
+}
+
+impl Printer {
+    /// An expression where keyword operators need parentheses, as after a column's DEFAULT.
+    pub fn restricted_expr(&mut self, expr: &Expr) -> &mut Self {
+        self.enclosed(!is_restricted(expr), expr)
+    }
+
+    /// An expression where all operators need parentheses.
+    pub fn operand(&mut self, expr: &Expr) -> &mut Self {
+        self.enclosed(level(expr) < Level::Operand, expr)
+    }
+
+    /// A key of an index: a column or a call as it is, and anything else in parentheses.
+    pub fn index_key(&mut self, expr: &Expr) -> &mut Self {
+        let is_call = match &expr.kind {
+            ExprKind::Call(call) => {
+                level(expr) == Level::Operand && !call.within_group && call.filter.is_none() && call.over.is_none()
+            }
+            kind => matches!(kind, ExprKind::Special { .. }),
+        };
+        self.enclosed(!is_call && expr.as_name().is_none(), expr)
+    }
+
+    fn enclosed(&mut self, needs_parentheses: bool, expr: &Expr) -> &mut Self {
+        self.text_if(needs_parentheses, "(").node(expr).text_if(needs_parentheses, ")")
+    }
+
+    /// The operand before an operator of this level.
+    pub(super) fn left_operand(&mut self, expr: &Expr, operator: Level) -> &mut Self {
+        self.enclosed(level(expr) < operator || level(expr) == operator && !operator.associates(), expr)
+    }
+
+    /// The operand after an operator of this level.
+    pub(super) fn right_operand(&mut self, expr: &Expr, operator: Level) -> &mut Self {
+        self.enclosed(level(expr) <= operator, expr)
+    }
+
+    fn quantifier(&mut self, left: &Expr, op: &OperatorName, all: bool) -> &mut Self {
+        self.left_operand(left, Level::of(op)).text(" ").node(op).text(if all { " ALL (" } else { " ANY (" })
+    }
+
+    /// `operand [NOT] keyword`.
+    fn membership(&mut self, operand: &Expr, negated: bool, keyword: &str) -> &mut Self {
+        self.left_operand(operand, Level::Membership).text_if(negated, " NOT").text(keyword)
+    }
+}
+
+impl Print for Expr {
+    fn print(&self, out: &mut Printer) {
+        use ExprKind::*;
+        let own = level(self);
+        match &self.kind {
+            Literal(literal) => out.node(literal),
+            Parameter(number) => out.text("$").number(number),
+            Column(column) => out.node(column),
+            Indirection { base, steps } => {
+                let is_bare = match &base.kind {
+                    Column(ColumnRef { star, .. }) => {
+                        !star && matches!(steps.first(), Some(Step::Index(_) | Step::Slice(..)))
+                    }
+                    kind => matches!(kind, Parameter(_) | Subquery(_)),
+                };
+                out.enclosed(!is_bare, base).separated("", steps, |out, step| step.print(out))
+            }
+            Unary { op, operand } => out.node(op).text_if(own != Level::Sign, " ").right_operand(operand, own),
+            Binary { left, op, right } => {
+                out.left_operand(left, own).text(" ").node(op).text(" ").right_operand(right, own)
+            }
+            And(terms) => out.separated(" AND ", terms, |out, term| _ = out.right_operand(term, own)),
+            Or(terms) => out.separated(" OR ", terms, |out, term| _ = out.right_operand(term, own)),
+            Not(operand) => out.text("NOT ").left_operand(operand, own),
+            Is { operand, test, negated } => {
+                out.left_operand(operand, own).text(" IS ").text_if(*negated, "NOT ").node(test)
+            }
+            Distinct { left, right, negated } => {
+                out.left_operand(left, own).text(" IS ").text_if(*negated, "NOT ");
+                out.text("DISTINCT FROM ").right_operand(right, own)
+            }
+            Between { operand, low, high, negated, symmetric } => {
+                out.membership(operand, *negated, " BETWEEN ").text_if(*symmetric, "SYMMETRIC ");
+                // A leading `!!` would be read as the SYMMETRIC of a stored definition.
+                let start = out.text.len();
+                out.restricted_expr(low);
+                if out.text[start..].starts_with("!!") {
+                    out.text.insert(start, '(');
+                    out.text(")");
+                }
+                out.text(" AND ").right_operand(high, own)
+            }
+            InList { operand, list, negated } => out.membership(operand, *negated, " IN ").parenthesized(list),
+            InQuery { operand, query, negated } => out.membership(operand, *negated, " IN (").node(query).text(")"),
+            Like { operand, kind, pattern, escape, negated } => {
+                let keyword = match kind {
+                    LikeKind::Like => " LIKE ",
+                    LikeKind::ILike => " ILIKE ",
+                    LikeKind::SimilarTo => " SIMILAR TO ",
+                };
+                out.membership(operand, *negated, keyword).right_operand(pattern, own);
+                match escape {
+                    Some(escape) => out.text(" ESCAPE ").right_operand(escape, own),
+                    None => out,
+                }
+            }
+            QuantifiedArray { left, op, all, array } => out.quantifier(left, op, *all).node(array).text(")"),
+            QuantifiedQuery { left, op, all, query } => out.quantifier(left, op, *all).node(query).text(")"),
+            Cast { operand, to } => out.left_operand(operand, own).text("::").node(to),
+            Collate { operand, collation } => out.left_operand(operand, own).text(" COLLATE ").node(collation),
+            Case { operand, branches, otherwise } => {
+                out.text("CASE").optional(" ", operand);
+                for (condition, result) in branches {
+                    out.text(" WHEN ").node(condition).text(" THEN ").node(result);
+                }
+                out.optional(" ELSE ", otherwise).text(" END")
+            }
+            Call(call) => out.node(call),
+            Special { form, args } => out.text(&form.name().to_ascii_uppercase()).parenthesized(args),
+            Value { function, precision } => {
+                out.text(&function.name().to_ascii_uppercase());
+                match precision {
+                    Some(precision) => out.text("(").number(precision).text(")"),
+                    None => out,
+                }
+            }
+            Row { fields, explicit } => out.text_if(*explicit || fields.len() < 2, "ROW").parenthesized(fields),
+            Array(elements) => out.text("ARRAY[").list(elements).text("]"),
+            ArrayQuery(query) => out.text("ARRAY(").node(query).text(")"),
+            Subquery(query) => out.text("(").node(query).text(")"),
+            Exists(query) => out.text("EXISTS (").node(query).text(")"),
+            Default => out.text("DEFAULT"),
+            CurrentOf(cursor) => out.text("CURRENT OF ").node(cursor),
+            Unsupported(form) => out.node(form),
+        };
+    }
+}
+
+impl Print for Literal {
+    fn print(&self, out: &mut Printer) {
+        match self {
+            Self::Null => out.text("NULL"),
+            Self::Boolean(value) => out.text(if *value { "true" } else { "false" }),
+            Self::Integer(value) => out.number(value),
+            Self::Numeric(text) => out.text(text),
+            Self::String(value) => out.string(value),
+            Self::Bits(bits) => out.text(&bits[..1].to_ascii_uppercase()).string(&bits[1..]),
+        };
+    }
+}
+
+impl Print for Step {
+    fn print(&self, out: &mut Printer) {
+        match self {
+            Self::Field(name) => out.text(".").node(name),
+            Self::Star => out.text(".*"),
+            Self::Index(index) => out.text("[").node(index).text("]"),
+            Self::Slice(lower, upper) => out.text("[").optional("", lower).text(":").optional("", upper).text("]"),
+        };
+    }
+}
+
+impl Print for Test {
+    fn print(&self, out: &mut Printer) {
+        out.text(match self {
+            Self::Null => "NULL",
+            Self::True => "TRUE",
+            Self::False => "FALSE",
+            Self::Unknown => "UNKNOWN",
+            Self::Document => "DOCUMENT",
+            Self::Json { kind: JsonKind::Value, .. } => "JSON",
+            Self::Json { kind: JsonKind::Array, .. } => "JSON ARRAY",
+            Self::Json { kind: JsonKind::Object, .. } => "JSON OBJECT",
+            Self::Json { kind: JsonKind::Scalar, .. } => "JSON SCALAR",
+        });
+        out.text_if(matches!(self, Self::Json { unique_keys: true, .. }), " WITH UNIQUE KEYS");
+    }
+}

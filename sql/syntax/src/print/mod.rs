@@ -1,0 +1,145 @@
+//! Syntax tree → SQL text that parses to an equal tree. Keywords are in upper case, and names are quoted where needed.
+
+mod call;
+mod copy;
+mod ddl;
+mod dml;
+mod expr;
+mod name;
+mod policy;
+mod query;
+mod routine;
+mod setting;
+mod statement;
+mod transaction;
+mod trigger;
+
+use crate::keyword::{Category, Kw};
+
+/// A node that can be written as SQL.
+pub trait Print {
+    /// Appends the node, with no space before or after it.
+    fn print(&self, out: &mut Printer);
+
+    /// The node as SQL.
+    fn to_sql(&self) -> String {
+        let mut out = Printer::default();
+        self.print(&mut out);
+        out.finish()
+    }
+}
+
+impl<T: Print + ?Sized> Print for Box<T> {
+    fn print(&self, out: &mut Printer) {
+        (**self).print(out);
+    }
+}
+
+/// SQL text under construction. Methods add no spaces of their own, and can be chained.
+#[derive(Debug, Default)]
+pub struct Printer {
+    text: String,
+    /// Whether the column `value` is written in upper case.
+    of_domain: bool,
+}
+
+impl Printer {
+    /// A printer for the condition of a domain, where PostgreSQL shows `VALUE` like a keyword.
+    pub fn of_domain() -> Self {
+        Self { of_domain: true, ..Self::default() }
+    }
+
+    /// The text.
+    pub fn finish(self) -> String {
+        self.text
+    }
+
+    /// Keywords, punctuation and spaces, as they are.
+    pub fn text(&mut self, text: &str) -> &mut Self {
+        self.text.push_str(text);
+        self
+    }
+
+    /// The text if the condition holds.
+    pub fn text_if(&mut self, condition: bool, text: &str) -> &mut Self {
+        if condition { self.text(text) } else { self }
+    }
+
+    /// A number.
+    pub fn number(&mut self, number: impl std::fmt::Display) -> &mut Self {
+        self.text(&number.to_string())
+    }
+
+    /// An identifier, in quotes unless it is in lower case and at most an unreserved keyword.
+    pub fn name(&mut self, name: &str) -> &mut Self {
+        self.name_as(name, |category| category == Category::Unreserved)
+    }
+
+    /// An identifier in a place that accepts keywords of some categories.
+    pub(crate) fn name_as(&mut self, name: &str, accepts: fn(Category) -> bool) -> &mut Self {
+        let is_plain = name.starts_with(|first: char| first.is_ascii_lowercase() || first == '_')
+            && name.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_')
+            && Kw::of(name).is_none_or(|keyword| accepts(keyword.category()));
+        if is_plain { self.text(name) } else { self.quoted(name, '"') }
+    }
+
+    /// A string constant.
+    pub fn string(&mut self, value: &str) -> &mut Self {
+        self.quoted(value, '\'')
+    }
+
+    fn quoted(&mut self, value: &str, quote: char) -> &mut Self {
+        self.text.push(quote);
+        for character in value.chars() {
+            if character == quote {
+                self.text.push(quote);
+            }
+            self.text.push(character);
+        }
+        self.text.push(quote);
+        self
+    }
+
+    /// A node.
+    pub fn node(&mut self, node: &(impl Print + ?Sized)) -> &mut Self {
+        node.print(self);
+        self
+    }
+
+    /// The prefix and the node, if there is one.
+    pub fn optional(&mut self, prefix: &str, node: &Option<impl Print>) -> &mut Self {
+        match node {
+            Some(node) => self.text(prefix).node(node),
+            None => self,
+        }
+    }
+
+    /// `a, b`.
+    pub fn list(&mut self, nodes: &[impl Print]) -> &mut Self {
+        self.separated(", ", nodes, |out, node| node.print(out))
+    }
+
+    /// The prefix and `a, b`, unless the list is empty.
+    pub fn clause(&mut self, prefix: &str, nodes: &[impl Print]) -> &mut Self {
+        self.text_if(!nodes.is_empty(), prefix).list(nodes)
+    }
+
+    /// `(a, b)`.
+    pub fn parenthesized(&mut self, nodes: &[impl Print]) -> &mut Self {
+        self.text("(").list(nodes).text(")")
+    }
+
+    /// The prefix and `(a, b)`, unless the list is empty.
+    pub fn parenthesized_clause(&mut self, prefix: &str, nodes: &[impl Print]) -> &mut Self {
+        if nodes.is_empty() { self } else { self.text(prefix).parenthesized(nodes) }
+    }
+
+    /// Items with a separator between them.
+    pub fn separated<T>(&mut self, separator: &str, items: &[T], mut print: impl FnMut(&mut Self, &T)) -> &mut Self {
+        for (index, item) in items.iter().enumerate() {
+            self.text_if(index > 0, separator);
+            print(self, item);
+        }
+        self
+    }
+}

@@ -1,0 +1,191 @@
+//! Queries and the entries of FROM.
+
+use super::{Print, Printer};
+use crate::ast::{
+    Alias, Cte, Direction, Expr, ExprKind, FromFunctions, FromItem, Grouping, Join, JoinCondition, JoinKind, LockWait,
+    Locking, OrderBy, Persistence, Query, QueryBody, Select, SetOperator, Target, With,
+};
+
+impl Print for Query {
+    fn print(&self, out: &mut Printer) {
+        out.with_clause(&self.with);
+        match &self.body {
+            QueryBody::Select(select) => out.node(select),
+            QueryBody::Values(rows) => out.text("VALUES ").separated(", ", rows, |out, row| _ = out.parenthesized(row)),
+            QueryBody::SetOperation { op, all, left, right } => {
+                out.set_operand(left, tightness(*op)).text(" ").text(op.name()).text_if(*all, " ALL");
+                out.text(" ").set_operand(right, tightness(*op) + 1)
+            }
+        };
+        out.clause(" ORDER BY ", &self.order_by);
+        match &self.limit {
+            Some(limit) if self.with_ties => {
+                out.optional(" OFFSET ", &self.offset).text(" FETCH FIRST (").node(limit).text(") ROWS WITH TIES")
+            }
+            limit => out.optional(" LIMIT ", limit).optional(" OFFSET ", &self.offset),
+        };
+        for lock in &self.locking {
+            out.text(" ").node(lock);
+        }
+    }
+}
+
+fn tightness(op: SetOperator) -> u8 {
+    u8::from(op == SetOperator::Intersect)
+}
+
+impl Printer {
+    /// A side of a set operation, in parentheses if it has clauses or its own operator is less tight.
+    fn set_operand(&mut self, query: &Query, least: u8) -> &mut Self {
+        let is_enclosed =
+            !query.is_bare() || matches!(query.body, QueryBody::SetOperation { op, .. } if tightness(op) < least);
+        self.text_if(is_enclosed, "(").node(query).text_if(is_enclosed, ")")
+    }
+
+    /// The WITH clause and a space, if there is one.
+    pub(super) fn with_clause(&mut self, with: &Option<With>) -> &mut Self {
+        match with {
+            Some(with) => self.text("WITH ").text_if(with.recursive, "RECURSIVE ").list(&with.ctes).text(" "),
+            None => self,
+        }
+    }
+
+    /// A call in FROM, where a cast must look like one.
+    fn table_function(&mut self, call: &Expr) -> &mut Self {
+        match &call.kind {
+            ExprKind::Cast { operand, to } => self.text("CAST(").node(operand).text(" AS ").node(to).text(")"),
+            _ => self.node(call),
+        }
+    }
+}
+
+impl Print for Cte {
+    fn print(&self, out: &mut Printer) {
+        out.node(&self.name).parenthesized_clause("", &self.columns).text(match self.materialized {
+            None => " AS (",
+            Some(true) => " AS MATERIALIZED (",
+            Some(false) => " AS NOT MATERIALIZED (",
+        });
+        out.node(&self.body).text(")").optional(" ", &self.search_or_cycle);
+    }
+}
+
+impl Print for Select {
+    fn print(&self, out: &mut Printer) {
+        out.text("SELECT");
+        if let Some(keys) = &self.distinct {
+            out.text(" DISTINCT").parenthesized_clause(" ON ", keys);
+        }
+        out.clause(" ", &self.targets);
+        if let Some(into) = &self.into {
+            out.text(" INTO ").text_if(into.persistence == Persistence::Temporary, "TEMPORARY ");
+            out.text_if(into.persistence == Persistence::Unlogged, "UNLOGGED ").text("TABLE ").node(&into.name);
+        }
+        out.clause(" FROM ", &self.from).optional(" WHERE ", &self.filter);
+        out.clause(if self.group_distinct { " GROUP BY DISTINCT " } else { " GROUP BY " }, &self.group_by);
+        out.optional(" HAVING ", &self.having).text_if(!self.windows.is_empty(), " WINDOW ");
+        out.separated(", ", &self.windows, |out, (name, window)| _ = out.node(name).text(" AS ").node(window));
+    }
+}
+
+impl Print for Target {
+    fn print(&self, out: &mut Printer) {
+        out.node(&self.expr).optional(" AS ", &self.alias);
+    }
+}
+
+impl Print for Grouping {
+    fn print(&self, out: &mut Printer) {
+        match self {
+            Self::Expr(expr) => out.node(expr),
+            Self::Empty => out.text("()"),
+            Self::Rollup(exprs) => out.text("ROLLUP ").parenthesized(exprs),
+            Self::Cube(exprs) => out.text("CUBE ").parenthesized(exprs),
+            Self::Sets(sets) => out.text("GROUPING SETS ").parenthesized(sets),
+        };
+    }
+}
+
+impl Print for OrderBy {
+    fn print(&self, out: &mut Printer) {
+        out.node(&self.expr);
+        match &self.direction {
+            Direction::Default => &mut *out,
+            Direction::Ascending => out.text(" ASC"),
+            Direction::Descending => out.text(" DESC"),
+            Direction::Using(op) => out.text(" USING ").node(op),
+        };
+        out.text_if(self.nulls_first == Some(true), " NULLS FIRST")
+            .text_if(self.nulls_first == Some(false), " NULLS LAST");
+    }
+}
+
+impl Print for Locking {
+    fn print(&self, out: &mut Printer) {
+        out.text(self.strength.clause()).clause(" OF ", &self.of).text(match self.wait {
+            LockWait::Wait => "",
+            LockWait::SkipLocked => " SKIP LOCKED",
+            LockWait::NoWait => " NOWAIT",
+        });
+    }
+}
+
+impl Print for FromItem {
+    fn print(&self, out: &mut Printer) {
+        match self {
+            Self::Relation { relation, alias, sample } => {
+                out.node(relation).optional(" AS ", alias);
+                if let Some(sample) = sample {
+                    out.text(" TABLESAMPLE ").node(&sample.method).text(" ").parenthesized(&sample.args);
+                    out.optional(" REPEATABLE (", &sample.seed).text_if(sample.seed.is_some(), ")");
+                }
+            }
+            Self::Subquery { lateral, query, alias, .. } => {
+                out.text_if(*lateral, "LATERAL ").text("(").node(query).text(")").optional(" AS ", alias);
+            }
+            Self::Functions(functions) => functions.print(out),
+            Self::Join(join) => join.print(out),
+            Self::Unsupported(item) => item.print(out),
+        }
+    }
+}
+
+impl Print for Alias {
+    fn print(&self, out: &mut Printer) {
+        out.node(&self.name).parenthesized_clause(" ", &self.columns);
+    }
+}
+
+impl Print for FromFunctions {
+    fn print(&self, out: &mut Printer) {
+        out.text_if(self.lateral, "LATERAL ").text_if(self.rows_from, "ROWS FROM (");
+        out.separated(", ", &self.functions, |out, (call, columns)| {
+            out.table_function(call).parenthesized_clause(" AS ", columns);
+        });
+        out.text_if(self.rows_from, ")").text_if(self.ordinality, " WITH ORDINALITY").optional(" AS ", &self.alias);
+        out.parenthesized_clause(if self.alias.is_some() { " " } else { " AS " }, &self.definitions);
+    }
+}
+
+impl Print for Join {
+    fn print(&self, out: &mut Printer) {
+        out.text_if(self.alias.is_some(), "(").node(&self.left);
+        out.text_if(matches!(self.condition, JoinCondition::Cross), " CROSS");
+        out.text_if(matches!(self.condition, JoinCondition::Natural), " NATURAL").text(match self.kind {
+            JoinKind::Inner => " JOIN ",
+            JoinKind::Left => " LEFT JOIN ",
+            JoinKind::Right => " RIGHT JOIN ",
+            JoinKind::Full => " FULL JOIN ",
+        });
+        let is_nested = matches!(&self.right, FromItem::Join(join) if join.alias.is_none());
+        out.text_if(is_nested, "(").node(&self.right).text_if(is_nested, ")");
+        match &self.condition {
+            JoinCondition::Cross | JoinCondition::Natural => {}
+            JoinCondition::On(condition) => _ = out.text(" ON ").node(condition),
+            JoinCondition::Using { columns, alias } => {
+                _ = out.text(" USING ").parenthesized(columns).optional(" AS ", alias)
+            }
+        }
+        out.optional(") AS ", &self.alias);
+    }
+}
