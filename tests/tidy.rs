@@ -15,7 +15,6 @@ const CRATES: &[&str] = &[
     "cluster",
     "sql/base",
     "sql/syntax",
-    "sql/parser",
     "sql/types",
     "sql/catalog",
     "sql/planner",
@@ -41,10 +40,12 @@ const MAX_LINES: usize = 800;
 /// Dependencies that the crates in a folder must not have: the absences that ARCHITECTURE.md promises. (Crates of our own that
 /// stand above are covered by their order.)
 const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str])] = &[
-    ("proto", &["tokio", "storage", "serde", "sqlparser", "datafusion", "arrow"]),
-    ("storage", &["tonic", "axum", "hyper", "raft", "proto", "sqlparser", "rand", "datafusion", "arrow"]),
-    ("logstore", &["axum", "object_store", "sqlparser", "rand", "datafusion", "arrow"]),
-    ("pageserver", &["axum", "raft", "sqlparser", "rand", "datafusion", "arrow"]),
+    // `sql/syntax` is the only parser.
+    ("", &["sqlparser", "pg_query"]),
+    ("proto", &["tokio", "storage", "serde", "datafusion", "arrow"]),
+    ("storage", &["tonic", "axum", "hyper", "raft", "proto", "rand", "datafusion", "arrow"]),
+    ("logstore", &["axum", "object_store", "rand", "datafusion", "arrow"]),
+    ("pageserver", &["axum", "raft", "rand", "datafusion", "arrow"]),
     (
         "sql",
         &[
@@ -60,10 +61,10 @@ const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str])] = &[
             "object_store",
         ],
     ),
-    ("compute", &["sql", "sqlparser", "object_store", "raft", "axum", "datafusion", "arrow"]),
-    ("wire", &["storage", "logstore", "pageserver", "sqlparser", "datafusion", "arrow"]),
-    ("control", &["storage", "logstore", "pageserver", "sql", "compute", "raft", "sqlparser", "datafusion", "arrow"]),
-    ("alluvium", &["raft", "sqlparser", "datafusion", "arrow"]),
+    ("compute", &["sql", "object_store", "raft", "axum", "datafusion", "arrow"]),
+    ("wire", &["storage", "logstore", "pageserver", "datafusion", "arrow"]),
+    ("control", &["storage", "logstore", "pageserver", "sql", "compute", "raft", "datafusion", "arrow"]),
+    ("alluvium", &["raft", "datafusion", "arrow"]),
 ];
 
 /// Text that must not stand in a crate's own code (its tests aside), with the reason.
@@ -101,7 +102,7 @@ const OF_DATAFUSION: &[&str] = &["object_store", "parking_lot"];
 
 /// Of these there is one version in the lock file, because their types cross crates.
 const SINGLE_VERSION: &[&str] =
-    &["arrow", "bytes", "lz4_flex", "metrics", "object_store", "parking_lot", "prost", "sqlparser", "tokio", "tonic"];
+    &["arrow", "bytes", "lz4_flex", "metrics", "object_store", "parking_lot", "prost", "tokio", "tonic"];
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate lies in the workspace").to_owned()

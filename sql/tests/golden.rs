@@ -15,13 +15,13 @@ use sql::engine::EngineUse;
 use sql::error::{Result, SqlError, SqlState};
 use sql::executor::{ExecContext, Execution, Prepared};
 use sql::functions::EvalContext;
-use sql::parser::{ParsedStatement, parse};
 use sql::planner::{PlanContext, StatementKind, plan};
 use sql::store::{Interrupt, StatementOutcome, Store, Transaction, TransactionOptions};
 use sql::table::RowIds;
 use sql::testing::MemoryStore;
 use sql::types::{Row, text};
-use sqlparser::ast::Statement;
+use syntax::ast::{ParsedStatement, Statement, TransactionControl};
+use syntax::parse;
 
 /// A connection, as far as scripts need one.
 struct Client {
@@ -53,13 +53,13 @@ impl Client {
     /// Runs one statement in the open transaction or one of its own; answers its lines.
     fn run(&mut self, statement: &ParsedStatement) -> Result<String> {
         match &statement.ast {
-            Statement::StartTransaction { .. } => {
+            Statement::Transaction(TransactionControl::Begin { .. }) => {
                 self.transaction = Some(self.begin()?);
                 return Ok("BEGIN".to_owned());
             }
-            Statement::Commit { .. } | Statement::Rollback { .. } => {
+            Statement::Transaction(end @ (TransactionControl::Commit { .. } | TransactionControl::Rollback { .. })) => {
                 let open = self.transaction.take().expect("a transaction is open");
-                if open.failed || matches!(statement.ast, Statement::Rollback { .. }) {
+                if open.failed || matches!(end, TransactionControl::Rollback { .. }) {
                     open.transaction.rollback();
                     return Ok("ROLLBACK".to_owned());
                 }
@@ -93,7 +93,7 @@ impl Client {
     fn run_in(&self, open: &Open, statement: &ParsedStatement) -> Result<String> {
         let eval = Arc::new(EvalContext::detached());
         let search_path = ["public".to_owned()];
-        if ddl::is_ddl(&statement.ast) {
+        if let Statement::Ddl(definition) = &statement.ast {
             let context = DdlContext {
                 transaction: &open.transaction,
                 manager: &self.manager,
@@ -111,11 +111,12 @@ impl Client {
                 row_ids: &self.row_ids,
                 random: &|bytes| bytes.fill(7),
             };
-            return ddl::execute(&statement.ast, &context).map(|tag| tag.0);
+            return ddl::execute(definition, &context).map(|tag| tag.0);
         }
+        let Statement::Dml(dml) = &statement.ast else { return Err(SqlError::unsupported("a utility statement")) };
         let catalog = self.manager.catalog(POSTGRES_DATABASE_OID, &mut open.changes.lock())?;
         let planned = plan(
-            &statement.ast,
+            dml,
             &PlanContext {
                 catalog: Arc::clone(&catalog),
                 search_path: &search_path,

@@ -16,9 +16,9 @@ use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use sql::error::{Result, SqlError, SqlState};
-use sql::parser::ParsedStatement;
 use sql::session::{ActivityState, Effort, Fetched, Request, Session, Severity, TransactionStatus};
 use sql::store::InterruptReason;
+use sql::syntax::ast::ParsedStatement;
 use sql::table::MAX_ROW_BYTES;
 use sql::types::encoding::Encoding;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};

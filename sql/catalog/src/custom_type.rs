@@ -6,11 +6,10 @@
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use sqlparser::ast::{ArrayElemTypeDef, DataType as TypeName, Ident, ObjectName, ObjectNamePart};
+use syntax::ast::{QualifiedName, TypeName};
 
 use super::object::ObjectKind;
 use super::{Catalog, Check, Grant, Oid, PG_CATALOG_OID, split_qualified_name};
-use crate::parser::split_name;
 pub use crate::types::EnumLabel;
 pub use crate::types::custom::type_references;
 use crate::types::text::quote_identifier;
@@ -106,19 +105,9 @@ impl Catalog {
 
     /// The same of a type name in a statement.
     pub fn type_of_syntax(&self, name: &TypeName, search_path: &[String]) -> Option<DataType> {
-        match name {
-            TypeName::Array(ArrayElemTypeDef::SquareBracket(element, _) | ArrayElemTypeDef::AngleBracket(element)) => {
-                let element = self.type_of_syntax(element, search_path)?;
-                self.custom_type(element.custom)?.array_type()
-            }
-            TypeName::Custom(name, modifiers) if modifiers.is_empty() => {
-                let (schema, name) = split_name(name).ok()?;
-                self.type_named(schema.as_deref(), &name, search_path)
-            }
-            TypeName::Custom(..) => None,
-            // A word that is a type's name in other dialects.
-            other => self.type_named(None, &other.to_string().to_lowercase(), search_path),
-        }
+        let found =
+            self.type_named(name.name.schema(), &name.name.name, search_path).filter(|_| name.modifiers.is_empty())?;
+        if name.array_bounds.is_empty() { Some(found) } else { self.custom_type(found.custom)?.array_type() }
     }
 
     /// The same of the text of a regtype literal.
@@ -172,12 +161,8 @@ impl Catalog {
 
 /// The name by which a text of the catalog refers to a type.
 pub fn reference(data_type: DataType) -> TypeName {
-    let name = Ident::with_quote('"', format!("#{}", data_type.custom));
-    let element = TypeName::Custom(ObjectName(vec![ObjectNamePart::Identifier(name)]), Vec::new());
-    match data_type.array {
-        true => TypeName::Array(ArrayElemTypeDef::SquareBracket(Box::new(element), None)),
-        false => element,
-    }
+    let element = TypeName::new(QualifiedName::new(None, format!("#{}", data_type.custom)));
+    TypeName { array_bounds: if data_type.array { vec![None] } else { Vec::new() }, ..element }
 }
 
 /// The types that a table's columns have, and that its texts name.

@@ -299,15 +299,11 @@ fn not_valid(not_valid: bool) -> &'static str {
 
 /// A column of an index, counted from 0. An expression that is no call stands in parentheses.
 fn index_column(index: &TableIndex, at: usize, pretty: bool) -> String {
-    let column = index.columns()[at];
-    let (table, definition) = (&index.table, index.index.as_ref());
-    match definition.filter(|_| column.expression().is_some()) {
-        Some(index) if index.attribute_name(table, &column) == "expr" => {
-            let (name, inside) = (index.column_name(table, &column), if pretty { "" } else { "(" });
-            let bare = without_parentheses(&name);
-            format!("({inside}{bare}{})", if pretty { "" } else { ")" })
-        }
-        Some(index) => index.column_name(table, &column),
+    let (table, column) = (&index.table, index.columns()[at]);
+    match index.index.as_ref().map(|index| index.column_name(table, &column)).filter(|_| column.expression().is_some())
+    {
+        Some(key) if key.starts_with('(') && !pretty => format!("({key})"),
+        Some(key) => key,
         None => quote_identifier(&table.columns[column.column].name),
     }
 }
@@ -329,23 +325,6 @@ fn index_column_options(index: &TableIndex, at: usize, class: Option<String>) ->
         (true, false) => " DESC NULLS LAST",
     });
     text
-}
-
-/// An expression without the parentheses that enclose all of it.
-fn without_parentheses(expression: &str) -> &str {
-    let Some(inside) = expression.strip_prefix('(').and_then(|rest| rest.strip_suffix(')')) else { return expression };
-    let (mut depth, mut quote) = (0i32, None);
-    for character in inside.chars() {
-        match (quote, character) {
-            (Some(open), character) if open == character => quote = None,
-            (None, '\'' | '"') => quote = Some(character),
-            (None, '(') => depth += 1,
-            (None, ')') if depth == 0 => return expression,
-            (None, ')') => depth -= 1,
-            _ => {}
-        }
-    }
-    without_parentheses(inside)
 }
 
 /// ` INCLUDE (…)` of an index or a constraint.

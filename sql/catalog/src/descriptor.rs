@@ -352,7 +352,10 @@ impl Index {
     /// parentheses.
     pub fn column_name(&self, table: &Table, column: &IndexColumn) -> String {
         match column.expression() {
-            Some(number) => crate::types::custom::with_type_names(&self.expressions[number].text).into_owned(),
+            Some(number) => crate::types::custom::with_type_names(&crate::stored_expression::as_index_key(
+                &self.expressions[number].text,
+            ))
+            .into_owned(),
             None => crate::types::text::quote_identifier(&table.columns[column.column].name),
         }
     }
@@ -360,11 +363,7 @@ impl Index {
     /// Name of one of its columns as `pg_attribute` has it: an expression is called after its function.
     pub fn attribute_name(&self, table: &Table, column: &IndexColumn) -> String {
         let Some(number) = column.expression() else { return table.columns[column.column].name.clone() };
-        let text = &self.expressions[number].text;
-        let function = text.split('(').next().unwrap_or_default().trim().rsplit('.').next().unwrap_or_default();
-        let is_call = text.contains('(') && !function.is_empty();
-        let is_name = function.chars().all(|char| char.is_alphanumeric() || char == '_');
-        if is_call && is_name { function.to_lowercase() } else { "expr".to_owned() }
+        crate::stored_expression::called_function(&self.expressions[number].text).unwrap_or_else(|| "expr".to_owned())
     }
 
     /// Whether no two rows of the table have the same values in its columns, which are all columns of the table.

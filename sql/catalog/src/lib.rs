@@ -9,7 +9,6 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 // Modules of this crate reach these as `crate::…`.
-extern crate parser;
 extern crate self as catalog;
 extern crate types;
 

@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
-use sqlparser::ast::{self, Expr, GroupByExpr, ObjectName, SelectItem, SetExpr, TableFactor};
+use syntax::ast::{self, ColumnRef, ExprKind, FromItem, QualifiedName, QueryBody, Target};
 
 use crate::catalog::{Catalog, Oid, Privilege, Relation, Table, View};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::registry::all_table_functions;
-use crate::parser::{fold, split_name};
 
 /// What is done with the target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,23 +55,21 @@ impl Write {
 
 /// The SELECT of a view that can be written to, or why it cannot.
 fn updatable(query: ast::Query) -> std::result::Result<Box<ast::Select>, &'static str> {
-    let select = match *query.body {
-        SetExpr::Select(select) => select,
-        SetExpr::SetOperation { .. } => {
+    let select = match query.body {
+        QueryBody::Select(select) => select,
+        QueryBody::SetOperation { .. } => {
             return Err("Views containing UNION, INTERSECT, or EXCEPT are not automatically updatable.");
         }
-        _ => return Err(NOT_SINGLE),
+        QueryBody::Values(_) => return Err(NOT_SINGLE),
     };
-    let grouped = !matches!(&select.group_by, GroupByExpr::Expressions(exprs, _) if exprs.is_empty());
-    let single = matches!(select.from.as_slice(), [table]
-        if table.joins.is_empty() && matches!(table.relation, TableFactor::Table { args: None, sample: None, .. }));
+    let single = matches!(select.from.as_slice(), [FromItem::Relation { sample: None, .. }]);
     let reasons = [
         (select.distinct.is_some(), "Views containing DISTINCT are not automatically updatable."),
-        (grouped, "Views containing GROUP BY are not automatically updatable."),
+        (!select.group_by.is_empty(), "Views containing GROUP BY are not automatically updatable."),
         (select.having.is_some(), "Views containing HAVING are not automatically updatable."),
         (query.with.is_some(), "Views containing WITH are not automatically updatable."),
         (
-            query.limit_clause.is_some() || query.fetch.is_some(),
+            query.limit.is_some() || query.offset.is_some(),
             "Views containing LIMIT or OFFSET are not automatically updatable.",
         ),
         (!single, NOT_SINGLE),
@@ -84,9 +81,9 @@ fn updatable(query: ast::Query) -> std::result::Result<Box<ast::Select>, &'stati
 }
 
 /// The one relation that a view selects from, with the alias' names of its columns.
-pub fn source(select: &ast::Select) -> Result<(&ObjectName, Option<&ast::TableAlias>)> {
+pub fn source(select: &ast::Select) -> Result<(&QualifiedName, Option<&ast::Alias>)> {
     match select.from.as_slice() {
-        [ast::TableWithJoins { relation: TableFactor::Table { name, alias, .. }, .. }] => Ok((name, alias.as_ref())),
+        [FromItem::Relation { relation, alias, .. }] => Ok((&relation.name, alias.as_ref())),
         _ => Err(SqlError::internal("a view that is written through has one source")),
     }
 }
@@ -106,10 +103,10 @@ pub fn descend(
             (_, Some(layer)) => return Err(write.not_updatable(&layer.view.name, NOT_SINGLE)),
             (other, None) => return Err(write.not_updatable(other.name(), NOT_SINGLE)),
         };
-        let select = updatable(*crate::parser::parse_query(&view.query)?);
+        let select = updatable(*syntax::parse_query(&view.query)?);
         let select = select.map_err(|reason| write.not_updatable(&view.name, reason))?;
-        let (schema, relation) = split_name(source(&select)?.0)?;
-        found = catalog.require_relation(schema.as_deref(), &relation, search_path)?;
+        let (name, _) = source(&select)?;
+        found = catalog.require_relation(name.schema(), &name.name, search_path)?;
         layers.push(Layer { view, select, below: found.oid(), columns: Vec::new() });
     };
     // From the table outwards: which column of it each column of each view is.
@@ -118,19 +115,13 @@ pub fn descend(
     for layer in layers.iter_mut().rev() {
         let (_, alias) = source(&layer.select)?;
         let renamed = alias.iter().flat_map(|alias| &alias.columns);
-        below.iter_mut().zip(renamed).for_each(|(column, renamed)| column.0 = fold(&renamed.name));
-        let position = |item: &SelectItem| {
-            let (SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. }) = item else {
-                return None;
-            };
-            let name = match expr {
-                Expr::Identifier(name) => fold(name),
-                Expr::CompoundIdentifier(parts) => fold(parts.last()?),
-                _ => return None,
-            };
-            below.iter().find(|(column, _)| *column == name)?.1
+        below.iter_mut().zip(renamed).for_each(|(column, renamed)| column.0 = renamed.name.clone());
+        let position = |item: &Target| {
+            let ExprKind::Column(ColumnRef { parts, star: false }) = &item.expr.kind else { return None };
+            let name = &parts.last()?.name;
+            below.iter().find(|(column, _)| column == name)?.1
         };
-        layer.columns = layer.select.projection.iter().map(position).collect();
+        layer.columns = layer.select.targets.iter().map(position).collect();
         let names = layer.view.columns.iter().map(|(name, _)| name.clone());
         below = names.zip(layer.columns.iter().copied()).collect();
     }
@@ -138,14 +129,9 @@ pub fn descend(
 }
 
 /// Whether an item of a select list is a window function or gives several rows.
-fn gives_more_than_a_value(item: &SelectItem) -> bool {
-    let (SelectItem::UnnamedExpr(Expr::Function(function))
-    | SelectItem::ExprWithAlias { expr: Expr::Function(function), .. }) = item
-    else {
-        return false;
-    };
-    let is_set = |name: String| all_table_functions().any(|known| known.name == name);
-    function.over.is_some() || split_name(&function.name).is_ok_and(|(_, name)| is_set(name))
+fn gives_more_than_a_value(item: &Target) -> bool {
+    let ExprKind::Call(call) = &item.expr.kind else { return false };
+    call.over.is_some() || all_table_functions().any(|known| known.name == call.name.0.name)
 }
 
 /// Which columns of a relation can be written; none when its rows cannot be written at all.
@@ -156,7 +142,7 @@ pub fn updatable_columns(catalog: &Catalog, search_path: &[String], relation: &R
         }
         Relation::View(_) => {
             let (_, layers) = descend(catalog, search_path, relation.clone(), Write::Delete).ok()?;
-            if layers.iter().any(|layer| layer.select.projection.iter().any(gives_more_than_a_value)) {
+            if layers.iter().any(|layer| layer.select.targets.iter().any(gives_more_than_a_value)) {
                 return None;
             }
             Some(layers.first()?.columns.iter().map(Option::is_some).collect())

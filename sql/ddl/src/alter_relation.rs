@@ -2,16 +2,12 @@
 
 use std::sync::Arc;
 
-use sqlparser::tokenizer::Token;
+use syntax::ast::Definition;
 
-use super::CommandTag;
-use super::drop::missing;
 use super::options::{self, OptionTarget};
-use super::sequence::{Clauses, SequenceSpec};
-use super::syntax::Words;
-use super::work::{QualifiedName, Work, duplicate_relation, qualified, system_relation, undefined_relation};
+use super::work::{QualifiedName, Work, duplicate_relation, system_relation, undefined_relation};
 use crate::catalog::object::Object;
-use crate::catalog::{Column, Deferral, Index, Oid, Privilege, Relation, Sequence, Table, View};
+use crate::catalog::{Index, Oid, Privilege, Relation, Sequence, Table, View};
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
 
@@ -214,7 +210,7 @@ pub(super) fn require_kind(found: &Relation, kind: &str) -> Result<()> {
 }
 
 /// SET and RESET of a view's options or of storage parameters.
-fn set_options(work: &mut Work<'_>, name: &QualifiedName, given: Vec<String>, reset: bool) -> Result<()> {
+pub(super) fn set_options(work: &mut Work<'_>, name: &QualifiedName, given: &[Definition], reset: bool) -> Result<()> {
     match locked(work, name)? {
         Relation::View(view) => {
             let mut view = View::clone(&view);
@@ -228,7 +224,7 @@ fn set_options(work: &mut Work<'_>, name: &QualifiedName, given: Vec<String>, re
         }
         Relation::Index(found) => {
             let mut table = Table::clone(&found.table);
-            // A dump would put them into the constraint's definition, where the parser does not read them.
+            // A constraint's definition does not show them, so a dump would lose them.
             let index = table.indexes.iter_mut().find(|index| index.oid == found.oid() && !index.constraint);
             let index = index.ok_or_else(|| SqlError::unsupported("a storage parameter of a constraint's index"))?;
             let index = Arc::make_mut(index);
@@ -240,7 +236,7 @@ fn set_options(work: &mut Work<'_>, name: &QualifiedName, given: Vec<String>, re
 }
 
 /// SET LOGGED and SET UNLOGGED. Every relation is logged, and stays so.
-fn set_persistence(work: &mut Work<'_>, name: &QualifiedName, unlogged: bool) -> Result<()> {
+pub(super) fn set_persistence(work: &mut Work<'_>, name: &QualifiedName, unlogged: bool) -> Result<()> {
     let found = locked(work, name)?;
     if !matches!(found, Relation::Sequence(_)) {
         require_kind(&found, "table")?;
@@ -254,207 +250,4 @@ fn set_persistence(work: &mut Work<'_>, name: &QualifiedName, unlogged: bool) ->
         work.notice(SqlState::SUCCESSFUL_COMPLETION, format!("{kind} \"{name}\" stays logged"));
     }
     Ok(())
-}
-
-/// ALTER VIEW, INDEX, SEQUENCE or TABLE, of what the parser does not know.
-pub(super) fn alter(work: &mut Work<'_>, words: &mut Words, kind: &str) -> Result<CommandTag> {
-    let tag = CommandTag(format!("ALTER {}", kind.to_uppercase()));
-    let if_exists = words.take(&["if", "exists"]);
-    words.take(&["only"]);
-    let name = qualified(&words.qualified()?, work)?;
-    match work.find(&name)? {
-        None if if_exists => {
-            missing(work, true, SqlState::UNDEFINED_TABLE, "relation", &name.to_string())?;
-            return Ok(tag);
-        }
-        None => return Err(undefined_relation(&name)),
-        Some(found) if kind != "table" => require_kind(&found, kind)?,
-        Some(_) => {}
-    }
-    if words.take(&["rename", "to"]) {
-        let to = words.name()?;
-        words.expect_end()?;
-        rename(work, &name, to)?;
-    } else if words.take(&["set", "schema"]) {
-        let schema = words.name()?;
-        words.expect_end()?;
-        set_schema(work, &name, &schema)?;
-    } else if words.take(&["owner", "to"]) {
-        let owner = work.role_named(&words.name()?)?.oid;
-        words.expect_end()?;
-        set_owner(work, &name, owner)?;
-    } else if kind.ends_with("view") && words.take(&["rename"]) {
-        words.take(&["column"]);
-        let from = words.name()?;
-        words.expect(&["to"])?;
-        let to = words.name()?;
-        words.expect_end()?;
-        rename_view_column(work, &name, &from, to)?;
-    } else if let Some((given, reset)) = words.changed_options()? {
-        set_options(work, &name, given, reset)?;
-    } else if let Some(persistence) = ["logged", "unlogged"].into_iter().find(|word| words.take(&["set", *word])) {
-        words.expect_end()?;
-        set_persistence(work, &name, persistence == "unlogged")?;
-    } else if kind == "materialized view" && words.take(&["alter"]) {
-        alter_identity(work, &name, words)?;
-    } else if kind == "sequence" {
-        super::sequence::alter(work, &name, words)?;
-    } else if kind == "table" && words.take(&["add"]) {
-        super::using_index::add(work, &name, words)?;
-    } else if kind == "table" && words.take(&["alter", "constraint"]) {
-        alter_constraint(work, &name, words)?;
-    } else if kind == "table" && words.take(&["alter"]) {
-        alter_identity(work, &name, words)?;
-    } else {
-        return Err(SqlError::unsupported(format!("this form of ALTER {}", kind.to_uppercase())));
-    }
-    Ok(tag)
-}
-
-/// ALTER CONSTRAINT name [ NOT ] DEFERRABLE [ INITIALLY … ], of a foreign key.
-fn alter_constraint(work: &mut Work<'_>, name: &QualifiedName, words: &mut Words) -> Result<()> {
-    let constraint = words.name()?;
-    let deferrable = !words.take(&["not", "deferrable"]);
-    let given = words.take(&["deferrable"]);
-    let deferred = words.take(&["initially", "deferred"]);
-    if !deferred {
-        words.take(&["initially", "immediate"]);
-    }
-    words.expect_end()?;
-    if !deferrable && (given || deferred) {
-        let message = "constraint declared INITIALLY DEFERRED must be DEFERRABLE";
-        return Err(SqlError::new(
-            SqlState::SYNTAX_ERROR,
-            if given { "conflicting constraint properties" } else { message },
-        ));
-    }
-    let table = work.lock_table(name, TableLockMode::AccessExclusive)?;
-    let mut changed = Table::clone(&table);
-    let Some(key) = changed.foreign_keys.iter_mut().find(|key| key.name == constraint) else {
-        let known = super::constraint::find_constraint(&table, &constraint).is_some();
-        let (state, what) = match known {
-            true => (SqlState::WRONG_OBJECT_TYPE, "is not a foreign key constraint"),
-            false => (SqlState::UNDEFINED_OBJECT, "does not exist"),
-        };
-        let message = format!("constraint \"{constraint}\" of relation \"{}\" {what}", table.name);
-        return Err(SqlError::new(state, message));
-    };
-    key.deferral = match (given || deferred, deferred) {
-        (false, _) => Deferral::Never,
-        (true, false) => Deferral::Immediate,
-        (true, true) => Deferral::Deferred,
-    };
-    work.put_table(changed)
-}
-
-/// ALTER COLUMN … ADD GENERATED, DROP IDENTITY, DROP EXPRESSION, changes of an identity column's sequence, SET STATISTICS,
-/// SET STORAGE.
-fn alter_identity(work: &mut Work<'_>, name: &QualifiedName, words: &mut Words) -> Result<()> {
-    words.take(&["column"]);
-    let column = words.name()?;
-    let table = work.lock_stored(name, TableLockMode::AccessExclusive)?;
-    let at = table.column(&column).ok_or_else(|| {
-        let message = format!("column \"{column}\" of relation \"{}\" does not exist", table.name);
-        SqlError::new(SqlState::UNDEFINED_COLUMN, message)
-    })?;
-    let not_identity = || format!("column \"{column}\" of relation \"{}\" is not an identity column", table.name);
-    let mut changed = Table::clone(&table);
-    if words.take(&["drop", "identity"]) {
-        let if_exists = words.take(&["if", "exists"]);
-        words.expect_end()?;
-        let Some(identity) = changed.columns[at].identity.take() else {
-            if if_exists {
-                work.notice(SqlState::SUCCESSFUL_COMPLETION, not_identity() + ", skipping");
-                return Ok(());
-            }
-            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, not_identity()));
-        };
-        work.put_table(changed)?;
-        return work.drop_targets(vec![super::drop::Target::Sequence(identity.sequence)], true);
-    }
-    if words.take(&["drop", "expression"]) {
-        let if_exists = words.take(&["if", "exists"]);
-        words.expect_end()?;
-        if changed.columns[at].generated.take().is_none() {
-            let message =
-                format!("column \"{column}\" of relation \"{}\" is not a stored generated column", table.name);
-            if !if_exists {
-                return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
-            }
-            work.notice(SqlState::SUCCESSFUL_COMPLETION, message + ", skipping");
-            return Ok(());
-        }
-        return work.put_table(changed);
-    }
-    if words.alters_identity() {
-        let Some(identity) = &mut changed.columns[at].identity else {
-            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, not_identity()));
-        };
-        let (sequence, mut options) = (identity.sequence, Clauses::default());
-        while !words.is_end() {
-            if words.take(&["set", "generated"]) {
-                identity.always = words.take(&["always"]);
-                if !identity.always {
-                    words.expect(&["by", "default"])?;
-                }
-                continue;
-            }
-            // RESTART stands alone, the others behind SET.
-            if !words.peek("restart") {
-                words.expect(&["set"])?;
-            }
-            options.read(words, true)?;
-        }
-        options.check_for_identity()?;
-        options.check_unnamed()?;
-        work.put_table(changed)?;
-        let sequence = work.catalog.sequence(sequence).cloned();
-        let sequence = sequence.ok_or_else(|| SqlError::internal("an identity column has no sequence"))?;
-        return work.redefine_sequence(&sequence, &options.spec, options.restart);
-    }
-    if words.take(&["add", "generated"]) {
-        let always = words.take(&["always"]);
-        if !always {
-            words.expect(&["by", "default"])?;
-        }
-        words.expect(&["as", "identity"])?;
-        let mut spec = SequenceSpec::default();
-        if words.take_token(&Token::LParen) {
-            let found = super::sequence::clauses(words, false)?;
-            found.check_for_identity()?;
-            if !words.take_token(&Token::RParen) {
-                return Err(words.error());
-            }
-            // The sequence goes to the table's schema, whatever is written before its name.
-            let sequence = found.name.map(|name| qualified(&name, work)).transpose()?;
-            spec = SequenceSpec { name: sequence.map(|sequence| sequence.name), ..found.spec };
-        }
-        words.expect_end()?;
-        return work.add_identity(&table, at, always, &spec);
-    }
-    check_column_hint(words, &table.columns[at])
-}
-
-/// SET STATISTICS, SET STORAGE and a column's options. They have no effect: every column is sampled alike, and long values
-/// are always stored out of line.
-fn check_column_hint(words: &mut Words, column: &Column) -> Result<()> {
-    let invalid = |message: String| Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
-    if let Some((given, reset)) = words.changed_options()? {
-        options::change(OptionTarget::Column, &mut Vec::new(), given, reset)?;
-    } else if words.take(&["set", "statistics"]) {
-        if let target @ ..-1 = words.integer()? {
-            return invalid(format!("statistics target {target} is too low"));
-        }
-    } else {
-        words.expect(&["set", "storage"])?;
-        match words.name()?.to_lowercase().as_str() {
-            "external" | "extended" | "main" if column.data_type.length() > 0 => {
-                let message = format!("column data type {} can only have storage PLAIN", column.data_type.name());
-                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
-            }
-            "plain" | "external" | "extended" | "main" => {}
-            other => return invalid(format!("invalid storage type \"{other}\"")),
-        }
-    }
-    words.expect_end()
 }

@@ -3,83 +3,62 @@
 
 use std::sync::Arc;
 
-use sqlparser::ast::{
-    AlterColumnOperation, AlterTable, AlterTableOperation, ColumnDef, DataType as TypeName, Expr as AstExpr,
-    GeneratedAs, RenameTableNameKind,
+use syntax::ast::{
+    self, AlterTable, ColumnAction, ColumnDefinition, ConstraintAttributes, ObjectKind, TableAction, TableSwitch,
 };
 
-use super::CommandTag;
-use super::alter_relation::rename_index;
-use super::constraint::{FoundConstraint, NewConstraint, find_constraint};
-use super::create_table::{add_column, column_type, default_of, refuse_system_column};
+use super::alter_relation::{self, rename_index};
+use super::constraint::{FoundConstraint, NewConstraint, deferral, find_constraint, refuse_unsupported_attributes};
+use super::create_table::{add_column, refuse_system_column};
 use super::drop::{Target, missing};
 use super::evaluate::is_volatile;
 use super::expression::{mentions_column, rename_column};
-use super::sequence::SequenceSpec;
-use super::work::{QualifiedName, Work, duplicate_relation, identifier, qualified, simple};
-use crate::catalog::{Check, Column, Identity, Index, Oid, PrimaryKey, Relation, Table, class};
+use super::options::require_heap;
+use super::work::{QualifiedName, Work, duplicate_relation, qualified};
+use crate::catalog::{Check, Column, Index, Oid, PrimaryKey, Relation, Table, class};
 use crate::error::{Result, SqlError, SqlState};
 use crate::plan::Expr;
 use crate::store::TableLockMode;
-use crate::types::cast::{CastContext, can_cast};
-use crate::types::text::quote_identifier;
-use crate::types::{BaseType, DataType, Datum};
+use crate::types::{DataType, Datum};
 
-/// ALTER TABLE.
-pub(super) fn alter(work: &mut Work<'_>, statement: &AlterTable) -> Result<CommandTag> {
-    let tag = CommandTag("ALTER TABLE".into());
-    let name = qualified(&statement.name, work)?;
-    if statement.if_exists && work.find(&name)?.is_none() {
-        missing(work, true, SqlState::UNDEFINED_TABLE, "relation", &name.to_string())?;
-        return Ok(tag);
+/// ALTER TABLE, which takes any relation, and ALTER of the other kinds of relations, which take their own kind only.
+pub(super) fn alter(work: &mut Work<'_>, statement: &AlterTable) -> Result<()> {
+    if statement.kind == ObjectKind::ForeignTable {
+        return Err(SqlError::unsupported("ALTER FOREIGN TABLE"));
     }
-    // RENAME and OWNER also take views, indexes and sequences.
-    if let [AlterTableOperation::RenameTable { table_name }] = statement.operations.as_slice() {
-        let (RenameTableNameKind::As(to) | RenameTableNameKind::To(to)) = table_name;
-        super::alter_relation::rename(work, &name, simple(to)?)?;
-        return Ok(tag);
+    let name = qualified(&statement.relation.name, work)?;
+    let Some(found) = work.find(&name)? else {
+        return missing(work, statement.if_exists, SqlState::UNDEFINED_TABLE, "relation", &name.to_string());
+    };
+    if statement.kind != ObjectKind::Table {
+        alter_relation::require_kind(&found, &statement.kind.noun())?;
     }
-    if let [AlterTableOperation::OwnerTo { new_owner }] = statement.operations.as_slice() {
-        let owner = work.owner(new_owner)?;
-        super::alter_relation::set_owner(work, &name, owner)?;
-        return Ok(tag);
+    if found.definition().is_some() || matches!(found, Relation::Index(_) | Relation::Sequence(_)) {
+        statement.actions.iter().try_for_each(|action| refuse_unless_table(&found, action))?;
     }
-    if let [AlterTableOperation::RenameColumn { old_column_name, new_column_name }] = statement.operations.as_slice()
-        && work.find(&name)?.is_some_and(|found| found.definition().is_some())
-    {
-        let (from, to) = (identifier(old_column_name), identifier(new_column_name));
-        super::alter_relation::rename_view_column(work, &name, &from, to)?;
-        return Ok(tag);
-    }
-    if let Some(found) = work.find(&name)?
-        && (found.definition().is_some() || matches!(found, Relation::Index(_) | Relation::Sequence(_)))
-    {
-        statement.operations.iter().try_for_each(|operation| refuse_unless_table(&found, operation))?;
-    }
-    let oid = work.lock_stored(&name, TableLockMode::AccessExclusive)?.oid;
-    for operation in &statement.operations {
-        apply(work, oid, operation)?;
-    }
-    Ok(tag)
+    statement.actions.iter().try_for_each(|action| apply(work, &name, action))
 }
 
 /// 42809 for what can be done with tables only.
-fn refuse_unless_table(found: &Relation, operation: &AlterTableOperation) -> Result<()> {
-    use AlterTableOperation::*;
-    let action = match operation {
+fn refuse_unless_table(found: &Relation, action: &TableAction) -> Result<()> {
+    use TableAction::*;
+    let action = match action {
         AddColumn { .. } => "ADD COLUMN",
         DropColumn { .. } => "DROP COLUMN",
-        AddConstraint { .. } => "ADD CONSTRAINT",
+        AddConstraint(_) => "ADD CONSTRAINT",
         DropConstraint { .. } => "DROP CONSTRAINT",
-        ValidateConstraint { .. } => "VALIDATE CONSTRAINT",
-        AlterColumn { op, .. } => match op {
-            AlterColumnOperation::SetNotNull => "ALTER COLUMN ... SET NOT NULL",
-            AlterColumnOperation::DropNotNull => "ALTER COLUMN ... DROP NOT NULL",
-            AlterColumnOperation::SetDefault { .. } | AlterColumnOperation::DropDefault => {
-                "ALTER COLUMN ... SET DEFAULT"
+        ValidateConstraint(_) => "VALIDATE CONSTRAINT",
+        AlterConstraint { .. } => "ALTER CONSTRAINT",
+        AlterColumn { action, .. } => match action {
+            ColumnAction::SetDefault(_) if matches!(found, Relation::View(_)) => {
+                return Err(SqlError::unsupported("a default of a view's column"));
             }
-            AlterColumnOperation::SetDataType { .. } => "ALTER COLUMN ... SET DATA TYPE",
-            AlterColumnOperation::AddGenerated { .. } => "ALTER COLUMN ... ADD IDENTITY",
+            ColumnAction::SetDefault(_) => "ALTER COLUMN ... SET DEFAULT",
+            ColumnAction::SetNotNull(true) => "ALTER COLUMN ... SET NOT NULL",
+            ColumnAction::SetNotNull(false) => "ALTER COLUMN ... DROP NOT NULL",
+            ColumnAction::SetType { .. } => "ALTER COLUMN ... SET DATA TYPE",
+            ColumnAction::AddIdentity { .. } => "ALTER COLUMN ... ADD IDENTITY",
+            _ => return Ok(()),
         },
         _ => return Ok(()),
     };
@@ -102,48 +81,77 @@ pub(super) fn position(table: &Table, name: &str) -> Result<usize> {
     })
 }
 
-fn apply(work: &mut Work<'_>, oid: Oid, operation: &AlterTableOperation) -> Result<()> {
-    use AlterTableOperation::*;
-    let table = table_of(work, oid)?;
-    match operation {
-        AddColumn { if_not_exists, column_def, column_position: None, .. } => {
-            work.add_table_column(&table, column_def, *if_not_exists)
+fn apply(work: &mut Work<'_>, relation: &QualifiedName, action: &TableAction) -> Result<()> {
+    use TableAction::*;
+    let lock = |work: &mut Work<'_>| work.lock_stored(relation, TableLockMode::AccessExclusive);
+    let unsupported = |feature: &str| Err(SqlError::unsupported(feature));
+    match action {
+        Rename(to) => alter_relation::rename(work, relation, to.name.clone()),
+        SetSchema(schema) => alter_relation::set_schema(work, relation, &schema.name),
+        Owner(role) => work.role(role).and_then(|role| alter_relation::set_owner(work, relation, role.oid)),
+        Options { options, reset } => alter_relation::set_options(work, relation, options, *reset),
+        Switch(TableSwitch::SetLogged) => alter_relation::set_persistence(work, relation, false),
+        Switch(TableSwitch::SetUnlogged) => alter_relation::set_persistence(work, relation, true),
+        Sequence(options) => super::sequence::alter(work, relation, options),
+        RenameColumn { from, to } if work.find(relation)?.is_some_and(|found| found.definition().is_some()) => {
+            alter_relation::rename_view_column(work, relation, &from.name, to.name.clone())
         }
-        DropColumn { column_names, if_exists, drop_behavior, .. } => {
-            let cascade = matches!(drop_behavior, Some(sqlparser::ast::DropBehavior::Cascade));
-            for name in column_names {
-                let table = table_of(work, oid)?;
-                work.drop_column(&table, &identifier(name), *if_exists, cascade)?;
+        RenameColumn { from, to } => {
+            lock(work).and_then(|table| work.rename_column(&table, &from.name, to.name.clone()))
+        }
+        AddColumn { if_not_exists, column } => {
+            lock(work).and_then(|table| work.add_table_column(&table, column, *if_not_exists))
+        }
+        DropColumn { if_exists, name, cascade } => {
+            lock(work).and_then(|table| work.drop_column(&table, &name.name, *if_exists, *cascade))
+        }
+        AlterColumn { name, action } => {
+            lock(work).and_then(|table| work.alter_column(&table, position(&table, &name.name)?, action))
+        }
+        AddConstraint(constraint) => {
+            let table = lock(work)?;
+            if let ast::ConstraintKind::UsingIndex { primary, index } = &constraint.kind {
+                return super::using_index::add(work, table, constraint, *primary, &index.name);
             }
-            Ok(())
+            work.add_constraint(&table, NewConstraint::new(constraint, None)?, constraint.attributes.not_valid)
         }
-        AddConstraint { constraint, not_valid } => {
-            work.add_constraint(&table, NewConstraint::of_table(constraint)?, *not_valid)
+        AlterConstraint { name, attributes } => {
+            lock(work).and_then(|table| work.alter_constraint(&table, &name.name, attributes))
         }
-        DropConstraint { if_exists, name, drop_behavior } => {
-            let cascade = matches!(drop_behavior, Some(sqlparser::ast::DropBehavior::Cascade));
-            work.drop_constraint(&table, &identifier(name), *if_exists, cascade)
+        RenameConstraint { from, to } => {
+            lock(work).and_then(|table| work.rename_constraint(&table, &from.name, to.name.clone()))
         }
-        RenameColumn { old_column_name, new_column_name } => {
-            work.rename_column(&table, &identifier(old_column_name), identifier(new_column_name))
+        ValidateConstraint(name) => lock(work).and_then(|table| work.validate_constraint(&table, &name.name)),
+        DropConstraint { if_exists, name, cascade } => {
+            lock(work).and_then(|table| work.drop_constraint(&table, &name.name, *if_exists, *cascade))
         }
-        RenameConstraint { old_name, new_name } => {
-            work.rename_constraint(&table, &identifier(old_name), identifier(new_name))
+        // Every relation is in these states already.
+        Switch(TableSwitch::SetWithoutOids) => lock(work).map(drop),
+        SetAccessMethod(method) => lock(work).and_then(|_| require_heap(method.as_ref())),
+        SetTablespace(name) if name.name == "pg_default" => {
+            work.lock_own_relation(relation, TableLockMode::AccessExclusive).map(drop)
         }
-        AlterColumn { column_name, op } => {
-            let column = position(&table, &identifier(column_name))?;
-            work.alter_column(&table, column, op)
+        SetTablespace(_) => unsupported("a tablespace"),
+        AttachPartition { .. } | DetachPartition { .. } => unsupported("table partitioning"),
+        Inherit { .. } | InheritConstraint(_) => unsupported("table inheritance"),
+        OfType(_) | Switch(TableSwitch::NotOf) => unsupported("a typed table"),
+        ClusterOn(_) => unsupported("ALTER TABLE CLUSTER ON"),
+        Switch(TableSwitch::SetWithoutCluster) => unsupported("ALTER TABLE SET WITHOUT CLUSTER"),
+        ReplicaIndex(_)
+        | Switch(TableSwitch::ReplicaDefault | TableSwitch::ReplicaFull | TableSwitch::ReplicaNothing) => {
+            unsupported("REPLICA IDENTITY")
         }
-        OwnerTo { new_owner } => {
-            let owner = work.owner(new_owner)?;
-            let name = QualifiedName {
-                schema: work.catalog.schema_name(table.schema).map(str::to_owned),
-                name: table.name.clone(),
-            };
-            super::alter_relation::set_owner(work, &name, owner)
-        }
-        ValidateConstraint { name } => work.validate_constraint(&table, &identifier(name)),
-        other => Err(SqlError::unsupported(format!("ALTER TABLE {other}"))),
+        Switch(
+            TableSwitch::EnableRowSecurity
+            | TableSwitch::DisableRowSecurity
+            | TableSwitch::ForceRowSecurity
+            | TableSwitch::NoForceRowSecurity,
+        ) => unsupported("row-level security"),
+        Triggers { mode, .. } => unsupported(&format!("ALTER TABLE {} TRIGGER", mode.sql())),
+        Rule { mode, .. } => unsupported(&format!("ALTER TABLE {} RULE", mode.sql())),
+        Depends { .. } => unsupported("DEPENDS ON EXTENSION"),
+        ExpressionStatistics { .. } => unsupported("a statistics target of an index"),
+        ForeignOptions(_) => unsupported("an option for a foreign-data wrapper"),
     }
 }
 
@@ -153,8 +161,8 @@ fn undefined_constraint(table: &Table, name: &str) -> SqlError {
 }
 
 impl Work<'_> {
-    fn add_table_column(&mut self, old: &Arc<Table>, definition: &ColumnDef, if_not_exists: bool) -> Result<()> {
-        let name = identifier(&definition.name);
+    fn add_table_column(&mut self, old: &Arc<Table>, definition: &ColumnDefinition, if_not_exists: bool) -> Result<()> {
+        let name = definition.name.name.clone();
         if old.column(&name).is_some() {
             let message = format!("column \"{name}\" of relation \"{}\" already exists", old.name);
             if if_not_exists {
@@ -224,7 +232,12 @@ impl Work<'_> {
     }
 
     /// Writes a table anew under a changed descriptor, with some columns computed from the old row.
-    fn rewrite_computed(&mut self, old: &Arc<Table>, new: Table, computed: Vec<(usize, Expr)>) -> Result<()> {
+    pub(super) fn rewrite_computed(
+        &mut self,
+        old: &Arc<Table>,
+        new: Table,
+        computed: Vec<(usize, Expr)>,
+    ) -> Result<()> {
         self.next_layer()?;
         self.refuse_pending_duplicates(old)?;
         let new = Arc::new(Table { rewrites: old.rewrites + 1, ..self.with_new_trees(&new)? });
@@ -301,6 +314,22 @@ impl Work<'_> {
         }
         if table.indexes.len() > old.indexes.len() {
             self.build_constraint_index(old, &table.indexes[old.indexes.len()])?;
+        }
+        self.put_table(table)
+    }
+
+    /// ALTER CONSTRAINT: the time at which a foreign key is checked.
+    fn alter_constraint(&mut self, old: &Table, name: &str, attributes: &ConstraintAttributes) -> Result<()> {
+        refuse_unsupported_attributes(attributes)?;
+        let found = find_constraint(old, name).ok_or_else(|| undefined_constraint(old, name))?;
+        let FoundConstraint::ForeignKey(at) = found else {
+            let message = format!("constraint \"{name}\" of relation \"{}\" is not a foreign key constraint", old.name);
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+        };
+        let mut table = old.clone();
+        // ENFORCED alone says nothing about the time.
+        if attributes.enforced.is_none() || attributes.deferrable.is_some() || attributes.initially_deferred.is_some() {
+            table.foreign_keys[at].deferral = deferral(attributes);
         }
         self.put_table(table)
     }
@@ -514,179 +543,10 @@ impl Work<'_> {
         }
         self.put_table(table)
     }
-
-    fn alter_column(&mut self, old: &Arc<Table>, at: usize, operation: &AlterColumnOperation) -> Result<()> {
-        let mut table = Table::clone(old);
-        let name = old.columns[at].name.clone();
-        match operation {
-            AlterColumnOperation::SetNotNull => {
-                self.next_layer()?;
-                self.validate_not_null(old, at)?;
-                table.columns[at].not_null = true;
-            }
-            AlterColumnOperation::DropNotNull => {
-                if table.primary_key.as_ref().is_some_and(|key| key.columns.contains(&at)) {
-                    let message = format!("column \"{name}\" is in a primary key");
-                    return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
-                }
-                if table.columns[at].identity.is_some() {
-                    let message = format!("column \"{name}\" of relation \"{}\" is an identity column", old.name);
-                    return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
-                }
-                table.columns[at].not_null = false;
-            }
-            AlterColumnOperation::SetDefault { value } => {
-                refuse_identity(old, at)?;
-                let default = default_of(self, value, old.columns[at].data_type)?;
-                if let Some(text) = &default {
-                    self.check_default(text, &name, table.columns[at].data_type)?;
-                }
-                table.columns[at].default = default;
-            }
-            AlterColumnOperation::DropDefault => {
-                refuse_identity(old, at)?;
-                table.columns[at].default = None;
-            }
-            AlterColumnOperation::SetDataType { data_type, using, .. } => {
-                return self.alter_type(old, at, data_type, using.as_ref());
-            }
-            AlterColumnOperation::AddGenerated { generated_as, sequence_options } => {
-                let always = !matches!(generated_as, Some(GeneratedAs::ByDefault));
-                let spec = SequenceSpec::new(None, sequence_options.as_deref().unwrap_or_default())?;
-                return self.add_identity(old, at, always, &spec);
-            }
-        }
-        self.put_table(table)
-    }
-
-    /// ADD GENERATED … AS IDENTITY.
-    pub(super) fn add_identity(
-        &mut self,
-        old: &Arc<Table>,
-        at: usize,
-        always: bool,
-        spec: &SequenceSpec,
-    ) -> Result<()> {
-        let (mut table, column) = (Table::clone(old), &old.columns[at]);
-        let refuse = |what: &str| {
-            let message = format!("column \"{}\" of relation \"{}\" {what}", column.name, old.name);
-            Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
-        };
-        if column.identity.is_some() {
-            return refuse("is already an identity column");
-        }
-        if column.default.is_some() {
-            return refuse("already has a default value");
-        }
-        if !column.not_null {
-            return refuse("must be declared NOT NULL before identity can be added");
-        }
-        let identity: Identity = self.new_identity(old, (&column.name, at), column.data_type, always, spec)?;
-        table.columns[at].identity = Some(identity);
-        self.put_table(table)
-    }
-
-    fn alter_type(&mut self, old: &Arc<Table>, at: usize, name: &TypeName, using: Option<&AstExpr>) -> Result<()> {
-        let column = &old.columns[at];
-        let target = column_type(self, name, &column.name)?;
-        let (collation, using) = using.map(crate::parser::new_collation).unwrap_or_default();
-        if using.is_some() && column.generated.is_some() {
-            let message = "cannot specify USING when altering type of generated column";
-            return Err(SqlError::new(SqlState::INVALID_COLUMN_DEFINITION, message)
-                .with_detail(format!("Column \"{}\" is a generated column.", column.name)));
-        }
-        let collation = match collation {
-            Some(name) => self.declared_collation(&name, target)?,
-            None => None,
-        };
-        if let Some(view) = self.views_reading(old, at)?.first() {
-            let message = "cannot alter type of a column used by a view or rule";
-            let detail = format!("rule _RETURN on {} depends on column \"{}\"", self.describe(*view), column.name);
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail));
-        }
-        if let Some(generated) = generated_from(old, at)?.first() {
-            let message = "cannot alter type of a column used by a generated column";
-            let (used, by) = (&column.name, &old.columns[*generated].name);
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message)
-                .with_detail(format!("Column \"{used}\" is used by generated column \"{by}\".")));
-        }
-        if column.identity.is_some() && !matches!(target, DataType::INT2 | DataType::INT4 | DataType::INT8) {
-            let message = "identity column type must be smallint, integer, or bigint";
-            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
-        }
-        if let Some(identity) = column.identity
-            && let Some(sequence) = self.catalog.sequence(identity.sequence).cloned()
-        {
-            let spec = SequenceSpec { data_type: Some(target), ..SequenceSpec::default() };
-            self.redefine_sequence(&sequence, &spec, None)?;
-        }
-        let mut table = Table::clone(old);
-        (table.columns[at].data_type, table.columns[at].collation) = (target, collation);
-        for position in 0..table.indexes.len() {
-            if reads_column(&table.indexes[position], at, column)? {
-                table.indexes[position] = Arc::new(self.retyped_index(&table, &table.indexes[position])?);
-            }
-        }
-        if let Some(text) = &column.default {
-            self.check_default(text, &column.name, target).map_err(|_| {
-                let message = format!(
-                    "default for column \"{}\" cannot be cast automatically to type {}",
-                    column.name,
-                    target.name()
-                );
-                SqlError::new(SqlState::DATATYPE_MISMATCH, message)
-            })?;
-        }
-        for check in &table.checks {
-            self.check_condition(&check.expression, &table)?;
-        }
-        if using.is_none() && same_values(column.data_type, target) {
-            return self.put_table(table);
-        }
-        // Both sides of a foreign key must still compare, and have the same values.
-        let own = old.foreign_keys.iter().filter(|key| key.columns.contains(&at)).map(|key| (old.oid, key.oid));
-        let referenced = self.catalog.references_to(old.oid).into_iter();
-        let referenced = referenced.filter(|(_, key)| key.parent_columns.contains(&at));
-        let mut keys: Vec<(Oid, Oid)> = own.chain(referenced.map(|(child, key)| (child.oid, key.oid))).collect();
-        keys.dedup();
-        for (child, key) in &keys {
-            self.lock(*child, TableLockMode::AccessExclusive)?;
-            self.require_comparable(&table, *child, *key)?;
-        }
-        let text = match using {
-            Some(expr) => expr.to_string(),
-            None if can_cast(column.data_type, target, CastContext::Assignment) => quote_identifier(&column.name),
-            None => {
-                let message =
-                    format!("column \"{}\" cannot be cast automatically to type {}", column.name, target.name());
-                let hint = format!(
-                    "You might need to specify \"USING {}::{}\".",
-                    quote_identifier(&column.name),
-                    target.name()
-                );
-                return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).with_hint(hint));
-            }
-        };
-        let computed = self.bind(&text, Some(old), Some(target))?;
-        table.columns[at].missing = Datum::Null;
-        self.rewrite_computed(old, table, vec![(at, computed)])?;
-        let table = table_of(self, old.oid)?;
-        for check in table.checks.iter().filter(|check| !check.not_valid) {
-            if mentions_column(&check.expression, column)? {
-                self.validate_check(&table, &check.name, &check.expression)?;
-            }
-        }
-        for (child, key) in keys {
-            let child = table_of(self, child)?;
-            let key = child.foreign_keys.iter().find(|found| found.oid == key && !found.not_valid);
-            key.map_or(Ok(()), |key| self.validate_foreign_key(&child, key))?;
-        }
-        Ok(())
-    }
 }
 
 /// Positions of the generated columns that follow from a column.
-fn generated_from(table: &Table, at: usize) -> Result<Vec<usize>> {
+pub(super) fn generated_from(table: &Table, at: usize) -> Result<Vec<usize>> {
     let mut found = Vec::new();
     for (position, column) in table.live_columns() {
         if let Some(text) = &column.generated
@@ -699,7 +559,7 @@ fn generated_from(table: &Table, at: usize) -> Result<Vec<usize>> {
 }
 
 /// Whether an index has to go with a column.
-fn reads_column(index: &Index, at: usize, column: &Column) -> Result<bool> {
+pub(super) fn reads_column(index: &Index, at: usize, column: &Column) -> Result<bool> {
     if index.columns.iter().any(|indexed| indexed.column == at) || index.include.contains(&at) {
         return Ok(true);
     }
@@ -709,34 +569,4 @@ fn reads_column(index: &Index, at: usize, column: &Column) -> Result<bool> {
         }
     }
     Ok(false)
-}
-
-/// Identity and generated columns have no default to be set or dropped.
-fn refuse_identity(table: &Table, at: usize) -> Result<()> {
-    let column = &table.columns[at];
-    if column.generated.is_some() {
-        let message = format!("column \"{}\" of relation \"{}\" is a generated column", column.name, table.name);
-        return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
-    }
-    if column.identity.is_none() {
-        return Ok(());
-    }
-    let message = format!("column \"{}\" of relation \"{}\" is an identity column", column.name, table.name);
-    Err(SqlError::new(SqlState::SYNTAX_ERROR, message))
-}
-
-/// Whether every value of one type is the same value, stored the same way, of the other.
-fn same_values(from: DataType, to: DataType) -> bool {
-    let text = |base| matches!(base, BaseType::Text | BaseType::Varchar);
-    if from == to {
-        return true;
-    }
-    // A domain has rules to look at.
-    if from.array || to.array || to.is_domain() {
-        return false;
-    }
-    if text(from.base) && text(to.base) {
-        return to.modifier < 0 || (from.modifier >= 0 && from.modifier <= to.modifier);
-    }
-    from.same_type(to) && to.modifier < 0 && from.base != BaseType::Bpchar
 }

@@ -2,16 +2,14 @@
 
 use std::sync::Arc;
 
-use sqlparser::ast::{
-    ConstraintCharacteristics, DeferrableInitial, Expr, Ident, IndexColumn as AstIndexColumn, NullsDistinctOption,
-    TableConstraint,
-};
+use syntax::ast::{self, ColumnRef, ConstraintAttributes, Expr, Ident};
+use syntax::{Visitor, Walk};
 
 use super::foreign_key::NewForeignKey;
-use super::work::{Work, identifier};
+use super::options::require_default_tablespace;
+use super::work::Work;
 use crate::catalog::{Check, Deferral, Index, IndexColumn, Oid, PrimaryKey, Table};
 use crate::error::{Result, SqlError, SqlState};
-use crate::parser::{TreeVisitor, visit};
 
 /// Most columns of a key, as Postgres' `INDEX_MAX_KEYS`.
 pub(super) const MAX_KEY_COLUMNS: usize = 32;
@@ -25,60 +23,72 @@ pub(super) struct NewConstraint {
 
 #[derive(Clone, Debug)]
 pub(super) enum ConstraintKind {
-    PrimaryKey(Vec<String>, Deferral),
-    Unique(Vec<String>, Deferral, NullsDistinctOption),
+    PrimaryKey(NewKey),
+    Unique(NewKey),
     Check(Box<Expr>),
     ForeignKey(NewForeignKey),
 }
 
-impl NewConstraint {
-    /// A table constraint.
-    pub fn of_table(constraint: &TableConstraint) -> Result<Self> {
-        match constraint {
-            TableConstraint::PrimaryKey(key) => {
-                let deferral = deferral(&key.characteristics)?;
-                Ok(Self {
-                    name: key.name.as_ref().map(identifier),
-                    kind: ConstraintKind::PrimaryKey(key_columns(&key.columns)?, deferral),
-                })
-            }
-            TableConstraint::Unique(unique) => {
-                let (deferral, nulls) = (deferral(&unique.characteristics)?, unique.nulls_distinct);
-                Ok(Self {
-                    name: unique.name.as_ref().map(identifier),
-                    kind: ConstraintKind::Unique(key_columns(&unique.columns)?, deferral, nulls),
-                })
-            }
-            TableConstraint::Check(check) => {
-                Ok(Self { name: check.name.as_ref().map(identifier), kind: ConstraintKind::Check(check.expr.clone()) })
-            }
-            TableConstraint::ForeignKey(key) => Ok(Self {
-                name: key.name.as_ref().map(identifier),
-                kind: ConstraintKind::ForeignKey(NewForeignKey::new(key, None)?),
-            }),
-            other => Err(SqlError::unsupported(format!("table constraint \"{other}\""))),
-        }
-    }
+/// A PRIMARY KEY or UNIQUE constraint as written.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct NewKey {
+    pub columns: Vec<String>,
+    pub include: Vec<String>,
+    pub deferral: Deferral,
+    pub nulls_not_distinct: bool,
+}
 
-    /// A column's PRIMARY KEY, UNIQUE or CHECK.
-    pub fn of_column(name: Option<&Ident>, kind: ConstraintKind) -> Self {
-        Self { name: name.map(identifier), kind }
+impl NewConstraint {
+    /// A table constraint or, with `column`, a key, check or reference behind a column.
+    pub fn new(constraint: &ast::Constraint, column: Option<&str>) -> Result<Self> {
+        refuse_unsupported_attributes(&constraint.attributes)?;
+        let deferral = deferral(&constraint.attributes);
+        let kind = match &constraint.kind {
+            ast::ConstraintKind::Key(key) => {
+                if key.without_overlaps {
+                    return Err(SqlError::unsupported("a key WITHOUT OVERLAPS"));
+                }
+                if !key.index.options.is_empty() {
+                    return Err(SqlError::unsupported("a storage parameter of a constraint's index"));
+                }
+                require_default_tablespace(key.index.tablespace.as_ref())?;
+                let columns = column.map_or_else(|| names(&key.columns), |column| vec![column.to_owned()]);
+                let (include, nulls_not_distinct) = (names(&key.index.include), key.nulls_not_distinct);
+                let new = NewKey { columns, include, deferral, nulls_not_distinct };
+                if key.primary { ConstraintKind::PrimaryKey(new) } else { ConstraintKind::Unique(new) }
+            }
+            ast::ConstraintKind::Check(condition) => ConstraintKind::Check(Box::new(condition.clone())),
+            ast::ConstraintKind::ForeignKey(key) => {
+                ConstraintKind::ForeignKey(NewForeignKey::new(key, column, deferral)?)
+            }
+            ast::ConstraintKind::Exclusion(_) => return Err(SqlError::unsupported("an EXCLUDE constraint")),
+            ast::ConstraintKind::NotNull(_) => return Err(SqlError::unsupported("NOT NULL as a table constraint")),
+            ast::ConstraintKind::UsingIndex { .. } => {
+                let message = "cannot use an existing index in CREATE TABLE";
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+            }
+            other => return Err(SqlError::internal(format!("{other:?} belongs to the definition of a column"))),
+        };
+        Ok(Self { name: constraint.name.as_ref().map(|name| name.name.clone()), kind })
     }
+}
+
+/// The names of identifiers.
+pub(super) fn names(idents: &[Ident]) -> Vec<String> {
+    idents.iter().map(|ident| ident.name.clone()).collect()
 }
 
 /// Merges each UNIQUE constraint of a new table into an earlier key that is the same. An unnamed key takes its name.
 pub(super) fn without_repeated_keys(constraints: Vec<NewConstraint>) -> Vec<NewConstraint> {
-    let key = |kind: &ConstraintKind| match kind {
-        ConstraintKind::PrimaryKey(columns, deferral) => Some((columns.clone(), *deferral, false)),
-        ConstraintKind::Unique(columns, deferral, nulls) => {
-            Some((columns.clone(), *deferral, *nulls == NullsDistinctOption::NotDistinct))
-        }
-        _ => None,
-    };
     let mut kept: Vec<NewConstraint> = Vec::new();
     for constraint in constraints {
-        let is_unique = matches!(constraint.kind, ConstraintKind::Unique(..));
-        match kept.iter_mut().find(|earlier| is_unique && key(&earlier.kind) == key(&constraint.kind)) {
+        let repeats = |earlier: &ConstraintKind| match (earlier, &constraint.kind) {
+            (ConstraintKind::PrimaryKey(earlier) | ConstraintKind::Unique(earlier), ConstraintKind::Unique(key)) => {
+                earlier == key
+            }
+            _ => false,
+        };
+        match kept.iter_mut().find(|earlier| repeats(&earlier.kind)) {
             Some(earlier) => earlier.name = earlier.name.take().or(constraint.name),
             None => kept.push(constraint),
         }
@@ -86,43 +96,32 @@ pub(super) fn without_repeated_keys(constraints: Vec<NewConstraint>) -> Vec<NewC
     kept
 }
 
-/// When a constraint with these words is checked.
-pub(super) fn deferral(characteristics: &Option<ConstraintCharacteristics>) -> Result<Deferral> {
-    let Some(given) = characteristics else { return Ok(Deferral::Never) };
-    match (given.deferrable, given.initially) {
-        (Some(false), Some(DeferrableInitial::Deferred)) => {
-            let message = "constraint declared INITIALLY DEFERRED must be DEFERRABLE";
-            Err(SqlError::new(SqlState::SYNTAX_ERROR, message))
-        }
-        (_, Some(DeferrableInitial::Deferred)) => Ok(Deferral::Deferred),
-        (Some(true), _) => Ok(Deferral::Immediate),
-        _ => Ok(Deferral::Never),
+/// The time at which a constraint with these attributes is checked.
+pub(super) fn deferral(attributes: &ConstraintAttributes) -> Deferral {
+    match (attributes.deferrable, attributes.initially_deferred) {
+        (_, Some(true)) => Deferral::Deferred,
+        (Some(true), _) => Deferral::Immediate,
+        _ => Deferral::Never,
     }
 }
 
-fn key_columns(columns: &[AstIndexColumn]) -> Result<Vec<String>> {
-    let name = |column: &AstIndexColumn| match &column.column.expr {
-        Expr::Identifier(ident) => Ok(identifier(ident)),
-        other => Err(SqlError::new(SqlState::SYNTAX_ERROR, format!("a column name is expected, not \"{other}\""))),
-    };
-    columns.iter().map(name).collect()
-}
-
-fn plain_name(name: &str) -> &str {
-    crate::parser::included_column(name).unwrap_or(name)
+/// 0A000 for NO INHERIT and NOT ENFORCED.
+pub(super) fn refuse_unsupported_attributes(attributes: &ConstraintAttributes) -> Result<()> {
+    match attributes {
+        ConstraintAttributes { no_inherit: true, .. } => Err(SqlError::unsupported("table inheritance")),
+        ConstraintAttributes { enforced: Some(false), .. } => Err(SqlError::unsupported("a NOT ENFORCED constraint")),
+        _ => Ok(()),
+    }
 }
 
 /// Positions of a key's columns, and of those that it only includes.
-fn keys_and_included(table: &Table, names: &[String]) -> Result<(Vec<usize>, Vec<usize>)> {
-    let (include, key): (Vec<String>, Vec<String>) =
-        names.iter().cloned().partition(|name| crate::parser::included_column(name).is_some());
-    let columns = positions(table, &key)?;
+fn keys_and_included(table: &Table, key: &NewKey) -> Result<(Vec<usize>, Vec<usize>)> {
+    let columns = positions(table, &key.columns)?;
     let position = |name: &String| {
-        let name = plain_name(name);
         let missing = || format!("column \"{name}\" named in key does not exist");
         table.column(name).ok_or_else(|| SqlError::new(SqlState::UNDEFINED_COLUMN, missing()))
     };
-    Ok((columns, include.iter().map(position).collect::<Result<_>>()?))
+    Ok((columns, key.include.iter().map(position).collect::<Result<_>>()?))
 }
 
 /// Positions of a key's columns.
@@ -148,39 +147,35 @@ fn positions(table: &Table, columns: &[String]) -> Result<Vec<usize>> {
 }
 
 /// The column that an expression reads, when it reads exactly one: Postgres names the CHECK after it.
-fn only_column(expr: &Expr, table: &Table) -> Option<String> {
+fn only_column(expr: &Expr, table: &Table) -> Result<Option<String>> {
     struct Columns<'a>(&'a Table, Vec<String>);
-    impl TreeVisitor for Columns<'_> {
-        fn expr(&mut self, expr: &mut Expr) -> Result<()> {
-            let ident = match expr {
-                Expr::Identifier(ident) => Some(&*ident),
-                Expr::CompoundIdentifier(parts) => parts.last(),
-                _ => None,
-            };
-            if let Some(name) = ident.map(super::work::identifier)
-                && self.0.column(&name).is_some()
-                && !self.1.contains(&name)
+    impl Visitor for Columns<'_> {
+        fn column(&mut self, column: &ColumnRef) -> Result<()> {
+            if let Some(Ident { name, .. }) = column.parts.last()
+                && self.0.column(name).is_some()
+                && !self.1.contains(name)
             {
-                self.1.push(name);
+                self.1.push(name.clone());
             }
             Ok(())
         }
     }
     let mut columns = Columns(table, Vec::new());
-    visit(&mut expr.clone(), &mut columns).expect("the visitor never fails");
-    if columns.1.len() == 1 { columns.1.pop() } else { None }
+    expr.walk(&mut columns)?;
+    Ok(if columns.1.len() == 1 { columns.1.pop() } else { None })
 }
 
 impl Work<'_> {
     /// Puts a constraint into the descriptor of a table whose rows obey it, with new trees for its index.
     pub fn attach_constraint(&mut self, table: &mut Table, constraint: NewConstraint) -> Result<()> {
         match constraint.kind {
-            ConstraintKind::PrimaryKey(columns, deferral) => {
+            ConstraintKind::PrimaryKey(key) => {
+                let deferral = key.deferral;
                 if table.has_primary_key() {
                     let message = format!("multiple primary keys for table \"{}\" are not allowed", table.name);
                     return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
                 }
-                let (columns, include) = keys_and_included(table, &columns)?;
+                let (columns, include) = keys_and_included(table, &key)?;
                 let name = self.index_name(table, constraint.name, &[], "pkey")?;
                 columns.iter().for_each(|column| table.columns[*column].not_null = true);
                 if deferral.is_deferrable() {
@@ -193,19 +188,17 @@ impl Work<'_> {
                 let (oid, constraint_oid) = (self.allocate_oid()?, self.allocate_oid()?);
                 table.primary_key = Some(PrimaryKey { oid, constraint_oid, name, columns, include });
             }
-            ConstraintKind::Unique(names, deferral, nulls) => {
-                let (columns, include) = keys_and_included(table, &names)?;
-                let names: Vec<String> = names.iter().map(|name| plain_name(name).to_owned()).collect();
-                let name = self.index_name(table, constraint.name, &names, "key")?;
-                let nulls_not_distinct = nulls == NullsDistinctOption::NotDistinct;
+            ConstraintKind::Unique(key) => {
+                let (columns, include) = keys_and_included(table, &key)?;
+                let name = self.index_name(table, constraint.name, &[key.columns, key.include].concat(), "key")?;
+                let NewKey { deferral, nulls_not_distinct, .. } = key;
                 let index = self.constraint_index(table, name, &columns)?;
                 let unique = !deferral.is_deferrable();
                 table.indexes.push(Arc::new(Index { unique, deferral, nulls_not_distinct, include, ..index }));
             }
             ConstraintKind::Check(expr) => {
-                let expr = super::expression::without_parentheses(&expr);
-                let column = only_column(expr, table);
-                let expression = self.text_to_keep(expr)?;
+                let column = only_column(&expr, table)?;
+                let expression = self.text_to_keep(&expr)?;
                 self.check_condition(&expression, table)?;
                 let name = self.check_name(table, constraint.name, column)?;
                 table.checks.push(Check { oid: self.allocate_oid()?, name, expression, not_valid: false });

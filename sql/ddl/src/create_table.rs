@@ -1,17 +1,15 @@
 //! CREATE TABLE.
 
-use sqlparser::ast::{
-    ColumnDef, ColumnOption, CreateTable, DataType as TypeName, Expr, GeneratedAs, ObjectName, Value,
+use syntax::ast::{
+    self, CollationName, ColumnDefinition, CreateTable, Expr, Literal, Persistence, TableElement, TableOrigin, TypeName,
 };
 
-use super::CommandTag;
-use super::constraint::{ConstraintKind, NewConstraint};
+use super::constraint::{ConstraintKind, NewConstraint, refuse_unsupported_attributes};
 use super::expression::{default_text, mentions_column};
-use super::foreign_key::NewForeignKey;
 use super::like::Likenesses;
 use super::options::table_options;
 use super::sequence::{SequenceSpec, define};
-use super::work::{Work, duplicate_relation, identifier, qualified};
+use super::work::{Work, duplicate_relation, qualified};
 use crate::catalog::{Column, Identity, Oid, Table, collation};
 use crate::error::{Result, SqlError, SqlState};
 use crate::plan::Expr as BoundExpr;
@@ -28,49 +26,41 @@ pub(super) struct NewColumn {
 }
 
 /// CREATE TABLE.
-pub(super) fn create(work: &mut Work<'_>, statement: &CreateTable) -> Result<CommandTag> {
+pub(super) fn create(work: &mut Work<'_>, statement: &CreateTable) -> Result<()> {
     refuse_unsupported(statement)?;
-    let tag = CommandTag(if statement.query.is_some() { "CREATE TABLE AS" } else { "CREATE TABLE" }.into());
-    let name = qualified(&statement.name, work)?;
-    let temporary = statement.temporary || statement.global.is_some();
-    let schema = work.relation_schema(&name, temporary)?;
-    work.lock_name(schema, &name.name)?;
-    if work.catalog.relation_in(schema, &name.name).is_some() {
-        if statement.if_not_exists {
-            let message = format!("relation \"{}\" already exists, skipping", name.name);
-            work.notice(SqlState::DUPLICATE_TABLE, message);
-            return Ok(tag);
-        }
-        return Err(duplicate_relation(&name.name));
-    }
-    work.require_free_type_name(schema, &name.name)?;
-    if crate::parser::is_unlogged(statement) {
-        let message = format!("table \"{}\" is logged like any other: the log is where its rows live", name.name);
-        work.notice(SqlState::SUCCESSFUL_COMPLETION, message);
-    }
-    if let Some(query) = &statement.query {
-        return super::create_table_as::create(work, schema, name.name, statement, query);
-    }
+    let of_table = statement.elements.iter().filter_map(|element| match element {
+        TableElement::Constraint(constraint) => Some(NewConstraint::new(constraint, None)),
+        _ => None,
+    });
+    let of_table = of_table.collect::<Result<Vec<_>>>()?;
+    let Some((schema, name)) =
+        work.claim_table_name(&statement.name, statement.persistence, statement.if_not_exists)?
+    else {
+        return Ok(());
+    };
     let oid = work.allocate_oid()?;
-    let mut table = Table::new(oid, schema, name.name, Vec::new(), work.context.transaction.create_tree()?);
+    let mut table = Table::new(oid, schema, name, Vec::new(), work.context.transaction.create_tree()?);
     table.owner = work.context.role;
-    table.options = table_options(&statement.table_options)?;
-    work.keep_on_commit(&table, statement)?;
+    table.options = table_options(&statement.storage)?;
+    work.keep_on_commit(&table, statement.storage.on_commit)?;
     let mut constraints = Vec::new();
     let mut likenesses = Likenesses::default();
-    for definition in &statement.columns {
-        if let Some(like) = crate::parser::table_like(&definition.name) {
-            likenesses.add_columns(work, &mut table, like)?;
-            continue;
+    for element in &statement.elements {
+        match element {
+            TableElement::Column(definition) => {
+                let new = work.new_column(&table, definition)?;
+                add_column(&mut table, new.column)?;
+                constraints.extend(new.constraints);
+            }
+            TableElement::Like(like) => likenesses.add_columns(work, &mut table, like.clone())?,
+            TableElement::Constraint(_) => {}
+            TableElement::ColumnOptions(..) => {
+                return Err(SqlError::internal("only derived tables have column options"));
+            }
         }
-        let new = work.new_column(&table, definition)?;
-        add_column(&mut table, new.column)?;
-        constraints.extend(new.constraints);
     }
     (0..table.columns.len()).try_for_each(|at| work.check_generated(&table, at).map(drop))?;
-    for constraint in &statement.constraints {
-        constraints.push(NewConstraint::of_table(constraint)?);
-    }
+    constraints.extend(of_table);
     // Keys first, so that a generated CHECK name never takes a key's.
     constraints.sort_by_key(|constraint| match constraint.kind {
         ConstraintKind::PrimaryKey(..) => 0,
@@ -83,18 +73,17 @@ pub(super) fn create(work: &mut Work<'_>, statement: &CreateTable) -> Result<Com
     }
     likenesses.finish(work, &mut table)?;
     work.put_table(table)?;
-    Ok(tag)
+    Ok(())
 }
 
 fn refuse_unsupported(statement: &CreateTable) -> Result<()> {
-    let refused = [
-        (statement.partition_by.is_some() || statement.partition_of.is_some(), "table partitioning"),
-        (statement.inherits.is_some(), "table inheritance"),
-    ];
-    match refused.into_iter().find(|(given, _)| *given) {
-        Some((_, feature)) => Err(SqlError::unsupported(feature)),
-        None => Ok(()),
-    }
+    Err(SqlError::unsupported(match statement.origin {
+        Some(TableOrigin::Type(_)) => "a typed table",
+        Some(TableOrigin::Partition { .. }) => "table partitioning",
+        None if statement.partition_by.is_some() => "table partitioning",
+        None if !statement.inherits.is_empty() => "table inheritance",
+        None => return Ok(()),
+    }))
 }
 
 /// 42701 for the name of a system column.
@@ -129,10 +118,10 @@ pub(super) fn add_column(table: &mut Table, column: Column) -> Result<()> {
 
 /// The integer type behind `serial` and its kin.
 fn serial_type(name: &TypeName) -> Option<DataType> {
-    let TypeName::Custom(name, modifiers) = name else { return None };
-    let [part] = name.0.as_slice() else { return None };
-    let word = part.as_ident().filter(|ident| ident.quote_style.is_none() && modifiers.is_empty())?;
-    match word.value.to_lowercase().as_str() {
+    if !name.name.qualifiers.is_empty() || !name.modifiers.is_empty() {
+        return None;
+    }
+    match name.name.name.as_str() {
         "serial" | "serial4" => Some(DataType::INT4),
         "bigserial" | "serial8" => Some(DataType::INT8),
         "smallserial" | "serial2" => Some(DataType::INT2),
@@ -145,7 +134,7 @@ pub(super) fn column_type(work: &mut Work<'_>, name: &TypeName, column: &str) ->
     let data_type = work.data_type(name)?;
     match data_type.base {
         BaseType::Unknown | BaseType::Record | BaseType::Void | BaseType::AnyArray | BaseType::PgNodeTree => {
-            let message = format!("column \"{column}\" has pseudo-type {name}");
+            let message = format!("column \"{column}\" has pseudo-type {}", data_type.name());
             Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message))
         }
         _ => Ok(data_type),
@@ -153,66 +142,86 @@ pub(super) fn column_type(work: &mut Work<'_>, name: &TypeName, column: &str) ->
 }
 
 impl Work<'_> {
+    /// Locks the name of a new table or materialized view, and returns it with its schema. `None`: it is taken, and the
+    /// statement has IF NOT EXISTS.
+    pub fn claim_table_name(
+        &mut self,
+        name: &ast::QualifiedName,
+        persistence: Persistence,
+        if_not_exists: bool,
+    ) -> Result<Option<(Oid, String)>> {
+        let name = qualified(name, self)?;
+        let (schema, name) = (self.relation_schema(&name, persistence == Persistence::Temporary)?, name.name);
+        self.lock_name(schema, &name)?;
+        if self.catalog.relation_in(schema, &name).is_some() {
+            if !if_not_exists {
+                return Err(duplicate_relation(&name));
+            }
+            self.notice(SqlState::DUPLICATE_TABLE, format!("relation \"{name}\" already exists, skipping"));
+            return Ok(None);
+        }
+        self.require_free_type_name(schema, &name)?;
+        if persistence == Persistence::Unlogged {
+            let message = format!("table \"{name}\" is logged like any other: the log is where its rows live");
+            self.notice(SqlState::SUCCESSFUL_COMPLETION, message);
+        }
+        Ok(Some((schema, name)))
+    }
+
     /// A column of CREATE TABLE or ADD COLUMN. Sequences of serial and identity columns are created.
-    pub fn new_column(&mut self, table: &Table, definition: &ColumnDef) -> Result<NewColumn> {
-        let name = identifier(&definition.name);
+    pub fn new_column(&mut self, table: &Table, definition: &ColumnDefinition) -> Result<NewColumn> {
+        let name = definition.name.name.clone();
         let serial = serial_type(&definition.data_type);
+        let refused = [
+            (definition.storage.is_some(), "STORAGE in the definition of a column"),
+            (definition.compression.is_some(), "a column's COMPRESSION"),
+            (!definition.foreign_options.is_empty(), "an option for a foreign-data wrapper"),
+            (serial.is_some() && !definition.data_type.array_bounds.is_empty(), "an array of serial"),
+        ];
+        if let Some((_, feature)) = refused.into_iter().find(|(given, _)| *given) {
+            return Err(SqlError::unsupported(feature));
+        }
         let data_type = match serial {
             Some(data_type) => data_type,
             None => column_type(self, &definition.data_type, &name)?,
         };
         let mut column = Column::new(&name, data_type);
-        let mut constraints = Vec::new();
-        if definition.options.iter().filter(|option| matches!(option.option, ColumnOption::Collation(_))).count() > 1 {
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "multiple COLLATE clauses not allowed"));
+        if let Some(collation) = &definition.qualifiers.collation {
+            column.collation = self.declared_collation(collation, data_type)?;
         }
-        let (mut nullable, mut identity) = (None, None);
-        for option in &definition.options {
-            let mut constraint = |kind| constraints.push(NewConstraint::of_column(option.name.as_ref(), kind));
-            match &option.option {
-                ColumnOption::Null => set_nullable(&mut nullable, true, table, &name)?,
-                ColumnOption::NotNull => set_nullable(&mut nullable, false, table, &name)?,
-                ColumnOption::Default(expr) => {
+        let (mut constraints, mut nullable, mut identity) = (Vec::new(), None, None);
+        for constraint in &definition.qualifiers.constraints {
+            refuse_unsupported_attributes(&constraint.attributes)?;
+            match &constraint.kind {
+                ast::ConstraintKind::Null => set_nullable(&mut nullable, true, table, &name)?,
+                ast::ConstraintKind::NotNull(_) => set_nullable(&mut nullable, false, table, &name)?,
+                ast::ConstraintKind::Default(expr) => {
                     if column.default.is_some() {
                         return Err(multiple("default values", table, &name));
                     }
                     column.default = default_of(self, expr, data_type)?;
                 }
-                ColumnOption::PrimaryKey(key) => {
-                    let deferral = super::constraint::deferral(&key.characteristics)?;
-                    set_nullable(&mut nullable, false, table, &name)?;
-                    constraint(ConstraintKind::PrimaryKey(vec![name.clone()], deferral));
-                }
-                ColumnOption::Unique(unique) => {
-                    let deferral = super::constraint::deferral(&unique.characteristics)?;
-                    constraint(ConstraintKind::Unique(vec![name.clone()], deferral, unique.nulls_distinct));
-                }
-                ColumnOption::Check(check) => {
-                    constraint(ConstraintKind::Check(check.expr.clone()));
-                }
-                ColumnOption::ForeignKey(key) => {
-                    constraint(ConstraintKind::ForeignKey(NewForeignKey::new(key, Some(&name))?));
-                }
-                ColumnOption::Generated { generated_as, sequence_options, generation_expr: None, .. }
-                    if *generated_as != GeneratedAs::ExpStored =>
-                {
+                ast::ConstraintKind::Identity { always, options } => {
                     if identity.is_some() {
                         return Err(multiple("identity specifications", table, &name));
                     }
-                    let options = sequence_options.as_deref().unwrap_or_default();
-                    identity = Some((*generated_as == GeneratedAs::Always, SequenceSpec::new(None, options)?));
+                    identity = Some((*always, SequenceSpec::of_identity(self, options)?));
                 }
-                ColumnOption::Generated { generation_expr: Some(expr), .. } => {
+                ast::ConstraintKind::Generated { stored: false, .. } => {
+                    return Err(SqlError::unsupported("a virtual generated column"));
+                }
+                ast::ConstraintKind::Generated { expr, .. } => {
                     if column.generated.is_some() {
                         return Err(multiple("generation clauses", table, &name));
                     }
                     column.generated = Some(self.text_to_keep(expr)?);
                 }
-                ColumnOption::Generated { .. } => return Err(SqlError::unsupported("this kind of generated column")),
-                ColumnOption::Collation(collation) => {
-                    column.collation = self.declared_collation(collation, data_type)?
+                kind => {
+                    if matches!(kind, ast::ConstraintKind::Key(key) if key.primary) {
+                        set_nullable(&mut nullable, false, table, &name)?;
+                    }
+                    constraints.push(NewConstraint::new(constraint, Some(&name))?);
                 }
-                other => return Err(SqlError::unsupported(format!("column option \"{other}\""))),
             }
         }
         let position = table.columns.len();
@@ -256,8 +265,8 @@ impl Work<'_> {
     }
 
     /// COLLATE of a column or index, with a WARNING for a language's collation.
-    pub fn declared_collation(&self, name: &ObjectName, data_type: DataType) -> Result<Option<Oid>> {
-        self.require_named_schema(name)?;
+    pub fn declared_collation(&self, name: &CollationName, data_type: DataType) -> Result<Option<Oid>> {
+        self.require_named_schema(&name.0)?;
         let found = column_collation(name, data_type)?;
         if let Some(name) = found.filter(|oid| !collation::is_by_bytes(*oid)).and_then(collation::name) {
             self.warning(format!("collation \"{name}\" is recorded, but ordering by it is not supported"));
@@ -320,8 +329,8 @@ impl Work<'_> {
 
 /// DEFAULT NULL is no default, but for a domain: there it stands before the domain's own.
 pub(super) fn default_of(work: &Work<'_>, expr: &Expr, data_type: DataType) -> Result<Option<String>> {
-    match expr {
-        Expr::Value(value) if value.value == Value::Null && !data_type.is_domain() => Ok(None),
+    match expr.as_literal() {
+        Some(Literal::Null) if !data_type.is_domain() => Ok(None),
         _ => default_text(work, expr).map(Some),
     }
 }
@@ -345,11 +354,10 @@ fn multiple(what: &str, table: &Table, column: &str) -> SqlError {
 }
 
 /// What COLLATE says of a column of a type; `None`: the type's own collation.
-pub(super) fn column_collation(name: &ObjectName, data_type: DataType) -> Result<Option<Oid>> {
+pub(super) fn column_collation(name: &CollationName, data_type: DataType) -> Result<Option<Oid>> {
     if !collation::is_collatable(data_type) {
         let message = format!("collations are not supported by type {}", data_type.name());
         return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
     }
-    let name = super::work::name_parts(name)?.pop().unwrap_or_default();
-    Ok(Some(collation::find(&name)?).filter(|oid| *oid != collation::DEFAULT))
+    Ok(Some(collation::find(&name.0.name)?).filter(|oid| *oid != collation::DEFAULT))
 }

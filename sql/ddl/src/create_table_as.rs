@@ -2,50 +2,66 @@
 
 use std::sync::Arc;
 
-use sqlparser::ast::{CreateTable, Query, Statement};
+use syntax::ast::{CreateTableAs, Dml, Query, RowSource};
 
-use super::CommandTag;
 use super::create_table::add_column;
 use super::options::table_options;
 use super::work::Work;
 use crate::catalog::{Column, Oid, Table};
-use crate::error::Result;
+use crate::error::{Result, SqlError, SqlState};
 use crate::plan::Plan;
 use crate::store::{StatementOutcome, TableLockMode};
 use crate::types::{DataType, Row};
 
-/// Creates the table; its name has been locked and found free.
-pub(super) fn create(
-    work: &mut Work<'_>,
-    schema: Oid,
-    name: String,
-    statement: &CreateTable,
-    query: &Query,
-) -> Result<CommandTag> {
+/// The query of CREATE TABLE AS or CREATE MATERIALIZED VIEW.
+pub(super) fn source_query(statement: &CreateTableAs) -> Result<&Query> {
+    match &statement.source {
+        RowSource::Query(query) => Ok(query),
+        RowSource::Execute(_) => Err(SqlError::unsupported("CREATE TABLE AS EXECUTE")),
+    }
+}
+
+/// 42601 if the statement names more columns than its query has.
+pub(super) fn check_column_count(statement: &CreateTableAs, outputs: usize) -> Result<()> {
+    match statement.columns.len() > outputs {
+        true => Err(SqlError::new(SqlState::SYNTAX_ERROR, "too many column names were specified")),
+        false => Ok(()),
+    }
+}
+
+/// CREATE TABLE AS. Returns the number of rows, if the query was run.
+pub(super) fn create(work: &mut Work<'_>, statement: &CreateTableAs) -> Result<Option<u64>> {
+    let query = source_query(statement)?;
+    let Some((schema, name)) =
+        work.claim_table_name(&statement.name, statement.persistence, statement.if_not_exists)?
+    else {
+        return Ok(None);
+    };
     let plan = work.snapshot_plan(query, work.context.role)?;
     let mut table = Table::new(work.allocate_oid()?, schema, name, Vec::new(), work.context.transaction.create_tree()?);
     table.owner = work.context.role;
-    table.options = table_options(&statement.table_options)?;
-    work.keep_on_commit(&table, statement)?;
-    for output in &plan.columns {
+    table.options = table_options(&statement.storage)?;
+    work.keep_on_commit(&table, statement.storage.on_commit)?;
+    check_column_count(statement, plan.columns.len())?;
+    for (at, output) in plan.columns.iter().enumerate() {
+        let name = statement.columns.get(at).map_or(&output.name, |column| &column.name);
         let data_type = if output.data_type.is_unknown() { DataType::TEXT } else { output.data_type };
-        add_column(&mut table, Column::new(&output.name, data_type))?;
+        add_column(&mut table, Column::new(name, data_type))?;
     }
     work.lock(table.oid, TableLockMode::AccessExclusive)?;
     work.inherit_collations(&mut table, query)?;
     work.make_room_for_long_values(&mut table)?;
     let table = Arc::new(table);
-    let rows = work.fill(&table, plan)?;
+    let rows = statement.with_data.then(|| work.fill(&table, plan)).transpose()?;
     work.put_table(Table::clone(&table))?;
-    let without_data = crate::parser::is_without_data(statement);
-    Ok(CommandTag(if without_data { "CREATE TABLE AS".to_owned() } else { format!("SELECT {rows}") }))
+    Ok(rows)
 }
 
 impl Work<'_> {
     /// The plan of a query that runs with a role's rights. What it reads is locked until the transaction ends, and the
     /// statement layer is at the newest snapshot.
     fn locked_plan(&mut self, query: &Query, role: Oid) -> Result<Arc<Plan>> {
-        let statement = Statement::Query(Box::new(query.clone()));
+        let statement = Dml::Query(Box::new(query.clone()));
         let planned = self.plan_query(&statement)?;
         self.catalog.require_access(role, &planned.access)?;
         for (oid, mode) in &planned.tables {
@@ -58,7 +74,7 @@ impl Work<'_> {
 
     /// Gives the columns of a new table the collations of the query that fills it.
     pub fn inherit_collations(&self, table: &mut Table, query: &Query) -> Result<()> {
-        let bound = crate::planner::bind(&Statement::Query(Box::new(query.clone())), &self.plan_context())?;
+        let bound = crate::planner::bind(&Dml::Query(Box::new(query.clone())), &self.plan_context())?;
         for (at, (column, output)) in table.columns.iter_mut().zip(&bound.query.output).enumerate() {
             let declared = bound.columns.table_column(output.id).and_then(|(from, at)| from.columns[at].collation);
             column.collation = bound.collations.get(at).copied().flatten().or(declared);
@@ -75,7 +91,7 @@ impl Work<'_> {
         }
         transaction.end_statement(StatementOutcome::Keep);
         transaction.begin_statement()?;
-        let statement = Statement::Query(Box::new(query.clone()));
+        let statement = Dml::Query(Box::new(query.clone()));
         let planned = self.plan_query(&statement)?;
         let adapted =
             planned.adapt_to_snapshot(self.context.manager, &self.catalog, transaction, self.context.changes)?;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use super::CommandTag;
+use syntax::ast::{self, ObjectAction, ObjectKind};
+
 use super::drop::{Target, missing};
-use super::syntax::Words;
 use super::work::{QualifiedName, Work, duplicate_type, qualified};
 use crate::catalog::object::Object;
 use crate::catalog::{CustomType, Oid, Relation};
@@ -47,6 +47,16 @@ impl Work<'_> {
         }
     }
 
+    /// A domain of the current role, locked.
+    pub fn lock_own_domain(&mut self, name: &QualifiedName) -> Result<Arc<CustomType>> {
+        let found = self.lock_own_type(name, "a domain", TableLockMode::AccessExclusive)?;
+        if found.domain().is_none() {
+            let message = format!("{} is not a domain", self.shown_type(found.oid));
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+        }
+        Ok(found)
+    }
+
     /// The error for a name that is a built-in type's, a relation's, or nobody's.
     fn no_custom_type(&self, name: &QualifiedName, kind: &str) -> Result<SqlError> {
         let shown = match DataType::from_name(&name.to_string()) {
@@ -65,89 +75,87 @@ impl Work<'_> {
     }
 }
 
-/// The forms of ALTER that all of them have; `None`: it is another one.
-pub(super) fn alter(work: &mut Work<'_>, words: &mut Words, old: &CustomType) -> Result<Option<()>> {
-    let mut new = old.clone();
-    if words.take(&["rename", "to"]) {
-        let to = words.name()?;
-        words.expect_end()?;
-        work.lock_name(old.schema, &to)?;
-        work.require_new_type_name(old.schema, &to)?;
-        new.name = to;
-    } else if words.take(&["set", "schema"]) {
-        let schema = words.name()?;
-        words.expect_end()?;
-        if work.catalog.schema_oid(&schema) == Some(old.schema) {
-            return Ok(Some(()));
+/// RENAME TO, SET SCHEMA and OWNER TO.
+pub(super) fn alter(
+    work: &mut Work<'_>,
+    kind: ObjectKind,
+    name: &ast::QualifiedName,
+    action: &ObjectAction,
+) -> Result<()> {
+    let name = qualified(name, work)?;
+    let old = match kind {
+        ObjectKind::Domain => work.lock_own_domain(&name)?,
+        _ => work.lock_own_type(&name, "an enum", TableLockMode::AccessExclusive)?,
+    };
+    let mut new = CustomType::clone(&old);
+    match action {
+        ObjectAction::Rename(to) => {
+            work.lock_name(old.schema, &to.name)?;
+            work.require_new_type_name(old.schema, &to.name)?;
+            new.name.clone_from(&to.name);
         }
-        let to = work.creation_schema(&QualifiedName { schema: Some(schema.clone()), name: old.name.clone() })?;
-        work.lock_name(to, &old.name)?;
-        if work.require_new_type_name(to, &old.name).is_err() {
-            let message = format!("type \"{}\" already exists in schema \"{schema}\"", old.name);
-            return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+        ObjectAction::SetSchema(schema) if work.catalog.schema_oid(&schema.name) == Some(old.schema) => return Ok(()),
+        ObjectAction::SetSchema(schema) => {
+            new.schema =
+                work.creation_schema(&QualifiedName { schema: Some(schema.name.clone()), name: old.name.clone() })?;
+            work.lock_name(new.schema, &old.name)?;
+            if work.require_new_type_name(new.schema, &old.name).is_err() {
+                let message = format!("type \"{}\" already exists in schema \"{}\"", old.name, schema.name);
+                return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+            }
         }
-        new.schema = to;
-    } else if words.take(&["owner", "to"]) {
-        let owner = work.role_named(&words.name()?)?.oid;
-        words.expect_end()?;
-        if old.owner != owner {
-            work.require_new_owner(owner, old.schema)?;
+        ObjectAction::Owner(role) => {
+            new.owner = work.role(role)?.oid;
+            if old.owner != new.owner {
+                work.require_new_owner(new.owner, old.schema)?;
+            }
         }
-        new.owner = owner;
-    } else {
-        return Ok(None);
+        other => return Err(SqlError::internal(format!("a type has no action {other:?}"))),
     }
-    work.put(Object::Type(new)).map(Some)
+    work.put(Object::Type(new))
 }
 
-/// `DROP { TYPE | DOMAIN } [ IF EXISTS ] name, … [ CASCADE | RESTRICT ]`
-pub(super) fn drop(work: &mut Work<'_>, words: &mut Words, domains: bool) -> Result<CommandTag> {
-    let if_exists = words.take(&["if", "exists"]);
-    let names = words.list(Words::qualified)?;
-    let cascade = words.take_any(&["cascade", "restrict"]) == Some("cascade");
-    words.expect_end()?;
-    let mut roots = Vec::new();
-    for name in &names {
-        let name = qualified(name, work)?;
-        if let Some(schema) = name.schema.as_ref().filter(|schema| work.catalog.schema_oid(schema).is_none()) {
-            missing(work, if_exists, SqlState::INVALID_SCHEMA_NAME, "schema", schema)?;
-            continue;
-        }
-        let not_domain = || SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is not a domain"));
-        work.require_usage(&name)?;
-        if let Some(found) = work.find_type(&name) {
-            if domains && found.domain().is_none() {
-                return Err(not_domain());
-            }
-            // The owner of the schema may drop what others have put there.
-            let schema_owner = work.catalog.schema(found.schema).map(|schema| schema.owner);
-            if schema_owner.is_none_or(|owner| !work.catalog.acts_as(work.context.role, owner)) {
-                work.require_owner(found.owner, "type", &work.shown_type(found.oid))?;
-            }
-            let oid = found.oid;
-            work.lock(oid, TableLockMode::AccessExclusive)?;
-            work.refresh()?;
-            roots.extend(work.catalog.custom_type(oid).map(|_| Target::Type(oid)));
-            continue;
-        }
-        let required = |message: String| SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message);
-        if let Ok(built_in) = DataType::from_name(&name.to_string()) {
-            if domains {
-                return Err(not_domain());
-            }
-            let reason = "because it is required by the database system";
-            return Err(required(format!("cannot drop type {} {reason}", built_in.name())));
-        }
-        match work.find(&name)? {
-            Some(Relation::Table(_) | Relation::View(_)) if domains => return Err(not_domain()),
-            Some(found @ (Relation::Table(_) | Relation::View(_))) => {
-                let (kind, name) = (found.kind_name(), work.shown_name(found.oid()));
-                return Err(required(format!("cannot drop type {name} because {kind} {name} requires it"))
-                    .with_hint(format!("You can drop {kind} {name} instead.")));
-            }
-            _ => missing(work, if_exists, SqlState::UNDEFINED_OBJECT, "type", &name.to_string())?,
-        }
+/// The type that DROP TYPE or DROP DOMAIN names, locked.
+pub(super) fn find_root(
+    work: &mut Work<'_>,
+    name: &QualifiedName,
+    domains: bool,
+    if_exists: bool,
+) -> Result<Option<Target>> {
+    if let Some(schema) = name.schema.as_ref().filter(|schema| work.catalog.schema_oid(schema).is_none()) {
+        return missing(work, if_exists, SqlState::INVALID_SCHEMA_NAME, "schema", schema).map(|()| None);
     }
-    work.drop_targets(roots, cascade)?;
-    Ok(CommandTag(if domains { "DROP DOMAIN" } else { "DROP TYPE" }.into()))
+    let not_domain = || SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is not a domain"));
+    work.require_usage(name)?;
+    if let Some(found) = work.find_type(name) {
+        if domains && found.domain().is_none() {
+            return Err(not_domain());
+        }
+        // The owner of the schema may drop what others have put there.
+        let schema_owner = work.catalog.schema(found.schema).map(|schema| schema.owner);
+        if schema_owner.is_none_or(|owner| !work.catalog.acts_as(work.context.role, owner)) {
+            work.require_owner(found.owner, "type", &work.shown_type(found.oid))?;
+        }
+        let oid = found.oid;
+        work.lock(oid, TableLockMode::AccessExclusive)?;
+        work.refresh()?;
+        return Ok(work.catalog.custom_type(oid).map(|_| Target::Type(oid)));
+    }
+    let required = |message: String| SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message);
+    if let Ok(built_in) = DataType::from_name(&name.to_string()) {
+        if domains {
+            return Err(not_domain());
+        }
+        let reason = "because it is required by the database system";
+        return Err(required(format!("cannot drop type {} {reason}", built_in.name())));
+    }
+    match work.find(name)? {
+        Some(Relation::Table(_) | Relation::View(_)) if domains => Err(not_domain()),
+        Some(found @ (Relation::Table(_) | Relation::View(_))) => {
+            let (kind, name) = (found.kind_name(), work.shown_name(found.oid()));
+            Err(required(format!("cannot drop type {name} because {kind} {name} requires it"))
+                .with_hint(format!("You can drop {kind} {name} instead.")))
+        }
+        _ => missing(work, if_exists, SqlState::UNDEFINED_OBJECT, "type", &name.to_string()).map(|()| None),
+    }
 }

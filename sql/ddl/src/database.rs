@@ -1,18 +1,17 @@
 //! Databases: CREATE, ALTER and DROP DATABASE.
 
-use super::CommandTag;
+use syntax::ast::{AlterDatabase, CreateDatabase, DatabaseAction, DatabaseOption, DropDatabase, Literal, ObjectAction};
+
 use super::drop::missing;
 use super::role::{connection_limit, note_option};
-use super::syntax::Words;
 use super::work::Work;
 use crate::catalog::object::{Object, ObjectKey, ObjectKind};
 use crate::catalog::{Database, Extension, FIRST_USER_OID, Oid, Schema, TEMPLATE_DATABASE_OID, class};
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
-use sqlparser::tokenizer::Token;
 
 /// Applies the options of CREATE or ALTER DATABASE. Returns whether the template is `template0`.
-fn options(work: &Work<'_>, words: &mut Words, database: &mut Database) -> Result<bool> {
+fn options(work: &Work<'_>, options: &[DatabaseOption], database: &mut Database) -> Result<bool> {
     const ALTERABLE: &[&str] = &["allow_connections", "connection_limit", "is_template"];
     const AT_CREATION: &[&str] = &[
         "owner",
@@ -30,15 +29,14 @@ fn options(work: &Work<'_>, words: &mut Words, database: &mut Database) -> Resul
     ];
     let is_new = work.catalog.database(database.oid).is_none();
     let (mut given, mut is_empty) = (Vec::new(), false);
-    while !words.is_end() {
-        let name = if words.take(&["connection", "limit"]) { "connection_limit".to_owned() } else { words.name()? };
+    for option in options {
+        let name = &option.name.name;
         let mut known = ALTERABLE.iter().chain(AT_CREATION.iter().filter(|_| is_new)).copied();
         let Some(word) = known.find(|word| *word == name) else {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, format!("option \"{name}\" not recognized")));
         };
         note_option(&mut given, word)?;
-        words.take_token(&Token::Eq);
-        if words.take(&["default"]) {
+        let Some(value) = &option.value else {
             match word {
                 "allow_connections" => database.allow_connections = true,
                 "connection_limit" => database.connection_limit = -1,
@@ -46,12 +44,15 @@ fn options(work: &Work<'_>, words: &mut Words, database: &mut Database) -> Resul
                 _ => {}
             }
             continue;
-        }
+        };
         if word == "connection_limit" {
-            database.connection_limit = connection_limit(words)?;
+            let Literal::Integer(limit) = value else {
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, "connection_limit requires an integer value"));
+            };
+            database.connection_limit = connection_limit(*limit)?;
             continue;
         }
-        let value = words.value()?;
+        let value = super::options::literal_text(value);
         let truth = || match value.to_lowercase().as_str() {
             "true" | "on" | "yes" | "1" => Ok(true),
             "false" | "off" | "no" | "0" => Ok(false),
@@ -122,16 +123,15 @@ fn require_unused(work: &Work<'_>, database: &Database, force: bool) -> Result<(
 }
 
 /// CREATE DATABASE.
-pub(super) fn create(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag> {
-    let name = words.name()?;
+pub(super) fn create(work: &mut Work<'_>, statement: &CreateDatabase) -> Result<()> {
+    let name = statement.name.name.clone();
     work.require_superuser_or(|role| role.create_db, "permission denied to create database")?;
     work.lock_name(0, &format!("database {name}"))?;
     if work.catalog.database_by_name(&name).is_some() {
         return Err(duplicate(&name));
     }
     let mut database = Database::new(work.allocate_oid()?, name, work.context.role);
-    words.take(&["with"]);
-    let is_empty = options(work, words, &mut database)?;
+    let is_empty = options(work, &statement.options, &mut database)?;
     work.require_new_owner(database.owner, 0)?;
     let oid = database.oid;
     work.put(Object::Database(database))?;
@@ -140,7 +140,7 @@ pub(super) fn create(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTa
     } else {
         copy_template(work, oid)?;
     }
-    Ok(CommandTag("CREATE DATABASE".into()))
+    Ok(())
 }
 
 fn duplicate(name: &str) -> SqlError {
@@ -162,65 +162,58 @@ fn undefined(name: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_CATALOG_NAME, format!("database \"{name}\" does not exist"))
 }
 
-/// ALTER DATABASE.
-pub(super) fn alter(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag> {
-    let name = words.name()?;
-    let mut database = lock(work, &name)?.ok_or_else(|| undefined(&name))?;
-    if words.take(&["rename", "to"]) {
-        let to = words.name()?;
-        words.expect_end()?;
-        work.require_superuser_or(|role| role.create_db, "permission denied to rename database")?;
-        if database.oid == work.context.database {
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "current database cannot be renamed"));
+/// ALTER DATABASE … RENAME TO and OWNER TO.
+pub(super) fn alter_object(work: &mut Work<'_>, name: &str, action: &ObjectAction) -> Result<()> {
+    let database = lock(work, name)?.ok_or_else(|| undefined(name))?;
+    match action {
+        ObjectAction::Rename(to) => {
+            work.require_superuser_or(|role| role.create_db, "permission denied to rename database")?;
+            if database.oid == work.context.database {
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "current database cannot be renamed"));
+            }
+            work.lock_name(0, &format!("database {}", to.name))?;
+            if work.catalog.database_by_name(&to.name).is_some() {
+                return Err(duplicate(&to.name));
+            }
+            require_unused(work, &database, false)?;
+            work.put(Object::Database(Database { name: to.name.clone(), ..database }))
         }
-        work.lock_name(0, &format!("database {to}"))?;
-        if work.catalog.database_by_name(&to).is_some() {
-            return Err(duplicate(&to));
+        ObjectAction::Owner(role) => {
+            let owner = work.role(role)?.oid;
+            work.require_new_owner(owner, 0)?;
+            work.require_superuser_or(|role| role.create_db, "permission denied to change owner of database")?;
+            work.give_database(&database, owner)
         }
-        require_unused(work, &database, false)?;
-        database.name = to;
-    } else if words.take(&["owner", "to"]) {
-        let owner = work.role_named(&words.name()?)?.oid;
-        words.expect_end()?;
-        work.require_new_owner(owner, 0)?;
-        work.require_superuser_or(|role| role.create_db, "permission denied to change owner of database")?;
-        work.give_database(&database, owner)?;
-        return Ok(CommandTag("ALTER DATABASE".into()));
-    } else if words.peek("set") || words.peek("reset") {
-        if words.take(&["set", "tablespace"]) {
-            return Err(SqlError::unsupported("ALTER DATABASE … SET TABLESPACE"));
+        other => Err(SqlError::internal(format!("a database has no action {other:?}"))),
+    }
+}
+
+/// The other forms of ALTER DATABASE.
+pub(super) fn alter(work: &mut Work<'_>, statement: &AlterDatabase) -> Result<()> {
+    let name = &statement.name.name;
+    let mut database = lock(work, name)?.ok_or_else(|| undefined(name))?;
+    match &statement.action {
+        DatabaseAction::SetTablespace(_) => return Err(SqlError::unsupported("ALTER DATABASE … SET TABLESPACE")),
+        DatabaseAction::Setting(clause) => super::stored_settings::change(work, &mut database.settings, clause)?,
+        DatabaseAction::RefreshCollationVersion => {
+            work.notice(SqlState::SUCCESSFUL_COMPLETION, "version has not changed")
         }
-        super::stored_settings::change(work, &mut database.settings, words)?;
-    } else if words.take(&["refresh", "collation", "version"]) {
-        words.expect_end()?;
-        work.notice(SqlState::SUCCESSFUL_COMPLETION, "version has not changed");
-    } else {
-        words.take(&["with"]);
-        options(work, words, &mut database)?;
-        if !database.allow_connections && database.oid == work.context.database {
-            return Err(SqlError::new(
-                SqlState::INVALID_PARAMETER_VALUE,
-                "cannot disallow connections for current database",
-            ));
+        DatabaseAction::Options(given) => {
+            options(work, given, &mut database)?;
+            if !database.allow_connections && database.oid == work.context.database {
+                let message = "cannot disallow connections for current database";
+                return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+            }
         }
     }
-    work.put(Object::Database(database))?;
-    Ok(CommandTag("ALTER DATABASE".into()))
+    work.put(Object::Database(database))
 }
 
 /// DROP DATABASE with everything in it.
-pub(super) fn drop(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag> {
-    let tag = CommandTag("DROP DATABASE".into());
-    let if_exists = words.take(&["if", "exists"]);
-    let name = words.name()?;
-    let force = words.take(&["with"]) || !words.is_end();
-    if force && !(words.take_token(&Token::LParen) && words.take(&["force"]) && words.take_token(&Token::RParen)) {
-        return Err(words.error());
-    }
-    words.expect_end()?;
-    let Some(database) = lock(work, &name)? else {
-        missing(work, if_exists, SqlState::INVALID_CATALOG_NAME, "database", &name)?;
-        return Ok(tag);
+pub(super) fn drop(work: &mut Work<'_>, statement: &DropDatabase) -> Result<()> {
+    let name = &statement.name.name;
+    let Some(database) = lock(work, name)? else {
+        return missing(work, statement.if_exists, SqlState::INVALID_CATALOG_NAME, "database", name);
     };
     if database.oid == work.context.database {
         return Err(SqlError::new(SqlState::OBJECT_IN_USE, "cannot drop the currently open database"));
@@ -228,7 +221,7 @@ pub(super) fn drop(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag>
     if database.template {
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, "cannot drop a template database"));
     }
-    require_unused(work, &database, force)?;
+    require_unused(work, &database, statement.force)?;
     let inside = work.context.manager.committed(database.oid)?;
     let transaction = work.context.transaction;
     let mut keys: Vec<(ObjectKind, Oid)> = Vec::new();
@@ -256,5 +249,5 @@ pub(super) fn drop(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag>
     }
     work.delete_comments(class::DATABASE, database.oid)?;
     work.delete(ObjectKind::Database, database.oid)?;
-    Ok(tag)
+    Ok(())
 }

@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
-use super::CommandTag;
+use syntax::ast::AlterDefaultPrivileges;
+
 use super::privilege::Change;
-use super::role::note_option;
-use super::syntax::Words;
 use super::work::Work;
 use crate::catalog::acl::{Acl, AclChange, Securable};
 use crate::catalog::object::Object;
@@ -14,25 +13,16 @@ use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
 
 /// `ALTER DEFAULT PRIVILEGES [FOR ROLE …] [IN SCHEMA …] GRANT … | REVOKE …`.
-pub(super) fn alter(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag> {
-    words.expect(&["privileges"])?;
-    let (mut roles, mut schemas) = (vec![work.context.role], vec![0]);
-    let mut given = Vec::new();
-    loop {
-        if words.take(&["for"]) {
-            note_option(&mut given, "role")?;
-            words.take_any(&["role", "user"]).ok_or_else(|| words.error())?;
-            let names = words.list(Words::name)?;
-            roles = names.iter().map(|name| Ok(work.role_named(name)?.oid)).collect::<Result<_>>()?;
-        } else if words.take(&["in", "schema"]) {
-            note_option(&mut given, "schema")?;
-            let names = words.list(Words::name)?;
-            schemas = names.iter().map(|name| work.schema(name)).collect::<Result<_>>()?;
-        } else {
-            break;
-        }
-    }
-    let (change, kind) = Change::of_defaults(work, words)?;
+pub(super) fn alter(work: &mut Work<'_>, statement: &AlterDefaultPrivileges) -> Result<()> {
+    let roles: Vec<Oid> = match statement.roles.as_slice() {
+        [] => vec![work.context.role],
+        roles => roles.iter().map(|role| Ok(work.role(role)?.oid)).collect::<Result<_>>()?,
+    };
+    let schemas: Vec<Oid> = match statement.schemas.as_slice() {
+        [] => vec![0],
+        schemas => schemas.iter().map(|schema| work.schema(&schema.name)).collect::<Result<_>>()?,
+    };
+    let (change, kind) = Change::of_defaults(work, &statement.grant)?;
     if kind == Securable::Schema && schemas != [0] {
         let message = "cannot use IN SCHEMA clause when using GRANT/REVOKE ON SCHEMAS";
         return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, message));
@@ -49,7 +39,7 @@ pub(super) fn alter(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag
             alter_one(work, role, schema, kind, &change)?;
         }
     }
-    Ok(CommandTag("ALTER DEFAULT PRIVILEGES".into()))
+    Ok(())
 }
 
 fn alter_one(work: &mut Work<'_>, role: Oid, schema: Oid, kind: Securable, change: &Change) -> Result<()> {

@@ -1,15 +1,13 @@
-//! CREATE DOMAIN and ALTER DOMAIN. What stands behind the type is what may stand behind a column's type, so it is read as a
-//! column of that type.
+//! CREATE DOMAIN and ALTER DOMAIN.
 
 use std::sync::Arc;
 
-use sqlparser::ast::{ColumnDef, ColumnOption, Statement};
+use syntax::ast::{AlterDomain, Constraint, ConstraintKind, CreateDomain, DomainAction, Ident};
 
-use super::CommandTag;
-use super::create_table::{column_type, default_of};
-use super::expression::{rename_column, without_parentheses};
-use super::syntax::Words;
-use super::work::{Work, identifier, qualified};
+use super::constraint::refuse_unsupported_attributes;
+use super::create_table::{column_collation, column_type, default_of};
+use super::expression::rename_column;
+use super::work::{Work, qualified};
 use crate::binder::{ScalarColumns, bind_scalar};
 use crate::catalog::object::Object;
 use crate::catalog::{Check, CustomType, CustomTypeKind, Domain, Table, class};
@@ -19,84 +17,74 @@ use crate::store::TableLockMode;
 use crate::types::DataType;
 
 /// `CREATE DOMAIN name [ AS ] type [ DEFAULT … ] [ NOT NULL ] [ CHECK (…) ] …`
-pub(super) fn create(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag> {
-    let name = qualified(&words.qualified()?, work)?;
-    words.take(&["as"]);
-    let column = column(&words.rest())?;
+pub(super) fn create(work: &mut Work<'_>, statement: &CreateDomain) -> Result<()> {
+    let name = qualified(&statement.name, work)?;
     let schema = work.creation_schema(&name)?;
     work.lock_name(schema, &name.name)?;
     work.require_new_type_name(schema, &name.name)?;
-    let data_type = column_type(work, &column.data_type, &name.name)?;
+    let data_type = column_type(work, &statement.data_type, &name.name)?;
     if data_type.custom != 0 {
         let over = if data_type.is_domain() { "a domain over a domain" } else { "a domain over an enum" };
         return Err(SqlError::unsupported(over));
     }
     let mut domain =
         Domain { data_type, not_null: false, default: None, checks: Vec::new(), program: Default::default() };
-    add_options(work, &mut domain, &name.name, &column)?;
+    if let Some(collation) = &statement.qualifiers.collation
+        && column_collation(collation, data_type)?.is_some_and(|oid| !crate::catalog::collation::is_by_bytes(oid))
+    {
+        return Err(SqlError::unsupported("a language's collation of a domain"));
+    }
+    add_constraints(work, &mut domain, &name.name, &statement.qualifiers.constraints)?;
     let (oid, owner) = (work.allocate_oid()?, work.context.role);
     sort_checks(&mut domain);
     let kind = CustomTypeKind::Domain(domain);
     work.put(Object::Type(CustomType { oid, schema, name: name.name, owner, kind, privileges: Vec::new() }))?;
-    Ok(CommandTag("CREATE DOMAIN".into()))
-}
-
-/// What is written as a type and its options.
-fn column(text: &str) -> Result<ColumnDef> {
-    let mut statements = crate::parser::parse(&format!("CREATE TABLE domain (value {text})"))?;
-    match statements.pop().map(|statement| statement.ast) {
-        Some(Statement::CreateTable(mut create)) if create.columns.len() == 1 && create.constraints.is_empty() => {
-            Ok(create.columns.remove(0))
-        }
-        _ => Err(SqlError::new(SqlState::SYNTAX_ERROR, "syntax error in the definition of a domain")),
-    }
+    Ok(())
 }
 
 /// Adds DEFAULT, NOT NULL and CHECK.
-fn add_options(work: &Work<'_>, domain: &mut Domain, name: &str, column: &ColumnDef) -> Result<()> {
+fn add_constraints(work: &Work<'_>, domain: &mut Domain, name: &str, constraints: &[Constraint]) -> Result<()> {
     let mut nullable = None;
-    let conflicting = || SqlError::new(SqlState::SYNTAX_ERROR, "conflicting NULL/NOT NULL constraints");
-    for option in &column.options {
-        match &option.option {
-            ColumnOption::Null | ColumnOption::NotNull => {
-                let null = matches!(option.option, ColumnOption::Null);
+    let invalid = |message: &str| Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+    for constraint in constraints {
+        refuse_unsupported_attributes(&constraint.attributes)?;
+        match &constraint.kind {
+            ConstraintKind::Null | ConstraintKind::NotNull(_) => {
+                let null = constraint.kind == ConstraintKind::Null;
                 if nullable.replace(null).is_some_and(|known| known != null) {
-                    return Err(conflicting());
+                    return invalid("conflicting NULL/NOT NULL constraints");
                 }
                 domain.not_null = !null;
             }
-            ColumnOption::Default(expr) => {
+            ConstraintKind::Default(expr) => {
                 if domain.default.is_some() {
-                    return Err(SqlError::new(SqlState::SYNTAX_ERROR, "multiple default expressions"));
+                    return invalid("multiple default expressions");
                 }
                 domain.default = default_of(work, expr, domain.data_type)?;
                 check_default(work, domain, name)?;
             }
-            ColumnOption::Check(check) => {
-                let expression = work.text_to_keep(without_parentheses(&check.expr))?;
+            ConstraintKind::Check(condition) => {
+                let expression = work.print_to_keep(condition, syntax::Printer::of_domain())?;
                 require_condition(work, domain, &expression)?;
-                let given = option.name.as_ref().map(identifier);
+                let given = constraint.name.as_ref().map(|given| given.name.clone());
                 if let Some(given) = given.as_ref().filter(|given| domain.checks.iter().any(|c| c.name == **given)) {
                     let message = format!("constraint \"{given}\" for domain \"{name}\" already exists");
                     return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
                 }
-                let name = given.unwrap_or_else(|| free_name(domain, name));
-                domain.checks.push(Check { oid: work.allocate_oid()?, name, expression, not_valid: false });
+                let (name, not_valid) =
+                    (given.unwrap_or_else(|| free_name(domain, name)), constraint.attributes.not_valid);
+                domain.checks.push(Check { oid: work.allocate_oid()?, name, expression, not_valid });
             }
-            ColumnOption::Collation(collation) => {
-                let found = super::create_table::column_collation(collation, domain.data_type)?;
-                if found.is_some_and(|oid| !crate::catalog::collation::is_by_bytes(oid)) {
-                    return Err(SqlError::unsupported("a language's collation of a domain"));
-                }
+            ConstraintKind::Key(key) if key.primary => {
+                return invalid("primary key constraints not possible for domains");
             }
-            other => {
-                let kind = match other {
-                    ColumnOption::PrimaryKey(_) => "primary key constraints",
-                    ColumnOption::Unique(_) => "unique constraints",
-                    ColumnOption::ForeignKey(_) => "foreign key constraints",
-                    other => return Err(SqlError::unsupported(format!("option \"{other}\" of a domain"))),
-                };
-                return Err(SqlError::new(SqlState::SYNTAX_ERROR, format!("{kind} not possible for domains")));
+            ConstraintKind::Key(_) | ConstraintKind::UsingIndex { .. } => {
+                return invalid("unique constraints not possible for domains");
+            }
+            ConstraintKind::ForeignKey(_) => return invalid("foreign key constraints not possible for domains"),
+            ConstraintKind::Exclusion(_) => return invalid("exclusion constraints not possible for domains"),
+            ConstraintKind::Identity { .. } | ConstraintKind::Generated { .. } => {
+                return Err(SqlError::unsupported("GENERATED in a domain"));
             }
         }
     }
@@ -132,85 +120,53 @@ fn require_condition(work: &Work<'_>, domain: &Domain, text: &str) -> Result<()>
 }
 
 /// ALTER DOMAIN.
-pub(super) fn alter(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag> {
-    let tag = CommandTag("ALTER DOMAIN".into());
-    let name = qualified(&words.qualified()?, work)?;
-    let old = work.lock_own_type(&name, "a domain", TableLockMode::AccessExclusive)?;
+pub(super) fn alter(work: &mut Work<'_>, statement: &AlterDomain) -> Result<()> {
+    let name = qualified(&statement.name, work)?;
+    let old = work.lock_own_domain(&name)?;
     let mut new = CustomType::clone(&old);
-    let CustomTypeKind::Domain(domain) = &mut new.kind else {
-        let message = format!("{} is not a domain", work.shown_type(old.oid));
-        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+    let CustomTypeKind::Domain(domain) = &mut new.kind else { return Err(SqlError::internal("a domain is expected")) };
+    let missing = |name: &Ident| format!("constraint \"{}\" of domain \"{}\" does not exist", name.name, old.name);
+    let position = |domain: &Domain, name: &Ident| {
+        let found = domain.checks.iter().position(|check| check.name == name.name);
+        found.ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, missing(name)))
     };
-    if super::custom_type::alter(work, words, &old)?.is_some() {
-        return Ok(tag);
-    }
-    let missing = |constraint: &str| format!("constraint \"{constraint}\" of domain \"{}\" does not exist", old.name);
-    let undefined = |constraint: &str| SqlError::new(SqlState::UNDEFINED_OBJECT, missing(constraint));
-    if words.take(&["set", "default"]) {
-        let expr = crate::parser::parse_expression(&words.rest())?;
-        domain.default = default_of(work, &expr, domain.data_type)?;
-        check_default(work, domain, &old.name)?;
-    } else if words.take(&["drop", "default"]) {
-        words.expect_end()?;
-        domain.default = None;
-    } else if words.take(&["set", "not", "null"]) {
-        words.expect_end()?;
-        domain.not_null = true;
-        work.validate_domain(&old, None)?;
-    } else if words.take(&["drop", "not", "null"]) {
-        words.expect_end()?;
-        domain.not_null = false;
-    } else if words.take(&["add"]) {
-        let mut text = words.rest();
-        let not_valid = text.to_uppercase().ends_with(" NOT VALID");
-        if not_valid {
-            text.truncate(text.len() - " NOT VALID".len());
+    match &statement.action {
+        DomainAction::SetDefault(value) => {
+            domain.default = value.as_ref().map_or(Ok(None), |value| default_of(work, value, domain.data_type))?;
+            check_default(work, domain, &old.name)?;
         }
-        let known = domain.checks.len();
-        let added = column(&format!("int {text}"))?;
-        if !matches!(added.options.as_slice(), [only] if matches!(only.option, ColumnOption::Check(_))) {
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "ALTER DOMAIN ADD takes one CHECK constraint"));
+        DomainAction::SetNotNull(not_null) => {
+            domain.not_null = *not_null;
+            if *not_null {
+                work.validate_domain(&old, None)?;
+            }
         }
-        add_options(work, domain, &old.name, &added)?;
-        for check in &mut domain.checks[known..] {
-            check.not_valid = not_valid;
-            if !not_valid {
+        DomainAction::AddConstraint(constraint) => {
+            if matches!(constraint.kind, ConstraintKind::NotNull(_)) {
+                return Err(SqlError::unsupported("ALTER DOMAIN ADD NOT NULL").with_hint("Use SET NOT NULL."));
+            }
+            add_constraints(work, domain, &old.name, std::slice::from_ref(&**constraint))?;
+            if let Some(check) = domain.checks.last().filter(|check| !check.not_valid) {
                 work.validate_domain(&old, Some(&check.expression))?;
             }
         }
-    } else if words.take(&["validate", "constraint"]) {
-        let constraint = words.name()?;
-        words.expect_end()?;
-        let check = domain.checks.iter_mut().find(|check| check.name == constraint);
-        let check = check.ok_or_else(|| undefined(&constraint))?;
-        work.validate_domain(&old, Some(&check.expression))?;
-        check.not_valid = false;
-    } else if words.take(&["drop", "constraint"]) {
-        let if_exists = words.take(&["if", "exists"]);
-        let constraint = words.name()?;
-        words.take_any(&["cascade", "restrict"]);
-        words.expect_end()?;
-        match domain.checks.iter().position(|check| check.name == constraint) {
-            Some(at) => {
-                let check = domain.checks.remove(at);
-                work.delete_comments(class::CONSTRAINT, check.oid)?;
-            }
-            None if if_exists => work.notice(SqlState::SUCCESSFUL_COMPLETION, missing(&constraint) + ", skipping"),
-            None => return Err(undefined(&constraint)),
+        DomainAction::ValidateConstraint(name) => {
+            let at = position(domain, name)?;
+            work.validate_domain(&old, Some(&domain.checks[at].expression))?;
+            domain.checks[at].not_valid = false;
         }
-    } else if words.take(&["rename", "constraint"]) {
-        let from = words.name()?;
-        words.expect(&["to"])?;
-        let to = words.name()?;
-        words.expect_end()?;
-        let check = domain.checks.iter_mut().find(|check| check.name == from);
-        check.ok_or_else(|| undefined(&from))?.name = to;
-    } else {
-        return Err(words.error());
+        DomainAction::DropConstraint { if_exists, name, .. } => match position(domain, name) {
+            Err(_) if *if_exists => work.notice(SqlState::SUCCESSFUL_COMPLETION, missing(name) + ", skipping"),
+            at => work.delete_comments(class::CONSTRAINT, domain.checks.remove(at?).oid)?,
+        },
+        DomainAction::RenameConstraint { from, to } => {
+            let at = position(domain, from)?;
+            domain.checks[at].name.clone_from(&to.name);
+        }
     }
     sort_checks(domain);
     work.put(Object::Type(new))?;
-    Ok(tag)
+    Ok(())
 }
 
 impl Work<'_> {

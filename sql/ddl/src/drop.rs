@@ -3,11 +3,9 @@
 //! Indexes, constraints and owned sequences go with their table silently. Views over a relation and defaults
 //! that draw from a sequence, and foreign keys that refer to a table, stop the DROP (2BP01) or, with CASCADE, go too.
 
-use sqlparser::ast::{ObjectName, ObjectType};
+use syntax::ast::{DropObjects, ObjectKind as Kind};
 
-use super::CommandTag;
-use super::syntax::Words;
-use super::work::{QualifiedName, Work, qualified, simple, system_relation};
+use super::work::{QualifiedName, Work, qualified, system_relation};
 use crate::catalog::object::{ObjectKind, comment_key};
 use crate::catalog::{Column, Oid, Relation, Table, class, type_references};
 use crate::error::{Result, SqlError, SqlState};
@@ -81,53 +79,44 @@ enum Reason {
     Dependent(usize),
 }
 
-/// DROP of relations and schemas.
-pub(super) fn drop(
-    work: &mut Work<'_>,
-    kind: ObjectType,
-    names: &[ObjectName],
-    if_exists: bool,
-    cascade: bool,
-) -> Result<CommandTag> {
-    match kind {
-        ObjectType::Table | ObjectType::View | ObjectType::MaterializedView | ObjectType::Sequence => {
-            let mut roots = Vec::new();
-            for name in names {
-                let name = qualified(name, work)?;
-                roots.extend(find_root(work, &name, kind, if_exists)?);
-            }
-            work.drop_targets(roots, cascade)?;
-        }
-        ObjectType::Index => {
-            for name in names {
-                let name = qualified(name, work)?;
-                drop_index(work, &name, if_exists, cascade)?;
-            }
-        }
-        ObjectType::Schema => {
-            let mut roots = Vec::new();
-            for name in names {
-                let name = simple(name)?;
-                match work.catalog.schema_oid(&name) {
-                    Some(oid) if oid < 2200 || work.catalog.schema(oid).is_none() => {
-                        return Err(system_relation(&name));
-                    }
-                    Some(oid) => {
-                        work.lock(oid, TableLockMode::AccessExclusive)?;
-                        work.refresh()?;
-                        if let Some(schema) = work.catalog.schema(oid) {
-                            work.require_owner(schema.owner, "schema", &name)?;
-                        }
-                        roots.push(Target::Schema(oid));
-                    }
-                    None => missing(work, if_exists, SqlState::INVALID_SCHEMA_NAME, "schema", &name)?,
-                }
-            }
-            work.drop_targets(roots, cascade)?;
-        }
-        other => return Err(SqlError::unsupported(format!("DROP {other}"))),
+/// DROP of anything but a role or a database.
+pub(super) fn drop(work: &mut Work<'_>, statement: &DropObjects) -> Result<()> {
+    let &DropObjects { kind, if_exists, cascade, .. } = statement;
+    if statement.concurrently {
+        check_concurrent(work, statement)?;
     }
-    Ok(CommandTag(format!("DROP {kind}")))
+    let mut roots = Vec::new();
+    for object in &statement.objects {
+        let name = || qualified(super::name_of(object)?, work);
+        roots.extend(match kind {
+            Kind::Table | Kind::View | Kind::MaterializedView | Kind::Sequence => {
+                name().and_then(|name| find_root(work, &name, kind, if_exists))?
+            }
+            Kind::Index => name().and_then(|name| drop_index(work, &name, if_exists, cascade)).map(|()| None)?,
+            Kind::Schema => name().and_then(|name| find_schema(work, &name.name, if_exists))?,
+            Kind::Extension => name().and_then(|name| super::extension::find_root(work, &name.name, if_exists))?,
+            Kind::Type | Kind::Domain => {
+                name().and_then(|name| super::custom_type::find_root(work, &name, kind == Kind::Domain, if_exists))?
+            }
+            _ => return super::absent::drop(work, statement),
+        });
+    }
+    work.drop_targets(roots, cascade)
+}
+
+fn find_schema(work: &mut Work<'_>, name: &str, if_exists: bool) -> Result<Option<Target>> {
+    let Some(oid) = work.catalog.schema_oid(name) else {
+        return missing(work, if_exists, SqlState::INVALID_SCHEMA_NAME, "schema", name).map(|()| None);
+    };
+    if oid < 2200 || work.catalog.schema(oid).is_none() {
+        return Err(system_relation(name));
+    }
+    work.lock(oid, TableLockMode::AccessExclusive)?;
+    work.refresh()?;
+    if let Some(schema) = work.catalog.schema(oid) {
+        work.require_owner(schema.owner, "schema", name)?;
+    }
+    Ok(Some(Target::Schema(oid)))
 }
 
 /// A missing object: an error, or with IF EXISTS a notice.
@@ -139,8 +128,8 @@ pub(super) fn missing(work: &Work<'_>, if_exists: bool, state: SqlState, kind: &
     Ok(())
 }
 
-fn find_root(work: &mut Work<'_>, name: &QualifiedName, kind: ObjectType, if_exists: bool) -> Result<Option<Target>> {
-    let word = kind.to_string().to_lowercase();
+fn find_root(work: &mut Work<'_>, name: &QualifiedName, kind: Kind, if_exists: bool) -> Result<Option<Target>> {
+    let word = kind.noun();
     if let Some(schema) = &name.schema
         && work.catalog.schema_oid(schema).is_none()
     {
@@ -163,12 +152,10 @@ fn find_root(work: &mut Work<'_>, name: &QualifiedName, kind: ObjectType, if_exi
         return Err(system_relation(view.name));
     }
     let target = match (&found, kind) {
-        (Relation::Table(table), ObjectType::Table) if table.materialized.is_none() => Target::Table(table.oid),
-        (Relation::Table(table), ObjectType::MaterializedView) if table.materialized.is_some() => {
-            Target::Table(table.oid)
-        }
-        (Relation::View(view), ObjectType::View) => Target::View(view.oid),
-        (Relation::Sequence(sequence), ObjectType::Sequence) => {
+        (Relation::Table(table), Kind::Table) if table.materialized.is_none() => Target::Table(table.oid),
+        (Relation::Table(table), Kind::MaterializedView) if table.materialized.is_some() => Target::Table(table.oid),
+        (Relation::View(view), Kind::View) => Target::View(view.oid),
+        (Relation::Sequence(sequence), Kind::Sequence) => {
             if sequence.identity
                 && let Some((table, column)) = sequence.owned_by
                 && let Some(table) = work.catalog.table(table)
@@ -197,20 +184,15 @@ fn wrong_kind(found: &Relation, expected: &str) -> SqlError {
         .with_hint(format!("Use DROP {} to remove {other} {kind}.", kind.to_uppercase()))
 }
 
-/// `DROP INDEX CONCURRENTLY [IF EXISTS] name [RESTRICT]`
-pub(super) fn index_concurrently(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag> {
-    words.expect(&["concurrently"])?;
-    let if_exists = words.take(&["if", "exists"]);
-    let names = words.list(Words::qualified)?;
-    let cascade = words.take_any(&["cascade", "restrict"]) == Some("cascade");
-    words.expect_end()?;
-    if names.len() > 1 || cascade {
-        let refused = if names.len() > 1 { "dropping multiple objects" } else { "CASCADE" };
+/// The restrictions and the warning of DROP INDEX CONCURRENTLY.
+fn check_concurrent(work: &Work<'_>, statement: &DropObjects) -> Result<()> {
+    if statement.objects.len() > 1 || statement.cascade {
+        let refused = if statement.objects.len() > 1 { "dropping multiple objects" } else { "CASCADE" };
         let message = format!("DROP INDEX CONCURRENTLY does not support {refused}");
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
     work.warn_not_concurrent("DROP INDEX", "reads and writes");
-    drop(work, ObjectType::Index, &names, if_exists, false)
+    Ok(())
 }
 
 /// DROP INDEX.

@@ -3,13 +3,13 @@
 
 use std::sync::Arc;
 
-use sqlparser::ast::{Expr, Value};
+use syntax::ast::{Expr, ExprKind, Literal};
+use syntax::{VisitorMut, Walk, parse_expression, parse_query};
 
 use super::work::Work;
 use crate::catalog::object::Object;
 use crate::catalog::{CustomType, Index, Table, View};
 use crate::error::{Result, SqlError, SqlState};
-use crate::parser::{TreeVisitor, parse_expression, parse_query, visit};
 use crate::store::TableLockMode;
 use crate::types::DataType;
 
@@ -25,10 +25,9 @@ struct Replace<'a> {
     met: usize,
 }
 
-impl TreeVisitor for Replace<'_> {
+impl VisitorMut for Replace<'_> {
     fn expr(&mut self, expr: &mut Expr) -> Result<()> {
-        if let Expr::Value(value) = expr
-            && let Value::SingleQuotedString(text) = &mut value.value
+        if let ExprKind::Literal(Literal::String(text)) = &mut expr.kind
             && text == self.literal
         {
             if self.met == self.number {
@@ -74,13 +73,19 @@ fn renamed(
 
 fn in_expression(text: &str, replace: &mut Replace<'_>) -> Result<String> {
     let mut expr = parse_expression(text)?;
-    visit(&mut expr, replace)?;
+    expr.walk_mut(replace)?;
     Ok(expr.to_string())
+}
+
+fn in_default(text: &str, replace: &mut Replace<'_>) -> Result<String> {
+    let mut expr = parse_expression(text)?;
+    expr.walk_mut(replace)?;
+    Ok(super::expression::print_default(&expr))
 }
 
 fn in_query(text: &str, replace: &mut Replace<'_>) -> Result<String> {
     let mut query = parse_query(text)?;
-    visit(&mut query, replace)?;
+    query.walk_mut(replace)?;
     Ok(query.to_string())
 }
 
@@ -105,7 +110,8 @@ fn texts_with_label(work: &Work<'_>, custom: &CustomType, from: &str, to: &str) 
         let (mut new, mut changes) = (Table::clone(table), false);
         let mut follow = |text: &mut String, table: Option<&Table>, target: Option<DataType>| -> Result<()> {
             let bind = |text: &str| work.bind(text, table, target).map(drop);
-            let new = renamed(text, custom, (from, to), in_expression, bind)?;
+            let change = if table.is_none() { in_default } else { in_expression };
+            let new = renamed(text, custom, (from, to), change, bind)?;
             changes |= new != *text;
             *text = new;
             Ok(())

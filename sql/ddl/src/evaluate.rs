@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use sqlparser::ast::Statement;
+use syntax::ast::Dml;
 
 use super::build::EachRow;
 use super::work::Work;
@@ -87,7 +87,7 @@ impl Work<'_> {
     }
 
     /// Plans a query on the catalog as changed so far.
-    pub fn plan_query(&self, statement: &Statement) -> Result<PlannedStatement> {
+    pub fn plan_query(&self, statement: &Dml) -> Result<PlannedStatement> {
         let planned = crate::planner::plan(statement, &self.plan_context())?;
         if !planned.parameters.is_empty() {
             return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, "there is no parameter $1"));

@@ -1,37 +1,43 @@
 //! Expressions that the catalog keeps as text: defaults and check conditions.
 
-use sqlparser::ast::{CastKind, DataType as TypeName, Expr, Value};
+use syntax::ast::{self, ColumnRef, Expr, ExprKind, Literal, TypeName};
+use syntax::{Printer, VisitorMut, Walk};
 
 use super::work::{QualifiedName, Work};
 use crate::catalog::custom_type::reference;
-use crate::catalog::stored_expression::{column_name, literal_text, sequence_argument};
+use crate::catalog::stored_expression::{literal_text, sequence_argument};
 pub(super) use crate::catalog::stored_expression::{mentions_column, sequences_of};
 use crate::catalog::{Oid, Relation};
 use crate::error::{Result, SqlError, SqlState};
-use crate::parser::{TreeVisitor, visit};
 
 /// DEFAULT as the catalog keeps it. Sequences named by text are kept by OID, so that renaming one does not
 /// break the default.
 pub(super) fn default_text(work: &Work<'_>, expr: &Expr) -> Result<String> {
     let mut expr = expr.clone();
-    visit(&mut expr, &mut SequenceNames { work })?;
-    work.text_to_keep(&expr)
+    expr.walk_mut(&mut SequenceNames { work })?;
+    expr.walk_mut(&mut TypesByOid { work })?;
+    Ok(print_default(&expr))
 }
 
-/// Definitions show conditions in parentheses: those of the text would add up with each dump.
-pub(super) fn without_parentheses(mut expr: &Expr) -> &Expr {
-    while let Expr::Nested(inner) = expr {
-        expr = inner;
-    }
-    expr
+/// An expression with the parentheses that it needs after DEFAULT, where a dump puts it.
+pub(super) fn print_default(expr: &Expr) -> String {
+    let mut out = Printer::default();
+    out.restricted_expr(expr);
+    out.finish()
 }
 
 impl Work<'_> {
     /// An expression as the catalog keeps it: types that users have made stand there by OID.
     pub fn text_to_keep(&self, expr: &Expr) -> Result<String> {
+        self.print_to_keep(expr, Printer::default())
+    }
+
+    /// The same in the style of a given printer.
+    pub fn print_to_keep(&self, expr: &Expr, mut out: Printer) -> Result<String> {
         let mut expr = expr.clone();
-        visit(&mut expr, &mut TypesByOid { work: self })?;
-        Ok(expr.to_string())
+        expr.walk_mut(&mut TypesByOid { work: self })?;
+        out.node(&expr);
+        Ok(out.finish())
     }
 }
 
@@ -40,22 +46,10 @@ pub(super) struct TypesByOid<'a, 'b> {
     pub work: &'a Work<'b>,
 }
 
-impl TreeVisitor for TypesByOid<'_, '_> {
-    fn expr(&mut self, expr: &mut Expr) -> Result<()> {
-        if let Expr::Cast { data_type, .. } = expr {
-            if let Some(found) = self.work.custom_type_of(data_type) {
-                *data_type = reference(found);
-            }
-        } else if let Expr::TypedString(typed) = expr
-            && let Some(found) = self.work.custom_type_of(&typed.data_type)
-        {
-            *expr = Expr::Cast {
-                kind: CastKind::DoubleColon,
-                expr: Box::new(Expr::Value(typed.value.clone())),
-                data_type: reference(found),
-                array: false,
-                format: None,
-            };
+impl VisitorMut for TypesByOid<'_, '_> {
+    fn type_name(&mut self, name: &mut TypeName) -> Result<()> {
+        if let Some(found) = self.work.custom_type_of(name) {
+            *name = reference(found);
         }
         Ok(())
     }
@@ -63,8 +57,8 @@ impl TreeVisitor for TypesByOid<'_, '_> {
 
 /// The same expression with a column renamed.
 pub(super) fn rename_column(text: &str, from: &str, to: &str) -> Result<String> {
-    let mut expr = crate::parser::parse_expression(text)?;
-    visit(&mut expr, &mut Rename { from, to })?;
+    let mut expr = syntax::parse_expression(text)?;
+    expr.walk_mut(&mut Rename { from, to })?;
     Ok(expr.to_string())
 }
 
@@ -72,7 +66,7 @@ struct SequenceNames<'a> {
     work: &'a Work<'a>,
 }
 
-impl TreeVisitor for SequenceNames<'_> {
+impl VisitorMut for SequenceNames<'_> {
     fn expr(&mut self, expr: &mut Expr) -> Result<()> {
         let Some(argument) = sequence_argument(expr) else { return Ok(()) };
         let Some(text) = literal_text(argument).map(str::to_owned) else { return Ok(()) };
@@ -93,13 +87,8 @@ impl TreeVisitor for SequenceNames<'_> {
 
 /// `'<oid>'::regclass`
 fn regclass(oid: Oid) -> Expr {
-    Expr::Cast {
-        kind: CastKind::DoubleColon,
-        expr: Box::new(Expr::Value(Value::SingleQuotedString(oid.to_string()).into())),
-        data_type: TypeName::Regclass,
-        array: false,
-        format: None,
-    }
+    let to = Box::new(TypeName::new(ast::QualifiedName::new(None, "regclass")));
+    ExprKind::Cast { operand: Box::new(Literal::String(oid.to_string()).into()), to }.into()
 }
 
 struct Rename<'a> {
@@ -107,12 +96,10 @@ struct Rename<'a> {
     to: &'a str,
 }
 
-impl TreeVisitor for Rename<'_> {
-    fn expr(&mut self, expr: &mut Expr) -> Result<()> {
-        if let Some(ident) = column_name(expr)
-            && super::work::identifier(ident) == self.from
-        {
-            *ident = sqlparser::ast::Ident::with_quote('"', self.to);
+impl VisitorMut for Rename<'_> {
+    fn column(&mut self, column: &mut ColumnRef) -> Result<()> {
+        if let Some(last) = column.parts.last_mut().filter(|last| !column.star && last.name == self.from) {
+            self.to.clone_into(&mut last.name);
         }
         Ok(())
     }

@@ -3,17 +3,16 @@
 
 use std::sync::Arc;
 
-use sqlparser::ast::Expr;
+use syntax::ast::{CreateExtension, FunctionName, TypeName};
+use syntax::{Visitor, Walk, parse_expression, parse_query};
 
-use super::CommandTag;
 use super::drop::Target;
-use super::syntax::Words;
-use super::work::{QualifiedName, Work, name_parts};
+use super::work::{QualifiedName, Work};
+use crate::binder::built_in_type;
 use crate::catalog::object::Object;
 use crate::catalog::{Catalog, Extension, Oid, PG_CATALOG_OID, Privilege, Table};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::extensions::{AvailableExtension, EXTENSIONS};
-use crate::parser::{TreeVisitor, parse_expression, parse_query, visit};
 use crate::types::DataType;
 
 /// Name space of extensions for name locks: no schema has this OID.
@@ -25,28 +24,15 @@ pub(super) fn find(work: &Work<'_>, name: &str) -> Result<Arc<Extension>> {
     found.ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, format!("extension \"{name}\" does not exist")))
 }
 
-/// CREATE EXTENSION.
-pub(super) fn create(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag> {
-    let tag = CommandTag("CREATE EXTENSION".into());
-    let if_not_exists = words.take(&["if", "not", "exists"]);
-    let name = words.name()?;
-    words.take(&["with"]);
-    let (mut schema, mut version) = (None, None);
-    while !words.is_end() {
-        if schema.is_none() && words.take(&["schema"]) {
-            schema = Some(words.name()?);
-        } else if version.is_none() && words.take(&["version"]) {
-            version = Some(words.string().or_else(|_| words.name())?);
-        } else {
-            words.expect(&["cascade"])?;
-        }
-    }
+/// CREATE EXTENSION. No extension requires another, so CASCADE has nothing to add.
+pub(super) fn create(work: &mut Work<'_>, statement: &CreateExtension) -> Result<()> {
+    let name = statement.name.name.clone();
     work.lock_name(EXTENSION_SPACE, &name)?;
     if find(work, &name).is_ok() {
         let message = format!("extension \"{name}\" already exists");
-        if if_not_exists {
+        if statement.if_not_exists {
             work.notice(SqlState::DUPLICATE_OBJECT, message + ", skipping");
-            return Ok(tag);
+            return Ok(());
         }
         return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
     }
@@ -56,7 +42,7 @@ pub(super) fn create(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTa
         let hint = format!("There are {}; others cannot be added.", names.join(", "));
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_hint(hint));
     };
-    if let Some(version) = version.filter(|version| version != available.version) {
+    if let Some(version) = statement.version.as_deref().filter(|version| *version != available.version) {
         let message =
             format!("extension \"{name}\" has no installation script nor update path for version \"{version}\"");
         return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
@@ -66,40 +52,27 @@ pub(super) fn create(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTa
         database.is_some_and(|found| work.catalog.has_database_privilege(work.context.role, found, Privilege::Create));
     let refusal = format!("permission denied to create extension \"{name}\"");
     work.require_superuser_or(|_| may_create && available.is_trusted(), &refusal)?;
-    let schema = match schema {
-        Some(schema) => work.schema(&schema)?,
+    let schema = match &statement.schema {
+        Some(schema) => work.schema(&schema.name)?,
         None if available.functions.is_empty() => PG_CATALOG_OID,
         None => work.creation_schema(&QualifiedName { schema: None, name: name.clone() })?,
     };
     let (oid, owner, version) = (work.allocate_oid()?, work.context.role, available.version.to_owned());
     work.put(Object::Extension(Extension { oid, name, owner, schema, version }))?;
-    Ok(tag)
+    Ok(())
 }
 
-/// DROP EXTENSION.
-pub(super) fn drop(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag> {
-    let if_exists = words.take(&["if", "exists"]);
-    let names = words.list(Words::name)?;
-    let cascade = words.take_any(&["cascade", "restrict"]) == Some("cascade");
-    words.expect_end()?;
-    let mut roots = Vec::new();
-    for name in names {
-        work.lock_name(EXTENSION_SPACE, &name)?;
-        let found = match find(work, &name) {
-            Err(error) if if_exists => {
-                work.notice(SqlState::SUCCESSFUL_COMPLETION, format!("{}, skipping", error.message()));
-                continue;
-            }
-            found => found?,
-        };
-        if name == "plpgsql" {
-            return Err(SqlError::unsupported("dropping the built-in extension \"plpgsql\""));
-        }
-        work.require_owner(found.owner, "extension", &name)?;
-        roots.push(Target::Extension(found.oid));
+/// The extension that DROP EXTENSION names, locked.
+pub(super) fn find_root(work: &mut Work<'_>, name: &str, if_exists: bool) -> Result<Option<Target>> {
+    work.lock_name(EXTENSION_SPACE, name)?;
+    let Ok(found) = find(work, name) else {
+        return super::drop::missing(work, if_exists, SqlState::UNDEFINED_OBJECT, "extension", name).map(|()| None);
+    };
+    if name == "plpgsql" {
+        return Err(SqlError::unsupported("dropping the built-in extension \"plpgsql\""));
     }
-    work.drop_targets(roots, cascade)?;
-    Ok(CommandTag("DROP EXTENSION".into()))
+    work.require_owner(found.owner, "extension", name)?;
+    Ok(Some(Target::Extension(found.oid)))
 }
 
 /// The objects that use a type, function or operator class of an extension.
@@ -154,14 +127,14 @@ impl Members {
 
     fn in_any<'t>(self, expressions: impl IntoIterator<Item = &'t String>) -> bool {
         let mut search = Search { members: self, found: false };
-        expressions.into_iter().any(|text| {
-            parse_expression(text).and_then(|mut expr| visit(&mut expr, &mut search)).is_ok() && search.found
-        })
+        expressions
+            .into_iter()
+            .any(|text| parse_expression(text).and_then(|expr| expr.walk(&mut search)).is_ok() && search.found)
     }
 
     fn in_query(self, text: &str) -> bool {
         let mut search = Search { members: self, found: false };
-        parse_query(text).and_then(|mut query| visit(&mut query, &mut search)).is_ok() && search.found
+        parse_query(text).and_then(|query| query.walk(&mut search)).is_ok() && search.found
     }
 }
 
@@ -171,20 +144,16 @@ struct Search {
     found: bool,
 }
 
-impl TreeVisitor for Search {
-    fn expr(&mut self, expr: &mut Expr) -> Result<()> {
-        self.found |= match expr {
-            Expr::Cast { data_type, .. } => {
-                DataType::from_name(&data_type.to_string()).is_ok_and(|to| self.members.has_type(to))
-            }
-            Expr::Function(call) => match name_parts(&call.name)?.as_slice() {
-                // pg_catalog has a function of this name too, which comes first.
-                [name] if name == "gen_random_uuid" => false,
-                [schema, name] if schema == "pg_catalog" && name == "gen_random_uuid" => false,
-                parts => parts.last().is_some_and(|name| self.members.0.functions.contains(&name.as_str())),
-            },
-            _ => false,
-        };
+impl Visitor for Search {
+    fn type_name(&mut self, name: &TypeName) -> Result<()> {
+        self.found |= built_in_type(name).is_ok_and(|found| self.members.has_type(found));
+        Ok(())
+    }
+
+    fn function(&mut self, FunctionName(name): &FunctionName) -> Result<()> {
+        // pg_catalog has a function of this name too, which comes first.
+        let is_built_in = name.name == "gen_random_uuid" && name.schema().is_none_or(|schema| schema == "pg_catalog");
+        self.found |= !is_built_in && self.members.0.functions.contains(&name.name.as_str());
         Ok(())
     }
 }

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use sqlparser::ast::{ConstraintReferenceMatchKind, ForeignKeyConstraint, Ident, ObjectName, ReferentialAction};
+use syntax::ast::{self, ReferentialAction};
 
-use super::constraint::{MAX_KEY_COLUMNS, deferral};
-use super::work::{Work, identifier, qualified, system_relation, undefined_relation};
+use super::constraint::{MAX_KEY_COLUMNS, names};
+use super::work::{Work, qualified, system_relation, undefined_relation};
 use crate::catalog::{Deferral, ForeignKey, ForeignKeyAction, Index, Oid, Privilege, Relation, Table, class, denied};
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
@@ -17,7 +17,7 @@ use crate::types::{BaseType, DataType};
 #[derive(Clone, Debug)]
 pub(super) struct NewForeignKey {
     columns: Vec<String>,
-    parent: ObjectName,
+    parent: ast::QualifiedName,
     /// Empty: the primary key.
     parent_columns: Vec<String>,
     match_full: bool,
@@ -28,32 +28,32 @@ pub(super) struct NewForeignKey {
 
 impl NewForeignKey {
     /// From a table constraint, or, with `column`, from a column's REFERENCES.
-    pub fn new(constraint: &ForeignKeyConstraint, column: Option<&str>) -> Result<Self> {
-        let names = |list: &[Ident]| list.iter().map(identifier).collect::<Vec<_>>();
-        let match_full = match constraint.match_kind {
-            Some(ConstraintReferenceMatchKind::Full) => true,
-            Some(ConstraintReferenceMatchKind::Partial) => return Err(SqlError::unsupported("MATCH PARTIAL")),
-            Some(ConstraintReferenceMatchKind::Simple) | None => false,
-        };
+    pub fn new(key: &ast::ForeignKey, column: Option<&str>, deferral: Deferral) -> Result<Self> {
+        if key.columns.period.is_some() || key.parent_columns.period.is_some() {
+            return Err(SqlError::unsupported("a foreign key with PERIOD"));
+        }
+        if !key.set_columns.is_empty() {
+            return Err(SqlError::unsupported(format!("a column list after ON DELETE {}", key.on_delete.sql())));
+        }
         Ok(Self {
-            columns: column.map_or_else(|| names(&constraint.columns), |column| vec![column.to_owned()]),
-            parent: constraint.foreign_table.clone(),
-            parent_columns: names(&constraint.referred_columns),
-            match_full,
-            on_delete: action(constraint.on_delete),
-            on_update: action(constraint.on_update),
-            deferral: deferral(&constraint.characteristics)?,
+            columns: column.map_or_else(|| names(&key.columns.names), |column| vec![column.to_owned()]),
+            parent: key.parent.clone(),
+            parent_columns: names(&key.parent_columns.names),
+            match_full: key.match_full,
+            on_delete: action(key.on_delete),
+            on_update: action(key.on_update),
+            deferral,
         })
     }
 }
 
-fn action(written: Option<ReferentialAction>) -> ForeignKeyAction {
+fn action(written: ReferentialAction) -> ForeignKeyAction {
     match written {
-        None | Some(ReferentialAction::NoAction) => ForeignKeyAction::NoAction,
-        Some(ReferentialAction::Restrict) => ForeignKeyAction::Restrict,
-        Some(ReferentialAction::Cascade) => ForeignKeyAction::Cascade,
-        Some(ReferentialAction::SetNull) => ForeignKeyAction::SetNull,
-        Some(ReferentialAction::SetDefault) => ForeignKeyAction::SetDefault,
+        ReferentialAction::NoAction => ForeignKeyAction::NoAction,
+        ReferentialAction::Restrict => ForeignKeyAction::Restrict,
+        ReferentialAction::Cascade => ForeignKeyAction::Cascade,
+        ReferentialAction::SetNull => ForeignKeyAction::SetNull,
+        ReferentialAction::SetDefault => ForeignKeyAction::SetDefault,
     }
 }
 

@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
-use sqlparser::ast::{CreateIndex, Expr, Ident, IndexColumn as AstIndexColumn, IndexType, ObjectName};
+use syntax::ast::{CreateIndex, ExprKind, Ident, IndexElement};
 
-use super::CommandTag;
 use super::constraint::MAX_KEY_COLUMNS;
-use super::options::index_options;
-use super::work::{Work, duplicate_relation, identifier, qualified, simple};
+use super::options::{self, OptionTarget};
+use super::work::{Work, duplicate_relation, qualified};
 use crate::catalog::{Index, IndexColumn, IndexExpression, IndexMethod, Privilege, Table};
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
@@ -27,14 +26,14 @@ const NO_CLASS_HINT: &str =
     "You must specify an operator class for the index or define a default operator class for the data type.";
 
 /// CREATE INDEX. Readers go on; writers wait until the transaction ends.
-pub(super) fn create(work: &mut Work<'_>, statement: &CreateIndex) -> Result<CommandTag> {
-    let tag = CommandTag("CREATE INDEX".into());
-    let method = index_method(&statement.using)?;
+pub(super) fn create(work: &mut Work<'_>, statement: &CreateIndex) -> Result<()> {
+    let method = index_method(statement.method.as_ref())?;
     require_btree(method, statement.unique, "unique indexes")?;
     require_btree(method, !statement.include.is_empty(), "included columns")?;
-    require_btree(method, method == IndexMethod::Hash && statement.columns.len() > 1, "multicolumn indexes")?;
-    let options = index_options(method, &statement.with)?;
-    let table_name = qualified(&statement.table_name, work)?;
+    require_btree(method, method == IndexMethod::Hash && statement.keys.len() > 1, "multicolumn indexes")?;
+    let options = options::checked(OptionTarget::Index(method), options::written(&statement.options))?;
+    options::require_default_tablespace(statement.tablespace.as_ref())?;
+    let table_name = qualified(&statement.table.name, work)?;
     if statement.concurrently {
         work.warn_not_concurrent("CREATE INDEX", "writes");
     }
@@ -44,34 +43,34 @@ pub(super) fn create(work: &mut Work<'_>, statement: &CreateIndex) -> Result<Com
     let mut index = Index {
         table: table.oid,
         unique: statement.unique,
-        nulls_not_distinct: statement.nulls_distinct == Some(false),
+        nulls_not_distinct: statement.nulls_not_distinct,
         valid: true,
         method,
         options,
         ..Index::default()
     };
-    for column in &statement.columns {
+    for column in &statement.keys {
         work.add_index_column(&table, column, &mut index)?;
     }
-    index.include = statement.include.iter().map(|column| position(&table, column)).collect::<Result<_>>()?;
+    index.include = statement.include.iter().map(|element| included_column(&table, element)).collect::<Result<_>>()?;
     if index.columns.len() + index.include.len() > MAX_KEY_COLUMNS {
         let message = format!("cannot use more than {MAX_KEY_COLUMNS} columns in an index");
         return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message));
     }
     if let Some(predicate) = &statement.predicate {
-        let text = work.text_to_keep(super::expression::without_parentheses(predicate))?;
+        let text = work.text_to_keep(predicate)?;
         require_immutable(&work.bind_condition(&text, &table, "WHERE")?, "index predicate")?;
         index.predicate = Some(text);
     }
     let name = match &statement.name {
         Some(name) => {
-            let name = simple(name)?;
+            let name = name.name.clone();
             work.lock_name(table.schema, &name)?;
             if work.catalog.relation_in(table.schema, &name).is_some() {
                 if statement.if_not_exists {
                     let message = format!("relation \"{name}\" already exists, skipping");
                     work.notice(SqlState::DUPLICATE_TABLE, message);
-                    return Ok(tag);
+                    return Ok(());
                 }
                 return Err(duplicate_relation(&name));
             }
@@ -91,7 +90,7 @@ pub(super) fn create(work: &mut Work<'_>, statement: &CreateIndex) -> Result<Com
     let mut changed = Table::clone(&table);
     changed.indexes.push(index);
     work.put_table(changed)?;
-    Ok(tag)
+    Ok(())
 }
 
 /// 0A000 if a feature of B-trees is `used` with another method.
@@ -103,36 +102,53 @@ fn require_btree(method: IndexMethod, used: bool, feature: &str) -> Result<()> {
     Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
 }
 
-fn index_method(using: &Option<IndexType>) -> Result<IndexMethod> {
-    match using {
-        None | Some(IndexType::BTree) => Ok(IndexMethod::BTree),
-        Some(IndexType::Hash) => Ok(IndexMethod::Hash),
-        Some(IndexType::BRIN) => Ok(IndexMethod::Brin),
-        Some(IndexType::GIN) => Ok(IndexMethod::Gin),
-        Some(other) => Err(SqlError::unsupported(format!("index method \"{other}\"").to_lowercase())),
+fn index_method(name: Option<&Ident>) -> Result<IndexMethod> {
+    match name.map_or("btree", |name| &name.name) {
+        "btree" => Ok(IndexMethod::BTree),
+        "hash" => Ok(IndexMethod::Hash),
+        "brin" => Ok(IndexMethod::Brin),
+        "gin" => Ok(IndexMethod::Gin),
+        other => Err(SqlError::unsupported(format!("index method \"{other}\""))),
     }
 }
 
+/// The position of a column after INCLUDE, where only its name may stand.
+fn included_column(table: &Table, element: &IndexElement) -> Result<usize> {
+    let Some(name) = element.expr.as_name() else {
+        return Err(SqlError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "expressions are not supported in included columns",
+        ));
+    };
+    let refused = match element {
+        IndexElement { collation: Some(_), .. } => "a collation",
+        IndexElement { class: Some(_), .. } => "an operator class",
+        IndexElement { descending: Some(_), .. } => "ASC/DESC options",
+        IndexElement { nulls_first: Some(_), .. } => "NULLS FIRST/LAST options",
+        _ => return position(table, name),
+    };
+    Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, format!("including column does not support {refused}")))
+}
+
 fn position(table: &Table, column: &Ident) -> Result<usize> {
-    let name = identifier(column);
+    let name = &column.name;
     let missing = || SqlError::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"));
-    table.column(&name).ok_or_else(missing)
+    table.column(name).ok_or_else(missing)
 }
 
 /// The operator class of a column of an inverted index; `None`: the default one of its type.
-fn term_class(name: Option<&ObjectName>, data_type: DataType) -> Result<Option<String>> {
-    let Some(name) = name else {
+fn term_class(class: Option<&str>, data_type: DataType) -> Result<Option<String>> {
+    let Some(class) = class else {
         if TermClass::find(None, data_type).is_some() {
             return Ok(None);
         }
         let message = format!("data type {} has no default operator class for access method \"gin\"", data_type.name());
         return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message).with_hint(NO_CLASS_HINT));
     };
-    let class = super::work::name_parts(name)?.pop().unwrap_or_default();
-    if TermClass::find(Some(&class), data_type).is_some() {
-        return Ok(Some(class).filter(|class| !matches!(class.as_str(), "array_ops" | "jsonb_ops")));
+    if TermClass::find(Some(class), data_type).is_some() {
+        return Ok((!matches!(class, "array_ops" | "jsonb_ops")).then(|| class.to_owned()));
     }
-    if matches!(class.as_str(), "array_ops" | "jsonb_ops" | "jsonb_path_ops" | "gin_trgm_ops") {
+    if matches!(class, "array_ops" | "jsonb_ops" | "jsonb_path_ops" | "gin_trgm_ops") {
         let message = format!("operator class \"{class}\" does not accept data type {}", data_type.name());
         return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
     }
@@ -141,16 +157,14 @@ fn term_class(name: Option<&ObjectName>, data_type: DataType) -> Result<Option<S
 }
 
 /// Operator classes that order as the default ones do: text compares by bytes here.
-fn operator_class(name: &ObjectName, data_type: DataType) -> Result<Option<String>> {
-    let parts = super::work::name_parts(name)?;
-    let class = parts.last().cloned().unwrap_or_default();
+fn operator_class(class: &str, data_type: DataType) -> Result<Option<String>> {
     let own = format!("{}_ops", data_type.internal_name());
     let text = !data_type.array && matches!(data_type.base, BaseType::Text | BaseType::Varchar);
-    match class.as_str() {
+    match class {
         _ if class == own => Ok(None),
         "text_ops" | "varchar_ops" if text => Ok(None),
-        "text_pattern_ops" | "varchar_pattern_ops" if text => Ok(Some(class)),
-        "bpchar_pattern_ops" if data_type.base == BaseType::Bpchar => Ok(Some(class)),
+        "text_pattern_ops" | "varchar_pattern_ops" if text => Ok(Some(class.to_owned())),
+        "bpchar_pattern_ops" if data_type.base == BaseType::Bpchar => Ok(Some(class.to_owned())),
         "array_ops" if data_type.array => Ok(None),
         "enum_ops" if data_type.is_enum() => Ok(None),
         _ => {
@@ -174,7 +188,7 @@ impl Work<'_> {
             let data_type = index.data_type(table, column);
             if index.method == IndexMethod::Gin {
                 let class = index.classes.iter().find(|(of, _)| *of == at);
-                term_class(class.map(|(_, class)| super::view::quoted_name(&[class.as_str()])).as_ref(), data_type)?;
+                term_class(class.map(|(_, class)| class.as_str()), data_type)?;
             } else {
                 require_indexable(data_type)?;
             }
@@ -190,20 +204,19 @@ impl Work<'_> {
     }
 
     /// Adds a column or an expression. NULLs stand last, or first in a descending column, unless said otherwise.
-    fn add_index_column(&self, table: &Table, column: &AstIndexColumn, index: &mut Index) -> Result<()> {
-        let (mut expr, mut collation) = (&column.column.expr, None);
-        let written = match expr {
-            Expr::Nested(inner) if matches!(**inner, Expr::Collate { .. }) => &**inner,
-            expr => expr,
-        };
-        if let Expr::Collate { expr: inner, collation: name } = written {
-            (expr, collation) = (inner, Some(name));
+    fn add_index_column(&self, table: &Table, key: &IndexElement, index: &mut Index) -> Result<()> {
+        if !key.class_options.is_empty() {
+            return Err(SqlError::unsupported("an option of an operator class"));
         }
-        let descending = column.column.options.asc == Some(false);
-        let nulls_first = column.column.options.nulls_first.unwrap_or(descending);
-        let added = match expr {
-            Expr::Identifier(ident) => IndexColumn { column: position(table, ident)?, descending, nulls_first },
-            expr => {
+        let (expr, collation) = match &key.expr.kind {
+            ExprKind::Collate { operand, collation } => (&**operand, key.collation.as_ref().or(Some(collation))),
+            _ => (&key.expr, key.collation.as_ref()),
+        };
+        let descending = key.descending == Some(true);
+        let nulls_first = key.nulls_first.unwrap_or(descending);
+        let added = match expr.as_name() {
+            Some(name) => IndexColumn { column: position(table, name)?, descending, nulls_first },
+            None => {
                 let text = self.text_to_keep(expr)?;
                 let data_type = self.indexed_type(&text, table)?;
                 index.expressions.push(IndexExpression { text, data_type });
@@ -211,15 +224,15 @@ impl Work<'_> {
             }
         };
         let data_type = index.data_type(table, &added);
-        let options = &column.column.options;
-        require_btree(index.method, options.asc.is_some(), "ASC/DESC options")?;
-        require_btree(index.method, options.nulls_first.is_some(), "NULLS FIRST/LAST options")?;
-        column.operator_class.iter().try_for_each(|class| self.require_named_schema(class))?;
+        require_btree(index.method, key.descending.is_some(), "ASC/DESC options")?;
+        require_btree(index.method, key.nulls_first.is_some(), "NULLS FIRST/LAST options")?;
+        key.class.iter().try_for_each(|class| self.require_named_schema(class))?;
+        let class = key.class.as_ref().map(|class| class.name.as_str());
         let class = if index.method == IndexMethod::Gin {
-            term_class(column.operator_class.as_ref(), data_type)?
+            term_class(class, data_type)?
         } else {
             require_indexable(data_type)?;
-            column.operator_class.as_ref().map(|class| operator_class(class, data_type)).transpose()?.flatten()
+            class.map(|class| operator_class(class, data_type)).transpose()?.flatten()
         };
         index.classes.extend(class.map(|class| (index.columns.len(), class)));
         if let Some(name) = collation {

@@ -11,7 +11,6 @@
 // Modules of this crate reach these as `crate::…`.
 extern crate catalog;
 extern crate executor;
-extern crate parser;
 extern crate planner;
 #[cfg(test)]
 extern crate self as ddl;
@@ -25,6 +24,7 @@ use planner::{binder, plan};
 use types::functions;
 
 mod absent;
+mod alter_column;
 mod alter_relation;
 mod alter_table;
 mod analyze;
@@ -70,20 +70,18 @@ use std::path::Path;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use sqlparser::ast::Statement;
-use sqlparser::tokenizer::Token;
 
 pub use self::maintenance::forbidden_in_block;
-use self::syntax::Words;
 pub use self::temporary::{drop_temporary_schema, run_on_commit};
-pub use self::truncate::mark_refill;
+pub use self::truncate::refill;
+
+use syntax::ast::{self, AlterObject, Ddl, ObjectAddress, ObjectKind};
+
 use self::work::Work;
 use crate::catalog::{CatalogChanges, CatalogManager, Oid, TemporaryObjects};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::HashMemory;
 use crate::functions::EvalContext;
-use crate::parser::ParsedStatement;
-use crate::parser::syntax;
 use crate::store::{StatementOutcome, Transaction};
 use crate::table::RowIds;
 
@@ -134,41 +132,12 @@ pub struct Notice {
     pub error: SqlError,
 }
 
-/// Whether [`execute`] takes the statement.
-pub fn is_ddl(statement: &Statement) -> bool {
-    syntax::carried(statement).is_some()
-        || matches!(
-            statement,
-            Statement::CreateTable(_)
-                | Statement::AlterTable(_)
-                | Statement::Drop { .. }
-                | Statement::CreateIndex(_)
-                | Statement::AlterIndex { .. }
-                | Statement::CreateSchema { .. }
-                | Statement::AlterSchema(_)
-                | Statement::CreateDatabase { .. }
-                | Statement::CreateSequence { .. }
-                | Statement::CreateView(_)
-                | Statement::AlterView { .. }
-                | Statement::CreateRole(_)
-                | Statement::AlterRole { .. }
-                | Statement::CreateUser(_)
-                | Statement::AlterUser(_)
-                | Statement::Grant(_)
-                | Statement::Revoke(_)
-                | Statement::Comment { .. }
-                | Statement::Truncate(_)
-        )
-}
-
 /// Runs a DDL statement.
-pub fn execute(statement: &Statement, context: &DdlContext<'_>) -> Result<CommandTag> {
+pub fn execute(statement: &Ddl, context: &DdlContext<'_>) -> Result<CommandTag> {
     if context.transaction.options().read_only
         && (context.manager.store().is_standby() || !maintenance::is_plain_vacuum(statement))
     {
-        let text = syntax::carried(statement).map_or_else(|| statement.to_string(), str::to_owned);
-        let command = syntax::head(&text);
-        let message = format!("cannot execute {command} in a read-only transaction");
+        let message = format!("cannot execute {} in a read-only transaction", statement.tag());
         return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
     }
     in_statement(context, |work| dispatch(statement, work))
@@ -192,112 +161,66 @@ fn in_statement<T>(context: &DdlContext<'_>, run: impl FnOnce(&mut Work<'_>) -> 
     result
 }
 
-/// The statements that travel in a carrying node.
-fn dispatch_carried(text: &str, work: &mut Work<'_>) -> Result<CommandTag> {
-    let words = &mut Words::new(text)?;
-    let verb = words.name()?;
-    match verb.as_str() {
-        "grant" | "revoke" => return privilege::execute(work, words, verb == "grant"),
-        "vacuum" => return maintenance::vacuum(work, words),
-        "analyze" | "analyse" => return maintenance::analyze(work, words),
-        "reindex" => return maintenance::reindex(work, words),
-        _ => {}
-    }
-    let mut kind = words.name()?;
-    let temporary = matches!(kind.as_str(), "temp" | "temporary");
-    if temporary || kind == "unlogged" {
-        kind = words.name()?;
-    }
-    match (verb.as_str(), kind.as_str()) {
-        ("alter", "default") => default_privileges::alter(work, words),
-        ("reassign", "owned") => owned::reassign(work, words),
-        ("drop", "owned") => owned::drop(work, words),
-        ("create", "role" | "group") => role::create(work, words, false),
-        ("create", "user") => role::create(work, words, true),
-        ("alter", "role" | "user" | "group") => role::alter(work, words),
-        ("drop", "role" | "user" | "group") => role::drop(work, words),
-        ("create", "database") => database::create(work, words),
-        ("alter", "database") => database::alter(work, words),
-        ("drop", "database") => database::drop(work, words),
-        ("create", "sequence") => sequence::create(work, words, temporary),
-        ("create", "extension") => extension::create(work, words),
-        ("drop", "extension") => extension::drop(work, words),
-        ("create", "type") => enum_type::create(work, words),
-        ("alter", "type") => enum_type::alter(work, words),
-        ("drop", "type" | "domain") => custom_type::drop(work, words, kind == "domain"),
-        ("create", "domain") => domain::create(work, words),
-        ("alter", "domain") => domain::alter(work, words),
-        ("drop", "index") => drop::index_concurrently(work, words),
-        ("drop", kind) => absent::drop(work, words, kind),
-        ("create", "schema") => schema::create_with_elements(work, text),
-        ("alter", "table") => match single_operations(text)?.as_slice() {
-            [] => alter_relation::alter(work, words, &kind),
-            several => {
-                several.iter().try_for_each(|statement| dispatch(&statement.ast, work).map(drop))?;
-                Ok(CommandTag("ALTER TABLE".into()))
-            }
-        },
-        ("alter", "view" | "index" | "sequence") => alter_relation::alter(work, words, &kind),
-        ("alter", "materialized") => {
-            words.expect(&["view"])?;
-            alter_relation::alter(work, words, "materialized view")
-        }
-        ("refresh", "materialized") => {
-            words.expect(&["view"])?;
-            materialized_view::refresh(work, words)
-        }
-        ("comment", "on") => {
-            if words.take(&["extension"]) {
-                return comment::on_extension(work, words);
-            }
-            if words.take_any(&["type", "domain"]).is_some() {
-                return comment::on_type(work, words);
-            }
-            words.expect(&["constraint"])?;
-            comment::on_constraint(work, words)
-        }
-        _ => Err(words.error()),
-    }
-}
-
-/// An ALTER TABLE with several operations as one statement for each; none if it has one only.
-fn single_operations(text: &str) -> Result<Vec<ParsedStatement>> {
-    let pieces = syntax::cut(text, |token| *token == Token::Comma)?;
-    let [first, others @ ..] = pieces.as_slice() else { return Ok(Vec::new()) };
-    if others.is_empty() {
-        return Ok(Vec::new());
-    }
-    // The first operation begins behind the table's name.
-    let verbs = ["add", "alter", "drop", "set", "reset", "owner", "validate", "rename", "enable", "disable", "cluster"];
-    let head = syntax::cut(first, |token| syntax::is_keyword(token, &verbs))?;
-    // ALTER TABLE itself begins with such a word.
-    let head = head.iter().take(2).copied().collect::<String>();
-    let operations = std::iter::once(&first[head.len()..]).chain(others.iter().map(|operation| &operation[1..]));
-    let mut statements = Vec::new();
-    for operation in operations {
-        statements.extend(crate::parser::parse(&format!("{head} {operation}"))?);
-    }
-    Ok(statements)
-}
-
-fn dispatch(statement: &Statement, work: &mut Work<'_>) -> Result<CommandTag> {
-    if let Some(text) = syntax::carried(statement) {
-        return dispatch_carried(text, work);
-    }
+fn dispatch(statement: &Ddl, work: &mut Work<'_>) -> Result<CommandTag> {
     match statement {
-        Statement::CreateTable(create) => create_table::create(work, create),
-        Statement::Drop { object_type, names, if_exists, cascade, .. } => {
-            drop::drop(work, *object_type, names, *if_exists, *cascade)
+        Ddl::CreateTableAs(create) => {
+            let run = if create.materialized { materialized_view::create } else { create_table_as::create };
+            return Ok(CommandTag(run(work, create)?.map_or_else(|| statement.tag(), |rows| format!("SELECT {rows}"))));
         }
-        Statement::AlterTable(alter) => alter_table::alter(work, alter),
-        Statement::CreateIndex(create) => index::create(work, create),
-        Statement::CreateView(create) => view::create(work, create),
-        Statement::Truncate(statement) => truncate::truncate(work, statement),
-        Statement::CreateSchema { schema_name, if_not_exists, .. } => schema::create(work, schema_name, *if_not_exists),
-        Statement::AlterSchema(statement) => schema::alter(work, statement),
-        Statement::Comment { object_type, object_name, comment, .. } => {
-            comment::comment(work, *object_type, object_name, comment.as_deref())
+        Ddl::CreateTable(create) => create_table::create(work, create),
+        Ddl::CreateView(create) => view::create(work, create),
+        Ddl::CreateIndex(create) => index::create(work, create),
+        Ddl::CreateSequence(create) => sequence::create(work, create),
+        Ddl::CreateSchema(create) => schema::create(work, create),
+        Ddl::CreateDatabase(create) => database::create(work, create),
+        Ddl::CreateRole(create) => role::create(work, create),
+        Ddl::CreateType(create) => enum_type::create(work, create),
+        Ddl::CreateDomain(create) => domain::create(work, create),
+        Ddl::CreateExtension(create) => extension::create(work, create),
+        Ddl::AlterTable(alter) => alter_table::alter(work, alter),
+        Ddl::AlterType(alter) => enum_type::alter(work, alter),
+        Ddl::AlterDomain(alter) => domain::alter(work, alter),
+        Ddl::AlterDatabase(alter) => database::alter(work, alter),
+        Ddl::AlterRole(alter) => role::alter(work, alter),
+        Ddl::AlterObject(alter) => alter_object(work, alter),
+        Ddl::AlterDefaultPrivileges(alter) => default_privileges::alter(work, alter),
+        Ddl::Drop(objects) => drop::drop(work, objects),
+        Ddl::DropRole(roles) => role::drop(work, roles),
+        Ddl::DropDatabase(named) => database::drop(work, named),
+        Ddl::DropOwned(owners) => owned::drop(work, owners),
+        Ddl::ReassignOwned(owners) => owned::reassign(work, owners),
+        Ddl::Grant(grant) => privilege::execute(work, grant),
+        Ddl::GrantRole(grant) => membership::execute(work, grant),
+        Ddl::Comment(text) => comment::comment(work, text),
+        Ddl::Truncate(tables) => truncate::truncate(work, tables),
+        Ddl::Refresh(refresh) => materialized_view::refresh(work, refresh),
+        Ddl::Vacuum(vacuum) => maintenance::vacuum(work, vacuum),
+        Ddl::Reindex(reindex) => maintenance::reindex(work, reindex),
+        Ddl::MoveAll(_) => Err(SqlError::unsupported("moving relations to another tablespace")),
+        Ddl::CreateCollation(_) | Ddl::AlterExtension(_) | Ddl::Cluster(_) => {
+            Err(SqlError::unsupported(statement.tag()))
         }
-        other => Err(SqlError::unsupported(syntax::head(&other.to_string()))),
+    }?;
+    Ok(CommandTag(statement.tag()))
+}
+
+/// RENAME TO, OWNER TO and SET SCHEMA of anything but a relation.
+fn alter_object(work: &mut Work<'_>, AlterObject { kind, object, action, .. }: &AlterObject) -> Result<()> {
+    match (kind, action) {
+        (ObjectKind::Schema, _) => schema::alter(work, &name_of(object)?.name, action),
+        (ObjectKind::Database, _) => database::alter_object(work, &name_of(object)?.name, action),
+        (ObjectKind::Type | ObjectKind::Domain, _) => custom_type::alter(work, *kind, name_of(object)?, action),
+        (ObjectKind::Role, ast::ObjectAction::Rename(to)) => role::rename(work, &name_of(object)?.name, &to.name),
+        _ => Err(SqlError::unsupported(format!("ALTER {}", kind.sql()))),
+    }
+}
+
+/// The name of an object of a kind that the grammar addresses by name alone.
+fn name_of(object: &ObjectAddress) -> Result<&ast::QualifiedName> {
+    match object {
+        ObjectAddress::Name(name) => Ok(name),
+        ObjectAddress::Type(name) if name.array_bounds.is_empty() => Ok(&name.name),
+        ObjectAddress::Type(_) => Err(SqlError::unsupported("dropping or describing an array type")),
+        other => Err(SqlError::internal(format!("a name is expected, not {other:?}"))),
     }
 }

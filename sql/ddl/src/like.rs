@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
-use super::constraint::{ConstraintKind, NewConstraint};
+use syntax::ast::{LikeOption, TableLike};
+
+use super::constraint::{ConstraintKind, NewConstraint, NewKey};
 use super::create_table::add_column;
 use super::sequence::SequenceSpec;
 use super::work::{Work, qualified, undefined_relation};
 use crate::catalog::object::Object;
 use crate::catalog::{Column, Index, IndexColumn, Oid, Privilege, Relation, Table, class};
 use crate::error::{Result, SqlError, SqlState};
-use crate::parser::TableLike;
 
 /// What a new table takes from others once it has all its columns.
 #[derive(Default)]
@@ -37,12 +38,12 @@ impl Likenesses {
         for (_, column) in source.live_columns() {
             let mut copy = Column {
                 not_null: column.not_null,
-                default: column.default.clone().filter(|_| like.includes("defaults")),
-                generated: column.generated.clone().filter(|_| like.includes("generated")),
+                default: column.default.clone().filter(|_| like.includes(LikeOption::Defaults)),
+                generated: column.generated.clone().filter(|_| like.includes(LikeOption::Generated)),
                 collation: column.collation,
                 ..Column::new(&column.name, column.data_type)
             };
-            if let Some(identity) = column.identity.filter(|_| like.includes("identity"))
+            if let Some(identity) = column.identity.filter(|_| like.includes(LikeOption::Identity))
                 && let Some(sequence) = work.catalog.sequence(identity.sequence).cloned()
             {
                 let spec = SequenceSpec {
@@ -66,17 +67,17 @@ impl Likenesses {
     /// Adds CHECK constraints, indexes and comments.
     pub fn finish(self, work: &mut Work<'_>, table: &mut Table) -> Result<()> {
         for (like, source) in self.0 {
-            let comments = like.includes("comments");
-            if like.includes("constraints") {
+            let comments = like.includes(LikeOption::Comments);
+            if like.includes(LikeOption::Constraints) {
                 for check in &source.checks {
-                    let expr = Box::new(crate::parser::parse_expression(&check.expression)?);
+                    let expr = Box::new(syntax::parse_expression(&check.expression)?);
                     let kind = ConstraintKind::Check(expr);
                     work.attach_constraint(table, NewConstraint { name: Some(check.name.clone()), kind })?;
                     let copied = table.checks.last().map_or(0, |check| check.oid);
                     work.copy_comment(comments, (class::CONSTRAINT, check.oid, 0), (copied, 0))?;
                 }
             }
-            if like.includes("indexes") {
+            if like.includes(LikeOption::Indexes) {
                 work.copy_indexes(table, &source, comments)?;
             }
             for (at, column) in source.live_columns() {
@@ -98,12 +99,9 @@ impl Work<'_> {
     fn copy_indexes(&mut self, table: &mut Table, source: &Table, comments: bool) -> Result<()> {
         let name = |at: &usize| source.columns[*at].name.clone();
         if let Some(key) = &source.primary_key {
-            let kind = ConstraintKind::PrimaryKey(key.columns.iter().map(name).collect(), Default::default());
+            let (columns, include) = (key.columns.iter().map(name).collect(), key.include.iter().map(name).collect());
+            let kind = ConstraintKind::PrimaryKey(NewKey { columns, include, ..NewKey::default() });
             self.attach_constraint(table, NewConstraint { name: None, kind })?;
-            let include = key.include.iter().filter_map(|at| table.column(&name(at))).collect();
-            if let Some(copied) = &mut table.primary_key {
-                copied.include = include;
-            }
         }
         for index in &source.indexes {
             // Every column of the source is there, under its name.

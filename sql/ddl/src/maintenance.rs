@@ -2,17 +2,15 @@
 
 use std::sync::Arc;
 
-use sqlparser::ast::Statement;
-use sqlparser::tokenizer::Token;
+use syntax::ast::{Ddl, Ident, Reindex, ReindexScope, RelationRef, UtilityOption, Vacuum};
 
-use super::syntax::{Words, carried};
+use super::Notice;
 use super::work::{QualifiedName, Work, qualified, undefined_relation};
-use super::{CommandTag, Notice};
 use crate::catalog::{Index, IndexMethod, Oid, Relation, Table};
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::{TableLockMode, WaitPolicy};
 
-const ANALYZE_OPTIONS: &[&str] = &["verbose", "skip_locked"];
+const ANALYZE_OPTIONS: &[&str] = &["verbose", "skip_locked", "buffer_usage_limit"];
 const VACUUM_OPTIONS: &[&str] = &[
     "analyze",
     "verbose",
@@ -24,6 +22,10 @@ const VACUUM_OPTIONS: &[&str] = &[
     "process_toast",
     "truncate",
     "parallel",
+    "buffer_usage_limit",
+    "process_main",
+    "skip_database_stats",
+    "only_database_stats",
 ];
 const REINDEX_OPTIONS: &[&str] = &["concurrently", "tablespace", "verbose"];
 
@@ -31,38 +33,38 @@ const REINDEX_OPTIONS: &[&str] = &["concurrently", "tablespace", "verbose"];
 struct Options(Vec<&'static str>);
 
 impl Options {
-    /// Reads `(name [value], …)` or, without parentheses, the `keywords` in their order.
-    fn read(words: &mut Words, command: &str, known: &[&'static str], keywords: &[&'static str]) -> Result<Self> {
-        if !words.take_token(&Token::LParen) {
-            let given = |word: &&str| words.take(&[*word]) || *word == "analyze" && words.take(&["analyse"]);
-            return Ok(Self(keywords.iter().copied().filter(given).collect()));
-        }
+    /// Checks the options of a command.
+    fn new(options: &[UtilityOption], command: &str, known: &[&'static str]) -> Result<Self> {
         let syntax = |message: String| SqlError::new(SqlState::SYNTAX_ERROR, message);
         let mut enabled = Vec::new();
-        words.list(|words| {
-            let name = words.name()?.replace("analyse", "analyze");
-            let Some(name) = known.iter().copied().find(|known| *known == name) else {
-                return Err(syntax(format!("unrecognized {command} option \"{name}\"")));
+        for option in options {
+            let Some(name) = known.iter().copied().find(|known| *known == option.name.name) else {
+                return Err(syntax(format!("unrecognized {command} option \"{}\"", option.name.name)));
             };
-            let bare = words.peek_token(&Token::Comma) || words.peek_token(&Token::RParen);
-            let value = if bare { "true".to_owned() } else { words.option_value()?.to_lowercase() };
-            match (name, value.as_str()) {
-                ("tablespace", "pg_default") | ("index_cleanup", "auto") => {}
-                ("tablespace", other) => return Err(super::options::undefined_tablespace(other)),
-                ("parallel", workers) if workers.parse::<u16>().is_ok_and(|workers| workers <= 1024) => {}
-                ("parallel", _) => return Err(syntax("parallel workers for vacuum must be between 0 and 1024".into())),
-                (_, "true" | "on" | "1") => enabled.push(name),
-                (_, "false" | "off" | "0") => enabled.retain(|other| *other != name),
-                _ => return Err(syntax(format!("{name} requires a Boolean value"))),
+            match name {
+                "tablespace" => super::options::require_default_tablespace(Some(&Ident::new(option.text()?)))?,
+                "index_cleanup" if option.text().is_ok_and(|value| value.eq_ignore_ascii_case("auto")) => {}
+                "parallel" if option.text().is_ok_and(|workers| matches!(workers.parse(), Ok(0..=1024_u16))) => {}
+                "parallel" => return Err(syntax("parallel workers for vacuum must be between 0 and 1024".into())),
+                "buffer_usage_limit" | "process_main" | "skip_database_stats" | "only_database_stats" => {
+                    return Err(SqlError::unsupported(format!("{command} option \"{name}\"")));
+                }
+                _ if option.boolean()? => enabled.push(name),
+                _ => enabled.retain(|other| *other != name),
             }
-            Ok(())
-        })?;
-        words.expect_token(&Token::RParen)?;
+        }
         Ok(Self(enabled))
     }
 
-    fn of_vacuum(words: &mut Words) -> Result<Self> {
-        Self::read(words, "VACUUM", VACUUM_OPTIONS, &["full", "freeze", "verbose", "analyze"])
+    fn of_vacuum(statement: &Vacuum) -> Result<Self> {
+        match statement.analyze_only {
+            true => Self::new(&statement.options, "ANALYZE", ANALYZE_OPTIONS),
+            false => Self::new(&statement.options, "VACUUM", VACUUM_OPTIONS),
+        }
+    }
+
+    fn of_reindex(statement: &Reindex) -> Result<Self> {
+        Self::new(&statement.options, "REINDEX", REINDEX_OPTIONS)
     }
 
     fn has(&self, name: &str) -> bool {
@@ -71,50 +73,37 @@ impl Options {
 }
 
 /// The name of a statement that cannot run inside a transaction block.
-pub fn forbidden_in_block(statement: &Statement) -> Option<String> {
-    if let Statement::CreateIndex(create) = statement {
-        return create.concurrently.then(|| "CREATE INDEX CONCURRENTLY".to_owned());
-    }
-    let words = &mut Words::new(carried(statement)?).ok()?;
-    match words.name().ok()?.as_str() {
-        "vacuum" => Some("VACUUM".to_owned()),
-        "drop" => words.take(&["index", "concurrently"]).then(|| "DROP INDEX CONCURRENTLY".to_owned()),
-        "reindex" => match reindex_head(words).ok()? {
-            (_, true) => Some("REINDEX CONCURRENTLY".to_owned()),
-            ("index" | "table", false) => None,
-            (kind, false) => Some(format!("REINDEX {}", kind.to_uppercase())),
-        },
-        _ => None,
-    }
+pub fn forbidden_in_block(statement: &Ddl) -> Option<String> {
+    let concurrently = match statement {
+        Ddl::Vacuum(vacuum) if !vacuum.analyze_only => return Some(statement.tag()),
+        Ddl::CreateIndex(create) => create.concurrently,
+        Ddl::Drop(drop) => drop.concurrently,
+        Ddl::Reindex(reindex) if Options::of_reindex(reindex).ok()?.has("concurrently") => true,
+        Ddl::Reindex(Reindex { scope: ReindexScope::Index | ReindexScope::Table, .. }) => false,
+        Ddl::Reindex(reindex) => return Some(format!("REINDEX {}", reindex.scope.sql())),
+        _ => false,
+    };
+    concurrently.then(|| statement.tag() + " CONCURRENTLY")
 }
 
 /// Whether a statement is a VACUUM without ANALYZE, which writes nothing.
-pub(super) fn is_plain_vacuum(statement: &Statement) -> bool {
-    carried(statement).and_then(|text| Words::new(text).ok()).is_some_and(|mut words| {
-        words.take(&["vacuum"]) && Options::of_vacuum(&mut words).is_ok_and(|options| !options.has("analyze"))
-    })
+pub(super) fn is_plain_vacuum(statement: &Ddl) -> bool {
+    matches!(statement, Ddl::Vacuum(vacuum)
+        if !vacuum.analyze_only && Options::of_vacuum(vacuum).is_ok_and(|options| !options.has("analyze")))
 }
 
-/// VACUUM. Only its ANALYZE has work to do.
-pub(super) fn vacuum(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag> {
-    let options = Options::of_vacuum(words)?;
-    let relations = listed_relations(work, words, options.has("analyze"))?;
-    let message = "VACUUM has nothing to do: old row versions are never stored in tables";
-    let error = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message)
-        .with_detail("Pages are versioned by LSN; history is dropped with the layers that hold it.");
-    work.context.notices.lock().push(Notice { warning: false, error });
-    if options.has("analyze") {
-        analyze_relations(work, &relations, &options)?;
+/// VACUUM and ANALYZE. Only the latter has work to do.
+pub(super) fn vacuum(work: &mut Work<'_>, statement: &Vacuum) -> Result<()> {
+    let options = Options::of_vacuum(statement)?;
+    let analyzes = statement.analyze_only || options.has("analyze");
+    let relations = listed_relations(work, &statement.relations, analyzes)?;
+    if !statement.analyze_only {
+        let message = "VACUUM has nothing to do: old row versions are never stored in tables";
+        let error = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message)
+            .with_detail("Pages are versioned by LSN; history is dropped with the layers that hold it.");
+        work.context.notices.lock().push(Notice { warning: false, error });
     }
-    Ok(CommandTag("VACUUM".into()))
-}
-
-/// ANALYZE.
-pub(super) fn analyze(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag> {
-    let options = Options::read(words, "ANALYZE", ANALYZE_OPTIONS, &["verbose"])?;
-    let relations = listed_relations(work, words, true)?;
-    analyze_relations(work, &relations, &options)?;
-    Ok(CommandTag("ANALYZE".into()))
+    if analyzes { analyze_relations(work, &relations, &options) } else { Ok(()) }
 }
 
 /// The tables of the database, without the temporary ones of other sessions.
@@ -127,29 +116,28 @@ fn all_tables(work: &Work<'_>) -> Vec<Arc<Table>> {
         .collect()
 }
 
-/// Reads `table [(column, …)], …`; an empty list means all tables. The columns are only checked: one pass samples all.
-fn listed_relations(work: &Work<'_>, words: &mut Words, takes_columns: bool) -> Result<Vec<Relation>> {
-    if words.is_end() {
+/// The relations that are listed; an empty list means all tables. The columns are only checked: one pass samples all.
+fn listed_relations(
+    work: &Work<'_>,
+    listed: &[(RelationRef, Vec<Ident>)],
+    takes_columns: bool,
+) -> Result<Vec<Relation>> {
+    if listed.is_empty() {
         return Ok(all_tables(work).into_iter().map(Relation::Table).collect());
     }
-    let relations = words.list(|words| {
-        let name = qualified(&words.qualified()?, work)?;
+    let find = |(relation, columns): &(RelationRef, Vec<Ident>)| {
+        let name = qualified(&relation.name, work)?;
         let found = work.find(&name)?.ok_or_else(|| undefined_relation(&name))?;
-        if words.take_token(&Token::LParen) {
-            if !takes_columns {
-                let message = "ANALYZE option must be specified when a column list is provided";
-                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
-            }
-            let columns = words.list(Words::name)?;
-            words.expect_token(&Token::RParen)?;
-            if let Relation::Table(table) = &found {
-                columns.iter().try_for_each(|column| super::alter_table::position(table, column).map(drop))?;
-            }
+        if !columns.is_empty() && !takes_columns {
+            let message = "ANALYZE option must be specified when a column list is provided";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        if let Relation::Table(table) = &found {
+            columns.iter().try_for_each(|column| super::alter_table::position(table, &column.name).map(drop))?;
         }
         Ok(found)
-    })?;
-    words.expect_end()?;
-    Ok(relations)
+    };
+    listed.iter().map(find).collect()
 }
 
 fn analyze_relations(work: &mut Work<'_>, relations: &[Relation], options: &Options) -> Result<()> {
@@ -167,27 +155,16 @@ fn analyze_relations(work: &mut Work<'_>, relations: &[Relation], options: &Opti
     Ok(())
 }
 
-/// Reads REINDEX up to the name: the kind of object, and whether CONCURRENTLY was given.
-fn reindex_head(words: &mut Words) -> Result<(&'static str, bool)> {
-    let options = Options::read(words, "REINDEX", REINDEX_OPTIONS, &[])?;
-    let kind = words.take_any(&["index", "table", "schema", "database", "system"]).ok_or_else(|| words.error())?;
-    Ok((kind, words.take(&["concurrently"]) || options.has("concurrently")))
-}
-
 /// REINDEX: builds secondary indexes again from the rows, without reading their old trees.
-pub(super) fn reindex(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag> {
-    let (kind, concurrently) = reindex_head(words)?;
-    if concurrently {
+pub(super) fn reindex(work: &mut Work<'_>, statement: &Reindex) -> Result<()> {
+    if Options::of_reindex(statement)?.has("concurrently") {
         work.warn_not_concurrent("REINDEX", "reads and writes");
     }
-    if matches!(kind, "index" | "table") {
-        let name = qualified(&words.qualified()?, work)?;
-        words.expect_end()?;
-        reindex_relation(work, &name, kind)?;
+    if let (ReindexScope::Index | ReindexScope::Table, Some(name)) = (statement.scope, &statement.name) {
+        let name = qualified(name, work)?;
+        reindex_relation(work, &name, statement.scope)?;
     } else {
-        let name = words.name()?;
-        words.expect_end()?;
-        let tables = tables_within(work, &name, kind)?;
+        let tables = tables_within(work, statement.name.as_ref().map(|name| name.name.as_str()), statement.scope)?;
         if tables.iter().any(|table| table.primary_key.is_some()) {
             let message = "primary keys are not rebuilt: a primary key is the table's own storage";
             work.notice(SqlState::SUCCESSFUL_COMPLETION, message.to_owned());
@@ -198,25 +175,25 @@ pub(super) fn reindex(work: &mut Work<'_>, words: &mut Words) -> Result<CommandT
             rebuild(work, table.oid, None)?;
         }
     }
-    Ok(CommandTag("REINDEX".into()))
+    Ok(())
 }
 
-fn reindex_relation(work: &mut Work<'_>, name: &QualifiedName, kind: &str) -> Result<()> {
+fn reindex_relation(work: &mut Work<'_>, name: &QualifiedName, kind: ReindexScope) -> Result<()> {
     let found = work.lock_own_relation(name, TableLockMode::AccessExclusive)?;
     match (found.ok_or_else(|| undefined_relation(name))?, kind) {
-        (Relation::Table(table), "table") => {
+        (Relation::Table(table), ReindexScope::Table) => {
             notice_primary_key(work, &table);
             rebuild(work, table.oid, None)
         }
         // System catalogs are computed when they are read, and have no indexes.
-        (found @ Relation::System(_), "table") => work.require_owner(found.owner(), "table", found.name()),
-        (Relation::Index(found), "index") if found.index.is_none() => {
+        (found @ Relation::System(_), ReindexScope::Table) => work.require_owner(found.owner(), "table", found.name()),
+        (Relation::Index(found), ReindexScope::Index) if found.index.is_none() => {
             notice_primary_key(work, &found.table);
             Ok(())
         }
-        (Relation::Index(found), "index") => rebuild(work, found.table.oid, Some(found.oid())),
+        (Relation::Index(found), ReindexScope::Index) => rebuild(work, found.table.oid, Some(found.oid())),
         (other, _) => {
-            let expected = if kind == "index" { "an index" } else { "a table or materialized view" };
+            let expected = if kind == ReindexScope::Index { "an index" } else { "a table or materialized view" };
             Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{}\" is not {expected}", other.name())))
         }
     }
@@ -231,19 +208,21 @@ fn notice_primary_key(work: &Work<'_>, table: &Table) {
 }
 
 /// The tables of REINDEX SCHEMA, DATABASE or SYSTEM. The role must own the schema or database.
-fn tables_within(work: &Work<'_>, name: &str, kind: &str) -> Result<Vec<Arc<Table>>> {
-    if kind == "schema" {
+fn tables_within(work: &Work<'_>, name: Option<&str>, kind: ReindexScope) -> Result<Vec<Arc<Table>>> {
+    if let (ReindexScope::Schema, Some(name)) = (kind, name) {
         let oid = work.schema(name)?;
         if let Some(schema) = work.catalog.schema(oid) {
             work.require_owner(schema.owner, "schema", name)?;
         }
         return Ok(all_tables(work).into_iter().filter(|table| table.schema == oid).collect());
     }
-    let Some(database) = work.catalog.database(work.context.database).filter(|open| open.name == name) else {
+    let Some(database) =
+        work.catalog.database(work.context.database).filter(|open| name.is_none_or(|name| open.name == name))
+    else {
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "can only reindex the currently open database"));
     };
-    work.require_owner(database.owner, "database", name)?;
-    Ok(if kind == "system" { Vec::new() } else { all_tables(work) })
+    work.require_owner(database.owner, "database", &database.name)?;
+    Ok(if kind == ReindexScope::System { Vec::new() } else { all_tables(work) })
 }
 
 /// Gives all secondary indexes of a locked table, or `only` one, a new tree.

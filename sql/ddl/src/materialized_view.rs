@@ -5,13 +5,12 @@ use std::sync::Arc;
 
 use foldhash::quality::FixedState;
 use hashbrown::HashMap;
-use sqlparser::ast::CreateView;
+use syntax::ast::{CreateTableAs, Persistence, Refresh};
 
-use super::CommandTag;
 use super::create_table::add_column;
-use super::syntax::Words;
+use super::create_table_as::{check_column_count, source_query};
 use super::view::{name_columns, named_query, settle};
-use super::work::{Work, duplicate_relation, qualified, undefined_relation};
+use super::work::{Work, qualified, undefined_relation};
 use crate::catalog::{Column, Materialized, Oid, Relation, Table};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::{Reservation, row_bytes};
@@ -25,36 +24,30 @@ fn unsupported(message: &str) -> SqlError {
     SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
 }
 
-/// CREATE MATERIALIZED VIEW.
-pub(super) fn create(work: &mut Work<'_>, statement: &CreateView) -> Result<CommandTag> {
-    let tag = CommandTag("CREATE MATERIALIZED VIEW".into());
-    let options = super::options::table_options(&statement.options)?;
-    let name = qualified(&statement.name, work)?;
-    let schema = work.relation_schema(&name, false)?;
-    work.lock_name(schema, &name.name)?;
-    if work.catalog.relation_in(schema, &name.name).is_some() {
-        if statement.if_not_exists {
-            work.notice(SqlState::DUPLICATE_TABLE, format!("relation \"{}\" already exists, skipping", name.name));
-            return Ok(tag);
-        }
-        return Err(duplicate_relation(&name.name));
+/// CREATE MATERIALIZED VIEW. Returns the number of rows, if the query was run.
+pub(super) fn create(work: &mut Work<'_>, statement: &CreateTableAs) -> Result<Option<u64>> {
+    if statement.persistence == Persistence::Unlogged {
+        return Err(unsupported("materialized views cannot be unlogged"));
     }
-    let (query, dependencies) = settle(work, &statement.query, "materialized view")?;
+    let options = super::options::table_options(&statement.storage)?;
+    let Some((schema, name)) =
+        work.claim_table_name(&statement.name, statement.persistence, statement.if_not_exists)?
+    else {
+        return Ok(None);
+    };
+    let (query, dependencies) = settle(work, source_query(statement)?, "materialized view")?;
     let is_temporary =
         |oid: &Oid| work.catalog.relation_by_oid(*oid).is_some_and(|relation| work.is_temporary(relation.schema()));
     if dependencies.iter().any(is_temporary) {
         return Err(unsupported("materialized views must not use temporary tables or views"));
     }
     let outputs = work.query_columns(&query)?;
-    if statement.columns.len() > outputs.len() {
-        return Err(SqlError::new(SqlState::SYNTAX_ERROR, "too many column names were specified"));
-    }
-    let columns = name_columns(&outputs, statement)?;
+    check_column_count(statement, outputs.len())?;
+    let columns = name_columns(&outputs, &statement.columns)?;
     let text = named_query(&query, &outputs, columns.iter().map(|(name, _)| name.as_str()))?;
-    let populated = !crate::parser::has_no_data(statement);
+    let populated = statement.with_data;
     let plan = if populated { Some(work.snapshot_plan(&query, work.context.role)?) } else { None };
-    let mut table =
-        Table::new(work.allocate_oid()?, schema, name.name, Vec::new(), work.context.transaction.create_tree()?);
+    let mut table = Table::new(work.allocate_oid()?, schema, name, Vec::new(), work.context.transaction.create_tree()?);
     (table.owner, table.options) = (work.context.role, options);
     table.materialized = Some(Materialized { query: text, dependencies, populated });
     for (name, data_type) in columns {
@@ -66,16 +59,13 @@ pub(super) fn create(work: &mut Work<'_>, statement: &CreateView) -> Result<Comm
     let table = Arc::new(table);
     let rows = plan.map(|plan| work.fill(&table, plan)).transpose()?;
     work.put_table(Table::clone(&table))?;
-    Ok(rows.map_or(tag, |rows| CommandTag(format!("SELECT {rows}"))))
+    Ok(rows)
 }
 
 /// `REFRESH MATERIALIZED VIEW [CONCURRENTLY] name [WITH [NO] DATA]`
-pub(super) fn refresh(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag> {
-    let concurrently = words.take(&["concurrently"]);
-    let name = qualified(&words.qualified()?, work)?;
-    let no_data = words.take(&["with", "no", "data"]);
-    words.take(&["with", "data"]);
-    words.expect_end()?;
+pub(super) fn refresh(work: &mut Work<'_>, statement: &Refresh) -> Result<()> {
+    let name = qualified(&statement.name, work)?;
+    let (concurrently, no_data) = (statement.concurrently, !statement.with_data);
     // Readers of the old rows go on while others are put in their place one by one.
     let mode = if concurrently { TableLockMode::Exclusive } else { TableLockMode::AccessExclusive };
     let table = match work.lock_own_relation(&name, mode)? {
@@ -107,7 +97,7 @@ pub(super) fn refresh(work: &mut Work<'_>, words: &mut Words) -> Result<CommandT
     // The owner wrote the query: it must not run with the rights of a superuser that refreshes the view.
     let session = work.context.eval.session.clone();
     session.as_owner(table.owner, &mut || replace_rows(work, &table, view, no_data, concurrently))?;
-    Ok(CommandTag("REFRESH MATERIALIZED VIEW".into()))
+    Ok(())
 }
 
 fn replace_rows(
@@ -119,7 +109,7 @@ fn replace_rows(
 ) -> Result<()> {
     let plan = match no_data {
         true => None,
-        false => Some(work.snapshot_plan(&*crate::parser::parse_query(&view.query)?, table.owner)?),
+        false => Some(work.snapshot_plan(&*syntax::parse_query(&view.query)?, table.owner)?),
     };
     match plan {
         Some(plan) if concurrently => work.change_rows(table, plan)?,

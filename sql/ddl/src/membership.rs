@@ -1,41 +1,43 @@
 //! GRANT and REVOKE of membership in roles.
 
-use super::syntax::Words;
+use syntax::ast::GrantRole;
+
 use super::work::Work;
 use crate::catalog::object::Object;
 use crate::catalog::{DATABASE_OWNER_OID, Membership, Oid, Role};
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
 
-/// `GRANT role TO role` and `REVOKE role FROM role`, from TO or FROM on.
-pub(super) fn execute(
-    work: &mut Work<'_>,
-    words: &mut Words,
-    roles: &[String],
-    grant: bool,
-    admin_only: bool,
-) -> Result<()> {
-    words.expect(&[if grant { "to" } else { "from" }])?;
-    let members = words.list(Words::name)?;
-    let admin = grant && words.take(&["with", "admin", "option"]);
-    let grantor = if words.take(&["granted", "by"]) { work.role_named(&words.name()?)?.oid } else { work.context.role };
-    if !grant {
-        // As in PostgreSQL 15, no membership depends on another, so both mean the same.
-        words.take_any(&["cascade", "restrict"]);
-    } else if grantor != work.context.role {
+/// `GRANT role TO role` and `REVOKE role FROM role`. As in PostgreSQL 15, no membership depends on another, so CASCADE and
+/// RESTRICT mean the same.
+pub(super) fn execute(work: &mut Work<'_>, statement: &GrantRole) -> Result<()> {
+    let grant = !statement.revoke;
+    for (option, value) in &statement.options {
+        match option.name.as_str() {
+            "admin" if *value == grant => {}
+            "admin" => return Err(SqlError::unsupported("WITH ADMIN FALSE")),
+            name @ ("inherit" | "set") => {
+                return Err(SqlError::unsupported(format!("the {} option of a membership", name.to_uppercase())));
+            }
+            name => return Err(SqlError::new(SqlState::SYNTAX_ERROR, format!("unrecognized role option \"{name}\""))),
+        }
+    }
+    let admin = !statement.options.is_empty();
+    let grantor =
+        statement.grantor.as_ref().map_or(Ok(work.context.role), |role| work.role(role).map(|role| role.oid))?;
+    if grant && grantor != work.context.role {
         work.current_role()?.require_superuser("must be superuser to set grantor")?;
     }
-    words.expect_end()?;
-    for role in roles {
-        let role = work.role_named(role)?;
+    for role in &statement.roles {
+        let role = work.role_named(&role.name)?;
         work.require_admin_of(&role)?;
-        for member in &members {
-            let member = work.role_named(member)?.oid;
+        for member in &statement.members {
+            let member = work.role(member)?.oid;
             work.lock(member, TableLockMode::AccessExclusive)?;
             work.refresh()?;
             match grant {
                 true => work.add_member(role.oid, member, admin, grantor)?,
-                false => work.remove_member(role.oid, member, admin_only)?,
+                false => work.remove_member(role.oid, member, admin)?,
             }
         }
     }

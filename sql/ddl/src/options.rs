@@ -3,9 +3,8 @@
 //! All are checked as PostgreSQL checks them, so that a dump restores there. Those of views have their effect. The others are
 //! tuning hints without meaning here: pages have no fill factor, and there is no vacuum to tune.
 
-use sqlparser::ast::{BinaryOperator, CreateTableOptions, Expr, SqlOption, Value};
+use syntax::ast::{Definition, DefinitionValue, Ident, Literal, TableStorage};
 
-use super::work::identifier;
 use crate::catalog::IndexMethod;
 use crate::error::{Result, SqlError, SqlState};
 use crate::types::text::parse_bool;
@@ -122,7 +121,11 @@ pub(super) fn checked(target: OptionTarget, mut given: Vec<String>) -> Result<Ve
 }
 
 /// Applies `SET (…)` or, with `reset`, `RESET (…)` to the stored options.
-pub(super) fn change(target: OptionTarget, stored: &mut Vec<String>, given: Vec<String>, reset: bool) -> Result<()> {
+pub(super) fn change(target: OptionTarget, stored: &mut Vec<String>, given: &[Definition], reset: bool) -> Result<()> {
+    if reset && given.iter().any(|option| option.value.is_some()) {
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, "RESET must not include values for parameters"));
+    }
+    let given = written(given);
     stored.retain(|old| !given.iter().any(|new| split(new).0 == split(old).0));
     if !reset {
         stored.extend(checked(target, given)?);
@@ -130,43 +133,47 @@ pub(super) fn change(target: OptionTarget, stored: &mut Vec<String>, given: Vec<
     Ok(())
 }
 
-/// The options of CREATE TABLE or CREATE MATERIALIZED VIEW.
-pub(super) fn table_options(options: &CreateTableOptions) -> Result<Vec<String>> {
-    checked(OptionTarget::Table, written(options)?)
+/// The options of CREATE TABLE or CREATE MATERIALIZED VIEW. The access method and the tablespace are checked too.
+pub(super) fn table_options(storage: &TableStorage) -> Result<Vec<String>> {
+    require_heap(storage.access_method.as_ref())?;
+    require_default_tablespace(storage.tablespace.as_ref())?;
+    checked(OptionTarget::Table, written(&storage.options))
 }
 
-/// The options of CREATE VIEW.
-pub(super) fn view_options(options: &CreateTableOptions) -> Result<Vec<String>> {
-    checked(OptionTarget::View, written(options)?)
-}
-
-/// The options of CREATE INDEX.
-pub(super) fn index_options(method: IndexMethod, options: &[Expr]) -> Result<Vec<String>> {
-    let written = |option: &Expr| match option {
-        Expr::BinaryOp { left, op: BinaryOperator::Eq, right } => format!("{}={}", literal(left), literal(right)),
-        name => format!("{}=true", literal(name)),
+/// Each option as `name=value`.
+pub(super) fn written(options: &[Definition]) -> Vec<String> {
+    let written = |option: &Definition| {
+        let namespace = option.namespace.as_ref().map_or(String::new(), |namespace| format!("{}.", namespace.name));
+        let value = match &option.value {
+            None => "true".to_owned(),
+            Some(DefinitionValue::Name(name)) => name.name.dotted(),
+            Some(DefinitionValue::Operator(name)) => name.0.dotted(),
+            Some(DefinitionValue::Literal(value)) => literal_text(value),
+        };
+        format!("{namespace}{}={value}", option.name.name)
     };
-    checked(OptionTarget::Index(method), options.iter().map(written).collect())
+    options.iter().map(written).collect()
 }
 
-fn written(options: &CreateTableOptions) -> Result<Vec<String>> {
-    use CreateTableOptions::{Options, Plain, TableProperties, With};
-    let (With(given) | Plain(given) | Options(given) | TableProperties(given)) = options else { return Ok(Vec::new()) };
-    let written = |option: &SqlOption| match option {
-        SqlOption::KeyValue { key, value } => Ok(format!("{}={}", identifier(key), literal(value))),
-        // The parser has removed TABLESPACE pg_default.
-        SqlOption::TableSpace(space) => Err(undefined_tablespace(&space.name)),
-        other => Err(SqlError::unsupported(format!("table option \"{other}\""))),
-    };
-    given.iter().map(written).collect()
-}
-
-fn literal(value: &Expr) -> String {
+/// A string without its quotes, or a number.
+pub(super) fn literal_text(value: &Literal) -> String {
     match value {
-        Expr::Value(value) if let Value::SingleQuotedString(text) = &value.value => text.clone(),
-        Expr::Identifier(word) => identifier(word),
-        other => other.to_string(),
+        Literal::String(text) => text.clone(),
+        number => number.to_string(),
     }
+}
+
+/// 0A000 for any access method but the one that all tables are shown with.
+pub(super) fn require_heap(method: Option<&Ident>) -> Result<()> {
+    match method.filter(|method| method.name != "heap") {
+        Some(method) => Err(SqlError::unsupported(format!("table access method \"{}\"", method.name))),
+        None => Ok(()),
+    }
+}
+
+/// 42704 for any tablespace but the only one.
+pub(super) fn require_default_tablespace(name: Option<&Ident>) -> Result<()> {
+    name.filter(|name| name.name != "pg_default").map_or(Ok(()), |name| Err(undefined_tablespace(&name.name)))
 }
 
 /// 42704.

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use super::CommandTag;
+use syntax::ast::{DropOwned, ReassignOwned, RoleSpec};
+
 use super::drop::Target;
-use super::syntax::Words;
 use super::work::Work;
 use crate::catalog::acl::{Privileges, Securable, grants_of_new_owner};
 use crate::catalog::object::Object;
@@ -16,12 +16,9 @@ use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
 
 /// `REASSIGN OWNED BY role, … TO role`: everything of theirs in this database, and their databases.
-pub(super) fn reassign(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag> {
-    words.expect(&["by"])?;
-    let from = roles(work, words, "reassign")?;
-    words.expect(&["to"])?;
-    let to = work.role_named(&words.name()?)?;
-    words.expect_end()?;
+pub(super) fn reassign(work: &mut Work<'_>, statement: &ReassignOwned) -> Result<()> {
+    let from = roles(work, &statement.roles, "reassign")?;
+    let to = work.role(&statement.to)?;
     if !work.catalog.acts_as(work.context.role, to.oid) {
         return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, "permission denied to reassign objects"));
     }
@@ -49,22 +46,19 @@ pub(super) fn reassign(work: &mut Work<'_>, words: &mut Words) -> Result<Command
             work.give_database(&database, to.oid)?;
         }
     }
-    Ok(CommandTag("REASSIGN OWNED".into()))
+    Ok(())
 }
 
 /// `DROP OWNED BY role, …`: their objects in this database, and what they have been granted there and on databases.
-pub(super) fn drop(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag> {
-    words.expect(&["by"])?;
-    let roles = roles(work, words, "drop")?;
-    let cascade = words.take_any(&["cascade", "restrict"]) == Some("cascade");
-    words.expect_end()?;
+pub(super) fn drop(work: &mut Work<'_>, statement: &DropOwned) -> Result<()> {
+    let roles = roles(work, &statement.roles, "drop")?;
     let owned = |owner: Oid| roles.contains(&owner);
     let mut targets: Vec<Target> =
         work.catalog.schemas().filter(|schema| owned(schema.owner)).map(|schema| Target::Schema(schema.oid)).collect();
     let relations_owned = relations(&work.catalog).filter(|relation| owned(relation.owner()));
     targets.extend(relations_owned.filter_map(|relation| Target::of(&relation)));
     targets.extend(work.catalog.custom_types().filter(|custom| owned(custom.owner)).map(|c| Target::Type(c.oid)));
-    work.drop_targets(targets, cascade)?;
+    work.drop_targets(targets, statement.cascade)?;
     let granted = |grants: &[Grant]| grants.iter().any(|grant| owned(grant.grantee));
     let without = |grants: &[Grant]| {
         let kept = grants.iter().filter(|grant| !owned(grant.grantee) && !owned(grant.grantor));
@@ -96,14 +90,13 @@ pub(super) fn drop(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag>
         super::default_privileges::forget_defaults(&mut changed);
         work.put(Object::Role(changed))?;
     }
-    Ok(CommandTag("DROP OWNED".into()))
+    Ok(())
 }
 
 /// The roles after BY, all of whose rights the current role must have.
-fn roles(work: &Work<'_>, words: &mut Words, verb: &str) -> Result<Vec<Oid>> {
-    let names = words.list(Words::name)?;
-    let role = |name: &String| {
-        let role = work.role_named(name)?.oid;
+fn roles(work: &Work<'_>, names: &[RoleSpec], verb: &str) -> Result<Vec<Oid>> {
+    let role = |name: &RoleSpec| {
+        let role = work.role(name)?.oid;
         if work.catalog.acts_as(work.context.role, role) {
             return Ok(role);
         }

@@ -1,66 +1,26 @@
 //! GRANT and REVOKE of privileges. Membership in roles is in `membership`, ALTER DEFAULT PRIVILEGES in
 //! `default_privileges`.
 
-use super::CommandTag;
-use super::syntax::Words;
+use syntax::ast::{self, GrantTarget, Ident, ObjectAddress, ObjectClass, ObjectKind, RoleSpec};
+
+use super::constraint::names;
+use super::name_of;
 use super::work::{QualifiedName, Work, qualified, undefined_relation};
 use crate::catalog::acl::{Acl, AclChange, PUBLIC_ROLE, Privileges, Securable};
 use crate::catalog::object::Object;
 use crate::catalog::{Catalog, Database, Grant, Oid, Privilege, Relation, Schema, denied};
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
-use sqlparser::tokenizer::Token;
-
-/// What stands between GRANT or REVOKE and ON: privileges, or roles.
-struct Head {
-    /// Words as written, each with its column list; `None` is ALL.
-    items: Vec<(Option<String>, Vec<String>)>,
-    option_only: bool,
-}
 
 /// GRANT and REVOKE.
-pub(super) fn execute(work: &mut Work<'_>, words: &mut Words, grant: bool) -> Result<CommandTag> {
-    let tag = CommandTag(if grant { "GRANT" } else { "REVOKE" }.into());
-    let admin_only = !grant && words.take(&["admin", "option", "for"]);
-    let head = head(words, grant)?;
-    // ADMIN OPTION belongs to memberships, GRANT OPTION to privileges.
-    let is_misplaced = if words.peek("on") { admin_only } else { head.option_only };
-    if is_misplaced {
-        return Err(words.error());
-    }
-    if !words.take(&["on"]) {
-        let roles = head.items.into_iter().map(|(name, columns)| name.filter(|_| columns.is_empty()));
-        let roles = roles.collect::<Option<Vec<_>>>().ok_or_else(|| words.error())?;
-        super::membership::execute(work, words, &roles, grant, admin_only)?;
-        return Ok(CommandTag(format!("{} ROLE", tag.0)));
-    }
-    let targets = targets(work, words, grant)?;
-    let change = Change::read(work, words, head, grant)?;
-    for target in targets {
-        change.apply(work, target)?;
-    }
-    Ok(tag)
-}
-
-fn head(words: &mut Words, grant: bool) -> Result<Head> {
-    let option_only = !grant && words.take(&["grant", "option", "for"]);
-    let items = words.list(|words| {
-        let name = if words.take(&["all"]) {
-            words.take(&["privileges"]);
-            None
-        } else {
-            Some(words.name()?)
-        };
-        let mut columns = Vec::new();
-        if words.take_token(&Token::LParen) {
-            columns = words.list(Words::name)?;
-            if !words.take_token(&Token::RParen) {
-                return Err(words.error());
-            }
-        }
-        Ok((name, columns))
-    })?;
-    Ok(Head { items, option_only })
+pub(super) fn execute(work: &mut Work<'_>, statement: &ast::Grant) -> Result<()> {
+    let targets = match &statement.target {
+        GrantTarget::Objects(kind, objects) => objects.iter().map(|object| target(work, *kind, object)).collect(),
+        GrantTarget::AllInSchemas(class, schemas) => all_in_schemas(work, *class, schemas, !statement.revoke),
+        GrantTarget::Future(_) => Err(SqlError::internal("only default privileges are granted on future objects")),
+    }?;
+    let change = Change::new(work, statement)?;
+    targets.into_iter().try_for_each(|target| change.apply(work, target))
 }
 
 /// What privileges are granted on.
@@ -70,36 +30,23 @@ enum Target {
     Database(String),
 }
 
-fn targets(work: &mut Work<'_>, words: &mut Words, grant: bool) -> Result<Vec<Target>> {
-    if words.take(&["all"]) {
-        return all_in_schemas(work, words, grant);
-    }
-    if words.take(&["schema"]) {
-        return Ok(words.list(Words::name)?.into_iter().map(Target::Schema).collect());
-    }
-    if words.take(&["database"]) {
-        return Ok(words.list(Words::name)?.into_iter().map(Target::Database).collect());
-    }
-    let others = ["function", "procedure", "routine", "type", "domain", "language", "tablespace", "large", "foreign"];
-    if let Some(kind) = words.take_any(&others).or_else(|| words.take_before_name("parameter").then_some("parameter")) {
-        return Err(SqlError::unsupported(format!("a privilege on a {kind}")));
-    }
-    let kind = if words.take(&["sequence"]) { Securable::Sequence } else { Securable::Relation };
-    words.take(&["table"]);
-    let names = words.list(Words::qualified)?;
-    names.iter().map(|name| Ok(Target::Relation(qualified(name, work)?, kind))).collect()
+fn target(work: &Work<'_>, kind: ObjectKind, object: &ObjectAddress) -> Result<Target> {
+    Ok(match kind {
+        ObjectKind::Table => Target::Relation(qualified(name_of(object)?, work)?, Securable::Relation),
+        ObjectKind::Sequence => Target::Relation(qualified(name_of(object)?, work)?, Securable::Sequence),
+        ObjectKind::Schema => Target::Schema(name_of(object)?.name.clone()),
+        ObjectKind::Database => Target::Database(name_of(object)?.name.clone()),
+        other => return Err(SqlError::unsupported(format!("a privilege on a {}", other.noun()))),
+    })
 }
 
 /// ON ALL TABLES IN SCHEMA and its kin. There are no functions of users that it could mean.
-fn all_in_schemas(work: &mut Work<'_>, words: &mut Words, grant: bool) -> Result<Vec<Target>> {
-    let kinds = ["tables", "sequences", "functions", "procedures", "routines"];
-    let kind = words.take_any(&kinds).ok_or_else(|| words.error())?;
-    words.expect(&["in", "schema"])?;
+fn all_in_schemas(work: &Work<'_>, class: ObjectClass, schemas: &[Ident], grant: bool) -> Result<Vec<Target>> {
     let mut found = Vec::new();
-    for schema in words.list(Words::name)? {
-        let oid = work.schema(&schema)?;
+    for Ident { name: schema, .. } in schemas {
+        let oid = work.schema(schema)?;
         work.catalog.require_schema_privilege(work.context.role, oid, Privilege::Usage)?;
-        check_built_in(work, oid, kind, grant)?;
+        check_built_in(work, oid, &class.sql().to_lowercase(), grant)?;
         let mut add = |of: Oid, name: &str, kind: Securable| {
             if of == oid {
                 found.push(Target::Relation(
@@ -108,12 +55,12 @@ fn all_in_schemas(work: &mut Work<'_>, words: &mut Words, grant: bool) -> Result
                 ));
             }
         };
-        match kind {
-            "tables" => {
+        match class {
+            ObjectClass::Tables => {
                 work.catalog.tables().for_each(|table| add(table.schema, &table.name, Securable::Relation));
                 work.catalog.views().for_each(|view| add(view.schema, &view.name, Securable::Relation));
             }
-            "sequences" => {
+            ObjectClass::Sequences => {
                 let sequences = work.catalog.sequences();
                 sequences.for_each(|sequence| add(sequence.schema, &sequence.name, Securable::Sequence));
             }
@@ -144,6 +91,7 @@ fn check_built_in(work: &Work<'_>, schema: Oid, kind: &str, grant: bool) -> Resu
 
 /// One GRANT or REVOKE, apart from its objects.
 pub(super) struct Change {
+    /// Privileges as written, each with its column list; `None` is ALL.
     items: Vec<(Option<String>, Vec<String>)>,
     grantees: Vec<Oid>,
     grant: bool,
@@ -162,25 +110,22 @@ struct Subject<'a> {
 }
 
 impl Change {
-    /// Reads what stands behind the objects.
-    fn read(work: &Work<'_>, words: &mut Words, head: Head, grant: bool) -> Result<Self> {
-        words.expect(&[if grant { "to" } else { "from" }])?;
-        let grantees = words.list(|words| {
-            words.take(&["group"]);
-            words.name()
-        })?;
-        let role = |name: &String| if name == "public" { Ok(PUBLIC_ROLE) } else { Ok(work.role_named(name)?.oid) };
-        let grantees = grantees.iter().map(role).collect::<Result<Vec<_>>>()?;
-        let with_option = grant && words.take(&["with", "grant", "option"]);
-        if words.take(&["granted", "by"]) && work.role_named(&words.name()?)?.oid != work.context.role {
+    fn new(work: &Work<'_>, statement: &ast::Grant) -> Result<Self> {
+        let role = |role: &RoleSpec| if *role == RoleSpec::Public { Ok(PUBLIC_ROLE) } else { Ok(work.role(role)?.oid) };
+        let grantees = statement.grantees.iter().map(role).collect::<Result<Vec<_>>>()?;
+        if let Some(grantor) = &statement.grantor
+            && work.role(grantor)?.oid != work.context.role
+        {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "grantor must be current user"));
         }
-        let cascade = !grant && words.take_any(&["cascade", "restrict"]) == Some("cascade");
-        words.expect_end()?;
+        let grant = !statement.revoke;
+        let (with_option, option_only) = (grant && statement.grant_option, !grant && statement.grant_option);
         if with_option && grantees.contains(&PUBLIC_ROLE) {
             return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, "grant options can only be granted to roles"));
         }
-        Ok(Self { items: head.items, grantees, grant, with_option, option_only: head.option_only, cascade })
+        let item = |given: &ast::Privilege| (given.name.as_ref().map(|name| name.name.clone()), names(&given.columns));
+        let items = statement.privileges.iter().map(item).collect();
+        Ok(Self { items, grantees, grant, with_option, option_only, cascade: statement.cascade })
     }
 
     /// What is asked for on a whole object, and whether it was written as ALL.
@@ -371,28 +316,24 @@ impl Change {
     }
 
     /// The GRANT or REVOKE within ALTER DEFAULT PRIVILEGES, and the kind of object that it names.
-    pub(super) fn of_defaults(work: &Work<'_>, words: &mut Words) -> Result<(Self, Securable)> {
-        let grant = match words.take_any(&["grant", "revoke"]) {
-            Some(verb) => verb == "grant",
-            None => return Err(words.error()),
-        };
-        let head = head(words, grant)?;
-        if head.items.iter().any(|(_, columns)| !columns.is_empty()) {
-            return Err(SqlError::new(
-                SqlState::INVALID_GRANT_OPERATION,
-                "default privileges cannot be set for columns",
-            ));
+    pub(super) fn of_defaults(work: &Work<'_>, statement: &ast::Grant) -> Result<(Self, Securable)> {
+        if statement.privileges.iter().any(|privilege| !privilege.columns.is_empty()) {
+            let message = "default privileges cannot be set for columns";
+            return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, message));
         }
-        words.expect(&["on"])?;
-        let kinds = ["tables", "sequences", "schemas", "functions", "routines", "types"];
-        let kind = match words.take_any(&kinds) {
-            Some("tables") => Securable::Relation,
-            Some("sequences") => Securable::Sequence,
-            Some("schemas") => Securable::Schema,
-            Some(other) => return Err(SqlError::unsupported(format!("ALTER DEFAULT PRIVILEGES on {other}"))),
-            None => return Err(words.error()),
+        let kind = match &statement.target {
+            GrantTarget::Future(ObjectClass::Tables) => Securable::Relation,
+            GrantTarget::Future(ObjectClass::Sequences) => Securable::Sequence,
+            GrantTarget::Future(ObjectClass::Schemas) => Securable::Schema,
+            GrantTarget::Future(other) => {
+                return Err(SqlError::unsupported(format!(
+                    "ALTER DEFAULT PRIVILEGES on {}",
+                    other.sql().to_lowercase()
+                )));
+            }
+            _ => return Err(SqlError::internal("default privileges are granted on future objects")),
         };
-        Ok((Self::read(work, words, head, grant)?, kind))
+        Ok((Self::new(work, statement)?, kind))
     }
 }
 

@@ -1,8 +1,10 @@
 //! Roles: CREATE, ALTER and DROP ROLE (USER, GROUP), and membership.
 
-use super::CommandTag;
+use syntax::ast::{
+    AlterRole, CreateRole, DropRole, Ident, RoleAction, RoleAttribute, RoleOption, RoleOptionKind, RoleSpec,
+};
+
 use super::drop::missing;
-use super::syntax::Words;
 use super::work::Work;
 use crate::catalog::object::{Object, ObjectKind};
 use crate::catalog::{BOOTSTRAP_ROLE_OID, Oid, Role, class, is_predefined};
@@ -10,18 +12,17 @@ use crate::error::{Result, SqlError, SqlState};
 use crate::scram;
 use crate::types::{DataType, Datum};
 
-/// CREATE ROLE, USER or GROUP; the words stand behind the kind.
-pub(super) fn create(work: &mut Work<'_>, words: &mut Words, login: bool) -> Result<CommandTag> {
-    let name = words.name()?;
+/// CREATE ROLE, USER or GROUP.
+pub(super) fn create(work: &mut Work<'_>, statement: &CreateRole) -> Result<()> {
+    let name = statement.name.name.clone();
     work.require_superuser_or(|role| role.create_role, "permission denied to create role")?;
     refuse_reserved(&name)?;
     work.lock_name(0, &format!("role {name}"))?;
     if work.catalog.role_by_name(&name).is_some() {
         return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, format!("role \"{name}\" already exists")));
     }
-    let plain = Role { login, ..Role::plain(work.allocate_oid()?, name) };
-    words.take(&["with"]);
-    let (role, members) = options(work, words, plain)?;
+    let plain = Role { login: statement.is_user, ..Role::plain(work.allocate_oid()?, name) };
+    let (role, members) = options(work, &statement.options, plain)?;
     let creator = work.current_role()?;
     for (wanted, what) in
         [(role.superuser, "superusers"), (role.replication, "replication users"), (role.bypass_rls, "bypassrls users")]
@@ -33,16 +34,13 @@ pub(super) fn create(work: &mut Work<'_>, words: &mut Words, login: bool) -> Res
     let oid = role.oid;
     work.put(Object::Role(role))?;
     work.join(oid, &members)?;
-    Ok(CommandTag("CREATE ROLE".into()))
+    Ok(())
 }
 
 fn refuse_reserved(name: &str) -> Result<()> {
     if name.starts_with("pg_") {
         return Err(SqlError::new(SqlState::RESERVED_NAME, format!("role name \"{name}\" is reserved"))
             .with_detail("Role names starting with \"pg_\" are reserved."));
-    }
-    if matches!(name, "public" | "none" | "current_user" | "current_role" | "session_user") {
-        return Err(SqlError::new(SqlState::RESERVED_NAME, format!("role name \"{name}\" is reserved")));
     }
     Ok(())
 }
@@ -57,8 +55,7 @@ pub(super) fn note_option<'w>(given: &mut Vec<&'w str>, option: &'w str) -> Resu
 }
 
 /// The number after CONNECTION LIMIT; -1 is no limit.
-pub(super) fn connection_limit(words: &mut Words) -> Result<i32> {
-    let limit = words.integer()?;
+pub(super) fn connection_limit(limit: i64) -> Result<i32> {
     let valid = i32::try_from(limit).ok().filter(|limit| *limit >= -1);
     valid.ok_or_else(|| SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid connection limit: {limit}")))
 }
@@ -73,88 +70,49 @@ struct Memberships {
 }
 
 /// Applies role options.
-fn options(work: &Work<'_>, words: &mut Words, mut role: Role) -> Result<(Role, Memberships)> {
-    let mut memberships = Memberships::default();
-    let (exists, mut given) = (work.catalog.role(role.oid).is_some(), Vec::new());
-    while !words.is_end() {
-        if words.peek("unencrypted") {
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "UNENCRYPTED PASSWORD is no longer supported"));
-        }
-        if exists && ["in", "role", "admin", "sysid"].iter().any(|word| words.peek(word)) {
-            return Err(words.error());
-        }
-        let Some(word) = words.take_any(&[
-            "superuser",
-            "nosuperuser",
-            "createdb",
-            "nocreatedb",
-            "createrole",
-            "nocreaterole",
-            "inherit",
-            "noinherit",
-            "login",
-            "nologin",
-            "replication",
-            "noreplication",
-            "bypassrls",
-            "nobypassrls",
-            "encrypted",
-            "password",
-            "connection",
-            "valid",
-            "in",
-            "role",
-            "user",
-            "admin",
-            "sysid",
-        ]) else {
-            return Err(words.error());
-        };
-        let yes = !word.starts_with("no");
-        let option = word.trim_start_matches("no");
-        note_option(&mut given, if option == "encrypted" { "password" } else { option })?;
-        match option {
-            "superuser" => role.superuser = yes,
-            "createdb" => role.create_db = yes,
-            "createrole" => role.create_role = yes,
-            "inherit" => role.inherit = yes,
-            "login" => role.login = yes,
-            "replication" => role.replication = yes,
-            "bypassrls" => role.bypass_rls = yes,
-            "encrypted" => {
-                words.expect(&["password"])?;
-                role.password = password(work, words)?;
+fn options(work: &Work<'_>, options: &[RoleOption], mut role: Role) -> Result<(Role, Memberships)> {
+    let (mut memberships, mut given) = (Memberships::default(), Vec::new());
+    let oids = |roles: &[RoleSpec]| roles.iter().map(|role| Ok(work.role(role)?.oid)).collect::<Result<Vec<_>>>();
+    for option in options {
+        match &option.kind {
+            RoleOptionKind::Attribute(attribute, value) => {
+                note_option(&mut given, attribute.sql())?;
+                *match attribute {
+                    RoleAttribute::Superuser => &mut role.superuser,
+                    RoleAttribute::CreateDb => &mut role.create_db,
+                    RoleAttribute::CreateRole => &mut role.create_role,
+                    RoleAttribute::Inherit => &mut role.inherit,
+                    RoleAttribute::Login => &mut role.login,
+                    RoleAttribute::Replication => &mut role.replication,
+                    RoleAttribute::BypassRls => &mut role.bypass_rls,
+                } = *value;
             }
-            "password" => role.password = password(work, words)?,
-            "connection" => {
-                words.expect(&["limit"])?;
-                role.connection_limit = connection_limit(words)?;
+            RoleOptionKind::Password(text) => {
+                note_option(&mut given, "PASSWORD")?;
+                role.password = text.as_ref().map_or(Ok(None), |text| password(work, text))?;
             }
-            "valid" => {
-                words.expect(&["until"])?;
-                let text = words.string()?;
-                role.valid_until_us = match crate::types::text::parse(&text, DataType::TIMESTAMPTZ, work.context.eval)?
-                {
+            RoleOptionKind::ConnectionLimit(limit) => {
+                note_option(&mut given, "CONNECTION LIMIT")?;
+                role.connection_limit = connection_limit((*limit).into())?;
+            }
+            RoleOptionKind::ValidUntil(text) => {
+                note_option(&mut given, "VALID UNTIL")?;
+                role.valid_until_us = match crate::types::text::parse(text, DataType::TIMESTAMPTZ, work.context.eval)? {
                     Datum::Timestamptz(microseconds) => Some(microseconds),
                     other => return Err(SqlError::internal(format!("{other:?} is no timestamptz"))),
                 };
             }
-            "in" => {
-                if words.take_any(&["role", "group"]).is_none() {
-                    return Err(words.error());
-                }
-                for name in words.list(Words::name)? {
-                    memberships.of.push(work.role_named(&name)?.oid);
-                }
+            RoleOptionKind::InRoles(roles) => {
+                note_option(&mut given, "IN ROLE")?;
+                memberships.of = oids(roles)?;
             }
-            "sysid" => {
-                words.integer()?;
-                work.notice(SqlState::SUCCESSFUL_COMPLETION, "SYSID can no longer be specified");
+            RoleOptionKind::Members(roles) | RoleOptionKind::Admins(roles) => {
+                let admin = matches!(option.kind, RoleOptionKind::Admins(_));
+                note_option(&mut given, if admin { "ADMIN" } else { "ROLE" })?;
+                memberships.members.extend(oids(roles)?.into_iter().map(|member| (member, admin)));
             }
-            _ => {
-                for name in words.list(Words::name)? {
-                    memberships.members.push((work.role_named(&name)?.oid, word == "admin"));
-                }
+            RoleOptionKind::SysId(_) => {
+                work.notice(SqlState::SUCCESSFUL_COMPLETION, "SYSID can no longer be specified")
             }
         }
     }
@@ -176,18 +134,14 @@ impl Work<'_> {
     }
 }
 
-/// The verifier of PASSWORD '…'; PASSWORD NULL is none.
-fn password(work: &Work<'_>, words: &mut Words) -> Result<Option<String>> {
-    if words.take(&["null"]) {
-        return Ok(None);
-    }
-    let text = words.string()?;
+/// The verifier of a password; the empty one has none.
+fn password(work: &Work<'_>, text: &str) -> Result<Option<String>> {
     if text.is_empty() {
         work.notice(SqlState::SUCCESSFUL_COMPLETION, "empty string is not a valid password, clearing password");
         return Ok(None);
     }
-    if scram::is_verifier(&text) {
-        return Ok(Some(text));
+    if scram::is_verifier(text) {
+        return Ok(Some(text.to_owned()));
     }
     // Taken as plain text, the hash itself would become the password.
     if text
@@ -199,72 +153,62 @@ fn password(work: &Work<'_>, words: &mut Words) -> Result<Option<String>> {
     }
     let mut salt = [0; scram::SALT_BYTES];
     (work.context.random)(&mut salt);
-    Ok(Some(scram::verifier(&text, &salt)))
+    Ok(Some(scram::verifier(text, &salt)))
 }
 
-/// ALTER ROLE, USER or GROUP.
-pub(super) fn alter(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag> {
-    let tag = CommandTag("ALTER ROLE".into());
-    if words.take(&["all"]) {
-        return Err(SqlError::unsupported("ALTER ROLE ALL"));
+/// ALTER ROLE … RENAME TO.
+pub(super) fn rename(work: &mut Work<'_>, name: &str, to: &str) -> Result<()> {
+    let role = lock(work, &RoleSpec::Name(Ident::new(name)))?;
+    refuse_predefined(&role, "Cannot rename")?;
+    if role.superuser {
+        work.current_role()?.require_superuser("must be superuser to rename superusers")?;
     }
-    let name = words.name()?;
-    let role = lock(work, &name)?;
-    let own = role.oid == work.context.role;
-    if words.take(&["rename", "to"]) {
-        refuse_predefined(&role, "Cannot rename")?;
-        if role.superuser {
-            work.current_role()?.require_superuser("must be superuser to rename superusers")?;
-        }
-        work.require_superuser_or(|role| role.create_role, "permission denied to rename role")?;
-        if role.oid == work.context.session_role {
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "session user cannot be renamed"));
-        }
-        if own {
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "current user cannot be renamed"));
-        }
-        let to = words.name()?;
-        refuse_reserved(&to)?;
-        words.expect_end()?;
-        work.lock_name(0, &format!("role {to}"))?;
-        if work.catalog.role_by_name(&to).is_some() {
-            return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, format!("role \"{to}\" already exists")));
-        }
-        work.put(Object::Role(Role { name: to, ..role }))?;
-        return Ok(tag);
+    work.require_superuser_or(|role| role.create_role, "permission denied to rename role")?;
+    if role.oid == work.context.session_role {
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "session user cannot be renamed"));
     }
-    if let Some(verb @ ("add" | "drop")) = words.take_any(&["add", "drop"]) {
-        words.expect(&["user"])?;
-        work.require_admin_of(&role)?;
-        let names = words.list(Words::name)?;
-        words.expect_end()?;
-        for name in names {
-            let member = work.role_named(&name)?.oid;
-            match verb {
-                "add" => work.add_member(role.oid, member, false, work.context.role)?,
-                _ => work.remove_member(role.oid, member, false)?,
+    if role.oid == work.context.role {
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "current user cannot be renamed"));
+    }
+    refuse_reserved(to)?;
+    work.lock_name(0, &format!("role {to}"))?;
+    if work.catalog.role_by_name(to).is_some() {
+        return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, format!("role \"{to}\" already exists")));
+    }
+    work.put(Object::Role(Role { name: to.to_owned(), ..role }))
+}
+
+/// The other forms of ALTER ROLE, USER or GROUP.
+pub(super) fn alter(work: &mut Work<'_>, statement: &AlterRole) -> Result<()> {
+    let Some(role) = &statement.role else { return Err(SqlError::unsupported("ALTER ROLE ALL")) };
+    let mut role = lock(work, role)?;
+    match &statement.action {
+        RoleAction::Members { remove, members } => {
+            work.require_admin_of(&role)?;
+            members.iter().try_for_each(|member| match (work.role(member)?.oid, remove) {
+                (member, true) => work.remove_member(role.oid, member, false),
+                (member, false) => work.add_member(role.oid, member, false, work.context.role),
+            })
+        }
+        RoleAction::Setting { database: Some(_), .. } => Err(SqlError::unsupported("ALTER ROLE … IN DATABASE")),
+        RoleAction::Setting { database: None, clause } => {
+            refuse_predefined(&role, "Cannot alter")?;
+            if role.superuser {
+                work.current_role()?.require_superuser("must be superuser to alter superusers")?;
+            } else if role.oid != work.context.role {
+                work.require_superuser_or(|role| role.create_role, "permission denied")?;
             }
+            super::stored_settings::change(work, &mut role.settings, clause)?;
+            work.put(Object::Role(role))
         }
-        return Ok(tag);
+        RoleAction::Options(given) => alter_options(work, &role, given),
     }
-    if words.take(&["in"]) {
-        words.expect(&["database"])?;
-        return Err(SqlError::unsupported("ALTER ROLE … IN DATABASE"));
-    }
-    refuse_predefined(&role, "Cannot alter")?;
-    if words.peek("set") || words.peek("reset") {
-        if role.superuser {
-            work.current_role()?.require_superuser("must be superuser to alter superusers")?;
-        } else if !own {
-            work.require_superuser_or(|role| role.create_role, "permission denied")?;
-        }
-        let mut role = role;
-        super::stored_settings::change(work, &mut role.settings, words)?;
-        work.put(Object::Role(role))?;
-        return Ok(tag);
-    }
-    words.take(&["with"]);
-    let (changed, memberships) = options(work, words, role.clone())?;
+}
+
+fn alter_options(work: &mut Work<'_>, role: &Role, given: &[RoleOption]) -> Result<()> {
+    refuse_predefined(role, "Cannot alter")?;
+    let own = role.oid == work.context.role;
+    let (changed, memberships) = options(work, given, role.clone())?;
     let by = work.current_role()?;
     if role.superuser || changed.superuser {
         by.require_superuser("must be superuser to alter superuser roles or change superuser attribute")?;
@@ -272,13 +216,13 @@ pub(super) fn alter(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag
         by.require_superuser("must be superuser to alter replication roles or change replication attribute")?;
     } else if role.bypass_rls != changed.bypass_rls {
         by.require_superuser("must be superuser to change bypassrls attribute")?;
-    } else if !(own && only_password_differs(&role, &changed) && memberships.members.is_empty()) {
+    } else if !(own && only_password_differs(role, &changed) && memberships.members.is_empty()) {
         work.require_superuser_or(|by| by.create_role, "permission denied")?;
     }
     let oid = changed.oid;
     work.put(Object::Role(changed))?;
     work.join(oid, &memberships)?;
-    Ok(tag)
+    Ok(())
 }
 
 /// Everyone may change the own password.
@@ -298,25 +242,28 @@ fn refuse_predefined(role: &Role, what: &str) -> Result<()> {
         .with_detail(format!("{what} reserved roles.")))
 }
 
-fn lock(work: &mut Work<'_>, name: &str) -> Result<Role> {
-    let oid = work.role_named(name)?.oid;
+fn lock(work: &mut Work<'_>, role: &RoleSpec) -> Result<Role> {
+    let oid = work.role(role)?.oid;
     work.lock(oid, crate::store::TableLockMode::AccessExclusive)?;
     work.refresh()?;
-    Ok(Role::clone(&*work.role_named(name)?))
+    Ok(Role::clone(&*work.role(role)?))
 }
 
 /// DROP ROLE, USER or GROUP.
-pub(super) fn drop(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag> {
-    let if_exists = words.take(&["if", "exists"]);
-    let names = words.list(Words::name)?;
-    words.expect_end()?;
+pub(super) fn drop(work: &mut Work<'_>, statement: &DropRole) -> Result<()> {
     work.require_superuser_or(|role| role.create_role, "permission denied to drop role")?;
-    for name in names {
-        if work.catalog.role_by_name(&name).is_none() {
-            missing(work, if_exists, SqlState::UNDEFINED_OBJECT, "role", &name)?;
+    for role in &statement.roles {
+        let RoleSpec::Name(Ident { name, .. }) = role else {
+            return Err(SqlError::new(
+                SqlState::INVALID_PARAMETER_VALUE,
+                "cannot use special role specifier in DROP ROLE",
+            ));
+        };
+        if work.catalog.role_by_name(name).is_none() {
+            missing(work, statement.if_exists, SqlState::UNDEFINED_OBJECT, "role", name)?;
             continue;
         }
-        let role = lock(work, &name)?;
+        let role = lock(work, role)?;
         if role.oid == work.context.role {
             return Err(SqlError::new(SqlState::OBJECT_IN_USE, "current user cannot be dropped"));
         }
@@ -345,5 +292,5 @@ pub(super) fn drop(work: &mut Work<'_>, words: &mut Words) -> Result<CommandTag>
         work.delete_comments(class::ROLE, role.oid)?;
         work.delete(ObjectKind::Role, role.oid)?;
     }
-    Ok(CommandTag("DROP ROLE".into()))
+    Ok(())
 }

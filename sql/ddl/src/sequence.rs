@@ -1,11 +1,9 @@
 //! CREATE SEQUENCE, and the sequences behind serial and identity columns.
 
-use sqlparser::ast::{DataType as TypeName, Expr, ObjectName, SequenceOptions, UnaryOperator, Value};
-use sqlparser::tokenizer::Token;
+use syntax::ast::{self, CreateSequence, Literal, Persistence, SequenceOption, SequenceOptionKind};
 
-use super::CommandTag;
-use super::syntax::Words;
-use super::work::{QualifiedName, Work, duplicate_relation, name_parts, qualified};
+use super::work::{QualifiedName, Work, duplicate_relation, qualified, relation_of_column};
+use crate::binder::built_in_type;
 use crate::catalog::object::Object;
 use crate::catalog::{Oid, Relation, Sequence, SequencePosition};
 use crate::error::{Result, SqlError, SqlState};
@@ -28,24 +26,16 @@ pub(super) struct SequenceSpec {
 }
 
 impl SequenceSpec {
-    /// From the parser's options.
-    pub fn new(data_type: Option<&TypeName>, options: &[SequenceOptions]) -> Result<Self> {
-        let mut spec = Self::default();
-        if let Some(name) = data_type {
-            spec.data_type = Some(sequence_type(DataType::from_name(&name.to_string())?)?);
+    /// The options of a new identity column, which decides the type and the owner itself.
+    pub fn of_identity(work: &Work<'_>, options: &[SequenceOption]) -> Result<Self> {
+        let clauses = Clauses::new(options)?;
+        if clauses.spec.data_type.is_some() || clauses.owned_by.is_some() {
+            return Err(conflicting());
         }
-        for option in options {
-            match option {
-                SequenceOptions::IncrementBy(value, _) => once(&mut spec.increment, integer(value)?)?,
-                SequenceOptions::MinValue(value) => once(&mut spec.min, value.as_ref().map(integer).transpose()?)?,
-                SequenceOptions::MaxValue(value) => once(&mut spec.max, value.as_ref().map(integer).transpose()?)?,
-                SequenceOptions::StartWith(value, _) => once(&mut spec.start, integer(value)?)?,
-                SequenceOptions::Cache(value) => once(&mut spec.cache, integer(value)?)?,
-                // The parser holds whether NO stood before CYCLE.
-                SequenceOptions::Cycle(no) => once(&mut spec.cycle, !no)?,
-            }
-        }
-        Ok(spec)
+        clauses.refuse_restart()?;
+        // The sequence goes to the table's schema, whatever is written before its name.
+        let name = clauses.name.map(|name| qualified(&name, work)).transpose()?;
+        Ok(Self { name: name.map(|name| name.name), ..clauses.spec })
     }
 }
 
@@ -59,24 +49,21 @@ pub(super) fn sequence_type(data_type: DataType) -> Result<DataType> {
     }
 }
 
-/// A signed integer literal.
-pub(super) fn integer(expr: &Expr) -> Result<i64> {
-    fn wide(expr: &Expr) -> Option<i128> {
-        match expr {
-            Expr::Value(value) => match &value.value {
-                Value::Number(text, _) => text.parse().ok(),
-                _ => None,
-            },
-            Expr::UnaryOp { op: UnaryOperator::Minus, expr } => wide(expr).map(|value| -value),
-            Expr::UnaryOp { op: UnaryOperator::Plus, expr } | Expr::Nested(expr) => wide(expr),
-            _ => None,
-        }
+/// The value of an option.
+fn integer(number: &Literal) -> Result<i64> {
+    if let Literal::Integer(value) = number {
+        return Ok(*value);
     }
-    let value = wide(expr)
-        .ok_or_else(|| SqlError::new(SqlState::SYNTAX_ERROR, format!("syntax error at or near \"{expr}\"")))?;
-    i64::try_from(value).map_err(|_| {
-        let message = format!("value \"{value}\" is out of range for type bigint");
-        SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message)
+    let text = number.to_string();
+    Err(match text.trim_start_matches('-').bytes().all(|byte| byte.is_ascii_digit()) {
+        true => SqlError::new(
+            SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+            format!("value \"{text}\" is out of range for type bigint"),
+        ),
+        false => SqlError::new(
+            SqlState::INVALID_TEXT_REPRESENTATION,
+            format!("invalid input syntax for type bigint: \"{text}\""),
+        ),
     })
 }
 
@@ -186,23 +173,21 @@ impl Work<'_> {
     }
 
     /// `OWNED BY table.column` or `OWNED BY NONE`.
-    pub fn resolve_owned_by(&self, name: &ObjectName) -> Result<Option<(Oid, usize)>> {
-        let mut parts = name_parts(name)?;
-        if parts.len() == 1 && parts[0] == "none" {
-            return Ok(None);
-        }
-        let column = parts.pop().unwrap_or_default();
-        let Some(table) = parts.pop() else {
+    pub fn resolve_owned_by(&self, owner: &ast::QualifiedName) -> Result<Option<(Oid, usize)>> {
+        let column = &owner.name;
+        let Some(name) = relation_of_column(owner, self)? else {
+            if column == "none" {
+                return Ok(None);
+            }
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "invalid OWNED BY option")
                 .with_hint("Specify OWNED BY table.column or OWNED BY NONE."));
         };
-        let name = QualifiedName { schema: parts.pop(), name: table };
         match self.find(&name)? {
             Some(Relation::Table(table)) if !self.catalog.acts_as(self.context.role, table.owner) => {
                 let message = "sequence must have same owner as table it is linked to";
                 Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
             }
-            Some(Relation::Table(table)) => match table.column(&column) {
+            Some(Relation::Table(table)) => match table.column(column) {
                 Some(position) => Ok(Some((table.oid, position))),
                 None => Err(SqlError::new(
                     SqlState::UNDEFINED_COLUMN,
@@ -223,19 +208,10 @@ impl Work<'_> {
 pub(super) struct Clauses {
     pub spec: SequenceSpec,
     /// SEQUENCE NAME of an identity column.
-    pub name: Option<ObjectName>,
-    owned_by: Option<ObjectName>,
+    name: Option<ast::QualifiedName>,
+    owned_by: Option<ast::QualifiedName>,
     /// RESTART, with a value or from the start.
     pub restart: Option<Option<i64>>,
-}
-
-/// Up to the end, or the parenthesis that closes an identity column's options.
-pub(super) fn clauses(words: &mut Words, altering: bool) -> Result<Clauses> {
-    let mut found = Clauses::default();
-    while !words.is_end() && !words.peek_token(&Token::RParen) {
-        found.read(words, altering)?;
-    }
-    Ok(found)
 }
 
 fn conflicting() -> SqlError {
@@ -248,91 +224,70 @@ fn once<T>(option: &mut Option<T>, value: T) -> Result<()> {
 }
 
 impl Clauses {
-    /// Reads one clause.
-    pub fn read(&mut self, words: &mut Words, altering: bool) -> Result<()> {
-        let spec = &mut self.spec;
-        if words.take(&["as"]) {
-            once(&mut spec.data_type, sequence_type(DataType::from_name(&words.name()?)?)?)
-        } else if words.take(&["increment"]) {
-            words.take(&["by"]);
-            once(&mut spec.increment, words.integer()?)
-        } else if words.take(&["no", "minvalue"]) {
-            once(&mut spec.min, None)
-        } else if words.take(&["no", "maxvalue"]) {
-            once(&mut spec.max, None)
-        } else if words.take(&["no", "cycle"]) {
-            once(&mut spec.cycle, false)
-        } else if words.take(&["minvalue"]) {
-            once(&mut spec.min, Some(words.integer()?))
-        } else if words.take(&["maxvalue"]) {
-            once(&mut spec.max, Some(words.integer()?))
-        } else if words.take(&["cycle"]) {
-            once(&mut spec.cycle, true)
-        } else if words.take(&["cache"]) {
-            once(&mut spec.cache, words.integer()?)
-        } else if words.take(&["start"]) {
-            words.take(&["with"]);
-            once(&mut spec.start, words.integer()?)
-        } else if words.take(&["owned", "by"]) {
-            once(&mut self.owned_by, words.qualified()?)
-        } else if words.take(&["sequence", "name"]) {
-            once(&mut self.name, words.qualified()?)
-        } else if altering && words.take(&["restart"]) {
-            let given = words.take(&["with"]) || words.peeks_number();
-            once(&mut self.restart, if given { Some(words.integer()?) } else { None })
-        } else {
-            Err(words.error())
+    fn new(options: &[SequenceOption]) -> Result<Self> {
+        use SequenceOptionKind::*;
+        let optional = |number: &Option<Literal>| number.as_ref().map(integer).transpose();
+        let mut found = Self::default();
+        for option in options {
+            let spec = &mut found.spec;
+            match &option.kind {
+                As(name) => once(&mut spec.data_type, sequence_type(built_in_type(name)?)?),
+                Cache(number) => once(&mut spec.cache, integer(number)?),
+                Cycle(cycle) => once(&mut spec.cycle, *cycle),
+                Increment(number) => once(&mut spec.increment, integer(number)?),
+                MaxValue(number) => once(&mut spec.max, optional(number)?),
+                MinValue(number) => once(&mut spec.min, optional(number)?),
+                Start(number) => once(&mut spec.start, integer(number)?),
+                Restart(number) => once(&mut found.restart, optional(number)?),
+                OwnedBy(column) => once(&mut found.owned_by, column.clone()),
+                Name(name) => once(&mut found.name, name.clone()),
+                Logged(_) => Err(SqlError::unsupported("LOGGED or UNLOGGED as an option of a sequence")),
+            }?;
+        }
+        Ok(found)
+    }
+
+    /// The options of a sequence that has its name already.
+    pub fn of_sequence(options: &[SequenceOption]) -> Result<Self> {
+        match Self::new(options)? {
+            Self { name: Some(_), .. } => {
+                Err(SqlError::new(SqlState::SYNTAX_ERROR, "invalid sequence option SEQUENCE NAME"))
+            }
+            clauses => Ok(clauses),
         }
     }
 
-    /// Refuses AS and OWNED BY: the identity column decides both.
-    pub fn check_for_identity(&self) -> Result<()> {
-        if self.spec.data_type.is_some() || self.owned_by.is_some() { Err(conflicting()) } else { Ok(()) }
+    fn refuse_restart(&self) -> Result<()> {
+        if self.restart.is_some() { Err(SqlError::unsupported("RESTART of a new sequence")) } else { Ok(()) }
     }
-
-    /// Refuses SEQUENCE NAME, which only a new identity column takes.
-    pub fn check_unnamed(&self) -> Result<()> {
-        match self.name {
-            Some(_) => Err(SqlError::new(SqlState::SYNTAX_ERROR, "invalid sequence option SEQUENCE NAME")),
-            None => Ok(()),
-        }
-    }
-}
-
-/// The clauses of CREATE or ALTER SEQUENCE, up to the end of the statement.
-fn statement_clauses(words: &mut Words, altering: bool) -> Result<Clauses> {
-    let found = clauses(words, altering)?;
-    words.expect_end()?;
-    found.check_unnamed()?;
-    Ok(found)
 }
 
 /// CREATE SEQUENCE.
-pub(super) fn create(work: &mut Work<'_>, words: &mut Words, temporary: bool) -> Result<CommandTag> {
-    let tag = CommandTag("CREATE SEQUENCE".into());
-    let if_not_exists = words.take(&["if", "not", "exists"]);
-    let name = qualified(&words.qualified()?, work)?;
-    let Clauses { spec, owned_by, .. } = statement_clauses(words, false)?;
+pub(super) fn create(work: &mut Work<'_>, statement: &CreateSequence) -> Result<()> {
+    let name = qualified(&statement.name, work)?;
+    let clauses = Clauses::of_sequence(&statement.options)?;
+    clauses.refuse_restart()?;
+    let Clauses { spec, owned_by, .. } = clauses;
     let sequence = define(None, &spec)?;
-    let schema = work.relation_schema(&name, temporary)?;
+    let schema = work.relation_schema(&name, statement.persistence == Persistence::Temporary)?;
     work.lock_name(schema, &name.name)?;
     if work.catalog.relation_in(schema, &name.name).is_some() {
-        if if_not_exists {
+        if statement.if_not_exists {
             let message = format!("relation \"{}\" already exists, skipping", name.name);
             work.notice(SqlState::DUPLICATE_TABLE, message);
-            return Ok(tag);
+            return Ok(());
         }
         return Err(duplicate_relation(&name.name));
     }
     let owned_by = owned_by.map(|name| work.resolve_owned_by(&name)).transpose()?.flatten();
     work.create_sequence(schema, name.name, Sequence { owned_by, ..sequence })?;
-    Ok(tag)
+    Ok(())
 }
 
 /// ALTER SEQUENCE; RENAME, OWNER TO and SET SCHEMA are every relation's.
-pub(super) fn alter(work: &mut Work<'_>, name: &QualifiedName, words: &mut Words) -> Result<()> {
+pub(super) fn alter(work: &mut Work<'_>, name: &QualifiedName, options: &[SequenceOption]) -> Result<()> {
     let sequence = work.lock_sequence(name)?;
-    let clauses = statement_clauses(words, true)?;
+    let clauses = Clauses::of_sequence(options)?;
     if let Some((oid, at)) = sequence.owned_by
         && sequence.identity
         && clauses.owned_by.is_some()

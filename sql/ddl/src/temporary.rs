@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use sqlparser::ast::CreateTable;
+use syntax::ast::OnCommit as Written;
 
 use super::drop::Target;
 use super::work::{QualifiedName, Work};
@@ -91,9 +91,8 @@ impl Work<'_> {
     }
 
     /// Keeps the ON COMMIT clause of a new table.
-    pub fn keep_on_commit(&self, table: &Table, statement: &CreateTable) -> Result<()> {
-        use sqlparser::ast::OnCommit as Written;
-        let Some(written) = &statement.on_commit else { return Ok(()) };
+    pub fn keep_on_commit(&self, table: &Table, written: Option<Written>) -> Result<()> {
+        let Some(written) = written else { return Ok(()) };
         if !self.is_temporary(table.schema) {
             return Err(invalid("ON COMMIT can only be used on temporary tables"));
         }

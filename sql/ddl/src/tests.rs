@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use syntax::ast::Statement;
 
 use crate::catalog::*;
 use crate::error::Result;
 use crate::functions::EvalContext;
-use crate::parser::parse;
 use crate::store::{Interrupt, SavepointId, Store, Transaction, TransactionOptions};
 use crate::table::RowIds;
 use crate::testing::MemoryStore;
@@ -98,7 +98,10 @@ impl Session {
             notices: &notices,
             random: &|bytes| bytes.fill(7),
         };
-        let result = parse(text).and_then(|statements| ddl::execute(&statements[0].ast, &context));
+        let result = syntax::parse(text).and_then(|statements| match &statements[0].ast {
+            Statement::Ddl(statement) => ddl::execute(statement, &context),
+            other => panic!("{other:?} is no DDL"),
+        });
         self.notices = notices.into_inner();
         if implicit {
             let (transaction, ..) = self.transaction.take().unwrap();

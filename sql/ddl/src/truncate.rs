@@ -2,21 +2,29 @@
 
 use std::sync::Arc;
 
-use sqlparser::ast::{CascadeOption, Ident, Truncate, TruncateIdentityOption};
+use syntax::ast::{self, RelationRef, Truncate};
 
-use super::CommandTag;
 use super::work::{Work, qualified, system_relation, undefined_relation};
+use super::{DdlContext, in_statement};
 use crate::catalog::object::Object;
 use crate::catalog::{Column, Index, Oid, Privilege, Relation, Sequence, SequencePosition, Table};
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
 
 /// TRUNCATE.
-pub(super) fn truncate(work: &mut Work<'_>, statement: &Truncate) -> Result<CommandTag> {
-    let cascade = matches!(statement.cascade, Some(CascadeOption::Cascade));
-    let restart = matches!(statement.identity, Some(TruncateIdentityOption::Restart));
+pub(super) fn truncate(work: &mut Work<'_>, statement: &Truncate) -> Result<()> {
+    empty(work, statement, false)
+}
+
+/// Gives new trees to a table that the session has found empty and is about to fill.
+pub fn refill(name: &ast::QualifiedName, context: &DdlContext<'_>) -> Result<()> {
+    let tables = vec![RelationRef { name: name.clone(), only: false }];
+    in_statement(context, |work| empty(work, &Truncate { tables, restart_identity: false, cascade: false }, true))
+}
+
+fn empty(work: &mut Work<'_>, statement: &Truncate, is_refill: bool) -> Result<()> {
     let mut tables = Vec::new();
-    for target in &statement.table_names {
+    for target in &statement.tables {
         let name = qualified(&target.name, work)?;
         let may_truncate = |work: &Work<'_>, found: &Relation| match found {
             Relation::Table(table) => work.catalog.require_privilege(work.context.role, table.oid, Privilege::Truncate),
@@ -35,30 +43,21 @@ pub(super) fn truncate(work: &mut Work<'_>, statement: &Truncate) -> Result<Comm
             tables.push(table.oid);
         }
     }
-    // A table that the session has found empty and is about to fill: nothing can refer to its rows.
-    if !is_refill(statement) {
-        add_referencing(work, &mut tables, cascade)?;
+    // Nothing can refer to the rows of an empty table.
+    if !is_refill {
+        add_referencing(work, &mut tables, statement.cascade)?;
     }
     for oid in tables {
         let table = work.catalog.table(oid).cloned().ok_or_else(|| SqlError::internal("a locked table is gone"))?;
         let mut emptied = work.with_new_trees(&table)?;
-        emptied.truncations += u64::from(!is_refill(statement));
+        emptied.truncations += u64::from(!is_refill);
         work.put_table(emptied)?;
-        if restart {
+        if statement.restart_identity {
             let owned: Vec<_> = work.catalog.owned_sequences(table.oid).cloned().collect();
             owned.iter().try_for_each(|sequence| work.restart_sequence(sequence, sequence.start))?;
         }
     }
-    Ok(CommandTag("TRUNCATE TABLE".into()))
-}
-
-/// Marks a TRUNCATE as the session's own, of a table that is empty. No client's statement has this clause.
-pub fn mark_refill(statement: &mut Truncate) {
-    statement.on_cluster = Some(Ident::new("refill"));
-}
-
-fn is_refill(statement: &Truncate) -> bool {
-    statement.on_cluster.is_some()
+    Ok(())
 }
 
 /// Tables that refer to those truncated must be truncated with them.

@@ -2,30 +2,26 @@
 
 use std::sync::Arc;
 
-use super::constraint::{ConstraintKind, NewConstraint};
-use super::syntax::Words;
-use super::work::{QualifiedName, Work, qualified};
-use crate::catalog::{Deferral, Index, Relation, Table, class};
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::TableLockMode;
+use syntax::ast::Constraint;
 
-/// `ADD [ CONSTRAINT name ] { UNIQUE | PRIMARY KEY } USING INDEX index`, behind ADD.
-pub(super) fn add(work: &mut Work<'_>, name: &QualifiedName, words: &mut Words) -> Result<()> {
-    let given = if words.take(&["constraint"]) { Some(words.name()?) } else { None };
-    let primary = !words.take(&["unique"]);
-    if primary {
-        words.expect(&["primary", "key"])?;
-    }
-    words.expect(&["using", "index"])?;
-    let index_name = qualified(&words.qualified()?, work)?;
-    if words.peek("deferrable") || words.peek("initially") {
+use super::constraint::{ConstraintKind, NewConstraint, NewKey, deferral};
+use super::work::{QualifiedName, Work};
+use crate::catalog::{Index, Relation, Table, class};
+use crate::error::{Result, SqlError, SqlState};
+
+/// `ADD [ CONSTRAINT name ] { UNIQUE | PRIMARY KEY } USING INDEX index`, on a locked table.
+pub(super) fn add(
+    work: &mut Work<'_>,
+    old: Arc<Table>,
+    written: &Constraint,
+    primary: bool,
+    index_name: &str,
+) -> Result<()> {
+    if deferral(&written.attributes).is_deferrable() {
         return Err(SqlError::unsupported("a deferrable constraint USING INDEX"));
     }
-    words.take(&["not", "deferrable"]);
-    words.expect_end()?;
-    let old = work.lock_table(name, TableLockMode::AccessExclusive)?;
     let schema = work.catalog.schema_name(old.schema).map(str::to_owned);
-    let found = work.find(&QualifiedName { schema: index_name.schema.clone().or(schema), ..index_name.clone() })?;
+    let found = work.find(&QualifiedName { schema, name: index_name.to_owned() })?;
     let index = match found {
         Some(Relation::Index(found)) if found.table.oid == old.oid => found.index,
         Some(Relation::Index(found)) => {
@@ -35,7 +31,7 @@ pub(super) fn add(work: &mut Work<'_>, name: &QualifiedName, words: &mut Words) 
         _ => None,
     };
     let Some(index) = index else {
-        let message = format!("index \"{}\" does not exist", index_name.name);
+        let message = format!("index \"{index_name}\" does not exist");
         return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
     };
     let refused = match () {
@@ -49,7 +45,7 @@ pub(super) fn add(work: &mut Work<'_>, name: &QualifiedName, words: &mut Words) 
         let message = format!("index \"{}\" {reason}", index.name);
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
     }
-    let constraint = given.unwrap_or_else(|| index.name.clone());
+    let constraint = written.name.as_ref().map_or(&index.name, |name| &name.name).clone();
     if constraint != index.name {
         let message = format!(
             "ALTER TABLE / ADD CONSTRAINT USING INDEX will rename index \"{}\" to \"{constraint}\"",
@@ -60,16 +56,15 @@ pub(super) fn add(work: &mut Work<'_>, name: &QualifiedName, words: &mut Words) 
     let mut table = Table::clone(&old);
     if primary {
         // The rows are stored by a primary key: the index has nothing to add.
-        let columns = index.columns.iter().map(|column| old.columns[column.column].name.clone()).collect();
+        let name = |at: &usize| old.columns[*at].name.clone();
+        let columns = index.columns.iter().map(|column| name(&column.column)).collect();
+        let key = NewKey { columns, include: index.include.iter().map(name).collect(), ..NewKey::default() };
         work.context.transaction.drop_tree(index.tree())?;
         work.delete_comments(class::RELATION, index.oid)?;
         table.indexes.retain(|other| other.oid != index.oid);
         work.put_table(table.clone())?;
-        let kind = ConstraintKind::PrimaryKey(columns, Deferral::Never);
-        work.add_constraint(&Arc::new(table), NewConstraint { name: Some(constraint), kind }, false)?;
-        let mut table = Table::clone(&*super::alter_table::table_of(work, old.oid)?);
-        table.primary_key.iter_mut().for_each(|key| key.include.clone_from(&index.include));
-        return work.put_table(table);
+        let constraint = NewConstraint { name: Some(constraint), kind: ConstraintKind::PrimaryKey(key) };
+        return work.add_constraint(&Arc::new(table), constraint, false);
     }
     if constraint != index.name {
         work.index_name(&old, Some(constraint.clone()), &[], "")?;

@@ -4,39 +4,41 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use sqlparser::ast::{
-    CreateView, Expr, Ident, Join, JoinConstraint, JoinOperator, ObjectName, ObjectNamePart, OrderByKind, Query,
-    Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, Statement, TableAlias, TableFactor,
+use syntax::ast::{
+    self, Alias, ColumnRef, CreateView, Delete, Dml, Expr, ExprKind, FromItem, Ident, JoinCondition, Persistence, Pos,
+    Query, QueryBody, RelationRef, Select, With, WriteTarget,
 };
+use syntax::{Visitor, VisitorMut, Walk, parse_query};
 
-use super::CommandTag;
 use super::drop::Target;
 use super::expression::TypesByOid;
-use super::work::{Work, identifier, name_parts, qualified, undefined_relation};
+use super::options::{self, OptionTarget};
+use super::work::{Work, qualified, undefined_relation};
 use crate::catalog::object::Object;
 use crate::catalog::{Oid, Relation, Table, View, type_references};
 use crate::error::{Result, SqlError, SqlState};
-use crate::parser::{TreeVisitor, parse_query, visit};
 use crate::plan::OutputColumn;
 use crate::store::TableLockMode;
 use crate::types::DataType;
 use crate::types::text::quote_identifier;
 
 /// CREATE VIEW.
-pub(super) fn create(work: &mut Work<'_>, statement: &CreateView) -> Result<CommandTag> {
-    let tag = CommandTag("CREATE VIEW".into());
-    if statement.materialized {
-        return super::materialized_view::create(work, statement);
+pub(super) fn create(work: &mut Work<'_>, statement: &CreateView) -> Result<()> {
+    if statement.persistence == Persistence::Unlogged {
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, "views cannot be unlogged because they do not have storage"));
     }
-    let options = super::options::view_options(&statement.options)?;
+    let temporary = statement.persistence == Persistence::Temporary;
+    let mut options = options::written(&statement.options);
+    options.extend(statement.check_option.map(|option| format!("check_option={}", option.sql().to_lowercase())));
+    let options = options::checked(OptionTarget::View, options)?;
     let name = qualified(&statement.name, work)?;
     let (query, dependencies) = settle(work, &statement.query, "view")?;
     let relation_schema = |oid: &Oid| work.catalog.relation_by_oid(*oid).map(|relation| relation.schema());
     let reads_temporary = dependencies.iter().filter_map(relation_schema).any(|schema| work.is_temporary(schema));
-    if reads_temporary && !statement.temporary {
+    if reads_temporary && !temporary {
         work.notice(SqlState::SUCCESSFUL_COMPLETION, format!("view \"{}\" will be a temporary view", name.name));
     }
-    let schema = work.relation_schema(&name, statement.temporary || reads_temporary)?;
+    let schema = work.relation_schema(&name, temporary || reads_temporary)?;
     work.lock_name(schema, &name.name)?;
     let existing = match work.catalog.relation_in(schema, &name.name) {
         None => None,
@@ -57,7 +59,7 @@ pub(super) fn create(work: &mut Work<'_>, statement: &CreateView) -> Result<Comm
         let message = "CREATE VIEW specifies more column names than columns";
         return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
     }
-    let columns = name_columns(&outputs, statement)?;
+    let columns = name_columns(&outputs, &statement.columns)?;
     let query = named_query(&query, &outputs, columns.iter().map(|(name, _)| name.as_str()))?;
     if let Some(old) = &existing {
         require_same_columns(old, &columns)?;
@@ -81,7 +83,7 @@ pub(super) fn create(work: &mut Work<'_>, statement: &CreateView) -> Result<Comm
         },
     };
     work.put_view(view)?;
-    Ok(tag)
+    Ok(())
 }
 
 /// The text of a query that gives its columns these names.
@@ -101,27 +103,17 @@ pub(super) fn name_outputs(query: &str, present: &[String], names: &[String]) ->
     }
     let mut parsed = parse_query(query)?;
     // ORDER BY may name columns of the output: their names must not come to mean something else.
-    let order = parsed.order_by.as_ref().map_or(&[][..], |order| match &order.kind {
-        OrderByKind::Expressions(keys) => keys.as_slice(),
-        OrderByKind::All(_) => &[],
-    });
-    let orders_by =
-        |name: &str| order.iter().any(|key| matches!(&key.expr, Expr::Identifier(ident) if identifier(ident) == name));
-    let stays = |item: &SelectItem, old: &str| matches!(item, SelectItem::UnnamedExpr(Expr::Identifier(column)) if identifier(column) == old);
-    if let SetExpr::Select(select) = parsed.body.as_mut()
-        && select.projection.len() == names.len()
-        && select
-            .projection
-            .iter()
-            .zip(present.iter().zip(names))
-            .all(|(item, (old, new))| old == new || !orders_by(new) && (!orders_by(old) || stays(item, old)))
+    let is_name = |expr: &Expr, name: &str| expr.as_name().is_some_and(|column| column.name == name);
+    let orders_by = |name: &str| parsed.order_by.iter().any(|key| is_name(&key.expr, name));
+    let stays = |target: &ast::Target, old: &str| target.alias.is_none() && is_name(&target.expr, old);
+    if let QueryBody::Select(select) = &mut parsed.body
+        && select.targets.len() == names.len()
+        && (select.targets.iter().zip(present.iter().zip(names)))
+            .all(|(target, (old, new))| old == new || !orders_by(new) && (!orders_by(old) || stays(target, old)))
     {
-        for (item, (old, new)) in select.projection.iter_mut().zip(present.iter().zip(names)) {
-            match item {
-                SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } if old != new => {
-                    *item = SelectItem::ExprWithAlias { expr: expr.clone(), alias: quoted(new) };
-                }
-                _ => {}
+        for (target, (old, new)) in select.targets.iter_mut().zip(present.iter().zip(names)) {
+            if old != new {
+                target.alias = Some(Ident::new(new));
             }
         }
         return Ok(parsed.to_string());
@@ -131,10 +123,10 @@ pub(super) fn name_outputs(query: &str, present: &[String], names: &[String]) ->
 }
 
 /// Output columns with the names that the statement gives them.
-pub(super) fn name_columns(outputs: &[OutputColumn], statement: &CreateView) -> Result<Vec<(String, DataType)>> {
+pub(super) fn name_columns(outputs: &[OutputColumn], given: &[Ident]) -> Result<Vec<(String, DataType)>> {
     let mut columns: Vec<(String, DataType)> = Vec::with_capacity(outputs.len());
     for (at, output) in outputs.iter().enumerate() {
-        let name = statement.columns.get(at).map_or_else(|| output.name.clone(), |column| identifier(&column.name));
+        let name = given.get(at).map_or(&output.name, |column| &column.name).clone();
         if columns.iter().any(|(known, _)| *known == name) {
             let message = format!("column \"{name}\" specified more than once");
             return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
@@ -182,14 +174,15 @@ fn require_same_columns(old: &View, new: &[(String, DataType)]) -> Result<()> {
 impl Work<'_> {
     /// Writes a view. One WITH CHECK OPTION must be updatable.
     pub fn put_view(&mut self, view: View) -> Result<()> {
-        let name = self.catalog.qualified_name(view.schema, &view.name);
+        let name = ast::QualifiedName::new(self.catalog.schema_name(view.schema), &view.name);
         let is_checked = view.check_option().is_some();
         self.put(Object::View(view))?;
         if !is_checked {
             return Ok(());
         }
-        let Some(delete) = crate::parser::parse(&format!("DELETE FROM {name}"))?.pop() else { return Ok(()) };
-        match self.plan_query(&delete.ast) {
+        let target = WriteTarget { relation: RelationRef { name, only: false }, alias: None };
+        let delete = Delete { with: None, target, using: Vec::new(), filter: None, returning: Default::default() };
+        match self.plan_query(&Dml::Delete(Box::new(delete))) {
             Err(error) if error.state() == SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE => {
                 let message = "WITH CHECK OPTION is supported only on automatically updatable views";
                 let refused = SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message);
@@ -226,24 +219,14 @@ impl Work<'_> {
 
     /// Output columns of a query.
     pub fn query_columns(&self, query: &Query) -> Result<Vec<OutputColumn>> {
-        let planned = self.plan_query(&Statement::Query(Box::new(query.clone())))?;
+        let planned = self.plan_query(&Dml::Query(Box::new(query.clone())))?;
         Ok(planned.plan.columns.clone())
     }
 }
 
 /// The query with relations qualified, stars written out and types by OID, and what it reads.
 pub(super) fn settle(work: &mut Work<'_>, query: &Query, kind: &str) -> Result<(Query, Vec<Oid>)> {
-    let change = match query.body.as_ref() {
-        SetExpr::Insert(_) => "insert",
-        SetExpr::Update(_) => "update",
-        SetExpr::Delete(_) => "delete",
-        SetExpr::Merge(_) => "merge",
-        _ => "",
-    };
-    if !change.is_empty() {
-        return Err(SqlError::new(SqlState::SYNTAX_ERROR, format!("syntax error at or near \"{change}\"")));
-    }
-    if crate::parser::modifies_data(query) {
+    if query.modifies_data() {
         let message = format!(
             "{kind}s must not {} data-modifying statements in WITH",
             if kind == "view" { "contain" } else { "use" }
@@ -251,28 +234,19 @@ pub(super) fn settle(work: &mut Work<'_>, query: &Query, kind: &str) -> Result<(
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
     let mut query = query.clone();
+    if query.take_into().is_some() {
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("{kind}s must not contain SELECT INTO")));
+    }
     let mut names = CteNames(HashSet::new());
-    visit(&mut query, &mut names)?;
+    query.walk(&mut names)?;
     let mut qualify = Qualify { work, ctes: names.0, dependencies: Vec::new() };
-    visit(&mut query, &mut qualify)?;
+    query.walk_mut(&mut qualify)?;
     let mut dependencies = qualify.dependencies;
     for oid in &dependencies {
         work.lock(*oid, TableLockMode::AccessShare)?;
     }
-    let around = Query {
-        body: Box::new(SetExpr::Values(sqlparser::ast::Values {
-            explicit_row: false,
-            value_keyword: false,
-            rows: Vec::new(),
-        })),
-        order_by: None,
-        limit_clause: None,
-        fetch: None,
-        locks: Vec::new(),
-        ..query.clone()
-    };
-    expand_stars(work, &mut query.body, &around)?;
-    visit(&mut query, &mut TypesByOid { work })?;
+    expand_stars(work, &mut query, None)?;
+    query.walk_mut(&mut TypesByOid { work })?;
     for (_, oid) in type_references(&query.to_string()) {
         if !dependencies.contains(&oid) {
             dependencies.push(oid);
@@ -284,10 +258,9 @@ pub(super) fn settle(work: &mut Work<'_>, query: &Query, kind: &str) -> Result<(
 /// Names of all common table expressions: they are not relations of the catalog.
 struct CteNames(HashSet<String>);
 
-impl TreeVisitor for CteNames {
-    fn query(&mut self, query: &mut Query) -> Result<()> {
-        let tables = query.with.iter().flat_map(|with| &with.cte_tables);
-        self.0.extend(tables.map(|cte| identifier(&cte.alias.name)));
+impl Visitor for CteNames {
+    fn query(&mut self, query: &Query) -> Result<()> {
+        self.0.extend(query.with.iter().flat_map(|with| &with.ctes).map(|cte| cte.name.name.clone()));
         Ok(())
     }
 }
@@ -298,19 +271,9 @@ struct Qualify<'a, 'b> {
     dependencies: Vec<Oid>,
 }
 
-impl TreeVisitor for Qualify<'_, '_> {
-    fn table_factor(&mut self, factor: &mut TableFactor) -> Result<()> {
-        match factor {
-            TableFactor::Table { name, args: None, .. } => self.qualify(name),
-            _ => Ok(()),
-        }
-    }
-}
-
-impl Qualify<'_, '_> {
-    fn qualify(&mut self, name: &mut ObjectName) -> Result<()> {
-        let parts = name_parts(name)?;
-        if parts.len() == 1 && self.ctes.contains(&parts[0]) {
+impl VisitorMut for Qualify<'_, '_> {
+    fn relation(&mut self, RelationRef { name, .. }: &mut RelationRef) -> Result<()> {
+        if name.qualifiers.is_empty() && self.ctes.contains(&name.name) {
             return Ok(());
         }
         let wanted = qualified(name, self.work)?;
@@ -319,128 +282,111 @@ impl Qualify<'_, '_> {
             self.dependencies.push(found.oid());
         }
         let schema = self.work.catalog.schema_name(found.schema()).unwrap_or_default();
-        *name = quoted_name(&[schema, found.name()]);
+        *name = ast::QualifiedName::new(Some(schema), found.name());
         Ok(())
     }
 }
 
-/// A name that reads back as these identifiers.
-pub(super) fn quoted_name(parts: &[&str]) -> ObjectName {
-    ObjectName(parts.iter().map(|part| ObjectNamePart::Identifier(quoted(part))).collect())
-}
-
-/// An identifier, in quotes where it needs them.
-pub(super) fn quoted(name: &str) -> Ident {
-    if crate::types::text::quote_identifier(name) == name { Ident::new(name) } else { Ident::with_quote('"', name) }
-}
-
-/// Writes out the stars of a query's own select lists. Those of queries inside stay: what they add later is
-/// read by nobody.
-fn expand_stars(work: &Work<'_>, body: &mut SetExpr, around: &Query) -> Result<()> {
-    match body {
-        SetExpr::Select(select) => expand_select(work, select, around),
-        SetExpr::Query(query) => expand_stars(work, &mut query.body, around),
-        SetExpr::SetOperation { left, right, .. } => {
-            expand_stars(work, left, around)?;
-            expand_stars(work, right, around)
+/// Writes out the stars of a query's own select lists. Those of queries inside stay: the columns that they add later are
+/// not read. `outer` has the common table expressions of the set operations around the query.
+fn expand_stars(work: &Work<'_>, query: &mut Query, outer: Option<&With>) -> Result<()> {
+    base::stack::check()?;
+    let with = match (outer, &query.with) {
+        (Some(outer), Some(own)) => {
+            let is_visible = |cte: &&ast::Cte| own.ctes.iter().all(|inner| inner.name != cte.name);
+            let ctes = outer.ctes.iter().filter(is_visible).chain(&own.ctes).cloned().collect();
+            Some(With { recursive: outer.recursive || own.recursive, ctes, pos: own.pos })
         }
-        _ => Ok(()),
+        (outer, own) => outer.or(own.as_ref()).cloned(),
+    };
+    match &mut query.body {
+        QueryBody::Select(select) => expand_select(work, select, &with),
+        QueryBody::SetOperation { left, right, .. } => {
+            expand_stars(work, left, with.as_ref())?;
+            expand_stars(work, right, with.as_ref())
+        }
+        QueryBody::Values(_) => Ok(()),
     }
 }
 
 /// Names of the entries of FROM, where each of them has one and no join merges columns.
 fn entries_of(select: &Select) -> Option<Vec<Ident>> {
-    let merges = |join: &Join| match &join.join_operator {
-        JoinOperator::Join(on)
-        | JoinOperator::Inner(on)
-        | JoinOperator::Left(on)
-        | JoinOperator::LeftOuter(on)
-        | JoinOperator::Right(on)
-        | JoinOperator::RightOuter(on)
-        | JoinOperator::FullOuter(on) => !matches!(on, JoinConstraint::On(_) | JoinConstraint::None),
-        JoinOperator::CrossJoin(_) => false,
-        _ => true,
-    };
-    if select.from.iter().flat_map(|from| &from.joins).any(merges) {
-        return None;
-    }
-    let factors = select
-        .from
-        .iter()
-        .flat_map(|from| std::iter::once(&from.relation).chain(from.joins.iter().map(|join| &join.relation)));
-    factors
-        .map(|factor| match factor {
-            TableFactor::Table { alias: Some(alias), .. } | TableFactor::Derived { alias: Some(alias), .. } => {
-                Some(alias.name.clone())
-            }
-            TableFactor::Table { name, .. } => name.0.last()?.as_ident().cloned(),
-            _ => None,
-        })
-        .collect()
-}
-
-fn expand_select(work: &Work<'_>, select: &mut Select, around: &Query) -> Result<()> {
-    let is_star = |item: &SelectItem| matches!(item, SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..));
-    if !select.projection.iter().any(is_star) {
-        return Ok(());
-    }
-    // The columns of one star over the same FROM.
-    let columns_of = |star: &SelectItem| -> Result<Vec<OutputColumn>> {
-        let bare = Select {
-            projection: vec![star.clone()],
-            selection: None,
-            having: None,
-            group_by: sqlparser::ast::GroupByExpr::Expressions(Vec::new(), Vec::new()),
-            distinct: None,
-            ..Select::clone(select)
-        };
-        work.query_columns(&Query { body: Box::new(SetExpr::Select(Box::new(bare))), ..around.clone() })
-    };
-    let mut expanded = Vec::new();
-    for item in &select.projection {
+    let (mut open, mut names): (Vec<&FromItem>, _) = (select.from.iter().rev().collect(), Vec::new());
+    while let Some(item) = open.pop() {
         match item {
-            SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(name), _) => {
-                let prefix: Vec<Ident> = name_parts(name)?.iter().map(|part| quoted(part)).collect();
-                for column in columns_of(item)? {
-                    let parts = prefix.iter().cloned().chain([quoted(&column.name)]).collect();
-                    expanded.push(SelectItem::UnnamedExpr(Expr::CompoundIdentifier(parts)));
-                }
+            FromItem::Relation { alias: Some(alias), .. } | FromItem::Subquery { alias: Some(alias), .. } => {
+                names.push(alias.name.clone());
             }
-            SelectItem::Wildcard(_) => {
-                let columns = columns_of(item)?;
-                let is_unique = |name: &str| columns.iter().filter(|column| column.name == name).count() == 1;
-                if let Some(column) = columns.iter().find(|column| !is_unique(&column.name)) {
-                    let Some(entries) = entries_of(select) else {
-                        let message = format!("column \"{}\" specified more than once", column.name);
-                        return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
-                    };
-                    // The view's own list may tell them apart.
-                    for entry in entries {
-                        let name = SelectItemQualifiedWildcardKind::ObjectName(ObjectName::from(vec![entry.clone()]));
-                        for column in columns_of(&SelectItem::QualifiedWildcard(name, Default::default()))? {
-                            let parts = vec![entry.clone(), quoted(&column.name)];
-                            expanded.push(SelectItem::UnnamedExpr(Expr::CompoundIdentifier(parts)));
-                        }
-                    }
-                    continue;
-                }
-                let plain = columns.iter().map(|column| Expr::Identifier(quoted(&column.name)));
-                expanded.extend(plain.map(SelectItem::UnnamedExpr));
+            FromItem::Relation { relation, .. } => names.push(Ident::new(&relation.name.name)),
+            FromItem::Join(join)
+                if join.alias.is_none() && matches!(join.condition, JoinCondition::On(_) | JoinCondition::Cross) =>
+            {
+                open.extend([&join.right, &join.left]);
             }
-            other => expanded.push(other.clone()),
+            _ => return None,
         }
     }
-    select.projection = expanded;
+    Some(names)
+}
+
+/// The names before the star, if the target is `*` or `table.*`.
+pub(super) fn star_prefix(target: &ast::Target) -> Option<&[Ident]> {
+    match &target.expr.kind {
+        ExprKind::Column(ColumnRef { parts, star: true }) => Some(parts),
+        _ => None,
+    }
+}
+
+fn expand_select(work: &Work<'_>, select: &mut Select, with: &Option<With>) -> Result<()> {
+    let target = |parts: Vec<Ident>, star: bool| ast::Target {
+        expr: ExprKind::Column(ColumnRef { parts, star }).into(),
+        alias: None,
+    };
+    // The columns of one star over the same FROM.
+    let columns_of = |prefix: &[Ident]| -> Result<Vec<OutputColumn>> {
+        let bare =
+            Select { targets: vec![target(prefix.to_vec(), true)], from: select.from.clone(), ..Select::default() };
+        work.query_columns(&Query { with: with.clone(), ..Query::new(QueryBody::Select(Box::new(bare)), Pos::NONE) })
+    };
+    let written_out = |prefix: &[Ident], columns: Vec<OutputColumn>| -> Vec<ast::Target> {
+        columns.into_iter().map(|column| target([prefix, &[Ident::new(column.name)]].concat(), false)).collect()
+    };
+    let mut expanded = Vec::new();
+    for item in &select.targets {
+        let Some(prefix) = star_prefix(item) else {
+            expanded.push(item.clone());
+            continue;
+        };
+        let columns = columns_of(prefix)?;
+        let is_unique = |name: &str| columns.iter().filter(|column| column.name == name).count() == 1;
+        let Some(repeated) = columns.iter().find(|column| prefix.is_empty() && !is_unique(&column.name)) else {
+            expanded.extend(written_out(prefix, columns));
+            continue;
+        };
+        let Some(entries) = entries_of(select) else {
+            let message = format!("column \"{}\" specified more than once", repeated.name);
+            return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
+        };
+        // The view's own list may tell them apart.
+        for entry in entries.chunks(1) {
+            expanded.extend(written_out(entry, columns_of(entry)?));
+        }
+    }
+    select.targets = expanded;
     Ok(())
 }
 
+/// Whether a name is that of a relation, which is given by schema and name.
+pub(super) fn is_named(name: &ast::QualifiedName, relation: (&str, &str)) -> bool {
+    name.qualifiers == [relation.0] && name.name == relation.1
+}
+
 /// Takes the schema off a column of a relation: an alias hides it.
-pub(super) fn unqualify(expr: &mut Expr, relation: (&str, &str)) {
-    if let Expr::CompoundIdentifier(parts) = expr
-        && let [schema, name, _] = parts.as_slice()
-        && (identifier(schema).as_str(), identifier(name).as_str()) == relation
+pub(super) fn unqualify(column: &mut ColumnRef, relation: (&str, &str)) {
+    if let [schema, name, _] = column.parts.as_slice()
+        && (schema.name.as_str(), name.name.as_str()) == relation
     {
-        parts.remove(0);
+        column.parts.remove(0);
     }
 }
 
@@ -451,25 +397,25 @@ pub(super) fn rename_relation(query: &str, from: (&str, &str), to: (&str, &str))
         from: (&'a str, &'a str),
         to: (&'a str, &'a str),
     }
-    impl TreeVisitor for Rename<'_> {
-        fn table_factor(&mut self, factor: &mut TableFactor) -> Result<()> {
-            let TableFactor::Table { name, alias, args: None, .. } = factor else { return Ok(()) };
-            if name_parts(name)? == [self.from.0, self.from.1] {
-                *name = quoted_name(&[self.to.0, self.to.1]);
+    impl VisitorMut for Rename<'_> {
+        fn from_item(&mut self, item: &mut FromItem) -> Result<()> {
+            if let FromItem::Relation { relation, alias, .. } = item
+                && is_named(&relation.name, self.from)
+            {
+                relation.name = ast::QualifiedName::new(Some(self.to.0), self.to.1);
                 if alias.is_none() && self.from.1 != self.to.1 {
-                    let (name, columns) = (quoted(self.from.1), Vec::new());
-                    *alias = Some(TableAlias { explicit: true, name, columns, at: None });
+                    *alias = Some(Alias { name: Ident::new(self.from.1), columns: Vec::new() });
                 }
             }
             Ok(())
         }
 
-        fn expr(&mut self, expr: &mut Expr) -> Result<()> {
-            unqualify(expr, self.from);
+        fn column(&mut self, column: &mut ColumnRef) -> Result<()> {
+            unqualify(column, self.from);
             Ok(())
         }
     }
     let mut query = parse_query(query)?;
-    visit(&mut query, &mut Rename { from, to })?;
+    query.walk_mut(&mut Rename { from, to })?;
     Ok(query.to_string())
 }

@@ -1,17 +1,14 @@
 //! How the queries of views name the columns of what they read. A query keeps the names that it was written with: where a relation's
 //! columns are called otherwise now, its alias lists them.
 
-use sqlparser::ast::{
-    Expr, JoinConstraint, JoinOperator, Select, SelectItem, TableAlias, TableAliasColumnDef, TableFactor,
-    TableWithJoins,
-};
+use syntax::ast::{Alias, ColumnRef, FromItem, Ident, JoinCondition, Select};
+use syntax::{Visitor, VisitorMut, Walk, parse_query};
 
 use super::alter_relation::put_definition;
-use super::view::{quoted, unqualify};
-use super::work::{Work, identifier, name_parts};
+use super::view::{is_named, star_prefix, unqualify};
+use super::work::Work;
 use crate::catalog::Relation;
 use crate::error::Result;
-use crate::parser::{TreeVisitor, parse_query, visit};
 
 /// Calls `each` with the columns that the alias of a relation lists, wherever a query reads the relation.
 struct Aliases<'a, F> {
@@ -19,10 +16,10 @@ struct Aliases<'a, F> {
     each: F,
 }
 
-impl<F: FnMut(&mut Vec<TableAliasColumnDef>)> TreeVisitor for Aliases<'_, F> {
-    fn table_factor(&mut self, factor: &mut TableFactor) -> Result<()> {
-        let TableFactor::Table { name, alias, args: None, .. } = factor else { return Ok(()) };
-        if name_parts(name)? != [self.relation.0, self.relation.1] {
+impl<F: FnMut(&mut Vec<Ident>)> VisitorMut for Aliases<'_, F> {
+    fn from_item(&mut self, item: &mut FromItem) -> Result<()> {
+        let FromItem::Relation { relation, alias, .. } = item else { return Ok(()) };
+        if !is_named(&relation.name, self.relation) {
             return Ok(());
         }
         let mut columns = alias.as_mut().map_or_else(Vec::new, |alias| std::mem::take(&mut alias.columns));
@@ -30,16 +27,13 @@ impl<F: FnMut(&mut Vec<TableAliasColumnDef>)> TreeVisitor for Aliases<'_, F> {
         match alias {
             Some(alias) => alias.columns = columns,
             None if columns.is_empty() => {}
-            None => {
-                let name = quoted(self.relation.1);
-                *alias = Some(TableAlias { explicit: true, name, columns, at: None });
-            }
+            None => *alias = Some(Alias { name: Ident::new(self.relation.1), columns }),
         }
         Ok(())
     }
 
-    fn expr(&mut self, expr: &mut Expr) -> Result<()> {
-        unqualify(expr, self.relation);
+    fn column(&mut self, column: &mut ColumnRef) -> Result<()> {
+        unqualify(column, self.relation);
         Ok(())
     }
 }
@@ -53,24 +47,16 @@ fn column_names(relation: &Relation) -> Vec<String> {
     }
 }
 
-fn listed(name: &str) -> TableAliasColumnDef {
-    TableAliasColumnDef { name: quoted(name), data_type: None }
-}
-
 impl Work<'_> {
     /// Changes the lists of column names in all views over a relation.
-    fn change_aliases(
-        &mut self,
-        relation: &Relation,
-        mut change: impl FnMut(&mut Vec<TableAliasColumnDef>),
-    ) -> Result<()> {
+    fn change_aliases(&mut self, relation: &Relation, mut change: impl FnMut(&mut Vec<Ident>)) -> Result<()> {
         let schema = self.catalog.schema_name(relation.schema()).unwrap_or_default().to_owned();
         let views: Vec<Relation> = self.catalog.views_over(relation.oid()).collect();
         for view in views {
             let Some((text, _)) = view.definition() else { continue };
             let mut query = parse_query(text)?;
             let before = query.clone();
-            visit(&mut query, &mut Aliases { relation: (&schema, relation.name()), each: &mut change })?;
+            query.walk_mut(&mut Aliases { relation: (&schema, relation.name()), each: &mut change })?;
             if query != before {
                 put_definition(self, &view, query.to_string())?;
             }
@@ -86,11 +72,11 @@ impl Work<'_> {
         for view in self.catalog.views_over(relation.oid()) {
             let Some((text, _)) = view.definition() else { continue };
             let mut names = Vec::new();
-            let each = |columns: &mut Vec<TableAliasColumnDef>| {
+            let each = |columns: &mut Vec<Ident>| {
                 let given = at.and_then(|at| columns.get(at));
-                names.push(given.map_or_else(|| column.to_owned(), |given| identifier(&given.name)));
+                names.push(given.map_or_else(|| column.to_owned(), |given| given.name.clone()));
             };
-            visit(&mut parse_query(text)?, &mut Aliases { relation: (schema, relation.name()), each })?;
+            parse_query(text)?.walk_mut(&mut Aliases { relation: (schema, relation.name()), each })?;
             for name in names {
                 if mentions(text, &name)? {
                     naming.push(view);
@@ -107,7 +93,7 @@ impl Work<'_> {
         let Some(at) = names.iter().position(|name| name == column) else { return Ok(()) };
         self.change_aliases(relation, |columns| {
             let unlisted = names.iter().take(at + 1).skip(columns.len());
-            columns.extend(unlisted.map(|name| listed(name)));
+            columns.extend(unlisted.map(Ident::new));
         })
     }
 
@@ -115,11 +101,11 @@ impl Work<'_> {
     pub fn add_column_name(&mut self, relation: &Relation, column: &str) -> Result<()> {
         let names = column_names(relation);
         self.change_aliases(relation, |columns| {
-            if columns.iter().any(|known| identifier(&known.name) == column) {
-                columns.extend(names.iter().skip(columns.len()).map(|name| listed(name)));
-                let is_free = |name: &String| columns.iter().all(|known| identifier(&known.name) != *name);
+            if columns.iter().any(|known| known.name == column) {
+                columns.extend(names.iter().skip(columns.len()).map(Ident::new));
+                let is_free = |name: &String| columns.iter().all(|known| known.name != *name);
                 let free = (1..).map(|number| format!("{column}_{number}")).find(is_free);
-                columns.extend(free.as_deref().map(listed));
+                columns.extend(free.map(Ident::new));
             }
         })
     }
@@ -138,47 +124,29 @@ impl Work<'_> {
 /// Whether a query kept as text names a column (of whatever relation).
 fn mentions(query: &str, column: &str) -> Result<bool> {
     struct Names<'a>(&'a str, bool);
-    impl TreeVisitor for Names<'_> {
-        fn expr(&mut self, expr: &mut Expr) -> Result<()> {
-            self.1 |= match expr {
-                Expr::Identifier(ident) => identifier(ident) == self.0,
-                Expr::CompoundIdentifier(parts) => parts.iter().any(|part| identifier(part) == self.0),
-                _ => false,
-            };
+    impl Visitor for Names<'_> {
+        fn column(&mut self, column: &ColumnRef) -> Result<()> {
+            self.1 |= column.parts.iter().any(|part| part.name == self.0);
             Ok(())
         }
 
-        fn select(&mut self, select: &mut Select) -> Result<()> {
-            let is_star =
-                |item: &SelectItem| matches!(item, SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..));
+        fn select(&mut self, select: &Select) -> Result<()> {
             // A star inside reads every column.
-            self.1 |= select.projection.iter().any(is_star) || select.from.iter().any(|table| joins_by(table, self.0));
+            self.1 |= select.targets.iter().any(|target| star_prefix(target).is_some());
             Ok(())
         }
 
-        fn table_factor(&mut self, factor: &mut TableFactor) -> Result<()> {
-            if let TableFactor::NestedJoin { table_with_joins, .. } = factor {
-                self.1 |= joins_by(table_with_joins, self.0);
-            }
+        fn from_item(&mut self, item: &FromItem) -> Result<()> {
+            let FromItem::Join(join) = item else { return Ok(()) };
+            self.1 |= match &join.condition {
+                JoinCondition::Using { columns, .. } => columns.iter().any(|column| column.name == self.0),
+                JoinCondition::Natural => true,
+                JoinCondition::On(_) | JoinCondition::Cross => false,
+            };
             Ok(())
         }
     }
     let mut names = Names(column, false);
-    visit(&mut parse_query(query)?, &mut names)?;
+    parse_query(query)?.walk(&mut names)?;
     Ok(names.1)
-}
-
-/// Whether USING names a column, or NATURAL might.
-fn joins_by(table: &TableWithJoins, column: &str) -> bool {
-    use JoinOperator::{FullOuter, Inner, Join, Left, LeftOuter, Right, RightOuter};
-    table.joins.iter().any(|join| match &join.join_operator {
-        Join(on) | Inner(on) | Left(on) | LeftOuter(on) | Right(on) | RightOuter(on) | FullOuter(on) => match on {
-            JoinConstraint::Using(names) => {
-                names.iter().any(|name| name_parts(name).is_ok_and(|parts| parts.iter().any(|part| part == column)))
-            }
-            JoinConstraint::Natural => true,
-            JoinConstraint::On(_) | JoinConstraint::None => false,
-        },
-        _ => false,
-    })
 }

@@ -2,18 +2,19 @@
 
 use std::sync::Arc;
 
-use sqlparser::ast::{DataType as TypeName, ObjectName, ObjectNamePart};
+use syntax::ast::{self, RoleSpec, TypeName};
 
 use super::{DdlContext, Notice};
+use crate::binder::built_in_type;
 use crate::catalog::acl::Securable;
 use crate::catalog::object::{Object, ObjectKey, ObjectKind};
 use crate::catalog::{
     Catalog, INFORMATION_SCHEMA_OID, Oid, PG_CATALOG_OID, Privilege, Relation, Role, TEMPORARY_SCHEMA_PREFIX, Table,
 };
 use crate::error::{Result, SqlError, SqlState};
-pub(super) use crate::parser::{MAX_NAME_BYTES, identifier};
 use crate::store::{RowLockMode, StatementOutcome, TableLockMode, WaitPolicy};
 use crate::types::DataType;
+pub(super) use crate::types::text::MAX_NAME_BYTES;
 
 /// A running DDL statement.
 pub(super) struct Work<'a> {
@@ -36,34 +37,25 @@ impl std::fmt::Display for QualifiedName {
     }
 }
 
-/// The identifiers of a dotted name.
-pub(super) fn name_parts(name: &ObjectName) -> Result<Vec<String>> {
-    let part = |part: &ObjectNamePart| match part {
-        ObjectNamePart::Identifier(ident) => Ok(identifier(ident)),
-        ObjectNamePart::Function(_) => Err(SqlError::unsupported("a function as a name")),
-    };
-    name.0.iter().map(part).collect()
-}
-
 /// `name`, `schema.name` or, of the current database, `database.schema.name`.
-pub(super) fn qualified(name: &ObjectName, work: &Work<'_>) -> Result<QualifiedName> {
-    let mut parts = name_parts(name)?;
-    let last = parts.pop().ok_or_else(|| SqlError::new(SqlState::SYNTAX_ERROR, "a name is expected"))?;
-    let schema = parts.pop();
-    if let Some(database) = parts.pop()
-        && (!parts.is_empty() || work.catalog.database(work.context.database).is_none_or(|own| own.name != database))
-    {
-        return Err(SqlError::unsupported(format!("the cross-database reference \"{name}\"")));
+pub(super) fn qualified(name: &ast::QualifiedName, work: &Work<'_>) -> Result<QualifiedName> {
+    if name.qualifiers.len() > 2 {
+        let message = format!("improper qualified name (too many dotted names): {}", name.dotted());
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
     }
-    Ok(QualifiedName { schema, name: last })
+    if let Some(database) = name.database()
+        && work.catalog.database(work.context.database).is_none_or(|own| own.name != database)
+    {
+        return Err(SqlError::unsupported(format!("the cross-database reference \"{}\"", name.dotted())));
+    }
+    Ok(QualifiedName { schema: name.schema().map(str::to_owned), name: name.name.clone() })
 }
 
-/// A name of one part.
-pub(super) fn simple(name: &ObjectName) -> Result<String> {
-    match name_parts(name)?.as_slice() {
-        [one] => Ok(one.clone()),
-        _ => Err(SqlError::new(SqlState::SYNTAX_ERROR, format!("\"{name}\" must not be qualified"))),
-    }
+/// The relation of `relation.column`; `None` if the name has one part.
+pub(super) fn relation_of_column(column: &ast::QualifiedName, work: &Work<'_>) -> Result<Option<QualifiedName>> {
+    let Some((name, qualifiers)) = column.qualifiers.split_last() else { return Ok(None) };
+    qualified(&ast::QualifiedName { qualifiers: qualifiers.to_vec(), name: name.clone(), pos: column.pos }, work)
+        .map(Some)
 }
 
 impl<'a> Work<'a> {
@@ -260,7 +252,7 @@ impl<'a> Work<'a> {
     }
 
     /// 3F000 if a name is qualified by a schema that does not exist.
-    pub fn require_named_schema(&self, name: &ObjectName) -> Result<()> {
+    pub fn require_named_schema(&self, name: &ast::QualifiedName) -> Result<()> {
         qualified(name, self)?.schema.iter().try_for_each(|schema| self.schema(schema).map(drop))
     }
 
@@ -336,23 +328,30 @@ impl<'a> Work<'a> {
         Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("must be owner of {kind} {name}")))
     }
 
+    /// A role by name, or 42704.
     pub fn role_named(&self, name: &str) -> Result<Arc<Role>> {
-        let role = match name {
-            "current_user" | "current_role" => Some(self.current_role()?),
-            "session_user" => self.catalog.role(self.context.session_role),
-            _ => self.catalog.role_by_name(name),
-        };
-        role.cloned()
-            .ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, format!("role \"{name}\" does not exist")))
+        let role = self.catalog.role_by_name(name).cloned();
+        role.ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, format!("role \"{name}\" does not exist")))
+    }
+
+    /// The role that a statement refers to, or 42704. PUBLIC is no role.
+    pub fn role(&self, role: &RoleSpec) -> Result<Arc<Role>> {
+        match role {
+            RoleSpec::Name(name) => self.role_named(&name.name),
+            RoleSpec::Public => self.role_named("public"),
+            RoleSpec::CurrentUser => self.current_role().cloned(),
+            RoleSpec::SessionUser => {
+                let role = self.catalog.role(self.context.session_role).cloned();
+                role.ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, "the session's role has been dropped"))
+            }
+        }
     }
 
     /// The type that a type name means, locked against being dropped.
     pub fn data_type(&mut self, name: &TypeName) -> Result<DataType> {
-        DataType::from_name(&name.to_string()).or_else(|error| {
+        built_in_type(name).or_else(|error| {
             let Some(found) = self.custom_type_of(name) else { return Err(error) };
-            if let TypeName::Custom(written, _) = name {
-                self.require_usage(&qualified(written, self)?)?;
-            }
+            self.require_usage(&qualified(&name.name, self)?)?;
             self.lock(found.custom, TableLockMode::AccessShare)?;
             self.refresh()?;
             self.custom_type_of(name).filter(|again| again.same_type(found)).ok_or(error)
@@ -361,7 +360,7 @@ impl<'a> Work<'a> {
 
     /// The type of a name, if users have made it.
     pub fn custom_type_of(&self, name: &TypeName) -> Option<DataType> {
-        let built_in = DataType::from_name(&name.to_string()).is_ok();
+        let built_in = built_in_type(name).is_ok();
         if built_in { None } else { self.catalog.type_of_syntax(name, self.context.search_path) }
     }
 

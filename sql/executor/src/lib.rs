@@ -23,7 +23,6 @@
 
 // Modules of this crate reach these as `crate::…`.
 extern crate catalog;
-extern crate parser;
 extern crate planner;
 extern crate self as executor;
 extern crate types;

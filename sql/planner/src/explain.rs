@@ -6,7 +6,7 @@
 use std::cell::RefCell;
 
 use serde_json::{Map, Value, json};
-use sqlparser::ast::{self, Statement};
+use syntax::ast::UtilityOption;
 
 use super::deparse::{Names, aggregate, deparse, sort_key};
 use super::explain_format::ExplainFormat;
@@ -33,39 +33,23 @@ pub struct ExplainOptions {
 
 impl ExplainOptions {
     /// The options of an EXPLAIN statement.
-    pub fn of(statement: &Statement) -> Result<Self> {
-        let Statement::Explain { analyze, verbose, format, options, .. } = statement else {
-            return Err(SqlError::internal("not an EXPLAIN statement"));
-        };
-        let mut found = Self {
-            analyze: *analyze,
-            verbose: *verbose,
-            costs: true,
-            timing: true,
-            summary: *analyze,
-            format: ExplainFormat::Text,
-        };
+    pub fn of(options: &[UtilityOption]) -> Result<Self> {
+        let format = ExplainFormat::Text;
+        let mut found = Self { analyze: false, verbose: false, costs: true, timing: true, summary: false, format };
         let (mut summary, mut timing, mut wal) = (None, None, false);
-        if let Some(ast::AnalyzeFormatKind::Keyword(format) | ast::AnalyzeFormatKind::Assignment(format)) = format {
-            found.format = ExplainFormat::named(&format.to_string())?;
-        }
-        for option in options.iter().flatten() {
-            let name = option.name.value.to_ascii_lowercase();
-            let argument = option.arg.as_ref().map(|arg| arg.to_string().trim_matches('\'').to_ascii_lowercase());
-            let flag = || match argument.as_deref() {
-                None | Some("true" | "on" | "1") => Ok(true),
-                Some("false" | "off" | "0") => Ok(false),
-                Some(_) => Err(SqlError::new(SqlState::SYNTAX_ERROR, format!("{name} requires a Boolean value"))),
-            };
-            match name.as_str() {
-                "analyze" => found.analyze = flag()?,
-                "verbose" => found.verbose = flag()?,
-                "costs" => found.costs = flag()?,
-                "timing" => timing = Some(flag()?),
-                "summary" => summary = Some(flag()?),
-                "wal" => wal = flag()?,
-                "buffers" | "settings" => _ = flag()?,
-                "format" => found.format = ExplainFormat::named(argument.as_deref().unwrap_or(""))?,
+        for option in options {
+            match option.name.name.as_str() {
+                "analyze" => found.analyze = option.boolean()?,
+                "verbose" => found.verbose = option.boolean()?,
+                "costs" => found.costs = option.boolean()?,
+                "timing" => timing = Some(option.boolean()?),
+                "summary" => summary = Some(option.boolean()?),
+                "wal" => wal = option.boolean()?,
+                "buffers" | "settings" => _ = option.boolean()?,
+                "format" => found.format = ExplainFormat::named(&option.text()?)?,
+                name @ ("generic_plan" | "memory" | "serialize") => {
+                    return Err(SqlError::unsupported(format!("EXPLAIN option {}", name.to_uppercase())));
+                }
                 other => {
                     return Err(SqlError::new(
                         SqlState::SYNTAX_ERROR,

@@ -12,7 +12,6 @@
 
 // Modules of this crate reach these as `crate::…`.
 extern crate catalog;
-extern crate parser;
 extern crate self as planner;
 extern crate types;
 
@@ -54,7 +53,7 @@ mod write;
 
 use std::sync::Arc;
 
-use sqlparser::ast::Statement;
+use syntax::ast::Dml;
 
 pub use columnar::OtherEngine;
 pub use context::{PlanContext, PlannedStatement, RowEstimate, ScanMethods, StatementKind};
@@ -101,12 +100,12 @@ pub(crate) struct Planner<'c> {
 const MOST_LOOKUPS: usize = 16;
 
 /// Binds and plans a SELECT, INSERT, UPDATE, DELETE, VALUES or TABLE statement.
-pub fn plan(ast: &Statement, context: &PlanContext<'_>) -> Result<PlannedStatement> {
+pub fn plan(ast: &Dml, context: &PlanContext<'_>) -> Result<PlannedStatement> {
     plan_bound(bind(ast, context)?, context)
 }
 
 /// Resolves names and types, which do not depend on the values of parameters.
-pub fn bind(ast: &Statement, context: &PlanContext<'_>) -> Result<Bound> {
+pub fn bind(ast: &Dml, context: &PlanContext<'_>) -> Result<Bound> {
     Binder::new(context).statement(ast)
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use sqlparser::ast::Statement;
+use syntax::ast::Dml;
 
 use super::{PlanContext, PlannedStatement};
 use crate::catalog::older_snapshot::{AdaptedCatalog, conflict};
@@ -27,11 +27,7 @@ impl PlannedStatement {
 }
 
 /// Plans a statement again. `context` is the one for the newest catalog.
-pub fn plan_adapted(
-    statement: &Statement,
-    adapted: AdaptedCatalog,
-    context: PlanContext<'_>,
-) -> Result<PlannedStatement> {
+pub fn plan_adapted(statement: &Dml, adapted: AdaptedCatalog, context: PlanContext<'_>) -> Result<PlannedStatement> {
     let other_engine = context.other_engine.filter(|_| adapted.allows_columnar);
     let context = PlanContext { catalog: Arc::new(adapted.catalog), other_engine, ..context };
     super::plan(statement, &context).map_err(|error| match error.state() {

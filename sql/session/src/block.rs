@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use syntax::ast::{ParsedStatement, TransactionModes};
+
 use super::{Session, Settings, Severity, TransactionStatus};
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::{IsolationLevel, SavepointId, StatementOutcome, Transaction, TransactionOptions};
@@ -35,15 +37,6 @@ struct Savepoint {
     catalog_mark: usize,
     constraints_mark: usize,
     announcements_mark: usize,
-}
-
-/// Modes of BEGIN and SET TRANSACTION.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Modes {
-    pub isolation: Option<IsolationLevel>,
-    pub read_only: Option<bool>,
-    /// Only shown: it says when a serializable transaction may begin, and there are none.
-    pub deferrable: Option<bool>,
 }
 
 impl Block {
@@ -101,7 +94,7 @@ impl Session {
     }
 
     /// Whether a statement runs in a transaction block, explicit or implicit.
-    pub(super) fn is_in_block(&self, parsed: &crate::parser::ParsedStatement) -> bool {
+    pub(super) fn is_in_block(&self, parsed: &ParsedStatement) -> bool {
         parsed.in_implicit_block || self.block.status() != TransactionStatus::Idle
     }
 
@@ -109,7 +102,7 @@ impl Session {
     #[inline]
     pub(super) fn begin_implicit(&mut self) -> Result<()> {
         if self.block.is_idle() {
-            self.block = Block::Implicit(self.start_transaction(Modes::default())?);
+            self.block = Block::Implicit(self.start_transaction(TransactionModes::default())?);
         }
         Ok(())
     }
@@ -119,7 +112,7 @@ impl Session {
         self.block.open().map(|open| &open.transaction)
     }
 
-    fn check_writable(&self, modes: Modes) -> Result<()> {
+    fn check_writable(&self, modes: TransactionModes) -> Result<()> {
         if modes.read_only == Some(false) && self.context.server.store.is_standby() {
             let message = "cannot set transaction read-write mode during recovery";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
@@ -127,7 +120,7 @@ impl Session {
         Ok(())
     }
 
-    fn start_transaction(&mut self, modes: Modes) -> Result<Open> {
+    fn start_transaction(&mut self, modes: TransactionModes) -> Result<Open> {
         self.check_writable(modes)?;
         let (options, read_after, max_lag_ms) = {
             let mut settings = self.context.settings.lock();
@@ -160,7 +153,7 @@ impl Session {
     }
 
     /// BEGIN.
-    pub(super) fn begin(&mut self, mut modes: Modes) -> Result<()> {
+    pub(super) fn begin(&mut self, mut modes: TransactionModes) -> Result<()> {
         match std::mem::take(&mut self.block) {
             Block::Idle => {
                 if self.context.settings.lock().raw("default_transaction_deferrable") == "on" {
@@ -188,7 +181,7 @@ impl Session {
     }
 
     /// SET TRANSACTION.
-    pub(super) fn set_transaction_modes(&mut self, modes: Modes) -> Result<()> {
+    pub(super) fn set_transaction_modes(&mut self, modes: TransactionModes) -> Result<()> {
         self.check_not_failed()?;
         let options = match &self.block {
             Block::Explicit(open) | Block::Implicit(open) => open.transaction.options(),
@@ -231,7 +224,7 @@ impl Session {
         // Nothing has run yet: a new transaction with the wanted options is the same one.
         open.transaction.rollback();
         let (isolation, read_only) = (Some(wanted.isolation), Some(wanted.read_only));
-        let modes = Modes { isolation, read_only, deferrable: self.deferrable };
+        let modes = TransactionModes { isolation, read_only, deferrable: self.deferrable };
         let fresh = self.start_transaction(modes)?;
         *self.block.open().expect("checked above") = fresh;
         Ok(())
@@ -324,9 +317,9 @@ impl Session {
     }
 
     /// The modes that AND CHAIN hands on. The settings know them of a failed transaction too.
-    fn chain_modes(&self, statement: &str, chain: bool) -> Result<Modes> {
+    fn chain_modes(&self, statement: &str, chain: bool) -> Result<TransactionModes> {
         if !chain {
-            return Ok(Modes::default());
+            return Ok(TransactionModes::default());
         }
         if !matches!(self.block, Block::Explicit(_) | Block::Failed(_)) {
             return Err(no_transaction(statement));
@@ -334,7 +327,7 @@ impl Session {
         let settings = self.context.settings.lock();
         let isolation = Some(super::settings::isolation(settings.raw("transaction_isolation")));
         let read_only = Some(settings.raw("transaction_read_only") == "on");
-        Ok(Modes { isolation, read_only, deferrable: self.deferrable })
+        Ok(TransactionModes { isolation, read_only, deferrable: self.deferrable })
     }
 
     fn warn_no_transaction(&self) {

@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
-use sqlparser::ast::{CopySource, CopyTarget as Target, Ident, ObjectName, Statement};
+use syntax::ast::{CopyEndpoint, CopyRelation, CopyStatement, Ident, ParsedStatement, QualifiedName};
 
 use super::copy_to::{CopyTo, Writer};
 use super::export::Export;
 use super::portal::State;
-use super::prepared::fold;
 use super::utility::Utility;
 use super::{Fetched, Prepared, Session};
 use crate::catalog::{Privilege, Relation, Table};
@@ -15,7 +14,6 @@ use crate::copy::{CopyFormat, CopyIn, CopyOptions, CopyOut, CopyTarget};
 use crate::engine::Engine;
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
-use crate::parser::ParsedStatement;
 use crate::plan::Node;
 use crate::store::{Direction, KeyRange, StatementOutcome, TableLockMode, WaitPolicy};
 use crate::types::custom;
@@ -30,27 +28,27 @@ pub(super) enum CopyInProgress {
 
 impl Session {
     /// Begins a COPY.
-    pub(super) fn start_copy(&mut self, parsed: &ParsedStatement) -> Result<Utility> {
-        let Statement::Copy { source, to, target, options, legacy_options, .. } = &parsed.ast else {
-            return Err(SqlError::internal("start_copy was called for another statement"));
-        };
-        match (to, target) {
-            (false, Target::Stdin) | (true, Target::Stdout) => {}
-            (true, Target::File { .. }) => self.require_export_privilege()?,
-            (_, Target::File { .. } | Target::Program { .. }) => {
+    pub(super) fn start_copy(&mut self, statement: &CopyStatement, parsed: &ParsedStatement) -> Result<Utility> {
+        let (source, to) = (&statement.relation, !statement.from);
+        match &statement.endpoint {
+            CopyEndpoint::Client => {}
+            CopyEndpoint::File(_) if to => self.require_export_privilege()?,
+            CopyEndpoint::File(_) | CopyEndpoint::Program(_) => {
                 return Err(SqlError::unsupported("COPY from a file or with a program on the server")
                     .with_hint("Use COPY FROM STDIN or COPY TO STDOUT, such as psql's \\copy does."));
             }
-            _ => return Err(SqlError::new(SqlState::SYNTAX_ERROR, "COPY needs FROM STDIN or TO STDOUT")),
         }
-        let options = CopyOptions::of(options, legacy_options, !to)?;
+        if statement.filter.is_some() {
+            return Err(SqlError::unsupported("COPY with WHERE"));
+        }
+        let options = CopyOptions::of(&statement.options, statement.from)?;
         let binary = matches!(options.format, CopyFormat::Binary | CopyFormat::Parquet);
         self.heavy = true;
         self.holds_locks |= !to;
         self.park_portals("")?;
-        if *to {
+        if to {
             let (copy, columns) = self.start_copy_out(parsed, source, options)?;
-            if let Target::File { filename } = target {
+            if let CopyEndpoint::File(filename) = &statement.endpoint {
                 let file = self.create_export(filename)?;
                 return Ok(Utility::Running(State::Export(Box::new(Export { copy, file }))));
             }
@@ -62,8 +60,8 @@ impl Session {
         }
     }
 
-    fn start_copy_in(&mut self, source: &CopySource, options: CopyOptions) -> Result<usize> {
-        let CopySource::Table { table_name, columns } = source else {
+    fn start_copy_in(&mut self, source: &CopyRelation, options: CopyOptions) -> Result<usize> {
+        let CopyRelation::Table { name: table_name, columns } = source else {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "COPY query cannot be used with FROM"));
         };
         let transaction = self.transaction()?;
@@ -115,12 +113,8 @@ impl Session {
             return Ok(false);
         }
         let schema = catalog.schema_name(table.schema).unwrap_or("public");
-        for mut statement in self.parse_script(&format!("TRUNCATE {}.{}", quoted(schema), quoted(&table.name)))? {
-            if let Statement::Truncate(truncate) = &mut statement.ast {
-                ddl::mark_refill(truncate);
-            }
-            self.run_ddl(&statement.ast)?;
-        }
+        let name = QualifiedName::new(Some(schema), &table.name);
+        self.with_ddl(|context| ddl::refill(&name, context))?;
         Ok(true)
     }
 
@@ -128,20 +122,20 @@ impl Session {
     fn start_copy_out(
         &mut self,
         parsed: &ParsedStatement,
-        source: &CopySource,
+        source: &CopyRelation,
         options: CopyOptions,
     ) -> Result<(CopyTo, usize)> {
         let prepared = match source {
-            CopySource::Table { table_name, columns } => {
+            CopyRelation::Table { name: table_name, columns } => {
                 let table = self.copied_table(table_name, "from")?;
                 let positions = column_positions(&table, columns)?;
                 let names: Vec<_> = positions.iter().map(|position| quoted(&table.columns[*position].name)).collect();
                 self.prepare_internal(&format!("SELECT {} FROM {table_name}", names.join(", ")))?.0
             }
-            CopySource::Query(query) => {
-                let query = ParsedStatement { ast: Statement::Query(query.clone()), ..parsed.clone() };
-                Arc::new(self.prepare_parsed(Some(query), &[])?)
+            CopyRelation::Query(dml) if super::current_of::current_of(dml).is_some() => {
+                return Err(SqlError::unsupported("COPY of a statement with WHERE CURRENT OF"));
             }
+            CopyRelation::Query(dml) => Arc::new(self.prepare_parsed(Some(parsed.part(dml.clone())), &[])?),
         };
         let Some(columns) = prepared.columns.clone() else {
             let message = "COPY query must have a RETURNING clause";
@@ -177,14 +171,11 @@ impl Session {
     }
 
     /// The table of a COPY `to` or `from`.
-    fn copied_table(&self, name: &ObjectName, direction: &str) -> Result<Arc<Table>> {
-        let parts: Vec<String> = name.0.iter().filter_map(|part| part.as_ident()).map(fold).collect();
-        let (schema, name) = match parts.as_slice() {
-            [name] => (None, name),
-            [schema, name] => (Some(schema.as_str()), name),
-            _ => return Err(SqlError::unsupported("a table of another database")),
-        };
-        match self.context.catalog()?.require_relation(schema, name, &self.context.search_path())? {
+    fn copied_table(&self, name: &QualifiedName, direction: &str) -> Result<Arc<Table>> {
+        if name.database().is_some() {
+            return Err(SqlError::unsupported("a table of another database"));
+        }
+        match self.context.catalog()?.require_relation(name.schema(), &name.name, &self.context.search_path())? {
             Relation::Table(table) if table.materialized.is_none() => Ok(table),
             other => {
                 let message = format!("cannot copy {direction} {} \"{}\"", other.kind_name(), other.name());
@@ -256,9 +247,8 @@ fn column_positions(table: &Table, names: &[Ident]) -> Result<Vec<usize>> {
         return Ok(given.map(|(position, _)| position).collect());
     }
     let mut positions = Vec::with_capacity(names.len());
-    for name in names {
-        let name = fold(name);
-        let found = table.columns.iter().position(|column| !column.dropped && column.name == name);
+    for Ident { name, .. } in names {
+        let found = table.columns.iter().position(|column| !column.dropped && column.name == *name);
         let position = found.ok_or_else(|| {
             let message = format!("column \"{name}\" of relation \"{}\" does not exist", table.name);
             SqlError::new(SqlState::UNDEFINED_COLUMN, message)

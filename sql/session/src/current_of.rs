@@ -3,19 +3,17 @@
 
 use std::sync::Arc;
 
-use sqlparser::ast::{
-    BinaryOperator, Expr, FromTable, GroupByExpr, Ident, ObjectName, Query, SelectItem, SetExpr, Statement,
-    TableFactor, TableWithJoins, Value,
+use syntax::ast::{
+    ColumnRef, Dml, Expr, ExprKind, FromItem, Ident, Literal, OperatorName, ParsedStatement, QualifiedName, Query,
+    QueryBody, Target,
 };
 
 use super::Session;
 use super::portal::State;
-use super::prepared::{fold, oids};
+use super::prepared::oids;
 use super::utility::Utility;
-use crate::binder::split_name;
 use crate::catalog::{Oid, Relation, Table};
 use crate::error::{Result, SqlError, SqlState};
-use crate::parser::ParsedStatement;
 use crate::store::{CursorMark, RowLockMode, StatementOutcome};
 use crate::table::TableAccess;
 use crate::types::{DataType, Datum, Row};
@@ -34,32 +32,22 @@ impl Session {
     /// A cursor's query with the key of its table's row added, if it reads one table as it is.
     pub(super) fn with_key(&self, query: &Query) -> Option<(Box<Query>, CursorTable)> {
         let mut query = Box::new(query.clone());
-        let SetExpr::Select(select) = &mut *query.body else { return None };
-        let ungrouped = matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty());
-        let [TableWithJoins { relation: TableFactor::Table { name, alias, args: None, .. }, joins }] =
-            select.from.as_slice()
-        else {
-            return None;
-        };
-        if query.with.is_some()
-            || !joins.is_empty()
-            || !ungrouped
-            || select.distinct.is_some()
-            || select.having.is_some()
-        {
+        let QueryBody::Select(select) = &mut query.body else { return None };
+        let [FromItem::Relation { relation, alias, .. }] = select.from.as_slice() else { return None };
+        if query.with.is_some() || !select.group_by.is_empty() || select.distinct.is_some() || select.having.is_some() {
             return None;
         }
-        let table = self.table_named(name).ok()?;
+        let table = self.table_named(&relation.name).ok()?;
         let key = table.primary_key.as_ref()?.columns.clone();
-        let alias = alias.as_ref().map_or_else(|| table.name.clone(), |alias| fold(&alias.name));
-        let added = key.iter().map(|column| SelectItem::UnnamedExpr(qualified(&alias, &table.columns[*column].name)));
-        select.projection.extend(added);
+        let alias = alias.as_ref().map_or(&table.name, |alias| &alias.name.name);
+        let added =
+            key.iter().map(|column| Target { expr: qualified(alias, &table.columns[*column].name), alias: None });
+        select.targets.extend(added);
         Some((query, CursorTable { oid: table.oid, key, mark: CursorMark::default() }))
     }
 
-    fn table_named(&self, name: &ObjectName) -> Result<Arc<Table>> {
-        let (schema, name) = split_name(name)?;
-        match self.context.catalog()?.require_relation(schema.as_deref(), &name, &self.context.search_path())? {
+    fn table_named(&self, name: &QualifiedName) -> Result<Arc<Table>> {
+        match self.context.catalog()?.require_relation(name.schema(), &name.name, &self.context.search_path())? {
             Relation::Table(table) => Ok(table),
             other => Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{}\" is not a table", other.name()))),
         }
@@ -68,35 +56,28 @@ impl Session {
     /// Runs an UPDATE or DELETE of the row that a cursor is on.
     pub(super) fn run_current_of(
         &mut self,
-        cursor: &Ident,
+        cursor: &str,
+        dml: &Dml,
         parsed: &ParsedStatement,
         parameters: &Arc<[Datum]>,
         types: &[DataType],
     ) -> Result<Utility> {
         self.transaction()?;
-        let cursor = fold(cursor);
-        let (target, mode) = match &parsed.ast {
-            Statement::Update(update) => (&update.table, RowLockMode::NoKeyUpdate),
-            Statement::Delete(delete) => match &delete.from {
-                FromTable::WithFromKeyword(from) | FromTable::WithoutKeyword(from) => {
-                    (&from[0], RowLockMode::Exclusive)
-                }
-            },
+        let (target, mode) = match dml {
+            Dml::Update(update) => (&update.target, RowLockMode::NoKeyUpdate),
+            Dml::Delete(delete) => (&delete.target, RowLockMode::Exclusive),
             _ => return Err(SqlError::internal("only an UPDATE or DELETE has a current row")),
         };
-        let TableFactor::Table { name, alias, .. } = &target.relation else {
-            return Err(SqlError::unsupported("WHERE CURRENT OF for anything but a table"));
-        };
-        let table = self.table_named(name)?;
-        let alias = alias.as_ref().map_or_else(|| table.name.clone(), |alias| fold(&alias.name));
-        let (values, scanned) = self.current_key(&cursor, &table)?;
+        let table = self.table_named(&target.relation.name)?;
+        let alias = target.alias.as_ref().map_or_else(|| table.name.clone(), |alias| alias.name.clone());
+        let (values, scanned) = self.current_key(cursor, &table)?;
         let condition = self.key_condition(&table, &alias, &scanned.key, &values)?;
-        let mut prepared = self.prepare_parsed(Some(with_condition(parsed, condition)), &oids(types))?;
+        let mut prepared = self.prepare_parsed(Some(parsed.part(with_filter(dml, Some(condition)))), &oids(types))?;
         self.park_portals("")?;
         // Privileges and table locks come before the lock of the row.
         self.locked_plan(&prepared, parameters)?;
         if let Some(condition) = self.condition_after_move(&table, &alias, &scanned, values, mode)? {
-            prepared = self.prepare_parsed(Some(with_condition(parsed, condition)), &oids(types))?;
+            prepared = self.prepare_parsed(Some(parsed.part(with_filter(dml, Some(condition)))), &oids(types))?;
         }
         Ok(Utility::Running(self.start_plan(&prepared, parameters.clone())?))
     }
@@ -139,18 +120,16 @@ impl Session {
         for (column, value) in key.iter().zip(values) {
             let column = &table.columns[*column];
             let text = crate::types::text::to_string(value, column.data_type, &eval)?;
-            equalities.push(Expr::BinaryOp {
+            equalities.push(Expr::from(ExprKind::Binary {
                 left: Box::new(qualified(alias, &column.name)),
-                op: BinaryOperator::Eq,
-                right: Box::new(Expr::Value(Value::SingleQuotedString(text).into())),
-            });
+                op: OperatorName(QualifiedName::new(None, "=")),
+                right: Box::new(Literal::String(text).into()),
+            }));
         }
-        let all = equalities.into_iter().reduce(|left, right| Expr::BinaryOp {
-            left: Box::new(left),
-            op: BinaryOperator::And,
-            right: Box::new(right),
-        });
-        Ok(all.unwrap_or_else(|| Expr::Value(Value::Boolean(false).into())))
+        if equalities.len() > 1 {
+            return Ok(ExprKind::And(equalities).into());
+        }
+        Ok(equalities.pop().unwrap_or_else(|| Literal::Boolean(false).into()))
     }
 
     /// The key of the row that a cursor over a table is on.
@@ -176,17 +155,30 @@ impl Session {
     }
 }
 
+/// The cursor of an UPDATE or DELETE … WHERE CURRENT OF.
+pub(super) fn current_of(dml: &Dml) -> Option<&Ident> {
+    let filter = match dml {
+        Dml::Update(update) => &update.filter,
+        Dml::Delete(delete) => &delete.filter,
+        _ => return None,
+    };
+    match &filter.as_ref()?.kind {
+        ExprKind::CurrentOf(cursor) => Some(cursor),
+        _ => None,
+    }
+}
+
 /// An UPDATE or DELETE with another WHERE clause.
-fn with_condition(parsed: &ParsedStatement, condition: Expr) -> ParsedStatement {
-    let mut parsed = parsed.clone();
-    match &mut parsed.ast {
-        Statement::Update(update) => update.selection = Some(condition),
-        Statement::Delete(delete) => delete.selection = Some(condition),
+pub(super) fn with_filter(dml: &Dml, filter: Option<Expr>) -> Dml {
+    let mut dml = dml.clone();
+    match &mut dml {
+        Dml::Update(update) => update.filter = filter,
+        Dml::Delete(delete) => delete.filter = filter,
         _ => unreachable!("only an UPDATE or DELETE has a current row"),
     }
-    parsed
+    dml
 }
 
 fn qualified(table: &str, column: &str) -> Expr {
-    Expr::CompoundIdentifier(vec![Ident::with_quote('"', table), Ident::with_quote('"', column)])
+    ExprKind::Column(ColumnRef { parts: vec![Ident::new(table), Ident::new(column)], star: false }).into()
 }

@@ -7,18 +7,17 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use parking_lot::Mutex;
-use sqlparser::ast::{CloseCursor, Declare, FetchDirection, Query, Statement, Value, ValueWithSpan};
+use syntax::ast::{DeclareCursor, Dml, FetchDirection, Ident, ParsedStatement, Query};
 
 use super::current_of::CursorTable;
 use super::portal::{Portal, State, missing_portal};
-use super::prepared::{fold, oids};
+use super::prepared::oids;
 use super::utility::Utility;
 use super::{Fetched, Format, Session};
 use crate::catalog::{CursorEntry, PreparedStatementEntry};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::{Keep, Scroll, Scrolled};
 use crate::functions::EvalContext;
-use crate::parser::ParsedStatement;
 use crate::plan::OutputColumn;
 use crate::types::{DataType, Datum, Row};
 
@@ -179,27 +178,24 @@ impl Session {
     /// DECLARE … CURSOR FOR query.
     pub(super) fn declare_cursor(
         &mut self,
-        declare: &Declare,
+        declare: &DeclareCursor,
         parsed: &ParsedStatement,
         parameters: &Arc<[Datum]>,
         types: &[DataType],
     ) -> Result<Utility> {
-        let (Some(name), Some(query)) = (declare.names.first(), &declare.for_query) else {
-            return Err(SqlError::unsupported("DECLARE of anything but a cursor"));
-        };
-        let (name, hold) = (fold(name), declare.hold == Some(true));
+        let (name, hold, query) = (declare.name.name.clone(), declare.hold, &declare.query);
         if !hold && !self.is_in_block(parsed) {
             return Err(SqlError::new(
                 SqlState::NO_ACTIVE_SQL_TRANSACTION,
                 "DECLARE CURSOR can only be used in transaction blocks",
             ));
         }
-        check_options(declare, query)?;
+        check_options(declare)?;
         if self.portals.contains_key(&name) {
             return Err(SqlError::new(SqlState::DUPLICATE_CURSOR, format!("cursor \"{name}\" already exists")));
         }
         self.transaction()?;
-        let of = |query: Box<Query>| ParsedStatement { ast: Statement::Query(query), ..parsed.clone() };
+        let of = |query: Box<Query>| parsed.part(Dml::Query(query));
         let keyed = self.with_key(query).and_then(|(keyed, table)| {
             // Aggregates, for one, do not go with a key.
             let prepared = self.prepare_parsed(Some(of(keyed)), &oids(types)).ok()?;
@@ -221,9 +217,9 @@ impl Session {
             rows.lock().key_columns = key_columns;
         }
         if let Some(table) = &mut table {
-            table.mark = self.transaction()?.mark_cursor(!query.locks.is_empty())?;
+            table.mark = self.transaction()?.mark_cursor(!query.locking.is_empty())?;
         }
-        let binary = declare.binary == Some(true);
+        let binary = declare.binary;
         let formats = if binary { vec![Format::Binary] } else { Vec::new() };
         let statement = parsed.source.to_string();
         let declared = Some(Declared { hold, held: false, binary, table, statement });
@@ -234,8 +230,8 @@ impl Session {
     }
 
     /// FETCH and MOVE.
-    pub(super) fn fetch_cursor(&mut self, name: &str, direction: &FetchDirection, moves: bool) -> Result<Utility> {
-        let walk = walk(direction)?;
+    pub(super) fn fetch_cursor(&mut self, name: &str, direction: FetchDirection, moves: bool) -> Result<Utility> {
+        let walk = walk(direction);
         let cursor = self.cursor(name)?;
         Ok(Utility::Running(State::Fetch(Box::new(Fetching { cursor, walk, moves }))))
     }
@@ -323,13 +319,12 @@ impl Session {
         self.portals.get(name).map(|portal| portal.columns.clone()).ok_or_else(|| missing_cursor(name))
     }
 
-    /// CLOSE.
-    pub(super) fn close_cursor(&mut self, cursor: &CloseCursor) -> Result<()> {
+    /// CLOSE; of all cursors for `None`.
+    pub(super) fn close_cursor(&mut self, cursor: Option<&Ident>) -> Result<()> {
         match cursor {
-            CloseCursor::All => self.portals.retain(|_, portal| portal.is_simple()),
-            CloseCursor::Specific { name } => {
-                let name = fold(name);
-                self.portals.remove(&name).ok_or_else(|| missing_cursor(&name))?;
+            None => self.portals.retain(|_, portal| portal.is_simple()),
+            Some(Ident { name, .. }) => {
+                self.portals.remove(name).ok_or_else(|| missing_cursor(name))?;
             }
         }
         Ok(())
@@ -337,19 +332,19 @@ impl Session {
 }
 
 /// Refuses a query that writes, and options that contradict FOR UPDATE.
-fn check_options(declare: &Declare, query: &Query) -> Result<()> {
-    if crate::parser::modifies_data(query) {
+fn check_options(declare: &DeclareCursor) -> Result<()> {
+    if declare.query.modifies_data() {
         let message = "DECLARE CURSOR must not contain data-modifying statements in WITH";
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
-    let Some(lock) = query.locks.first() else { return Ok(()) };
+    let Some(lock) = declare.query.locking.first() else { return Ok(()) };
     let (option, detail) = match declare {
-        Declare { hold: Some(true), .. } => ("CURSOR WITH HOLD", "Holdable cursors must be READ ONLY."),
-        Declare { scroll: Some(true), .. } => ("SCROLL CURSOR", "Scrollable cursors must be READ ONLY."),
-        Declare { sensitive: Some(true), .. } => ("INSENSITIVE CURSOR", "Insensitive cursors must be READ ONLY."),
+        DeclareCursor { hold: true, .. } => ("CURSOR WITH HOLD", "Holdable cursors must be READ ONLY."),
+        DeclareCursor { scroll: Some(true), .. } => ("SCROLL CURSOR", "Scrollable cursors must be READ ONLY."),
+        DeclareCursor { insensitive: true, .. } => ("INSENSITIVE CURSOR", "Insensitive cursors must be READ ONLY."),
         _ => return Ok(()),
     };
-    let message = format!("DECLARE {option} ... FOR {} is not supported", lock.lock_type);
+    let message = format!("DECLARE {option} ... {} is not supported", lock.strength.clause());
     Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail))
 }
 
@@ -359,34 +354,18 @@ pub(super) fn missing_cursor(name: &str) -> SqlError {
 }
 
 /// A negative count goes the other way, and none at all asks for the row that the cursor is on.
-fn walk(direction: &FetchDirection) -> Result<Walk> {
+fn walk(direction: FetchDirection) -> Walk {
     let forward = |count: i64| match count {
         0 => Walk::Relative(0),
         1.. => Walk::Forward(count.unsigned_abs()),
         _ => Walk::Backward(count.unsigned_abs()),
     };
-    let optional = |limit: &Option<ValueWithSpan>| limit.as_ref().map_or(Ok(1), count);
-    Ok(match direction {
-        FetchDirection::Next => Walk::Forward(1),
-        FetchDirection::Prior => Walk::Backward(1),
-        FetchDirection::First => Walk::Absolute(1),
-        FetchDirection::Last => Walk::Absolute(-1),
-        FetchDirection::Absolute { limit } => Walk::Absolute(count(limit)?),
-        FetchDirection::Relative { limit } => Walk::Relative(count(limit)?),
-        FetchDirection::All | FetchDirection::ForwardAll => Walk::Forward(u64::MAX),
+    match direction {
+        FetchDirection::Forward(count) => forward(count.into()),
+        FetchDirection::Backward(count) => forward(-i64::from(count)),
+        FetchDirection::ForwardAll => Walk::Forward(u64::MAX),
         FetchDirection::BackwardAll => Walk::Backward(u64::MAX),
-        FetchDirection::Count { limit } => forward(count(limit)?),
-        FetchDirection::Forward { limit } => forward(optional(limit)?),
-        FetchDirection::Backward { limit } => forward(-optional(limit)?),
-    })
-}
-
-fn count(limit: &ValueWithSpan) -> Result<i64> {
-    match &limit.value {
-        Value::Number(digits, _) => digits
-            .parse::<i32>()
-            .map(i64::from)
-            .map_err(|_| SqlError::new(SqlState::SYNTAX_ERROR, format!("syntax error at or near \"{digits}\""))),
-        other => Err(SqlError::new(SqlState::SYNTAX_ERROR, format!("syntax error at or near \"{other}\""))),
+        FetchDirection::Absolute(row) => Walk::Absolute(row.into()),
+        FetchDirection::Relative(distance) => Walk::Relative(distance.into()),
     }
 }

@@ -3,10 +3,9 @@
 //! A check is kept as the key that it is about, not as the row that raised it, and looks at the tables as they are when it is
 //! made. So nothing has to be taken back on ROLLBACK TO SAVEPOINT: a check whose reason is gone holds.
 
-use sqlparser::ast::ObjectName;
+use syntax::ast::QualifiedName;
 
 use super::Session;
-use super::prepared::fold;
 use crate::catalog::{Deferral, ForeignKeyAction, Oid};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::{DeletedKeys, TakenKey};
@@ -164,19 +163,16 @@ impl Session {
     }
 
     /// SET CONSTRAINTS; without names, of all.
-    pub(super) fn set_constraints(&mut self, names: &[ObjectName], deferred: bool) -> Result<()> {
+    pub(super) fn set_constraints(&mut self, names: &[QualifiedName], deferred: bool) -> Result<()> {
         self.transaction()?;
         let catalog = self.context.catalog()?;
         let mut constraints = Vec::new();
         for name in names {
-            let parts: Vec<String> = name.0.iter().filter_map(|part| part.as_ident()).map(fold).collect();
-            let shown = parts.join(".");
-            let (schema, last) = match parts.as_slice() {
-                [last] => (None, last),
-                [schema, last] => (Some(schema.as_str()), last),
-                _ => return Err(SqlError::unsupported(format!("the cross-database reference \"{shown}\""))),
-            };
-            let found = catalog.constraints_named(schema, last, &self.context.search_path());
+            let shown = name.dotted();
+            if name.database().is_some() {
+                return Err(SqlError::unsupported(format!("the cross-database reference \"{shown}\"")));
+            }
+            let found = catalog.constraints_named(name.schema(), &name.name, &self.context.search_path());
             if found.is_empty() {
                 let message = format!("constraint \"{shown}\" does not exist");
                 return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));

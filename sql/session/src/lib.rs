@@ -18,7 +18,6 @@
 // Modules of this crate reach these as `crate::…`.
 extern crate catalog;
 extern crate executor;
-extern crate parser;
 extern crate planner;
 extern crate self as session;
 extern crate settings;

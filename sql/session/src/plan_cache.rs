@@ -5,7 +5,7 @@
 //!
 //! **Plain statements** (simple protocol) are looked up as they are written, literals included. Only where literals are
 //! mere values of point work (`… WHERE id = 5`, `INSERT … VALUES (1, 'a')`) may the next statement differ in them: they
-//! become parameters, with the types that the literals have (`parser::shape`).
+//! become parameters, with the types that the literals have (`syntax::shape`).
 //!
 //! **When an entry dies:** it remembers every relation that it was planned with, by OID and version ([`Basis`]). It is used
 //! only if all of them are the same in the catalog of the session that asks; another table's DDL does not touch it.

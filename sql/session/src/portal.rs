@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use sqlparser::ast::Statement;
+use syntax::ast::{ParsedStatement, Statement, TransactionControl};
 
 use super::cursor::{CursorRows, Declared, Fetching, Walk, Walked};
 use super::prepared::{CachedPlan, PlanRuns, is_plannable};
@@ -12,7 +12,6 @@ use super::{Format, Prepared, Session};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::{ExecContext, Execution, Finished, Keep, Scroll};
 use crate::functions::EvalContext;
-use crate::parser::ParsedStatement;
 use crate::plan::OutputColumn;
 use crate::store::StatementOutcome;
 use crate::types::{Datum, Row};
@@ -298,16 +297,8 @@ impl Session {
                 let bytes = parsed.text.len() + portal.parameters.iter().map(Datum::heap_bytes).sum::<usize>();
                 bytes <= MAX_QUICK_BYTES && self.has_point_plan(portal)
             }
-            (State::New, Statement::Commit { .. }) => !self.heavy,
-            (State::New, ast) => matches!(
-                ast,
-                Statement::StartTransaction { .. }
-                    | Statement::Rollback { .. }
-                    | Statement::Savepoint { .. }
-                    | Statement::ReleaseSavepoint { .. }
-                    | Statement::Set(_)
-                    | Statement::ShowVariable { .. }
-            ),
+            (State::New, Statement::Transaction(TransactionControl::Commit { .. })) => !self.heavy,
+            (State::New, ast) => matches!(ast, Statement::Transaction(_) | Statement::Set(_) | Statement::Show(_)),
         }
     }
 

@@ -8,11 +8,12 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
-use sqlparser::ast::{self, Statement};
 use storage::TreeId;
+use syntax::ast::{Dml, ParsedStatement, Statement, TransactionControl};
 
 use super::Session;
 use super::basis::{Basis, Surroundings};
+use super::current_of::{current_of, with_filter};
 use super::plan_cache::{KeyRef, MAX_TEXT_BYTES};
 use super::settings::PlanCacheMode;
 use super::statement_statistics::Shaped;
@@ -23,7 +24,6 @@ use crate::engine::{Engine, EngineUse};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor;
 use crate::functions::EvalContext;
-use crate::parser::ParsedStatement;
 use crate::plan::OutputColumn;
 use crate::planner::{self, OtherEngine, PlanContext, PlannedStatement, ScanMethods, StatementKind};
 use crate::store::Transaction;
@@ -170,33 +170,36 @@ pub struct Described {
 /// The statement inside of a DECLARE CURSOR or EXPLAIN, whose parameters are the statement's. An UPDATE or DELETE WHERE CURRENT
 /// OF has those of the same without WHERE.
 pub(super) fn inner_query(parsed: &ParsedStatement) -> Option<ParsedStatement> {
-    let ast = match &parsed.ast {
-        Statement::Explain { statement, .. } if is_plannable(statement) => (**statement).clone(),
-        Statement::Declare { stmts } => match stmts.as_slice() {
-            [ast::Declare { for_query: Some(query), .. }] => Statement::Query(query.clone()),
-            _ => return None,
-        },
-        statement if crate::parser::current_of(statement).is_some() => {
-            let mut statement = statement.clone();
-            match &mut statement {
-                Statement::Update(update) => update.selection = None,
-                Statement::Delete(delete) => delete.selection = None,
-                _ => return None,
-            }
-            statement
-        }
+    let dml = match &parsed.ast {
+        Statement::Explain(explain) => plannable(&explain.statement)?.clone(),
+        Statement::Declare(declare) => Dml::Query(declare.query.clone()),
+        Statement::Dml(dml) if current_of(dml).is_some() => with_filter(dml, None),
         _ => return None,
     };
-    Some(ParsedStatement { ast, ..parsed.clone() })
+    Some(parsed.part(dml))
 }
 
-/// Whether a statement has a plan: queries and data changes. All others are utility statements.
+/// The query or data change of a statement that has a plan. All others are utility statements.
+fn plannable(statement: &Statement) -> Option<&Dml> {
+    match statement {
+        Statement::Dml(dml) if current_of(dml).is_none() => Some(dml),
+        _ => None,
+    }
+}
+
+/// Whether a statement has a plan.
 pub(super) fn is_plannable(statement: &Statement) -> bool {
-    let planned = matches!(
-        statement,
-        Statement::Query(_) | Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) | Statement::Merge(_)
-    );
-    planned && crate::parser::current_of(statement).is_none()
+    plannable(statement).is_some()
+}
+
+/// The tree to bind of a statement that must have a plan.
+fn dml_of(parsed: &ParsedStatement) -> Result<&Dml> {
+    plannable(&parsed.ast).ok_or_else(|| SqlError::internal("a utility statement has no plan"))
+}
+
+/// Whether the statement has a plan, and each of its `parameters`, or of as many literals, is a mere value.
+pub(super) fn takes_values(statement: &Statement, parameters: usize) -> bool {
+    plannable(statement).is_some_and(|dml| syntax::takes_values(dml, parameters))
 }
 
 impl Prepared {
@@ -258,7 +261,7 @@ impl Prepared {
     pub(super) fn takes_values(&self) -> bool {
         *self.takes_values.get_or_init(|| {
             let parsed = self.parsed.as_ref();
-            parsed.is_some_and(|parsed| crate::parser::takes_values(&parsed.ast, self.parameters.len()))
+            parsed.is_some_and(|parsed| takes_values(&parsed.ast, self.parameters.len()))
         })
     }
 
@@ -331,7 +334,8 @@ impl Session {
             prepared.parameters = match inner_query(&parsed) {
                 Some(inner) => {
                     let plan = self.make_plan(&inner, &hints)?;
-                    if crate::parser::current_of(&parsed.ast).is_some() {
+                    // WHERE CURRENT OF.
+                    if matches!(parsed.ast, Statement::Dml(_)) {
                         prepared.columns = plan.columns();
                     }
                     plan.planned.parameters.clone()
@@ -370,7 +374,7 @@ impl Session {
             scans: self.scan_methods(),
         };
         let (made, reads) = self.context.observed(|| -> Result<_> {
-            let bound = planner::bind(&parsed.ast, &context)?;
+            let bound = planner::bind(dml_of(parsed)?, &context)?;
             let again = (!bound.parameters.is_empty()).then(|| bound.clone());
             Ok((planner::plan_bound(bound, &context)?, again))
         });
@@ -503,7 +507,7 @@ impl Session {
             other_engine: self.other_engine(&server.engine),
             scans: self.scan_methods(),
         };
-        CachedPlan::new(planner::plan_adapted(&parsed.ast, adapted, context)?, plan.basis.clone()).map(Arc::new)
+        CachedPlan::new(planner::plan_adapted(dml_of(parsed)?, adapted, context)?, plan.basis.clone()).map(Arc::new)
     }
 
     /// A statement of the plan cache, if preparing it again would give the same.
@@ -531,10 +535,11 @@ impl Session {
             (Some(basis), _) => basis.may_be_shared() && !self.context.has_changed_catalog(),
             (None, Some(parsed)) => matches!(
                 parsed.ast,
-                Statement::StartTransaction { .. }
-                    | Statement::Commit { .. }
-                    | Statement::Rollback { savepoint: None, .. }
-                    | Statement::Set(_)
+                Statement::Transaction(
+                    TransactionControl::Begin { .. }
+                        | TransactionControl::Commit { .. }
+                        | TransactionControl::Rollback { .. }
+                ) | Statement::Set(_)
             ),
             (None, None) => false,
         };
@@ -638,15 +643,16 @@ impl Session {
 
     /// 25P02 in a failed block, unless the statement ends it.
     pub(super) fn check_acceptable(&self, statement: Option<&Statement>) -> Result<()> {
+        use TransactionControl::{Commit, Rollback, RollbackTo};
         match statement {
-            None | Some(Statement::Commit { .. } | Statement::Rollback { .. }) => Ok(()),
+            None | Some(Statement::Transaction(Commit { .. } | Rollback { .. } | RollbackTo(_))) => Ok(()),
             Some(_) => self.check_not_failed(),
         }
     }
 
     /// Parses a query string.
     pub fn parse_script(&self, text: &str) -> Result<Vec<ParsedStatement>> {
-        crate::parser::parse(text)
+        syntax::parse(text)
     }
 }
 
@@ -663,9 +669,4 @@ fn shape(columns: &[OutputColumn]) -> Vec<(&str, DataType)> {
 /// The columns of a statement with one text column.
 pub(super) fn text_column(name: &str) -> Arc<[OutputColumn]> {
     Arc::from([OutputColumn { name: name.to_owned(), data_type: DataType::TEXT, origin: None }])
-}
-
-/// The name of an identifier, folded as Postgres does.
-pub(super) fn fold(ident: &ast::Ident) -> String {
-    if ident.quote_style.is_some() { ident.value.clone() } else { ident.value.to_lowercase() }
 }

@@ -383,7 +383,7 @@ impl SystemInformation for SessionContext {
                         None if now.state == ActivityState::Active => None,
                         None => Some(("Client".to_owned(), "ClientRead".to_owned())),
                     },
-                    query: crate::parser::without_passwords(&now.query).into_owned(),
+                    query: syntax::without_passwords(&now.query).into_owned(),
                 }
             })
             .collect()

@@ -3,11 +3,14 @@
 
 use std::sync::Arc;
 
+use syntax::ast::ParsedStatement;
+use syntax::{Shape, ShapeValue};
+
 use super::plan_cache::{KeyRef, MAX_TEXT_BYTES};
 use super::portal::Portal;
+use super::prepared::takes_values;
 use super::{Effort, Fetched, Prepared, RowSink, Session};
 use crate::error::{Result, SqlError, SqlState};
-use crate::parser::{Literal, ParsedStatement, Shape};
 use crate::plan::OutputColumn;
 use crate::types::{DataType, Datum};
 
@@ -23,7 +26,7 @@ impl Session {
         self.log_statement(&parsed.ast, &parsed.text);
         self.check_acceptable(Some(&parsed.ast))?;
         // Part of a message, in a dump for example; a whole message has been looked up already.
-        if crate::parser::without_semicolon(&parsed.source).trim_start() != parsed.text
+        if syntax::without_semicolon(&parsed.source).trim_start() != parsed.text
             && parsed.text.len() <= MAX_TEXT_BYTES
             && let Some((prepared, values)) = self.known_shape(&parsed.text)?
             && let Some(columns) = self.start_simple(&prepared, values)?
@@ -49,7 +52,7 @@ impl Session {
         if text.len() > MAX_TEXT_BYTES || self.context.catalog_at_hand().is_none() {
             return Ok(None);
         }
-        let text = crate::parser::without_semicolon(text);
+        let text = syntax::without_semicolon(text);
         let (prepared, values) = match self.known(text, &[], false)? {
             Some(prepared) if prepared.parameters.is_empty() => (prepared, Arc::from([])),
             Some(_) => return Ok(None),
@@ -69,17 +72,17 @@ impl Session {
 
     /// A statement that differs from this one in its values only, and the values.
     fn known_shape(&mut self, text: &str) -> Result<Option<(Arc<Prepared>, Arc<[Datum]>)>> {
-        let Some(shape) = crate::parser::shape(text) else { return Ok(None) };
+        let Some(shape) = syntax::shape(text) else { return Ok(None) };
         let Some(prepared) = self.known(&shape.text, &types(&shape), false)? else { return Ok(None) };
         if !prepared.takes_values() || !self.is_point(&prepared) {
             return Ok(None);
         }
         let eval = self.context.eval_context();
-        let value = |(literal, data_type): (&Literal, &DataType)| match literal {
-            Literal::Int4(number) => (*data_type == DataType::INT4).then_some(Datum::Int4(*number)),
-            Literal::Int8(number) => (*data_type == DataType::INT8).then_some(Datum::Int8(*number)),
+        let value = |(literal, data_type): (&ShapeValue, &DataType)| match literal {
+            ShapeValue::Int4(number) => (*data_type == DataType::INT4).then_some(Datum::Int4(*number)),
+            ShapeValue::Int8(number) => (*data_type == DataType::INT8).then_some(Datum::Int8(*number)),
             // One that does not read is an error: the ordinary way tells where.
-            Literal::Text(text) => crate::types::text::parse(text, *data_type, &eval).ok(),
+            ShapeValue::Text(text) => crate::types::text::parse(text, *data_type, &eval).ok(),
         };
         let values = shape.literals.iter().zip(&prepared.parameters).map(value).collect::<Option<Arc<[Datum]>>>();
         Ok(values.map(|values| (prepared, values)))
@@ -111,13 +114,13 @@ impl Session {
         }
         if prepared.has_plan()
             && self.is_point(prepared)
-            && let Some(shape) = crate::parser::shape(&parsed.text)
-            && crate::parser::takes_values(&parsed.ast, shape.literals.len())
+            && let Some(shape) = syntax::shape(&parsed.text)
+            && takes_values(&parsed.ast, shape.literals.len())
         {
             return self.keep_shape(&shape);
         }
         // Positions in errors refer to the whole query string.
-        if crate::parser::without_semicolon(&parsed.source) == parsed.text {
+        if syntax::without_semicolon(&parsed.source) == parsed.text {
             self.keep_known(&parsed.text, &[], false, prepared);
         }
         Ok(())
@@ -181,10 +184,10 @@ impl Session {
 
 /// Types of a shape's parameters; strings are what they stand beside.
 fn types(shape: &Shape) -> Vec<u32> {
-    let data_type = |literal: &Literal| match literal {
-        Literal::Int4(_) => DataType::INT4.oid(),
-        Literal::Int8(_) => DataType::INT8.oid(),
-        Literal::Text(_) => 0,
+    let data_type = |literal: &ShapeValue| match literal {
+        ShapeValue::Int4(_) => DataType::INT4.oid(),
+        ShapeValue::Int8(_) => DataType::INT8.oid(),
+        ShapeValue::Text(_) => 0,
     };
     shape.literals.iter().map(data_type).collect()
 }

@@ -5,13 +5,13 @@
 
 use std::borrow::Cow;
 
-use sqlparser::ast::{SetExpr, Statement};
+use syntax::ast::{Ddl, Dml, Statement};
+use syntax::without_passwords;
 
 use super::Session;
 use super::portal::State;
 use super::settings::{LogSettings, StatementClass};
 use crate::error::SqlError;
-use crate::parser::without_passwords;
 use crate::planner::ExplainOptions;
 
 /// Longest text that is logged of a statement or a message.
@@ -99,35 +99,32 @@ impl Session {
     }
 
     fn class_of(&self, statement: &Statement) -> StatementClass {
-        let modifies = |body: &SetExpr| {
-            matches!(body, SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_))
+        let of_dml = |dml: &Dml| match dml {
+            Dml::Query(query) if !query.modifies_data() => StatementClass::Other,
+            _ => StatementClass::Modification,
         };
         match statement {
-            Statement::Insert(_)
-            | Statement::Update(_)
-            | Statement::Delete(_)
-            | Statement::Merge(_)
-            | Statement::Truncate(_)
-            | Statement::Copy { to: false, .. } => StatementClass::Modification,
-            Statement::Query(query) => {
-                let mut with = query.with.iter().flat_map(|with| &with.cte_tables);
-                let writes = modifies(&query.body) || with.any(|cte| modifies(&cte.query.body));
-                if writes { StatementClass::Modification } else { StatementClass::Other }
-            }
-            Statement::Prepare { statement, .. } => self.class_of(statement),
-            Statement::Explain { statement: inner, .. }
-                if ExplainOptions::of(statement).is_ok_and(|options| options.analyze) =>
+            Statement::Dml(dml) => of_dml(dml),
+            Statement::Prepare(prepare) => of_dml(&prepare.body),
+            Statement::Copy(copy) if copy.from => StatementClass::Modification,
+            Statement::Ddl(ddl) if matches!(**ddl, Ddl::Truncate(_)) => StatementClass::Modification,
+            Statement::Explain(explain)
+                if ExplainOptions::of(&explain.options).is_ok_and(|options| options.analyze) =>
             {
-                self.class_of(inner)
+                self.class_of(&explain.statement)
             }
-            Statement::Execute { name: Some(name), .. } => {
+            Statement::Execute(execute) => {
                 // Only a statement with a plan: one prepared through the protocol could be an EXECUTE of itself.
-                let named =
-                    self.statements.get(&super::utility::object_name(name)).filter(|named| named.prepared.has_plan());
+                let named = self.statements.get(&execute.name.name).filter(|named| named.prepared.has_plan());
                 let parsed = named.and_then(|named| named.prepared.parsed.as_ref());
                 parsed.map_or(StatementClass::Other, |parsed| self.class_of(&parsed.ast))
             }
-            _ if ddl::is_ddl(statement) => StatementClass::Definition,
+            Statement::Ddl(_)
+            | Statement::CreateRoutine(_)
+            | Statement::AlterRoutine(_)
+            | Statement::CreateTrigger(_)
+            | Statement::CreatePolicy(_)
+            | Statement::AlterPolicy(_) => StatementClass::Definition,
             _ => StatementClass::Other,
         }
     }

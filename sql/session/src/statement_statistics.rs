@@ -7,7 +7,6 @@ use hashbrown::HashMap;
 use parking_lot::Mutex;
 
 use crate::catalog::StatementTotals;
-use crate::parser::without_literals;
 
 /// Parts with locks of their own.
 const SHARDS: usize = 16;
@@ -23,7 +22,7 @@ pub(super) struct Shaped {
 
 impl Shaped {
     pub(super) fn new(text: &str) -> Shaped {
-        let text = without_literals(text);
+        let text = syntax::without_literals(text);
         let id = foldhash::quality::FixedState::default().hash_one(text.as_str()) as i64;
         Shaped { text: text.into(), id }
     }

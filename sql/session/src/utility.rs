@@ -4,22 +4,22 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use rand::RngCore;
-use sqlparser::ast::{
-    self, CloseCursor, ContextModifier, DiscardObject, Reset, Set, Statement, TransactionAccessMode,
-    TransactionIsolationLevel, TransactionMode,
+use syntax::ast::{
+    Ddl, DiscardTarget, Dml, Execute, Explain, Expr, Literal, LockTable, OptionValue, ParsedStatement, Pos, Prepare,
+    Query, QueryBody, RowSource, Select, Set, SetAction, SettingValue, Statement, Target, TransactionControl,
+    TransactionModes,
 };
 
-use super::block::Modes;
-use super::prepared::{fold, is_plannable, oids, text_column};
+use super::current_of::current_of;
+use super::prepared::{is_plannable, oids, text_column};
 use super::settings::assignment;
 use super::{Definition, Fetched, Prepared, Scope, Session, Severity};
 use crate::catalog::{Privilege, Relation};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor;
-use crate::parser::ParsedStatement;
 use crate::plan::OutputColumn;
 use crate::planner::{ExplainFormat, ExplainOptions};
-use crate::store::{IsolationLevel, StatementOutcome, TableLockMode, WaitPolicy};
+use crate::store::{StatementOutcome, TableLockMode, WaitPolicy};
 use crate::types::cast::{CastContext, can_cast, cast};
 use crate::types::{DataType, Datum, Row};
 use ddl::{self, DdlContext};
@@ -42,18 +42,15 @@ impl Session {
     /// Result columns of a utility statement, for Describe.
     pub(super) fn utility_columns(&mut self, parsed: &ParsedStatement) -> Result<Option<Arc<[OutputColumn]>>> {
         Ok(match &parsed.ast {
-            Statement::Explain { .. } => {
-                let is_json = ExplainOptions::of(&parsed.ast)?.format == ExplainFormat::Json;
+            Statement::Explain(explain) => {
+                let is_json = ExplainOptions::of(&explain.options)?.format == ExplainFormat::Json;
                 let data_type = if is_json { DataType::JSON } else { DataType::TEXT };
                 Some(Arc::from([OutputColumn { name: "QUERY PLAN".to_owned(), data_type, origin: None }]))
             }
-            Statement::ShowVariable { variable } => match setting_name(variable).as_str() {
-                "all" => Some(show_all_columns()),
-                name => Some(text_column(&shown_name(name))),
-            },
-            Statement::Fetch { .. } if crate::parser::is_move(&parsed.ast) => None,
-            Statement::Fetch { name, .. } => self.cursor_columns(&fold(name))?,
-            Statement::Execute { name: Some(name), .. } => self.statement(&object_name(name))?.columns.clone(),
+            Statement::Show(None) => Some(show_all_columns()),
+            Statement::Show(Some(name)) => Some(text_column(&shown_name(name))),
+            Statement::Fetch(fetch) if !fetch.moves => self.cursor_columns(&fetch.cursor.name)?,
+            Statement::Execute(execute) => self.statement(&execute.name.name)?.columns.clone(),
             _ => None,
         })
     }
@@ -67,121 +64,102 @@ impl Session {
     ) -> Result<Utility> {
         self.check_acceptable(Some(&parsed.ast))?;
         match &parsed.ast {
-            Statement::StartTransaction { modes, begin, statements, .. } => {
-                if !statements.is_empty() {
-                    return Err(SqlError::unsupported("BEGIN … END with statements"));
-                }
-                self.begin(modes_of(modes, &parsed.text)?)?;
-                done(if *begin { "BEGIN" } else { "START TRANSACTION" })
-            }
-            Statement::Commit { chain, .. } => {
-                let tag = self.commit(*chain)?;
-                done(tag)
-            }
-            Statement::Rollback { chain, savepoint: None } => {
-                self.rollback(*chain)?;
-                done("ROLLBACK")
-            }
-            Statement::Rollback { savepoint: Some(name), .. } => {
-                self.rollback_to_savepoint(&fold(name))?;
-                done("ROLLBACK")
-            }
-            Statement::Savepoint { name } => {
-                self.savepoint(&fold(name))?;
-                done("SAVEPOINT")
-            }
-            Statement::ReleaseSavepoint { name } => {
-                self.release_savepoint(&fold(name))?;
-                done("RELEASE")
-            }
+            Statement::Transaction(control) => done(self.control_transaction(control)?),
             Statement::Set(set) => self.set(set, parsed),
-            Statement::Reset(reset) => {
-                match &reset.reset {
-                    Reset::ALL => self.context.settings.lock().reset_all(),
-                    Reset::ConfigurationParameter(name) => {
-                        self.assign(&dotted_name(name), None, Scope::Session)?;
-                    }
+            Statement::Reset(name) => {
+                match name {
+                    None => self.context.settings.lock().reset_all(),
+                    Some(name) => self.assign(name, None, Scope::Session)?,
                 }
                 self.context.settings_changed();
                 done("RESET")
             }
-            Statement::ShowVariable { variable } => self.show(variable),
-            Statement::Prepare { name, data_types, statement } => {
-                if !is_plannable(statement) {
-                    return Err(SqlError::unsupported("PREPARE of a utility statement"));
+            Statement::Show(name) => self.show(name.as_deref()),
+            Statement::SetConstraints { names, deferred } => {
+                if !self.is_in_block(parsed) {
+                    let message = "SET CONSTRAINTS can only be used in transaction blocks";
+                    self.notify(Severity::Warning, SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
                 }
-                let (eval, path) = (self.context.eval_context(), self.context.search_path());
-                let types = data_types.iter().map(|name| crate::binder::data_type_of(name, &eval, &path));
-                let types = types.collect::<Result<Vec<_>>>()?;
-                let inner = ParsedStatement { ast: (**statement).clone(), ..parsed.clone() };
-                self.prepare_sql(&fold(name), inner, &types)?;
-                done("PREPARE")
+                self.set_constraints(names, *deferred)?;
+                done("SET CONSTRAINTS")
             }
-            Statement::Execute { name: Some(name), parameters, .. } => self.execute_sql(&object_name(name), parameters),
-            Statement::Deallocate { name, .. } => {
-                if name.quote_style.is_none() && name.value.eq_ignore_ascii_case("all") {
-                    self.close_statements();
-                    return done("DEALLOCATE ALL");
-                }
-                let name = fold(name);
-                self.statement(&name)?;
-                self.close_statement(&name);
+            Statement::Prepare(prepare) => self.prepare_by_sql(prepare, parsed),
+            Statement::Execute(execute) => self.execute_sql(execute, parsed),
+            Statement::Deallocate(None) => {
+                self.close_statements();
+                done("DEALLOCATE ALL")
+            }
+            Statement::Deallocate(Some(name)) => {
+                self.statement(&name.name)?;
+                self.close_statement(&name.name);
                 done("DEALLOCATE")
             }
-            Statement::Declare { stmts } => match stmts.as_slice() {
-                [declare] => self.declare_cursor(declare, parsed, parameters, types),
-                _ => Err(SqlError::unsupported("DECLARE of several names")),
+            Statement::Declare(declare) => self.declare_cursor(declare, parsed, parameters, types),
+            Statement::Fetch(fetch) => self.fetch_cursor(&fetch.cursor.name, fetch.direction, fetch.moves),
+            Statement::Close(cursor) => {
+                self.close_cursor(cursor.as_ref())?;
+                done(if cursor.is_none() { "CLOSE CURSOR ALL" } else { "CLOSE CURSOR" })
+            }
+            Statement::Dml(dml) => match current_of(dml) {
+                Some(cursor) => self.run_current_of(&cursor.name, dml, parsed, parameters, types),
+                None => Err(SqlError::internal("a statement with a plan is no utility statement")),
             },
-            Statement::Fetch { name, direction, .. } => {
-                self.fetch_cursor(&fold(name), direction, crate::parser::is_move(&parsed.ast))
-            }
-            Statement::Close { cursor } => {
-                self.close_cursor(cursor)?;
-                done(if matches!(cursor, CloseCursor::All) { "CLOSE CURSOR ALL" } else { "CLOSE CURSOR" })
-            }
-            statement if let Some(cursor) = crate::parser::current_of(statement) => {
-                self.run_current_of(cursor, parsed, parameters, types)
-            }
-            Statement::Discard { object_type } => self.discard(object_type),
-            Statement::LISTEN { channel } => {
+            Statement::Discard(target) => self.discard(*target),
+            Statement::Listen(channel) => {
                 self.context.refuse_during_recovery("LISTEN")?;
                 self.transaction()?;
-                self.context.listen(fold(channel));
+                self.context.listen(channel.name.clone());
                 done("LISTEN")
             }
-            Statement::UNLISTEN { channel } => {
+            Statement::Unlisten(channel) => {
                 self.transaction()?;
-                let all = channel.quote_style.is_none() && channel.value == "*";
-                self.context.unlisten((!all).then(|| fold(channel)));
+                self.context.unlisten(channel.as_ref().map(|channel| channel.name.clone()));
                 done("UNLISTEN")
             }
-            Statement::NOTIFY { channel, payload } => {
+            Statement::Notify { channel, payload } => {
                 self.transaction()?;
-                self.context.announce(&fold(channel), payload.as_deref().unwrap_or_default())?;
+                self.context.announce(&channel.name, payload)?;
                 done("NOTIFY")
             }
             Statement::Lock(lock) => self.lock_tables(lock, parsed),
-            Statement::Explain { .. } => self.explain(parsed, parameters, types),
-            Statement::Copy { .. } => self.start_copy(parsed),
-            statement if ddl::is_ddl(statement) => {
+            Statement::Explain(explain) => self.explain(explain, parsed, parameters, types),
+            Statement::Copy(copy) => self.start_copy(copy, parsed),
+            Statement::Checkpoint => self.checkpoint(),
+            Statement::Do(code) => {
+                self.run_do(code, &parsed.source)?;
+                done("DO")
+            }
+            Statement::Ddl(statement) => {
                 if self.transaction_status() == super::TransactionStatus::InTransaction
                     && let Some(command) = ddl::forbidden_in_block(statement)
                 {
                     let message = format!("{command} cannot run inside a transaction block");
                     return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
                 }
-                let tag = self.run_ddl(statement)?;
-                done(&tag)
+                done(&self.with_ddl(|context| ddl::execute(statement, context))?.0)
             }
-            other => match crate::parser::command(other) {
-                Some(command) => self.run_command(command, parsed),
-                None => Err(SqlError::unsupported(format!("statement {}", first_words(&other.to_string())))),
-            },
+            Statement::Call(_) => Err(SqlError::unsupported("CALL")),
+            Statement::CreateRoutine(create) => Err(SqlError::unsupported(format!("CREATE {}", create.kind.sql()))),
+            Statement::AlterRoutine(alter) => Err(SqlError::unsupported(format!("ALTER {}", alter.kind.sql()))),
+            Statement::CreateTrigger(_) => Err(SqlError::unsupported("CREATE TRIGGER")),
+            Statement::CreatePolicy(_) => Err(SqlError::unsupported("CREATE POLICY")),
+            Statement::AlterPolicy(_) => Err(SqlError::unsupported("ALTER POLICY")),
+            Statement::Unsupported(statement) => Err(statement.error()),
         }
     }
 
-    pub(super) fn run_ddl(&mut self, statement: &Statement) -> Result<String> {
-        self.with_ddl(|context| ddl::execute(statement, context)).map(|tag| tag.0)
+    /// Runs a transaction control statement, and returns its command tag.
+    fn control_transaction(&mut self, control: &TransactionControl) -> Result<&'static str> {
+        match control {
+            TransactionControl::Begin { modes, start } => {
+                self.begin(*modes).map(|()| if *start { "START TRANSACTION" } else { "BEGIN" })
+            }
+            TransactionControl::Commit { chain } => self.commit(*chain),
+            TransactionControl::Rollback { chain } => self.rollback(*chain).map(|()| "ROLLBACK"),
+            TransactionControl::Savepoint(name) => self.savepoint(&name.name).map(|()| "SAVEPOINT"),
+            TransactionControl::Release(name) => self.release_savepoint(&name.name).map(|()| "RELEASE"),
+            TransactionControl::RollbackTo(name) => self.rollback_to_savepoint(&name.name).map(|()| "ROLLBACK"),
+        }
     }
 
     /// Runs DDL in the session's transaction, and passes on its notices.
@@ -217,16 +195,29 @@ impl Session {
         result
     }
 
+    /// SQL's PREPARE.
+    fn prepare_by_sql(&mut self, prepare: &Prepare, parsed: &ParsedStatement) -> Result<Utility> {
+        if current_of(&prepare.body).is_some() {
+            return Err(SqlError::unsupported("PREPARE of a statement with WHERE CURRENT OF"));
+        }
+        let (eval, path) = (self.context.eval_context(), self.context.search_path());
+        let types = prepare.types.iter().map(|name| crate::binder::data_type_of(name, &eval, &path));
+        let types = types.collect::<Result<Vec<_>>>()?;
+        self.prepare_sql(&prepare.name.name, parsed.part(prepare.body.clone()), &types)?;
+        done("PREPARE")
+    }
+
     /// SQL's EXECUTE.
-    fn execute_sql(&mut self, name: &str, arguments: &[ast::Expr]) -> Result<Utility> {
-        let (prepared, values) = self.executed(name, arguments)?;
+    fn execute_sql(&mut self, execute: &Execute, parsed: &ParsedStatement) -> Result<Utility> {
+        let (prepared, values) = self.executed(execute, parsed)?;
         let plan = self.locked_plan(&prepared, &values)?;
-        self.named_statement(name)?.runs.note(&plan);
+        self.named_statement(&execute.name.name)?.runs.note(&plan);
         Ok(Utility::Running(self.start_locked_plan(&plan, values)?))
     }
 
     /// The statement that an EXECUTE names, and the values that it gives.
-    fn executed(&mut self, name: &str, arguments: &[ast::Expr]) -> Result<(Arc<Prepared>, Arc<[Datum]>)> {
+    fn executed(&mut self, execute: &Execute, parsed: &ParsedStatement) -> Result<(Arc<Prepared>, Arc<[Datum]>)> {
+        let (name, arguments) = (&execute.name.name, &execute.arguments);
         let prepared = self.statement(name)?.clone();
         let (given, wanted) = (arguments.len(), prepared.parameters.len());
         if given != wanted {
@@ -237,27 +228,34 @@ impl Session {
             .with_detail(format!("Expected {wanted} parameters but got {given}.")));
         }
         self.park_portals("")?;
-        let values = self.execute_arguments(arguments, &prepared.parameters)?;
+        let values = self.execute_arguments(arguments, &prepared.parameters, parsed)?;
         prepared.check_domains(&values, &self.context.eval_context())?;
         Ok((prepared, values))
     }
 
     /// Values of EXECUTE's arguments, coerced to the parameters' types as in an assignment.
-    fn execute_arguments(&mut self, arguments: &[ast::Expr], types: &[DataType]) -> Result<Arc<[Datum]>> {
+    fn execute_arguments(
+        &mut self,
+        arguments: &[Expr],
+        types: &[DataType],
+        parsed: &ParsedStatement,
+    ) -> Result<Arc<[Datum]>> {
         if arguments.is_empty() {
             return Ok(Arc::from([]));
         }
         // A string or NULL is of whatever type is wanted.
-        let unknown = |argument: &ast::Expr| match argument {
-            ast::Expr::Value(value) => match &value.value {
-                ast::Value::SingleQuotedString(text) => Some(Datum::text(text)),
-                ast::Value::Null => Some(Datum::Null),
-                _ => None,
-            },
+        let unknown = |argument: &Expr| match argument.as_literal() {
+            Some(Literal::String(text)) => Some(Datum::text(text)),
+            Some(Literal::Null) => Some(Datum::Null),
             _ => None,
         };
-        let list: Vec<String> = arguments.iter().map(ToString::to_string).collect();
-        let (prepared, eval) = self.prepare_internal(&format!("SELECT {}", list.join(", ")))?;
+        let targets = arguments.iter().map(|argument| Target { expr: argument.clone(), alias: None }).collect();
+        let query = Query::new(QueryBody::Select(Box::new(Select { targets, ..Select::default() })), Pos::NONE);
+        let prepared = self.prepare_parsed(Some(parsed.part(Dml::Query(Box::new(query)))), &[])?;
+        if !prepared.parameters.is_empty() {
+            return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, "there is no parameter $1"));
+        }
+        let eval = self.context.eval_context();
         let plan = self.locked_plan(&prepared, &[])?;
         let transaction = self.transaction()?;
         transaction.begin_statement()?;
@@ -287,77 +285,41 @@ impl Session {
 
     /// SET.
     fn set(&mut self, set: &Set, parsed: &ParsedStatement) -> Result<Utility> {
-        let local = matches!(
-            set,
-            Set::SingleAssignment { scope: Some(ContextModifier::Local), .. } | Set::SetTimeZone { local: true, .. }
-        );
-        if parsed.in_implicit_block && changes_transaction(set) {
+        let scope = if set.local { Scope::Local } else { Scope::Session };
+        if parsed.in_implicit_block && changes_transaction(&set.action) {
             self.begin_implicit()?;
         }
-        if local && !self.is_in_block(parsed) {
+        if set.local && !self.is_in_block(parsed) {
             let message = "SET LOCAL can only be used in transaction blocks";
             self.notify(Severity::Warning, SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
         }
-        match set {
-            Set::SingleAssignment { scope, variable, values, .. } => {
-                let scope = scope_of(scope.as_ref());
-                let name = dotted_name(variable);
-                if matches!(values.as_slice(), [value] if is_keyword(value, "default")) {
-                    self.assign(&name, None, scope)?;
-                } else {
-                    let arguments = values.iter().map(value_text).collect::<Result<Vec<_>>>()?;
-                    self.assign(&name, Some(&assignment::join_arguments(&name, &arguments)?), scope)?;
-                }
-            }
-            Set::SetTimeZone { local, value } => {
-                let scope = if *local { Scope::Local } else { Scope::Session };
-                let resets = is_keyword(value, "local") || is_keyword(value, "default");
-                let value = if resets { None } else { Some(value_text(value)?) };
-                self.assign("TimeZone", value.as_deref(), scope)?;
-            }
-            Set::SetNames { collation_name: None, charset_name } => {
-                self.assign("client_encoding", Some(&charset_name.value), Scope::Session)?
-            }
-            Set::SetNamesDefault {} => self.assign("client_encoding", None, Scope::Session)?,
-            Set::SetTransaction { modes, snapshot: None, session } => {
-                let modes = modes_of(modes, &parsed.text)?;
-                if *session {
-                    let mut settings = self.context.settings.lock();
-                    if let Some(isolation) = modes.isolation {
-                        let name = super::block::isolation_name(isolation);
-                        settings.set("default_transaction_isolation", name, Scope::Session)?;
+        match &set.action {
+            SetAction::Setting { name, value } => {
+                let value = match value {
+                    SettingValue::Default => None,
+                    SettingValue::Current => Some(self.context.settings.lock().show(name)?),
+                    SettingValue::List(values) => {
+                        let arguments: Vec<_> = values.iter().map(OptionValue::text).collect();
+                        Some(assignment::join_arguments(name, &arguments)?)
                     }
-                    if let Some(read_only) = modes.read_only {
-                        let value = if read_only { "on" } else { "off" };
-                        settings.set("default_transaction_read_only", value, Scope::Session)?;
-                    }
-                    if let Some(deferrable) = modes.deferrable {
-                        let value = if deferrable { "on" } else { "off" };
-                        settings.set("default_transaction_deferrable", value, Scope::Session)?;
-                    }
-                } else {
-                    self.set_transaction_modes(modes)?;
-                }
-            }
-            Set::SetTransaction { snapshot: Some(snapshot), session: false, .. } => {
-                let ast::Value::SingleQuotedString(name) = &snapshot.value else {
-                    return Err(SqlError::new(SqlState::SYNTAX_ERROR, "a snapshot identifier must be a string"));
                 };
-                self.import_snapshot(name)?;
+                self.assign(name, value.as_deref(), scope)?;
             }
-            Set::SetRole { role_name, context_modifier } => {
-                let wanted = role_name.as_ref().map_or("none".to_owned(), fold);
-                self.assign("role", Some(&wanted), scope_of(context_modifier.as_ref()))?;
+            SetAction::Transaction(modes) => self.set_transaction_modes(*modes)?,
+            SetAction::SessionCharacteristics(modes) => {
+                let switch = |on: bool| if on { "on" } else { "off" };
+                let defaults = [
+                    ("default_transaction_isolation", modes.isolation.map(super::block::isolation_name)),
+                    ("default_transaction_read_only", modes.read_only.map(switch)),
+                    ("default_transaction_deferrable", modes.deferrable.map(switch)),
+                ];
+                for (name, value) in defaults {
+                    if let Some(value) = value {
+                        self.context.settings.lock().set(name, value, scope)?;
+                    }
+                }
             }
-            Set::SetSessionAuthorization(ast::SetSessionAuthorizationParam { scope, kind }) => match kind {
-                ast::SetSessionAuthorizationParamKind::Default => {
-                    self.assign("session_authorization", None, scope_of(Some(scope)))?;
-                }
-                ast::SetSessionAuthorizationParamKind::User(name) => {
-                    self.assign("session_authorization", Some(&fold(name)), scope_of(Some(scope)))?;
-                }
-            },
-            other => return Err(SqlError::unsupported(format!("SET {other}"))),
+            SetAction::Snapshot(identifier) => self.import_snapshot(identifier)?,
         }
         self.context.settings_changed();
         done("SET")
@@ -371,24 +333,19 @@ impl Session {
         let value = assignment::normalise(mode, value.unwrap_or(mode.default))?;
         self.set_transaction_modes(match mode.name {
             "transaction_isolation" => {
-                Modes { isolation: Some(super::settings::isolation(&value)), ..Modes::default() }
+                TransactionModes { isolation: Some(super::settings::isolation(&value)), ..TransactionModes::default() }
             }
-            "transaction_read_only" => Modes { read_only: Some(value == "on"), ..Modes::default() },
-            _ => Modes { deferrable: Some(value == "on"), ..Modes::default() },
+            "transaction_read_only" => {
+                TransactionModes { read_only: Some(value == "on"), ..TransactionModes::default() }
+            }
+            _ => TransactionModes { deferrable: Some(value == "on"), ..TransactionModes::default() },
         })
     }
 
-    fn show(&mut self, variable: &[ast::Ident]) -> Result<Utility> {
+    /// SHOW; of all settings for `None`.
+    fn show(&mut self, name: Option<&str>) -> Result<Utility> {
         let settings = self.context.settings.lock();
-        let name = setting_name(variable);
-        let rows = if name == "all" {
-            settings
-                .all()
-                .map(|(definition, value)| {
-                    vec![Datum::text(definition.name), Datum::text(value), Datum::text(definition.description)]
-                })
-                .collect()
-        } else {
+        let rows = if let Some(name) = name.map(str::to_ascii_lowercase) {
             // Outside a transaction they are those of the next one.
             let name = match name.as_str() {
                 "transaction_isolation" if self.block.is_idle() => "default_transaction_isolation",
@@ -399,13 +356,20 @@ impl Session {
                 name => name,
             };
             vec![vec![Datum::text(settings.show(name)?)]]
+        } else {
+            settings
+                .all()
+                .map(|(definition, value)| {
+                    vec![Datum::text(definition.name), Datum::text(value), Datum::text(definition.description)]
+                })
+                .collect()
         };
         Ok(Utility::Rows { rows, tag: "SHOW".to_owned() })
     }
 
-    fn discard(&mut self, object: &DiscardObject) -> Result<Utility> {
-        match object {
-            DiscardObject::ALL => {
+    fn discard(&mut self, target: DiscardTarget) -> Result<Utility> {
+        match target {
+            DiscardTarget::All => {
                 if self.transaction_status() != super::TransactionStatus::Idle {
                     return Err(SqlError::new(
                         SqlState::ACTIVE_SQL_TRANSACTION,
@@ -422,15 +386,15 @@ impl Session {
                 self.context.settings_changed();
                 self.discard_temporary_objects()?;
             }
-            DiscardObject::SEQUENCES => self.context.sequences.lock().discard(),
-            DiscardObject::TEMP => self.discard_temporary_objects()?,
+            DiscardTarget::Sequences => self.context.sequences.lock().discard(),
+            DiscardTarget::Temporary => self.discard_temporary_objects()?,
             // Plans are made anew when they must be.
-            DiscardObject::PLANS => {}
+            DiscardTarget::Plans => {}
         }
-        done(&format!("DISCARD {object}"))
+        done(target.command())
     }
 
-    fn lock_tables(&mut self, lock: &ast::Lock, parsed: &ParsedStatement) -> Result<Utility> {
+    fn lock_tables(&mut self, lock: &LockTable, parsed: &ParsedStatement) -> Result<Utility> {
         if !self.is_in_block(parsed) {
             return Err(SqlError::new(
                 SqlState::NO_ACTIVE_SQL_TRANSACTION,
@@ -438,7 +402,7 @@ impl Session {
             ));
         }
         let transaction = self.transaction()?;
-        let mode = lock.lock_mode.as_ref().map_or(TableLockMode::AccessExclusive, table_lock_mode);
+        let mode = lock.mode;
         if mode > TableLockMode::RowExclusive {
             self.context.refuse_during_recovery("LOCK TABLE")?;
         }
@@ -448,12 +412,10 @@ impl Session {
         let catalog = self.context.catalog()?;
         let search_path = self.context.search_path();
         for table in &lock.tables {
-            let parts: Vec<String> = table.name.0.iter().filter_map(|part| part.as_ident()).map(fold).collect();
-            let (schema, name) = match parts.as_slice() {
-                [name] => (None, name),
-                [schema, name] => (Some(schema.as_str()), name),
-                _ => return Err(SqlError::unsupported("LOCK TABLE of another database")),
-            };
+            if table.name.database().is_some() {
+                return Err(SqlError::unsupported("LOCK TABLE of another database"));
+            }
+            let (schema, name) = (table.name.schema(), &table.name.name);
             if let Some(schema) = schema.and_then(|schema| catalog.schema_oid(schema)) {
                 catalog.require_schema_privilege(self.context.role(), schema, Privilege::Usage)?;
             }
@@ -487,33 +449,36 @@ impl Session {
         done("LOCK TABLE")
     }
 
-    fn explain(&mut self, parsed: &ParsedStatement, parameters: &Arc<[Datum]>, types: &[DataType]) -> Result<Utility> {
-        let options = ExplainOptions::of(&parsed.ast)?;
-        let Statement::Explain { statement, .. } = &parsed.ast else { unreachable!("called for EXPLAIN") };
+    fn explain(
+        &mut self,
+        explain: &Explain,
+        parsed: &ParsedStatement,
+        parameters: &Arc<[Datum]>,
+        types: &[DataType],
+    ) -> Result<Utility> {
+        let options = ExplainOptions::of(&explain.options)?;
         self.park_portals("")?;
         let transaction = self.transaction()?;
         let eval = self.context.eval_context();
         // Only the query is planned of a statement that keeps its result.
-        let kept = match &**statement {
-            Statement::CreateTable(table) => table.query.clone(),
-            Statement::CreateView(view) if view.materialized => Some(view.query.clone()),
+        let kept = match &explain.statement {
+            Statement::Ddl(statement) if let Ddl::CreateTableAs(create) = &**statement => Some(match &create.source {
+                RowSource::Query(query) => Statement::Dml(Dml::Query(query.clone())),
+                RowSource::Execute(execute) => Statement::Execute(execute.clone()),
+            }),
             _ => None,
         };
         if kept.is_some() && options.analyze {
             return Err(SqlError::unsupported("EXPLAIN ANALYZE of a statement that makes a relation"));
         }
-        let kept = kept.map(Statement::Query);
-        let (prepared, parameters) = match kept.as_ref().unwrap_or(statement) {
-            Statement::Execute { name: Some(name), parameters: arguments, .. } => {
-                self.executed(&object_name(name), arguments)?
+        let (prepared, parameters) = match kept.as_ref().unwrap_or(&explain.statement) {
+            Statement::Execute(execute) => self.executed(execute, parsed)?,
+            inner @ Statement::Dml(dml) if is_plannable(inner) => {
+                (Arc::new(self.prepare_parsed(Some(parsed.part(dml.clone())), &oids(types))?), parameters.clone())
             }
-            inner if is_plannable(inner) => {
-                let inner = ParsedStatement { ast: inner.clone(), ..parsed.clone() };
-                (Arc::new(self.prepare_parsed(Some(inner), &oids(types))?), parameters.clone())
-            }
-            inner => {
-                return Err(SqlError::unsupported(format!("EXPLAIN of {}", first_words(&inner.to_string()))));
-            }
+            Statement::Dml(_) => return Err(SqlError::unsupported("EXPLAIN of a statement with WHERE CURRENT OF")),
+            Statement::Ddl(statement) => return Err(SqlError::unsupported(format!("EXPLAIN of {}", statement.tag()))),
+            _ => return Err(SqlError::unsupported("EXPLAIN of DECLARE CURSOR")),
         };
         let plan = self.locked_plan(&prepared, &parameters)?;
         let started_us = (self.context.server.clock)();
@@ -539,82 +504,12 @@ impl Session {
     }
 }
 
-fn scope_of(modifier: Option<&ContextModifier>) -> Scope {
-    if matches!(modifier, Some(ContextModifier::Local)) { Scope::Local } else { Scope::Session }
-}
-
-fn is_keyword(value: &ast::Expr, keyword: &str) -> bool {
-    matches!(value, ast::Expr::Identifier(word) if word.quote_style.is_none() && word.value.eq_ignore_ascii_case(keyword))
-}
-
-/// The tree has no place for `[NOT] DEFERRABLE`: it is read from the statement's text.
-fn modes_of(modes: &[TransactionMode], text: &str) -> Result<Modes> {
-    let text = text.to_ascii_lowercase();
-    let deferrable = text.rfind("deferrable").map(|at| !text[..at].trim_end().ends_with("not"));
-    let mut result = Modes { deferrable, ..Modes::default() };
-    for mode in modes {
-        match mode {
-            TransactionMode::AccessMode(access) => {
-                result.read_only = Some(matches!(access, TransactionAccessMode::ReadOnly));
-            }
-            TransactionMode::IsolationLevel(level) => {
-                result.isolation = Some(match level {
-                    TransactionIsolationLevel::ReadUncommitted => IsolationLevel::ReadUncommitted,
-                    TransactionIsolationLevel::ReadCommitted => IsolationLevel::ReadCommitted,
-                    TransactionIsolationLevel::RepeatableRead => IsolationLevel::RepeatableRead,
-                    TransactionIsolationLevel::Serializable => IsolationLevel::Serializable,
-                    TransactionIsolationLevel::Snapshot => {
-                        return Err(SqlError::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"SNAPSHOT\""));
-                    }
-                });
-            }
-        }
-    }
-    Ok(result)
-}
-
-/// A value of SET as text: words, strings and numbers stand for themselves.
-fn value_text(value: &ast::Expr) -> Result<String> {
-    Ok(match value {
-        ast::Expr::Identifier(word) => fold(word),
-        ast::Expr::Value(value) => value.value.clone().into_string().unwrap_or_else(|| value.to_string()),
-        ast::Expr::UnaryOp { op: ast::UnaryOperator::Minus, expr } => format!("-{}", value_text(expr)?),
-        ast::Expr::UnaryOp { op: ast::UnaryOperator::Plus, expr } => value_text(expr)?,
-        ast::Expr::Interval(interval) => format!("INTERVAL '{}'", value_text(&interval.value)?),
-        other => {
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, format!("syntax error at or near \"{other}\"")));
-        }
-    })
-}
-
-pub(super) fn object_name(name: &ast::ObjectName) -> String {
-    name.0.iter().filter_map(|part| part.as_ident()).map(fold).collect::<Vec<_>>().join(".")
-}
-
-fn dotted_name(name: &ast::ObjectName) -> String {
-    let parts: Vec<_> = name.0.iter().filter_map(|part| part.as_ident()).map(|ident| ident.value.clone()).collect();
-    parts.join(".")
-}
-
 /// Whether a SET changes the modes or the snapshot of the current transaction.
-fn changes_transaction(set: &Set) -> bool {
-    match set {
-        Set::SetTransaction { session, .. } => !session,
-        Set::SingleAssignment { variable, .. } => {
-            Definition::find(&dotted_name(variable)).is_some_and(|definition| definition.is_transaction_mode())
-        }
-        _ => false,
-    }
-}
-
-/// The name that SHOW was given: SHOW TIME ZONE and SHOW TRANSACTION ISOLATION LEVEL are several words.
-fn setting_name(variable: &[ast::Ident]) -> String {
-    let words: Vec<_> = variable.iter().map(|ident| ident.value.to_ascii_lowercase()).collect();
-    match words.iter().map(String::as_str).collect::<Vec<_>>().as_slice() {
-        ["time", "zone"] => "TimeZone".to_owned(),
-        ["transaction", "isolation", "level"] => "transaction_isolation".to_owned(),
-        ["session", "authorization"] => "session_authorization".to_owned(),
-        words => words.join("."),
+fn changes_transaction(action: &SetAction) -> bool {
+    match action {
+        SetAction::Transaction(_) | SetAction::Snapshot(_) => true,
+        SetAction::Setting { name, .. } => Definition::find(name).is_some_and(|setting| setting.is_transaction_mode()),
+        SetAction::SessionCharacteristics(_) => false,
     }
 }
 
@@ -627,23 +522,6 @@ fn show_all_columns() -> Arc<[OutputColumn]> {
         .map(|name| OutputColumn { name: name.to_owned(), data_type: DataType::TEXT, origin: None })
         .into_iter()
         .collect()
-}
-
-fn table_lock_mode(mode: &ast::LockTableMode) -> TableLockMode {
-    match mode {
-        ast::LockTableMode::AccessShare => TableLockMode::AccessShare,
-        ast::LockTableMode::RowShare => TableLockMode::RowShare,
-        ast::LockTableMode::RowExclusive => TableLockMode::RowExclusive,
-        ast::LockTableMode::ShareUpdateExclusive => TableLockMode::ShareUpdateExclusive,
-        ast::LockTableMode::Share => TableLockMode::Share,
-        ast::LockTableMode::ShareRowExclusive => TableLockMode::ShareRowExclusive,
-        ast::LockTableMode::Exclusive => TableLockMode::Exclusive,
-        ast::LockTableMode::AccessExclusive => TableLockMode::AccessExclusive,
-    }
-}
-
-fn first_words(text: &str) -> String {
-    text.split_whitespace().take(2).collect::<Vec<_>>().join(" ")
 }
 
 fn is_lockable(relation: &Relation) -> bool {

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use sqlparser::ast::Statement;
 
 use sql::catalog::{BOOTSTRAP_ROLE_OID, CatalogChanges, CatalogManager, POSTGRES_DATABASE_OID, TemporaryObjects};
 use sql::ddl::{self, DdlContext};
@@ -11,9 +10,10 @@ use sql::engine::EngineUse;
 use sql::error::{Result, SqlError};
 use sql::executor::{ExecContext, Execution, Prepared};
 use sql::functions::EvalContext;
-use sql::parser::{ParsedStatement, parse};
 use sql::planner::{PlanContext, plan};
 use sql::store::{Interrupt, StatementOutcome, Store, TransactionOptions};
+use sql::syntax::ast::{ParsedStatement, Statement};
+use sql::syntax::parse;
 use sql::table::RowIds;
 use sql::testing::MemoryStore;
 use sql::types::{Row, text};
@@ -46,12 +46,8 @@ impl Engine {
 
     fn run(&self, statement: &ParsedStatement) -> Result<Vec<String>> {
         let transaction = self.store.begin(TransactionOptions::default(), Arc::new(Interrupt::default()))?;
-        let plannable = matches!(
-            statement.ast,
-            Statement::Query(_) | Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_)
-        );
         let search_path = ["public".to_owned()];
-        if !plannable {
+        if let Statement::Ddl(definition) = &statement.ast {
             let context = DdlContext {
                 transaction: &transaction,
                 manager: &self.manager,
@@ -69,10 +65,13 @@ impl Engine {
                 random: &|bytes| bytes.fill(7),
                 row_ids: &self.row_ids,
             };
-            ddl::execute(&statement.ast, &context)?;
+            ddl::execute(definition, &context)?;
             transaction.commit()?;
             return Ok(Vec::new());
         }
+        let Statement::Dml(dml) = &statement.ast else {
+            return Err(SqlError::internal("a utility statement needs a session"));
+        };
         let catalog = self.manager.committed(POSTGRES_DATABASE_OID)?;
         let context = PlanContext {
             catalog: catalog.clone(),
@@ -84,7 +83,7 @@ impl Engine {
             other_engine: None,
             scans: Default::default(),
         };
-        let planned = plan(&statement.ast, &context)?;
+        let planned = plan(dml, &context)?;
         let types: Vec<_> = planned.plan.columns.iter().map(|column| column.data_type).collect();
         let prepared = Arc::new(Prepared::new(planned.plan)?);
         transaction.begin_statement()?;

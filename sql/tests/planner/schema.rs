@@ -11,9 +11,10 @@ use sql::catalog::{
 use sql::ddl::{self, DdlContext};
 use sql::error::Result;
 use sql::functions::EvalContext;
-use sql::parser::parse;
 use sql::planner::{ExplainFormat, ExplainOptions, PlanContext, PlannedStatement, explain, plan};
 use sql::store::{Interrupt, Store, TransactionOptions};
+use sql::syntax::ast::Statement;
+use sql::syntax::parse;
 use sql::testing::MemoryStore;
 use sql::types::DataType;
 
@@ -47,7 +48,8 @@ impl Database {
                 notices: &Mutex::default(),
                 random: &|bytes| bytes.fill(7),
             };
-            ddl::execute(&statement.ast, &context).unwrap_or_else(|error| panic!("{}: {error}", statement.text));
+            let Statement::Ddl(definition) = &statement.ast else { panic!("{} is no DDL", statement.text) };
+            ddl::execute(definition, &context).unwrap_or_else(|error| panic!("{}: {error}", statement.text));
             transaction.commit().unwrap();
         }
         let rows = rows.iter().map(|(name, rows)| ((*name).to_owned(), *rows)).collect();
@@ -68,7 +70,8 @@ impl Database {
             other_engine: None,
             scans: Default::default(),
         };
-        plan(&statements[0].ast, &context)
+        let Statement::Dml(dml) = &statements[0].ast else { panic!("{text} has no plan") };
+        plan(dml, &context)
     }
 
     pub fn plan(&self, text: &str) -> Result<PlannedStatement> {

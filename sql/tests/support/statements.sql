@@ -304,7 +304,7 @@ DROP TABLE t6;
 CREATE TABLE t6 (a int REFERENCES item DEFERRABLE INITIALLY DEFERRED);
 
 = EXCLUDE constraints
-CREATE TABLE t6 (a int, EXCLUDE USING gist (a WITH =));
+CREATE TABLE t7 (a int, EXCLUDE USING gist (a WITH =));
 
 = Deferrable constraints
 CREATE TABLE t6b (a int UNIQUE DEFERRABLE);

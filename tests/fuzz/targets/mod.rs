@@ -21,14 +21,19 @@ pub use wire::wire;
 /// Ends the header of an input, which selects a type or options. Also separates the messages of [`wire()`].
 pub const SEPARATOR: u8 = b'~';
 
-/// A query string: parsed and printed, and reduced to its key in the plan cache.
+/// A query string: parsed, printed and parsed again to the same tree, and reduced to its key in the plan cache.
 pub fn parser(input: &[u8]) -> bool {
     let Some(text) = client_text(input) else { return false };
-    std::hint::black_box(sql::parser::shape(text));
-    let Some(statements) = accepted(sql::parser::parse(text)) else { return false };
+    std::hint::black_box(sql::syntax::shape(text));
+    let Some(statements) = accepted(sql::syntax::parse(text)) else { return false };
     for statement in statements {
         assert!(text.contains(&statement.text), "not a part of the query string: {}", statement.text);
-        std::hint::black_box(statement.ast.to_string());
+        let printed = statement.ast.to_string();
+        let again = sql::syntax::parse(&printed).unwrap_or_else(|error| panic!("{printed}: {error}"));
+        assert!(matches!(again.as_slice(), [again] if again.ast == statement.ast), "changed by printing: {printed}");
+        if let sql::syntax::ast::Statement::Do(code) = &statement.ast {
+            accepted(sql::syntax::parse_plpgsql(&code.body));
+        }
     }
     true
 }

@@ -24,7 +24,7 @@ fn roles() {
             ("drop role if exists nope", "DROP ROLE [role \"nope\" does not exist, skipping]"),
             ("drop role team", "DROP ROLE"),
             ("drop role postgres", "55006 current user cannot be dropped"),
-            ("alter role \"Bob\" frobnicate", "42601 syntax error at or near \"frobnicate\""),
+            ("alter role \"Bob\" frobnicate", "42601 unrecognized role option \"frobnicate\""),
         ],
     );
     let catalog = session.catalog();

@@ -1,9 +1,8 @@
 //! COPY's options, with Postgres' defaults and refusals.
 
-use sqlparser::ast::{CopyLegacyCsvOption, CopyLegacyOption, CopyOption, Ident};
+use syntax::ast::{OptionValue, UtilityOption};
 
 use crate::error::{Result, SqlError, SqlState};
-use crate::parser::{copy_forces_all_quotes, copy_matches_header};
 use crate::types::encoding::Encoding;
 
 /// How rows are written.
@@ -40,10 +39,12 @@ pub enum Columns {
 }
 
 impl Columns {
-    fn of(columns: &[Ident]) -> Self {
-        let fold =
-            |name: &Ident| if name.quote_style.is_some() { name.value.clone() } else { name.value.to_lowercase() };
-        Columns::Named(columns.iter().map(fold).collect())
+    fn of(option: &UtilityOption) -> Result<Self> {
+        match &option.value {
+            Some(OptionValue::Star) => Ok(Columns::All),
+            Some(OptionValue::List(names)) => Ok(Columns::Named(names.clone())),
+            _ => Err(invalid(format!("argument to option \"{}\" must be a list of column names", option.name.name))),
+        }
     }
 
     /// Whether the option holds for each of these columns; 42703 for a name that is not among them.
@@ -86,11 +87,11 @@ pub struct CopyOptions {
 #[derive(Default)]
 struct Given {
     format: CopyFormat,
-    delimiter: Option<char>,
+    delimiter: Option<String>,
     null: Option<String>,
     header: Header,
-    quote: Option<char>,
-    escape: Option<char>,
+    quote: Option<String>,
+    escape: Option<String>,
     force_quote: Columns,
     force_not_null: Columns,
     force_null: Columns,
@@ -107,70 +108,60 @@ fn unavailable(message: impl Into<String>) -> SqlError {
 
 impl CopyOptions {
     /// The options of a COPY statement; `from`: COPY FROM.
-    pub fn of(options: &[CopyOption], legacy: &[CopyLegacyOption], from: bool) -> Result<Self> {
-        let kinds: Vec<_> =
-            options.iter().filter(|option| !copy_matches_header(option)).map(std::mem::discriminant).collect();
-        if (1..kinds.len()).any(|at| kinds[..at].contains(&kinds[at])) {
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "conflicting or redundant options"));
-        }
+    pub fn of(options: &[UtilityOption], from: bool) -> Result<Self> {
         let mut given = Given::default();
-        options.iter().try_for_each(|option| given.add(option))?;
-        legacy.iter().try_for_each(|option| given.add_legacy(option))?;
+        for (index, option) in options.iter().enumerate() {
+            if options[..index].iter().any(|earlier| earlier.name == option.name) {
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, "conflicting or redundant options"));
+            }
+            given.add(option)?;
+        }
         given.complete(from)
     }
 }
 
+impl Header {
+    fn of(option: &UtilityOption) -> Result<Self> {
+        match option.boolean() {
+            Ok(true) => Ok(Header::Names),
+            Ok(false) => Ok(Header::None),
+            Err(_) if option.text()?.eq_ignore_ascii_case("match") => Ok(Header::Match),
+            Err(_) => Err(SqlError::new(SqlState::SYNTAX_ERROR, "header requires a Boolean value or \"match\"")),
+        }
+    }
+}
+
 impl Given {
-    fn add(&mut self, option: &CopyOption) -> Result<()> {
-        match option {
-            CopyOption::Format(name) => {
-                self.format = match name.value.to_ascii_lowercase().as_str() {
+    fn add(&mut self, option: &UtilityOption) -> Result<()> {
+        match option.name.name.as_str() {
+            "format" => {
+                let name = option.text()?;
+                self.format = match name.to_ascii_lowercase().as_str() {
                     "text" => CopyFormat::Text,
                     "csv" => CopyFormat::Csv,
                     "binary" => CopyFormat::Binary,
                     "parquet" => CopyFormat::Parquet,
-                    _ => return Err(invalid(format!("COPY format \"{}\" not recognized", name.value))),
+                    _ => return Err(invalid(format!("COPY format \"{name}\" not recognized"))),
                 }
             }
             // Rows carry no transaction ids that could be frozen.
-            CopyOption::Freeze(_) => {}
-            CopyOption::Delimiter(delimiter) => self.delimiter = Some(*delimiter),
-            CopyOption::Null(null) => self.null = Some(null.clone()),
-            CopyOption::Header(header) => self.header = if *header { Header::Names } else { Header::None },
-            option if copy_matches_header(option) => self.header = Header::Match,
-            CopyOption::Quote(quote) => self.quote = Some(*quote),
-            CopyOption::Escape(escape) => self.escape = Some(*escape),
-            CopyOption::ForceQuote(_) if copy_forces_all_quotes(option) => self.force_quote = Columns::All,
-            CopyOption::ForceQuote(columns) => self.force_quote = Columns::of(columns),
-            CopyOption::ForceNotNull(columns) => self.force_not_null = Columns::of(columns),
-            CopyOption::ForceNull(columns) => self.force_null = Columns::of(columns),
-            CopyOption::Encoding(name) => {
+            "freeze" => _ = option.boolean()?,
+            "delimiter" => self.delimiter = Some(option.text()?),
+            "null" => self.null = Some(option.text()?),
+            "header" => self.header = Header::of(option)?,
+            "quote" => self.quote = Some(option.text()?),
+            "escape" => self.escape = Some(option.text()?),
+            "force_quote" => self.force_quote = Columns::of(option)?,
+            "force_not_null" => self.force_not_null = Columns::of(option)?,
+            "force_null" => self.force_null = Columns::of(option)?,
+            "encoding" => {
                 let unknown = || invalid("argument to option \"encoding\" must be a valid encoding name");
-                self.encoding = Some(Encoding::find(name).ok_or_else(unknown)?.0);
+                self.encoding = Some(Encoding::find(&option.text()?).ok_or_else(unknown)?.0);
             }
-        }
-        Ok(())
-    }
-
-    fn add_legacy(&mut self, option: &CopyLegacyOption) -> Result<()> {
-        match option {
-            CopyLegacyOption::Binary => self.format = CopyFormat::Binary,
-            CopyLegacyOption::Delimiter(delimiter) => self.delimiter = Some(*delimiter),
-            CopyLegacyOption::Null(null) => self.null = Some(null.clone()),
-            CopyLegacyOption::Header => self.header = Header::Names,
-            CopyLegacyOption::Csv(options) => {
-                self.format = CopyFormat::Csv;
-                for option in options {
-                    match option {
-                        CopyLegacyCsvOption::Header => self.header = Header::Names,
-                        CopyLegacyCsvOption::Quote(quote) => self.quote = Some(*quote),
-                        CopyLegacyCsvOption::Escape(escape) => self.escape = Some(*escape),
-                        CopyLegacyCsvOption::ForceQuote(columns) => self.force_quote = Columns::of(columns),
-                        CopyLegacyCsvOption::ForceNotNull(columns) => self.force_not_null = Columns::of(columns),
-                    }
-                }
+            name @ ("default" | "log_verbosity" | "on_error" | "reject_limit") => {
+                return Err(SqlError::unsupported(format!("COPY option {}", name.to_uppercase())));
             }
-            other => return Err(SqlError::unsupported(format!("COPY option {other}"))),
+            name => return Err(SqlError::new(SqlState::SYNTAX_ERROR, format!("option \"{name}\" not recognized"))),
         }
         Ok(())
     }
@@ -201,15 +192,14 @@ impl Given {
                 return Err(unavailable("cannot specify ENCODING in PARQUET mode"));
             }
         }
-        let one_byte = |given: Option<char>, default: char, what: &str| {
-            u8::try_from(given.unwrap_or(default))
-                .ok()
-                .filter(u8::is_ascii)
-                .ok_or_else(|| unavailable(format!("COPY {what} must be a single one-byte character")))
+        let one_byte = |given: &Option<String>, default: u8, what: &str| match given.as_deref().map(str::as_bytes) {
+            None => Ok(default),
+            Some(&[byte]) => Ok(byte),
+            Some(_) => Err(unavailable(format!("COPY {what} must be a single one-byte character"))),
         };
-        let delimiter = one_byte(self.delimiter, if csv { ',' } else { '\t' }, "delimiter")?;
-        let quote = one_byte(self.quote, '"', "quote")?;
-        let escape = one_byte(self.escape, char::from(quote), "escape")?;
+        let delimiter = one_byte(&self.delimiter, if csv { b',' } else { b'\t' }, "delimiter")?;
+        let quote = one_byte(&self.quote, b'"', "quote")?;
+        let escape = one_byte(&self.escape, quote, "escape")?;
         let null = self.null.unwrap_or_else(|| if csv { String::new() } else { "\\N".to_owned() });
         if matches!(delimiter, b'\r' | b'\n') {
             return Err(invalid("COPY delimiter cannot be newline or carriage return"));

@@ -6,7 +6,6 @@ use super::{CopyFormat, CopyIn, CopyOptions, CopyOut, CopyTarget};
 use crate::catalog::Table;
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::tests::bed::{Bed, eval_context, seq_scan, show};
-use crate::parser::parse;
 use crate::plan::{Expr, OutputColumn};
 use crate::store::{IsolationLevel, StatementOutcome, Transaction};
 use crate::types::{DataType, Datum, Row};
@@ -14,9 +13,9 @@ use crate::types::{DataType, Datum, Row};
 /// The options of `COPY t FROM STDIN <text>`.
 fn options_of(text: &str, from: bool) -> Result<CopyOptions> {
     let direction = if from { "FROM STDIN" } else { "TO STDOUT" };
-    let statements = parse(&format!("COPY t {direction} {text}"))?;
-    let sqlparser::ast::Statement::Copy { options, legacy_options, .. } = &statements[0].ast else { panic!("COPY") };
-    CopyOptions::of(options, legacy_options, from)
+    let statements = syntax::parse(&format!("COPY t {direction} {text}"))?;
+    let syntax::ast::Statement::Copy(copy) = &statements[0].ast else { panic!("COPY") };
+    CopyOptions::of(&copy.options, from)
 }
 
 fn target(table: &Arc<Table>, columns: &[usize]) -> CopyTarget {

@@ -1,27 +1,25 @@
-//! Function calls: scalar functions, the forms that look like functions, aggregates.
+//! Function calls: scalar functions and aggregates.
 
-use sqlparser::ast::{
-    self, DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArguments,
-    Spanned,
-};
+use syntax::ast::{self, Expr, OrderBy};
 
 use super::logical::SetCall;
-use super::names::{Clause, Scope, split_name};
-use super::operand::SharedOperands;
+use super::names::{Clause, Scope};
 use super::resolve::{self, Context};
 use super::scalar::{Aggregate, ColumnId, Order, Scalar};
-use super::{Binder, group, order};
+use super::{Binder, order};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::aggregates::ordered_set::ORDERED_SET;
-use crate::types::{BaseType, DataType, Datum, IntervalFields};
+use crate::types::{BaseType, DataType};
 
 /// The parts of a call.
 pub(super) struct Call<'a> {
-    pub name: String,
-    pub args: &'a [FunctionArg],
+    pub name: &'a str,
+    /// In the order of the signature. The value of WITHIN GROUP is the last one.
+    pub args: &'a [&'a Expr],
     pub distinct: bool,
-    pub order_by: &'a [ast::OrderByExpr],
+    pub order_by: &'a [OrderBy],
     pub star: bool,
+    pub filter: Option<&'a Expr>,
 }
 
 /// A parameter of type void stands for a result: JDBC's `{? = call f(?)}` sends one among the arguments.
@@ -30,68 +28,20 @@ pub(super) fn is_void(arg: &Scalar) -> bool {
 }
 
 impl Binder<'_> {
-    pub(super) fn function(&mut self, function: &Function, scope: &Scope<'_>) -> Result<Scalar> {
-        let place = |binder: &Self, error| binder.place(error, function.name.span());
-        let (schema, name) = split_name(&function.name)?;
-        if !self.has_function(schema.as_deref(), &name) {
-            let error =
-                SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("function {} does not exist", function.name));
-            return Err(place(self, error));
+    pub(super) fn function(&mut self, function: &ast::Call, scope: &Scope<'_>) -> Result<Scalar> {
+        let pos = function.name.0.pos;
+        let place = |binder: &Self, error| binder.place(error, pos);
+        let args = self.call_arguments(function).map_err(|error| place(self, error))?;
+        let ast::Call { distinct, star, ref order_by, .. } = *function;
+        let filter = function.filter.as_ref();
+        let call = Call { name: &function.name.0.name, args: &args, distinct, order_by, star, filter };
+        if let Some(over) = &function.over {
+            return self.window_call(&call, over, scope).map_err(|error| place(self, error));
         }
-        if function.null_treatment.is_some() {
-            return Err(place(self, SqlError::unsupported("IGNORE NULLS")));
+        if resolve::is_aggregate(call.name) {
+            return self.aggregate(&call, scope).map_err(|error| place(self, error));
         }
-        let (args, distinct, order_by): (&[FunctionArg], bool, &[ast::OrderByExpr]) = match &function.args {
-            FunctionArguments::None => (&[], false, &[]),
-            FunctionArguments::List(list) => {
-                let mut order_by: &[ast::OrderByExpr] = &[];
-                for clause in &list.clauses {
-                    match clause {
-                        FunctionArgumentClause::OrderBy(items) => order_by = items,
-                        other => return Err(place(self, SqlError::unsupported(format!("{other} in a call")))),
-                    }
-                }
-                (&list.args, list.duplicate_treatment == Some(DuplicateTreatment::Distinct), order_by)
-            }
-            // `array(select …)`
-            FunctionArguments::Subquery(query) if name == "array" => return self.array_subquery(query, scope),
-            FunctionArguments::Subquery(_) => {
-                return Err(place(self, SqlError::new(SqlState::SYNTAX_ERROR, "a subquery needs its own parentheses")));
-            }
-        };
-        let ordered_set = ORDERED_SET.contains(&name.as_str());
-        let within = function.within_group.as_slice();
-        if ordered_set || !within.is_empty() {
-            within_group(&name, ordered_set, function, !order_by.is_empty() || distinct)
-                .map_err(|error| place(self, error))?;
-        }
-        let named = super::named_args::positional(&name, args).map_err(|error| place(self, error))?;
-        // The value of WITHIN GROUP is the last argument.
-        let with_value: Vec<FunctionArg> = within
-            .first()
-            .map(|key| [args, &[FunctionArg::Unnamed(FunctionArgExpr::Expr(key.expr.clone()))]].concat())
-            .unwrap_or_default();
-        let (args, order_by) = match (&named, within) {
-            (Some(named), _) => (named.as_slice(), order_by),
-            (None, [_]) => (with_value.as_slice(), within),
-            _ => (args, order_by),
-        };
-        let star = matches!(args, [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)]);
-        let call = Call { name, args, distinct, order_by, star };
-        if function.over.is_some() {
-            return self.window_call(&call, function, scope).map_err(|error| place(self, error));
-        }
-        if !call.distinct
-            && call.order_by.is_empty()
-            && function.filter.is_none()
-            && let Some(scalar) = self.special_call(&call, scope)?
-        {
-            return Ok(scalar);
-        }
-        if resolve::is_aggregate(&call.name) {
-            return self.aggregate(&call, function.filter.as_deref(), scope).map_err(|error| place(self, error));
-        }
-        if resolve::is_window_function(&call.name) {
+        if resolve::is_window_function(call.name) {
             let error = SqlError::new(
                 SqlState::WRONG_OBJECT_TYPE,
                 format!("window function {} requires an OVER clause", call.name),
@@ -108,25 +58,38 @@ impl Binder<'_> {
             return Err(place(self, SqlError::new(SqlState::WRONG_OBJECT_TYPE, what)));
         }
         let bound = self.args(call.args, scope)?;
-        self.plain_call(&call.name, bound, scope).map_err(|error| match only_string(call.args) {
-            // The function was found; it is the text that does not read as the argument's type.
-            Some(text) if error.state() != SqlState::UNDEFINED_FUNCTION => self.place(error, text.span()),
-            _ => place(self, error),
+        self.plain_call(call.name, bound, scope).map_err(|error| {
+            let missing =
+                super::special::missing_syntax(function).filter(|_| error.state() == SqlState::UNDEFINED_FUNCTION);
+            self.place_call(missing.map_or(error, SqlError::unsupported), call.args, pos)
         })
     }
 
-    /// Positional arguments.
-    pub(super) fn args(&mut self, args: &[FunctionArg], scope: &Scope<'_>) -> Result<Vec<Scalar>> {
+    /// The arguments of a call in the order of the signature, once its name and its clauses are found valid.
+    pub(super) fn call_arguments<'a>(&self, function: &'a ast::Call) -> Result<Vec<&'a Expr>> {
+        let name = &function.name.0;
+        if !self.has_function(name.schema(), &name.name) {
+            return Err(SqlError::new(
+                SqlState::UNDEFINED_FUNCTION,
+                format!("function {} does not exist", name.dotted()),
+            ));
+        }
+        if function.variadic {
+            return Err(SqlError::unsupported("VARIADIC in a call"));
+        }
+        let mut args = super::named_args::positional(&name.name, &function.args)?;
+        let ordered_set = ORDERED_SET.contains(&name.name.as_str());
+        if ordered_set || function.within_group {
+            args.push(within_group(&name.name, ordered_set, function)?);
+        }
+        Ok(args)
+    }
+
+    /// Binds the arguments of a call.
+    pub(super) fn args(&mut self, args: &[&Expr], scope: &Scope<'_>) -> Result<Vec<Scalar>> {
         let mut bound = Vec::with_capacity(args.len());
         for arg in args {
-            match arg {
-                FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => bound.push(self.expr(expr, scope)?),
-                FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(name)) => {
-                    bound.push(self.starred_row(name, scope)?);
-                }
-                FunctionArg::Unnamed(_) => return Err(SqlError::unsupported("* as an argument")),
-                _ => return Err(SqlError::unsupported("named arguments")),
-            }
+            bound.push(self.expr(arg, scope)?);
         }
         bound.retain(|arg| !is_void(arg));
         Ok(bound)
@@ -182,98 +145,9 @@ impl Binder<'_> {
         self.call(resolved, args)
     }
 
-    /// Forms that have the syntax of a call but are expressions of their own.
-    fn special_call(&mut self, call: &Call<'_>, scope: &Scope<'_>) -> Result<Option<Scalar>> {
-        Ok(Some(match call.name.as_str() {
-            "coalesce" => {
-                let args = without_sets("COALESCE", scope, || self.args(call.args, scope))?;
-                let (mut args, data_type) = self.unify(args, "COALESCE")?;
-                if args.len() == 1 {
-                    return Ok(Some(args.remove(0)));
-                }
-                Scalar::Coalesce { args, data_type }
-            }
-            "greatest" | "least" => {
-                let greatest = call.name == "greatest";
-                let args = self.args(call.args, scope)?;
-                let (args, data_type) = self.unify(args, if greatest { "GREATEST" } else { "LEAST" })?;
-                Scalar::Extremum { args, greatest, data_type }
-            }
-            "nullif" => {
-                let args = self.args(call.args, scope)?;
-                let [left, right]: [Scalar; 2] =
-                    args.try_into().map_err(|_| SqlError::new(SqlState::SYNTAX_ERROR, "NULLIF takes two arguments"))?;
-                // What is unknown is of the type that it is compared with.
-                let (unknown, other) = (left.data_type().is_unknown(), right.data_type().bare());
-                let left = match unknown && !other.is_unknown() {
-                    true => self.coerce(left, other, resolve::Context::Implicit)?,
-                    false => self.settle(left)?,
-                };
-                // The result is the first operand as the operator takes it.
-                let resolved = resolve::operator("=", Some(left.data_type()), right.data_type())?;
-                let left = match resolve::is_polymorphic(resolved.args[0]) {
-                    true => left,
-                    false => self.coerce_common(left, resolved.args[0], "NULLIF")?,
-                };
-                let mut shared = SharedOperands::default();
-                let left = self.share(left, &mut shared);
-                let test = self.operator("=", left.clone(), right)?;
-                let data_type = left.data_type().beneath();
-                shared.before(Scalar::Case {
-                    branches: vec![(test, Scalar::null(data_type))],
-                    otherwise: Some(Box::new(left)),
-                    data_type,
-                })
-            }
-            "row" => {
-                let mut fields = Vec::with_capacity(call.args.len());
-                for (arg, bound) in call.args.iter().zip(self.args(call.args, scope)?) {
-                    match (arg, bound) {
-                        // `ROW(t.*, 1)` has the columns of t.
-                        (
-                            FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(_)),
-                            Scalar::Record { fields: columns, .. },
-                        ) => fields.extend(columns),
-                        (_, bound) => fields.push(bound),
-                    }
-                }
-                Scalar::Record { fields, names: None }
-            }
-            "grouping" => {
-                let mut args = Vec::new();
-                for expr in group::grouping_args(call.args)? {
-                    args.push(self.expr(expr, scope)?);
-                }
-                let id = self.columns.add(DataType::INT4, "grouping");
-                // It may stand in a subquery, about the groups of a query around it.
-                let mut columns = Vec::new();
-                args.iter().for_each(|arg| arg.for_each_column(&mut |id| columns.push(id)));
-                let owner = owner_of(&columns, scope);
-                if !owner.clause.allows_aggregates() {
-                    let message = format!("grouping operations are not allowed in {}", owner.clause.name());
-                    return Err(SqlError::new(SqlState::GROUPING_ERROR, message));
-                }
-                owner.level.groupings.borrow_mut().push((id, args));
-                self.columns.scalar(id)
-            }
-            _ => return Ok(None),
-        }))
-    }
-
-    /// Words that are calls without parentheses: `current_date`, `current_user` …
-    pub(super) fn bare_function(&mut self, name: &str, _scope: &Scope<'_>) -> Result<Option<Scalar>> {
-        match name {
-            "current_date" | "current_time" | "current_timestamp" | "localtime" | "localtimestamp" | "current_user"
-            | "current_role" | "session_user" | "user" | "current_catalog" | "current_schema" => {
-                self.named(name, Vec::new()).map(Some)
-            }
-            _ => Ok(None),
-        }
-    }
-
     /// An aggregate call: its result is a column of the level's aggregation.
-    fn aggregate(&mut self, call: &Call<'_>, filter: Option<&Expr>, scope: &Scope<'_>) -> Result<Scalar> {
-        let aggregate = self.aggregate_call(call, filter, scope)?;
+    fn aggregate(&mut self, call: &Call<'_>, scope: &Scope<'_>) -> Result<Scalar> {
+        let aggregate = self.aggregate_call(call, scope)?;
         let mut columns = Vec::new();
         aggregate.for_each_scalar(&mut |scalar| scalar.for_each_column(&mut |id| columns.push(id)));
         let owner = owner_of(&columns, scope);
@@ -293,28 +167,20 @@ impl Binder<'_> {
         if let Some((id, _)) = aggregates.iter().find(|(_, present)| present.same(&aggregate)) {
             return Ok(self.columns.scalar(*id));
         }
-        let id: ColumnId = self.columns.add(aggregate.data_type, &call.name);
+        let id: ColumnId = self.columns.add(aggregate.data_type, call.name);
         aggregates.push((id, aggregate));
         Ok(self.columns.scalar(id))
     }
 
     /// The aggregate with its arguments bound.
-    pub(super) fn aggregate_call(
-        &mut self,
-        call: &Call<'_>,
-        filter: Option<&Expr>,
-        scope: &Scope<'_>,
-    ) -> Result<Aggregate> {
+    pub(super) fn aggregate_call(&mut self, call: &Call<'_>, scope: &Scope<'_>) -> Result<Aggregate> {
         let nested = scope.level.in_aggregate.replace(true);
-        let bound = self.aggregate_parts(call, filter, scope);
+        let bound = self.aggregate_parts(call, scope);
         scope.level.in_aggregate.set(nested);
         bound
     }
 
-    fn aggregate_parts(&mut self, call: &Call<'_>, filter: Option<&Expr>, scope: &Scope<'_>) -> Result<Aggregate> {
-        if call.star && call.distinct {
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"*\""));
-        }
+    fn aggregate_parts(&mut self, call: &Call<'_>, scope: &Scope<'_>) -> Result<Aggregate> {
         let args = if call.star { Vec::new() } else { self.args(call.args, scope)? };
         if call.star && call.name != "count" {
             return Err(SqlError::new(
@@ -329,7 +195,7 @@ impl Binder<'_> {
             ));
         }
         let types: Vec<DataType> = args.iter().map(Scalar::data_type).collect();
-        let resolved = resolve::aggregate(&call.name, &types)?;
+        let resolved = resolve::aggregate(call.name, &types)?;
         let mut coerced = Vec::with_capacity(args.len());
         for (position, arg) in args.into_iter().enumerate() {
             let to = resolved.args.get(position).copied().unwrap_or(arg.data_type());
@@ -339,7 +205,7 @@ impl Binder<'_> {
             }
             coerced.push(self.settle(arg)?);
         }
-        let filter = match filter {
+        let filter = match call.filter {
             Some(filter) => Some(self.condition(filter, &scope.in_clause(Clause::Filter), "FILTER")?),
             None => None,
         };
@@ -364,50 +230,6 @@ impl Binder<'_> {
             data_type: resolved.result,
         })
     }
-
-    /// `date '2020-01-01'` and other typed literals.
-    pub(super) fn typed_string(&mut self, typed: &ast::TypedString) -> Result<Scalar> {
-        let to = self.data_type(&typed.data_type)?;
-        // Without a length these types take a literal whole, although they mean a length of 1 elsewhere.
-        let unsized_type = matches!(
-            typed.data_type,
-            ast::DataType::Char(None) | ast::DataType::Character(None) | ast::DataType::Bit(None)
-        );
-        let to = if unsized_type { to.bare() } else { to };
-        let Some(text) = typed.value.value.clone().into_string() else {
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "a typed literal takes a string"));
-        };
-        let literal = super::expr::unknown(&text);
-        self.coerce(literal, to, Context::Explicit).map_err(|error| self.place(error, typed.value.span))
-    }
-
-    /// `interval '1' day`, `interval '3 months'`.
-    pub(super) fn interval(&mut self, interval: &ast::Interval, scope: &Scope<'_>) -> Result<Scalar> {
-        let place = |binder: &Self, error| binder.place(error, interval.value.span());
-        let Expr::Value(value) = interval.value.as_ref() else {
-            return Err(place(self, SqlError::new(SqlState::SYNTAX_ERROR, "INTERVAL takes a string literal")));
-        };
-        let Some(text) = value.value.clone().into_string() else {
-            return Err(place(self, SqlError::new(SqlState::SYNTAX_ERROR, "INTERVAL takes a string literal")));
-        };
-        let _ = scope;
-        // `SECOND(2)` has its digits where other fields have a width.
-        let digits = interval.fractional_seconds_precision.or(interval.leading_precision);
-        let digits = digits.map(|digits| digits.min(6) as i32);
-        let Some(first) = &interval.leading_field else {
-            let to = DataType::INTERVAL.with_modifier(digits.map_or(-1, IntervalFields::digits));
-            return self.coerce(super::expr::unknown(&text), to, Context::Explicit).map_err(|error| place(self, error));
-        };
-        let (first, last) = (first.to_string(), interval.last_field.as_ref().map(ToString::to_string));
-        let fields = IntervalFields::between(&first, last.as_deref(), digits);
-        let to = match fields {
-            Some(fields) => DataType::INTERVAL.with_modifier(fields),
-            None => {
-                return Err(place(self, SqlError::new(SqlState::SYNTAX_ERROR, "syntax error in an interval's fields")));
-            }
-        };
-        self.coerce(super::expr::unknown(&text), to, Context::Explicit).map_err(|error| place(self, error))
-    }
 }
 
 /// Binds a conditional expression. Set-returning calls in it are refused, because they would run unconditionally.
@@ -422,16 +244,16 @@ pub(super) fn without_sets<T>(construct: &str, scope: &Scope<'_>, bind: impl FnO
         .with_hint("You might be able to move the set-returning function into a LATERAL FROM item."))
 }
 
-/// Refuses what Postgres refuses of ordered-set aggregates.
-fn within_group(name: &str, ordered_set: bool, function: &Function, other_order: bool) -> Result<()> {
+/// The value that an ordered-set aggregate orders by. Refuses what Postgres refuses.
+fn within_group<'a>(name: &str, ordered_set: bool, function: &'a ast::Call) -> Result<&'a Expr> {
     let wrong = |message: String| Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
-    match function.within_group.as_slice() {
-        [] => wrong(format!("WITHIN GROUP is required for ordered-set aggregate {name}")),
+    match function.order_by.as_slice() {
+        _ if !function.within_group => wrong(format!("WITHIN GROUP is required for ordered-set aggregate {name}")),
         _ if ordered_set && function.over.is_some() => Err(SqlError::new(
             SqlState::FEATURE_NOT_SUPPORTED,
             "OVER is not supported for ordered-set aggregate ".to_owned() + name,
         )),
-        [_] if ordered_set && !other_order => Ok(()),
+        [key] if ordered_set => Ok(&key.expr),
         _ if ordered_set => {
             Err(SqlError::new(SqlState::SYNTAX_ERROR, format!("{name} takes one ORDER BY, in WITHIN GROUP")))
         }
@@ -442,27 +264,8 @@ fn within_group(name: &str, ordered_set: bool, function: &Function, other_order:
     }
 }
 
-/// A text literal.
-pub(super) fn text(text: &str) -> Scalar {
-    Scalar::Literal { value: Datum::text(text), data_type: DataType::TEXT }
-}
-
-/// The argument that is a string literal, when there is exactly one.
-fn only_string(args: &[FunctionArg]) -> Option<&Expr> {
-    let mut strings = args.iter().filter_map(|arg| match arg {
-        FunctionArg::Unnamed(FunctionArgExpr::Expr(expr @ Expr::Value(value)))
-            if matches!(value.value, ast::Value::SingleQuotedString(_)) =>
-        {
-            Some(expr)
-        }
-        _ => None,
-    });
-    let first = strings.next();
-    first.filter(|_| strings.next().is_none())
-}
-
 /// The query level that an aggregate or GROUPING belongs to: the innermost whose columns it reads, else its own.
-fn owner_of<'s>(columns: &[ColumnId], scope: &'s Scope<'s>) -> Scope<'s> {
+pub(super) fn owner_of<'s>(columns: &[ColumnId], scope: &'s Scope<'s>) -> Scope<'s> {
     let mut level = Some(scope);
     while let Some(candidate) = level {
         if columns.iter().any(|id| candidate.namespace.owns(*id)) {

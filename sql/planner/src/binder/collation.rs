@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use hashbrown::HashMap;
-use sqlparser::ast::{Expr, ObjectName};
+use syntax::ast::{CollationName, Expr};
 
 use super::logical::{Cte, Rel, Scan, WindowFunction};
 use super::names::{Clause, Item, ItemColumns, Level, Namespace, Scope};
@@ -32,9 +32,9 @@ impl Columns {
 }
 
 impl Binder<'_> {
-    pub(super) fn collate(&mut self, expr: &Expr, name: &ObjectName, scope: &Scope<'_>) -> Result<Scalar> {
-        let (_, name) = super::split_name(name)?;
-        if !collation::is_by_bytes(collation::find(&name)?) {
+    pub(super) fn collate(&mut self, expr: &Expr, name: &CollationName, scope: &Scope<'_>) -> Result<Scalar> {
+        let name = &name.0.name;
+        if !collation::is_by_bytes(collation::find(name)?) {
             return Err(SqlError::unsupported(format!("collation \"{name}\" in an expression")));
         }
         let scalar = self.expr(expr, scope)?;
@@ -73,7 +73,7 @@ impl Binder<'_> {
         let namespace = Namespace { items: vec![Item::new(alias, None, ItemColumns::Table(scan), None)], merged: None };
         let level = Level::default();
         let scope = Scope { namespace: &namespace, parent: None, level: &level, clause: Clause::Check };
-        let scalar = self.expr(&crate::parser::parse_expression(text)?, &scope)?;
+        let scalar = self.expr(&syntax::parse_expression(text)?, &scope)?;
         self.refuse_language_order(&Query { rel: Rel::unit().filtered(vec![scalar]), output: Vec::new() }).map(drop)
     }
 }

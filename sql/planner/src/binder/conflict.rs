@@ -2,16 +2,17 @@
 
 use std::sync::Arc;
 
-use sqlparser::ast::{self, ConflictTarget, Expr, OnConflictAction};
+use syntax::ast::{self, ConflictAction, ConflictKey, ConflictTarget, Expr};
 
 use super::logical::{OnConflict, Scan};
-use super::names::{Clause, Item, Level, Namespace, Scope, fold, split_name};
+use super::names::{Clause, Item, Level, Namespace, Scope};
 use super::scalar::{ColumnId, Scalar};
 use super::write_target::{Write, WriteTarget};
 use super::{Binder, bind_over_row};
-use crate::catalog::{Index, Table};
+use crate::catalog::{Index, Table, collation};
 use crate::error::{Result, SqlError, SqlState};
 use crate::planner::implies;
+use crate::types::{BaseType, DataType};
 
 impl Binder<'_> {
     pub(super) fn on_conflict(
@@ -26,7 +27,7 @@ impl Binder<'_> {
         let excluded = Scan { table: table.clone(), first: excluded_first, alias: "excluded".into() };
         let seen = self.seen(target, &excluded, "excluded", true)?;
         let opened = self.open_target(target, &seen, &excluded, &[]);
-        let arbiter = match &clause.conflict_target {
+        let arbiter = match &clause.target {
             None => None,
             Some(wanted) => Some(self.arbiter(wanted, target)?),
         };
@@ -40,8 +41,8 @@ impl Binder<'_> {
             columns.into_iter().for_each(|column| self.accesses.read_column(excluded_first + column));
         }
         let update = match &clause.action {
-            OnConflictAction::DoNothing => None,
-            OnConflictAction::DoUpdate(update) => {
+            ConflictAction::Nothing => None,
+            ConflictAction::Update { assignments, filter } => {
                 if arbiter.is_none() {
                     return Err(SqlError::new(
                         SqlState::SYNTAX_ERROR,
@@ -53,10 +54,10 @@ impl Binder<'_> {
                 namespace.items.push(Item { oid: None, ..seen.item });
                 let level = Level::default();
                 let scope = Scope { namespace: &namespace, parent, level: &level, clause: Clause::Update };
-                let assignments = self.assignments(&update.assignments, target, existing, &scope)?;
+                let assignments = self.assignments(assignments, target, existing, &scope)?;
                 let assigned: Vec<usize> = assignments.iter().map(|(position, _)| *position).collect();
                 self.write_columns(target, opened, Write::Update, &assigned);
-                let filter = match &update.selection {
+                let filter = match filter {
                     Some(condition) => Some(self.condition(condition, &scope.in_clause(Clause::Where), "WHERE")?),
                     None => None,
                 };
@@ -70,11 +71,8 @@ impl Binder<'_> {
     fn arbiter(&self, wanted: &ConflictTarget, target: &WriteTarget) -> Result<Option<Arc<Index>>> {
         let table = target.table.newest();
         match wanted {
-            ConflictTarget::OnConstraint(name) => {
-                if let Some(described) = crate::parser::carried_target(name)? {
-                    return self.inferred(&described, table);
-                }
-                let (_, name) = split_name(name)?;
+            ConflictTarget::Constraint(name) => {
+                let name = name.name.as_str();
                 if table.primary_key.as_ref().is_some_and(|key| key.name == name) {
                     return Ok(None);
                 }
@@ -86,14 +84,19 @@ impl Binder<'_> {
                     )
                 })
             }
-            ConflictTarget::Columns(names) => {
+            ConflictTarget::Keys { keys, predicate } => {
+                let is_plain = |key: &&ConflictKey| key.collation.is_none() && key.class.is_none();
+                let names: Vec<_> = keys.iter().filter(is_plain).filter_map(|key| key.expr.as_name()).collect();
+                if names.len() < keys.len() || predicate.is_some() {
+                    return self.inferred(keys, predicate.as_ref(), table);
+                }
                 let mut wanted = Vec::with_capacity(names.len());
                 for ident in names {
-                    let name = fold(ident);
-                    wanted.push(target.column(&name).ok_or_else(|| {
+                    let name = &ident.name;
+                    wanted.push(target.column(name).ok_or_else(|| {
                         let error =
                             SqlError::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"));
-                        self.place(error, ident.span)
+                        self.place(error, ident.pos)
                     })??);
                 }
                 wanted.sort_unstable();
@@ -115,11 +118,17 @@ impl Binder<'_> {
 
     /// The unique index that has the described columns and expressions, in any order, and whose condition follows from the
     /// described one.
-    fn inferred(&self, described: &ast::CreateIndex, table: &Table) -> Result<Option<Arc<Index>>> {
+    fn inferred(&self, keys: &[ConflictKey], predicate: Option<&Expr>, table: &Table) -> Result<Option<Arc<Index>>> {
         let bind = |expr: &Expr| bind_over_row(&expr.to_string(), table, None, self.context);
-        let wanted: Vec<Scalar> =
-            described.columns.iter().map(|column| bind(&column.column.expr)).collect::<Result<_>>()?;
-        let condition: Vec<Scalar> = described.predicate.iter().map(bind).collect::<Result<_>>()?;
+        let wanted: Vec<Scalar> = keys.iter().map(|key| bind(&key.expr)).collect::<Result<_>>()?;
+        let condition: Vec<Scalar> = predicate.into_iter().map(bind).collect::<Result<_>>()?;
+        // All collations, and all operator classes that accept a key's type, agree on which values are equal.
+        for (key, bound) in keys.iter().zip(&wanted) {
+            key.collation.iter().try_for_each(|name| collation::find(&name.0.name).map(drop))?;
+            if key.class.as_ref().is_some_and(|class| !class_accepts(&class.name, bound.data_type())) {
+                return Err(no_arbiter());
+            }
+        }
         let matches = |keys: &[Scalar]| {
             keys.iter().all(|key| wanted.iter().any(|wanted| wanted.same(key)))
                 && wanted.iter().all(|wanted| keys.iter().any(|key| key.same(wanted)))
@@ -143,6 +152,16 @@ impl Binder<'_> {
             }
         }
         Err(no_arbiter())
+    }
+}
+
+/// Whether a B-tree index on a value of this type can have the operator class.
+fn class_accepts(class: &str, data_type: DataType) -> bool {
+    match class.strip_suffix("_pattern_ops").or_else(|| class.strip_suffix("_ops")) {
+        Some("array") => data_type.array,
+        Some("enum") => data_type.is_enum(),
+        Some("text" | "varchar") => !data_type.array && matches!(data_type.base, BaseType::Text | BaseType::Varchar),
+        name => name == Some(&data_type.beneath().internal_name()),
     }
 }
 

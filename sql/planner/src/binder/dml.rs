@@ -1,13 +1,10 @@
 //! UPDATE and DELETE, RETURNING and SET lists.
 
-use sqlparser::ast::{
-    self, AccessExpr, AssignmentTarget, BinaryOperator, Expr, FromTable, ObjectName, SelectItem, Spanned, TableFactor,
-    TableWithJoins, UpdateTableFromKind,
-};
+use syntax::ast::{self, Assignment, ColumnTarget, Expr, ExprKind, FromItem, Step};
 
 use super::insert::is_default;
 use super::logical::{Delete, Rel, Scan, Update};
-use super::names::{Clause, Level, Namespace, Scope, fold, split_name};
+use super::names::{Clause, Level, Namespace, Scope};
 use super::operand::SharedOperands;
 use super::scalar::{ColumnId, Scalar};
 use super::write_target::{Seen, Write, WriteTarget};
@@ -30,27 +27,17 @@ struct Writing {
 
 impl Binder<'_> {
     pub(super) fn update(&mut self, update: &ast::Update, parent: Option<&Scope<'_>>) -> Result<Query> {
-        if !update.order_by.is_empty() || update.limit.is_some() {
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "UPDATE takes neither ORDER BY nor LIMIT"));
-        }
-        let others: &[TableWithJoins] = match &update.from {
-            Some(UpdateTableFromKind::AfterSet(from)) => from,
-            Some(UpdateTableFromKind::BeforeSet(_)) => {
-                return Err(SqlError::new(SqlState::SYNTAX_ERROR, "FROM stands after SET"));
-            }
-            None => &[],
-        };
         let Writing { target, scan, input, seen, namespace, opened } =
-            self.writing(&update.table, others, Write::Update, parent)?;
+            self.writing(&update.target, &update.from, Write::Update, parent)?;
         let level = Level::default();
         let scope = Scope { namespace: &namespace, parent, level: &level, clause: Clause::Update };
         // Postgres' order, which decides the types of parameters and the error among several.
-        let conditions = match &update.selection {
+        let conditions = match &update.filter {
             Some(condition) => self.conjuncts(condition, &scope.in_clause(Clause::Where), "WHERE")?,
             None => Vec::new(),
         };
         let recheck = seen.recheck(&conditions);
-        let (returning, output) = self.returning(update.returning.as_deref(), &namespace, parent)?;
+        let (returning, output) = self.returning(&update.returning, &namespace, parent)?;
         let assignments = self.assignments(&update.assignments, &target, &scan, &scope)?;
         let assigned: Vec<usize> = assignments.iter().map(|(position, _)| *position).collect();
         self.write_columns(&target, opened, Write::Update, &assigned);
@@ -62,25 +49,17 @@ impl Binder<'_> {
     }
 
     pub(super) fn delete(&mut self, delete: &ast::Delete, parent: Option<&Scope<'_>>) -> Result<Query> {
-        if !delete.order_by.is_empty() || delete.limit.is_some() || !delete.tables.is_empty() {
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "DELETE takes one table, no ORDER BY and no LIMIT"));
-        }
-        let (FromTable::WithFromKeyword(from) | FromTable::WithoutKeyword(from)) = &delete.from;
-        let [table] = from.as_slice() else {
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "DELETE takes one table"));
-        };
-        let using = delete.using.as_deref().unwrap_or(&[]);
         let Writing { target, scan, input, seen, namespace, opened } =
-            self.writing(table, using, Write::Delete, parent)?;
+            self.writing(&delete.target, &delete.using, Write::Delete, parent)?;
         self.write_columns(&target, opened, Write::Delete, &[]);
         let level = Level::default();
         let scope = Scope { namespace: &namespace, parent, level: &level, clause: Clause::Where };
-        let conditions = match &delete.selection {
+        let conditions = match &delete.filter {
             Some(condition) => self.conjuncts(condition, &scope, "WHERE")?,
             None => Vec::new(),
         };
         let recheck = seen.recheck(&conditions);
-        let (returning, output) = self.returning(delete.returning.as_deref(), &namespace, parent)?;
+        let (returning, output) = self.returning(&delete.returning, &namespace, parent)?;
         let input = input.filtered(conditions);
         let delete = Delete { target: scan, input, recheck, returning };
         Ok(Query { rel: Rel::Delete(Box::new(delete)), output })
@@ -89,19 +68,13 @@ impl Binder<'_> {
     /// The target of UPDATE or DELETE, joined with its FROM or USING list.
     fn writing(
         &mut self,
-        table: &TableWithJoins,
-        others: &[TableWithJoins],
+        ast::WriteTarget { relation, alias }: &ast::WriteTarget,
+        others: &[FromItem],
         write: Write,
         parent: Option<&Scope<'_>>,
     ) -> Result<Writing> {
-        let TableFactor::Table { name, alias, args: None, .. } = &table.relation else {
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "cannot change this kind of target"));
-        };
-        if !table.joins.is_empty() {
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "cannot change a join"));
-        }
-        let target = self.find_target(name, write)?;
-        let visible = alias.as_ref().map_or_else(|| target.name().to_owned(), |alias| fold(&alias.name));
+        let target = self.find_target(&relation.name, write)?;
+        let visible = alias.as_ref().map_or_else(|| target.name().to_owned(), |alias| alias.name.clone());
         let first = self.columns.add_table(&target.table, &visible);
         let scan = Scan { table: target.table.clone(), first, alias: visible.clone() };
         let seen = self.seen(&target, &scan, &visible, alias.is_some())?;
@@ -120,57 +93,65 @@ impl Binder<'_> {
     /// SET lists.
     pub(super) fn assignments(
         &mut self,
-        list: &[ast::Assignment],
+        list: &[Assignment],
         target: &WriteTarget,
         row: &Scan,
         scope: &Scope<'_>,
     ) -> Result<Vec<(usize, Scalar)>> {
-        let table = &*target.table;
         let mut assignments: Vec<(usize, Scalar)> = Vec::with_capacity(list.len());
         for assignment in list {
-            match &assignment.target {
-                AssignmentTarget::ColumnName(name) if let Some((chain, value)) = part_assigned(&assignment.value) => {
-                    let position = self.assigned_column(name, target)?;
-                    // Further parts of a column are set in what the first has made of it.
-                    let before = assignments.iter().position(|(present, _)| *present == position);
-                    let current = match before {
-                        Some(before) => assignments.remove(before).1,
-                        None => self.columns.scalar(row.first + position),
-                    };
-                    let value = self.expr(value, scope)?;
-                    let value = self.assign_part(current, chain, value, scope)?;
-                    assignments.push((position, value));
+            let (columns, values) = match assignment {
+                Assignment::Single(column, value) => (std::slice::from_ref(column), std::slice::from_ref(value)),
+                Assignment::Multiple(columns, value) => match &value.kind {
+                    ExprKind::Row { fields, .. } if fields.len() == columns.len() => {
+                        (columns.as_slice(), fields.as_slice())
+                    }
+                    _ => {
+                        self.assign_subquery(columns, value, target, scope, &mut assignments)?;
+                        continue;
+                    }
+                },
+            };
+            for (column, value) in columns.iter().zip(values) {
+                let position = self.written_column(column, target)?;
+                if column.steps.is_empty() {
+                    let value = self.assigned_value(value, &target.table, position, scope)?;
+                    push_assignment(&mut assignments, position, value, &target.table)?;
+                    continue;
                 }
-                AssignmentTarget::ColumnName(name) => {
-                    let position = self.assigned_column(name, target)?;
-                    let value = self.assigned_value(&assignment.value, table, position, scope)?;
-                    push_assignment(&mut assignments, position, value, table)?;
+                if is_default(value) {
+                    let error =
+                        SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot set an array element to DEFAULT");
+                    return Err(self.place(error, column.column.pos));
                 }
-                AssignmentTarget::Tuple(names) => {
-                    let positions: Vec<usize> =
-                        names.iter().map(|name| self.assigned_column(name, target)).collect::<Result<_>>()?;
-                    self.assign_tuple(&positions, &assignment.value, table, scope, &mut assignments)?;
-                }
+                // Further parts of a column are set in what the first has made of it.
+                let current = match assignments.iter().position(|(present, _)| *present == position) {
+                    Some(before) => assignments.remove(before).1,
+                    None => self.columns.scalar(row.first + position),
+                };
+                let value = self.expr(value, scope)?;
+                assignments.push((position, self.assign_part(current, &column.steps, value, scope)?));
             }
         }
         Ok(assignments)
     }
 
-    fn assigned_column(&self, name: &ObjectName, target: &WriteTarget) -> Result<usize> {
-        let column = self.written_name(name, target)?;
-        target.column(&column).ok_or_else(|| self.place(target.no_column(&column), name.span()))?
-    }
-
-    /// The column that a target names. `a.b` is a field of the column `a`.
-    pub(super) fn written_name(&self, name: &ObjectName, target: &WriteTarget) -> Result<String> {
-        let (of, column) = split_name(name)?;
-        let Some(of) = of else { return Ok(column) };
-        let position = target.column(&of).ok_or_else(|| self.place(target.no_column(&of), name.span()))??;
-        let data_type = target.table.columns[position].data_type.name();
-        let message = format!(
-            "cannot assign to field \"{column}\" of column \"{of}\" because its type {data_type} is not a composite type"
-        );
-        Err(self.place(SqlError::new(SqlState::DATATYPE_MISMATCH, message), name.span()))
+    /// The position of a column that is written. Its steps must be subscripts, since no column has fields.
+    pub(super) fn written_column(&self, written: &ColumnTarget, target: &WriteTarget) -> Result<usize> {
+        let ast::Ident { name, pos } = &written.column;
+        let position = target.column(name).ok_or_else(|| self.place(target.no_column(name), *pos))??;
+        let error = match written.steps.iter().find(|step| !super::row::is_subscript(step)) {
+            None => return Ok(position),
+            Some(Step::Field(field)) => {
+                let (field, data_type) = (&field.name, target.table.columns[position].data_type.name());
+                let message = format!(
+                    "cannot assign to field \"{field}\" of column \"{name}\" because its type {data_type} is not a composite type"
+                );
+                SqlError::new(SqlState::DATATYPE_MISMATCH, message)
+            }
+            Some(_) => super::row::misplaced_star(),
+        };
+        Err(self.place(error, *pos))
     }
 
     fn assigned_value(&mut self, expr: &Expr, table: &Table, position: usize, scope: &Scope<'_>) -> Result<Scalar> {
@@ -189,56 +170,42 @@ impl Binder<'_> {
                 format!("column \"{}\" can only be updated to DEFAULT", column.name),
             )
             .with_detail(format!("Column \"{}\" is an identity column defined as GENERATED ALWAYS.", column.name));
-            return Err(self.place(error, expr.span()));
+            return Err(self.place(error, expr.start()));
         }
         let scalar = self.expr(expr, scope)?;
-        self.assign(scalar, table, position).map_err(|error| self.place(error, expr.span()))
+        self.assign(scalar, table, position).map_err(|error| self.place(error, expr.start()))
     }
 
-    fn assign_tuple(
+    /// `(a, b) = (SELECT …)`, and the errors of any source that is neither this nor a row of the right width.
+    fn assign_subquery(
         &mut self,
-        positions: &[usize],
+        columns: &[ColumnTarget],
         value: &Expr,
-        table: &Table,
+        target: &WriteTarget,
         scope: &Scope<'_>,
         assignments: &mut Vec<(usize, Scalar)>,
     ) -> Result<()> {
-        let mismatch = |binder: &Self| {
-            let error = SqlError::new(SqlState::SYNTAX_ERROR, "number of columns does not match number of values");
-            binder.place(error, value.span())
-        };
-        match value {
-            Expr::Tuple(values) => {
-                if values.len() != positions.len() {
-                    return Err(mismatch(self));
-                }
-                for (position, value) in positions.iter().zip(values) {
-                    let value = self.assigned_value(value, table, *position, scope)?;
-                    push_assignment(assignments, *position, value, table)?;
-                }
-            }
-            Expr::Nested(inner) if positions.len() == 1 => {
-                let value = self.assigned_value(inner, table, positions[0], scope)?;
-                push_assignment(assignments, positions[0], value, table)?;
-            }
-            Expr::Subquery(query) => {
-                let bound = self.query(query, Some(scope), true)?;
-                if bound.output.len() != positions.len() {
-                    return Err(mismatch(self));
-                }
-                let mut shared = SharedOperands::default();
-                for (position, value) in positions.iter().zip(self.single_row(bound, &mut shared)) {
-                    // Assignments are evaluated in order: the first one runs a volatile subquery for all.
-                    let value = self.assign(std::mem::take(&mut shared).before(value), table, *position)?;
-                    push_assignment(assignments, *position, value, table)?;
-                }
-            }
+        let bound = match &value.kind {
+            ExprKind::Subquery(query) => Some(self.query(query, Some(scope), true)?),
+            ExprKind::Row { .. } => None,
             _ => {
-                return Err(SqlError::new(
-                    SqlState::FEATURE_NOT_SUPPORTED,
-                    "source for a multiple-column UPDATE item must be a sub-SELECT or ROW() expression",
-                ));
+                let message = "source for a multiple-column UPDATE item must be a sub-SELECT or ROW() expression";
+                return Err(self.place(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message), value.start()));
             }
+        };
+        let Some(bound) = bound.filter(|bound| bound.output.len() == columns.len()) else {
+            let error = SqlError::new(SqlState::SYNTAX_ERROR, "number of columns does not match number of values");
+            return Err(self.place(error, value.start()));
+        };
+        let mut shared = SharedOperands::default();
+        for (column, value) in columns.iter().zip(self.single_row(bound, &mut shared)) {
+            let position = self.written_column(column, target)?;
+            if !column.steps.is_empty() {
+                return Err(SqlError::unsupported("assigning a subquery's column to a part of a column"));
+            }
+            // Assignments are evaluated in order: the first one runs a volatile subquery for all.
+            let value = self.assign(std::mem::take(&mut shared).before(value), &target.table, position)?;
+            push_assignment(assignments, position, value, &target.table)?;
         }
         Ok(())
     }
@@ -246,16 +213,21 @@ impl Binder<'_> {
     /// RETURNING.
     pub(super) fn returning(
         &mut self,
-        list: Option<&[SelectItem]>,
+        clause: &ast::Returning,
         namespace: &Namespace,
         parent: Option<&Scope<'_>>,
     ) -> Result<(Returning, Vec<Output>)> {
-        let Some(list) = list else { return Ok((None, Vec::new())) };
+        if let Some(aliases) = &clause.aliases {
+            return Err(self.place(aliases.error(), aliases.pos));
+        }
+        if clause.targets.is_empty() {
+            return Ok((None, Vec::new()));
+        }
         let level = Level::default();
         let scope = Scope { namespace, parent, level: &level, clause: Clause::Returning };
         let mut exprs = Vec::new();
         let mut output = Vec::new();
-        for item in self.select_list(list, &scope)? {
+        for item in self.select_list(&clause.targets, &scope)? {
             let scalar = self.settle(item.scalar)?;
             let origin = match &scalar {
                 Scalar::Column { id, .. } => self.columns.infos[*id].origin,
@@ -267,17 +239,6 @@ impl Binder<'_> {
             output.push(Output { name: item.name, id });
         }
         Ok((Some(exprs), output))
-    }
-}
-
-/// The subscripts and the value of `a[1] := value`.
-fn part_assigned(value: &Expr) -> Option<(&[AccessExpr], &Expr)> {
-    match value {
-        Expr::BinaryOp { left, op: BinaryOperator::Assignment, right } => match left.as_ref() {
-            Expr::CompoundFieldAccess { access_chain, .. } => Some((access_chain, right)),
-            _ => None,
-        },
-        _ => None,
     }
 }
 

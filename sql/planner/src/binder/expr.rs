@@ -1,15 +1,14 @@
 //! Expressions: one arm for each form of the syntax tree.
 
-use sqlparser::ast::{self, BinaryOperator, Expr, Spanned, UnaryOperator};
-use sqlparser::tokenizer::{Location, Span};
+use syntax::ast::{ColumnRef, Expr, ExprKind, Ident, Literal, Pos, Test, TypeName};
 
-use super::Binder;
 use super::comparison::list_agrees_with_operators;
-use super::names::{Found, Scope, fold};
+use super::names::{Found, Scope};
 use super::operand::SharedOperands;
 use super::resolve::{self, Context};
 use super::row::{is_constructor, settled_row};
 use super::scalar::Scalar;
+use super::{Binder, constant};
 use crate::error::{Result, SqlError, SqlState};
 use crate::types::{DataType, Datum};
 
@@ -22,7 +21,7 @@ impl Binder<'_> {
     /// Binds a condition.
     pub(super) fn condition(&mut self, expr: &Expr, scope: &Scope<'_>, clause: &str) -> Result<Scalar> {
         let scalar = self.expr(expr, scope)?;
-        self.boolean(scalar, clause).map_err(|error| self.place(error, expr.span()))
+        self.boolean(scalar, clause).map_err(|error| self.place(error, expr.start()))
     }
 
     /// Binds a condition into its conjuncts.
@@ -34,160 +33,108 @@ impl Binder<'_> {
     }
 
     fn expr_inner(&mut self, expr: &Expr, scope: &Scope<'_>) -> Result<Scalar> {
-        match expr {
-            Expr::Identifier(ident) => self.identifier(ident, scope),
-            Expr::CompoundIdentifier(parts) => self.compound(parts, scope),
-            Expr::Nested(inner) => self.expr(inner, scope),
-            Expr::Value(value) => self.value(value).map_err(|error| self.place(error, value.span)),
-            Expr::TypedString(typed) => self.typed_string(typed),
-            Expr::Interval(interval) => self.interval(interval, scope),
-            Expr::BinaryOp { left, op: BinaryOperator::And, right } => self.connective(left, right, true, scope),
-            Expr::BinaryOp { left, op: BinaryOperator::Or, right } => self.connective(left, right, false, scope),
-            Expr::BinaryOp { left, op, right } => self.binary(left, op, right, scope),
-            Expr::UnaryOp { op, expr } => self.unary(op, expr, scope),
-            Expr::Cast {
-                kind: ast::CastKind::Cast | ast::CastKind::DoubleColon,
-                expr: inner,
-                data_type: to,
-                array: false,
-                format: None,
-            } => {
-                let to = self.data_type(to).map_err(|error| match to {
-                    ast::DataType::Custom(name, _) => self.place(error, name.span()),
-                    _ => error,
-                })?;
-                self.explicit_cast(inner, to, scope)
+        let pos = expr.pos;
+        let bound = match &expr.kind {
+            ExprKind::Literal(literal) => self.literal(literal),
+            ExprKind::Parameter(number) => self.parameter(*number as usize),
+            ExprKind::Column(column) => self.column_ref(column, scope),
+            ExprKind::Unary { op, operand } => self.unary(&op.0.name, operand, scope),
+            ExprKind::Default => Err(SqlError::new(SqlState::SYNTAX_ERROR, "DEFAULT is not allowed in this context")),
+            ExprKind::CurrentOf(_) => Err(SqlError::unsupported("WHERE CURRENT OF in this statement")),
+            ExprKind::Unsupported(form) => Err(form.error()),
+            ExprKind::Value { function, precision } => self.value_function(*function, *precision),
+            ExprKind::Indirection { base, steps } => return self.access(base, steps, scope),
+            ExprKind::Binary { .. } => return self.binary(expr, scope),
+            ExprKind::And(terms) => return self.connective(terms, true, scope),
+            ExprKind::Or(terms) => return self.connective(terms, false, scope),
+            ExprKind::Not(operand) => return self.negation(operand, scope),
+            ExprKind::Is { operand, test, negated } => return self.test(operand, *test, *negated, scope),
+            ExprKind::Distinct { left, right, negated } => return self.distinct(left, right, *negated, pos, scope),
+            ExprKind::Between { operand, low, high, negated, symmetric } => {
+                return self.between(operand, (low, high), *negated, *symmetric, pos, scope);
             }
-            Expr::IsNull(inner) | Expr::IsNotNull(inner) => {
-                let inner = self.expr(inner, scope)?;
-                let inner = self.settle(inner)?;
-                Ok(Scalar::IsNull { expr: Box::new(inner), negated: matches!(expr, Expr::IsNotNull(_)) })
+            ExprKind::InList { operand, list, negated } => return self.in_list(operand, list, *negated, pos, scope),
+            ExprKind::InQuery { operand, query, negated } => {
+                return self.in_query(operand, query, *negated, pos, scope);
             }
-            Expr::IsTrue(inner) => self.truth(inner, true, false, "IS TRUE", scope),
-            Expr::IsNotTrue(inner) => self.truth(inner, true, true, "IS NOT TRUE", scope),
-            Expr::IsFalse(inner) => self.truth(inner, false, false, "IS FALSE", scope),
-            Expr::IsNotFalse(inner) => self.truth(inner, false, true, "IS NOT FALSE", scope),
-            Expr::IsUnknown(inner) | Expr::IsNotUnknown(inner) => {
-                let inner = self.condition(inner, scope, "IS UNKNOWN")?;
-                Ok(Scalar::IsNull { expr: Box::new(inner), negated: matches!(expr, Expr::IsNotUnknown(_)) })
+            ExprKind::Like { operand, kind, pattern, escape, negated } => {
+                return self.like(operand, (*kind, *negated), pattern, escape.as_deref(), pos, scope);
             }
-            Expr::IsDistinctFrom(left, right) => self.distinct(left, right, false, scope),
-            Expr::IsNotDistinctFrom(left, right) => self.distinct(left, right, true, scope),
-            Expr::InList { expr, list, negated } => self.in_list(expr, list, *negated, scope),
-            Expr::Between { expr, negated, low, high } => self.between(expr, *negated, low, high, scope),
-            Expr::Like { negated, any: false, expr, pattern, escape_char } => {
-                self.like(if *negated { "!~~" } else { "~~" }, expr, pattern, escape_char.as_ref(), scope)
+            ExprKind::QuantifiedArray { left, op, all, array } => {
+                return self.quantified_array(left, &op.0.name, array, *all, pos, scope);
             }
-            Expr::ILike { negated, any: false, expr, pattern, escape_char } => {
-                self.like(if *negated { "!~~*" } else { "~~*" }, expr, pattern, escape_char.as_ref(), scope)
+            ExprKind::QuantifiedQuery { left, op, all, query } => {
+                return self.quantified_query(left, &op.0.name, query, *all, pos, scope);
             }
-            Expr::SimilarTo { negated, expr, pattern, escape_char } => {
-                self.similar(*negated, expr, pattern, escape_char.as_ref(), scope)
+            ExprKind::Cast { operand, to } => return self.cast_expr(operand, to, pos, scope),
+            ExprKind::Collate { operand, collation } => return self.collate(operand, collation, scope),
+            ExprKind::Case { operand, branches, otherwise } => {
+                let bind = || self.case(operand.as_deref(), branches, otherwise.as_deref(), scope);
+                return super::call::without_sets("CASE", scope, bind);
             }
-            Expr::Case { operand, conditions, else_result, .. } => super::call::without_sets("CASE", scope, || {
-                self.case(operand.as_deref(), conditions, else_result.as_deref(), scope)
-            }),
-            Expr::Function(function) => self.function(function, scope),
-            Expr::Exists { .. }
-            | Expr::Subquery(_)
-            | Expr::InSubquery { .. }
-            | Expr::AnyOp { .. }
-            | Expr::AllOp { .. } => self.subquery_expr(expr, scope),
-            Expr::Array(array) => self.array(&array.elem, scope),
-            Expr::Tuple(values) => {
-                let mut fields = Vec::with_capacity(values.len());
-                for value in values {
-                    fields.push(self.expr(value, scope)?);
-                }
-                Ok(Scalar::Record { fields, names: None })
-            }
-            Expr::CompoundFieldAccess { root, access_chain } => self.access(root, access_chain, scope),
-            Expr::QualifiedWildcard(name, _) => self.starred_row(name, scope),
-            Expr::Extract { .. }
-            | Expr::Ceil { .. }
-            | Expr::Floor { .. }
-            | Expr::Position { .. }
-            | Expr::Substring { .. }
-            | Expr::Trim { .. }
-            | Expr::Overlay { .. }
-            | Expr::AtTimeZone { .. } => self.special(expr, scope),
-            Expr::Collate { expr, collation } => self.collate(expr, collation, scope),
-            other => Err(SqlError::unsupported(format!("expression {other}"))),
+            ExprKind::Call(call) => return self.function(call, scope),
+            ExprKind::Special { form, args } => return self.special_form(*form, args, scope),
+            ExprKind::Row { fields, .. } => return self.row_constructor(fields, scope),
+            ExprKind::Array(elements) => return self.array(elements, scope),
+            ExprKind::ArrayQuery(query) => return self.array_subquery(query, pos, scope),
+            ExprKind::Subquery(query) => return self.scalar_subquery(query, pos, scope),
+            ExprKind::Exists(query) => return self.exists(query, false, scope),
+        };
+        bound.map_err(|error| self.place(error, pos))
+    }
+
+    fn column_ref(&mut self, column: &ColumnRef, scope: &Scope<'_>) -> Result<Scalar> {
+        match column.parts.as_slice() {
+            parts if column.star => self.starred_row(parts, scope),
+            [name] => self.identifier(name, scope),
+            parts => self.compound(parts, scope),
         }
     }
 
-    fn identifier(&mut self, ident: &ast::Ident, scope: &Scope<'_>) -> Result<Scalar> {
-        let name = fold(ident);
-        match scope.unqualified(&name).map_err(|error| self.place(error, ident.span))? {
+    fn identifier(&mut self, Ident { name, pos }: &Ident, scope: &Scope<'_>) -> Result<Scalar> {
+        match scope.unqualified(name)? {
             Some(Found::Column(scalar)) => {
-                self.note_use(&scalar, ident.span, scope);
+                self.note_use(&scalar, *pos, scope);
                 Ok(scalar)
             }
             Some(Found::Row(row)) => {
                 self.accesses.read(&row);
                 Ok(row)
             }
-            None => {
-                if ident.quote_style.is_none()
-                    && let Some(scalar) = self.bare_function(&name, scope)?
-                {
-                    return Ok(scalar);
-                }
-                let error = SqlError::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"));
-                Err(self.place(error, ident.span))
-            }
+            // A keyword since PostgreSQL 16.
+            None if name == "system_user" => Err(SqlError::unsupported("SYSTEM_USER")),
+            None => Err(SqlError::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"))),
         }
     }
 
-    pub(super) fn compound(&mut self, parts: &[ast::Ident], scope: &Scope<'_>) -> Result<Scalar> {
-        let names: Vec<String> = parts.iter().map(fold).collect();
-        let found = match names.as_slice() {
-            [relation, column] => scope.qualified(None, relation, column),
-            [schema, relation, column] => scope.qualified(Some(schema), relation, column),
-            [_, schema, relation, column] => scope.qualified(Some(schema), relation, column),
-            _ => Err(SqlError::new(
-                SqlState::SYNTAX_ERROR,
-                format!("improper qualified name (too many dotted names): {}", names.join(".")),
-            )),
+    fn compound(&mut self, parts: &[Ident], scope: &Scope<'_>) -> Result<Scalar> {
+        let scalar = match parts {
+            [relation, column] => scope.qualified(None, &relation.name, &column.name)?,
+            [schema, relation, column] | [_, schema, relation, column] => {
+                scope.qualified(Some(&schema.name), &relation.name, &column.name)?
+            }
+            _ => return Err(too_many_names(parts)),
         };
-        let span = parts.first().map_or(Span::empty(), |part| part.span);
-        let scalar = found.map_err(|error| self.place(error, span))?;
-        self.note_use(&scalar, span, scope);
+        self.note_use(&scalar, parts[0].pos, scope);
         Ok(scalar)
     }
 
     /// Remembers that a column is read, and where it stands, for the grouping error.
-    fn note_use(&mut self, scalar: &Scalar, span: Span, scope: &Scope<'_>) {
+    fn note_use(&mut self, scalar: &Scalar, pos: Pos, scope: &Scope<'_>) {
         self.accesses.read(scalar);
         if let Scalar::Column { id, .. } = scalar
             && !scope.level.in_aggregate.get()
             && self.uses.len() < 10_000
         {
-            self.uses.push((*id, span));
+            self.uses.push((*id, pos));
         }
     }
 
-    /// AND and OR, flattened: their chains are long and left-deep.
-    fn connective(&mut self, left: &Expr, right: &Expr, and: bool, scope: &Scope<'_>) -> Result<Scalar> {
+    /// AND and OR.
+    fn connective(&mut self, terms: &[Expr], and: bool, scope: &Scope<'_>) -> Result<Scalar> {
         let name = if and { "AND" } else { "OR" };
-        let mut terms: Vec<&Expr> = vec![right];
-        let mut rest = left;
-        loop {
-            match rest {
-                Expr::BinaryOp { left, op: BinaryOperator::And, right } if and => {
-                    terms.push(right);
-                    rest = left;
-                }
-                Expr::BinaryOp { left, op: BinaryOperator::Or, right } if !and => {
-                    terms.push(right);
-                    rest = left;
-                }
-                _ => break,
-            }
-        }
-        terms.push(rest);
         let mut bound = Vec::with_capacity(terms.len());
-        for term in terms.into_iter().rev() {
+        for term in terms {
             match (self.condition(term, scope, name)?, and) {
                 (Scalar::And(inner), true) | (Scalar::Or(inner), false) => bound.extend(inner),
                 (scalar, _) => bound.push(scalar),
@@ -196,28 +143,19 @@ impl Binder<'_> {
         Ok(if and { constant::and(bound) } else { constant::or(bound) })
     }
 
-    fn binary(&mut self, left: &Expr, op: &BinaryOperator, right: &Expr, scope: &Scope<'_>) -> Result<Scalar> {
-        let symbol = operator_symbol(op)?;
-        // A chain `a + b + c + …` is as deep as it is long: walk down its left spine in a loop.
-        let mut spine: Vec<(&str, String, &Expr, &Expr)> = Vec::new();
-        let mut first = left;
-        let mut pending = (symbol, left, right);
-        loop {
-            spine.push(("", pending.0, pending.1, pending.2));
-            match first {
-                Expr::BinaryOp { left, op, right } if !matches!(op, BinaryOperator::And | BinaryOperator::Or) => {
-                    pending = (operator_symbol(op)?, left, right);
-                    first = left;
-                }
-                _ => break,
-            }
+    /// An infix operator. A chain `a + b + c + …` is as deep as it is long, so its left spine is walked in a loop.
+    fn binary(&mut self, expr: &Expr, scope: &Scope<'_>) -> Result<Scalar> {
+        let (mut spine, mut first) = (Vec::new(), expr);
+        while let ExprKind::Binary { left, op, right } = &first.kind {
+            spine.push((&**left, op.0.name.as_str(), &**right, first.pos));
+            first = left;
         }
         let mut scalar: Option<Scalar> = None;
-        for (_, symbol, left_expr, right_expr) in spine.into_iter().rev() {
+        for (left_expr, symbol, right_expr, pos) in spine.into_iter().rev() {
             let left = match scalar.take() {
                 Some(scalar) => scalar,
                 None => {
-                    if let Some(row) = self.row_comparison(&symbol, left_expr, right_expr, scope)? {
+                    if let Some(row) = self.row_comparison(symbol, left_expr, right_expr, pos, scope)? {
                         scalar = Some(row);
                         continue;
                     }
@@ -225,31 +163,19 @@ impl Binder<'_> {
                 }
             };
             let right = self.expr(right_expr, scope)?;
-            let bound = self.operator(&symbol, left, right);
-            scalar = Some(bound.map_err(|error| match only_literal(left_expr, right_expr) {
-                // The operator was found; it is the text that does not read as the other operand's type.
-                Some(span) if error.state().0.starts_with("22") => self.place(error, span),
-                _ => self.place_operator(error, left_expr),
-            })?);
+            let bound = self.operator(symbol, left, right);
+            scalar = Some(bound.map_err(|error| self.place_call(error, &[left_expr, right_expr], pos))?);
         }
         Ok(scalar.expect("the spine has at least one operator"))
     }
 
-    /// Operators stand after their left operand, which is all the tree tells of their position.
-    fn place_operator(&self, error: SqlError, left: &Expr) -> SqlError {
-        if !self.has_source || error.fields().position.is_some() {
-            return error;
+    /// Gives the error of an operator or function its position. Invalid input points at the string literal, if there is only one.
+    pub(super) fn place_call(&self, error: SqlError, args: &[&Expr], pos: Pos) -> SqlError {
+        let mut strings = args.iter().filter(|arg| matches!(arg.as_literal(), Some(Literal::String(_))));
+        match (strings.next(), strings.next()) {
+            (Some(only), None) if error.state().0.starts_with("22") => self.place(error, only.pos),
+            _ => self.place(error, pos),
         }
-        let end = left.span().end;
-        if end.line == 0 {
-            return error;
-        }
-        let text = self.context.source;
-        let offset = crate::parser::byte_offset(text, Location { line: end.line, column: end.column });
-        let rest = &text[offset.min(text.len())..];
-        let skipped = rest.len() - rest.trim_start_matches(|c: char| c.is_whitespace() || c == ')').len();
-        let position = text[..offset + skipped].chars().count() as u32 + 1;
-        error.at(position)
     }
 
     /// Calls an operator on bound operands.
@@ -263,35 +189,17 @@ impl Binder<'_> {
         self.call(resolved, vec![left, right])
     }
 
-    fn unary(&mut self, op: &UnaryOperator, expr: &Expr, scope: &Scope<'_>) -> Result<Scalar> {
-        match op {
-            UnaryOperator::Not => {
-                let scalar = self.condition(expr, scope, "NOT")?;
-                return Ok(constant::not(scalar));
-            }
-            UnaryOperator::Minus => {
-                // The most negative integers are written as a minus and a literal that overflows.
-                if let Some((negative, digits)) = signed_literal(expr) {
-                    let sign = if negative { "" } else { "-" };
-                    return resolve::number(&format!("{sign}{digits}"), &self.context.eval);
-                }
-            }
-            _ => {}
-        }
-        let symbol = match op {
-            UnaryOperator::Plus => "+",
-            UnaryOperator::Minus => "-",
-            UnaryOperator::BitwiseNot => "~",
-            UnaryOperator::PGAbs => "@",
-            UnaryOperator::PGSquareRoot => "|/",
-            UnaryOperator::PGCubeRoot => "||/",
-            UnaryOperator::Not => unreachable!("handled above"),
-            other => return Err(SqlError::unsupported(format!("operator {other}"))),
-        };
-        let scalar = self.expr(expr, scope)?;
-        let resolved = resolve::operator(symbol, None, scalar.data_type());
-        let resolved = resolved.map_err(|error| self.place(error, expr.span()))?;
+    fn unary(&mut self, symbol: &str, operand: &Expr, scope: &Scope<'_>) -> Result<Scalar> {
+        let scalar = self.expr(operand, scope)?;
+        let resolved = resolve::operator(symbol, None, scalar.data_type())?;
         self.call(resolved, vec![scalar])
+    }
+
+    fn negation(&mut self, operand: &Expr, scope: &Scope<'_>) -> Result<Scalar> {
+        match &operand.kind {
+            ExprKind::Exists(query) => self.exists(query, true, scope),
+            _ => self.condition(operand, scope, "NOT").map(constant::not),
+        }
     }
 
     /// A resolved call: arguments coerced, folded when constant.
@@ -308,47 +216,73 @@ impl Binder<'_> {
         Ok(self.fold_call(scalar))
     }
 
+    fn cast_expr(&mut self, operand: &Expr, to: &TypeName, pos: Pos, scope: &Scope<'_>) -> Result<Scalar> {
+        let to = self.data_type(to)?;
+        self.explicit_cast(operand, to, pos, scope)
+    }
+
     /// CAST: explicit conversions. That of `ARRAY[…]` reaches its elements.
-    fn explicit_cast(&mut self, inner: &Expr, to: DataType, scope: &Scope<'_>) -> Result<Scalar> {
+    fn explicit_cast(&mut self, inner: &Expr, to: DataType, pos: Pos, scope: &Scope<'_>) -> Result<Scalar> {
         if to.is_domain() {
-            let value = self.explicit_cast(inner, to.beneath(), scope)?;
+            let value = self.explicit_cast(inner, to.beneath(), pos, scope)?;
             return self.coerce(value, to, Context::Explicit);
         }
         if to.array
-            && let Expr::Array(array) = inner
+            && let ExprKind::Array(array) = &inner.kind
         {
-            let mut bound = Vec::with_capacity(array.elem.len());
-            for element in &array.elem {
-                bound.push(match element {
-                    Expr::Array(_) => self.explicit_cast(element, to, scope)?,
-                    element => self.expr(element, scope)?,
+            let mut bound = Vec::with_capacity(array.len());
+            for element in array {
+                bound.push(match element.kind {
+                    ExprKind::Array(_) => self.explicit_cast(element, to, pos, scope)?,
+                    _ => self.expr(element, scope)?,
                 });
             }
             let nested = bound.iter().any(|element| element.data_type().array);
             let mut elements = Vec::with_capacity(bound.len());
-            for (scalar, element) in bound.into_iter().zip(&array.elem) {
+            for (scalar, element) in bound.into_iter().zip(array) {
                 let scalar = self.coerce(scalar, DataType { array: nested, ..to }, Context::Explicit);
-                elements.push(scalar.map_err(|error| self.place(error, element.span()))?);
+                elements.push(scalar.map_err(|error| self.place(error, element.start()))?);
             }
             return Ok(Scalar::ArrayLiteral { elements, data_type: to });
         }
         let scalar = self.expr(inner, scope)?;
-        let scalar = self.coerce(scalar, to, Context::Explicit).map_err(|error| self.place(error, inner.span()))?;
+        let scalar = self.coerce(scalar, to, Context::Explicit).map_err(|error| {
+            let pos = if error.state() == SqlState::CANNOT_COERCE { pos } else { inner.start() };
+            self.place(error, pos)
+        })?;
         // A value that needs no work still takes the type's name in the result.
         if !scalar.data_type().same_type(to) { Ok(super::coerce::relabel(scalar, to)) } else { Ok(scalar) }
     }
 
-    fn truth(&mut self, inner: &Expr, value: bool, negated: bool, clause: &str, scope: &Scope<'_>) -> Result<Scalar> {
-        let inner = self.condition(inner, scope, clause)?;
-        Ok(Scalar::BooleanTest { expr: Box::new(inner), value, negated })
+    /// `IS [NOT] NULL`, `TRUE`, `FALSE` and `UNKNOWN`.
+    fn test(&mut self, operand: &Expr, test: Test, negated: bool, scope: &Scope<'_>) -> Result<Scalar> {
+        let clause = match (test, negated) {
+            (Test::Null, _) => {
+                let operand = self.expr(operand, scope)?;
+                return Ok(Scalar::IsNull { expr: Box::new(self.settle(operand)?), negated });
+            }
+            (Test::Document, _) => return Err(SqlError::unsupported("IS DOCUMENT")),
+            (Test::Json { .. }, _) => return Err(SqlError::unsupported("IS JSON")),
+            (Test::True, false) => "IS TRUE",
+            (Test::True, true) => "IS NOT TRUE",
+            (Test::False, false) => "IS FALSE",
+            (Test::False, true) => "IS NOT FALSE",
+            (Test::Unknown, false) => "IS UNKNOWN",
+            (Test::Unknown, true) => "IS NOT UNKNOWN",
+        };
+        let expr = Box::new(self.condition(operand, scope, clause)?);
+        Ok(match test {
+            Test::Unknown => Scalar::IsNull { expr, negated },
+            _ => Scalar::BooleanTest { expr, value: test == Test::True, negated },
+        })
     }
 
-    fn distinct(&mut self, left: &Expr, right: &Expr, negated: bool, scope: &Scope<'_>) -> Result<Scalar> {
+    fn distinct(&mut self, left: &Expr, right: &Expr, negated: bool, pos: Pos, scope: &Scope<'_>) -> Result<Scalar> {
         let (bound_left, bound_right) = (self.expr(left, scope)?, self.expr(right, scope)?);
-        self.distinct_from(bound_left, bound_right, negated).map_err(|error| self.place_operator(error, left))
+        self.distinct_from(bound_left, bound_right, negated).map_err(|error| self.place(error, pos))
     }
 
-    fn in_list(&mut self, expr: &Expr, list: &[Expr], negated: bool, scope: &Scope<'_>) -> Result<Scalar> {
+    fn in_list(&mut self, expr: &Expr, list: &[Expr], negated: bool, pos: Pos, scope: &Scope<'_>) -> Result<Scalar> {
         let left = self.expr(expr, scope)?;
         let mut items = Vec::with_capacity(list.len());
         for item in list {
@@ -384,22 +318,30 @@ impl Binder<'_> {
         let mut terms = Vec::with_capacity(items.len());
         for item in items {
             let term = self.operator(if negated { "<>" } else { "=" }, left.clone(), item);
-            terms.push(term.map_err(|error| self.place_operator(error, expr))?);
+            terms.push(term.map_err(|error| self.place(error, pos))?);
         }
         Ok(if negated { constant::and(terms) } else { constant::or(terms) })
     }
 
-    fn between(&mut self, expr: &Expr, negated: bool, low: &Expr, high: &Expr, scope: &Scope<'_>) -> Result<Scalar> {
-        if let Some(low) = crate::parser::symmetric(low) {
-            let one = self.between(expr, negated, &low, high, scope)?;
-            let other = self.between(expr, negated, high, &low, scope)?;
+    fn between(
+        &mut self,
+        expr: &Expr,
+        (low, high): (&Expr, &Expr),
+        negated: bool,
+        symmetric: bool,
+        pos: Pos,
+        scope: &Scope<'_>,
+    ) -> Result<Scalar> {
+        if symmetric {
+            let one = self.between(expr, (low, high), negated, false, pos, scope)?;
+            let other = self.between(expr, (high, low), negated, false, pos, scope)?;
             let both = vec![one, other];
             return Ok(if negated { constant::and(both) } else { constant::or(both) });
         }
         let value = self.expr(expr, scope)?;
         let (low, high) = (self.expr(low, scope)?, self.expr(high, scope)?);
         let (above, below) = if negated { ("<", ">") } else { (">=", "<=") };
-        let place = |binder: &Self, error| binder.place_operator(error, expr);
+        let place = |binder: &Self, error| binder.place(error, pos);
         let above = self.operator(above, value.clone(), low).map_err(|error| place(self, error))?;
         // An untyped parameter has its type now.
         let value = if value.data_type().is_unknown() { self.expr(expr, scope)? } else { value };
@@ -410,7 +352,7 @@ impl Binder<'_> {
     fn case(
         &mut self,
         operand: Option<&Expr>,
-        conditions: &[ast::CaseWhen],
+        conditions: &[(Expr, Expr)],
         otherwise: Option<&Expr>,
         scope: &Scope<'_>,
     ) -> Result<Scalar> {
@@ -425,17 +367,16 @@ impl Binder<'_> {
         };
         let mut tests = Vec::with_capacity(conditions.len());
         let mut results = Vec::with_capacity(conditions.len() + 1);
-        for when in conditions {
+        for (condition, result) in conditions {
             let test = match &operand {
                 Some(operand) => {
-                    let value = self.expr(&when.condition, scope)?;
-                    self.operator("=", operand.clone(), value)
-                        .map_err(|error| self.place(error, when.condition.span()))?
+                    let value = self.expr(condition, scope)?;
+                    self.operator("=", operand.clone(), value).map_err(|error| self.place(error, condition.start()))?
                 }
-                None => self.condition(&when.condition, scope, "CASE/WHEN")?,
+                None => self.condition(condition, scope, "CASE/WHEN")?,
             };
             tests.push(test);
-            results.push(self.expr(&when.result, scope)?);
+            results.push(self.expr(result, scope)?);
         }
         // Postgres looks at ELSE first when it picks the type.
         let mut ordered = Vec::with_capacity(results.len() + 1);
@@ -463,33 +404,23 @@ impl Binder<'_> {
         Ok(Scalar::ArrayLiteral { elements, data_type: if element.array { element } else { element.to_array() } })
     }
 
-    fn value(&mut self, value: &ast::ValueWithSpan) -> Result<Scalar> {
-        use ast::Value;
-        match &value.value {
-            Value::Number(digits, _) => resolve::number(digits, &self.context.eval),
-            Value::SingleQuotedString(text)
-            | Value::EscapedStringLiteral(text)
-            | Value::UnicodeStringLiteral(text)
-            | Value::NationalStringLiteral(text) => Ok(unknown(text)),
-            Value::DollarQuotedString(text) => Ok(unknown(&text.value)),
-            Value::Boolean(value) => Ok(Scalar::bool(*value)),
-            Value::Null => Ok(Scalar::null(DataType::UNKNOWN)),
-            Value::Placeholder(name) => self.parameter(name),
-            Value::HexStringLiteral(digits) => self.bit_literal(&format!("x{digits}")),
-            Value::SingleQuotedByteStringLiteral(digits) => self.bit_literal(digits),
-            other => Err(SqlError::unsupported(format!("literal {other}"))),
+    fn literal(&self, literal: &Literal) -> Result<Scalar> {
+        let parsed = |text: &str, data_type| {
+            Ok(Scalar::Literal { value: resolve::parse_text(text, data_type, &self.context.eval)?, data_type })
+        };
+        match literal {
+            Literal::Null => Ok(Scalar::null(DataType::UNKNOWN)),
+            Literal::Boolean(value) => Ok(Scalar::bool(*value)),
+            Literal::Integer(value) => Ok(integer(*value)),
+            Literal::Numeric(digits) => parsed(digits, DataType::NUMERIC),
+            Literal::String(text) => Ok(Scalar::Literal { value: Datum::text(text), data_type: DataType::UNKNOWN }),
+            Literal::Bits(digits) => parsed(digits, DataType::BIT),
         }
     }
 
-    fn bit_literal(&self, digits: &str) -> Result<Scalar> {
-        let value = resolve::parse_text(digits, DataType::BIT, &self.context.eval)?;
-        Ok(Scalar::Literal { value, data_type: DataType::BIT })
-    }
-
-    fn parameter(&mut self, name: &str) -> Result<Scalar> {
-        let number: usize = name.strip_prefix('$').and_then(|digits| digits.parse().ok()).unwrap_or(0);
+    fn parameter(&mut self, number: usize) -> Result<Scalar> {
         if number == 0 || number > 65_535 {
-            return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, format!("there is no parameter {name}")));
+            return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, format!("there is no parameter ${number}")));
         }
         if self.parameters.len() < number {
             self.parameters.resize(number, DataType::UNKNOWN);
@@ -498,50 +429,17 @@ impl Binder<'_> {
     }
 }
 
-use super::constant;
-
-/// A number with the minus signs before it, and whether these make it negative. Looks through a few of them only: each calls it
-/// for what stands behind it.
-fn signed_literal(mut expr: &Expr) -> Option<(bool, &str)> {
-    let mut negative = false;
-    for _ in 0..4 {
-        match expr {
-            Expr::Value(ast::ValueWithSpan { value: ast::Value::Number(digits, _), .. }) => {
-                return Some((negative, digits));
-            }
-            Expr::Nested(inner) => expr = inner,
-            Expr::UnaryOp { op: UnaryOperator::Minus, expr: inner } => (negative, expr) = (!negative, inner),
-            _ => return None,
-        }
+/// An integer constant: of type integer if it fits, or else bigint.
+pub(super) fn integer(value: i64) -> Scalar {
+    match i32::try_from(value) {
+        Ok(value) => Scalar::Literal { value: Datum::Int4(value), data_type: DataType::INT4 },
+        Err(_) => Scalar::Literal { value: Datum::Int8(value), data_type: DataType::INT8 },
     }
-    None
 }
 
-/// A quoted literal whose type is not known yet.
-pub(super) fn unknown(text: &str) -> Scalar {
-    Scalar::Literal { value: Datum::text(text), data_type: DataType::UNKNOWN }
-}
-
-/// The symbol of an operator; `OPERATOR(pg_catalog.x)` is `x`.
-pub(super) fn operator_symbol(op: &BinaryOperator) -> Result<String> {
-    Ok(match op {
-        BinaryOperator::PGCustomBinaryOperator(parts) => parts.last().cloned().unwrap_or_default(),
-        BinaryOperator::Custom(symbol) if symbol == "!=" => "<>".to_owned(),
-        BinaryOperator::Xor | BinaryOperator::Overlaps => {
-            return Err(SqlError::unsupported(format!("operator {op}")));
-        }
-        other => other.to_string(),
-    })
-}
-
-/// Where the string literal stands, if one of two operands is one.
-fn only_literal(left: &Expr, right: &Expr) -> Option<Span> {
-    let span = |expr: &Expr| match expr {
-        Expr::Value(value) if matches!(value.value, ast::Value::SingleQuotedString(_)) => Some(value.span),
-        _ => None,
-    };
-    match (span(left), span(right)) {
-        (Some(span), None) | (None, Some(span)) => Some(span),
-        _ => None,
-    }
+/// 42601 for a column reference with more qualifiers than a database, a schema and a relation.
+pub(super) fn too_many_names(parts: &[Ident]) -> SqlError {
+    let names: Vec<&str> = parts.iter().map(|part| part.name.as_str()).collect();
+    let message = format!("improper qualified name (too many dotted names): {}", names.join("."));
+    SqlError::new(SqlState::SYNTAX_ERROR, message)
 }

@@ -2,14 +2,12 @@
 
 use std::sync::Arc;
 
-use sqlparser::ast::{
-    self, JoinConstraint, JoinOperator, ObjectName, Spanned, TableAlias, TableFactor, TableWithJoins,
-};
+use syntax::ast::{self, Alias, FromItem, JoinCondition, QualifiedName};
 
 use super::Binder;
 use super::derived_locks::{derived, tables_below};
 use super::logical::{Rel, Scan, SetCall, WindowCall};
-use super::names::{Clause, Item, ItemColumns, Level, Namespace, Scope, fold, split_name};
+use super::names::{Clause, Item, ItemColumns, Level, Namespace, Scope};
 use super::record_function::is_record_function;
 use super::resolve;
 use super::scalar::{ColumnId, Scalar};
@@ -44,7 +42,7 @@ const VIEW_FUNCTIONS: &[(&str, &str)] = &[
 
 impl Binder<'_> {
     /// A FROM list.
-    pub(super) fn from(&mut self, tables: &[TableWithJoins], parent: Option<&Scope<'_>>) -> Result<(Rel, Namespace)> {
+    pub(super) fn from(&mut self, tables: &[FromItem], parent: Option<&Scope<'_>>) -> Result<(Rel, Namespace)> {
         let mut rel: Option<Rel> = None;
         let mut namespace = Namespace::default();
         for table in tables {
@@ -68,29 +66,47 @@ impl Binder<'_> {
     /// `parent` what ordinary ones see.
     fn joins(
         &mut self,
-        table: &TableWithJoins,
+        item: &FromItem,
         lateral: Option<&Scope<'_>>,
         parent: Option<&Scope<'_>>,
     ) -> Result<(Rel, Namespace)> {
-        let (mut rel, mut names) = self.factor(&table.relation, lateral, parent)?;
-        for join in &table.joins {
-            let (kind, constraint) = match &join.join_operator {
-                JoinOperator::Join(constraint) | JoinOperator::Inner(constraint) => (JoinKind::Inner, Some(constraint)),
-                JoinOperator::Left(constraint) | JoinOperator::LeftOuter(constraint) => {
-                    (JoinKind::Left, Some(constraint))
+        crate::stack::check()?;
+        // A chain of joins leans to the left, and is walked in a loop.
+        let (mut spine, mut first) = (Vec::new(), item);
+        let (mut rel, mut names) = loop {
+            match first {
+                FromItem::Join(join) => {
+                    spine.push(join);
+                    first = &join.left;
                 }
-                JoinOperator::Right(constraint) | JoinOperator::RightOuter(constraint) => {
-                    (JoinKind::Right, Some(constraint))
+                FromItem::Relation { relation, alias, sample } => {
+                    let (rel, names) = self.relation(&relation.name, alias.as_ref())?;
+                    break (if let Some(sample) = sample { self.sampled(rel, sample, parent)? } else { rel }, names);
                 }
-                JoinOperator::FullOuter(constraint) => (JoinKind::Full, Some(constraint)),
-                JoinOperator::CrossJoin(_) => (JoinKind::Inner, None),
-                _ => return Err(SqlError::unsupported("this kind of join")),
+                FromItem::Subquery { lateral: is_lateral, query, alias, pos } => {
+                    break self.subquery_in_from(
+                        query,
+                        alias.as_ref(),
+                        *pos,
+                        if *is_lateral { lateral } else { parent },
+                    )?;
+                }
+                FromItem::Functions(functions) => break self.functions_in_from(functions, lateral)?,
+                FromItem::Unsupported(item) => return Err(self.place(item.error(), item.pos)),
+            }
+        };
+        for join in spine.into_iter().rev() {
+            let kind = match join.kind {
+                ast::JoinKind::Inner => JoinKind::Inner,
+                ast::JoinKind::Left => JoinKind::Left,
+                ast::JoinKind::Right => JoinKind::Right,
+                ast::JoinKind::Full => JoinKind::Full,
             };
             let level = Level::default();
             let left_names = names.clone();
             let around = Scope { namespace: &left_names, parent: lateral, level: &level, clause: Clause::From };
             let sees_left = !matches!(kind, JoinKind::Right | JoinKind::Full);
-            let factor = self.factor(&join.relation, if sees_left { Some(&around) } else { lateral }, parent);
+            let factor = self.joins(&join.right, if sees_left { Some(&around) } else { lateral }, parent);
             let (mut right, mut right_names) =
                 factor.map_err(|error| if sees_left { error } else { no_lateral(error) })?;
             if matches!(kind, JoinKind::Left | JoinKind::Full) {
@@ -99,9 +115,12 @@ impl Binder<'_> {
             if matches!(kind, JoinKind::Right | JoinKind::Full) {
                 rel = self.mark_absent(rel, &mut names);
             }
-            let (on, joined) = self.join_condition(kind, constraint, names, right_names, parent)?;
+            let (on, joined) = self.join_condition(kind, &join.condition, names, right_names, parent)?;
             names = joined;
             rel = Rel::Join { kind, left: Box::new(rel), right: Box::new(right), on };
+            if let Some(alias) = &join.alias {
+                (rel, names) = derived(rel, self.listed(alias.name.name.clone(), None, names.visible(), Some(alias))?);
+            }
         }
         Ok((rel, names))
     }
@@ -109,16 +128,14 @@ impl Binder<'_> {
     fn join_condition(
         &mut self,
         kind: JoinKind,
-        constraint: Option<&JoinConstraint>,
+        constraint: &JoinCondition,
         left: Namespace,
         right: Namespace,
         parent: Option<&Scope<'_>>,
     ) -> Result<(Vec<Scalar>, Namespace)> {
         let shared: Vec<String> = match constraint {
-            Some(JoinConstraint::Using(columns)) => {
-                columns.iter().map(|column| Ok(split_name(column)?.1)).collect::<Result<_>>()?
-            }
-            Some(JoinConstraint::Natural) => {
+            JoinCondition::Using { columns, .. } => columns.iter().map(|column| column.name.clone()).collect(),
+            JoinCondition::Natural => {
                 let right_names: Vec<String> = right.visible().into_iter().map(|(name, _)| name).collect();
                 let left_names = left.visible().into_iter().map(|(name, _)| name);
                 left_names.filter(|name| right_names.contains(name)).collect()
@@ -151,6 +168,12 @@ impl Binder<'_> {
                 },
             ));
         }
+        let alias = match constraint {
+            JoinCondition::Using { alias: Some(alias), .. } => {
+                Some(self.listed(alias.name.clone(), None, merged.clone(), None)?)
+            }
+            _ => None,
+        };
         let mut names = left;
         if !merged.is_empty() {
             for (name, scalar) in names.visible().into_iter().chain(right.visible()) {
@@ -160,10 +183,11 @@ impl Binder<'_> {
             }
         }
         names.join(right)?;
+        alias.map_or(Ok(()), |alias| names.join(alias))?;
         if !merged.is_empty() {
             names.merged = Some(merged);
         }
-        if let Some(JoinConstraint::On(condition)) = constraint {
+        if let JoinCondition::On(condition) = constraint {
             let level = Level::default();
             let scope = Scope { namespace: &names, parent, level: &level, clause: Clause::On };
             on = self.conjuncts(condition, &scope, "JOIN/ON")?;
@@ -171,62 +195,21 @@ impl Binder<'_> {
         Ok((on, names))
     }
 
-    fn factor(
+    fn subquery_in_from(
         &mut self,
-        factor: &TableFactor,
-        lateral: Option<&Scope<'_>>,
-        parent: Option<&Scope<'_>>,
+        query: &ast::Query,
+        alias: Option<&Alias>,
+        pos: ast::Pos,
+        around: Option<&Scope<'_>>,
     ) -> Result<(Rel, Namespace)> {
-        match factor {
-            TableFactor::Table { name, alias, args: None, with_ordinality: false, sample: None, .. } => {
-                self.relation(name, alias.as_ref())
-            }
-            TableFactor::Table { name, alias, args: None, with_ordinality: false, sample: Some(sample), .. } => {
-                let (rel, names) = self.relation(name, alias.as_ref())?;
-                let (ast::TableSampleKind::AfterTableAlias(sample) | ast::TableSampleKind::BeforeTableAlias(sample)) =
-                    sample;
-                Ok((self.sampled(rel, sample, parent)?, names))
-            }
-            TableFactor::Table { name, alias, args: Some(args), with_ordinality, .. } => {
-                self.function_in_from(name, &args.args, *with_ordinality, alias.as_ref(), lateral)
-            }
-            TableFactor::Function { name, args, with_ordinality, alias, .. } if matches!(name.0.as_slice(), [part] if part.as_ident().is_some_and(|name| name.value == crate::parser::ROWS_FROM)) => {
-                self.rows_from(&super::rows_from::calls(args)?, *with_ordinality, alias.as_ref(), lateral)
-            }
-            TableFactor::Function { name, args, with_ordinality, alias, .. } => {
-                self.function_in_from(name, args, *with_ordinality, alias.as_ref(), lateral)
-            }
-            TableFactor::UNNEST { alias, array_exprs, with_ordinality, with_offset: false, .. } => {
-                let args: Vec<_> = array_exprs
-                    .iter()
-                    .map(|expr| ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(expr.clone())))
-                    .collect();
-                let name = ObjectName::from(vec![ast::Ident::new("unnest")]);
-                self.function_in_from(&name, &args, *with_ordinality, alias.as_ref(), lateral)
-            }
-            TableFactor::Derived { lateral: is_lateral, subquery, alias, sample: None } => {
-                let around = if *is_lateral { lateral } else { parent };
-                let Some(alias) = alias else {
-                    let error = SqlError::new(SqlState::SYNTAX_ERROR, "subquery in FROM must have an alias")
-                        .with_hint("For example, FROM (SELECT ...) [AS] foo.");
-                    return Err(self.place_parenthesis(error, subquery.span()));
-                };
-                let query = self.derived_table(subquery, around)?;
-                let columns: Vec<_> = query.output.into_iter().map(|o| (o.name, self.columns.scalar(o.id))).collect();
-                Ok(derived(query.rel, self.listed(fold(&alias.name), None, columns, Some(alias))?))
-            }
-            TableFactor::NestedJoin { table_with_joins, alias } => {
-                let (rel, names) = self.joins(table_with_joins, lateral, parent)?;
-                match alias {
-                    None => Ok((rel, names)),
-                    Some(alias) => {
-                        let names = self.listed(fold(&alias.name), None, names.visible(), Some(alias))?;
-                        Ok(derived(rel, names))
-                    }
-                }
-            }
-            _ => Err(SqlError::unsupported("this kind of FROM item")),
-        }
+        let Some(alias) = alias else {
+            let error = SqlError::new(SqlState::SYNTAX_ERROR, "subquery in FROM must have an alias")
+                .with_hint("For example, FROM (SELECT ...) [AS] foo.");
+            return Err(self.place(error, pos));
+        };
+        let query = self.derived_table(query, around)?;
+        let columns: Vec<_> = query.output.into_iter().map(|o| (o.name, self.columns.scalar(o.id))).collect();
+        Ok(derived(query.rel, self.listed(alias.name.name.clone(), None, columns, Some(alias))?))
     }
 
     /// A namespace of one entry with these columns, renamed by the alias' column list.
@@ -235,7 +218,7 @@ impl Binder<'_> {
         name: String,
         schema: Option<String>,
         mut columns: Vec<(String, Scalar)>,
-        alias: Option<&TableAlias>,
+        alias: Option<&Alias>,
     ) -> Result<Namespace> {
         if let Some(alias) = alias {
             if alias.columns.len() > columns.len() {
@@ -247,10 +230,10 @@ impl Binder<'_> {
                         alias.columns.len()
                     ),
                 );
-                return Err(self.place(error, alias.name.span));
+                return Err(self.place(error, alias.name.pos));
             }
             for (column, renamed) in columns.iter_mut().zip(&alias.columns) {
-                column.0 = fold(&renamed.name);
+                column.0 = renamed.name.clone();
             }
         }
         let item = Item::new(name, schema, ItemColumns::Listed(Arc::from(columns)), None);
@@ -258,21 +241,21 @@ impl Binder<'_> {
     }
 
     /// A relation by name: CTE, table, view or system view.
-    fn relation(&mut self, name: &ObjectName, alias: Option<&TableAlias>) -> Result<(Rel, Namespace)> {
-        let (schema, relation_name) = split_name(name)?;
+    fn relation(&mut self, name: &QualifiedName, alias: Option<&Alias>) -> Result<(Rel, Namespace)> {
+        let (schema, relation_name) = (name.schema(), &name.name);
         if schema.is_none()
-            && let Some(found) = self.cte_reference(&relation_name)?
+            && let Some(found) = self.cte_reference(relation_name)?
         {
             let (rel, columns) = found;
-            let visible = alias.map_or(relation_name, |alias| fold(&alias.name));
+            let visible = alias.map_or(relation_name, |alias| &alias.name.name).clone();
             return Ok((rel, self.listed(visible, None, columns, alias)?));
         }
-        let found = self.context.catalog.require_relation(schema.as_deref(), &relation_name, self.context.search_path);
-        let found = found.map_err(|error| self.place(error, name.span()))?;
+        let found = self.context.catalog.require_relation(schema, relation_name, self.context.search_path);
+        let found = found.map_err(|error| self.place(error, name.pos))?;
         if schema.is_some() {
             self.accesses.look_into(found.schema());
         }
-        let visible = alias.map_or_else(|| relation_name.clone(), |alias| fold(&alias.name));
+        let visible = alias.map_or_else(|| relation_name.clone(), |alias| alias.name.name.clone());
         match found {
             Relation::Table(table) => {
                 self.lock_table(table.oid, TableLockMode::AccessShare);
@@ -319,7 +302,7 @@ impl Binder<'_> {
                 let error =
                     SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("cannot open relation \"{relation_name}\""))
                         .with_detail("This operation is not supported for indexes.");
-                Err(self.place(error, name.span()))
+                Err(self.place(error, name.pos))
             }
         }
     }
@@ -337,7 +320,7 @@ impl Binder<'_> {
             ));
         }
         self.depends_on(view.oid);
-        let parsed = crate::parser::parse_query(&view.query)?;
+        let parsed = syntax::parse_query(&view.query)?;
         let outside = std::mem::take(&mut self.ctes);
         let has_source = std::mem::replace(&mut self.has_source, false);
         self.views.push(view.oid);
@@ -363,7 +346,7 @@ impl Binder<'_> {
         arrays: Vec<Scalar>,
         ordinality: bool,
         visible: String,
-        alias: Option<&TableAlias>,
+        alias: Option<&Alias>,
     ) -> Result<(Rel, Namespace)> {
         let (mut sets, mut columns) = (Vec::with_capacity(arrays.len()), Vec::with_capacity(arrays.len() + 1));
         for array in arrays {
@@ -383,75 +366,61 @@ impl Binder<'_> {
         Ok((rel, self.listed(visible, None, columns, alias)?))
     }
 
-    /// A function in FROM.
+    /// A function in FROM. `definitions` are the columns of one that returns records.
     pub(super) fn function_in_from(
         &mut self,
-        name: &ObjectName,
-        args: &[ast::FunctionArg],
+        expr: &ast::Expr,
+        definitions: &[ast::TypedColumn],
         ordinality: bool,
-        alias: Option<&TableAlias>,
+        alias: Option<&Alias>,
         lateral: Option<&Scope<'_>>,
     ) -> Result<(Rel, Namespace)> {
-        let (schema, function_name) = split_name(name)?;
-        if args.is_empty()
-            && schema.as_deref().is_none_or(|schema| schema == "pg_catalog")
+        let function_name = super::output_names::output_name(expr);
+        let call = match &expr.kind {
+            ast::ExprKind::Call(call) if !call.star && !call.distinct && call.order_by.is_empty() => Some(call),
+            _ => None,
+        };
+        let args =
+            call.map(|call| self.call_arguments(call)).transpose().map_err(|error| self.place(error, expr.pos))?;
+        if args.as_ref().is_some_and(Vec::is_empty)
             && let Some((_, view)) = VIEW_FUNCTIONS.iter().find(|(function, _)| *function == function_name)
         {
-            let called = alias.cloned().unwrap_or_else(|| TableAlias {
-                explicit: false,
-                name: ast::Ident::with_quote('"', function_name),
-                columns: Vec::new(),
-                at: None,
-            });
-            let view = ObjectName::from(vec![ast::Ident::new("pg_catalog"), ast::Ident::new(*view)]);
-            return self.relation(&view, Some(&called));
-        }
-        if !self.has_function(schema.as_deref(), &function_name) {
-            return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("function {name} does not exist")));
+            let called =
+                alias.cloned().unwrap_or_else(|| Alias { name: ast::Ident::new(function_name), columns: Vec::new() });
+            return self.relation(&QualifiedName::system(view, expr.pos), Some(&called));
         }
         let (empty, level) = (Namespace::default(), Level::default());
         let scope = match lateral {
             Some(lateral) => lateral.in_clause(Clause::From),
             None => Scope { namespace: &empty, parent: None, level: &level, clause: Clause::From },
         };
-        if is_record_function(&function_name) && !ordinality {
-            return self.record_function(&function_name, args, alias, &scope);
+        if let Some(args) = &args
+            && is_record_function(&function_name)
+            && !ordinality
+        {
+            return self.record_function(&function_name, args, definitions, alias, &scope);
         }
-        if alias.is_some_and(|alias| alias.columns.iter().any(|column| column.data_type.is_some())) {
+        if !definitions.is_empty() {
             let message = "a column definition list is only allowed for functions returning \"record\"";
-            return Err(self.place(SqlError::new(SqlState::SYNTAX_ERROR, message), name.span()));
+            return Err(self.place(SqlError::new(SqlState::SYNTAX_ERROR, message), expr.pos));
         }
-        let mut bound = Vec::with_capacity(args.len());
-        for arg in args {
-            match arg {
-                ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(expr)) => bound.push(self.expr(expr, &scope)?),
-                _ => return Err(SqlError::unsupported("named or starred arguments of a function in FROM")),
-            }
-        }
-        bound.retain(|arg| !super::call::is_void(arg));
-        let visible = alias.map_or_else(|| function_name.clone(), |alias| fold(&alias.name));
+        let visible = alias.map_or_else(|| function_name.clone(), |alias| alias.name.name.clone());
+        let Some(args) = args else {
+            let value = self.expr(expr, &scope)?;
+            let value = self.settle(value)?;
+            return self.value_in_from(value, ordinality, visible, alias);
+        };
+        let bound = self.args(&args, &scope)?;
         if function_name == "unnest" && bound.len() > 1 {
             return self.side_by_side(bound, ordinality, visible, alias);
         }
         let types: Vec<DataType> = bound.iter().map(Scalar::data_type).collect();
         let Some(resolved) =
-            resolve::table_function(&function_name, &types).map_err(|error| self.place(error, name.span()))?
+            resolve::table_function(&function_name, &types).map_err(|error| self.place(error, expr.pos))?
         else {
-            let resolved = resolve::function(&function_name, &types).map_err(|error| self.place(error, name.span()))?;
+            let resolved = resolve::function(&function_name, &types).map_err(|error| self.place(error, expr.pos))?;
             let call = self.call(resolved, bound)?;
-            let id = self.columns.add(call.data_type(), &visible);
-            let mut columns = vec![(visible.clone(), self.columns.scalar(id))];
-            let (mut row, mut ids) = (vec![call], vec![id]);
-            if ordinality {
-                let id = self.columns.add(DataType::INT8, "ordinality");
-                row.push(Scalar::Literal { value: Datum::Int8(1), data_type: DataType::INT8 });
-                ids.push(id);
-                columns.push(("ordinality".to_owned(), self.columns.scalar(id)));
-            }
-            let rel = Rel::Values { rows: vec![row], columns: ids };
-            let mut names = self.listed(visible, None, columns, alias)?;
-            names.items[0].is_value = !ordinality;
-            return Ok((rel, names));
+            return self.value_in_from(call, ordinality, visible, alias);
         };
         let mut args = Vec::with_capacity(bound.len());
         for (position, arg) in bound.into_iter().enumerate() {
@@ -476,6 +445,29 @@ impl Binder<'_> {
         let rel = Rel::Function { function: resolved.function, args, ordinality, columns: ids, alias: visible.clone() };
         let mut names = self.listed(visible, None, columns, alias)?;
         names.items[0].is_value = single && !ordinality;
+        Ok((rel, names))
+    }
+
+    /// One row with the value of a function that returns no set.
+    fn value_in_from(
+        &mut self,
+        call: Scalar,
+        ordinality: bool,
+        visible: String,
+        alias: Option<&Alias>,
+    ) -> Result<(Rel, Namespace)> {
+        let id = self.columns.add(call.data_type(), &visible);
+        let mut columns = vec![(visible.clone(), self.columns.scalar(id))];
+        let (mut row, mut ids) = (vec![call], vec![id]);
+        if ordinality {
+            let id = self.columns.add(DataType::INT8, "ordinality");
+            row.push(Scalar::Literal { value: Datum::Int8(1), data_type: DataType::INT8 });
+            ids.push(id);
+            columns.push(("ordinality".to_owned(), self.columns.scalar(id)));
+        }
+        let rel = Rel::Values { rows: vec![row], columns: ids };
+        let mut names = self.listed(visible, None, columns, alias)?;
+        names.items[0].is_value = !ordinality;
         Ok((rel, names))
     }
 }

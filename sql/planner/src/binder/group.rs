@@ -1,12 +1,12 @@
 //! GROUP BY: keys, grouping sets, and the rule that nothing else may be read above.
 
-use sqlparser::ast::{self, Expr, GroupByExpr, Spanned};
+use syntax::ast::{Expr, ExprKind, Grouping, Select};
 
 use super::logical::{Cte, Rel, WindowCall};
 use super::names::{Clause, ItemColumns, Namespace, Scope};
 use super::scalar::{Aggregate, ColumnId, Scalar};
 use super::select::Item;
-use super::{Binder, fold, order};
+use super::{Binder, order};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::aggregates::ordered_set::ORDERED_SET;
 use crate::plan::SetOperation;
@@ -45,55 +45,24 @@ impl Groups {
 const MAX_GROUPING_SETS: usize = 4_096;
 
 impl Binder<'_> {
-    pub(super) fn group_by(&mut self, clause: &GroupByExpr, items: &mut [Item], scope: &Scope<'_>) -> Result<Groups> {
+    pub(super) fn group_by(&mut self, select: &Select, items: &mut [Item], scope: &Scope<'_>) -> Result<Groups> {
         let mut groups = Groups { keys: Vec::new(), items: Vec::new(), twins: Vec::new(), sets: None };
-        let GroupByExpr::Expressions(exprs, _) = clause else { return Ok(groups) };
         let mut sets: Vec<Vec<usize>> = vec![Vec::new()];
-        let mut several = false;
-        for expr in exprs {
-            let alternatives: Vec<Vec<usize>> = match expr {
-                Expr::GroupingSets(sets) => {
-                    several = true;
-                    sets.iter().map(|set| self.key_set(set, items, scope, &mut groups)).collect::<Result<_>>()?
-                }
-                Expr::Rollup(parts) => {
-                    several = true;
-                    let parts = parts.iter().map(|part| self.key_set(part, items, scope, &mut groups));
-                    let parts: Vec<_> = parts.collect::<Result<_>>()?;
-                    (0..=parts.len()).rev().map(|length| parts[..length].concat()).collect()
-                }
-                Expr::Cube(parts) => {
-                    several = true;
-                    if parts.len() > 12 {
-                        return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, "CUBE is limited to 12 elements"));
-                    }
-                    let parts = parts.iter().map(|part| self.key_set(part, items, scope, &mut groups));
-                    let parts: Vec<_> = parts.collect::<Result<_>>()?;
-                    let subset = |mask: usize| {
-                        let chosen = parts.iter().enumerate().filter(|(at, _)| mask & (1 << at) == 0);
-                        chosen.flat_map(|(_, part)| part.iter().copied()).collect()
-                    };
-                    (0..1usize << parts.len()).map(subset).collect()
-                }
-                Expr::Tuple(parts) => vec![self.key_set(parts, items, scope, &mut groups)?],
-                expr => vec![self.key_set(std::slice::from_ref(expr), items, scope, &mut groups)?],
-            };
-            let mut product = Vec::with_capacity(sets.len() * alternatives.len());
-            for set in &sets {
-                product.extend(alternatives.iter().map(|more| [set.as_slice(), more].concat()));
-            }
-            if product.len() > MAX_GROUPING_SETS {
-                return Err(SqlError::new(
-                    SqlState::STATEMENT_TOO_COMPLEX,
-                    format!("too many grouping sets present (maximum {MAX_GROUPING_SETS})"),
-                ));
-            }
-            sets = product;
+        for entry in &select.group_by {
+            let alternatives = self.grouping_sets(entry, items, scope, &mut groups)?;
+            limit_sets(sets.len() * alternatives.len())?;
+            let joined = |set: Vec<usize>| alternatives.iter().map(move |more| [set.as_slice(), more].concat());
+            sets = sets.into_iter().flat_map(joined).collect();
         }
+        let several = select.group_by.iter().any(|entry| !matches!(entry, Grouping::Expr(_) | Grouping::Empty));
         if several {
             for set in &mut sets {
                 set.sort_unstable();
                 set.dedup();
+            }
+            if select.group_distinct {
+                let mut seen = hashbrown::HashSet::new();
+                sets.retain(|set| seen.insert(set.clone()));
             }
             groups.sets = Some(sets);
         }
@@ -105,27 +74,67 @@ impl Binder<'_> {
         Ok(groups)
     }
 
-    fn key_set(
+    /// The grouping sets that an entry of GROUP BY stands for.
+    fn grouping_sets(
         &mut self,
-        exprs: &[Expr],
+        entry: &Grouping,
         items: &[Item],
         scope: &Scope<'_>,
         groups: &mut Groups,
-    ) -> Result<Vec<usize>> {
+    ) -> Result<Vec<Vec<usize>>> {
+        crate::stack::check()?;
+        let mut key_sets = |parts: &[Expr]| -> Result<Vec<Vec<usize>>> {
+            parts.iter().map(|part| self.key_set(part, items, scope, groups)).collect()
+        };
+        Ok(match entry {
+            Grouping::Empty => vec![Vec::new()],
+            Grouping::Expr(expr) => key_sets(std::slice::from_ref(expr))?,
+            Grouping::Rollup(parts) => {
+                limit_sets(parts.len() + 1)?;
+                let parts = key_sets(parts)?;
+                (0..=parts.len()).rev().map(|length| parts[..length].concat()).collect()
+            }
+            Grouping::Cube(parts) if parts.len() > 12 => {
+                return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, "CUBE is limited to 12 elements"));
+            }
+            Grouping::Cube(parts) => {
+                let parts = key_sets(parts)?;
+                let subset = |mask: usize| {
+                    let chosen = parts.iter().enumerate().filter(|(at, _)| mask & (1 << at) == 0);
+                    chosen.flat_map(|(_, part)| part.iter().copied()).collect()
+                };
+                (0..1usize << parts.len()).map(subset).collect()
+            }
+            Grouping::Sets(entries) => {
+                let mut sets = Vec::new();
+                for entry in entries {
+                    sets.extend(self.grouping_sets(entry, items, scope, groups)?);
+                    limit_sets(sets.len())?;
+                }
+                sets
+            }
+        })
+    }
+
+    /// The keys of `a` or of `(a, b)`.
+    fn key_set(&mut self, expr: &Expr, items: &[Item], scope: &Scope<'_>, groups: &mut Groups) -> Result<Vec<usize>> {
+        let exprs = match &expr.kind {
+            ExprKind::Row { fields, explicit: false } => fields,
+            _ => std::slice::from_ref(expr),
+        };
         exprs.iter().map(|expr| self.group_key(expr, items, scope, groups)).collect()
     }
 
     /// One key: an output position, a column of FROM, an output name, else an expression.
     fn group_key(&mut self, expr: &Expr, items: &[Item], scope: &Scope<'_>, groups: &mut Groups) -> Result<usize> {
-        let place = |binder: &Self, error| binder.place(error, expr.span());
+        let place = |binder: &Self, error| binder.place(error, expr.start());
         let position = order::output_position(expr, items.len(), "GROUP BY").map_err(|error| place(self, error))?;
         let by_name = || -> Result<Option<usize>> {
-            let Expr::Identifier(ident) = expr else { return Ok(None) };
-            let name = fold(ident);
-            if scope.namespace.column(&name)?.is_some() {
+            let Some(name) = expr.as_name().map(|ident| &ident.name) else { return Ok(None) };
+            if scope.namespace.column(name)?.is_some() {
                 return Ok(None);
             }
-            Ok(items.iter().position(|item| item.name == name))
+            Ok(items.iter().position(|item| item.name == *name))
         };
         let position = match position {
             Some(position) => Some(position),
@@ -348,10 +357,19 @@ impl Binder<'_> {
         };
         let error = SqlError::new(SqlState::GROUPING_ERROR, message);
         match self.uses[first_use.min(self.uses.len())..].iter().find(|(column, _)| *column == id) {
-            Some((_, span)) => self.place(error, *span),
+            Some((_, pos)) => self.place(error, *pos),
             None => error,
         }
     }
+}
+
+/// 54001 for more grouping sets than are allowed.
+fn limit_sets(count: usize) -> Result<()> {
+    if count <= MAX_GROUPING_SETS {
+        return Ok(());
+    }
+    let message = format!("too many grouping sets present (maximum {MAX_GROUPING_SETS})");
+    Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, message))
 }
 
 /// The arguments before WITHIN GROUP, which have one value for each group.
@@ -401,14 +419,4 @@ fn depends_on_key(id: ColumnId, namespace: &Namespace, keys: &[(ColumnId, Scalar
 pub(super) fn ungrouped_arguments() -> SqlError {
     let message = "arguments to GROUPING must be grouping expressions of the associated query level";
     SqlError::new(SqlState::GROUPING_ERROR, message)
-}
-
-/// GROUPING's arguments, before the groups are known.
-pub(super) fn grouping_args(args: &[ast::FunctionArg]) -> Result<Vec<&Expr>> {
-    args.iter()
-        .map(|arg| match arg {
-            ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(expr)) => Ok(expr),
-            _ => Err(SqlError::new(SqlState::SYNTAX_ERROR, "GROUPING takes expressions")),
-        })
-        .collect()
 }

@@ -1,9 +1,9 @@
 //! INSERT.
 
-use sqlparser::ast::{self, AccessExpr, Expr, SetExpr, Spanned, TableObject};
+use syntax::ast::{self, ColumnTarget, Expr, ExprKind, Overriding, Pos, QueryBody, Step};
 
 use super::logical::{Insert, Rel, Scan};
-use super::names::{Clause, Item, ItemColumns, Level, Namespace, Scope, fold};
+use super::names::{Clause, Item, ItemColumns, Level, Namespace, Scope};
 use super::resolve::Context;
 use super::scalar::Scalar;
 use super::write_target::{Write, WriteTarget};
@@ -11,7 +11,6 @@ use super::{Binder, Query};
 use crate::catalog::{Privilege, Table};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::IDENTITY_NEXT;
-use crate::parser::{Overriding, overriding};
 use crate::plan::RowCheck;
 use crate::types::{DataType, Datum};
 
@@ -21,24 +20,21 @@ pub(super) struct InsertColumn {
     /// In the table; `None`: a view computes it.
     pub position: Option<usize>,
     /// The subscripts of the part that is given.
-    pub part: Option<Vec<AccessExpr>>,
+    pub part: Option<Vec<Step>>,
 }
 
 impl Binder<'_> {
     pub(super) fn insert(&mut self, insert: &ast::Insert, parent: Option<&Scope<'_>>) -> Result<Query> {
-        let TableObject::TableName(name) = &insert.table else {
-            return Err(SqlError::unsupported("INSERT into this kind of target"));
-        };
-        let target = self.find_target(name, Write::Insert)?;
+        let target = self.find_target(&insert.target.relation.name, Write::Insert)?;
         let table = target.table.clone();
-        let alias = insert.table_alias.as_ref().map_or_else(|| target.name().to_owned(), |alias| fold(&alias.alias));
+        let alias = insert.target.alias.as_ref().map_or_else(|| target.name().to_owned(), |alias| alias.name.clone());
         let row_first = self.columns.add_table(&table, &alias);
         let row = Scan { table: table.clone(), first: row_first, alias: alias.clone() };
         let excluded_first = self.columns.add_table(&table, "excluded");
-        let seen = self.seen(&target, &row, &alias, insert.table_alias.is_some())?;
+        let seen = self.seen(&target, &row, &alias, insert.target.alias.is_some())?;
         let opened = self.open_target(&target, &seen, &row, &[Privilege::Insert]);
         let columns = self.insert_columns(&insert.columns, &target)?;
-        let overriding = overriding(insert);
+        let overriding = insert.overriding;
 
         let mut given: Vec<Option<Scalar>> = vec![None; table.columns.len()];
         let input = match &insert.source {
@@ -54,14 +50,11 @@ impl Binder<'_> {
         let namespace = Namespace { items: vec![seen.item], merged: None };
         let mut checks = self.checks(&row)?;
         checks.extend(seen.checks);
-        let on_conflict = match &insert.on {
+        let on_conflict = match &insert.on_conflict {
             None => None,
-            Some(ast::OnInsert::OnConflict(clause)) => {
-                Some(self.on_conflict(clause, &target, (&row, &namespace), excluded_first, parent)?)
-            }
-            Some(_) => return Err(SqlError::unsupported("ON DUPLICATE KEY")),
+            Some(clause) => Some(self.on_conflict(clause, &target, (&row, &namespace), excluded_first, parent)?),
         };
-        let (returning, output) = self.returning(insert.returning.as_deref(), &namespace, parent)?;
+        let (returning, output) = self.returning(&insert.returning, &namespace, parent)?;
         let insert = Insert { table, input, values, row_first, excluded_first, checks, on_conflict, returning };
         Ok(Query { rel: Rel::Insert(Box::new(insert)), output })
     }
@@ -76,18 +69,17 @@ impl Binder<'_> {
     }
 
     /// The columns that values are given for: those listed, or all.
-    pub(super) fn insert_columns(&self, listed: &[ast::ObjectName], target: &WriteTarget) -> Result<Vec<InsertColumn>> {
+    pub(super) fn insert_columns(&self, listed: &[ColumnTarget], target: &WriteTarget) -> Result<Vec<InsertColumn>> {
         if listed.is_empty() {
             let column =
                 |(name, position): (&str, Option<usize>)| InsertColumn { name: name.to_owned(), position, part: None };
             return Ok(target.columns().into_iter().map(column).collect());
         }
         let mut columns: Vec<InsertColumn> = Vec::with_capacity(listed.len());
-        for name in listed {
-            let place = |error| self.place(error, name.span());
-            let (name, part) = crate::parser::inserted_part(name);
-            let column = self.written_name(&name, target)?;
-            let position = target.column(&column).ok_or_else(|| place(target.no_column(&column)))??;
+        for written in listed {
+            let place = |error| self.place(error, written.column.pos);
+            let (column, position) = (written.column.name.clone(), self.written_column(written, target)?);
+            let part = (!written.steps.is_empty()).then(|| written.steps.clone());
             let again = |known: &InsertColumn| known.position == Some(position);
             // Several parts of a column may be given.
             if let Some(known) = columns.iter().find(|known| again(known) && (part.is_none() || known.part.is_none())) {
@@ -116,17 +108,11 @@ impl Binder<'_> {
         let table = &*target.table;
         let explicit_list = !insert.columns.is_empty();
         let parts = columns.iter().any(|column| column.part.is_some());
-        if let SetExpr::Values(values) = source.body.as_ref()
-            && !parts
-            && source.with.is_none()
-            && source.order_by.is_none()
-            && source.limit_clause.is_none()
-            && source.fetch.is_none()
-        {
-            return self.insert_values(&values.rows, target, columns, &insert.columns, overriding, parent, given);
-        }
-        if let SetExpr::Values(values) = source.body.as_ref() {
-            let rows = values.rows.iter().flat_map(|row| row.content.iter().zip(columns));
+        if let QueryBody::Values(rows) = &source.body {
+            if !parts && source.is_bare() {
+                return self.insert_values(rows, target, columns, &insert.columns, overriding, parent, given);
+            }
+            let rows = rows.iter().flat_map(|row| row.iter().zip(columns));
             if let Some((_, column)) = rows.into_iter().find(|(value, _)| is_default(value)) {
                 return Err(match &column.part {
                     Some(_) => {
@@ -139,7 +125,7 @@ impl Binder<'_> {
         }
         let query = self.query(source, parent, false)?;
         let width = query.output.len();
-        self.check_width(width, columns, explicit_list, source.span())?;
+        self.check_width(width, columns, explicit_list, source.pos)?;
         let Query { mut rel, output } = query;
         let (namespace, level) = (Namespace::default(), Level::default());
         let scope = Scope { namespace: &namespace, parent, level: &level, clause: Clause::Values };
@@ -162,18 +148,12 @@ impl Binder<'_> {
                     self.assign_part(current, part, read, &scope)
                 }
             };
-            given[position] = Some(value.map_err(|error| self.place(error, source.span()))?);
+            given[position] = Some(value.map_err(|error| self.place(error, source.pos))?);
         }
         Ok(rel)
     }
 
-    fn check_width(
-        &self,
-        width: usize,
-        columns: &[InsertColumn],
-        explicit_list: bool,
-        span: sqlparser::tokenizer::Span,
-    ) -> Result<()> {
+    fn check_width(&self, width: usize, columns: &[InsertColumn], explicit_list: bool, pos: Pos) -> Result<()> {
         let message = if width > columns.len() {
             "INSERT has more expressions than target columns"
         } else if width < columns.len() && explicit_list {
@@ -181,16 +161,16 @@ impl Binder<'_> {
         } else {
             return Ok(());
         };
-        Err(self.place(SqlError::new(SqlState::SYNTAX_ERROR, message), span))
+        Err(self.place(SqlError::new(SqlState::SYNTAX_ERROR, message), pos))
     }
 
     #[allow(clippy::too_many_arguments)]
     fn insert_values(
         &mut self,
-        rows: &[ast::Parens<Vec<Expr>>],
+        rows: &[Vec<Expr>],
         target: &WriteTarget,
         columns: &[InsertColumn],
-        targets: &[ast::ObjectName],
+        targets: &[ColumnTarget],
         overriding: Option<Overriding>,
         parent: Option<&Scope<'_>>,
         given: &mut [Option<Scalar>],
@@ -198,7 +178,7 @@ impl Binder<'_> {
         let (namespace, level) = (Namespace::default(), Level::default());
         let scope = Scope { namespace: &namespace, parent, level: &level, clause: Clause::Values };
         let table = &*target.table;
-        let width = rows.first().map_or(0, |row| row.content.len());
+        let width = rows.first().map_or(0, Vec::len);
         let positions =
             columns.iter().take(width).map(|column| column.position.ok_or_else(|| target.not_a_column(&column.name)));
         let positions: Vec<usize> = positions.collect::<Result<_>>()?;
@@ -209,22 +189,22 @@ impl Binder<'_> {
         }
         let mut bound: Vec<Vec<Scalar>> = Vec::with_capacity(rows.len());
         for row in rows {
-            let span = row.content.first().map_or(sqlparser::tokenizer::Span::empty(), Spanned::span);
-            if row.content.len() != width {
+            let pos = row.first().map_or(Pos::NONE, Expr::start);
+            if row.len() != width {
                 let error = SqlError::new(SqlState::SYNTAX_ERROR, "VALUES lists must all be the same length");
-                return Err(self.place(error, span));
+                return Err(self.place(error, pos));
             }
             self.check_width(
                 width,
                 columns,
                 !targets.is_empty(),
-                match row.content.get(columns.len()) {
-                    Some(extra) => extra.span(),
-                    None => targets.get(width).map_or(span, Spanned::span),
+                match row.get(columns.len()) {
+                    Some(extra) => extra.start(),
+                    None => targets.get(width).map_or(pos, |target| target.column.pos),
                 },
             )?;
             let mut fields = Vec::with_capacity(width);
-            for (expr, position) in row.content.iter().zip(&positions) {
+            for (expr, position) in row.iter().zip(&positions) {
                 fields.push(self.inserted_value(expr, table, *position, overriding, &scope)?);
             }
             bound.push(fields);
@@ -260,7 +240,7 @@ impl Binder<'_> {
             return self.default_value(table, position);
         }
         let scalar = self.expr(expr, scope)?;
-        self.assign(scalar, table, position).map_err(|error| self.place(error, expr.span()))
+        self.assign(scalar, table, position).map_err(|error| self.place(error, expr.start()))
     }
 
     /// Whether a value given for an identity column is not to be used; an error where it must not be given.
@@ -331,7 +311,7 @@ impl Binder<'_> {
                 false => Ok(Scalar::null(column.data_type)),
             };
         };
-        let parsed = crate::parser::parse_expression(&default)?;
+        let parsed = syntax::parse_expression(&default)?;
         let (namespace, level) = (Namespace::default(), Level::default());
         let scope = Scope { namespace: &namespace, parent: None, level: &level, clause: Clause::Default };
         let has_source = std::mem::replace(&mut self.has_source, false);
@@ -351,7 +331,7 @@ impl Binder<'_> {
         // Only the row itself is in scope, whatever else the statement reads.
         let own = Namespace { items: vec![item], merged: None };
         for check in &row.table.checks {
-            let parsed = crate::parser::parse_expression(&check.expression)?;
+            let parsed = syntax::parse_expression(&check.expression)?;
             let level = Level::default();
             let scope = Scope { namespace: &own, parent: None, level: &level, clause: Clause::Check };
             let has_source = std::mem::replace(&mut self.has_source, false);
@@ -367,7 +347,7 @@ impl Binder<'_> {
 
 /// DEFAULT in place of a value.
 pub(super) fn is_default(expr: &Expr) -> bool {
-    matches!(expr, Expr::Identifier(ident) if ident.quote_style.is_none() && ident.value.eq_ignore_ascii_case("default"))
+    matches!(expr.kind, ExprKind::Default)
 }
 
 /// 42601 for a column that a view shows more than once.

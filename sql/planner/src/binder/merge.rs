@@ -1,9 +1,9 @@
 //! MERGE: the source joined with the target, and for each of its rows the first clause that applies.
 
-use sqlparser::ast::{self, MergeClauseKind, MergeInsertKind, Spanned, TableFactor, TableWithJoins};
+use syntax::ast::{self, ColumnTarget, Expr, MergeWhen, Overriding, Pos};
 
 use super::logical::{Merge, MergeAction, MergeClause, Rel, Scan};
-use super::names::{Clause, Level, Namespace, Scope, fold};
+use super::names::{Clause, Level, Namespace, Scope};
 use super::scalar::ColumnId;
 use super::write_target::{Write, WriteTarget};
 use super::{Binder, Query};
@@ -13,11 +13,15 @@ use crate::plan::JoinKind;
 
 impl Binder<'_> {
     pub(super) fn merge(&mut self, merge: &ast::Merge, parent: Option<&Scope<'_>>) -> Result<Query> {
-        let TableFactor::Table { name, alias, args: None, .. } = &merge.table else {
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "MERGE writes to a table"));
-        };
-        let target = self.find_target(name, Write::Merge)?;
-        let visible = alias.as_ref().map_or_else(|| target.name().to_owned(), |alias| fold(&alias.name));
+        if !merge.returning.targets.is_empty() {
+            return Err(SqlError::unsupported("MERGE with RETURNING"));
+        }
+        if merge.clauses.iter().any(|clause| clause.when == MergeWhen::NotMatchedBySource) {
+            return Err(SqlError::unsupported("WHEN NOT MATCHED BY SOURCE"));
+        }
+        let ast::WriteTarget { relation, alias } = &merge.target;
+        let target = self.find_target(&relation.name, Write::Merge)?;
+        let visible = alias.as_ref().map_or_else(|| target.name().to_owned(), |alias| alias.name.clone());
         let first = self.columns.add_table(&target.table, &visible);
         let scan = Scan { table: target.table.clone(), first, alias: visible.clone() };
         let seen = self.seen(&target, &scan, &visible, alias.is_some())?;
@@ -27,8 +31,7 @@ impl Binder<'_> {
         }
         let opened = self.open_target(&target, &seen, &scan, &changes);
 
-        let others = [TableWithJoins { relation: merge.source.clone(), joins: Vec::new() }];
-        let (source, source_names) = self.from(&others, parent)?;
+        let (source, source_names) = self.from(std::slice::from_ref(&merge.source), parent)?;
         if source_names.items.iter().any(|item| item.alias == visible) {
             return Err(SqlError::new(
                 SqlState::DUPLICATE_ALIAS,
@@ -40,7 +43,7 @@ impl Binder<'_> {
         both.join(source_names.clone())?;
         let level = Level::default();
         let scope = Scope { namespace: &both, parent, level: &level, clause: Clause::On };
-        let on = self.conjuncts(&merge.on, &scope, "JOIN/ON")?;
+        let on = self.conjuncts(&merge.condition, &scope, "JOIN/ON")?;
         let source_scope = Scope { namespace: &source_names, ..scope };
         let clauses = self.merge_clauses(merge, (&target, &scan, opened), &scope, &source_scope)?;
         // Rows that match nothing matter only where something is done with them.
@@ -61,8 +64,7 @@ impl Binder<'_> {
         source: &Scope<'_>,
     ) -> Result<Vec<MergeClause>> {
         for (at, clause) in merge.clauses.iter().enumerate() {
-            let hides =
-                |earlier: &ast::MergeClause| earlier.clause_kind == clause.clause_kind && earlier.predicate.is_none();
+            let hides = |earlier: &ast::MergeClause| earlier.when == clause.when && earlier.condition.is_none();
             if merge.clauses[..at].iter().any(hides) {
                 let message = "unreachable WHEN clause specified after unconditional WHEN clause";
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
@@ -70,23 +72,25 @@ impl Binder<'_> {
         }
         let mut clauses: Vec<MergeClause> = Vec::with_capacity(merge.clauses.len());
         for clause in &merge.clauses {
-            let matched = clause.clause_kind == MergeClauseKind::Matched;
+            let matched = clause.when == MergeWhen::Matched;
             let scope = if matched { both } else { source };
-            let condition = match &clause.predicate {
+            let condition = match &clause.condition {
                 Some(condition) => Some(self.condition(condition, &scope.in_clause(Clause::Where), "WHEN")?),
                 None => None,
             };
             let action = match &clause.action {
-                ast::MergeAction::Delete { .. } => MergeAction::Delete,
-                ast::MergeAction::Update(update) if update.assignments.is_empty() => MergeAction::Nothing,
-                ast::MergeAction::Update(update) => {
+                ast::MergeAction::Delete => MergeAction::Delete,
+                ast::MergeAction::Nothing => MergeAction::Nothing,
+                ast::MergeAction::Update(list) => {
                     let scope = scope.in_clause(Clause::Update);
-                    let assignments = self.assignments(&update.assignments, target, scan, &scope)?;
+                    let assignments = self.assignments(list, target, scan, &scope)?;
                     let assigned: Vec<usize> = assignments.iter().map(|(position, _)| *position).collect();
                     self.write_columns(target, opened, Write::Update, &assigned);
                     MergeAction::Update(assignments)
                 }
-                ast::MergeAction::Insert(insert) => self.merge_insert(insert, (target, opened), scope)?,
+                ast::MergeAction::Insert { columns, overriding, values } => {
+                    self.merge_insert(columns, *overriding, values.as_deref(), (target, opened), scope)?
+                }
             };
             clauses.push(MergeClause { matched, condition, action });
         }
@@ -95,34 +99,33 @@ impl Binder<'_> {
 
     fn merge_insert(
         &mut self,
-        insert: &ast::MergeInsertExpr,
+        listed: &[ColumnTarget],
+        overriding: Option<Overriding>,
+        row: Option<&[Expr]>,
         (target, opened): (&WriteTarget, ColumnId),
         scope: &Scope<'_>,
     ) -> Result<MergeAction> {
         let table = target.table.clone();
-        let columns = self.insert_columns(&insert.columns, target)?;
-        let overriding = crate::parser::merge_overriding(insert);
-        let row = match &insert.kind {
-            MergeInsertKind::Values(values) => values.rows.first(),
-            MergeInsertKind::Row => None,
-        };
+        let columns = self.insert_columns(listed, target)?;
+        if columns.iter().any(|column| column.part.is_some()) {
+            return Err(SqlError::unsupported("inserting a part of a column in MERGE"));
+        }
         let mut given = vec![None; table.columns.len()];
         if let Some(row) = row {
-            let listed = !insert.columns.is_empty();
-            let message = match row.content.get(columns.len()) {
+            let message = match row.get(columns.len()) {
                 Some(_) => "INSERT has more expressions than target columns",
-                None if listed && row.content.len() < columns.len() => {
+                None if !listed.is_empty() && row.len() < columns.len() => {
                     "INSERT has more target columns than expressions"
                 }
                 None => "",
             };
             if !message.is_empty() {
-                let span = row.content.get(columns.len()).or(row.content.first()).map(Spanned::span);
+                let pos = row.get(columns.len()).or(row.first()).map_or(Pos::NONE, Expr::start);
                 let error = SqlError::new(SqlState::SYNTAX_ERROR, message);
-                return Err(self.place(error, span.unwrap_or(sqlparser::tokenizer::Span::empty())));
+                return Err(self.place(error, pos));
             }
             let scope = scope.in_clause(Clause::Values);
-            for (expr, column) in row.content.iter().zip(&columns) {
+            for (expr, column) in row.iter().zip(&columns) {
                 let position = column.position.ok_or_else(|| target.not_a_column(&column.name))?;
                 given[position] = Some(self.inserted_value(expr, &table, position, overriding, &scope)?);
             }
@@ -136,8 +139,9 @@ impl Binder<'_> {
 /// What a clause needs the right for.
 fn privilege(clause: &ast::MergeClause) -> Option<Privilege> {
     match &clause.action {
-        ast::MergeAction::Insert(_) => Some(Privilege::Insert),
-        ast::MergeAction::Update(update) => (!update.assignments.is_empty()).then_some(Privilege::Update),
-        ast::MergeAction::Delete { .. } => Some(Privilege::Delete),
+        ast::MergeAction::Insert { .. } => Some(Privilege::Insert),
+        ast::MergeAction::Update(_) => Some(Privilege::Update),
+        ast::MergeAction::Nothing => None,
+        ast::MergeAction::Delete => Some(Privilege::Delete),
     }
 }

@@ -50,21 +50,18 @@ mod write_target;
 use std::sync::Arc;
 
 use hashbrown::HashMap;
-use sqlparser::ast::{self, Statement};
-use sqlparser::tokenizer::Span;
+use syntax::ast::{Dml, Pos};
 
 use crate::catalog::updatable;
 pub(crate) use coerce::fold_cast;
 pub(crate) use comparison::same_type_operator;
-pub use data_types::data_type_of;
-pub use names::{fold, split_name};
+pub use data_types::{built_in_type, data_type_of};
 pub(crate) use resolve::{add_int8, equal_operator, unnest};
 pub(crate) use scalar_entry::bind_over_row;
 pub use scalar_entry::{ScalarColumns, bind_scalar};
 
 use crate::catalog::{Access, Oid, Table};
 use crate::error::{Result, SqlError, SqlState};
-use crate::parser::character_position;
 use crate::planner::{PlanContext, StatementKind};
 use crate::store::TableLockMode;
 use crate::types::{DataType, RowType};
@@ -219,11 +216,13 @@ pub struct Binder<'c> {
     /// Views being expanded, against endless recursion.
     views: Vec<Oid>,
     /// Where columns were first met outside aggregates, for the grouping error.
-    uses: Vec<(ColumnId, Span)>,
+    uses: Vec<(ColumnId, Pos)>,
     /// Columns that show whether an outer join has found a row.
     markers: Vec<ColumnId>,
     /// Positions refer to the statement's text; not while a view or a default is bound.
     has_source: bool,
+    /// Whether the next WITH is the statement's own, which alone may modify data.
+    at_top_level: bool,
 }
 
 impl<'c> Binder<'c> {
@@ -244,33 +243,32 @@ impl<'c> Binder<'c> {
             uses: Vec::new(),
             markers: Vec::new(),
             has_source: !context.source.is_empty(),
+            at_top_level: false,
         }
     }
 
     /// Binds a whole statement.
-    pub fn statement(mut self, statement: &Statement) -> Result<Bound> {
-        let (query, kind) = match statement {
-            Statement::Query(query) => {
-                let kind = match query.body.as_ref() {
-                    ast::SetExpr::Insert(_) => StatementKind::Insert,
-                    ast::SetExpr::Update(_) => StatementKind::Update,
-                    ast::SetExpr::Delete(_) => StatementKind::Delete,
-                    ast::SetExpr::Merge(_) => StatementKind::Merge,
-                    _ => StatementKind::Select,
-                };
-                (self.query(query, None, true)?, kind)
-            }
-            Statement::Insert(insert) => (self.insert(insert, None)?, StatementKind::Insert),
-            Statement::Update(update) => (self.update(update, None)?, StatementKind::Update),
-            Statement::Delete(delete) => (self.delete(delete, None)?, StatementKind::Delete),
-            Statement::Merge(merge) => (self.merge(merge, None)?, StatementKind::Merge),
-            other => {
-                let text = other.to_string();
-                let words: Vec<_> = text.split_whitespace().take(2).collect();
-                return Err(SqlError::unsupported(format!("planning {}", words.join(" "))));
-            }
+    pub fn statement(mut self, statement: &Dml) -> Result<Bound> {
+        let kind = match statement {
+            Dml::Query(_) => StatementKind::Select,
+            Dml::Insert(_) => StatementKind::Insert,
+            Dml::Update(_) => StatementKind::Update,
+            Dml::Delete(_) => StatementKind::Delete,
+            Dml::Merge(_) => StatementKind::Merge,
         };
+        self.at_top_level = true;
+        let query = self.dml(statement, None)?;
         self.finish(query, kind)
+    }
+
+    fn dml(&mut self, statement: &Dml, parent: Option<&names::Scope<'_>>) -> Result<Query> {
+        match statement {
+            Dml::Query(query) => self.query(query, parent, true),
+            Dml::Insert(insert) => self.with_ctes(&insert.with, parent, |binder| binder.insert(insert, parent)),
+            Dml::Update(update) => self.with_ctes(&update.with, parent, |binder| binder.update(update, parent)),
+            Dml::Delete(delete) => self.with_ctes(&delete.with, parent, |binder| binder.delete(delete, parent)),
+            Dml::Merge(merge) => self.with_ctes(&merge.with, parent, |binder| binder.merge(merge, parent)),
+        }
     }
 
     fn finish(self, mut query: Query, kind: StatementKind) -> Result<Bound> {
@@ -311,24 +309,8 @@ impl<'c> Binder<'c> {
     }
 
     /// Adds the position of a piece of text to an error that has none.
-    fn place(&self, error: SqlError, span: Span) -> SqlError {
-        if !self.has_source || span.start.line == 0 || error.fields().position.is_some() {
-            return error;
-        }
-        error.at(character_position(self.context.source, span.start))
-    }
-
-    /// The same, at the parenthesis that opens before a subquery.
-    fn place_parenthesis(&self, error: SqlError, span: Span) -> SqlError {
-        if !self.has_source || span.start.line == 0 || error.fields().position.is_some() {
-            return error;
-        }
-        let text = self.context.source;
-        let inner = crate::parser::byte_offset(text, span.start).min(text.len());
-        match text[..inner].rfind('(') {
-            Some(offset) => error.at(text[..offset].chars().count() as u32 + 1),
-            None => self.place(error, span),
-        }
+    fn place(&self, error: SqlError, pos: Pos) -> SqlError {
+        if self.has_source { pos.mark(error, self.context.source) } else { error }
     }
 
     /// Runs a step one level deeper.

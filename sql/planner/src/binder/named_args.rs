@@ -1,9 +1,8 @@
 //! Named arguments, `make_interval(days => 10)`: brought into the order of the signature. Known are the functions that
 //! Postgres' documentation calls this way.
 
-use sqlparser::ast::{BinaryOperator, Expr, FunctionArg, FunctionArgExpr, FunctionArgOperator, Value};
+use syntax::ast::{Argument, Expr, ExprKind, Literal, Pos};
 
-use super::names::fold;
 use crate::error::{Result, SqlError, SqlState};
 
 /// Names of a function's arguments in order, and whether a missing one is zero.
@@ -17,68 +16,35 @@ const SIGNATURES: &[(&str, &[&str], bool)] = &[
     ("jsonb_insert", &["jsonb_in", "path", "replacement", "insert_after"], false),
 ];
 
-/// Arguments by position; `None`: there are no named ones.
-pub(super) fn positional(function: &str, args: &[FunctionArg]) -> Result<Option<Vec<FunctionArg>>> {
-    let is_named = |arg: &FunctionArg| {
-        matches!(arg, FunctionArg::Named { .. } | FunctionArg::ExprNamed { .. }) || assigned(arg).is_some()
+/// The value of a missing argument that is zero.
+static ZERO: Expr = Expr { kind: ExprKind::Literal(Literal::Integer(0)), pos: Pos::NONE };
+
+/// The arguments by position.
+pub(super) fn positional<'a>(function: &str, args: &'a [Argument]) -> Result<Vec<&'a Expr>> {
+    let Some(first_named) = args.iter().position(|arg| arg.name.is_some()) else {
+        return Ok(args.iter().map(|arg| &arg.value).collect());
     };
-    if !args.iter().any(is_named) {
-        return Ok(None);
+    if args[first_named..].iter().any(|arg| arg.name.is_none()) {
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, "positional argument cannot follow named argument"));
     }
     let Some((_, names, zero)) = SIGNATURES.iter().find(|(name, ..)| *name == function) else {
         return Err(SqlError::unsupported(format!("function {function} with named arguments")));
     };
-    let mut ordered: Vec<Option<FunctionArg>> = vec![None; names.len()];
-    let mut named = false;
+    let mut ordered: Vec<Option<&Expr>> = vec![None; names.len()];
     for (at, arg) in args.iter().enumerate() {
-        // `name := value`, the older way to write it.
-        let arg = &assigned(arg).unwrap_or_else(|| arg.clone());
-        let (place, value) = match arg {
-            FunctionArg::Named { name, arg, .. } | FunctionArg::ExprNamed { name: Expr::Identifier(name), arg, .. } => {
-                named = true;
-                let name = fold(name);
-                let place = names.iter().position(|known| *known == name).ok_or_else(|| no_function(function))?;
-                (place, arg.clone())
-            }
-            FunctionArg::Unnamed(value) if !named => (at, value.clone()),
-            FunctionArg::Unnamed(_) => {
-                let message = "positional argument cannot follow named argument";
-                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
-            }
-            FunctionArg::ExprNamed { .. } => return Err(SqlError::unsupported("an expression as an argument's name")),
+        let place = match &arg.name {
+            Some(name) => names.iter().position(|known| *known == name.name).ok_or_else(|| no_function(function))?,
+            None => at,
         };
-        let slot = ordered.get_mut(place).ok_or_else(|| no_function(function))?;
-        if slot.is_some() {
+        if ordered.get_mut(place).ok_or_else(|| no_function(function))?.replace(&arg.value).is_some() {
             let message = format!("argument name \"{}\" used more than once", names[place]);
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
         }
-        *slot = Some(FunctionArg::Unnamed(value));
     }
     while !zero && ordered.last().is_some_and(Option::is_none) {
         ordered.pop();
     }
-    let literal = || {
-        let zero = Value::Number("0".to_owned(), false);
-        FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::Value(zero.into())))
-    };
-    let filled = ordered.into_iter().map(|arg| match arg {
-        Some(arg) => Ok(arg),
-        None if *zero => Ok(literal()),
-        None => Err(no_function(function)),
-    });
-    filled.collect::<Result<Vec<_>>>().map(Some)
-}
-
-/// `name := value` as a named argument.
-fn assigned(arg: &FunctionArg) -> Option<FunctionArg> {
-    let FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::BinaryOp { left, op: BinaryOperator::Assignment, right })) =
-        arg
-    else {
-        return None;
-    };
-    let Expr::Identifier(name) = left.as_ref() else { return None };
-    let (name, arg) = (name.clone(), FunctionArgExpr::Expr(Expr::clone(right)));
-    Some(FunctionArg::Named { name, arg, operator: FunctionArgOperator::Assignment })
+    ordered.into_iter().map(|arg| arg.or(zero.then_some(&ZERO)).ok_or_else(|| no_function(function))).collect()
 }
 
 fn no_function(function: &str) -> SqlError {

@@ -3,14 +3,12 @@
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
-use sqlparser::ast::WindowSpec;
+use syntax::ast::Window;
 
 use super::logical::{Scan, SetCall, WindowCall};
 use super::scalar::{Aggregate, ColumnId, Scalar};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::ROW_POSITION;
-pub use crate::parser::{fold, split_name};
-use crate::plan::FrameExclusion;
 use crate::types::{DataType, Datum};
 
 /// The transaction id of PostgreSQL that is older than all others.
@@ -110,7 +108,7 @@ pub(super) struct Level {
     pub aggregates: RefCell<Vec<(ColumnId, Aggregate)>>,
     pub windows: RefCell<Vec<(ColumnId, WindowCall)>>,
     pub sets: RefCell<Vec<SetCall>>,
-    pub window_definitions: RefCell<Vec<(String, (WindowSpec, FrameExclusion))>>,
+    pub window_definitions: RefCell<Vec<(String, Window)>>,
     /// GROUPING(…) calls: the column and its arguments, resolved once the groups are known.
     pub groupings: RefCell<Vec<(ColumnId, Vec<Scalar>)>>,
     /// Within an aggregate's arguments.
@@ -337,6 +335,9 @@ impl Scope<'_> {
 
     /// The error of a name that no FROM entry answers to, though one may stand for the table under an alias.
     pub fn no_entry(&self, relation: &str) -> SqlError {
+        if self.clause == Clause::Returning && matches!(relation, "old" | "new") {
+            return SqlError::unsupported("RETURNING OLD and NEW");
+        }
         let mut scope = Some(self);
         while let Some(level) = scope {
             let aliased = level

@@ -1,27 +1,24 @@
 //! ORDER BY items, and the types that can be sorted or grouped.
 
-use sqlparser::ast::{self, OrderByExpr, OrderByKind, Value};
+use syntax::ast::{Direction, Expr, Literal, OrderBy};
 
 use super::scalar::{Order, Scalar};
 use crate::error::{Result, SqlError, SqlState};
 use crate::types::{BaseType, DataType};
 
-/// The items of an ORDER BY.
-pub(super) fn items(order_by: &ast::OrderBy) -> Result<&[OrderByExpr]> {
-    match &order_by.kind {
-        OrderByKind::Expressions(items) if order_by.interpolate.is_none() => Ok(items),
-        _ => Err(SqlError::unsupported("ORDER BY ALL")),
-    }
-}
-
 /// A sort key: NULLs come last ascending and first descending, unless told.
-pub(super) fn key(expr: Scalar, item: &OrderByExpr) -> Result<Order> {
+pub(super) fn key(expr: Scalar, item: &OrderBy) -> Result<Order> {
     if !is_comparable(expr.data_type()) {
         let error = no_operator("ordering", expr.data_type());
         return Err(error.with_hint("Use an explicit ordering operator or modify the query."));
     }
-    let descending = item.options.asc == Some(false);
-    Ok(Order { expr, descending, nulls_first: item.options.nulls_first.unwrap_or(descending) })
+    let descending = match &item.direction {
+        Direction::Default | Direction::Ascending => false,
+        Direction::Descending => true,
+        Direction::Using(op) if matches!(op.0.name.as_str(), "<" | ">") => op.0.name == ">",
+        Direction::Using(op) => return Err(SqlError::unsupported(format!("ORDER BY with USING {op}"))),
+    };
+    Ok(Order { expr, descending, nulls_first: item.nulls_first.unwrap_or(descending) })
 }
 
 /// 42883 unless values of the type can be grouped, as GROUP BY, DISTINCT, PARTITION BY and set operations need.
@@ -39,22 +36,14 @@ fn no_operator(kind: &str, data_type: DataType) -> SqlError {
 }
 
 /// An integer literal in ORDER BY, GROUP BY or DISTINCT ON means an output column: its position from 0.
-pub(super) fn output_position(expr: &ast::Expr, outputs: usize, clause: &str) -> Result<Option<usize>> {
-    let ast::Expr::Value(value) = expr else { return Ok(None) };
-    match &value.value {
-        Value::Number(digits, _) => {
-            let Ok(number) = digits.parse::<usize>() else {
-                return Err(SqlError::new(SqlState::SYNTAX_ERROR, format!("non-integer constant in {clause}")));
-            };
-            if number == 0 || number > outputs {
-                return Err(SqlError::new(
-                    SqlState::INVALID_COLUMN_REFERENCE,
-                    format!("{clause} position {number} is not in select list"),
-                ));
-            }
-            Ok(Some(number - 1))
+pub(super) fn output_position(expr: &Expr, outputs: usize, clause: &str) -> Result<Option<usize>> {
+    match expr.as_literal() {
+        Some(Literal::Integer(number)) if (1..=outputs as i64).contains(number) => Ok(Some(*number as usize - 1)),
+        Some(Literal::Integer(number)) => {
+            let message = format!("{clause} position {number} is not in select list");
+            Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message))
         }
-        Value::SingleQuotedString(_) => {
+        Some(Literal::Numeric(_) | Literal::String(_)) => {
             Err(SqlError::new(SqlState::SYNTAX_ERROR, format!("non-integer constant in {clause}")))
         }
         _ => Ok(None),

@@ -1,6 +1,6 @@
 //! Queries: WITH, the body, ORDER BY, LIMIT.
 
-use sqlparser::ast::{self, LimitClause, SetExpr, Spanned, Statement};
+use syntax::ast::{self, QueryBody};
 
 use super::logical::Rel;
 use super::names::{Clause, Level, Namespace, Scope};
@@ -9,41 +9,6 @@ use super::scalar::{Order, Scalar};
 use super::{Binder, Output, Query};
 use crate::error::{Result, SqlError, SqlState};
 use crate::types::DataType;
-
-/// What stands after a query's body and is bound with it.
-#[derive(Clone, Copy)]
-pub(super) struct Tail<'a> {
-    pub order_by: Option<&'a ast::OrderBy>,
-    pub locks: &'a [ast::LockClause],
-    /// LIMIT or OFFSET follow, so sorted input may pay.
-    pub limit: Option<&'a LimitClause>,
-    pub fetch: Option<&'a ast::Fetch>,
-}
-
-impl<'a> Tail<'a> {
-    fn of(query: &'a ast::Query) -> Self {
-        Tail {
-            order_by: query.order_by.as_ref(),
-            locks: &query.locks,
-            limit: query.limit_clause.as_ref(),
-            fetch: query.fetch.as_ref(),
-        }
-    }
-
-    /// Clauses behind a parenthesized query belong to that query, and see its WITH and FROM. `None` if both have the same clause.
-    fn merged(self, outer: Self) -> Option<Self> {
-        let present = |tail: Self| {
-            [tail.order_by.is_some(), !tail.locks.is_empty(), tail.limit.is_some() || tail.fetch.is_some()]
-        };
-        let repeated = present(self).into_iter().zip(present(outer)).any(|(inner, outer)| inner && outer);
-        (!repeated).then_some(Tail {
-            order_by: self.order_by.or(outer.order_by),
-            locks: if self.locks.is_empty() { outer.locks } else { self.locks },
-            limit: self.limit.or(outer.limit),
-            fetch: self.fetch.or(outer.fetch),
-        })
-    }
-}
 
 /// What a query's rows are sorted by, as far as its ORDER BY is the last thing that orders them.
 fn sort_keys(rel: &Rel) -> &[Order] {
@@ -60,70 +25,24 @@ fn sort_keys(rel: &Rel) -> &[Order] {
 impl Binder<'_> {
     /// Binds a query. `settle`: output that is still of unknown type becomes text.
     pub(super) fn query(&mut self, query: &ast::Query, parent: Option<&Scope<'_>>, settle: bool) -> Result<Query> {
-        self.query_with_tail(query, Tail::of(query), parent, settle)
+        self.with_ctes(&query.with, parent, |binder| {
+            let bound = match &query.body {
+                QueryBody::Select(select) => return binder.select(select, query, parent, settle),
+                QueryBody::Values(rows) => binder.values(rows, parent, settle)?,
+                QueryBody::SetOperation { .. } => binder.set_operation(query, parent, settle)?,
+            };
+            binder.finish_query(bound, query, parent)
+        })
     }
 
-    fn query_with_tail(
-        &mut self,
-        query: &ast::Query,
-        tail: Tail<'_>,
-        parent: Option<&Scope<'_>>,
-        settle: bool,
-    ) -> Result<Query> {
-        if query.for_clause.is_some() || !query.pipe_operators.is_empty() || query.format_clause.is_some() {
-            return Err(SqlError::unsupported("this query clause"));
-        }
-        let outer_ctes = self.ctes.len();
-        let with = match &query.with {
-            Some(with) => self.with(with, parent)?,
-            None => Vec::new(),
-        };
-        let bound = self.body(&query.body, tail, parent, settle);
-        self.ctes.truncate(outer_ctes);
-        let Query { rel, output } = bound?;
-        let rel = if with.is_empty() { rel } else { Rel::With { ctes: with, input: Box::new(rel) } };
-        Ok(Query { rel, output })
-    }
-
-    fn body(&mut self, body: &SetExpr, tail: Tail<'_>, parent: Option<&Scope<'_>>, settle: bool) -> Result<Query> {
-        match body {
-            SetExpr::Select(select) => self.select(select, tail, parent, settle),
-            SetExpr::Query(query) => {
-                if let Some(tail) = Tail::of(query).merged(tail) {
-                    return self.nested(|binder| binder.query_with_tail(query, tail, parent, settle));
-                }
-                let bound = self.nested(|binder| binder.query(query, parent, settle))?;
-                self.finish_query(bound, tail, parent)
-            }
-            SetExpr::Values(values) => {
-                let bound = self.values(&values.rows, parent, settle)?;
-                self.finish_query(bound, tail, parent)
-            }
-            SetExpr::SetOperation { .. } => {
-                let bound = self.nested(|binder| binder.set_operation(body, parent, settle))?;
-                self.finish_query(bound, tail, parent)
-            }
-            SetExpr::Table(table) => {
-                let mut parts = Vec::new();
-                parts.extend(table.schema_name.iter().map(ast::Ident::new));
-                parts.extend(table.table_name.iter().map(ast::Ident::new));
-                let text = format!("SELECT * FROM {}", ast::ObjectName::from(parts));
-                let query = crate::parser::parse_query(&text)?;
-                let bound = self.query(&query, parent, settle)?;
-                self.finish_query(bound, tail, parent)
-            }
-            SetExpr::Insert(Statement::Insert(insert)) => self.insert(insert, parent),
-            SetExpr::Update(Statement::Update(update)) => self.update(update, parent),
-            SetExpr::Delete(Statement::Delete(delete)) => self.delete(delete, parent),
-            SetExpr::Merge(Statement::Merge(merge)) => self.merge(merge, parent),
-            _ => Err(SqlError::unsupported("this kind of query")),
-        }
-    }
-
-    /// Binds a query that is read as a relation. Each output gets a column of its own, even if it repeats another: grouping sets
-    /// and column privileges tell them apart.
+    /// Binds a query that is read as a relation.
     pub(super) fn derived_table(&mut self, query: &ast::Query, parent: Option<&Scope<'_>>) -> Result<Query> {
-        let Query { rel, mut output } = self.nested(|binder| binder.query(query, parent, true))?;
+        let query = self.query(query, parent, true)?;
+        Ok(self.with_own_columns(query))
+    }
+
+    /// Gives each output a column of its own, even if it repeats another: grouping sets and column privileges tell them apart.
+    pub(super) fn with_own_columns(&mut self, Query { rel, mut output }: Query) -> Query {
         let (mut seen, mut copies) = (hashbrown::HashSet::new(), Vec::new());
         for column in output.iter_mut().filter(|column| !seen.insert(column.id)) {
             let original = self.columns.scalar(column.id);
@@ -131,25 +50,20 @@ impl Binder<'_> {
             self.columns.describe_row(column.id, &original);
             copies.push((column.id, original));
         }
-        Ok(Query { rel: rel.mapped(copies), output })
-    }
-
-    /// Binds the branch of a set operation: no ORDER BY of its own unless in parentheses.
-    pub(super) fn branch(&mut self, body: &SetExpr, parent: Option<&Scope<'_>>) -> Result<Query> {
-        self.body(body, Tail { order_by: None, locks: &[], limit: None, fetch: None }, parent, false)
+        Query { rel: rel.mapped(copies), output }
     }
 
     /// ORDER BY and LIMIT over a bound query whose output is all that can be named.
-    fn finish_query(&mut self, bound: Query, tail: Tail<'_>, parent: Option<&Scope<'_>>) -> Result<Query> {
+    fn finish_query(&mut self, bound: Query, tail: &ast::Query, parent: Option<&Scope<'_>>) -> Result<Query> {
         let Query { mut rel, output } = bound;
-        if !tail.locks.is_empty() {
+        if !tail.locking.is_empty() {
             return Err(SqlError::unsupported("FOR UPDATE or FOR SHARE on this query"));
         }
-        if let Some(order_by) = tail.order_by {
+        if !tail.order_by.is_empty() {
             let mut keys = Vec::new();
-            for item in super::order::items(order_by)? {
+            for item in &tail.order_by {
                 let id = match super::order::output_position(&item.expr, output.len(), "ORDER BY")
-                    .map_err(|error| self.place(error, item.expr.span()))?
+                    .map_err(|error| self.place(error, item.expr.start()))?
                 {
                     Some(position) => output[position].id,
                     None => self.named_output(&item.expr, &output)?.ok_or_else(|| {
@@ -161,7 +75,7 @@ impl Binder<'_> {
                         .with_hint(
                             "Add the expression/function to every SELECT, or move the UNION into a FROM clause.",
                         );
-                        self.place(error, item.expr.span())
+                        self.place(error, item.expr.start())
                     })?,
                 };
                 keys.push(super::order::key(self.columns.scalar(id), item)?);
@@ -174,13 +88,12 @@ impl Binder<'_> {
 
     /// The output column that an ORDER BY or GROUP BY item names.
     pub(super) fn named_output(&self, expr: &ast::Expr, output: &[Output]) -> Result<Option<usize>> {
-        let ast::Expr::Identifier(ident) = expr else { return Ok(None) };
-        let name = super::fold(ident);
+        let Some(ast::Ident { name, pos }) = expr.as_name() else { return Ok(None) };
         let mut found: Option<usize> = None;
-        for column in output.iter().filter(|column| column.name == name) {
+        for column in output.iter().filter(|column| column.name == *name) {
             if found.is_some_and(|id| id != column.id) {
                 let error = SqlError::new(SqlState::AMBIGUOUS_COLUMN, format!("ORDER BY \"{name}\" is ambiguous"));
-                return Err(self.place(error, ident.span));
+                return Err(self.place(error, *pos));
             }
             found = Some(column.id);
         }
@@ -188,34 +101,11 @@ impl Binder<'_> {
     }
 
     /// LIMIT, OFFSET and FETCH FIRST.
-    pub(super) fn limit(&mut self, rel: Rel, tail: Tail<'_>, parent: Option<&Scope<'_>>) -> Result<Rel> {
-        let (mut limit, mut offset) = (None, None);
-        match tail.limit {
-            Some(LimitClause::LimitOffset { limit: l, offset: o, limit_by }) if limit_by.is_empty() => {
-                limit = l.as_ref();
-                offset = o.as_ref().map(|offset| &offset.value);
-            }
-            Some(LimitClause::OffsetCommaLimit { .. }) => {
-                return Err(SqlError::new(SqlState::SYNTAX_ERROR, "LIMIT #,# syntax is not supported")
-                    .with_hint("Use separate LIMIT and OFFSET clauses."));
-            }
-            Some(_) => return Err(SqlError::unsupported("LIMIT BY")),
-            None => {}
-        }
-        let one = ast::Expr::Value(ast::Value::Number("1".into(), false).into());
-        if let Some(fetch) = tail.fetch {
-            limit = Some(fetch.quantity.as_ref().unwrap_or(&one));
-        }
-        let mut ties = Vec::new();
-        if tail.fetch.is_some_and(|fetch| fetch.with_ties) {
-            let syntax = |message: &str| Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
-            ties = sort_keys(&rel).to_vec();
-            if tail.order_by.is_none() || ties.is_empty() {
-                return syntax("WITH TIES cannot be specified without ORDER BY clause");
-            }
-            if tail.locks.iter().any(|lock| lock.nonblock == Some(ast::NonBlock::SkipLocked)) {
-                return syntax("SKIP LOCKED and WITH TIES options cannot be used together");
-            }
+    pub(super) fn limit(&mut self, rel: Rel, tail: &ast::Query, parent: Option<&Scope<'_>>) -> Result<Rel> {
+        let (limit, offset) = (tail.limit.as_deref(), tail.offset.as_deref());
+        let ties = if tail.with_ties { sort_keys(&rel).to_vec() } else { Vec::new() };
+        if tail.with_ties && ties.is_empty() {
+            return Err(SqlError::internal("WITH TIES has found no sort keys"));
         }
         if limit.is_none() && offset.is_none() {
             return Ok(rel);
@@ -234,7 +124,7 @@ impl Binder<'_> {
                     SqlState::DATATYPE_MISMATCH,
                     format!("argument of {name} must be type bigint, not type {}", from.name()),
                 );
-                self.place(error, expr.span())
+                self.place(error, expr.start())
             })
         };
         let limit = bind(limit, "LIMIT")?;
@@ -248,22 +138,20 @@ impl Binder<'_> {
     /// VALUES lists.
     pub(super) fn values(
         &mut self,
-        rows: &[ast::Parens<Vec<ast::Expr>>],
+        rows: &[Vec<ast::Expr>],
         parent: Option<&Scope<'_>>,
         settle: bool,
     ) -> Result<Query> {
-        let width = rows.first().map_or(0, |row| row.content.len());
+        let width = rows.first().map_or(0, Vec::len);
         let (namespace, level) = (Namespace::default(), Level::default());
         let scope = Scope { namespace: &namespace, parent, level: &level, clause: Clause::Values };
         let mut columns: Vec<Vec<Scalar>> = (0..width).map(|_| Vec::with_capacity(rows.len())).collect();
         for row in rows {
-            if row.content.len() != width {
+            if row.len() != width {
                 let error = SqlError::new(SqlState::SYNTAX_ERROR, "VALUES lists must all be the same length");
-                return Err(
-                    self.place(error, row.content.first().map_or(sqlparser::tokenizer::Span::empty(), Spanned::span))
-                );
+                return Err(self.place(error, row.first().map_or(ast::Pos::NONE, ast::Expr::start)));
             }
-            for (column, expr) in columns.iter_mut().zip(&row.content) {
+            for (column, expr) in columns.iter_mut().zip(row) {
                 column.push(self.expr(expr, &scope)?);
             }
         }

@@ -3,11 +3,11 @@
 //!
 //! Each gives JSON objects; their members become columns by [`crate::functions::member_function`].
 
-use sqlparser::ast::{self, Expr, FunctionArg, FunctionArgExpr, Spanned, TableAlias};
+use syntax::ast::{Alias, Expr, ExprKind, TypedColumn};
 
 use super::Binder;
 use super::logical::Rel;
-use super::names::{Namespace, Scope, fold, split_name};
+use super::names::{Namespace, Scope};
 use super::resolve;
 use super::scalar::Scalar;
 use crate::catalog::Relation;
@@ -27,20 +27,14 @@ impl Binder<'_> {
     pub(super) fn record_function(
         &mut self,
         name: &str,
-        args: &[FunctionArg],
-        alias: Option<&TableAlias>,
+        exprs: &[&Expr],
+        definitions: &[TypedColumn],
+        alias: Option<&Alias>,
         scope: &Scope<'_>,
     ) -> Result<(Rel, Namespace)> {
-        let mut exprs = Vec::with_capacity(args.len());
-        for arg in args {
-            let FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) = arg else {
-                return Err(SqlError::unsupported("named or starred arguments of a function in FROM"));
-            };
-            exprs.push(expr);
-        }
-        let (wanted, from) = match (name.contains("populate"), exprs.as_slice()) {
+        let (wanted, from) = match (name.contains("populate"), exprs) {
             (true, [base, from]) => (self.columns_of_base(base, scope)?, from),
-            (false, [from]) => (self.defined_columns(alias)?, from),
+            (false, [from]) => (self.defined_columns(definitions)?, from),
             _ => {
                 let message = format!("function {name} does not exist with {} arguments", exprs.len());
                 return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message));
@@ -49,7 +43,7 @@ impl Binder<'_> {
         let document = if name.starts_with("jsonb") { DataType::JSONB } else { DataType::JSON };
         let bound = self.expr(from, scope)?;
         let from = self.coerce(bound, document, resolve::Context::Implicit);
-        let from = from.map_err(|error| self.place(error, exprs[exprs.len() - 1].span()))?;
+        let from = from.map_err(|error| self.place(error, exprs[exprs.len() - 1].start()))?;
         // As jsonb an object is read once, not for each of its members. Columns of json want the text as it stands.
         let texts = document == DataType::JSON && wanted.iter().any(|(_, data_type, _)| *data_type == DataType::JSON);
         let (document, elements) = match texts {
@@ -79,18 +73,18 @@ impl Binder<'_> {
             computed.push((id, member));
             columns.push((column, self.columns.scalar(id)));
         }
-        let visible = alias.map_or_else(|| name.to_owned(), |alias| fold(&alias.name));
+        let visible = alias.map_or_else(|| name.to_owned(), |alias| alias.name.name.clone());
         let names = self.listed(visible, None, columns, alias)?;
         Ok((rel.mapped(computed), names))
     }
 
     /// The columns of `NULL::table`, or of a row.
     fn columns_of_base(&mut self, base: &Expr, scope: &Scope<'_>) -> Result<Wanted> {
-        if let Expr::Cast { data_type: ast::DataType::Custom(name, _), .. } = base
-            && self.data_type(&ast::DataType::Custom(name.clone(), Vec::new())).is_err()
+        if let ExprKind::Cast { to, .. } = &base.kind
+            && to.array_bounds.is_empty()
+            && let Err(error) = self.data_type(to)
         {
-            let (schema, relation) = split_name(name)?;
-            let found = self.context.catalog.relation(schema.as_deref(), &relation, self.context.search_path);
+            let found = self.context.catalog.relation(to.name.schema(), &to.name.name, self.context.search_path);
             let plain = |(name, data_type): (String, DataType)| (name, data_type, Scalar::null(data_type));
             return match found {
                 Some(Relation::Table(table)) => {
@@ -102,33 +96,29 @@ impl Binder<'_> {
                     self.depends_on(view.oid);
                     Ok(view.columns.iter().cloned().map(plain).collect())
                 }
-                _ => {
-                    let error = SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type \"{name}\" does not exist"));
-                    Err(self.place(error, name.span()))
-                }
+                _ => Err(error),
             };
         }
         let row = self.expr(base, scope)?;
         let types = self.columns.row_type(&row);
-        let fields = self.all_fields(row).map_err(|error| self.place(error, base.span()))?;
+        let fields = self.all_fields(row).map_err(|error| self.place(error, base.start()))?;
         let types = types.map(|row_type| row_type.columns.clone()).unwrap_or_default();
         Ok(fields.into_iter().zip(types).map(|((name, value), (_, data_type))| (name, data_type, value)).collect())
     }
 
     /// `AS t (a int, b text)`
-    fn defined_columns(&mut self, alias: Option<&TableAlias>) -> Result<Wanted> {
-        let missing = || {
+    fn defined_columns(&mut self, definitions: &[TypedColumn]) -> Result<Wanted> {
+        if definitions.is_empty() {
             let message = "a column definition list is required for functions returning \"record\"";
-            SqlError::new(SqlState::SYNTAX_ERROR, message)
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+        }
+        let column = |column: &TypedColumn| {
+            if column.collation.is_some() {
+                return Err(SqlError::unsupported("COLLATE in a column definition list"));
+            }
+            let data_type = self.data_type(&column.type_name)?;
+            Ok((column.name.name.clone(), data_type, Scalar::null(data_type)))
         };
-        let columns = alias.map(|alias| alias.columns.as_slice()).filter(|columns| !columns.is_empty());
-        columns
-            .ok_or_else(missing)?
-            .iter()
-            .map(|column| {
-                let data_type = self.data_type(column.data_type.as_ref().ok_or_else(missing)?)?;
-                Ok((fold(&column.name), data_type, Scalar::null(data_type)))
-            })
-            .collect()
+        definitions.iter().map(column).collect()
     }
 }

@@ -72,19 +72,6 @@ pub(super) fn parse_text(value: &str, to: DataType, eval: &EvalContext) -> Resul
     text::parse(value, to, eval)
 }
 
-/// A numeric literal: the smallest of integer, bigint and numeric that holds it.
-pub(super) fn number(digits: &str, eval: &EvalContext) -> Result<Scalar> {
-    let plain = digits.replace('_', "");
-    if let Ok(value) = plain.parse::<i32>() {
-        return Ok(Scalar::Literal { value: Datum::Int4(value), data_type: DataType::INT4 });
-    }
-    if let Ok(value) = plain.parse::<i64>() {
-        return Ok(Scalar::Literal { value: Datum::Int8(value), data_type: DataType::INT8 });
-    }
-    let value = text::parse(&plain, DataType::NUMERIC, eval)?;
-    Ok(Scalar::Literal { value, data_type: DataType::NUMERIC })
-}
-
 /// Whether a value of one type already is one of the other, in the same representation.
 pub(super) fn is_relabelling(from: DataType, to: DataType) -> bool {
     if from.same_type(to) || is_polymorphic(to) {

@@ -5,14 +5,14 @@
 
 use std::sync::Arc;
 
-use sqlparser::ast::{self, AccessExpr, Expr, Spanned, Subscript};
+use syntax::ast::{Expr, Ident, Step};
 
 use super::coerce::beneath_domain;
 use super::logical::Rel;
 use super::names::{Item, ItemColumns, Namespace, Scope};
 use super::resolve::Context;
 use super::scalar::{ColumnId, Scalar};
-use super::{Binder, Columns, fold};
+use super::{Binder, Columns};
 use crate::error::{Result, SqlError, SqlState};
 use crate::plan::{JoinKind, RowNames};
 use crate::types::{BaseType, DataType, Datum, RowType};
@@ -173,52 +173,41 @@ impl Binder<'_> {
     }
 
     /// Subscripts and fields behind a name or an expression: `a[1]`, `t.a[1:2]`, `(t).a`, `j['key'][0]`.
-    pub(super) fn access(&mut self, root: &Expr, chain: &[AccessExpr], scope: &Scope<'_>) -> Result<Scalar> {
-        let mut rest = chain;
-        let mut value = match root {
-            Expr::Identifier(first) => {
-                // Names without parentheses are relation and column.
-                let mut parts = vec![first.clone()];
-                while let [AccessExpr::Dot(Expr::Identifier(part)), after @ ..] = rest {
-                    parts.push(part.clone());
-                    rest = after;
-                }
-                match parts.as_slice() {
-                    [_] => self.expr(root, scope)?,
-                    parts => self.compound(parts, scope)?,
-                }
-            }
-            root => self.expr(root, scope)?,
-        };
-        while let Some(next) = rest.first() {
-            match next {
-                AccessExpr::Dot(Expr::Identifier(name)) => {
-                    let found = self.field(value, &fold(name)).map_err(|error| self.place(error, name.span));
-                    value = found.map_err(|error| named_row(error, root, name))?;
-                    rest = &rest[1..];
-                }
-                AccessExpr::Dot(other) => {
-                    return Err(SqlError::unsupported(format!("{other} after a composite value")));
-                }
-                AccessExpr::Subscript(_) => {
-                    let end = rest.iter().position(|access| matches!(access, AccessExpr::Dot(_)));
-                    let (subscripts, after) = rest.split_at(end.unwrap_or(rest.len()));
-                    value = self.subscripts(value, root, subscripts, scope)?;
-                    rest = after;
-                }
-            }
+    pub(super) fn access(&mut self, root: &Expr, mut steps: &[Step], scope: &Scope<'_>) -> Result<Scalar> {
+        let mut value = self.expr(root, scope)?;
+        while let Some(next) = steps.first() {
+            let subscripts = steps.iter().take_while(|step| is_subscript(step)).count();
+            value = match next {
+                Step::Field(name) => self
+                    .field(value, &name.name)
+                    .map_err(|error| self.place(named_row(error, root, name), root.start()))?,
+                Step::Star => return Err(self.place(misplaced_star(), root.start())),
+                _ => self.subscripts(value, root, &steps[..subscripts], scope)?,
+            };
+            steps = &steps[subscripts.max(1)..];
         }
         Ok(value)
     }
 
-    fn subscripts(&mut self, value: Scalar, root: &Expr, chain: &[AccessExpr], scope: &Scope<'_>) -> Result<Scalar> {
+    /// `ROW(a, b)` or `(a, b)`. `ROW(t.*, 1)` has the columns of `t`.
+    pub(super) fn row_constructor(&mut self, values: &[Expr], scope: &Scope<'_>) -> Result<Scalar> {
+        let (mut fields, mut expanded) = (Vec::with_capacity(values.len()), Vec::new());
+        for value in values {
+            if self.expand_star(value, scope, &mut expanded).map_err(|error| self.place(error, value.start()))? {
+                fields.extend(expanded.drain(..).map(|item| item.scalar));
+            } else {
+                fields.push(self.expr(value, scope)?);
+            }
+        }
+        Ok(Scalar::Record { fields, names: None })
+    }
+
+    fn subscripts(&mut self, value: Scalar, root: &Expr, chain: &[Step], scope: &Scope<'_>) -> Result<Scalar> {
         if value.data_type().same_type(DataType::JSONB) {
             return self.members(value, chain, scope);
         }
         let data_type = value.data_type();
-        if let ([AccessExpr::Subscript(Subscript::Index { index })], true) =
-            (chain, data_type.same_type(DataType::NAME))
-        {
+        if let ([Step::Index(index)], true) = (chain, data_type.same_type(DataType::NAME)) {
             let position = self.expr(index, scope)?;
             let position = self.coerce(position, DataType::INT4, Context::Assignment)?;
             let function = &crate::functions::NAME_CHARACTER;
@@ -227,14 +216,14 @@ impl Binder<'_> {
         let Some(element) = data_type.element() else {
             let name = data_type.name();
             let message = format!("cannot subscript type {name} because it does not support subscripting");
-            return Err(self.place(SqlError::new(SqlState::DATATYPE_MISMATCH, message), root.span()));
+            return Err(self.place(SqlError::new(SqlState::DATATYPE_MISMATCH, message), root.start()));
         };
-        if chain.iter().any(|access| matches!(access, AccessExpr::Subscript(Subscript::Slice { .. }))) {
+        if is_slice(chain) {
             return self.slice(value, chain, scope);
         }
         let mut indexes = Vec::with_capacity(chain.len());
         for access in chain {
-            let AccessExpr::Subscript(Subscript::Index { index }) = access else { continue };
+            let Step::Index(index) = access else { continue };
             let index = self.expr(index, scope)?;
             indexes.push(self.coerce(index, DataType::INT4, Context::Assignment)?);
         }
@@ -242,16 +231,16 @@ impl Binder<'_> {
     }
 
     /// `document['key'][0]`
-    fn members(&mut self, document: Scalar, chain: &[AccessExpr], scope: &Scope<'_>) -> Result<Scalar> {
+    fn members(&mut self, document: Scalar, chain: &[Step], scope: &Scope<'_>) -> Result<Scalar> {
         let path = self.json_path(chain, scope)?;
         self.operator("#>", document, path)
     }
 
     /// Subscripts of a jsonb as a path of texts.
-    pub(super) fn json_path(&mut self, chain: &[AccessExpr], scope: &Scope<'_>) -> Result<Scalar> {
+    pub(super) fn json_path(&mut self, chain: &[Step], scope: &Scope<'_>) -> Result<Scalar> {
         let mut elements = Vec::with_capacity(chain.len());
         for access in chain {
-            let AccessExpr::Subscript(Subscript::Index { index }) = access else {
+            let Step::Index(index) = access else {
                 return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, "jsonb subscript does not support slices"));
             };
             let bound = self.expr(index, scope)?;
@@ -268,7 +257,7 @@ impl Binder<'_> {
                 let message = format!("subscript type {} is not supported", given.name());
                 let error = SqlError::new(SqlState::DATATYPE_MISMATCH, message)
                     .with_hint("jsonb subscript must be coercible to either integer or text.");
-                return Err(self.place(error, index.span()));
+                return Err(self.place(error, index.start()));
             }
             elements.push(self.coerce(bound, DataType::TEXT, Context::Assignment)?);
         }
@@ -276,7 +265,7 @@ impl Binder<'_> {
     }
 
     /// `a[1:2]`. Beside a slice, an index is a slice from 1.
-    fn slice(&mut self, array: Scalar, chain: &[AccessExpr], scope: &Scope<'_>) -> Result<Scalar> {
+    fn slice(&mut self, array: Scalar, chain: &[Step], scope: &Scope<'_>) -> Result<Scalar> {
         let data_type = array.data_type().beneath();
         let mut args = vec![array];
         args.extend(self.bounds(chain, scope)?);
@@ -284,18 +273,16 @@ impl Binder<'_> {
     }
 
     /// For each subscript its lower and upper bound, each with whether it was given.
-    pub(super) fn bounds(&mut self, chain: &[AccessExpr], scope: &Scope<'_>) -> Result<Vec<Scalar>> {
+    pub(super) fn bounds(&mut self, chain: &[Step], scope: &Scope<'_>) -> Result<Vec<Scalar>> {
         let number = |value: i32| Scalar::Literal { value: Datum::Int4(value), data_type: DataType::INT4 };
         let mut bounds = Vec::with_capacity(chain.len() * 4);
         for access in chain {
             let (lower, upper) = match access {
-                AccessExpr::Subscript(Subscript::Slice { lower_bound, upper_bound, stride: None }) => {
-                    (lower_bound.as_ref(), upper_bound.as_ref())
-                }
-                AccessExpr::Subscript(Subscript::Index { index }) => (None, Some(index)),
-                _ => return Err(SqlError::new(SqlState::SYNTAX_ERROR, "an array slice takes two bounds")),
+                Step::Slice(lower, upper) => (lower.as_ref(), upper.as_ref()),
+                Step::Index(index) => (None, Some(index)),
+                Step::Field(_) | Step::Star => return Err(SqlError::internal("a field stands among subscripts")),
             };
-            let from_one = matches!(access, AccessExpr::Subscript(Subscript::Index { .. }));
+            let from_one = matches!(access, Step::Index(_));
             for bound in [lower, upper] {
                 let (value, given) = match bound {
                     Some(bound) => {
@@ -310,11 +297,11 @@ impl Binder<'_> {
         Ok(bounds)
     }
 
-    /// `SET a[1] = value`, which the parser gives as `a = (a[1] := value)`: the whole new value of the column.
+    /// `SET a[1] = value`: the whole new value of the column.
     pub(super) fn assign_part(
         &mut self,
         current: Scalar,
-        chain: &[AccessExpr],
+        chain: &[Step],
         value: Scalar,
         scope: &Scope<'_>,
     ) -> Result<Scalar> {
@@ -348,16 +335,10 @@ impl Binder<'_> {
     }
 
     /// A relation's row written as `relation.*`.
-    pub(super) fn starred_row(&mut self, name: &ast::ObjectName, scope: &Scope<'_>) -> Result<Scalar> {
-        let (schema, relation) = super::split_name(name)?;
-        match scope.item(schema.as_deref(), &relation) {
-            Some(item) => {
-                let row = row_of(item);
-                self.accesses.read(&row);
-                Ok(row)
-            }
-            None => Err(self.place(scope.no_entry(&relation), name.span())),
-        }
+    pub(super) fn starred_row(&mut self, parts: &[Ident], scope: &Scope<'_>) -> Result<Scalar> {
+        let row = row_of(starred_item(parts, scope)?);
+        self.accesses.read(&row);
+        Ok(row)
     }
 
     /// A common table expression's columns keep what is known of their rows.
@@ -392,26 +373,43 @@ pub(super) fn field_at(row: Scalar, at: usize, data_type: DataType) -> Scalar {
 }
 
 /// A column that a relation's row does not have is named as `relation.column`.
-fn named_row(error: SqlError, root: &Expr, column: &ast::Ident) -> SqlError {
-    match root {
-        Expr::Nested(inner) if error.state() == SqlState::UNDEFINED_COLUMN => match inner.as_ref() {
-            Expr::Identifier(relation) => {
-                let message = format!("column {}.{} does not exist", fold(relation), fold(column));
-                let named = SqlError::new(SqlState::UNDEFINED_COLUMN, message);
-                error.fields().position.map_or(named.clone(), |position| named.at(position))
-            }
-            _ => error,
-        },
+fn named_row(error: SqlError, root: &Expr, column: &Ident) -> SqlError {
+    match root.as_name() {
+        Some(relation) if error.state() == SqlState::UNDEFINED_COLUMN => SqlError::new(
+            SqlState::UNDEFINED_COLUMN,
+            format!("column {}.{} does not exist", relation.name, column.name),
+        ),
         _ => error,
     }
 }
 
-fn is_slice(chain: &[AccessExpr]) -> bool {
-    chain.iter().any(|access| matches!(access, AccessExpr::Subscript(Subscript::Slice { .. })))
+/// The entry of FROM that the names before `.*` mean.
+pub(super) fn starred_item<'s>(parts: &[Ident], scope: &'s Scope<'_>) -> Result<&'s Item> {
+    let (schema, relation) = match parts {
+        [] => return Err(misplaced_star()),
+        [relation] => (None, relation),
+        [schema, relation] | [_, schema, relation] => (Some(schema.name.as_str()), relation),
+        _ => return Err(super::expr::too_many_names(parts)),
+    };
+    scope.item(schema, &relation.name).ok_or_else(|| scope.no_entry(&relation.name))
+}
+
+/// 0A000 for `.*` where only one value can stand.
+pub(super) fn misplaced_star() -> SqlError {
+    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "row expansion via \"*\" is not supported here")
+}
+
+/// Whether a step is an index or a slice.
+pub(super) fn is_subscript(step: &Step) -> bool {
+    matches!(step, Step::Index(_) | Step::Slice(..))
+}
+
+fn is_slice(chain: &[Step]) -> bool {
+    chain.iter().any(|access| matches!(access, Step::Slice(..)))
 }
 
 /// The type of a part of a column that these subscripts name.
-pub(super) fn part_type(column: DataType, chain: &[AccessExpr]) -> DataType {
+pub(super) fn part_type(column: DataType, chain: &[Step]) -> DataType {
     if is_slice(chain) { column } else { column.element().unwrap_or(column) }
 }
 

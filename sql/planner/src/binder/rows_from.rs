@@ -1,45 +1,42 @@
 //! `ROWS FROM (f(…), g(…))` and `unnest(a, b)`: functions side by side, the first rows of all in the first row.
 
-use sqlparser::ast::{Expr, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, TableAlias};
+use syntax::ast::FromFunctions;
 
 use super::Binder;
 use super::logical::Rel;
-use super::names::{Namespace, Scope, fold, split_name};
+use super::names::{Namespace, Scope};
 use super::scalar::{Order, Scalar};
 use crate::error::{Result, SqlError, SqlState};
 use crate::plan::JoinKind;
 use crate::types::DataType;
 
-/// A function with its arguments.
-type Call<'a> = (&'a ObjectName, &'a [FunctionArg]);
-
-/// The calls of a `ROWS FROM`, which the parser hands over as the arguments of a function.
-pub(super) fn calls(args: &[FunctionArg]) -> Result<Vec<Call<'_>>> {
-    let calls = args.iter().map(|arg| match arg {
-        FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::Function(call))) => match &call.args {
-            FunctionArguments::List(list) => Some((&call.name, list.args.as_slice())),
-            _ => None,
-        },
-        _ => None,
-    });
-    calls.collect::<Option<_>>().ok_or_else(|| SqlError::new(SqlState::SYNTAX_ERROR, "ROWS FROM takes function calls"))
-}
-
 impl Binder<'_> {
-    pub(super) fn rows_from(
+    /// A function in FROM, or several in `ROWS FROM`.
+    pub(super) fn functions_in_from(
         &mut self,
-        calls: &[Call<'_>],
-        ordinality: bool,
-        alias: Option<&TableAlias>,
+        item: &FromFunctions,
         lateral: Option<&Scope<'_>>,
     ) -> Result<(Rel, Namespace)> {
-        if let [(name, args)] = calls {
-            return self.function_in_from(name, args, ordinality, alias, lateral);
+        let (calls, ordinality, alias) = (&item.functions, item.ordinality, item.alias.as_ref());
+        let refused = match (calls.as_slice(), item.definitions.as_slice()) {
+            ([(call, definitions)], []) => return self.function_in_from(call, definitions, ordinality, alias, lateral),
+            ([(call, inner)], outer) if inner.is_empty() => {
+                return self.function_in_from(call, outer, ordinality, alias, lateral);
+            }
+            ([_], _) => Some("multiple column definition lists are not allowed for the same function"),
+            (_, [_, ..]) => Some("ROWS FROM() with multiple functions cannot have a column definition list"),
+            _ => None,
+        };
+        if let Some(message) = refused {
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
         }
         let mut columns = Vec::new();
         let mut joined: Option<(Rel, Scalar)> = None;
-        for (name, args) in calls {
-            let (rel, names) = self.function_in_from(name, args, true, None, lateral)?;
+        for (call, definitions) in calls {
+            if !definitions.is_empty() {
+                return Err(SqlError::unsupported("a column definition list in ROWS FROM with several functions"));
+            }
+            let (rel, names) = self.function_in_from(call, &[], true, None, lateral)?;
             let mut own = names.visible();
             let (_, number) = own.pop().expect("the row's number is the last column");
             columns.extend(own);
@@ -60,8 +57,8 @@ impl Binder<'_> {
             columns.push(("ordinality".to_owned(), number));
         }
         let visible = match (alias, calls.first()) {
-            (Some(alias), _) => fold(&alias.name),
-            (None, Some((name, _))) => split_name(name)?.1,
+            (Some(alias), _) => alias.name.name.clone(),
+            (None, Some((call, _))) => super::output_names::output_name(call),
             (None, None) => String::new(),
         };
         let rel = Rel::Sort { input: Box::new(rel), keys };

@@ -4,8 +4,6 @@
 
 use std::sync::Arc;
 
-use sqlparser::tokenizer::Span;
-
 use super::logical::Rel;
 use crate::functions::{AggregateFunction, ScalarFunction, Volatility};
 use crate::plan::RowNames;
@@ -82,14 +80,6 @@ pub struct Order {
     pub expr: Scalar,
     pub descending: bool,
     pub nulls_first: bool,
-}
-
-/// A scalar with where it stood in the text, for messages.
-#[derive(Clone, Debug)]
-#[allow(missing_docs)]
-pub struct Spanned {
-    pub scalar: Scalar,
-    pub span: Span,
 }
 
 /// The direct operands: for reading and, with `iter_mut, mut`, for changing them.

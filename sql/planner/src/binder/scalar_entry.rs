@@ -53,7 +53,7 @@ fn bind_columns(
     target: Option<DataType>,
     context: &PlanContext<'_>,
 ) -> Result<Scalar> {
-    let parsed = crate::parser::parse_expression(text)?;
+    let parsed = syntax::parse_expression(text)?;
     let mut binder = Binder::new(context);
     binder.has_source = false;
     let listed: Vec<(String, Scalar)> = columns

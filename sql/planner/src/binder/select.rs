@@ -1,19 +1,17 @@
 //! SELECT: the select list and the order in which the clauses become operators.
 
-use sqlparser::ast::{self, Distinct, GroupByExpr, Select, SelectItem, Spanned};
+use syntax::ast::{self, ColumnRef, ExprKind, LockStrength, LockWait, Select, Step};
 
 use super::derived_locks::Recheck;
 use super::group::ungrouped_arguments;
 use super::logical::{LockItem, Rel, SetCall};
 use super::names::{Clause, ItemColumns, Level, Namespace, Scope};
 use super::output_names::output_name;
-use super::query::Tail;
 use super::scalar::{ColumnId, Order, Scalar};
-use super::{Binder, Output, Query, fold, order, split_name};
+use super::{Binder, Output, Query, order};
 use crate::error::{Result, SqlError, SqlState};
-use crate::parser::{lock_clause, lock_clause_name};
 use crate::plan::JoinKind;
-use crate::store::{TableLockMode, WaitPolicy};
+use crate::store::{RowLockMode, TableLockMode, WaitPolicy};
 
 /// An item of a select list, bound.
 pub(super) struct Item {
@@ -31,60 +29,38 @@ impl Binder<'_> {
     pub(super) fn select(
         &mut self,
         select: &Select,
-        tail: Tail<'_>,
+        tail: &ast::Query,
         parent: Option<&Scope<'_>>,
         settle: bool,
     ) -> Result<Query> {
-        if select.top.is_some()
-            || select.qualify.is_some()
-            || select.prewhere.is_some()
-            || !select.lateral_views.is_empty()
-            || !select.connect_by.is_empty()
-            || !select.cluster_by.is_empty()
-            || !select.sort_by.is_empty()
-            || select.value_table_mode.is_some()
-            || select.exclude.is_some()
-        {
-            return Err(SqlError::unsupported("this SELECT clause"));
-        }
         if let Some(into) = &select.into {
             let error = SqlError::new(SqlState::SYNTAX_ERROR, "SELECT ... INTO is not allowed here");
-            return Err(self.place(error, into.name.span()));
+            return Err(self.place(error, into.name.pos));
         }
         let first_use = self.uses.len();
         let (mut rel, namespace) = self.from(&select.from, parent)?;
         let level = Level::default();
-        self.define_windows(&select.named_window, &level)?;
+        self.define_windows(&select.windows, &level)?;
         let scope = Scope { namespace: &namespace, parent, level: &level, clause: Clause::Select };
 
-        let mut items = self.select_list(&select.projection, &scope)?;
-        let conditions = match &select.selection {
+        let mut items = self.select_list(&select.targets, &scope)?;
+        let conditions = match &select.filter {
             Some(condition) => self.conjuncts(condition, &scope.in_clause(Clause::Where), "WHERE")?,
             None => Vec::new(),
         };
-        let has_group_by = match &select.group_by {
-            GroupByExpr::All(_) => return Err(SqlError::unsupported("GROUP BY ALL")),
-            GroupByExpr::Expressions(exprs, modifiers) => {
-                if !modifiers.is_empty() {
-                    return Err(SqlError::unsupported("this GROUP BY modifier"));
-                }
-                !exprs.is_empty()
-            }
-        };
-        let mut groups = self.group_by(&select.group_by, &mut items, &scope)?;
+        let has_group_by = !select.group_by.is_empty();
+        let mut groups = self.group_by(select, &mut items, &scope)?;
         let mut having = match &select.having {
             Some(condition) => self.conjuncts(condition, &scope.in_clause(Clause::Having), "HAVING")?,
             None => Vec::new(),
         };
-        let mut sort: Vec<(Target, &ast::OrderByExpr)> = Vec::new();
-        if let Some(order_by) = tail.order_by {
-            for item in order::items(order_by)? {
-                let target = self.target(&item.expr, &items, &scope.in_clause(Clause::OrderBy), "ORDER BY")?;
-                sort.push((target, item));
-            }
+        let mut sort: Vec<(Target, &ast::OrderBy)> = Vec::new();
+        for item in &tail.order_by {
+            let target = self.target(&item.expr, &items, &scope.in_clause(Clause::OrderBy), "ORDER BY")?;
+            sort.push((target, item));
         }
         let mut distinct_on = match &select.distinct {
-            Some(Distinct::On(exprs)) => {
+            Some(exprs) if !exprs.is_empty() => {
                 let mut targets = Vec::new();
                 for expr in exprs {
                     targets.push(self.target(
@@ -154,7 +130,7 @@ impl Binder<'_> {
         if !sets.is_empty() {
             self.forbid_locks(tail, "set-returning functions in the target list")?;
         }
-        let plain_distinct = matches!(select.distinct, Some(Distinct::Distinct));
+        let plain_distinct = select.distinct.as_ref().is_some_and(Vec::is_empty);
         let targets = || sort.iter().map(|(target, _)| target).chain(distinct_on.iter().flatten());
         // What no key reads is computed behind the sort: sequences count on in the order of the result, and only for
         // its rows.
@@ -184,7 +160,7 @@ impl Binder<'_> {
         }
         self.uses.truncate(first_use);
 
-        if !tail.locks.is_empty() {
+        if !tail.locking.is_empty() {
             if select.distinct.is_some() {
                 self.forbid_locks(tail, "DISTINCT clause")?;
             }
@@ -209,7 +185,7 @@ impl Binder<'_> {
             if !keys.is_empty() {
                 rel = Rel::Sort { input: Box::new(rel), keys };
             }
-            rel = self.locked(rel, tail.locks, &namespace, conditions, &mut items)?;
+            rel = self.locked(rel, &tail.locking, &namespace, conditions, &mut items)?;
             let (exprs, output) = self.project(items, &rel, parent);
             let rel = self.limit(rel.mapped(exprs), tail, parent)?;
             return Ok(Query { rel, output });
@@ -230,7 +206,7 @@ impl Binder<'_> {
                     SqlState::INVALID_COLUMN_REFERENCE,
                     "for SELECT DISTINCT, ORDER BY expressions must appear in select list",
                 );
-                return Err(self.place(error, item.expr.span()));
+                return Err(self.place(error, item.expr.start()));
             }
             columns.iter().try_for_each(|id| order::require_equality(self.columns.infos[*id].data_type))?;
             rel = Rel::Distinct { input: Box::new(rel), columns: columns.clone(), on: None };
@@ -269,48 +245,46 @@ impl Binder<'_> {
     }
 
     /// The select list, stars expanded.
-    pub(super) fn select_list(&mut self, projection: &[SelectItem], scope: &Scope<'_>) -> Result<Vec<Item>> {
-        let mut items = Vec::with_capacity(projection.len());
-        for item in projection {
-            match item {
-                SelectItem::UnnamedExpr(expr) => {
-                    let scalar = self.expr(expr, scope)?;
-                    items.push(Item { name: output_name(expr), scalar });
-                }
-                SelectItem::ExprWithAlias { expr, alias } => {
-                    let scalar = self.expr(expr, scope)?;
-                    items.push(Item { name: fold(alias), scalar });
-                }
-                SelectItem::Wildcard(options) => {
-                    if scope.namespace.items.is_empty() {
-                        let error =
-                            SqlError::new(SqlState::SYNTAX_ERROR, "SELECT * with no tables specified is not valid");
-                        return Err(self.place(error, options.wildcard_token.0.span));
-                    }
-                    scope.namespace.for_each_visible(&mut |name, scalar| {
-                        self.accesses.read(&scalar);
-                        items.push(Item { name: name.to_owned(), scalar });
-                    });
-                }
-                SelectItem::QualifiedWildcard(ast::SelectItemQualifiedWildcardKind::ObjectName(name), _) => {
-                    let (schema, relation) = split_name(name)?;
-                    let Some(found) = scope.item(schema.as_deref(), &relation) else {
-                        return Err(self.place(scope.no_entry(&relation), name.span()));
-                    };
-                    found.for_each_column(&mut |name, scalar| {
-                        self.accesses.read(&scalar);
-                        items.push(Item { name: name.to_owned(), scalar });
-                    });
-                }
-                SelectItem::QualifiedWildcard(ast::SelectItemQualifiedWildcardKind::Expr(row), _) => {
-                    let scalar = self.expr(row, scope)?;
-                    let fields = self.all_fields(scalar).map_err(|error| self.place(error, row.span()))?;
-                    items.extend(fields.into_iter().map(|(name, scalar)| Item { name, scalar }));
-                }
-                other => return Err(SqlError::unsupported(format!("select list item {other}"))),
+    pub(super) fn select_list(&mut self, targets: &[ast::Target], scope: &Scope<'_>) -> Result<Vec<Item>> {
+        let mut items = Vec::with_capacity(targets.len());
+        for ast::Target { expr, alias } in targets {
+            if !self.expand_star(expr, scope, &mut items).map_err(|error| self.place(error, expr.start()))? {
+                let scalar = self.expr(expr, scope)?;
+                items.push(Item {
+                    name: alias.as_ref().map_or_else(|| output_name(expr), |alias| alias.name.clone()),
+                    scalar,
+                });
             }
         }
         Ok(items)
+    }
+
+    /// Adds the columns of `*`, `relation.*` or `(row).*`. Returns false for any other expression.
+    pub(super) fn expand_star(&mut self, expr: &ast::Expr, scope: &Scope<'_>, items: &mut Vec<Item>) -> Result<bool> {
+        match &expr.kind {
+            ExprKind::Column(ColumnRef { parts, star: true }) => {
+                let mut add = |name: &str, scalar| {
+                    self.accesses.read(&scalar);
+                    items.push(Item { name: name.to_owned(), scalar });
+                };
+                if !parts.is_empty() {
+                    super::row::starred_item(parts, scope)?.for_each_column(&mut add);
+                } else if scope.namespace.items.is_empty() {
+                    return Err(SqlError::new(
+                        SqlState::SYNTAX_ERROR,
+                        "SELECT * with no tables specified is not valid",
+                    ));
+                } else {
+                    scope.namespace.for_each_visible(&mut add);
+                }
+            }
+            ExprKind::Indirection { base, steps } if let [steps @ .., Step::Star] = steps.as_slice() => {
+                let row = self.access(base, steps, scope)?;
+                items.extend(self.all_fields(row)?.into_iter().map(|(name, scalar)| Item { name, scalar }));
+            }
+            _ => return Ok(false),
+        }
+        Ok(true)
     }
 
     /// Select list → computed columns and the output.
@@ -353,13 +327,12 @@ impl Binder<'_> {
 
     /// What an ORDER BY or DISTINCT ON item means: output position, output name, else an expression.
     fn target(&mut self, expr: &ast::Expr, items: &[Item], scope: &Scope<'_>, clause: &str) -> Result<Target> {
-        let place = |binder: &Self, error| binder.place(error, expr.span());
+        let place = |binder: &Self, error| binder.place(error, expr.start());
         if let Some(position) = order::output_position(expr, items.len(), clause).map_err(|e| place(self, e))? {
             return Ok(Target::Item(position));
         }
-        if let ast::Expr::Identifier(ident) = expr {
-            let name = fold(ident);
-            let mut named = items.iter().enumerate().filter(|(_, item)| item.name == name);
+        if let Some(ast::Ident { name, .. }) = expr.as_name() {
+            let mut named = items.iter().enumerate().filter(|(_, item)| item.name == *name);
             if let Some((position, first)) = named.next() {
                 if named.any(|(_, other)| !other.scalar.same(&first.scalar)) {
                     let error = SqlError::new(SqlState::AMBIGUOUS_COLUMN, format!("{clause} \"{name}\" is ambiguous"));
@@ -375,11 +348,11 @@ impl Binder<'_> {
         })
     }
 
-    fn forbid_locks(&self, tail: Tail<'_>, what: &str) -> Result<()> {
-        let Some(lock) = tail.locks.first() else { return Ok(()) };
+    fn forbid_locks(&self, tail: &ast::Query, what: &str) -> Result<()> {
+        let Some(lock) = tail.locking.first() else { return Ok(()) };
         Err(SqlError::new(
             SqlState::FEATURE_NOT_SUPPORTED,
-            format!("{} is not allowed with {what}", lock_clause_name(lock_clause(lock).0)),
+            format!("{} is not allowed with {what}", lock.strength.clause()),
         ))
     }
 
@@ -387,7 +360,7 @@ impl Binder<'_> {
     fn locked(
         &mut self,
         rel: Rel,
-        locks: &[ast::LockClause],
+        locks: &[ast::Locking],
         namespace: &Namespace,
         conditions: Vec<Scalar>,
         items: &mut [Item],
@@ -395,20 +368,25 @@ impl Binder<'_> {
         let mut targets: Vec<LockItem> = Vec::new();
         let mut is_derived = false;
         let mut wait = WaitPolicy::Block;
-        for lock in locks {
-            match lock.nonblock {
-                Some(ast::NonBlock::Nowait) => wait = WaitPolicy::Error,
-                Some(ast::NonBlock::SkipLocked) => wait = WaitPolicy::Skip,
-                None => {}
+        // A clause without OF stands for all entries.
+        let named = locks.iter().flat_map(|lock| {
+            lock.of.iter().map(Some).chain(lock.of.is_empty().then_some(None)).map(move |of| (lock, of))
+        });
+        for (lock, of) in named {
+            match lock.wait {
+                LockWait::NoWait => wait = WaitPolicy::Error,
+                LockWait::SkipLocked => wait = WaitPolicy::Skip,
+                LockWait::Wait => {}
             }
-            let (mode, of) = lock_clause(lock);
-            let only = match &of {
-                Some(name) => Some(split_name(name)?.1),
-                None => None,
+            let mode = match lock.strength {
+                LockStrength::KeyShare => RowLockMode::KeyShare,
+                LockStrength::Share => RowLockMode::Share,
+                LockStrength::NoKeyUpdate => RowLockMode::NoKeyUpdate,
+                LockStrength::Update => RowLockMode::Exclusive,
             };
             let mut found = false;
             for item in &namespace.items {
-                if only.as_ref().is_some_and(|name| *name != item.alias) {
+                if of.is_some_and(|of| of.name != item.alias) {
                     continue;
                 }
                 found = true;
@@ -427,12 +405,12 @@ impl Binder<'_> {
                     }
                 }
             }
-            if let (Some(name), Some(of), false) = (&only, &of, found) {
+            if let (Some(ast::QualifiedName { name, pos, .. }), false) = (of, found) {
                 let error = SqlError::new(
                     SqlState::UNDEFINED_TABLE,
-                    format!("relation \"{name}\" in {} clause not found in FROM clause", lock_clause_name(mode)),
+                    format!("relation \"{name}\" in {} clause not found in FROM clause", lock.strength.clause()),
                 );
-                return Err(self.place(error, of.span()));
+                return Err(self.place(error, *pos));
             }
         }
         if targets.is_empty() {

@@ -1,6 +1,6 @@
 //! A sequence in FROM: one row with its state.
 
-use sqlparser::ast::TableAlias;
+use syntax::ast::Alias;
 
 use super::Binder;
 use super::logical::Rel;
@@ -30,7 +30,7 @@ impl Binder<'_> {
         &mut self,
         sequence: &Sequence,
         visible: String,
-        alias: Option<&TableAlias>,
+        alias: Option<&Alias>,
     ) -> Result<(Rel, Namespace)> {
         self.depends_on(sequence.oid);
         let ids: Vec<_> = SEQUENCE_COLUMNS.iter().map(|(name, data_type)| self.columns.add(*data_type, name)).collect();

@@ -1,7 +1,6 @@
 //! UNION, INTERSECT, EXCEPT.
 
-use sqlparser::ast::{SetExpr, SetOperator, SetQuantifier, Spanned};
-use sqlparser::tokenizer::Span;
+use syntax::ast::{self, Pos, QueryBody, SetOperator};
 
 use super::logical::Rel;
 use super::names::Scope;
@@ -12,20 +11,27 @@ use crate::plan::SetOperation;
 use crate::types::DataType;
 
 impl Binder<'_> {
-    pub(super) fn set_operation(&mut self, body: &SetExpr, parent: Option<&Scope<'_>>, settle: bool) -> Result<Query> {
+    pub(super) fn set_operation(
+        &mut self,
+        query: &ast::Query,
+        parent: Option<&Scope<'_>>,
+        settle: bool,
+    ) -> Result<Query> {
         // `a UNION b UNION c …` leans to the left; walked in a loop.
         let mut spine = Vec::new();
-        let mut rest = body;
-        while let SetExpr::SetOperation { left, op, set_quantifier, right } = rest {
-            spine.push((*op, *set_quantifier, right.as_ref()));
+        let mut rest = query;
+        while let QueryBody::SetOperation { op, all, left, right } = &rest.body
+            && (spine.is_empty() || rest.is_bare())
+        {
+            spine.push((*op, *all, right));
             rest = left;
         }
-        let mut query = self.branch(rest, parent)?;
-        while let Some((op, quantifier, right)) = spine.pop() {
-            let branch = self.branch(right, parent)?;
+        let mut query = self.query(rest, parent, false)?;
+        while let Some((op, all, right)) = spine.pop() {
+            let branch = self.query(right, parent, false)?;
             let last = spine.is_empty();
-            let place = |at: usize| item_span(right, at);
-            query = self.combine(query, op, quantifier, branch, settle || !last, &place)?;
+            let place = |at: usize| item_position(right, at);
+            query = self.combine(query, op, all, branch, settle || !last, &place)?;
         }
         Ok(query)
     }
@@ -34,21 +40,16 @@ impl Binder<'_> {
         &mut self,
         left: Query,
         op: SetOperator,
-        quantifier: SetQuantifier,
+        all: bool,
         right: Query,
         settle: bool,
-        right_item: &dyn Fn(usize) -> Span,
+        right_item: &dyn Fn(usize) -> Pos,
     ) -> Result<Query> {
-        let (operation, name) = match op {
-            SetOperator::Union => (SetOperation::Union, "UNION"),
-            SetOperator::Intersect => (SetOperation::Intersect, "INTERSECT"),
-            SetOperator::Except => (SetOperation::Except, "EXCEPT"),
-            SetOperator::Minus => return Err(SqlError::unsupported("MINUS")),
-        };
-        let all = match quantifier {
-            SetQuantifier::All => true,
-            SetQuantifier::Distinct | SetQuantifier::None => false,
-            _ => return Err(SqlError::unsupported("set operation BY NAME")),
+        let name = op.name();
+        let operation = match op {
+            SetOperator::Union => SetOperation::Union,
+            SetOperator::Intersect => SetOperation::Intersect,
+            SetOperator::Except => SetOperation::Except,
         };
         if left.output.len() != right.output.len() {
             let error = SqlError::new(
@@ -172,15 +173,11 @@ impl Binder<'_> {
 }
 
 /// Where a query's select item stands.
-fn item_span(body: &SetExpr, at: usize) -> Span {
-    match body {
-        SetExpr::Select(select) => select.projection.get(at).map_or(Span::empty(), Spanned::span),
-        SetExpr::Query(query) => item_span(&query.body, at),
-        SetExpr::SetOperation { left, .. } => item_span(left, at),
-        SetExpr::Values(values) => {
-            let first = values.rows.first();
-            first.and_then(|row| row.content.get(at)).map_or(Span::empty(), Spanned::span)
-        }
-        _ => Span::empty(),
-    }
+fn item_position(query: &ast::Query, at: usize) -> Pos {
+    let item = match &query.body {
+        QueryBody::Select(select) => select.targets.get(at).map(|target| &target.expr),
+        QueryBody::Values(rows) => rows.first().and_then(|row| row.get(at)),
+        QueryBody::SetOperation { left, .. } => return item_position(left, at),
+    };
+    item.map_or(Pos::NONE, ast::Expr::start)
 }

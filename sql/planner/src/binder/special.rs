@@ -1,130 +1,122 @@
-//! Syntax that stands for a function: EXTRACT, SUBSTRING, TRIM, POSITION, OVERLAY, AT TIME ZONE, LIKE …
+//! Expressions with a syntax of their own: COALESCE, NULLIF, GROUPING, CURRENT_DATE, LIKE and the like.
 
-use sqlparser::ast::{self, CeilFloorKind, Expr, Spanned, TrimWhereField, ValueWithSpan};
+use syntax::ast::{Call, Expr, LikeKind, Pos, SpecialForm, ValueFunction};
 
-use super::Binder;
-use super::call::text;
-use super::constant;
+use super::call::{owner_of, without_sets};
 use super::names::Scope;
+use super::operand::SharedOperands;
 use super::scalar::Scalar;
+use super::{Binder, constant, resolve};
 use crate::error::{Result, SqlError, SqlState};
+use crate::types::DataType;
+
+/// The feature that a call with keywords stands for, where only some or none of its functions exist.
+pub(super) fn missing_syntax(call: &Call) -> Option<&'static str> {
+    Some(match (call.name.0.name.as_str(), call.args.len()) {
+        _ if !call.sql_syntax => return None,
+        ("is_normalized", _) => "IS NORMALIZED",
+        ("normalize", _) => "NORMALIZE",
+        ("pg_collation_for", _) => "COLLATION FOR",
+        ("overlaps", _) => "OVERLAPS with these types",
+        ("timezone", 1) => "AT LOCAL",
+        _ => return None,
+    })
+}
 
 impl Binder<'_> {
-    pub(super) fn special(&mut self, expr: &Expr, scope: &Scope<'_>) -> Result<Scalar> {
-        self.special_inner(expr, scope).map_err(|error| self.place(error, expr.span()))
-    }
-
-    fn special_inner(&mut self, expr: &Expr, scope: &Scope<'_>) -> Result<Scalar> {
-        match expr {
-            Expr::Extract { field, expr, .. } => {
-                let field = field.to_string().trim_matches(['\'', '"']).to_ascii_lowercase();
-                let value = self.expr(expr, scope)?;
-                self.named("extract", vec![text(&field), value])
+    pub(super) fn special_form(&mut self, form: SpecialForm, args: &[Expr], scope: &Scope<'_>) -> Result<Scalar> {
+        let mut bind = || args.iter().map(|arg| self.expr(arg, scope)).collect::<Result<Vec<_>>>();
+        let args = if form == SpecialForm::Coalesce { without_sets("COALESCE", scope, bind)? } else { bind()? };
+        match form {
+            SpecialForm::Coalesce => {
+                let (mut args, data_type) = self.unify(args, "COALESCE")?;
+                Ok(if args.len() == 1 { args.remove(0) } else { Scalar::Coalesce { args, data_type } })
             }
-            Expr::Ceil { expr, field } => self.rounding("ceil", expr, field, scope),
-            Expr::Floor { expr, field } => self.rounding("floor", expr, field, scope),
-            Expr::Position { expr, r#in } => {
-                let (needle, hay) = (self.expr(expr, scope)?, self.expr(r#in, scope)?);
-                self.named("position", vec![hay, needle])
+            SpecialForm::Greatest | SpecialForm::Least => {
+                let greatest = form == SpecialForm::Greatest;
+                let (args, data_type) = self.unify(args, if greatest { "GREATEST" } else { "LEAST" })?;
+                Ok(Scalar::Extremum { args, greatest, data_type })
             }
-            Expr::Substring { expr, substring_from, substring_for, shorthand, .. } => {
-                let mut args = vec![self.expr(expr, scope)?];
-                match (substring_from, substring_for) {
-                    (Some(from), length) => {
-                        args.push(self.expr(from, scope)?);
-                        if let Some(length) = length {
-                            args.push(self.expr(length, scope)?);
-                        }
-                    }
-                    (None, Some(length)) => {
-                        args.push(super::resolve::number("1", &self.context.eval)?);
-                        args.push(self.expr(length, scope)?);
-                    }
-                    (None, None) => {}
-                }
-                self.named(if *shorthand { "substr" } else { "substring" }, args)
+            SpecialForm::NullIf => {
+                let [left, right] = args.try_into().map_err(|_| SqlError::internal("NULLIF takes two arguments"))?;
+                self.null_if(left, right)
             }
-            Expr::Trim { trim_where, trim_what, expr, trim_characters } => {
-                let name = match trim_where {
-                    Some(TrimWhereField::Leading) => "ltrim",
-                    Some(TrimWhereField::Trailing) => "rtrim",
-                    Some(TrimWhereField::Both) | None => "btrim",
-                };
-                let mut args = vec![self.expr(expr, scope)?];
-                if let Some(what) = trim_what {
-                    args.push(self.expr(what, scope)?);
-                } else if let Some([what]) = trim_characters.as_deref() {
-                    args.push(self.expr(what, scope)?);
-                }
-                self.named(name, args)
-            }
-            Expr::Overlay { expr, overlay_what, overlay_from, overlay_for } => {
-                let mut args =
-                    vec![self.expr(expr, scope)?, self.expr(overlay_what, scope)?, self.expr(overlay_from, scope)?];
-                if let Some(length) = overlay_for {
-                    args.push(self.expr(length, scope)?);
-                }
-                self.named("overlay", args)
-            }
-            Expr::AtTimeZone { timestamp, time_zone } => {
-                let (value, zone) = (self.expr(timestamp, scope)?, self.expr(time_zone, scope)?);
-                self.named("timezone", vec![zone, value])
-            }
-            other => Err(SqlError::unsupported(format!("expression {other}"))),
+            SpecialForm::Grouping => self.grouping_call(args, scope),
         }
     }
 
-    fn rounding(&mut self, name: &str, expr: &Expr, field: &CeilFloorKind, scope: &Scope<'_>) -> Result<Scalar> {
-        match field {
-            CeilFloorKind::DateTimeField(ast::DateTimeField::NoDateTime) => {
-                let value = self.expr(expr, scope)?;
-                self.named(name, vec![value])
-            }
-            _ => Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("function {name} takes one argument"))),
-        }
+    fn null_if(&mut self, left: Scalar, right: Scalar) -> Result<Scalar> {
+        // What is unknown is of the type that it is compared with.
+        let (unknown, other) = (left.data_type().is_unknown(), right.data_type().bare());
+        let left = match unknown && !other.is_unknown() {
+            true => self.coerce(left, other, resolve::Context::Implicit)?,
+            false => self.settle(left)?,
+        };
+        // The result is the first operand as the operator takes it.
+        let resolved = resolve::operator("=", Some(left.data_type()), right.data_type())?;
+        let left = match resolve::is_polymorphic(resolved.args[0]) {
+            true => left,
+            false => self.coerce_common(left, resolved.args[0], "NULLIF")?,
+        };
+        let mut shared = SharedOperands::default();
+        let left = self.share(left, &mut shared);
+        let test = self.operator("=", left.clone(), right)?;
+        let data_type = left.data_type().beneath();
+        Ok(shared.before(Scalar::Case {
+            branches: vec![(test, Scalar::null(data_type))],
+            otherwise: Some(Box::new(left)),
+            data_type,
+        }))
     }
 
-    /// LIKE and ILIKE: operators `~~`, `~~*` and their negations; ESCAPE rewrites the pattern.
+    fn grouping_call(&mut self, args: Vec<Scalar>, scope: &Scope<'_>) -> Result<Scalar> {
+        let id = self.columns.add(DataType::INT4, "grouping");
+        // It may stand in a subquery, about the groups of a query around it.
+        let mut columns = Vec::new();
+        args.iter().for_each(|arg| arg.for_each_column(&mut |id| columns.push(id)));
+        let owner = owner_of(&columns, scope);
+        if !owner.clause.allows_aggregates() {
+            let message = format!("grouping operations are not allowed in {}", owner.clause.name());
+            return Err(SqlError::new(SqlState::GROUPING_ERROR, message));
+        }
+        owner.level.groupings.borrow_mut().push((id, args));
+        Ok(self.columns.scalar(id))
+    }
+
+    /// `CURRENT_DATE`, `CURRENT_TIME(3)` and the like are functions of the same name.
+    pub(super) fn value_function(&mut self, function: ValueFunction, precision: Option<u32>) -> Result<Scalar> {
+        self.named(function.name(), precision.map(|digits| super::expr::integer(digits.into())).into_iter().collect())
+    }
+
+    /// LIKE and ILIKE are the operators `~~` and `~~*`, and SIMILAR TO is `~` with a translated pattern.
     pub(super) fn like(
         &mut self,
-        symbol: &str,
-        expr: &Expr,
+        operand: &Expr,
+        (kind, negated): (LikeKind, bool),
         pattern: &Expr,
-        escape: Option<&ValueWithSpan>,
+        escape: Option<&Expr>,
+        pos: Pos,
         scope: &Scope<'_>,
     ) -> Result<Scalar> {
-        let value = self.expr(expr, scope)?;
-        let mut pattern = self.expr(pattern, scope)?;
-        if let Some(escape) = escape {
-            let escape = self.escape(escape)?;
-            pattern = self.named("like_escape", vec![pattern, escape])?;
-        }
-        self.operator(symbol, value, pattern).map_err(|error| self.place(error, expr.span()))
-    }
-
-    /// SIMILAR TO: the pattern becomes a regular expression.
-    pub(super) fn similar(
-        &mut self,
-        negated: bool,
-        expr: &Expr,
-        pattern: &Expr,
-        escape: Option<&ValueWithSpan>,
-        scope: &Scope<'_>,
-    ) -> Result<Scalar> {
-        let value = self.expr(expr, scope)?;
+        let value = self.expr(operand, scope)?;
         let mut args = vec![self.expr(pattern, scope)?];
         if let Some(escape) = escape {
-            args.push(self.escape(escape)?);
+            args.push(self.expr(escape, scope)?);
         }
-        let pattern = self.named("similar_to_escape", args)?;
-        let matched = self.operator("~", value, pattern).map_err(|error| self.place(error, expr.span()))?;
-        Ok(if negated { constant::not(matched) } else { matched })
-    }
-
-    fn escape(&self, escape: &ValueWithSpan) -> Result<Scalar> {
-        match escape.value.clone().into_string() {
-            Some(escape) => Ok(text(&escape)),
-            None => Err(SqlError::new(SqlState::SYNTAX_ERROR, "ESCAPE takes a string literal")),
-        }
+        let pattern = match (kind, escape) {
+            (LikeKind::SimilarTo, _) => self.named("similar_to_escape", args),
+            (_, Some(_)) => self.named("like_escape", args),
+            (_, None) => Ok(args.remove(0)),
+        };
+        let symbol = match (kind, negated) {
+            (LikeKind::Like, false) => "~~",
+            (LikeKind::Like, true) => "!~~",
+            (LikeKind::ILike, false) => "~~*",
+            (LikeKind::ILike, true) => "!~~*",
+            (LikeKind::SimilarTo, _) => "~",
+        };
+        let matched = pattern.and_then(|pattern| self.operator(symbol, value, pattern));
+        let matched = matched.map_err(|error| self.place(error, pos))?;
+        Ok(if negated && kind == LikeKind::SimilarTo { constant::not(matched) } else { matched })
     }
 }

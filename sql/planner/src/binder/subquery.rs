@@ -1,9 +1,8 @@
 //! Subqueries in expressions, and comparisons of rows.
 
-use sqlparser::ast::{self, Expr, Spanned};
+use syntax::ast::{self, Expr, ExprKind, Pos};
 
 use super::constant;
-use super::expr::operator_symbol;
 use super::names::Scope;
 use super::operand::SharedOperands;
 use super::resolve;
@@ -15,35 +14,31 @@ use crate::functions::ScalarFunction;
 use crate::types::{DataType, Datum};
 
 impl Binder<'_> {
-    pub(super) fn subquery_expr(&mut self, expr: &Expr, scope: &Scope<'_>) -> Result<Scalar> {
-        match expr {
-            Expr::Exists { subquery, negated } => {
-                let query = self.subquery(subquery, scope)?;
-                Ok(answer(SubqueryKind::Exists { negated: *negated }, query, DataType::BOOL))
-            }
-            Expr::Subquery(query) => {
-                let bound = self.subquery(query, scope)?;
-                let data_type = self.only_column(&bound, query)?;
-                Ok(answer(SubqueryKind::Scalar, bound, data_type))
-            }
-            Expr::InSubquery { expr, subquery, negated } => {
-                let left = self.expr(expr, scope)?;
-                let tested = self.quantified(left, "=", subquery, false, scope, expr)?;
-                Ok(if *negated { self.negate_quantified(tested)? } else { tested })
-            }
-            Expr::AnyOp { left, compare_op, right, .. } => {
-                self.any_or_all(left, &operator_symbol(compare_op)?, right, false, scope)
-            }
-            Expr::AllOp { left, compare_op, right } => {
-                self.any_or_all(left, &operator_symbol(compare_op)?, right, true, scope)
-            }
-            other => Err(SqlError::unsupported(format!("expression {other}"))),
-        }
+    pub(super) fn exists(&mut self, query: &ast::Query, negated: bool, scope: &Scope<'_>) -> Result<Scalar> {
+        Ok(answer(SubqueryKind::Exists { negated }, self.subquery(query, scope)?, DataType::BOOL))
     }
 
-    pub(super) fn array_subquery(&mut self, query: &ast::Query, scope: &Scope<'_>) -> Result<Scalar> {
+    pub(super) fn scalar_subquery(&mut self, query: &ast::Query, pos: Pos, scope: &Scope<'_>) -> Result<Scalar> {
         let bound = self.subquery(query, scope)?;
-        let element = self.only_column(&bound, query)?;
+        let data_type = self.only_column(&bound, pos)?;
+        Ok(answer(SubqueryKind::Scalar, bound, data_type))
+    }
+
+    pub(super) fn in_query(
+        &mut self,
+        left: &Expr,
+        query: &ast::Query,
+        negated: bool,
+        pos: Pos,
+        scope: &Scope<'_>,
+    ) -> Result<Scalar> {
+        let tested = self.quantified_query(left, "=", query, false, pos, scope)?;
+        if negated { self.negate_quantified(tested) } else { Ok(tested) }
+    }
+
+    pub(super) fn array_subquery(&mut self, query: &ast::Query, pos: Pos, scope: &Scope<'_>) -> Result<Scalar> {
+        let bound = self.subquery(query, scope)?;
+        let element = self.only_column(&bound, pos)?;
         Ok(answer(SubqueryKind::Array, bound, element.bare().to_array()))
     }
 
@@ -52,25 +47,27 @@ impl Binder<'_> {
         self.nested(|binder| binder.query(query, Some(&scope), true))
     }
 
-    fn only_column(&self, query: &Query, at: &ast::Query) -> Result<DataType> {
+    fn only_column(&self, query: &Query, pos: Pos) -> Result<DataType> {
         match query.output.as_slice() {
             [column] => Ok(self.columns.infos[column.id].data_type),
             _ => {
                 let error = SqlError::new(SqlState::SYNTAX_ERROR, "subquery must return only one column");
-                Err(self.place_parenthesis(error, at.span()))
+                Err(self.place(error, pos))
             }
         }
     }
 
-    fn any_or_all(&mut self, left: &Expr, symbol: &str, right: &Expr, all: bool, scope: &Scope<'_>) -> Result<Scalar> {
-        let mut operand = right;
-        while let Expr::Nested(inner) = operand {
-            operand = inner;
-        }
+    /// `left op ANY|ALL (array)`.
+    pub(super) fn quantified_array(
+        &mut self,
+        left: &Expr,
+        symbol: &str,
+        right: &Expr,
+        all: bool,
+        pos: Pos,
+        scope: &Scope<'_>,
+    ) -> Result<Scalar> {
         let bound_left = self.expr(left, scope)?;
-        if let Expr::Subquery(query) = operand {
-            return self.quantified(bound_left, symbol, query, all, scope, left);
-        }
         // An untyped array takes its element type from the left side.
         let mut array = self.expr(right, scope)?;
         let left_type = if bound_left.data_type().is_unknown() {
@@ -83,14 +80,14 @@ impl Binder<'_> {
         }
         let Some(element) = array.data_type().element() else {
             let error = SqlError::new(SqlState::WRONG_OBJECT_TYPE, "op ANY/ALL (array) requires array on right side");
-            return Err(self.place(error, left.span()));
+            return Err(self.place(error, pos));
         };
         let resolved = resolve::operator(symbol, Some(left_type), element);
-        let resolved = resolved.map_err(|error| self.place(error, left.span()))?;
+        let resolved = resolved.map_err(|error| self.place(error, pos))?;
         if !resolved.result.same_type(DataType::BOOL) {
             let error =
                 SqlError::new(SqlState::WRONG_OBJECT_TYPE, "op ANY/ALL (array) requires operator to yield boolean");
-            return Err(self.place(error, left.span()));
+            return Err(self.place(error, pos));
         }
         let bound_left = self.coerce(bound_left, resolved.args[0], resolve::Context::Implicit)?;
         if !resolve::is_relabelling(element, resolved.args[1]) && !element.same_type(resolved.args[1]) {
@@ -100,23 +97,24 @@ impl Binder<'_> {
     }
 
     /// `left op ANY|ALL (query)`; a row on the left is compared column by column.
-    fn quantified(
+    pub(super) fn quantified_query(
         &mut self,
-        left: Scalar,
+        left: &Expr,
         symbol: &str,
         query: &ast::Query,
         all: bool,
+        pos: Pos,
         scope: &Scope<'_>,
-        at: &Expr,
     ) -> Result<Scalar> {
+        let left = self.expr(left, scope)?;
         let Query { mut rel, output } = self.subquery(query, scope)?;
         let left = match left {
             Scalar::Record { fields, names: None } => fields,
             scalar => vec![scalar],
         };
-        self.check_row_width(left.len(), output.len(), at)?;
+        self.check_row_width(left.len(), output.len(), pos)?;
         if left.len() > 1 && !matches!(symbol, "=" | "<>") {
-            return Err(self.place(SqlError::unsupported("ordering of rows with ANY or ALL"), at.span()));
+            return Err(self.place(SqlError::unsupported("ordering of rows with ANY or ALL"), pos));
         }
         let mut operators: Vec<&'static ScalarFunction> = Vec::with_capacity(left.len());
         let mut coerced = Vec::with_capacity(left.len());
@@ -125,7 +123,7 @@ impl Binder<'_> {
         for (value, column) in left.into_iter().zip(&output) {
             let data_type = self.columns.infos[column.id].data_type;
             let resolved = resolve::operator(symbol, Some(value.data_type()), data_type);
-            let resolved = resolved.map_err(|error| self.place_operator_of(error, at))?;
+            let resolved = resolved.map_err(|error| self.place(error, pos))?;
             coerced.push(self.coerce(value, resolved.args[0], resolve::Context::Implicit)?);
             let read = self.columns.scalar(column.id);
             match self.coerce(read, resolved.args[1], resolve::Context::Implicit)? {
@@ -144,12 +142,12 @@ impl Binder<'_> {
     }
 
     /// 42601 unless a subquery has as many columns as the row that it is compared with.
-    fn check_row_width(&self, fields: usize, columns: usize, at: &Expr) -> Result<()> {
+    fn check_row_width(&self, fields: usize, columns: usize, pos: Pos) -> Result<()> {
         if fields == columns {
             return Ok(());
         }
         let message = if fields < columns { "subquery has too many columns" } else { "subquery has too few columns" };
-        Err(self.place(SqlError::new(SqlState::SYNTAX_ERROR, message), at.span()))
+        Err(self.place(SqlError::new(SqlState::SYNTAX_ERROR, message), pos))
     }
 
     /// The columns of a subquery of at most one row. All come from one plan, so that they are of the same row.
@@ -160,10 +158,6 @@ impl Binder<'_> {
         let row = Subquery { kind: SubqueryKind::Scalar, query, output: vec![id], data_type: DataType::RECORD };
         let row = self.share(Scalar::Subquery(Box::new(row)), shared);
         fields.iter().enumerate().map(|(at, field)| field_at(row.clone(), at, field.data_type())).collect()
-    }
-
-    fn place_operator_of(&self, error: SqlError, at: &Expr) -> SqlError {
-        self.place(error, at.span())
     }
 
     /// NOT IN is `<>` ALL.
@@ -186,30 +180,25 @@ impl Binder<'_> {
         symbol: &str,
         left: &Expr,
         right: &Expr,
+        pos: Pos,
         scope: &Scope<'_>,
     ) -> Result<Option<Scalar>> {
-        let is_row = |expr: &Expr| match expr {
-            Expr::Tuple(_) => true,
-            Expr::Function(function) => function.name.to_string().eq_ignore_ascii_case("row"),
-            _ => false,
-        };
-        if !is_row(left) || !matches!(symbol, "=" | "<>" | "<" | "<=" | ">" | ">=") {
+        if !matches!(left.kind, ExprKind::Row { .. }) || !matches!(symbol, "=" | "<>" | "<" | "<=" | ">" | ">=") {
             return Ok(None);
         }
         let Scalar::Record { fields, names: None } = self.expr(left, scope)? else { return Ok(None) };
-        match right {
-            Expr::Subquery(query) => {
+        match &right.kind {
+            ExprKind::Subquery(query) => {
                 let query = self.subquery(query, scope)?;
-                self.check_row_width(fields.len(), query.output.len(), left)?;
+                self.check_row_width(fields.len(), query.output.len(), pos)?;
                 let mut shared = SharedOperands::default();
                 let others = self.single_row(query, &mut shared);
-                let compared =
-                    self.compare_rows(symbol, fields, others).map_err(|error| self.place(error, left.span()))?;
+                let compared = self.compare_rows(symbol, fields, others).map_err(|error| self.place(error, pos))?;
                 Ok(Some(shared.before(compared)))
             }
-            right => match self.expr(right, scope)? {
+            _ => match self.expr(right, scope)? {
                 Scalar::Record { fields: others, names: None } => {
-                    self.compare_rows(symbol, fields, others).map(Some).map_err(|error| self.place(error, left.span()))
+                    self.compare_rows(symbol, fields, others).map(Some).map_err(|error| self.place(error, pos))
                 }
                 other if other.data_type().is_record() => {
                     self.operator(symbol, Scalar::Record { fields, names: None }, other).map(Some)
@@ -219,7 +208,7 @@ impl Binder<'_> {
                         SqlState::UNDEFINED_FUNCTION,
                         format!("operator does not exist: record {symbol} {}", other.data_type().name()),
                     );
-                    Err(self.place(error, left.span()))
+                    Err(self.place(error, pos))
                 }
             },
         }

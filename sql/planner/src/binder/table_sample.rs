@@ -3,7 +3,7 @@
 use std::hash::BuildHasher;
 
 use foldhash::quality::FixedState;
-use sqlparser::ast::{TableSample, TableSampleMethod};
+use syntax::ast::TableSample;
 
 use super::Binder;
 use super::logical::Rel;
@@ -60,17 +60,26 @@ impl Binder<'_> {
             let message = "TABLESAMPLE clause can only be applied to tables and materialized views";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         };
-        let function = if sample.name == Some(TableSampleMethod::System) { &SYSTEM } else { &BERNOULLI };
+        let method = &sample.method.0;
+        let is_named = |function: &&ScalarFunction| {
+            function.name == method.name && (method.schema().is_none() || method.is_system())
+        };
+        let Some(function) = [&SYSTEM, &BERNOULLI].into_iter().find(is_named) else {
+            let message = format!("tablesample method {} does not exist", method.dotted());
+            return Err(self.place(SqlError::new(SqlState::UNDEFINED_OBJECT, message), method.pos));
+        };
+        let [percent] = sample.args.as_slice() else {
+            let message =
+                format!("tablesample method {} requires 1 argument, not {}", method.dotted(), sample.args.len());
+            return Err(self.place(SqlError::new(SqlState::INVALID_TABLESAMPLE_ARGUMENT, message), method.pos));
+        };
         let (namespace, level) = (Namespace::default(), Level::default());
         let scope = Scope { namespace: &namespace, parent, level: &level, clause: Clause::From };
-        let percent = match &sample.quantity {
-            Some(quantity) => self.expr(&quantity.value, &scope)?,
-            None => return Err(SqlError::new(SqlState::SYNTAX_ERROR, "TABLESAMPLE takes a percentage")),
-        };
+        let percent = self.expr(percent, &scope)?;
         let percent = self.coerce(percent, DataType::FLOAT4, Context::Assignment)?;
         let seed = match &sample.seed {
             Some(seed) => {
-                let seed = self.expr(&sqlparser::ast::Expr::Value(seed.value.clone()), &scope)?;
+                let seed = self.expr(seed, &scope)?;
                 if matches!(&seed, Scalar::Literal { value, .. } if value.is_null()) {
                     let message = "TABLESAMPLE REPEATABLE parameter cannot be null";
                     return Err(SqlError::new(SqlState::INVALID_TABLESAMPLE_REPEAT, message));

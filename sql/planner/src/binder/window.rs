@@ -1,38 +1,32 @@
 //! Window function calls.
 
-use sqlparser::ast::{
-    self, Function, Ident, NamedWindowExpr, Spanned, WindowFrameBound, WindowFrameUnits, WindowSpec, WindowType,
-};
+use syntax::ast::{self, Ident, Over, Window};
 
 use super::call::Call;
 use super::logical::{WindowCall, WindowFunction};
-use super::names::{Clause, Level, Scope, fold};
+use super::names::{Clause, Level, Scope};
 use super::resolve::{self, Context};
 use super::scalar::{Order, Scalar};
 use super::{Binder, order};
 use crate::error::{Result, SqlError, SqlState};
-use crate::plan::{FrameBound, FrameExclusion, FrameUnits, WindowFrame, WindowFunction as Plain};
+use crate::plan::{FrameBound, FrameUnits, WindowFrame, WindowFunction as Plain};
 use crate::types::{BaseType, DataType};
 
 impl Binder<'_> {
     /// WINDOW name AS (…).
-    pub(super) fn define_windows(&mut self, named: &[ast::NamedWindowDefinition], level: &Level) -> Result<()> {
-        for ast::NamedWindowDefinition(name, definition) in named {
-            let window = match definition {
-                NamedWindowExpr::WindowSpec(spec) => (spec.clone(), FrameExclusion::None),
-                NamedWindowExpr::NamedWindow(other) => find_window(level, other)?,
-            };
-            let window = (based(level, window.0)?, window.1);
-            if level.window_definitions.borrow().iter().any(|(known, _)| *known == fold(name)) {
-                let message = format!("window \"{}\" is already defined", fold(name));
-                return Err(SqlError::new(SqlState::WINDOWING_ERROR, message));
+    pub(super) fn define_windows(&mut self, named: &[(Ident, Window)], level: &Level) -> Result<()> {
+        for (Ident { name, .. }, definition) in named {
+            if level.window_definitions.borrow().iter().any(|(known, _)| known == name) {
+                let error = SqlError::new(SqlState::WINDOWING_ERROR, format!("window \"{name}\" is already defined"));
+                return Err(self.place(error, definition.pos));
             }
-            level.window_definitions.borrow_mut().push((fold(name), window));
+            let window = based(level, definition.clone()).map_err(|error| self.place(error, definition.pos))?;
+            level.window_definitions.borrow_mut().push((name.clone(), window));
         }
         Ok(())
     }
 
-    pub(super) fn window_call(&mut self, call: &Call<'_>, function: &Function, scope: &Scope<'_>) -> Result<Scalar> {
+    pub(super) fn window_call(&mut self, call: &Call<'_>, over: &Over, scope: &Scope<'_>) -> Result<Scalar> {
         if !scope.clause.allows_windows() {
             return Err(SqlError::new(
                 SqlState::WINDOWING_ERROR,
@@ -52,34 +46,25 @@ impl Binder<'_> {
                 "DISTINCT is not implemented for window functions",
             ));
         }
-        let (spec, exclude) = match &function.over {
-            Some(WindowType::WindowSpec(spec)) => (spec.clone(), FrameExclusion::None),
-            Some(WindowType::NamedWindow(name)) => find_window(scope.level, name)?,
-            None => {
-                let spec = WindowSpec { window_name: None, partition_by: vec![], order_by: vec![], window_frame: None };
-                (spec, FrameExclusion::None)
+        let window = match over {
+            Over::Window(window) => {
+                based(scope.level, Window::clone(window)).map_err(|error| self.place(error, window.pos))?
             }
+            Over::Named(name) => find_window(scope.level, name).map_err(|error| self.place(error, name.pos))?,
         };
-        let window = (based(scope.level, spec)?, exclude);
         scope.level.in_window.set(true);
-        let bound = self.window_parts(call, function, &window, scope);
+        let bound = self.window_parts(call, &window, scope);
         scope.level.in_window.set(false);
         let bound = bound?;
         if let Some((id, _)) = scope.level.windows.borrow().iter().find(|(_, present)| present.same(&bound)) {
             return Ok(self.columns.scalar(*id));
         }
-        let id = self.columns.add(bound.data_type, &call.name);
+        let id = self.columns.add(bound.data_type, call.name);
         scope.level.windows.borrow_mut().push((id, bound));
         Ok(self.columns.scalar(id))
     }
 
-    fn window_parts(
-        &mut self,
-        call: &Call<'_>,
-        function: &Function,
-        (spec, exclude): &(WindowSpec, FrameExclusion),
-        scope: &Scope<'_>,
-    ) -> Result<WindowCall> {
+    fn window_parts(&mut self, call: &Call<'_>, spec: &Window, scope: &Scope<'_>) -> Result<WindowCall> {
         let mut partition_by = Vec::with_capacity(spec.partition_by.len());
         for expr in &spec.partition_by {
             let scalar = self.expr(expr, scope)?;
@@ -92,21 +77,21 @@ impl Binder<'_> {
             let scalar = self.settle(scalar)?;
             order_by.push(order::key(scalar, item)?);
         }
-        let frame = WindowFrame { exclude: *exclude, ..self.frame(spec, &order_by, scope)? };
+        let frame = self.frame(spec, &order_by, scope)?;
         let window =
             |function, args, data_type| WindowCall { function, args, partition_by, order_by, frame, data_type };
-        if let Some((plain, result)) = plain_function(&call.name) {
-            if function.filter.is_some() {
+        if let Some((plain, result)) = plain_function(call.name) {
+            if call.filter.is_some() {
                 return Err(SqlError::new(
                     SqlState::FEATURE_NOT_SUPPORTED,
                     "FILTER is not implemented for non-aggregate window functions",
                 ));
             }
             let args = self.args(call.args, scope)?;
-            let (args, result) = self.window_args(&call.name, args, result)?;
+            let (args, result) = self.window_args(call.name, args, result)?;
             return Ok(window(WindowFunction::Plain(plain), args, result));
         }
-        if !resolve::is_aggregate(&call.name) {
+        if !resolve::is_aggregate(call.name) {
             return Err(SqlError::new(
                 SqlState::WRONG_OBJECT_TYPE,
                 format!("OVER specified, but {} is not a window function nor an aggregate function", call.name),
@@ -121,13 +106,13 @@ impl Binder<'_> {
         // Its arguments may hold aggregates of the level: sum(sum(x)) OVER ().
         let args = if call.star { Vec::new() } else { self.args(call.args, scope)? };
         let types: Vec<DataType> = args.iter().map(Scalar::data_type).collect();
-        let resolved = resolve::aggregate(&call.name, &types)?;
+        let resolved = resolve::aggregate(call.name, &types)?;
         let mut coerced = Vec::with_capacity(args.len());
         for (position, arg) in args.into_iter().enumerate() {
             let to = resolved.args.get(position).copied().unwrap_or(arg.data_type());
             coerced.push(self.coerce(arg, to, Context::Implicit)?);
         }
-        let filter = match function.filter.as_deref() {
+        let filter = match call.filter {
             Some(filter) => Some(self.condition(filter, &scope.in_clause(Clause::Filter), "FILTER")?),
             None => None,
         };
@@ -211,23 +196,19 @@ pub(super) fn plain_function(name: &str) -> Option<(Plain, Option<DataType>)> {
     })
 }
 
-/// A window by its name, or the one that stands in the name's place.
-fn find_window(level: &Level, name: &Ident) -> Result<(WindowSpec, FrameExclusion)> {
-    if let Some(window) = crate::parser::carried_window(name)? {
-        return Ok(window);
-    }
-    let name = fold(name);
+/// A window by its name.
+fn find_window(level: &Level, Ident { name, .. }: &Ident) -> Result<Window> {
     let definitions = level.window_definitions.borrow();
-    let found = definitions.iter().find(|(defined, _)| *defined == name).map(|(_, window)| window.clone());
+    let found = definitions.iter().find(|(defined, _)| defined == name).map(|(_, window)| window.clone());
     found.ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, format!("window \"{name}\" does not exist")))
 }
 
 /// A window that begins with another's name takes that one's clauses.
-fn based(level: &Level, mut spec: WindowSpec) -> Result<WindowSpec> {
-    let Some(name) = spec.window_name.take() else { return Ok(spec) };
-    let (base, _) = find_window(level, &name)?;
+fn based(level: &Level, mut spec: Window) -> Result<Window> {
+    let Some(name) = spec.base.take() else { return Ok(spec) };
+    let base = find_window(level, &name)?;
     let refuse = |what: &str| {
-        let message = format!("cannot {what} of window \"{}\"", fold(&name));
+        let message = format!("cannot {what} of window \"{}\"", name.name);
         Err(SqlError::new(SqlState::WINDOWING_ERROR, message))
     };
     if !spec.partition_by.is_empty() {
@@ -236,12 +217,12 @@ fn based(level: &Level, mut spec: WindowSpec) -> Result<WindowSpec> {
     if !spec.order_by.is_empty() && !base.order_by.is_empty() {
         return refuse("override ORDER BY clause");
     }
-    if base.window_frame.is_some() {
-        let message = format!("cannot copy window \"{}\" because it has a frame clause", fold(&name));
+    if base.frame.is_some() {
+        let message = format!("cannot copy window \"{}\" because it has a frame clause", name.name);
         return Err(SqlError::new(SqlState::WINDOWING_ERROR, message));
     }
     let order_by = if spec.order_by.is_empty() { base.order_by } else { spec.order_by };
-    Ok(WindowSpec { partition_by: base.partition_by, order_by, ..spec })
+    Ok(Window { partition_by: base.partition_by, order_by, ..spec })
 }
 
 /// The type that a key is moved by an offset in, and the offset's.
@@ -262,36 +243,27 @@ fn range_types(key: DataType) -> Option<(DataType, DataType)> {
 }
 
 impl Binder<'_> {
-    fn frame(&mut self, spec: &WindowSpec, order_by: &[Order], scope: &Scope<'_>) -> Result<WindowFrame<Scalar>> {
+    fn frame(&mut self, spec: &Window, order_by: &[Order], scope: &Scope<'_>) -> Result<WindowFrame<Scalar>> {
         let default = if order_by.is_empty() { WindowFrame::whole() } else { WindowFrame::to_current() };
-        let Some(frame) = &spec.window_frame else { return Ok(default) };
-        use WindowFrameBound::{CurrentRow, Following, Preceding};
-        let (start, end) = (&frame.start_bound, frame.end_bound.as_ref().unwrap_or(&CurrentRow));
-        let refused = match (start, end) {
-            (Following(None), _) => Some("frame start cannot be UNBOUNDED FOLLOWING"),
-            (_, Preceding(None)) => Some("frame end cannot be UNBOUNDED PRECEDING"),
-            (CurrentRow, Preceding(_)) => Some("frame starting from current row cannot have preceding rows"),
-            (Following(_), Preceding(_) | CurrentRow) => {
-                Some("frame starting from following row cannot have preceding rows")
-            }
-            _ => None,
-        };
-        let moves = |bound: &WindowFrameBound| matches!(bound, Preceding(Some(_)) | Following(Some(_)));
-        let range = frame.units == WindowFrameUnits::Range && (moves(start) || moves(end));
-        let refused = refused.or(match frame.units {
-            WindowFrameUnits::Groups if order_by.is_empty() => Some("GROUPS mode requires an ORDER BY clause"),
-            WindowFrameUnits::Range if range && order_by.len() != 1 => {
+        let Some(frame) = &spec.frame else { return Ok(default) };
+        use ast::FrameBound::{CurrentRow, Following, Preceding, UnboundedFollowing, UnboundedPreceding};
+        let (start, end) = (&frame.start, &frame.end);
+        let moves = |bound: &ast::FrameBound| matches!(bound, Preceding(_) | Following(_));
+        let range = frame.units == ast::FrameUnits::Range && (moves(start) || moves(end));
+        let refused = match frame.units {
+            ast::FrameUnits::Groups if order_by.is_empty() => Some("GROUPS mode requires an ORDER BY clause"),
+            ast::FrameUnits::Range if range && order_by.len() != 1 => {
                 Some("RANGE with offset PRECEDING/FOLLOWING requires exactly one ORDER BY column")
             }
             _ => None,
-        });
+        };
         if let Some(message) = refused {
             return Err(SqlError::new(SqlState::WINDOWING_ERROR, message));
         }
         let (units, word) = match frame.units {
-            WindowFrameUnits::Rows => (FrameUnits::Rows, "ROWS"),
-            WindowFrameUnits::Range => (FrameUnits::Range, "RANGE"),
-            WindowFrameUnits::Groups => (FrameUnits::Groups, "GROUPS"),
+            ast::FrameUnits::Rows => (FrameUnits::Rows, "ROWS"),
+            ast::FrameUnits::Range => (FrameUnits::Range, "RANGE"),
+            ast::FrameUnits::Groups => (FrameUnits::Groups, "GROUPS"),
         };
         let mut key = None;
         let mut offset_type = DataType::INT8;
@@ -307,18 +279,18 @@ impl Binder<'_> {
             offset_type = offset;
             key = Some((self.coerce(by.clone(), key_type, Context::Explicit)?, order_by[0].descending));
         }
-        let bound = |binder: &mut Self, bound: &WindowFrameBound| -> Result<FrameBound<Scalar>> {
+        let bound = |binder: &mut Self, bound: &ast::FrameBound| -> Result<FrameBound<Scalar>> {
             let (offset, preceding) = match bound {
                 CurrentRow => return Ok(FrameBound::CurrentRow),
-                Preceding(None) | Following(None) => return Ok(FrameBound::Unbounded),
-                Preceding(Some(offset)) => (offset, true),
-                Following(Some(offset)) => (offset, false),
+                UnboundedPreceding | UnboundedFollowing => return Ok(FrameBound::Unbounded),
+                Preceding(offset) => (offset, true),
+                Following(offset) => (offset, false),
             };
             let given = binder.expr(offset, scope)?;
             if given.any(&|part| matches!(part, Scalar::Column { .. })) {
                 let message = format!("argument of {word} must not contain variables");
                 let error = SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message);
-                return Err(binder.place(error, offset.span()));
+                return Err(binder.place(error, offset.start()));
             }
             let offset = binder.coerce(given, offset_type, Context::Assignment)?;
             let edge = match &key {
@@ -331,6 +303,6 @@ impl Binder<'_> {
             Ok(FrameBound::Offset { offset, preceding, edge })
         };
         let (start, end) = (bound(self, start)?, bound(self, end)?);
-        Ok(WindowFrame { units, start, end, exclude: FrameExclusion::None, key: key.map(|(key, _)| key) })
+        Ok(WindowFrame { units, start, end, exclude: frame.exclusion, key: key.map(|(key, _)| key) })
     }
 }

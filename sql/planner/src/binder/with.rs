@@ -1,13 +1,13 @@
 //! WITH: common table expressions.
 
-use sqlparser::ast::{self, CteAsMaterialized, SetExpr, SetOperator, SetQuantifier};
+use syntax::ast::{self, Dml, FromItem, QueryBody, SetOperator};
+use syntax::{Visitor, Walk};
 
 use super::logical::{Cte, Rel};
-use super::names::{Scope, fold};
+use super::names::Scope;
 use super::scalar::{ColumnId, Scalar};
-use super::{Binder, Query, recursion, split_name};
+use super::{Binder, Query, recursion};
 use crate::error::{Result, SqlError, SqlState};
-use crate::parser::{TreeVisitor, visit};
 use crate::types::DataType;
 
 /// A relation with its columns' names.
@@ -25,33 +25,59 @@ pub(super) struct CteEntry {
 }
 
 impl Binder<'_> {
+    /// Binds a statement with the CTEs of its WITH in scope.
+    pub(super) fn with_ctes(
+        &mut self,
+        with: &Option<ast::With>,
+        parent: Option<&Scope<'_>>,
+        body: impl FnOnce(&mut Self) -> Result<Query>,
+    ) -> Result<Query> {
+        crate::stack::check()?;
+        let is_top_level = std::mem::take(&mut self.at_top_level);
+        let Some(with) = with else { return body(self) };
+        let outer = self.ctes.len();
+        let ctes = self.with(with, is_top_level, parent)?;
+        let bound = body(self);
+        self.ctes.truncate(outer);
+        bound.map(|Query { rel, output }| Query { rel: Rel::With { ctes, input: Box::new(rel) }, output })
+    }
+
     /// Binds the CTEs of a WITH and brings them into scope.
-    pub(super) fn with(&mut self, with: &ast::With, parent: Option<&Scope<'_>>) -> Result<Vec<Cte>> {
-        let mut ctes = Vec::with_capacity(with.cte_tables.len());
-        for cte in &with.cte_tables {
-            let name = fold(&cte.alias.name);
+    fn with(&mut self, with: &ast::With, is_top_level: bool, parent: Option<&Scope<'_>>) -> Result<Vec<Cte>> {
+        let mut ctes = Vec::with_capacity(with.ctes.len());
+        for cte in &with.ctes {
+            let name = cte.name.name.clone();
             if ctes.iter().any(|present: &Cte| present.name == name) {
                 let error = SqlError::new(
                     SqlState::DUPLICATE_ALIAS,
                     format!("WITH query name \"{name}\" specified more than once"),
                 );
-                return Err(self.place(error, cte.alias.name.span));
+                return Err(self.place(error, cte.name.pos));
             }
-            if matches!(cte.query.body.as_ref(), ast::SetExpr::Merge(_)) {
-                let message = "MERGE not supported in WITH query";
-                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+            let refused = match cte.body {
+                Dml::Query(_) => None,
+                Dml::Merge(_) => Some("MERGE not supported in WITH query"),
+                _ => (!is_top_level)
+                    .then_some("WITH clause containing a data-modifying statement must be at the top level"),
+            };
+            if let Some(message) = refused {
+                return Err(self.place(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message), cte.name.pos));
+            }
+            if let Some(clause) = &cte.search_or_cycle {
+                return Err(self.place(clause.error(), clause.pos));
             }
             let id = self.next_cte;
             self.next_cte += 1;
-            let recursive = with.recursive && mentions(cte.query.as_ref(), &name);
+            let recursive = with.recursive && mentions(&cte.body, &name)?;
             let bound = if recursive {
                 self.recursive(cte, id, &name, parent)?
             } else {
-                let query = self.derived_table(&cte.query, parent)?;
+                let query = self.dml(&cte.body, parent)?;
+                let query = self.with_own_columns(query);
                 let columns = self.cte_columns(cte, &query)?;
                 let output: Vec<ColumnId> = query.output.iter().map(|output| output.id).collect();
                 self.ctes.push(CteEntry { name: name.clone(), id, columns, output: output.clone(), working: false });
-                let materialized = matches!(cte.materialized, Some(CteAsMaterialized::Materialized));
+                let materialized = cte.materialized == Some(true);
                 Cte { id, name, query: query.rel, output, recursive: None, materialized }
             };
             ctes.push(bound);
@@ -60,22 +86,22 @@ impl Binder<'_> {
     }
 
     fn cte_columns(&self, cte: &ast::Cte, query: &Query) -> Result<Vec<(String, DataType)>> {
-        if cte.alias.columns.len() > query.output.len() {
+        if cte.columns.len() > query.output.len() {
             let error = SqlError::new(
                 SqlState::INVALID_COLUMN_REFERENCE,
                 format!(
                     "WITH query \"{}\" has {} columns available but {} columns specified",
-                    fold(&cte.alias.name),
+                    cte.name.name.clone(),
                     query.output.len(),
-                    cte.alias.columns.len()
+                    cte.columns.len()
                 ),
             );
-            return Err(self.place(error, cte.alias.name.span));
+            return Err(self.place(error, cte.name.pos));
         }
         let mut columns: Vec<_> =
             query.output.iter().map(|o| (o.name.clone(), self.columns.infos[o.id].data_type)).collect();
-        for (column, renamed) in columns.iter_mut().zip(&cte.alias.columns) {
-            column.0 = fold(&renamed.name);
+        for (column, renamed) in columns.iter_mut().zip(&cte.columns) {
+            column.0 = renamed.name.clone();
         }
         Ok(columns)
     }
@@ -89,25 +115,24 @@ impl Binder<'_> {
                 ),
             )
         };
-        let SetExpr::SetOperation { left, op: SetOperator::Union, set_quantifier, right } = cte.query.body.as_ref()
-        else {
+        let Dml::Query(whole) = &cte.body else { return Err(not_recursive()) };
+        let QueryBody::SetOperation { op: SetOperator::Union, all, ref left, ref right } = whole.body else {
             return Err(not_recursive());
         };
-        if cte.query.order_by.is_some() || cte.query.limit_clause.is_some() || cte.query.fetch.is_some() {
+        if !whole.order_by.is_empty() || whole.limit.is_some() || whole.offset.is_some() {
             return Err(SqlError::unsupported("ORDER BY or LIMIT in a recursive query"));
         }
-        if !cte.query.locks.is_empty() {
+        if !whole.locking.is_empty() {
             return Err(SqlError::unsupported("FOR UPDATE or FOR SHARE in a recursive query"));
         }
-        if mentions(left.as_ref(), name) {
+        if mentions(left, name)? {
             return Err(recursion::misplaced(name, "within its non-recursive term"));
         }
         let outer = self.ctes.len();
-        let inner_with = match &cte.query.with {
-            Some(with) => self.with(with, parent)?,
-            None => Vec::new(),
-        };
-        let base = self.nested(|binder| binder.branch(left, parent))?;
+        if whole.with.is_some() {
+            return Err(SqlError::unsupported("WITH inside a recursive query"));
+        }
+        let base = self.query(left, parent, false)?;
         let types: Vec<DataType> = base
             .output
             .iter()
@@ -126,7 +151,7 @@ impl Binder<'_> {
             output: output.clone(),
             working: true,
         });
-        let term = self.nested(|binder| binder.branch(right, parent))?;
+        let term = self.query(right, parent, false)?;
         recursion::check_term(&term.rel, id, name)?;
         if term.output.len() != output.len() {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "each UNION query must have the same number of columns"));
@@ -149,15 +174,9 @@ impl Binder<'_> {
         let (term, term_output) = self.convert_output(term, &types, "UNION")?;
         self.ctes.truncate(outer);
         self.ctes.push(CteEntry { name: name.to_owned(), id, columns, output: output.clone(), working: false });
-        let all = matches!(set_quantifier, SetQuantifier::All);
         if !all {
             types.iter().copied().try_for_each(super::order::require_equality)?;
         }
-        let query = if inner_with.is_empty() {
-            query
-        } else {
-            return Err(SqlError::unsupported("WITH inside a recursive query"));
-        };
         Ok(Cte {
             id,
             name: name.to_owned(),
@@ -169,16 +188,14 @@ impl Binder<'_> {
     }
 
     /// Whether a FROM entry names the working table of a recursive query, outside any subquery.
-    pub(super) fn names_working_table(&self, table: &ast::TableWithJoins) -> bool {
-        let mut factors = table.joins.iter().map(|join| &join.relation).chain([&table.relation]);
-        factors.any(|factor| match factor {
-            ast::TableFactor::Table { name, args: None, .. } => split_name(name).is_ok_and(|(schema, name)| {
-                schema.is_none()
-                    && self.ctes.iter().rfind(|entry| entry.name == name).is_some_and(|entry| entry.working)
-            }),
-            ast::TableFactor::NestedJoin { table_with_joins, .. } => self.names_working_table(table_with_joins),
+    pub(super) fn names_working_table(&self, item: &FromItem) -> bool {
+        match item {
+            FromItem::Relation { relation: ast::RelationRef { name, .. }, .. } if name.schema().is_none() => {
+                self.ctes.iter().rfind(|entry| entry.name == name.name).is_some_and(|entry| entry.working)
+            }
+            FromItem::Join(join) => self.names_working_table(&join.right) || self.names_working_table(&join.left),
             _ => false,
-        })
+        }
     }
 
     /// The CTE of a name, when one is in scope.
@@ -193,16 +210,15 @@ impl Binder<'_> {
 }
 
 /// Whether a query names a relation anywhere (an upper bound: aliases are not told apart).
-fn mentions(tree: &(impl ast::VisitMut + Clone), name: &str) -> bool {
+fn mentions(tree: &dyn Walk, name: &str) -> Result<bool> {
     struct Relation<'a>(&'a str, bool);
-    impl TreeVisitor for Relation<'_> {
-        fn relation(&mut self, relation: &mut ast::ObjectName) -> Result<()> {
-            self.1 |=
-                matches!(relation.0.as_slice(), [part] if part.as_ident().is_some_and(|ident| fold(ident) == self.0));
+    impl Visitor for Relation<'_> {
+        fn relation(&mut self, relation: &ast::RelationRef) -> Result<()> {
+            self.1 |= relation.name.schema().is_none() && relation.name.name == self.0;
             Ok(())
         }
     }
     let mut relation = Relation(name, false);
-    visit(&mut tree.clone(), &mut relation).expect("the visitor never fails");
-    relation.1
+    tree.walk(&mut relation)?;
+    Ok(relation.1)
 }

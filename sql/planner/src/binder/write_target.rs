@@ -6,11 +6,11 @@
 
 use std::sync::Arc;
 
-use sqlparser::ast::{ObjectName, Spanned};
+use syntax::ast::QualifiedName;
 
 use super::Binder;
 use super::logical::{Rel, Scan};
-use super::names::{Clause, Item, ItemColumns, Level, Namespace, Scope, fold, split_name};
+use super::names::{Clause, Item, ItemColumns, Level, Namespace, Scope};
 use super::scalar::{ColumnId, Scalar};
 pub(super) use super::updatable::Write;
 use super::updatable::{Layer, descend, source};
@@ -121,10 +121,10 @@ impl WriteTarget {
 
 impl Binder<'_> {
     /// Finds what a statement writes to.
-    pub(super) fn find_target(&mut self, name: &ObjectName, write: Write) -> Result<WriteTarget> {
-        let (schema, relation) = split_name(name)?;
-        let found = self.context.catalog.require_relation(schema.as_deref(), &relation, self.context.search_path);
-        let found = found.map_err(|error| self.place(error, name.span()))?;
+    pub(super) fn find_target(&mut self, name: &QualifiedName, write: Write) -> Result<WriteTarget> {
+        let schema = name.schema();
+        let found = self.context.catalog.require_relation(schema, &name.name, self.context.search_path);
+        let found = found.map_err(|error| self.place(error, name.pos))?;
         if schema.is_some() {
             self.accesses.look_into(found.schema());
         }
@@ -137,7 +137,7 @@ impl Binder<'_> {
         };
         if !is_target {
             let error = wrong_target(&found, write);
-            return Err(if matches!(found, Relation::Table(_)) { error } else { self.place(error, name.span()) });
+            return Err(if matches!(found, Relation::Table(_)) { error } else { self.place(error, name.pos) });
         }
         let (table, layers) = descend(&self.context.catalog, self.context.search_path, found, write)?;
         layers.iter().for_each(|layer| self.depends_on(layer.view.oid));
@@ -197,17 +197,17 @@ impl Binder<'_> {
     ) -> Result<(Vec<(String, Scalar)>, Vec<Scalar>)> {
         let (name, alias) = source(&layer.select)?;
         let visible = match alias {
-            Some(alias) => fold(&alias.name),
-            None => split_name(name)?.1,
+            Some(alias) => alias.name.name.clone(),
+            None => name.name.clone(),
         };
-        let schema = if alias.is_none() { split_name(name)?.0 } else { None };
+        let schema = if alias.is_none() { name.schema().map(str::to_owned) } else { None };
         let mut namespace = Namespace { items: vec![Item::new(visible.clone(), schema, below, oid)], merged: None };
         if alias.is_some_and(|alias| !alias.columns.is_empty()) {
             namespace = self.listed(visible, None, namespace.visible(), alias)?;
         }
         let level = Level::default();
         let scope = Scope { namespace: &namespace, parent: None, level: &level, clause: Clause::Select };
-        let items = self.select_list(&layer.select.projection, &scope)?;
+        let items = self.select_list(&layer.select.targets, &scope)?;
         let reasons = [
             (!level.aggregates.borrow().is_empty(), "Views that return aggregate functions"),
             (!level.windows.borrow().is_empty(), "Views that return window functions"),
@@ -226,7 +226,7 @@ impl Binder<'_> {
         for (name, item) in names.zip(items) {
             columns.push((name, self.settle(item.scalar)?));
         }
-        let conditions = match &layer.select.selection {
+        let conditions = match &layer.select.filter {
             Some(condition) => self.conjuncts(condition, &scope.in_clause(Clause::Where), "WHERE")?,
             None => Vec::new(),
         };

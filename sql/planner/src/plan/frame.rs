@@ -1,7 +1,8 @@
 //! Window frames: which rows of its partition a window function reads, for each row.
 
+pub use syntax::ast::FrameExclusion;
+
 use crate::error::Result;
-pub use crate::parser::FrameExclusion;
 
 /// A frame; `E` is an expression of the binder, the planner or the executor.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,0 +1,280 @@
+//! ALTER TABLE … ALTER COLUMN: defaults, NOT NULL, identity, generation, hints and the type.
+
+use std::sync::Arc;
+
+use syntax::ast::{self, CollationName, ColumnAction, SequenceOption, TypeName};
+
+use super::alter_table::{generated_from, reads_column, table_of};
+use super::create_table::{column_type, default_of};
+use super::drop::Target;
+use super::expression::mentions_column;
+use super::options::{self, OptionTarget};
+use super::sequence::{Clauses, SequenceSpec};
+use super::work::Work;
+use crate::catalog::{Column, Identity, Oid, Table};
+use crate::error::{Result, SqlError, SqlState};
+use crate::store::TableLockMode;
+use crate::types::cast::{CastContext, can_cast};
+use crate::types::text::quote_identifier;
+use crate::types::{BaseType, DataType, Datum};
+
+impl Work<'_> {
+    /// Changes a column of a locked table. Statistics targets, storage modes and options are checked and have no effect:
+    /// every column is sampled alike, and long values are always stored out of line.
+    pub(super) fn alter_column(&mut self, old: &Arc<Table>, at: usize, action: &ColumnAction) -> Result<()> {
+        let (mut table, column) = (Table::clone(old), &old.columns[at]);
+        match action {
+            ColumnAction::SetNotNull(true) => {
+                self.next_layer()?;
+                self.validate_not_null(old, at)?;
+                table.columns[at].not_null = true;
+            }
+            ColumnAction::SetNotNull(false) => {
+                if old.primary_key.as_ref().is_some_and(|key| key.columns.contains(&at)) {
+                    let message = format!("column \"{}\" is in a primary key", column.name);
+                    return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+                }
+                if column.identity.is_some() {
+                    return Err(SqlError::new(SqlState::SYNTAX_ERROR, column_is(old, at, "an identity column")));
+                }
+                table.columns[at].not_null = false;
+            }
+            ColumnAction::SetDefault(value) => {
+                refuse_identity(old, at)?;
+                let default = value.as_ref().map_or(Ok(None), |value| default_of(self, value, column.data_type))?;
+                if let Some(text) = &default {
+                    self.check_default(text, &column.name, column.data_type)?;
+                }
+                table.columns[at].default = default;
+            }
+            ColumnAction::DropExpression { if_exists } => {
+                if table.columns[at].generated.take().is_none() {
+                    return self.skip_or_refuse(*if_exists, column_is(old, at, "not a stored generated column"));
+                }
+            }
+            ColumnAction::DropIdentity { if_exists } => {
+                let Some(identity) = table.columns[at].identity.take() else {
+                    return self.skip_or_refuse(*if_exists, column_is(old, at, "not an identity column"));
+                };
+                self.put_table(table)?;
+                return self.drop_targets(vec![Target::Sequence(identity.sequence)], true);
+            }
+            ColumnAction::AddIdentity { always, options } => {
+                return self.add_identity(old, at, *always, &SequenceSpec::of_identity(self, options)?);
+            }
+            ColumnAction::SetIdentity { always, options } => return self.alter_identity(table, at, *always, options),
+            ColumnAction::SetType { data_type, collation, using } => {
+                return self.alter_type(old, at, data_type, collation.as_ref(), using.as_ref());
+            }
+            ColumnAction::SetStatistics(Some(target @ ..-1)) => {
+                let message = format!("statistics target {target} is too low");
+                return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+            }
+            ColumnAction::SetStatistics(_) => return Ok(()),
+            ColumnAction::SetStorage(mode) => return check_storage(column, &mode.name),
+            ColumnAction::Options { options, reset } => {
+                return options::change(OptionTarget::Column, &mut Vec::new(), options, *reset);
+            }
+            ColumnAction::SetExpression(_) => return Err(SqlError::unsupported("ALTER COLUMN SET EXPRESSION")),
+            ColumnAction::SetCompression(_) => return Err(SqlError::unsupported("a column's COMPRESSION")),
+            ColumnAction::ForeignOptions(_) => {
+                return Err(SqlError::unsupported("an option for a foreign-data wrapper"));
+            }
+        }
+        self.put_table(table)
+    }
+
+    /// 55000 or, with IF EXISTS, a notice.
+    fn skip_or_refuse(&self, if_exists: bool, message: String) -> Result<()> {
+        if !if_exists {
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+        }
+        self.notice(SqlState::SUCCESSFUL_COMPLETION, message + ", skipping");
+        Ok(())
+    }
+
+    /// SET GENERATED, and changes of an identity column's sequence.
+    fn alter_identity(
+        &mut self,
+        mut table: Table,
+        at: usize,
+        always: Option<bool>,
+        options: &[SequenceOption],
+    ) -> Result<()> {
+        let Some(identity) = &mut table.columns[at].identity else {
+            return self.skip_or_refuse(false, column_is(&table, at, "not an identity column"));
+        };
+        identity.always = always.unwrap_or(identity.always);
+        let sequence = self.catalog.sequence(identity.sequence).cloned();
+        let sequence = sequence.ok_or_else(|| SqlError::internal("an identity column has no sequence"))?;
+        let clauses = Clauses::of_sequence(options)?;
+        self.put_table(table)?;
+        self.redefine_sequence(&sequence, &clauses.spec, clauses.restart)
+    }
+
+    /// ADD GENERATED … AS IDENTITY.
+    fn add_identity(&mut self, old: &Arc<Table>, at: usize, always: bool, spec: &SequenceSpec) -> Result<()> {
+        let (mut table, column) = (Table::clone(old), &old.columns[at]);
+        let refuse = |what: &str| {
+            let message = format!("column \"{}\" of relation \"{}\" {what}", column.name, old.name);
+            Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
+        };
+        if column.identity.is_some() {
+            return refuse("is already an identity column");
+        }
+        if column.default.is_some() {
+            return refuse("already has a default value");
+        }
+        if !column.not_null {
+            return refuse("must be declared NOT NULL before identity can be added");
+        }
+        let identity: Identity = self.new_identity(old, (&column.name, at), column.data_type, always, spec)?;
+        table.columns[at].identity = Some(identity);
+        self.put_table(table)
+    }
+
+    fn alter_type(
+        &mut self,
+        old: &Arc<Table>,
+        at: usize,
+        name: &TypeName,
+        collation: Option<&CollationName>,
+        using: Option<&ast::Expr>,
+    ) -> Result<()> {
+        let column = &old.columns[at];
+        let target = column_type(self, name, &column.name)?;
+        if using.is_some() && column.generated.is_some() {
+            let message = "cannot specify USING when altering type of generated column";
+            return Err(SqlError::new(SqlState::INVALID_COLUMN_DEFINITION, message)
+                .with_detail(format!("Column \"{}\" is a generated column.", column.name)));
+        }
+        let collation = match collation {
+            Some(name) => self.declared_collation(name, target)?,
+            None => None,
+        };
+        if let Some(view) = self.views_reading(old, at)?.first() {
+            let message = "cannot alter type of a column used by a view or rule";
+            let detail = format!("rule _RETURN on {} depends on column \"{}\"", self.describe(*view), column.name);
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail));
+        }
+        if let Some(generated) = generated_from(old, at)?.first() {
+            let message = "cannot alter type of a column used by a generated column";
+            let (used, by) = (&column.name, &old.columns[*generated].name);
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message)
+                .with_detail(format!("Column \"{used}\" is used by generated column \"{by}\".")));
+        }
+        if column.identity.is_some() && !matches!(target, DataType::INT2 | DataType::INT4 | DataType::INT8) {
+            let message = "identity column type must be smallint, integer, or bigint";
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+        }
+        if let Some(identity) = column.identity
+            && let Some(sequence) = self.catalog.sequence(identity.sequence).cloned()
+        {
+            let spec = SequenceSpec { data_type: Some(target), ..SequenceSpec::default() };
+            self.redefine_sequence(&sequence, &spec, None)?;
+        }
+        let mut table = Table::clone(old);
+        (table.columns[at].data_type, table.columns[at].collation) = (target, collation);
+        for position in 0..table.indexes.len() {
+            if reads_column(&table.indexes[position], at, column)? {
+                table.indexes[position] = Arc::new(self.retyped_index(&table, &table.indexes[position])?);
+            }
+        }
+        if let Some(text) = &column.default {
+            self.check_default(text, &column.name, target).map_err(|_| {
+                let message = format!(
+                    "default for column \"{}\" cannot be cast automatically to type {}",
+                    column.name,
+                    target.name()
+                );
+                SqlError::new(SqlState::DATATYPE_MISMATCH, message)
+            })?;
+        }
+        for check in &table.checks {
+            self.check_condition(&check.expression, &table)?;
+        }
+        if using.is_none() && same_values(column.data_type, target) {
+            return self.put_table(table);
+        }
+        // Both sides of a foreign key must still compare, and have the same values.
+        let own = old.foreign_keys.iter().filter(|key| key.columns.contains(&at)).map(|key| (old.oid, key.oid));
+        let referenced = self.catalog.references_to(old.oid).into_iter();
+        let referenced = referenced.filter(|(_, key)| key.parent_columns.contains(&at));
+        let mut keys: Vec<(Oid, Oid)> = own.chain(referenced.map(|(child, key)| (child.oid, key.oid))).collect();
+        keys.dedup();
+        for (child, key) in &keys {
+            self.lock(*child, TableLockMode::AccessExclusive)?;
+            self.require_comparable(&table, *child, *key)?;
+        }
+        let text = match using {
+            Some(expr) => expr.to_string(),
+            None if can_cast(column.data_type, target, CastContext::Assignment) => quote_identifier(&column.name),
+            None => {
+                let message =
+                    format!("column \"{}\" cannot be cast automatically to type {}", column.name, target.name());
+                let hint = format!(
+                    "You might need to specify \"USING {}::{}\".",
+                    quote_identifier(&column.name),
+                    target.name()
+                );
+                return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).with_hint(hint));
+            }
+        };
+        let computed = self.bind(&text, Some(old), Some(target))?;
+        table.columns[at].missing = Datum::Null;
+        self.rewrite_computed(old, table, vec![(at, computed)])?;
+        let table = table_of(self, old.oid)?;
+        for check in table.checks.iter().filter(|check| !check.not_valid) {
+            if mentions_column(&check.expression, column)? {
+                self.validate_check(&table, &check.name, &check.expression)?;
+            }
+        }
+        for (child, key) in keys {
+            let child = table_of(self, child)?;
+            let key = child.foreign_keys.iter().find(|found| found.oid == key && !found.not_valid);
+            key.map_or(Ok(()), |key| self.validate_foreign_key(&child, key))?;
+        }
+        Ok(())
+    }
+}
+
+fn column_is(table: &Table, at: usize, what: &str) -> String {
+    format!("column \"{}\" of relation \"{}\" is {what}", table.columns[at].name, table.name)
+}
+
+fn check_storage(column: &Column, mode: &str) -> Result<()> {
+    match mode.to_lowercase().as_str() {
+        "external" | "extended" | "main" if column.data_type.length() > 0 => {
+            let message = format!("column data type {} can only have storage PLAIN", column.data_type.name());
+            Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
+        }
+        "default" | "plain" | "external" | "extended" | "main" => Ok(()),
+        other => Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid storage type \"{other}\""))),
+    }
+}
+
+/// Identity and generated columns have no default to be set or dropped.
+fn refuse_identity(table: &Table, at: usize) -> Result<()> {
+    let what = match &table.columns[at] {
+        Column { generated: Some(_), .. } => "a generated column",
+        Column { identity: Some(_), .. } => "an identity column",
+        _ => return Ok(()),
+    };
+    Err(SqlError::new(SqlState::SYNTAX_ERROR, column_is(table, at, what)))
+}
+
+/// Whether every value of one type is the same value, stored the same way, of the other.
+fn same_values(from: DataType, to: DataType) -> bool {
+    let text = |base| matches!(base, BaseType::Text | BaseType::Varchar);
+    if from == to {
+        return true;
+    }
+    // A domain has rules to look at.
+    if from.array || to.array || to.is_domain() {
+        return false;
+    }
+    if text(from.base) && text(to.base) {
+        return to.modifier < 0 || (from.modifier >= 0 && from.modifier <= to.modifier);
+    }
+    from.same_type(to) && to.modifier < 0 && from.base != BaseType::Bpchar
+}
