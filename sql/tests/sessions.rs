@@ -201,7 +201,12 @@ fn locks_are_as_strong_as_in_postgres_and_go_with_their_savepoint() {
     let duplicate = "ERROR:  23505: duplicate key value violates unique constraint \"p_pkey\"\n\
                      DETAIL:  Key (id)=(7) already exists.";
     let late = "begin isolation level repeatable read; select 1; insert into p values (7, 'b')";
+    let keys = "create table g (n int, twice int generated always as (n * 2) stored unique, m numeric unique); \
+                insert into g values (1, default, 1); commit; begin; select from g for key share";
     for (first, second, waits, wanted) in [
+        (keys, "update g set n = 2", true, "UPDATE 1"),
+        (keys, "merge into g using p on id = n when matched then update set n = 2", true, "MERGE 1"),
+        (keys, "update g set n = 1, m = 1", false, "UPDATE 1"),
         (key_share, update, false, "UPDATE 1"),
         (key_share, "delete from p where id = 1", true, "DELETE 1"),
         (key_share, "update p set id = 11 where id = 1", true, "UPDATE 1"),

@@ -2,10 +2,12 @@
 
 mod expression;
 mod wanted;
+mod write;
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
+use super::RowWriter;
 use super::actuals::identity;
 use super::context::Shape;
 use super::expr::CompiledExpr;
@@ -15,7 +17,7 @@ use crate::error::{Result, SqlError};
 use crate::plan::{
     self, AggregateCall, Expr, IndexRange, JoinKind, Plan, RangeEnd, ScanOutput, SortKey, WindowFunction,
 };
-use crate::table::{ForeignKeyAccess, IndexAccess, RowCheck, TableAccess, UniqueKey};
+use crate::table::{ForeignKeyAccess, IndexAccess, TableAccess};
 use crate::types::DataType;
 
 /// Compiles a statement's plan.
@@ -30,6 +32,15 @@ pub(super) fn compile_exprs(exprs: &[Expr]) -> Result<(Vec<CompiledExpr>, Shape)
     let mut compiler = Compiler::default();
     let codes = compiler.exprs(exprs)?;
     Ok((codes, compiler.shape))
+}
+
+/// Compiles the writer of a table, and the expressions that give its new rows.
+pub(super) fn compile_writer(
+    relation: &plan::ResultRelation,
+    values: &[Expr],
+) -> Result<(RowWriter, Vec<CompiledExpr>, Shape)> {
+    let mut compiler = Compiler::default();
+    Ok((compiler.writer(relation)?, compiler.exprs(values)?, compiler.shape))
 }
 
 /// A subquery being compiled.
@@ -84,20 +95,8 @@ impl Compiler {
         expr.map(|expr| self.expr(expr)).transpose()
     }
 
-    fn returning(&mut self, exprs: Option<&Vec<Expr>>) -> Result<Option<Vec<CompiledExpr>>> {
-        exprs.map(|exprs| self.exprs(exprs)).transpose()
-    }
-
     fn exprs(&mut self, exprs: &[Expr]) -> Result<Vec<CompiledExpr>> {
         exprs.iter().map(|expr| self.expr(expr)).collect()
-    }
-
-    fn assignments(&mut self, assignments: &[(usize, Expr)]) -> Result<Vec<(usize, CompiledExpr)>> {
-        assignments.iter().map(|(column, expr)| Ok((*column, self.expr(expr)?))).collect()
-    }
-
-    fn checks(&mut self, checks: &[(RowCheck, Expr)]) -> Result<Vec<(RowCheck, CompiledExpr)>> {
-        checks.iter().map(|(name, expr)| Ok((name.clone(), self.expr(expr)?))).collect()
     }
 
     /// Something deeper than the current level by one row.
@@ -348,99 +347,10 @@ impl Compiler {
                 recheck: self.optional(recheck.as_ref())?,
                 wait: *wait,
             }),
-            plan::Node::Insert(insert) => {
-                let access = self.access(&insert.table);
-                let conflict = insert.on_conflict.as_ref().map(|action| self.conflict(&access, action)).transpose()?;
-                Arc::new(InsertCode {
-                    access,
-                    // Rows loaded in bulk are not found by rows that refer to them.
-                    many: !matches!(insert.input.node, plan::Node::Values { .. })
-                        && insert.references.iter().all(|reference| reference.parent.oid != insert.table.oid),
-                    input: self.boxed(&insert.input)?,
-                    values: self.exprs(&insert.values)?,
-                    checks: self.checks(&insert.checks)?,
-                    conflict,
-                    references: ForeignKeyAccess::of_links(&insert.references)?,
-                    referenced: ForeignKeyAccess::of_links(&insert.referenced)?,
-                    returning: self.returning(insert.returning.as_ref())?,
-                    main,
-                })
-            }
-            plan::Node::Update(update) => Arc::new(UpdateCode {
-                decoders: self.access(&update.table).codec().all_decoders(&update.unread),
-                input: self.boxed(&update.input)?,
-                recheck: self.optional(update.recheck.as_ref())?,
-                change: self.row_update(
-                    &update.table,
-                    &update.assignments,
-                    &update.checks,
-                    (&update.references, &update.referenced),
-                )?,
-                returning: self.returning(update.returning.as_ref())?,
-                main,
-            }),
-            plan::Node::Merge(merge) => {
-                let access = self.access(&merge.table);
-                let keys = (&merge.references[..], &merge.referenced[..]);
-                let clause = |clause: &plan::MergeClause| {
-                    Ok(MergeClauseCode {
-                        matched: clause.matched,
-                        condition: self.optional(clause.condition.as_ref())?,
-                        action: match &clause.action {
-                            plan::MergeAction::Nothing => MergeActionCode::Nothing,
-                            plan::MergeAction::Delete => MergeActionCode::Delete,
-                            plan::MergeAction::Insert(values) => MergeActionCode::Insert(self.exprs(values)?),
-                            plan::MergeAction::Update(assignments) => MergeActionCode::Update(self.row_update(
-                                &merge.table,
-                                assignments,
-                                &merge.checks,
-                                keys,
-                            )?),
-                        },
-                    })
-                };
-                let clauses = merge.clauses.iter().map(clause).collect::<Result<_>>()?;
-                Arc::new(MergeCode {
-                    decoders: access.codec().all_decoders(&[]),
-                    access,
-                    input: self.boxed(&merge.input)?,
-                    recheck: self.optional(merge.recheck.as_ref())?,
-                    clauses,
-                    checks: self.checks(&merge.checks)?,
-                    references: ForeignKeyAccess::of_links(&merge.references)?,
-                    referenced: ForeignKeyAccess::of_links(&merge.referenced)?,
-                    main,
-                })
-            }
-            plan::Node::Delete(delete) => Arc::new(DeleteCode {
-                access: self.access(&delete.table),
-                input: self.boxed(&delete.input)?,
-                recheck: self.optional(delete.recheck.as_ref())?,
-                decoders: self.access(&delete.table).codec().decoders(&delete.columns, &[]),
-                referenced: ForeignKeyAccess::of_links(&delete.referenced)?,
-                returning: self.returning(delete.returning.as_ref())?,
-                main,
-            }),
-        })
-    }
-
-    fn row_update(
-        &mut self,
-        table: &Arc<Table>,
-        assignments: &[(usize, Expr)],
-        checks: &[(RowCheck, Expr)],
-        (references, referenced): (&[plan::ForeignKeyLink], &[plan::ForeignKeyLink]),
-    ) -> Result<RowUpdate> {
-        let access = self.access(table);
-        let mut keys = access.unique_columns();
-        keys.retain(|column| assignments.iter().any(|(assigned, _)| assigned == column));
-        Ok(RowUpdate {
-            access,
-            assignments: self.assignments(assignments)?,
-            keys,
-            checks: self.checks(checks)?,
-            references: ForeignKeyAccess::of_links(references)?,
-            referenced: ForeignKeyAccess::of_links(referenced)?,
+            plan::Node::Insert(insert) => self.insert(insert, main)?,
+            plan::Node::Update(update) => self.update(update, main)?,
+            plan::Node::Delete(delete) => self.delete(delete, main)?,
+            plan::Node::Merge(merge) => self.merge(merge, main)?,
         })
     }
 
@@ -553,25 +463,5 @@ impl Compiler {
             columns,
             referenced: ForeignKeyAccess::of_links(&target.referenced)?,
         })
-    }
-
-    fn conflict(&mut self, access: &TableAccess, action: &plan::OnConflict) -> Result<ConflictAction> {
-        let arbiters = match &action.arbiter {
-            None => access.unique_keys().collect(),
-            Some(None) => vec![UniqueKey::Primary],
-            Some(Some(index)) => {
-                let position = access.indexes().iter().position(|known| known.index().oid == index.oid);
-                let position = position.ok_or_else(|| SqlError::internal("ON CONFLICT names another table's index"))?;
-                vec![UniqueKey::Index(position)]
-            }
-        };
-        let update = match &action.update {
-            None => None,
-            Some(update) => Some(ConflictUpdateCode {
-                assignments: self.assignments(&update.assignments)?,
-                filter: self.optional(update.filter.as_ref())?,
-            }),
-        };
-        Ok(ConflictAction { arbiters, update })
     }
 }

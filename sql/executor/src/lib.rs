@@ -45,6 +45,7 @@ mod operators;
 mod partitions;
 mod references;
 mod row_program;
+mod row_writer;
 mod rows;
 mod scroll;
 pub mod table;
@@ -67,6 +68,7 @@ use operators::{Node, Operator};
 pub use references::{DeletedKeys, TakenKey};
 pub use row_program::RowExpr;
 pub(crate) use row_program::RowProgram;
+pub(crate) use row_writer::{InsertBuffer, RowWriter};
 use rows::{RowBuffer, RowPosition};
 pub use scroll::{Keep, Scroll, Scrolled};
 
@@ -120,9 +122,9 @@ impl Prepared {
         let modifies = modifies(&plan);
         let mut foreign_keys = false;
         plan.for_each_node(&mut |node| {
-            let (references, referenced) = node.foreign_keys();
-            foreign_keys |= !references.is_empty() || !referenced.is_empty();
-            foreign_keys |= node.written_table().is_some_and(|table| table.has_deferrable_key());
+            foreign_keys |= node.result_relation().is_some_and(|target| {
+                !target.references.is_empty() || !target.referenced.is_empty() || node.writes_deferrable_key()
+            });
         });
         Ok(Self { plan, root, shape, modifies, foreign_keys })
     }
@@ -142,15 +144,7 @@ impl Prepared {
 fn modifies(plan: &Plan) -> bool {
     match &plan.node {
         crate::plan::Node::With { input, .. } => modifies(input),
-        node => {
-            matches!(
-                node,
-                crate::plan::Node::Insert(_)
-                    | crate::plan::Node::Update(_)
-                    | crate::plan::Node::Delete(_)
-                    | crate::plan::Node::Merge(_)
-            )
-        }
+        _ => plan.result_relation().is_some(),
     }
 }
 
@@ -265,17 +259,18 @@ pub fn scalar(plan: &Arc<Plan>, context: &ExecContext) -> Result<Datum> {
 
 /// The value of an expression that reads no row.
 pub fn evaluate(expr: &crate::plan::Expr, context: &ExecContext) -> Result<Datum> {
-    let (codes, context) = compile_scalars(std::slice::from_ref(expr), context.clone())?;
-    codes[0].eval(&[], &context)
+    let (codes, shape) = compile::compile_exprs(std::slice::from_ref(expr))?;
+    codes[0].eval(&[], &Context::new(context.clone(), &shape, false))
 }
 
-/// Compiles expressions that stand outside any plan (defaults, checks), with a context to evaluate them in.
-pub(crate) fn compile_scalars(
-    exprs: &[crate::plan::Expr],
+/// Compiles the writer of COPY FROM and the expressions of its rows, with a context to run them in.
+pub(crate) fn compile_writer(
+    relation: &crate::plan::ResultRelation,
+    values: &[crate::plan::Expr],
     context: ExecContext,
-) -> Result<(Vec<CompiledExpr>, Context)> {
-    let (codes, shape) = compile::compile_exprs(exprs)?;
-    Ok((codes, Context::new(context, &shape, false)))
+) -> Result<(RowWriter, Vec<CompiledExpr>, Context)> {
+    let (writer, codes, shape) = compile::compile_writer(relation, values)?;
+    Ok((writer, codes, Context::new(context, &shape, false)))
 }
 
 /// Runs a plan to its end with every operator's rows counted and time measured, for EXPLAIN ANALYZE.

@@ -173,7 +173,7 @@ impl DeletedKeys {
 
 impl Context {
     /// A row has been written that refers to other rows. `old` is what it was before, if it was.
-    pub(crate) fn refer(
+    pub(super) fn refer(
         &self,
         references: &[Arc<ForeignKeyAccess>],
         old: Option<&[Datum]>,
@@ -244,7 +244,7 @@ impl Context {
     }
 
     /// A row that others may refer to is deleted (`new` is `None`) or changed.
-    pub(crate) fn take_away(&self, by: &[Arc<ForeignKeyAccess>], old: &[Datum], new: Option<&[Datum]>) -> Result<()> {
+    pub(super) fn take_away(&self, by: &[Arc<ForeignKeyAccess>], old: &[Datum], new: Option<&[Datum]>) -> Result<()> {
         for constraint in by {
             let Some(key) = constraint.key_of_parent(old)? else { continue };
             if let Some(new) = new

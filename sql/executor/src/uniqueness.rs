@@ -11,7 +11,7 @@ impl Context {
     /// A row has been written; `old` is what it was before, if it was. Its keys are locked, so that other writers of the
     /// same keys wait, and kept for the check.
     #[inline]
-    pub(crate) fn note_unique(&self, access: &TableAccess, old: Option<&[Datum]>, row: &[Datum]) -> Result<()> {
+    pub(super) fn note_unique(&self, access: &TableAccess, old: Option<&[Datum]>, row: &[Datum]) -> Result<()> {
         if access.deferrable().is_empty() { Ok(()) } else { self.note_keys(access, old, row) }
     }
 

@@ -489,22 +489,22 @@ impl Explainer<'_> {
             }
             Node::Insert(insert) => {
                 children.push((None, self.show(&insert.input, outer)));
-                format!("Insert on {}", insert.table.name)
+                format!("Insert on {}", insert.target.table.name)
             }
             Node::Update(update) => {
                 children.push((None, self.show(&update.input, outer)));
-                format!("Update on {}", update.table.name)
+                format!("Update on {}", update.target.table.name)
             }
             Node::Merge(merge) => {
                 children.push((None, self.show(&merge.input, outer)));
-                match *merge.alias == *merge.table.name {
-                    true => format!("Merge on {}", merge.table.name),
-                    false => format!("Merge on {} {}", merge.table.name, merge.alias),
+                match *merge.alias == *merge.target.table.name {
+                    true => format!("Merge on {}", merge.target.table.name),
+                    false => format!("Merge on {} {}", merge.target.table.name, merge.alias),
                 }
             }
             Node::Delete(delete) => {
                 children.push((None, self.show(&delete.input, outer)));
-                format!("Delete on {}", delete.table.name)
+                format!("Delete on {}", delete.target.table.name)
             }
         };
         Shown { title, properties, children, estimate: None, actual: None, never_run: false }

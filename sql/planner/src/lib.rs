@@ -150,7 +150,7 @@ pub fn plan_bound(bound: Bound, context: &PlanContext<'_>) -> Result<PlannedStat
     }
     let mut tables = tables;
     plan.for_each_node(&mut |node| {
-        for reference in node.foreign_keys().0 {
+        for reference in node.result_relation().into_iter().flat_map(|target| &target.references) {
             let parent = reference.parent.oid;
             if !tables.iter().any(|(table, _)| *table == parent) {
                 tables.push((parent, TableLockMode::RowShare));

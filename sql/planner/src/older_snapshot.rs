@@ -41,9 +41,8 @@ fn locks_rows_of(plan: &Plan, table: Oid) -> bool {
     let mut found = false;
     plan.for_each_node(&mut |plan| {
         found |= match &plan.node {
-            Node::Delete(delete) => delete.table.oid == table,
             Node::LockRows { targets, .. } => targets.iter().any(|target| target.table.oid == table),
-            _ => plan.written_table().is_some_and(|written| written.oid == table),
+            _ => plan.result_relation().is_some_and(|target| target.table.oid == table),
         };
     });
     found

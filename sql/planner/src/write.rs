@@ -28,6 +28,15 @@ impl Estimate {
     }
 }
 
+/// The kind of a statement, with the positions of the columns that its SET list assigns.
+#[derive(Clone, Copy)]
+enum Writes<'a> {
+    Insert(&'a [usize]),
+    Update(&'a [usize]),
+    Delete,
+    Merge,
+}
+
 impl Planner<'_> {
     pub(super) fn plan_insert(&mut self, insert: &Insert) -> Result<Physical> {
         let mut wanted = Vec::new();
@@ -37,7 +46,6 @@ impl Planner<'_> {
         let values = self.lower_all(&insert.values, &input.layout)?;
         let width = insert.table.columns.len();
         let row: Vec<ColumnId> = (insert.row_first..insert.row_first + width).collect();
-        let checks = self.lower_checks(&insert.checks, &row)?;
         let on_conflict = match &insert.on_conflict {
             None => None,
             Some(conflict) => {
@@ -56,20 +64,10 @@ impl Planner<'_> {
         let assigned = insert.on_conflict.iter().flat_map(|conflict| &conflict.update);
         let assigned: Vec<usize> =
             assigned.flat_map(|(assignments, _)| assignments.iter().map(|(at, _)| *at)).collect();
-        let references = self.references(&insert.table, None)?;
-        let referenced = self.referenced(&insert.table, Some(&assigned))?;
+        let target = self.result_relation(&insert.table, &insert.checks, &row, Writes::Insert(&assigned))?;
         let (returning, layout) = self.lower_returning(insert.returning.as_deref(), &row)?;
         let estimate = Estimate::of(&input.plan);
-        let node = Node::Insert(Box::new(plan::Insert {
-            table: insert.table.clone(),
-            input: input.plan,
-            values,
-            checks,
-            references,
-            referenced,
-            on_conflict,
-            returning,
-        }));
+        let node = Node::Insert(Box::new(plan::Insert { target, input: input.plan, values, on_conflict, returning }));
         Ok(self.written(node, layout, estimate))
     }
 
@@ -87,23 +85,11 @@ impl Planner<'_> {
         let recheck = self.lower_conjunction(&update.recheck, &output)?;
         let assignments = self.lower_assignments(&update.assignments, &output)?;
         let row: Vec<ColumnId> = update.target.columns().collect();
-        let checks = self.lower_checks(&update.checks, &row)?;
         let assigned: Vec<usize> = assignments.iter().map(|(position, _)| *position).collect();
-        let references = self.references(&update.target.table, Some(&assigned))?;
-        let referenced = self.referenced(&update.target.table, Some(&assigned))?;
+        let target = self.result_relation(&update.target.table, &update.checks, &row, Writes::Update(&assigned))?;
         let (returning, layout) = self.lower_returning(update.returning.as_deref(), &output)?;
         let estimate = Estimate::of(&input);
-        let node = Node::Update(Box::new(plan::Update {
-            table: update.target.table.clone(),
-            input,
-            recheck,
-            unread,
-            assignments,
-            checks,
-            references,
-            referenced,
-            returning,
-        }));
+        let node = Node::Update(Box::new(plan::Update { target, input, recheck, unread, assignments, returning }));
         Ok(self.written(node, layout, estimate))
     }
 
@@ -122,8 +108,8 @@ impl Planner<'_> {
         let recheck = self.lower_conjunction(&delete.recheck, &output)?;
         let (returning, layout) = self.lower_returning(delete.returning.as_deref(), &output)?;
         let estimate = Estimate::of(&input);
-        let referenced = self.referenced(&delete.target.table, None)?;
-        let node = Node::Delete(Box::new(plan::Delete { table, columns, input, recheck, referenced, returning }));
+        let target = self.result_relation(&table, &[], &[], Writes::Delete)?;
+        let node = Node::Delete(Box::new(plan::Delete { target, columns, input, recheck, returning }));
         Ok(self.written(node, layout, estimate))
     }
 
@@ -162,12 +148,33 @@ impl Planner<'_> {
             input,
             recheck: self.lower_conjunction(&merge.recheck, &output)?,
             clauses,
-            checks: self.lower_checks(&merge.checks, &row)?,
-            references: self.references(&table, None)?,
-            referenced: self.referenced(&table, None)?,
-            table,
+            target: self.result_relation(&table, &merge.checks, &row, Writes::Merge)?,
         }));
         Ok(self.written(node, Vec::new(), estimate))
+    }
+
+    /// The rules for the rows that a statement writes. `checks` read the columns `row`.
+    fn result_relation(
+        &mut self,
+        table: &Arc<Table>,
+        checks: &[(RowCheck, Scalar)],
+        row: &[ColumnId],
+        writes: Writes<'_>,
+    ) -> Result<plan::ResultRelation> {
+        // Columns that get values and columns that lose them; `None` is all.
+        let (written, removed) = match writes {
+            Writes::Insert(assigned) => (None, Some(assigned)),
+            Writes::Update(assigned) => (Some(assigned), Some(assigned)),
+            Writes::Delete => (Some(&[][..]), None),
+            Writes::Merge => (None, None),
+        };
+        let checks = checks.iter().map(|(kind, check)| Ok((kind.clone(), self.lower(check, row)?)));
+        Ok(plan::ResultRelation {
+            checks: checks.collect::<Result<_>>()?,
+            references: self.references(table, written)?,
+            referenced: self.referenced(table, removed)?,
+            table: Arc::clone(table),
+        })
     }
 
     /// Finds the columns of a table whose rows are changed or locked that neither `others` nor anything in `input` nor an
@@ -209,10 +216,6 @@ impl Planner<'_> {
     fn written(&self, node: Node, layout: Vec<ColumnId>, input: Estimate) -> Physical {
         let rows = if layout.is_empty() { 0.0 } else { input.rows };
         self.physical(node, layout, rows, input.startup, input.total + input.rows * cost::ROW)
-    }
-
-    fn lower_checks(&mut self, checks: &[(RowCheck, Scalar)], row: &[ColumnId]) -> Result<Vec<(RowCheck, Expr)>> {
-        checks.iter().map(|(name, check)| Ok((name.clone(), self.lower(check, row)?))).collect()
     }
 
     fn lower_assignments(

@@ -1,17 +1,15 @@
 //! COPY FROM: bytes become rows of a table.
 
 use std::borrow::Cow;
-use std::sync::Arc;
 
 use super::binary::BinaryReader;
 use super::split::{Field, Lines, bad_format, split_csv, split_text};
 use super::{CopyFormat, CopyOptions, Header};
-use crate::catalog::Table;
 use crate::error::{Result, SqlError, SqlState};
-use crate::executor::{CompiledExpr, Context, DeletedKeys, ExecContext, compile_scalars};
+use crate::executor::{CompiledExpr, Context, DeletedKeys, ExecContext, InsertBuffer, RowWriter, compile_writer};
 use crate::functions::domain_function;
-use crate::plan::Expr;
-use crate::table::{ForeignKeyAccess, LoadFailure, RowBatch, RowCheck, TableAccess, TableLoader, check_not_null};
+use crate::plan::{Expr, ResultRelation};
+use crate::table::LoadFailure;
 use crate::types::{DataType, Datum, Row, text};
 
 /// Longest piece of data shown in an error's context, bytes.
@@ -21,24 +19,19 @@ const SHOWN_BYTES: usize = 100;
 #[derive(Clone, Debug)]
 pub struct CopyTarget {
     /// Into.
-    pub table: Arc<Table>,
-    /// Positions in [`Table::columns`] of the fields, in their order.
+    pub relation: ResultRelation,
+    /// Column positions of the fields, in their order.
     pub columns: Vec<usize>,
     /// For every column of the table (dropped ones included) its value over a row of the fields, as in
     /// [`crate::plan::Insert::values`]: the field, or the default.
     pub values: Vec<Expr>,
-    /// What new rows must meet, over a table row.
-    pub checks: Vec<(RowCheck, Expr)>,
-    /// Foreign keys of the table.
-    pub references: Vec<crate::plan::ForeignKeyLink>,
 }
 
 impl CopyTarget {
     /// The target of an INSERT of one row of parameters into the same columns, as the planner has bound it.
     pub fn of_insert(insert: &crate::plan::Insert, columns: Vec<usize>) -> Self {
         let values = insert.values.iter().cloned().map(field_of_parameter).collect();
-        let (table, checks) = (Arc::clone(&insert.table), insert.checks.clone());
-        Self { table, columns, values, checks, references: insert.references.clone() }
+        Self { relation: insert.target.clone(), columns, values }
     }
 }
 
@@ -81,26 +74,14 @@ enum Value {
     Computed(CompiledExpr),
 }
 
-/// Where rows go.
-enum Target {
-    /// Into an empty table that no other transaction sees.
-    Loader(Box<TableLoader>),
-    /// Together with others.
-    Batch(Box<RowBatch>),
-    /// One by one: later rows may refer to earlier ones.
-    Table,
-}
-
 /// Everything behind the splitting into lines.
 struct Sink {
-    access: Arc<TableAccess>,
+    writer: RowWriter,
+    buffer: InsertBuffer,
     columns: Vec<FieldColumn>,
     options: CopyOptions,
     context: Context,
     values: Vec<Value>,
-    checks: Vec<(RowCheck, CompiledExpr)>,
-    references: Vec<Arc<ForeignKeyAccess>>,
-    target: Target,
     /// What the next line is.
     header: Header,
     /// The end marker has been met; what follows is ignored.
@@ -116,32 +97,18 @@ struct Sink {
 impl CopyIn {
     /// Starts. The caller holds the table lock (ROW EXCLUSIVE) and has checked privileges.
     pub fn begin(target: CopyTarget, options: CopyOptions, context: ExecContext) -> Result<Self> {
-        let names: Vec<&str> = target.columns.iter().map(|column| &*target.table.columns[*column].name).collect();
+        let table = &target.relation.table;
+        let names: Vec<&str> = target.columns.iter().map(|column| &*table.columns[*column].name).collect();
         let force_not_null = options.force_not_null.resolve("FORCE_NOT_NULL", &names)?;
         let force_null = options.force_null.resolve("FORCE_NULL", &names)?;
         let columns = target.columns.iter().enumerate().map(|(field, column)| FieldColumn {
-            name: target.table.columns[*column].name.clone(),
-            data_type: target.table.columns[*column].data_type,
+            name: table.columns[*column].name.clone(),
+            data_type: table.columns[*column].data_type,
             force_not_null: force_not_null[field],
             force_null: force_null[field],
         });
-        let access = Arc::new(TableAccess::new(&target.table));
-        let (work_mem, directory) = (context.work_mem_bytes, Arc::clone(&context.temporary_directory));
-        // Rows loaded in bulk are not found by rows that refer to them.
-        let own = target.references.iter().any(|reference| reference.parent.oid == target.table.oid);
-        let loader = || TableLoader::begin(&access, &*context.transaction, work_mem, &directory);
-        let rows = match (!own).then(loader) {
-            None => Target::Table,
-            Some(None) => Target::Batch(Box::new(RowBatch::new(&access))),
-            Some(Some(loader)) => Target::Loader(Box::new(loader)),
-        };
-        let (names, checks): (Vec<RowCheck>, Vec<Expr>) = target.checks.into_iter().unzip();
-        let mut exprs = target.values;
-        let width = exprs.len();
-        exprs.extend(checks);
-        let (mut codes, context) = compile_scalars(&exprs, context)?;
-        let checks = names.into_iter().zip(codes.split_off(width)).collect();
-        let values = exprs.iter().zip(codes).map(|(expr, code)| match expr {
+        let (writer, codes, context) = compile_writer(&target.relation, &target.values, context)?;
+        let values = target.values.iter().zip(codes).map(|(expr, code)| match expr {
             Expr::Column { index, .. } => Value::Field(*index),
             _ => Value::Computed(code),
         });
@@ -153,14 +120,12 @@ impl CopyIn {
         };
         let sink = Sink {
             columns: columns.collect(),
-            access,
+            buffer: writer.buffer(&context),
+            writer,
             header: options.header,
             options,
             context,
             values,
-            checks,
-            references: ForeignKeyAccess::of_links(&target.references)?,
-            target: rows,
             ended: false,
             line_number: 0,
             rows: 0,
@@ -200,16 +165,9 @@ impl CopyIn {
             Source::Binary(reader) => reader.finish().map_err(|error| self.sink.at_next_line(error))?,
             Source::Lines(_) => {}
         }
-        let context = self.sink.context.write_context();
-        match std::mem::replace(&mut self.sink.target, Target::Table) {
-            // A header is a line, and no row.
-            Target::Loader(loader) => {
-                let lines = u64::from(self.sink.options.header != Header::None);
-                loader.finish(context).map_err(|failure| self.sink.at_end(failure, lines))?;
-            }
-            Target::Batch(mut batch) => batch.flush(context).map_err(|failure| self.sink.at_end(failure, 0))?,
-            Target::Table => {}
-        }
+        std::mem::take(&mut self.sink.buffer)
+            .finish(&self.sink.context)
+            .map_err(|failure| self.sink.at_end(failure))?;
         self.sink.context.finish_references()?;
         Ok((self.sink.rows, self.sink.context.take_deleted_keys()))
     }
@@ -343,7 +301,6 @@ impl Sink {
 
     /// Makes a row of the fields and inserts it.
     fn insert(&mut self) -> Result<()> {
-        let table = self.access.table();
         self.row.clear();
         for value in &self.values {
             let value = match value {
@@ -352,43 +309,32 @@ impl Sink {
             };
             self.row.push(value);
         }
-        self.access.generate(&mut self.row, self.context.eval())?;
-        check_not_null(table, &self.row, self.context.eval())?;
-        for (name, check) in &self.checks {
-            if check.logic(&self.row, &self.context)? == Some(false) {
-                return Err(crate::table::row_check_violation(name, table, &self.row, self.context.eval()));
-            }
-        }
-        let context = self.context.write_context();
-        match &mut self.target {
-            Target::Loader(loader) => loader.push(context, &self.row)?,
-            Target::Batch(batch) => {
-                let pushed = batch.push(context, &self.row, self.line_number);
-                pushed.map_err(|failure| self.in_row(failure, 0))?;
-            }
-            Target::Table => _ = self.access.insert(context, &self.row)?,
-        }
-        self.context.refer(&self.references, None, &self.row)?;
-        self.context.note_unique(&self.access, None, &self.row)?;
+        self.writer.insert(&mut self.row, &mut self.buffer, &self.context).map_err(|failure| self.in_row(failure))?;
         self.rows += 1;
         Ok(())
     }
 
+    fn table_name(&self) -> &str {
+        &self.writer.access().table().name
+    }
+
     fn place(&self) -> String {
-        format!("COPY {}, line {}", self.access.table().name, self.line_number)
+        format!("COPY {}, line {}", self.table_name(), self.line_number)
     }
 
     /// An error of a row that had been taken before.
     #[cold]
-    fn in_row(&self, failure: LoadFailure, lines_before: u64) -> SqlError {
+    fn in_row(&self, failure: LoadFailure) -> SqlError {
         let Some(row) = failure.row else { return failure.error };
-        with_context(failure.error, format!("COPY {}, line {}", self.access.table().name, row + lines_before))
+        // A header is a line, and no row.
+        let line = row + u64::from(self.options.header != Header::None);
+        with_context(failure.error, format!("COPY {}, line {}", self.table_name(), line))
     }
 
     /// An error when all lines have been taken.
     #[cold]
-    fn at_end(&self, failure: LoadFailure, lines_before: u64) -> SqlError {
-        with_context(self.in_row(failure, lines_before), format!("COPY {}", self.access.table().name))
+    fn at_end(&self, failure: LoadFailure) -> SqlError {
+        with_context(self.in_row(failure), format!("COPY {}", self.table_name()))
     }
 
     /// An error of the line under way.
@@ -405,7 +351,7 @@ impl Sink {
     /// An error before a line was complete.
     #[cold]
     fn at_next_line(&self, error: SqlError) -> SqlError {
-        let place = format!("COPY {}, line {}", self.access.table().name, self.line_number + 1);
+        let place = format!("COPY {}, line {}", self.table_name(), self.line_number + 1);
         with_context(error, place)
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::{CopyFormat, CopyIn, CopyOptions, CopyOut, CopyTarget};
 use crate::catalog::Table;
 use crate::error::{Result, SqlError, SqlState};
-use crate::executor::tests::bed::{Bed, eval_context, seq_scan, show};
+use crate::executor::tests::bed::{Bed, eval_context, result_relation, seq_scan, show};
 use crate::plan::{Expr, OutputColumn};
 use crate::store::{IsolationLevel, StatementOutcome, Transaction};
 use crate::types::{DataType, Datum, Row};
@@ -27,11 +27,9 @@ fn target(table: &Arc<Table>, columns: &[usize]) -> CopyTarget {
         }
     };
     CopyTarget {
-        table: Arc::clone(table),
+        relation: result_relation(table),
         columns: columns.to_vec(),
         values: (0..table.columns.len()).map(value).collect(),
-        checks: Vec::new(),
-        references: Vec::new(),
     }
 }
 

@@ -1,141 +1,113 @@
 //! INSERT, with ON CONFLICT.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 
-use super::update::{Changes, apply_assignments, check_row};
-use super::{Factory, Node, Operator, eval_into, passes};
+use super::modify::{Changes, Command};
+use super::{Operator, eval_into, passes};
 use crate::error::{Result, SqlError, SqlState};
-use crate::executor::{CompiledExpr, Context};
+use crate::executor::row_writer::{Assignments, TargetRow};
+use crate::executor::{CompiledExpr, Context, InsertBuffer, RowWriter};
 use crate::store::{LockedRow, RowLockMode, WaitPolicy};
-use crate::table::{Entry, ForeignKeyAccess, RowBatch, RowCheck, TableAccess, TableLoader, UniqueKey};
-use crate::types::Row;
+use crate::table::{Entry, TableAccess, UniqueKey};
+use crate::types::{Datum, Row};
 
 pub(crate) struct InsertCode {
-    pub(crate) access: Arc<TableAccess>,
-    pub(crate) input: Node,
     pub(crate) values: Vec<CompiledExpr>,
-    pub(crate) checks: Vec<(RowCheck, CompiledExpr)>,
-    pub(crate) references: Vec<Arc<ForeignKeyAccess>>,
-    pub(crate) referenced: Vec<Arc<ForeignKeyAccess>>,
     pub(crate) conflict: Option<ConflictAction>,
-    pub(crate) returning: Option<Vec<CompiledExpr>>,
-    /// The source may give many rows: a table new to the transaction is loaded in bulk.
+    /// The source may give many rows.
     pub(crate) many: bool,
-    /// The statement itself, not a query of its WITH: its rows count.
-    pub(crate) main: bool,
 }
 
 /// ON CONFLICT: which unique keys arbitrate, and what is done.
 pub(crate) struct ConflictAction {
     pub(crate) arbiters: Vec<UniqueKey>,
-    /// DO UPDATE: assignments and filter over the existing row followed by the proposed one.
+    /// `None` is DO NOTHING.
     pub(crate) update: Option<ConflictUpdateCode>,
 }
 
-/// DO UPDATE.
+/// DO UPDATE: assignments and filter over the existing row followed by the proposed one.
 pub(crate) struct ConflictUpdateCode {
-    pub(crate) assignments: Vec<(usize, CompiledExpr)>,
+    pub(crate) assignments: Assignments,
     pub(crate) filter: Option<CompiledExpr>,
 }
 
-struct Insert {
-    code: Arc<InsertCode>,
-    input: Box<dyn Operator>,
-    changes: Changes,
-}
-
-impl Factory for InsertCode {
-    fn open(self: Arc<Self>, cx: &Context) -> Box<dyn Operator> {
-        Box::new(Insert { input: self.input.open(cx), changes: Changes::new(self.main), code: self })
-    }
-}
-
-impl Operator for Insert {
-    fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
-        if !self.changes.complete {
-            self.run(cx)?;
-            self.changes.complete = true;
+impl Command for InsertCode {
+    fn run(&self, input: &mut dyn Operator, writer: &RowWriter, changes: &mut Changes<'_>, cx: &Context) -> Result<()> {
+        // ON CONFLICT must find the statement's earlier rows in the table.
+        let mut buffer = if self.many && self.conflict.is_none() { writer.buffer(cx) } else { InsertBuffer::None };
+        match self.insert_all(input, writer, &mut buffer, changes, cx) {
+            Ok(()) => buffer.finish(cx).map_err(|failure| failure.error),
+            Err(error) => Err(buffer.first_error(error, cx)),
         }
-        self.changes.next(out)
-    }
-}
-
-impl Insert {
-    fn run(&mut self, cx: &Context) -> Result<()> {
-        let code = &*self.code;
-        let table = code.access.table();
-        let (mut source, mut row) = (Row::new(), Row::new());
-        let mut loader = if code.many && code.conflict.is_none() {
-            let (limit, directory) = (cx.exec().work_mem_bytes, cx.temporary_directory());
-            TableLoader::begin(&code.access, cx.transaction(), limit, directory)
-        } else {
-            None
-        };
-        let own = code.references.iter().any(|reference| reference.parent().oid == table.oid);
-        let batches = loader.is_none() && code.many && code.conflict.is_none() && !own;
-        let mut batch = batches.then(|| RowBatch::new(&code.access));
-        let mut number = 0;
-        while self.input.next(cx, &mut source)? {
-            cx.poll()?;
-            number += 1;
-            eval_into(&code.values, &source, cx, &mut row)?;
-            code.access.generate(&mut row, cx.eval())?;
-            check_row(table, &row, &code.checks, cx)?;
-            if let Some(action) = &code.conflict {
-                let conflict = || code.conflicting_key(action, &row, cx);
-                if let Some(update) = &action.update {
-                    if let Some((arbiter, key)) = conflict()? {
-                        if let Some(new) = code.update_existing(arbiter, &key, &row, update, cx)? {
-                            self.changes.add(code.returning.as_deref(), &new, cx)?;
-                        }
-                        continue;
-                    }
-                } else if !cx.transaction().keep_locks_if(&mut || Ok(conflict()?.is_none()))? {
-                    // DO NOTHING leaves the existing row unlocked.
-                    continue;
-                }
-            }
-            match (&mut loader, &mut batch) {
-                (Some(loader), _) => loader.push(cx.write_context(), &row)?,
-                (None, Some(batch)) => {
-                    batch.push(cx.write_context(), &row, number).map_err(|failure| failure.error)?;
-                }
-                (None, None) => _ = code.access.insert(cx.write_context(), &row)?,
-            }
-            cx.refer(&code.references, None, &row)?;
-            cx.note_unique(&code.access, None, &row)?;
-            self.changes.add(code.returning.as_deref(), &row, cx)?;
-        }
-        if let Some(mut batch) = batch {
-            batch.flush(cx.write_context()).map_err(|failure| failure.error)?;
-        }
-        loader.map_or(Ok(()), |loader| loader.finish(cx.write_context()).map_err(|failure| failure.error))
     }
 }
 
 impl InsertCode {
+    fn insert_all(
+        &self,
+        input: &mut dyn Operator,
+        writer: &RowWriter,
+        buffer: &mut InsertBuffer,
+        changes: &mut Changes<'_>,
+        cx: &Context,
+    ) -> Result<()> {
+        let (mut source, mut row) = (Row::new(), Row::new());
+        while input.next(cx, &mut source)? {
+            cx.poll()?;
+            eval_into(&self.values, &source, cx, &mut row)?;
+            let proposed = writer.propose(&mut row, cx)?;
+            if let Some(action) = &self.conflict
+                && action.resolve(writer, proposed.values(), changes, cx)?
+            {
+                continue;
+            }
+            writer.insert_proposed(proposed, buffer, cx).map_err(|failure| failure.error)?;
+            changes.add(&row, cx)?;
+        }
+        Ok(())
+    }
+}
+
+impl ConflictAction {
+    /// Takes the action if the proposed row conflicts with an existing one, and returns whether it does.
+    fn resolve(&self, writer: &RowWriter, proposed: &[Datum], changes: &mut Changes<'_>, cx: &Context) -> Result<bool> {
+        let conflict = || self.conflicting_key(writer.access(), proposed, cx);
+        let Some(update) = &self.update else {
+            // DO NOTHING leaves the existing row unlocked.
+            return Ok(!cx.transaction().keep_locks_if(&mut || Ok(conflict()?.is_none()))?);
+        };
+        let Some((arbiter, key)) = conflict()? else { return Ok(false) };
+        let mut both = Row::with_capacity(2 * proposed.len());
+        let target = lock_existing(writer.access(), arbiter, key, &mut both, cx)?;
+        both.extend_from_slice(proposed);
+        if passes(update.filter.as_ref(), &both, cx)? {
+            let mut new = Row::new();
+            writer.update(target, &both, &update.assignments, &mut new, cx)?;
+            changes.add(&new, cx)?;
+        }
+        Ok(true)
+    }
+
     /// The first arbiter that the row runs into, with the key it has there. All keys met are locked.
-    fn conflicting_key(&self, action: &ConflictAction, row: &Row, cx: &Context) -> Result<Option<(UniqueKey, Bytes)>> {
-        for arbiter in &action.arbiters {
+    fn conflicting_key(&self, access: &TableAccess, row: &[Datum], cx: &Context) -> Result<Option<(UniqueKey, Bytes)>> {
+        for arbiter in &self.arbiters {
             let mut key = Vec::new();
             let exclusive = match arbiter {
-                UniqueKey::Primary => self.access.primary_key(row, &mut key)?,
+                UniqueKey::Primary => access.primary_key(row, &mut key)?,
                 UniqueKey::Index(position) => {
-                    self.access.indexes()[*position].entry_key(row, &[], &mut key)? == Entry::Exclusive
+                    access.indexes()[*position].entry_key(row, &[], &mut key)? == Entry::Exclusive
                 }
             };
-            if exclusive && let Some(holder) = self.access.holder(cx.write_context(), *arbiter, &key)? {
+            if exclusive && let Some(holder) = access.holder(cx.write_context(), *arbiter, &key)? {
                 let transaction = cx.transaction();
                 if !transaction.options().isolation.is_by_statement() {
                     // A row that the snapshot does not show must not decide what happens: 40001.
                     let (tree, key, mode) = match arbiter {
                         // The snapshot has no entries of a newer index.
-                        UniqueKey::Index(position) if !self.access.indexes()[*position].index().valid => {
-                            (self.access.tree(), &holder[..], RowLockMode::KeyShare)
+                        UniqueKey::Index(position) if !access.indexes()[*position].index().valid => {
+                            (access.tree(), &holder[..], RowLockMode::KeyShare)
                         }
-                        _ => (self.access.unique_tree(*arbiter), &key[..], RowLockMode::Exclusive),
+                        _ => (access.unique_tree(*arbiter), &key[..], RowLockMode::Exclusive),
                     };
                     transaction.lock_row(tree, key, mode, WaitPolicy::Block)?;
                 }
@@ -144,51 +116,30 @@ impl InsertCode {
         }
         Ok(None)
     }
+}
 
-    /// DO UPDATE of the row that holds `key`. `None`: the filter spared it.
-    fn update_existing(
-        &self,
-        arbiter: UniqueKey,
-        key: &[u8],
-        proposed: &Row,
-        update: &ConflictUpdateCode,
-        cx: &Context,
-    ) -> Result<Option<Row>> {
-        let transaction = cx.transaction();
-        let gone = || SqlError::new(SqlState::DATA_CORRUPTED, "a unique key has an entry without a row");
-        let row_key = match arbiter {
-            UniqueKey::Primary => Bytes::copy_from_slice(key),
-            UniqueKey::Index(_) => transaction.get_latest(self.access.unique_tree(arbiter), key)?.ok_or_else(gone)?,
-        };
-        let tree = self.access.tree();
-        let locked = transaction.lock_row(tree, &row_key, RowLockMode::Exclusive, WaitPolicy::Block)?;
-        if locked == LockedRow::WrittenByThisStatement {
-            let message = "ON CONFLICT DO UPDATE command cannot affect row a second time";
-            return Err(SqlError::new(SqlState::CARDINALITY_VIOLATION, message).with_hint(
-                "Ensure that no rows proposed for insertion within the same command have duplicate constrained values.",
-            ));
-        }
-        let bytes = transaction.get_latest(tree, &row_key)?.ok_or_else(gone)?;
-        let mut old = Row::new();
-        self.access.codec().decode_all(&bytes, transaction, &mut old)?;
-        let mut both = old.clone();
-        both.extend_from_slice(proposed);
-        if !passes(update.filter.as_ref(), &both, cx)? {
-            return Ok(None);
-        }
-        let mut new = old.clone();
-        apply_assignments(&update.assignments, &both, cx, &mut new)?;
-        self.access.generate(&mut new, cx.eval())?;
-        check_row(self.access.table(), &new, &self.checks, cx)?;
-        cx.take_away(&self.referenced, &old, Some(&new))?;
-        let long = self.access.codec().long_values(&bytes)?;
-        let columns = &self.access.table().columns;
-        let assigned = |column: usize| {
-            columns[column].generated.is_some() || update.assignments.iter().any(|(assigned, _)| *assigned == column)
-        };
-        self.access.update(cx.write_context(), &row_key, (&old[..], long), &new, assigned)?;
-        cx.refer(&self.references, Some(&old), &new)?;
-        cx.note_unique(&self.access, Some(&old), &new)?;
-        Ok(Some(new))
+/// Locks the row that holds `key` for DO UPDATE, and reads its newest version into `row`.
+fn lock_existing(
+    access: &TableAccess,
+    arbiter: UniqueKey,
+    key: Bytes,
+    row: &mut Row,
+    cx: &Context,
+) -> Result<TargetRow> {
+    let transaction = cx.transaction();
+    let gone = || SqlError::new(SqlState::DATA_CORRUPTED, "a unique key has an entry without a row");
+    let key = match arbiter {
+        UniqueKey::Primary => key,
+        UniqueKey::Index(_) => transaction.get_latest(access.unique_tree(arbiter), &key)?.ok_or_else(gone)?,
+    };
+    let locked = transaction.lock_row(access.tree(), &key, RowLockMode::Exclusive, WaitPolicy::Block)?;
+    if locked == LockedRow::WrittenByThisStatement {
+        let message = "ON CONFLICT DO UPDATE command cannot affect row a second time";
+        return Err(SqlError::new(SqlState::CARDINALITY_VIOLATION, message).with_hint(
+            "Ensure that no rows proposed for insertion within the same command have duplicate constrained values.",
+        ));
     }
+    let bytes = transaction.get_latest(access.tree(), &key)?.ok_or_else(gone)?;
+    access.codec().decode_all(&bytes, transaction, row)?;
+    Ok(TargetRow { key, long_values: access.codec().long_values(&bytes)? })
 }

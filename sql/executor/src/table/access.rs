@@ -167,8 +167,8 @@ impl TableAccess {
         Ok(key)
     }
 
-    /// Replaces the row at `key`, which the caller has locked and which is `old`; answers its new key. Index
-    /// entries that stay the same are not touched, nor are long values of columns that are not `assigned`.
+    /// Replaces the row at `key`, which is `old`; answers its new key. The caller has locked it, exclusively if a key changes.
+    /// Index entries that stay the same are not touched, nor are long values of columns that are not `assigned`.
     pub fn update(
         &self,
         context: WriteContext<'_>,
@@ -188,8 +188,6 @@ impl TableAccess {
         let moved = new_key != key;
         if moved {
             self.claim(context, UniqueKey::Primary, &new_key, new)?;
-            // A generated key changes without an assignment, for which the caller would have raised its lock.
-            self.lock(context, self.table.tree, key)?;
             context.transaction.note_move(self.table.tree, key, &new_key);
             context.transaction.delete(self.table.tree, key)?;
         } else if old.iter().zip(new).enumerate().all(|(column, (old, new))| !assigned(column) || old == new) {
@@ -364,7 +362,7 @@ impl TableAccess {
 }
 
 /// Whether two values are certainly the same bytes in a key; false is always safe.
-pub(crate) fn same_value(a: &Datum, b: &Datum) -> bool {
+fn same_value(a: &Datum, b: &Datum) -> bool {
     match (a, b) {
         (Datum::Null, Datum::Null) => true,
         (Datum::Bool(a), Datum::Bool(b)) => a == b,

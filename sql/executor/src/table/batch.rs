@@ -24,8 +24,8 @@ const BATCH_BYTES: usize = 1 << 20;
 /// See the module.
 pub struct RowBatch {
     access: Arc<TableAccess>,
-    /// Numbers of the rows, as their pusher knows them.
-    numbers: Vec<u64>,
+    /// Number of rows in earlier flushes.
+    flushed: u64,
     /// Keys and values of all entries.
     bytes: Vec<u8>,
     /// Keys and rows of the table's own tree.
@@ -57,7 +57,7 @@ impl RowBatch {
     pub fn new(access: &Arc<TableAccess>) -> Self {
         Self {
             access: Arc::clone(access),
-            numbers: Vec::new(),
+            flushed: 0,
             bytes: Vec::new(),
             rows: Entries::default(),
             indexes: access.indexes().iter().map(|_| Entries::default()).collect(),
@@ -67,9 +67,8 @@ impl RowBatch {
         }
     }
 
-    /// Adds a row that passed its NOT NULL and CHECK constraints; `number` is what an error names it by. May insert
-    /// all that has gathered.
-    pub fn push(&mut self, context: WriteContext<'_>, row: &[Datum], number: u64) -> Result<(), LoadFailure> {
+    /// Adds a row that passed its NOT NULL and CHECK constraints. May insert all that has gathered.
+    pub fn push(&mut self, context: WriteContext<'_>, row: &[Datum]) -> Result<(), LoadFailure> {
         if self.bytes.capacity() == 0 && self.full_before {
             self.bytes.reserve(BATCH_BYTES + BATCH_BYTES / 16);
         }
@@ -88,7 +87,6 @@ impl RowBatch {
             self.all_entries().for_each(|entries| while entries.entries.pop_if(of_row).is_some() {});
         }
         added?;
-        self.numbers.push(number);
         if self.bytes.len() < BATCH_BYTES {
             return Ok(());
         }
@@ -129,7 +127,8 @@ impl RowBatch {
 
     /// Inserts all that has gathered. 23505 when a key is not unique.
     pub fn flush(&mut self, context: WriteContext<'_>) -> Result<(), LoadFailure> {
-        if self.numbers.is_empty() {
+        let count = self.rows.entries.len() as u64;
+        if count == 0 {
             return Ok(());
         }
         let bytes = Bytes::from(std::mem::take(&mut self.bytes));
@@ -152,7 +151,7 @@ impl RowBatch {
             context.transaction.put_all(tree, rows.collect())?;
             entries.entries.clear();
         }
-        self.numbers.clear();
+        self.flushed += count;
         Ok(())
     }
 
@@ -161,11 +160,11 @@ impl RowBatch {
     #[cold]
     fn first_duplicate(&self, context: WriteContext<'_>, bytes: &Bytes) -> LoadFailure {
         let mut row = Row::new();
-        for (entry, number) in self.rows.entries.iter().zip(&self.numbers) {
+        for (entry, number) in self.rows.entries.iter().zip(self.flushed + 1..) {
             row.clear();
             let decoded = self.access.codec().decode_all(&bytes[entry.value.clone()], context.transaction, &mut row);
             if let Err(error) = decoded.and_then(|()| self.access.insert(context, &row).map(drop)) {
-                return LoadFailure { error, row: Some(*number) };
+                return LoadFailure { error, row: Some(number) };
             }
         }
         // The key has become free meanwhile. Row ids and locks are taken already.

@@ -37,7 +37,6 @@ mod tests;
 pub use crate::catalog::may_be_long;
 use crate::catalog::terms;
 pub use access::UniqueKey;
-pub(crate) use access::same_value;
 pub use access::{TableAccess, WriteContext};
 pub use batch::RowBatch;
 pub use check::check_table;

@@ -388,19 +388,15 @@ pub(crate) fn sort_key(expr: Expr) -> SortKey {
     SortKey { expr, descending: false, nulls_first: false }
 }
 
+pub(crate) fn result_relation(table: &Arc<Table>) -> crate::plan::ResultRelation {
+    let table = Arc::clone(table);
+    crate::plan::ResultRelation { table, checks: Vec::new(), references: Vec::new(), referenced: Vec::new() }
+}
+
 pub(crate) fn insert(table: &Arc<Table>, input: Plan, returning: Option<Vec<Expr>>) -> Plan {
     let values = (0..table.columns.len()).map(col).collect();
     let width = returning.as_ref().map_or(0, Vec::len);
-    let insert = crate::plan::Insert {
-        table: Arc::clone(table),
-        input,
-        values,
-        checks: Vec::new(),
-        references: Vec::new(),
-        referenced: Vec::new(),
-        on_conflict: None,
-        returning,
-    };
+    let insert = crate::plan::Insert { target: result_relation(table), input, values, on_conflict: None, returning };
     plan(Node::Insert(Box::new(insert)), width)
 }
 
@@ -412,14 +408,11 @@ pub(crate) fn update(
 ) -> Plan {
     let width = returning.as_ref().map_or(0, Vec::len);
     let update = crate::plan::Update {
-        table: Arc::clone(table),
+        target: result_relation(table),
         input: target_scan(table, filter.clone()),
         recheck: filter,
         unread: Vec::new(),
         assignments,
-        checks: Vec::new(),
-        references: Vec::new(),
-        referenced: Vec::new(),
         returning,
     };
     plan(Node::Update(Box::new(update)), width)
@@ -428,9 +421,6 @@ pub(crate) fn update(
 pub(crate) fn delete(table: &Arc<Table>, filter: Option<Expr>, returning: Option<Vec<Expr>>) -> Plan {
     let width = returning.as_ref().map_or(0, Vec::len);
     let input = target_scan(table, filter.clone());
-    let (table, columns, referenced) = (Arc::clone(table), (0..table.columns.len()).collect(), Vec::new());
-    plan(
-        Node::Delete(Box::new(crate::plan::Delete { table, input, recheck: filter, columns, referenced, returning })),
-        width,
-    )
+    let (target, columns) = (result_relation(table), (0..table.columns.len()).collect());
+    plan(Node::Delete(Box::new(crate::plan::Delete { target, input, recheck: filter, columns, returning })), width)
 }

@@ -149,7 +149,7 @@ fn checks_reject_false_only() {
         let Plan { node: Node::Insert(mut insert), .. } = insert(&table, values(&[row]), None) else {
             panic!("INSERT")
         };
-        insert.checks = vec![(crate::table::RowCheck::Constraint("t_b_check".to_owned()), less(col(1), int(5)))];
+        insert.target.checks = vec![(crate::table::RowCheck::Constraint("t_b_check".to_owned()), less(col(1), int(5)))];
         bed.run(plan(Node::Insert(insert), 0))
     };
     check(ints(&[1, 4])).expect("true");

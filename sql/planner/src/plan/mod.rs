@@ -343,21 +343,28 @@ pub struct LockTarget {
     pub referenced: Vec<ForeignKeyLink>,
 }
 
+/// The table that a statement writes, with the rules for its rows.
+#[derive(Clone, Debug)]
+pub struct ResultRelation {
+    /// The table.
+    pub table: Arc<Table>,
+    /// Conditions that new rows must meet, over a table row (all columns, by position).
+    pub checks: Vec<(RowCheck, Expr)>,
+    /// Foreign keys of the table whose columns the statement may write.
+    pub references: Vec<ForeignKeyLink>,
+    /// Foreign keys whose referenced key the statement may change or delete.
+    pub referenced: Vec<ForeignKeyLink>,
+}
+
 /// INSERT.
 #[derive(Clone, Debug)]
 pub struct Insert {
     /// Into.
-    pub table: Arc<Table>,
+    pub target: ResultRelation,
     /// Source rows.
     pub input: Plan,
     /// For every column of the table, dropped ones included (NULL literal there), its value over the source row.
     pub values: Vec<Expr>,
-    /// What new rows must meet, over a table row (all columns, by position).
-    pub checks: Vec<(RowCheck, Expr)>,
-    /// Foreign keys of the table.
-    pub references: Vec<ForeignKeyLink>,
-    /// Foreign keys that refer to it and whose key DO UPDATE may change.
-    pub referenced: Vec<ForeignKeyLink>,
     /// ON CONFLICT.
     pub on_conflict: Option<OnConflict>,
     /// RETURNING, over a table row.
@@ -386,7 +393,7 @@ pub struct ConflictUpdate {
 #[derive(Clone, Debug)]
 pub struct Update {
     /// The table.
-    pub table: Arc<Table>,
+    pub target: ResultRelation,
     /// Source rows.
     pub input: Plan,
     /// The whole WHERE over an input row, evaluated anew when the row has changed since the snapshot.
@@ -395,12 +402,6 @@ pub struct Update {
     pub unread: Vec<usize>,
     /// Column position and new value, over an input row.
     pub assignments: Vec<(usize, Expr)>,
-    /// CHECK conditions, as in [`Insert`].
-    pub checks: Vec<(RowCheck, Expr)>,
-    /// Foreign keys of the table over assigned columns.
-    pub references: Vec<ForeignKeyLink>,
-    /// Foreign keys that refer to assigned columns.
-    pub referenced: Vec<ForeignKeyLink>,
     /// RETURNING, over an input row whose table columns are the new ones.
     pub returning: Option<Vec<Expr>>,
 }
@@ -409,12 +410,10 @@ pub struct Update {
 #[derive(Clone, Debug)]
 #[allow(missing_docs)]
 pub struct Delete {
-    pub table: Arc<Table>,
+    pub target: ResultRelation,
     pub columns: Vec<usize>,
     pub input: Plan,
     pub recheck: Option<Expr>,
-    /// Foreign keys that refer to the table.
-    pub referenced: Vec<ForeignKeyLink>,
     pub returning: Option<Vec<Expr>>,
 }
 
@@ -423,7 +422,7 @@ pub struct Delete {
 #[derive(Clone, Debug)]
 pub struct Merge {
     /// The table.
-    pub table: Arc<Table>,
+    pub target: ResultRelation,
     /// What the statement calls it.
     pub alias: Arc<str>,
     /// The source joined with the table.
@@ -432,12 +431,6 @@ pub struct Merge {
     pub recheck: Option<Expr>,
     /// The first that fits a row and whose condition holds is done.
     pub clauses: Vec<MergeClause>,
-    /// As in [`Insert`].
-    pub checks: Vec<(RowCheck, Expr)>,
-    /// Foreign keys of the table.
-    pub references: Vec<ForeignKeyLink>,
-    /// Foreign keys that refer to the table.
-    pub referenced: Vec<ForeignKeyLink>,
 }
 
 /// WHEN \[NOT\] MATCHED AND condition THEN action, over an input row.

@@ -43,10 +43,10 @@ impl Plan {
             | Node::NestedLoopJoin { .. }
             | Node::LockRows { .. } => true,
             // What is done about rows that refer to a key taken away has no bound.
-            Node::Insert(insert) => insert.referenced.is_empty() && !insert.table.has_deferrable_key(),
-            Node::Update(update) => update.referenced.is_empty() && !update.table.has_deferrable_key(),
-            Node::Delete(delete) => delete.referenced.is_empty(),
-            Node::Merge(merge) => merge.referenced.is_empty() && !merge.table.has_deferrable_key(),
+            Node::Insert(_) | Node::Update(_) | Node::Delete(_) | Node::Merge(_) => {
+                self.result_relation().is_some_and(|target| target.referenced.is_empty())
+                    && !self.writes_deferrable_key()
+            }
             Node::SystemScan { .. }
             | Node::SeqScan { .. }
             | Node::InvertedScan { .. }

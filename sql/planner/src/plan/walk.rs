@@ -1,10 +1,6 @@
 //! Walking plans and expressions.
 
-use std::sync::Arc;
-
-use super::ForeignKeyLink;
-use super::{Expr, IndexRange, MergeAction, Node, Plan, ProjectSetItem, SubqueryKind, WindowFunction};
-use crate::catalog::Table;
+use super::{Expr, IndexRange, MergeAction, Node, Plan, ProjectSetItem, ResultRelation, SubqueryKind, WindowFunction};
 
 /// Visits the direct operands of an expression, by reference or, with `mut`, to change them.
 macro_rules! visit_operands {
@@ -126,6 +122,7 @@ impl Plan {
             range.equal.iter().for_each(&mut *visit);
             range.lower.iter().chain(&range.upper).flat_map(|end| &end.values).for_each(visit);
         };
+        self.result_relation().into_iter().flat_map(|target| &target.checks).for_each(|(_, check)| visit(check));
         match &self.node {
             Node::Constant { .. }
             | Node::CteScan { .. }
@@ -177,7 +174,6 @@ impl Plan {
             Node::LockRows { recheck, .. } => recheck.iter().for_each(visit),
             Node::Insert(insert) => {
                 insert.values.iter().for_each(&mut *visit);
-                insert.checks.iter().for_each(|(_, check)| visit(check));
                 if let Some(update) = insert.on_conflict.as_ref().and_then(|conflict| conflict.update.as_ref()) {
                     update.assignments.iter().for_each(|(_, value)| visit(value));
                     update.filter.iter().for_each(&mut *visit);
@@ -187,7 +183,6 @@ impl Plan {
             Node::Update(update) => {
                 update.recheck.iter().for_each(&mut *visit);
                 update.assignments.iter().for_each(|(_, value)| visit(value));
-                update.checks.iter().for_each(|(_, check)| visit(check));
                 update.returning.iter().flatten().for_each(visit);
             }
             Node::Delete(delete) => {
@@ -196,7 +191,6 @@ impl Plan {
             }
             Node::Merge(merge) => {
                 merge.recheck.iter().for_each(&mut *visit);
-                merge.checks.iter().for_each(|(_, check)| visit(check));
                 for clause in &merge.clauses {
                     clause.condition.iter().for_each(&mut *visit);
                     match &clause.action {
@@ -209,25 +203,21 @@ impl Plan {
         }
     }
 
-    /// The table that the node inserts into or updates.
-    pub fn written_table(&self) -> Option<&Arc<Table>> {
+    /// The table that the node writes.
+    pub fn result_relation(&self) -> Option<&ResultRelation> {
         match &self.node {
-            Node::Insert(insert) => Some(&insert.table),
-            Node::Update(update) => Some(&update.table),
-            Node::Merge(merge) => Some(&merge.table),
+            Node::Insert(insert) => Some(&insert.target),
+            Node::Update(update) => Some(&update.target),
+            Node::Delete(delete) => Some(&delete.target),
+            Node::Merge(merge) => Some(&merge.target),
             _ => None,
         }
     }
 
-    /// Foreign keys that the node's writes must keep: those of the table, and those that refer to it.
-    pub fn foreign_keys(&self) -> (&[ForeignKeyLink], &[ForeignKeyLink]) {
-        match &self.node {
-            Node::Insert(insert) => (&insert.references, &insert.referenced),
-            Node::Update(update) => (&update.references, &update.referenced),
-            Node::Delete(delete) => (&[], &delete.referenced),
-            Node::Merge(merge) => (&merge.references, &merge.referenced),
-            _ => (&[], &[]),
-        }
+    /// Whether the node may add a key to a deferrable unique constraint.
+    pub fn writes_deferrable_key(&self) -> bool {
+        !matches!(self.node, Node::Delete(_))
+            && self.result_relation().is_some_and(|target| target.table.has_deferrable_key())
     }
 
     /// The plans of the subqueries in the node's own expressions.

@@ -1,0 +1,110 @@
+//! Compilation of INSERT, UPDATE, DELETE and MERGE.
+
+use std::sync::Arc;
+
+use super::Compiler;
+use crate::error::{Result, SqlError};
+use crate::executor::RowWriter;
+use crate::executor::operators::{
+    Command, ConflictAction, ConflictUpdateCode, DeleteCode, Factory, InsertCode, MergeActionCode, MergeClauseCode,
+    MergeCode, ModifyCode, UpdateCode,
+};
+use crate::executor::row_writer::Assignments;
+use crate::plan::{self, Expr, Plan, ResultRelation};
+use crate::table::{TableAccess, UniqueKey};
+
+impl Compiler {
+    pub(super) fn writer(&mut self, relation: &ResultRelation) -> Result<RowWriter> {
+        let checks = relation.checks.iter().map(|(kind, condition)| Ok((kind.clone(), self.expr(condition)?)));
+        let checks = checks.collect::<Result<_>>()?;
+        RowWriter::new(relation, self.access(&relation.table), checks)
+    }
+
+    pub(super) fn insert(&mut self, insert: &plan::Insert, main: bool) -> Result<Arc<dyn Factory>> {
+        let access = self.access(&insert.target.table);
+        let command = InsertCode {
+            values: self.exprs(&insert.values)?,
+            conflict: insert.on_conflict.as_ref().map(|action| self.conflict(&access, action)).transpose()?,
+            many: !matches!(insert.input.node, plan::Node::Values { .. }),
+        };
+        self.modify(command, &insert.target, &insert.input, insert.returning.as_deref(), main)
+    }
+
+    pub(super) fn update(&mut self, update: &plan::Update, main: bool) -> Result<Arc<dyn Factory>> {
+        let access = self.access(&update.target.table);
+        let command = UpdateCode {
+            assignments: self.assignments(&access, &update.assignments)?,
+            recheck: self.optional(update.recheck.as_ref())?,
+            decoders: access.codec().all_decoders(&update.unread),
+        };
+        self.modify(command, &update.target, &update.input, update.returning.as_deref(), main)
+    }
+
+    pub(super) fn delete(&mut self, delete: &plan::Delete, main: bool) -> Result<Arc<dyn Factory>> {
+        let command = DeleteCode {
+            recheck: self.optional(delete.recheck.as_ref())?,
+            decoders: self.access(&delete.target.table).codec().decoders(&delete.columns, &[]),
+        };
+        self.modify(command, &delete.target, &delete.input, delete.returning.as_deref(), main)
+    }
+
+    pub(super) fn merge(&mut self, merge: &plan::Merge, main: bool) -> Result<Arc<dyn Factory>> {
+        let access = self.access(&merge.target.table);
+        let command = MergeCode {
+            recheck: self.optional(merge.recheck.as_ref())?,
+            decoders: access.codec().all_decoders(&[]),
+            clauses: merge.clauses.iter().map(|clause| self.merge_clause(&access, clause)).collect::<Result<_>>()?,
+        };
+        self.modify(command, &merge.target, &merge.input, None, main)
+    }
+
+    fn modify(
+        &mut self,
+        command: impl Command,
+        target: &ResultRelation,
+        input: &Plan,
+        returning: Option<&[Expr]>,
+        main: bool,
+    ) -> Result<Arc<dyn Factory>> {
+        let returning = returning.map(|exprs| self.exprs(exprs)).transpose()?;
+        Ok(Arc::new(ModifyCode { command, writer: self.writer(target)?, input: self.boxed(input)?, returning, main }))
+    }
+
+    fn assignments(&mut self, access: &TableAccess, assignments: &[(usize, Expr)]) -> Result<Assignments> {
+        let values = assignments.iter().map(|(column, expr)| Ok((*column, self.expr(expr)?)));
+        Ok(Assignments::new(access, values.collect::<Result<_>>()?))
+    }
+
+    fn merge_clause(&mut self, access: &TableAccess, clause: &plan::MergeClause) -> Result<MergeClauseCode> {
+        Ok(MergeClauseCode {
+            matched: clause.matched,
+            condition: self.optional(clause.condition.as_ref())?,
+            action: match &clause.action {
+                plan::MergeAction::Nothing => MergeActionCode::Nothing,
+                plan::MergeAction::Delete => MergeActionCode::Delete,
+                plan::MergeAction::Insert(values) => MergeActionCode::Insert(self.exprs(values)?),
+                plan::MergeAction::Update(list) => MergeActionCode::Update(self.assignments(access, list)?),
+            },
+        })
+    }
+
+    fn conflict(&mut self, access: &TableAccess, action: &plan::OnConflict) -> Result<ConflictAction> {
+        let arbiters = match &action.arbiter {
+            None => access.unique_keys().collect(),
+            Some(None) => vec![UniqueKey::Primary],
+            Some(Some(index)) => {
+                let position = access.indexes().iter().position(|known| known.index().oid == index.oid);
+                let position = position.ok_or_else(|| SqlError::internal("ON CONFLICT names another table's index"))?;
+                vec![UniqueKey::Index(position)]
+            }
+        };
+        let update = match &action.update {
+            None => None,
+            Some(update) => Some(ConflictUpdateCode {
+                assignments: self.assignments(access, &update.assignments)?,
+                filter: self.optional(update.filter.as_ref())?,
+            }),
+        };
+        Ok(ConflictAction { arbiters, update })
+    }
+}

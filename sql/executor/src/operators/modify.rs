@@ -1,0 +1,75 @@
+//! The operator of INSERT, UPDATE, DELETE and MERGE: counts the changed rows and keeps those of RETURNING.
+//!
+//! It runs to its end before it returns a row, so that a client that reads only some rows has changed all of them.
+
+use std::sync::Arc;
+
+use super::{Factory, Node, Operator, eval_into};
+use crate::error::Result;
+use crate::executor::rows::{RowBuffer, RowPosition};
+use crate::executor::{CompiledExpr, Context, RowWriter};
+use crate::types::{Datum, Row};
+
+pub(crate) struct ModifyCode<C> {
+    pub(crate) command: C,
+    pub(crate) writer: RowWriter,
+    pub(crate) input: Node,
+    pub(crate) returning: Option<Vec<CompiledExpr>>,
+    /// The statement itself, not a query of its WITH: its rows count.
+    pub(crate) main: bool,
+}
+
+/// The part in which the four statements differ: which rows they write, and with which values.
+pub(in crate::executor) trait Command: Send + Sync + 'static {
+    /// Reads all of `input` and adds each written row to `changes`.
+    fn run(&self, input: &mut dyn Operator, writer: &RowWriter, changes: &mut Changes<'_>, cx: &Context) -> Result<()>;
+}
+
+/// The rows changed so far.
+pub(in crate::executor) struct Changes<'a> {
+    main: bool,
+    returning: Option<&'a [CompiledExpr]>,
+    returned: &'a mut Option<RowBuffer>,
+}
+
+impl Changes<'_> {
+    /// Counts a changed row; RETURNING reads `row`.
+    pub(super) fn add(&mut self, row: &[Datum], cx: &Context) -> Result<()> {
+        if self.main {
+            cx.rows_affected.set(cx.rows_affected.get() + 1);
+        }
+        let Some(returning) = self.returning else { return Ok(()) };
+        let mut out = Row::new();
+        eval_into(returning, row, cx, &mut out)?;
+        let new = || RowBuffer::new(cx.exec().work_mem_bytes, cx.temporary_directory());
+        self.returned.get_or_insert_with(new).push(out)
+    }
+}
+
+struct Modify<C> {
+    code: Arc<ModifyCode<C>>,
+    input: Box<dyn Operator>,
+    complete: bool,
+    returned: Option<RowBuffer>,
+    position: RowPosition,
+}
+
+impl<C: Command> Factory for ModifyCode<C> {
+    fn open(self: Arc<Self>, cx: &Context) -> Box<dyn Operator> {
+        let input = self.input.open(cx);
+        Box::new(Modify { code: self, input, complete: false, returned: None, position: RowPosition::default() })
+    }
+}
+
+impl<C: Command> Operator for Modify<C> {
+    fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
+        if !self.complete {
+            let ModifyCode { command, writer, returning, main, .. } = &*self.code;
+            let mut changes = Changes { main: *main, returning: returning.as_deref(), returned: &mut self.returned };
+            command.run(&mut *self.input, writer, &mut changes, cx)?;
+            self.complete = true;
+        }
+        let Some(returned) = &self.returned else { return Ok(false) };
+        self.position.next(returned, out)
+    }
+}

@@ -1,0 +1,304 @@
+//! [`RowWriter`]: the steps of a row write, for INSERT, ON CONFLICT, UPDATE, DELETE, MERGE and COPY.
+//!
+//! ```text
+//! generated columns → NOT NULL and CHECK → row and index entries → foreign and deferrable keys → check options of views
+//! ```
+//!
+//! The order is PostgreSQL's, and it decides which error a row with several faults raises. Statements choose the rows and
+//! compute the new values; everything else that happens to a written row belongs here.
+//!
+//! An [`InsertBuffer`] may hold new rows back, to write them in key order. A statement does not see its own rows, so that shows
+//! only in the time at which a duplicate key is found.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::{CompiledExpr, Context};
+use crate::error::{Result, SqlError, SqlState};
+use crate::plan::{ResultRelation, RowCheck};
+use crate::store::{LockedRow, RowLockMode, WaitPolicy};
+use crate::table::{
+    ColumnDecoder, ForeignKeyAccess, LoadFailure, LongValues, RowBatch, TableAccess, TableLoader, check_not_null,
+    decode_columns, row_check_violation,
+};
+use crate::types::{Datum, Row};
+
+/// A compiled [`ResultRelation`]. Executions share it.
+pub(crate) struct RowWriter {
+    access: Arc<TableAccess>,
+    constraints: Vec<(RowCheck, CompiledExpr)>,
+    check_options: Vec<(RowCheck, CompiledExpr)>,
+    references: Vec<Arc<ForeignKeyAccess>>,
+    referenced: Vec<Arc<ForeignKeyAccess>>,
+}
+
+/// A new row that has its generated columns and meets the table's constraints. ON CONFLICT decides whether it is inserted.
+#[derive(Clone, Copy)]
+pub(super) struct ProposedRow<'a>(&'a [Datum]);
+
+impl<'a> ProposedRow<'a> {
+    pub(super) fn values(self) -> &'a [Datum] {
+        self.0
+    }
+}
+
+/// The stored row that an update or a deletion replaces. The transaction holds its lock.
+pub(super) struct TargetRow {
+    pub(super) key: Bytes,
+    pub(super) long_values: LongValues,
+}
+
+/// Result of [`RowWriter::lock`].
+pub(super) enum TargetState {
+    /// The row is as the statement read it.
+    Unchanged(TargetRow),
+    /// Another transaction has updated the row. The input row now has the new values, and its conditions must be tested again.
+    Updated(TargetRow),
+    /// Another transaction has deleted the row.
+    Deleted,
+    /// This statement has already written the row.
+    AlreadyWritten,
+}
+
+/// A compiled SET list.
+pub(crate) struct Assignments {
+    values: Vec<(usize, CompiledExpr)>,
+    /// Columns of unique keys that may get another value.
+    keys: Vec<usize>,
+}
+
+impl Assignments {
+    /// `values` are column positions with their new values.
+    pub(super) fn new(access: &TableAccess, values: Vec<(usize, CompiledExpr)>) -> Self {
+        let mut assignments = Self { values, keys: Vec::new() };
+        let mut keys = access.unique_columns();
+        keys.retain(|column| assignments.changes(access, *column));
+        assignments.keys = keys;
+        assignments
+    }
+
+    /// Whether a column is assigned or generated anew.
+    fn changes(&self, access: &TableAccess, column: usize) -> bool {
+        self.values.iter().any(|(assigned, _)| *assigned == column)
+            || access.table().columns[column].generated.is_some()
+    }
+}
+
+/// New rows of one execution that are not in the table yet. The default holds none back.
+#[derive(Default)]
+pub(crate) enum InsertBuffer {
+    /// Each row is written at once.
+    #[default]
+    None,
+    /// For a table that has rows or other users.
+    Batch(Box<RowBatch>),
+    /// For an empty table that no other transaction sees.
+    Load(Box<TableLoader>),
+}
+
+impl InsertBuffer {
+    /// Writes the remaining rows. 23505 for a duplicate key.
+    pub(crate) fn finish(self, cx: &Context) -> Result<(), LoadFailure> {
+        match self {
+            Self::None => Ok(()),
+            Self::Batch(mut batch) => batch.flush(cx.write_context()),
+            Self::Load(loader) => loader.finish(cx.write_context()),
+        }
+    }
+
+    /// The error to report when a row has failed with `error`: a duplicate key in the rows before it comes first. A bulk
+    /// load is not searched for one, since that would take as long as completing it.
+    #[cold]
+    pub(super) fn first_error(self, error: SqlError, cx: &Context) -> SqlError {
+        let of_values = ["22", "23", "44"].iter().any(|class| error.state().0.starts_with(class));
+        match self {
+            Self::Batch(mut batch) if of_values && error.state() != SqlState::UNIQUE_VIOLATION => {
+                batch.flush(cx.write_context()).err().map_or(error, |failure| failure.error)
+            }
+            _ => error,
+        }
+    }
+}
+
+impl RowWriter {
+    /// `checks` read a table row.
+    pub(super) fn new(
+        relation: &ResultRelation,
+        access: Arc<TableAccess>,
+        checks: Vec<(RowCheck, CompiledExpr)>,
+    ) -> Result<Self> {
+        let (check_options, constraints) = checks.into_iter().partition(|(kind, _)| matches!(kind, RowCheck::View(_)));
+        let references = ForeignKeyAccess::of_links(&relation.references)?;
+        let referenced = ForeignKeyAccess::of_links(&relation.referenced)?;
+        Ok(Self { access, constraints, check_options, references, referenced })
+    }
+
+    /// The table.
+    pub(crate) fn access(&self) -> &TableAccess {
+        &self.access
+    }
+
+    /// A buffer for a statement that does nothing to the table but insert, and may insert many rows.
+    pub(crate) fn buffer(&self, cx: &Context) -> InsertBuffer {
+        // A row may refer to an earlier one, which must then be in the table.
+        if self.references.iter().any(|reference| reference.parent().oid == self.access.table().oid) {
+            return InsertBuffer::None;
+        }
+        match TableLoader::begin(&self.access, cx.transaction(), cx.exec().work_mem_bytes, cx.temporary_directory()) {
+            Some(loader) => InsertBuffer::Load(Box::new(loader)),
+            None => InsertBuffer::Batch(Box::new(RowBatch::new(&self.access))),
+        }
+    }
+
+    /// Inserts a row, whose generated columns are filled in. The failure may be that of an earlier row in `buffer`.
+    #[inline]
+    pub(crate) fn insert(&self, row: &mut [Datum], buffer: &mut InsertBuffer, cx: &Context) -> Result<(), LoadFailure> {
+        let row = self.propose(row, cx)?;
+        self.insert_proposed(row, buffer, cx)
+    }
+
+    /// The steps of [`RowWriter::insert`] that come before the search for a conflict.
+    #[inline]
+    pub(super) fn propose<'a>(&self, row: &'a mut [Datum], cx: &Context) -> Result<ProposedRow<'a>> {
+        self.access.generate(row, cx.eval())?;
+        self.check_constraints(row, cx)?;
+        Ok(ProposedRow(row))
+    }
+
+    /// The remaining steps of [`RowWriter::insert`].
+    pub(super) fn insert_proposed(
+        &self,
+        ProposedRow(row): ProposedRow<'_>,
+        buffer: &mut InsertBuffer,
+        cx: &Context,
+    ) -> Result<(), LoadFailure> {
+        match buffer {
+            InsertBuffer::None => _ = self.access.insert(cx.write_context(), row)?,
+            InsertBuffer::Batch(batch) => batch.push(cx.write_context(), row)?,
+            InsertBuffer::Load(loader) => loader.push(cx.write_context(), row)?,
+        }
+        self.record_keys(None, row, cx)?;
+        Ok(self.check(&self.check_options, row, cx)?)
+    }
+
+    /// Locks the stored row behind an input row, which begins with the columns that `decoders` read and the row's locator.
+    #[inline]
+    pub(super) fn lock(
+        &self,
+        decoders: &[ColumnDecoder],
+        row: &mut [Datum],
+        mode: RowLockMode,
+        cx: &Context,
+    ) -> Result<TargetState> {
+        let (access, transaction) = (&*self.access, cx.transaction());
+        let (mut key, is_long) = access.locate(&row[decoders.len()])?;
+        Ok(match transaction.follow_row(access.tree(), &mut key, mode, WaitPolicy::Block)? {
+            LockedRow::Unchanged if is_long => {
+                let bytes = transaction.get(access.tree(), &key)?;
+                let bytes = bytes.ok_or_else(|| SqlError::internal("a locked row is gone"))?;
+                TargetState::Unchanged(TargetRow { key, long_values: access.codec().long_values(&bytes)? })
+            }
+            LockedRow::Unchanged => TargetState::Unchanged(TargetRow { key, long_values: LongValues::default() }),
+            LockedRow::Changed(bytes) => {
+                let mut latest = Row::new();
+                decode_columns(&access.codec().reader(&bytes)?, decoders, transaction, &mut latest)?;
+                row.iter_mut().zip(latest).for_each(|(old, new)| *old = new);
+                row[decoders.len()] = access.locator(&key, is_long);
+                TargetState::Updated(TargetRow { key, long_values: access.codec().long_values(&bytes)? })
+            }
+            LockedRow::Deleted => TargetState::Deleted,
+            LockedRow::WrittenByThisStatement => TargetState::AlreadyWritten,
+            LockedRow::Skipped => return Err(SqlError::internal("a blocking lock request was skipped")),
+        })
+    }
+
+    /// Updates a row and leaves its new columns in `new`. `input` begins with the old columns; the assignments read it.
+    pub(super) fn update(
+        &self,
+        target: TargetRow,
+        input: &[Datum],
+        assignments: &Assignments,
+        new: &mut Row,
+        cx: &Context,
+    ) -> Result<()> {
+        let access = &*self.access;
+        let old = &input[..access.table().columns.len()];
+        new.clear();
+        new.extend_from_slice(old);
+        for (column, code) in &assignments.values {
+            new[*column] = code.eval(input, cx)?;
+        }
+        access.generate(new, cx.eval())?;
+        self.with_whole_row(&target, assignments, new, cx, |new| self.check_constraints(new, cx))?;
+        // Reported last, but tested while the old long values can still be read for the error's detail.
+        let in_views =
+            self.with_whole_row(&target, assignments, new, cx, |new| self.check(&self.check_options, new, cx));
+        if assignments.keys.iter().any(|column| !old[*column].is_identical(&new[*column])) {
+            // A change of a key conflicts with FOR KEY SHARE.
+            cx.transaction().lock_key(access.tree(), &target.key)?;
+        }
+        cx.take_away(&self.referenced, old, Some(new))?;
+        let changes = |column| assignments.changes(access, column);
+        access.update(cx.write_context(), &target.key, (old, target.long_values), new, changes)?;
+        self.record_keys(Some(old), new, cx)?;
+        in_views
+    }
+
+    /// Deletes a row. `old` needs only the columns that keys and indexes read.
+    pub(super) fn delete(&self, target: TargetRow, old: &[Datum], cx: &Context) -> Result<()> {
+        cx.take_away(&self.referenced, old, None)?;
+        self.access.delete(cx.write_context(), &target.key, (old, target.long_values))
+    }
+
+    #[inline]
+    fn check_constraints(&self, row: &[Datum], cx: &Context) -> Result<()> {
+        check_not_null(self.access.table(), row, cx.eval())?;
+        self.check(&self.constraints, row, cx)
+    }
+
+    #[inline]
+    fn check(&self, checks: &[(RowCheck, CompiledExpr)], row: &[Datum], cx: &Context) -> Result<()> {
+        for (kind, condition) in checks {
+            // NULL passes.
+            if condition.logic(row, cx)? == Some(false) {
+                return Err(row_check_violation(kind, self.access.table(), row, cx.eval()));
+            }
+        }
+        Ok(())
+    }
+
+    /// Looks up the references of a written row, and records what is left for the end of the statement.
+    #[inline]
+    fn record_keys(&self, old: Option<&[Datum]>, new: &[Datum], cx: &Context) -> Result<()> {
+        cx.refer(&self.references, old, new)?;
+        cx.note_unique(&self.access, old, new)
+    }
+
+    /// Runs a check of an updated row. Its error shows the row, so a failed check is repeated with the long values that the
+    /// statement has not read.
+    #[inline]
+    fn with_whole_row(
+        &self,
+        target: &TargetRow,
+        assignments: &Assignments,
+        new: &[Datum],
+        cx: &Context,
+        check: impl Fn(&[Datum]) -> Result<()>,
+    ) -> Result<()> {
+        check(new).or_else(|error| {
+            check(&self.whole_row(target, assignments, new, cx)?)?;
+            Err(error)
+        })
+    }
+
+    #[cold]
+    fn whole_row(&self, target: &TargetRow, assignments: &Assignments, new: &[Datum], cx: &Context) -> Result<Row> {
+        let mut whole = new.to_vec();
+        self.access.codec().read_long(&target.long_values, cx.transaction(), &mut whole)?;
+        for column in (0..new.len()).filter(|column| assignments.changes(&self.access, *column)) {
+            whole[column].clone_from(&new[column]);
+        }
+        Ok(whole)
+    }
+}
