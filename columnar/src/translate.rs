@@ -384,7 +384,11 @@ pub(crate) fn has_one_value(expr: &Expr) -> bool {
 fn is_constant(expr: &Expr) -> bool {
     match expr {
         Expr::Column { .. } | Expr::Outer { .. } | Expr::Subquery(_) => false,
-        Expr::Call { function, .. } if function.volatility == Volatility::Volatile => false,
+        Expr::Call { function, .. } | Expr::Quantified { operator: function, .. }
+            if function.volatility() == Volatility::Volatile =>
+        {
+            false
+        }
         _ => {
             let mut all = true;
             expr.for_each_child(&mut |child| all &= is_constant(child));

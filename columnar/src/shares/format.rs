@@ -22,7 +22,7 @@ use bytes::Bytes;
 use datafusion_common::{DataFusionError, exec_err};
 use sql::catalog::{Catalog, Relation, Table};
 use sql::error::{Result, SqlError, SqlState};
-use sql::functions::{AggregateFunction, EvalContext, ScalarFunction, Volatility, registry};
+use sql::functions::{Builtin, EvalContext, FunctionRef, Volatility, registry};
 use sql::plan::{AggregateCall, Expr, JoinKind, Node, OutputColumn, Plan, ScanOutput};
 use sql::types::{BaseType, DataType, Datum, binary};
 use storage::Lsn;
@@ -36,6 +36,9 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// Gives the value of an expression that is the same for all rows; none: it differs.
 type Constant<'c> = &'c dyn Fn(&Expr) -> Result<Option<Datum>>;
+
+/// Gives the built-in functions of a name.
+type Lookup<F> = fn(&str) -> &'static [FunctionRef<F>];
 
 /// A request for any range of keys.
 pub(crate) struct Request {
@@ -169,22 +172,23 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// The position of a function among those of its name.
-    fn known<T>(&mut self, name: &str, known: &[&'static T], function: &'static T) -> Result<()> {
-        let at = known.iter().position(|known| std::ptr::eq(*known, function));
-        let at = at.ok_or_else(|| refused(format!("function {name} is made for this statement")))?;
+    /// A built-in function, as its position among the overloads that `lookup` gives for its name. Others are refused: a routine
+    /// that has a built-in's name is not among them.
+    fn builtin<F: Builtin>(&mut self, function: &FunctionRef<F>, lookup: Lookup<F>) -> Result<()> {
+        let name = function.name();
+        let at = lookup(name).iter().position(|known| known == function);
+        let at = at.ok_or_else(|| refused(format!("function {name} is not known to other computes")))?;
         self.bytes(name.as_bytes());
         self.number(at as u64);
         Ok(())
     }
 
-    fn function(&mut self, function: &'static ScalarFunction) -> Result<()> {
-        if function.volatility != Volatility::Immutable || function.is_session() {
-            return Err(refused(format!("function {} depends on the session", function.name)));
+    fn function(&mut self, function: &FunctionRef) -> Result<()> {
+        if function.volatility() != Volatility::Immutable || function.is_session() {
+            return Err(refused(format!("function {} depends on the session", function.name())));
         }
-        self.flag(function.operator);
-        let known = if function.operator { registry::operators } else { registry::functions };
-        self.known(function.name, known(function.name), function)
+        self.flag(function.is_operator());
+        self.builtin(function, if function.is_operator() { registry::operators } else { registry::functions })
     }
 
     fn exprs(&mut self, exprs: &[Expr]) -> Result<()> {
@@ -359,8 +363,7 @@ impl Writer<'_> {
         if !call.order_by.is_empty() {
             return Err(refused("an aggregate of rows in an order"));
         }
-        let function: &'static AggregateFunction = call.function;
-        self.known(function.name, registry::aggregates(function.name), function)?;
+        self.builtin(&call.function, registry::aggregates)?;
         self.exprs(&call.args)?;
         self.flag(call.distinct);
         self.option(call.filter.as_ref())?;
@@ -422,13 +425,13 @@ impl<'r> Reader<'r> {
         Ok(DataType { modifier: self.number()? as i32, ..of })
     }
 
-    fn known<T>(&mut self, known: impl Fn(&str) -> &'static [&'static T]) -> Result<&'static T> {
+    fn builtin<F: Builtin>(&mut self, lookup: Lookup<F>) -> Result<FunctionRef<F>> {
         let name = self.text()?;
-        known(name).get(self.size()?).copied().ok_or_else(damaged)
+        lookup(name).get(self.size()?).cloned().ok_or_else(damaged)
     }
 
-    fn function(&mut self) -> Result<&'static ScalarFunction> {
-        if self.flag()? { self.known(registry::operators) } else { self.known(registry::functions) }
+    fn function(&mut self) -> Result<FunctionRef> {
+        if self.flag()? { self.builtin(registry::operators) } else { self.builtin(registry::functions) }
     }
 
     fn exprs(&mut self) -> Result<Vec<Expr>> {
@@ -547,7 +550,7 @@ impl<'r> Reader<'r> {
 
     fn aggregate(&mut self) -> Result<AggregateCall> {
         Ok(AggregateCall {
-            function: self.known(registry::aggregates)?,
+            function: self.builtin(registry::aggregates)?,
             args: self.exprs()?,
             distinct: self.flag()?,
             filter: self.option()?,

@@ -13,6 +13,7 @@ use datafusion_physical_plan::ExecutionPlan;
 use datafusion_physical_plan::aggregates::{AggregateExec, AggregateMode, PhysicalGroupBy};
 use datafusion_physical_plan::repartition::RepartitionExec;
 use sql::error::Result;
+use sql::functions::Intrinsic;
 use sql::plan::{AggregateCall, Expr, Plan};
 
 use super::expression::cast_to;
@@ -108,12 +109,14 @@ impl Translator<'_> {
         if !call.order_by.is_empty() {
             return Err(refused("an aggregate of rows in an order"));
         }
+        let unsupported = || refused(format!("aggregate {} of this kind is the row engine's", call.function.name()));
+        let intrinsic = call.function.intrinsic().ok_or_else(unsupported)?;
         let filter = call.filter.as_ref().map(|filter| self.expr(filter, outputs, schema)).transpose()?;
         let how = (&filter, call.distinct);
         let one = || Arc::new(Literal::new(ScalarValue::Int64(Some(1)))) as Physical;
         let [given] = &call.args[..] else {
-            return match call.function.name {
-                "count" => Ok(Output::Column(keys + calls.add(aggregates::count(), one(), how, schema)?)),
+            return match intrinsic {
+                Intrinsic::Count => Ok(Output::Column(keys + calls.add(aggregates::count(), one(), how, schema)?)),
                 _ => Err(refused("an aggregate of several arguments")),
             };
         };
@@ -136,7 +139,7 @@ impl Translator<'_> {
             return Err(refused("floating-point numbers are added up by the row engine"));
         }
         // A value that is never NULL is counted as the rows are, unless that would hide an error in computing it.
-        let is_computed = call.function.name == "count" && !argument.children().is_empty();
+        let is_computed = intrinsic == Intrinsic::Count && !argument.children().is_empty();
         let counted = match argument.nullable(schema).map_err(untranslated)? || call.distinct || is_computed {
             true => argument.clone(),
             false => one(),
@@ -146,13 +149,13 @@ impl Translator<'_> {
             DataType::Int64 | DataType::Decimal128(..) => Some(argument.clone()),
             _ => None,
         };
-        match (call.function.name, summed) {
-            ("count", _) => Ok(Output::Column(keys + calls.add(aggregates::count(), counted, how, schema)?)),
-            ("min" | "max", _) if scale.is_none() => {
-                let function = if call.function.name == "min" { aggregates::min() } else { aggregates::max() };
+        match (intrinsic, summed) {
+            (Intrinsic::Count, _) => Ok(Output::Column(keys + calls.add(aggregates::count(), counted, how, schema)?)),
+            (Intrinsic::Min | Intrinsic::Max, _) if scale.is_none() => {
+                let function = if intrinsic == Intrinsic::Min { aggregates::min() } else { aggregates::max() };
                 Ok(Output::Column(keys + calls.add(function, argument, (&filter, false), schema)?))
             }
-            ("sum", Some(summed)) if !call.distinct => {
+            (Intrinsic::Sum, Some(summed)) if !call.distinct => {
                 let sum = keys + calls.add(exact_sum(), summed, how, schema)?;
                 match scale {
                     None => Ok(Output::Column(sum)),
@@ -161,11 +164,11 @@ impl Translator<'_> {
                     }
                 }
             }
-            ("avg", Some(summed)) if !call.distinct && scale.is_none() => {
+            (Intrinsic::Average, Some(summed)) if !call.distinct && scale.is_none() => {
                 let count = keys + calls.add(aggregates::count(), counted, how, schema)?;
                 Ok(Output::Average { sum: keys + calls.add(exact_sum(), summed, how, schema)?, count })
             }
-            (name, _) => Err(refused(format!("aggregate {name} of this kind is the row engine's"))),
+            _ => Err(unsupported()),
         }
     }
 

@@ -9,6 +9,7 @@ use datafusion_physical_expr::expressions::{
     BinaryExpr, CaseExpr, CastExpr, IsNotNullExpr, IsNullExpr, Literal, NotExpr, in_list, like,
 };
 use sql::error::Result;
+use sql::functions::{Comparison, FunctionRef, Intrinsic};
 use sql::plan::{Expr, SubqueryKind};
 use sql::types::{BaseType, Datum};
 
@@ -155,7 +156,7 @@ impl Translator<'_> {
                 in_list(value, list, negated, schema).map_err(untranslated)?
             }
             Expr::Cast { expr, to, .. } => self.cast(expr, *to, outputs, schema)?,
-            Expr::Call { function, args, .. } => self.call(function.name, function.args, args, outputs, schema)?,
+            Expr::Call { function, args, .. } => self.call(function, args, outputs, schema)?,
             _ => return Err(refused("an expression that only the row engine has")),
         })
     }
@@ -270,23 +271,17 @@ impl Translator<'_> {
         Ok(Some(vec![self.expr(expr, outputs, schema)?, self.expr(&day, outputs, schema)?]))
     }
 
-    fn call(
-        &self,
-        name: &str,
-        types: &[sql::types::DataType],
-        args: &[Expr],
-        outputs: &[Output],
-        schema: &SchemaRef,
-    ) -> Result<Physical> {
-        let comparison = match name {
-            "=" => Some(Operator::Eq),
-            "<>" => Some(Operator::NotEq),
-            "<" => Some(Operator::Lt),
-            "<=" => Some(Operator::LtEq),
-            ">" => Some(Operator::Gt),
-            ">=" => Some(Operator::GtEq),
-            _ => None,
-        };
+    fn call(&self, function: &FunctionRef, args: &[Expr], outputs: &[Output], schema: &SchemaRef) -> Result<Physical> {
+        let unsupported = || refused(format!("function {} is the row engine's", function.name()));
+        let intrinsic = function.intrinsic().ok_or_else(unsupported)?;
+        let comparison = function.comparison().map(|comparison| match comparison {
+            Comparison::Equal => Operator::Eq,
+            Comparison::NotEqual => Operator::NotEq,
+            Comparison::Less => Operator::Lt,
+            Comparison::LessOrEqual => Operator::LtEq,
+            Comparison::Greater => Operator::Gt,
+            Comparison::GreaterOrEqual => Operator::GtEq,
+        });
         if let (Some(operator), [left, right]) = (comparison, args) {
             // A time with a zone beside one without depends on the session's zone.
             let has_zone = |arg: &Expr| arg.data_type().base == BaseType::Timestamptz;
@@ -310,11 +305,11 @@ impl Translator<'_> {
             return Ok(Arc::new(BinaryExpr::new(left, operator, right)));
         }
         let values = args.iter().map(|arg| self.expr(arg, outputs, schema)).collect::<Result<Vec<_>>>()?;
-        let arithmetic = match name {
-            "+" => Some(Operator::Plus),
-            "-" => Some(Operator::Minus),
-            "*" => Some(Operator::Multiply),
-            "%" => Some(Operator::Modulo),
+        let arithmetic = match intrinsic {
+            Intrinsic::Add => Some(Operator::Plus),
+            Intrinsic::Subtract => Some(Operator::Minus),
+            Intrinsic::Multiply => Some(Operator::Multiply),
+            Intrinsic::Modulo => Some(Operator::Modulo),
             _ => None,
         };
         if let (Some(operator), [left, right]) = (arithmetic, &values[..]) {
@@ -326,29 +321,30 @@ impl Translator<'_> {
                 return Ok(if decimals { Arc::new(DecimalArithmetic::new(result)) } else { Arc::new(result) });
             }
         }
-        let is_text = |at: usize| types.get(at).is_some_and(|of| of.base != BaseType::Bpchar && is_text(*of));
+        let is_text = |at: usize| function.args().get(at).is_some_and(|of| of.base != BaseType::Bpchar && is_text(*of));
         let whole = |at: usize| match args.get(at).filter(|arg| has_one_value(arg)).map(|arg| self.value_of(arg)) {
             Some(Ok(Some(Datum::Int4(value)))) => usize::try_from(value).ok(),
             _ => None,
         };
         let call = |kind: Kind| Ok(Arc::new(Function { kind, argument: values[0].clone() }) as Physical);
-        match (name, args) {
+        match (intrinsic, args) {
             // Arrow accepts a pattern that ends in its escape character.
-            ("~~" | "!~~", [_, Expr::Literal { value: Datum::Text(pattern), .. }])
+            (Intrinsic::Like | Intrinsic::NotLike, [_, Expr::Literal { value: Datum::Text(pattern), .. }])
                 if is_text(0) && !pattern.ends_with('\\') =>
             {
-                like(name == "!~~", false, values[0].clone(), values[1].clone(), schema).map_err(untranslated)
+                like(intrinsic == Intrinsic::NotLike, false, values[0].clone(), values[1].clone(), schema)
+                    .map_err(untranslated)
             }
-            ("substring" | "substr", [_, _, _]) if is_text(0) => match (whole(1), whole(2)) {
+            (Intrinsic::Substring, [_, _, _]) if is_text(0) => match (whole(1), whole(2)) {
                 (Some(from @ 1..), Some(length)) => call(Kind::Substring { skipped: from - 1, length }),
                 _ => Err(refused("a part of a text that is not the same for all rows")),
             },
-            ("left", [_, _]) if is_text(0) => match whole(1) {
+            (Intrinsic::Left, [_, _]) if is_text(0) => match whole(1) {
                 Some(length) => call(Kind::Substring { skipped: 0, length }),
                 None => Err(refused("a part of a text that is not the same for all rows")),
             },
-            ("ascii", [_]) if is_text(0) => call(Kind::Ascii),
-            ("extract", [Expr::Literal { value: Datum::Text(field), .. }, of])
+            (Intrinsic::Ascii, [_]) if is_text(0) => call(Kind::Ascii),
+            (Intrinsic::Extract, [Expr::Literal { value: Datum::Text(field), .. }, of])
                 if matches!(of.data_type().base, BaseType::Date | BaseType::Timestamp) =>
             {
                 let kind = match &**field {
@@ -361,7 +357,7 @@ impl Translator<'_> {
                 };
                 Ok(Arc::new(Function { kind, argument: values[1].clone() }))
             }
-            _ => Err(refused(format!("function {name} is the row engine's"))),
+            _ => Err(unsupported()),
         }
     }
 }

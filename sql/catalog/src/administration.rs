@@ -4,42 +4,42 @@ use super::privilege_functions::{listed_oid, named_database};
 use super::system::{DEFAULT_TABLESPACE, TABLESPACES};
 use super::{Catalog, Oid, Privilege, READ_ALL_STATS_OID, Relation, SystemInformation, Table, denied};
 use crate::error::{Result, SqlError, SqlState};
-use crate::functions::EvalContext;
+use crate::functions::{EvalContext, SessionFunction as F};
 use crate::types::text::quote_identifier;
 use crate::types::{Array, DataType, Datum};
 
 /// Bytes of a page.
 const PAGE_BYTES: f64 = 8192.0;
 
-/// Calls such a function by name; 0A000 when it is none of them.
-pub fn call(name: &str, args: &[Datum], catalog: &Catalog, context: &EvalContext) -> Result<Datum> {
+/// Calls such a function; 0A000 when it is none of them.
+pub fn call(function: F, args: &[Datum], catalog: &Catalog, context: &EvalContext) -> Result<Datum> {
     let information = context.session.system_information();
     let size = |size: Option<f64>| Ok(size.map_or(Datum::Null, |bytes| Datum::Int8(bytes as i64)));
-    match (name, args) {
-        ("acldefault", [Datum::Text(kind), Datum::Oid(owner)]) => default_acl(kind, *owner, catalog),
+    match (function, args) {
+        (F::Acldefault, [Datum::Text(kind), Datum::Oid(owner)]) => default_acl(kind, *owner, catalog),
         // A relation is no file.
-        ("pg_relation_filepath", [_]) => Ok(Datum::Null),
-        ("pg_relation_filenode", [Datum::Oid(oid)]) => Ok(match catalog.relation_by_oid(*oid) {
+        (F::PgRelationFilepath, [_]) => Ok(Datum::Null),
+        (F::PgRelationFilenode, [Datum::Oid(oid)]) => Ok(match catalog.relation_by_oid(*oid) {
             Some(Relation::Table(_) | Relation::Index(_) | Relation::Sequence(_)) => Datum::Oid(*oid),
             _ => Datum::Null,
         }),
-        ("pg_get_function_arg_default" | "pg_get_statisticsobjdef", _) => Ok(Datum::Null),
-        ("pg_ts_parser_is_visible" | "pg_ts_dict_is_visible" | "pg_ts_template_is_visible", _) => Ok(Datum::Null),
-        ("pg_relation_size", [Datum::Oid(oid), Datum::Text(fork)]) if &**fork != "main" => match &**fork {
+        (F::PgGetFunctionArgDefault | F::PgGetStatisticsobjdef, _) => Ok(Datum::Null),
+        (F::PgTsParserIsVisible | F::PgTsDictIsVisible | F::PgTsTemplateIsVisible, _) => Ok(Datum::Null),
+        (F::PgRelationSize, [Datum::Oid(oid), Datum::Text(fork)]) if &**fork != "main" => match &**fork {
             // Trees have no other forks.
             "fsm" | "vm" | "init" => size(catalog.relation_by_oid(*oid).map(|_| 0.0)),
             _ => Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "invalid fork name")),
         },
-        ("pg_relation_size" | "pg_table_size", [Datum::Oid(oid), ..]) => {
+        (F::PgRelationSize | F::PgTableSize, [Datum::Oid(oid), ..]) => {
             size(catalog.relation_by_oid(*oid).map(|found| relation_bytes(&found, information)))
         }
-        ("pg_indexes_size" | "pg_total_relation_size", [Datum::Oid(oid)]) => {
+        (F::PgIndexesSize | F::PgTotalRelationSize, [Datum::Oid(oid)]) => {
             size(catalog.relation_by_oid(*oid).map(|found| {
-                let own = if name == "pg_indexes_size" { 0.0 } else { relation_bytes(&found, information) };
+                let own = if function == F::PgIndexesSize { 0.0 } else { relation_bytes(&found, information) };
                 own + catalog.table(*oid).map_or(0.0, |table| index_bytes(table, information))
             }))
         }
-        ("pg_database_size", [database]) => {
+        (F::PgDatabaseSize, [database]) => {
             let Some(database) = named_database(catalog, database)? else { return Ok(Datum::Null) };
             let role = information.current_role();
             if !catalog.has_database_privilege(role, database, Privilege::Connect)
@@ -49,14 +49,14 @@ pub fn call(name: &str, args: &[Datum], catalog: &Catalog, context: &EvalContext
             }
             size(Some(database_bytes(database.oid, catalog, information)?))
         }
-        ("pg_tablespace_size", [tablespace]) => match listed_oid("tablespace", &TABLESPACES, tablespace)? {
+        (F::PgTablespaceSize, [tablespace]) => match listed_oid("tablespace", &TABLESPACES, tablespace)? {
             Some(DEFAULT_TABLESPACE) => {
                 let sizes = catalog.databases().map(|database| database_bytes(database.oid, catalog, information));
                 size(Some(sizes.sum::<Result<f64>>()?))
             }
             other => size(other.map(|_| 0.0)),
         },
-        _ => Err(SqlError::unsupported(format!("function {name}() with {} arguments", args.len()))),
+        _ => Err(SqlError::unsupported(format!("function {function}() with {} arguments", args.len()))),
     }
 }
 

@@ -2,33 +2,33 @@
 //! `has_table_privilege` and others.
 
 use crate::error::{Result, SqlError, SqlState};
-use crate::functions::EvalContext;
+use crate::functions::{EvalContext, SessionFunction as F};
 use crate::types::{Datum, encoding};
 
 use super::{Catalog, Oid, Privilege, TEMPORARY_SCHEMA_PREFIX, class};
 
-/// Calls such a function by name, with arguments of its signature; 0A000 when it is none of them.
+/// Calls such a function with arguments of its signature; 0A000 when it is none of them.
 pub fn call(
-    name: &str,
+    function: F,
     args: &[Datum],
     catalog: &Catalog,
     search_path: &[String],
     context: &EvalContext,
 ) -> Result<Datum> {
-    if args.iter().any(Datum::is_null) && !matches!(name, "pg_get_expr" | "set_config") {
+    if args.iter().any(Datum::is_null) && function != F::PgGetExpr {
         return Ok(Datum::Null);
     }
     let caller = context.session.system_information().current_role();
     let call = Call { catalog, search_path, caller };
     let text = |text: Option<String>| Ok(text.map_or(Datum::Null, Datum::text));
-    match (name, args) {
-        ("pg_get_userbyid", [Datum::Oid(oid)]) => {
+    match (function, args) {
+        (F::PgGetUserbyid, [Datum::Oid(oid)]) => {
             let name = catalog.role(*oid).map(|role| role.name.clone());
             text(Some(name.unwrap_or_else(|| format!("unknown (OID={oid})"))))
         }
-        ("pg_get_expr", [expression, Datum::Oid(_), ..]) => Ok(expression.clone()),
-        ("pg_get_expr", _) => Ok(Datum::Null),
-        ("pg_get_indexdef", [Datum::Oid(oid), rest @ ..]) => {
+        (F::PgGetExpr, [expression, Datum::Oid(_), ..]) => Ok(expression.clone()),
+        (F::PgGetExpr, _) => Ok(Datum::Null),
+        (F::PgGetIndexdef, [Datum::Oid(oid), rest @ ..]) => {
             let column = match rest {
                 [Datum::Int4(column), ..] => usize::try_from(*column).unwrap_or(0),
                 _ => 0,
@@ -39,88 +39,86 @@ pub fn call(
                 column => catalog.index_column_definition(&index, column, pretty),
             }))
         }
-        ("pg_get_constraintdef", [Datum::Oid(oid), rest @ ..]) => {
+        (F::PgGetConstraintdef, [Datum::Oid(oid), rest @ ..]) => {
             let pretty = matches!(rest, [Datum::Bool(true)]);
             text(catalog.constraint(*oid).map(|found| catalog.constraint_definition(&found, pretty, call.search_path)))
         }
-        ("pg_get_viewdef", [Datum::Oid(oid), ..]) => text(call.view_definition(*oid)),
-        ("pg_get_viewdef", [Datum::Text(name), ..]) => text(call.view_definition(call.relation(name)?)),
-        ("pg_get_serial_sequence", [Datum::Text(table), Datum::Text(column)]) => {
+        (F::PgGetViewdef, [Datum::Oid(oid), ..]) => text(call.view_definition(*oid)),
+        (F::PgGetViewdef, [Datum::Text(name), ..]) => text(call.view_definition(call.relation(name)?)),
+        (F::PgGetSerialSequence, [Datum::Text(table), Datum::Text(column)]) => {
             text(call.serial_sequence(table, column)?)
         }
-        ("pg_get_functiondef", [Datum::Oid(oid)]) if super::system::function_signature(*oid).is_some() => {
+        (F::PgGetFunctiondef, [Datum::Oid(oid)]) if super::system::function_signature(*oid).is_some() => {
             Err(SqlError::unsupported("the definition of a built-in function"))
         }
         (
-            "pg_get_ruledef"
-            | "pg_get_triggerdef"
-            | "pg_get_functiondef"
-            | "pg_get_function_sqlbody"
-            | "pg_get_statisticsobjdef_columns"
-            | "pg_get_partkeydef",
+            F::PgGetRuledef
+            | F::PgGetTriggerdef
+            | F::PgGetFunctiondef
+            | F::PgGetFunctionSqlbody
+            | F::PgGetStatisticsobjdefColumns
+            | F::PgGetPartkeydef,
             [_, ..],
         ) => Ok(Datum::Null),
-        ("pg_get_function_result", [Datum::Oid(oid)]) => text(super::system::function_result(*oid)),
-        ("pg_get_function_arguments", [Datum::Oid(oid)]) => text(super::system::function_arguments(*oid, true)),
-        ("pg_get_function_identity_arguments", [Datum::Oid(oid)]) => {
-            text(super::system::function_arguments(*oid, false))
-        }
-        ("pg_table_is_visible", [Datum::Oid(oid)]) => {
+        (F::PgGetFunctionResult, [Datum::Oid(oid)]) => text(super::system::function_result(*oid)),
+        (F::PgGetFunctionArguments, [Datum::Oid(oid)]) => text(super::system::function_arguments(*oid, true)),
+        (F::PgGetFunctionIdentityArguments, [Datum::Oid(oid)]) => text(super::system::function_arguments(*oid, false)),
+        (F::PgTableIsVisible, [Datum::Oid(oid)]) => {
             let known = catalog.relation_by_oid(*oid).is_some();
             Ok(if known { Datum::Bool(catalog.is_visible(*oid, search_path)) } else { Datum::Null })
         }
-        ("pg_type_is_visible", [Datum::Oid(oid)]) if !super::privilege_functions::is_type(*oid, context) => {
+        (F::PgTypeIsVisible, [Datum::Oid(oid)]) if !super::privilege_functions::is_type(*oid, context) => {
             Ok(Datum::Null)
         }
-        ("pg_function_is_visible", [Datum::Oid(oid)]) if super::system::function_signature(*oid).is_none() => {
+        (F::PgFunctionIsVisible, [Datum::Oid(oid)]) if super::system::function_signature(*oid).is_none() => {
             Ok(Datum::Null)
         }
-        ("pg_type_is_visible", [Datum::Oid(oid)]) => Ok(Datum::Bool(catalog.is_type_visible(*oid, search_path))),
+        (F::PgTypeIsVisible, [Datum::Oid(oid)]) => Ok(Datum::Bool(catalog.is_type_visible(*oid, search_path))),
         (
-            "pg_function_is_visible"
-            | "pg_operator_is_visible"
-            | "pg_opclass_is_visible"
-            | "pg_opfamily_is_visible"
-            | "pg_collation_is_visible",
+            F::PgFunctionIsVisible
+            | F::PgOperatorIsVisible
+            | F::PgOpclassIsVisible
+            | F::PgOpfamilyIsVisible
+            | F::PgCollationIsVisible,
             [Datum::Oid(_)],
         ) => Ok(Datum::Bool(true)),
         // There are no such objects.
-        ("pg_conversion_is_visible" | "pg_statistics_obj_is_visible" | "pg_ts_config_is_visible", _) => Ok(Datum::Null),
-        ("pg_relation_is_publishable", [Datum::Oid(oid)]) => {
+        (F::PgConversionIsVisible | F::PgStatisticsObjIsVisible | F::PgTsConfigIsVisible, _) => Ok(Datum::Null),
+        (F::PgRelationIsPublishable, [Datum::Oid(oid)]) => {
             let table =
                 catalog.table(*oid).filter(|table| table.materialized.is_none() && !catalog.is_temporary(table.schema));
             Ok(catalog.relation_by_oid(*oid).map_or(Datum::Null, |_| Datum::Bool(table.is_some())))
         }
-        ("pg_relation_is_updatable", [Datum::Oid(oid), _]) => {
+        (F::PgRelationIsUpdatable, [Datum::Oid(oid), _]) => {
             let writable = call.updatable_columns(*oid);
             // Bits of the commands: UPDATE 4, INSERT 8, DELETE 16.
             let with_columns = |columns: Vec<bool>| if columns.contains(&true) { 28 } else { 16 };
             Ok(Datum::Int4(writable.map_or(0, with_columns)))
         }
-        ("pg_column_is_updatable", [Datum::Oid(oid), Datum::Int2(number), _]) => {
+        (F::PgColumnIsUpdatable, [Datum::Oid(oid), Datum::Int2(number), _]) => {
             let at = usize::try_from(*number).ok().and_then(|number| number.checked_sub(1));
             let columns = call.updatable_columns(*oid).unwrap_or_default();
             Ok(Datum::Bool(at.and_then(|at| columns.get(at)).is_some_and(|updatable| *updatable)))
         }
-        ("pg_is_other_temp_schema", [Datum::Oid(oid)]) => {
+        (F::PgIsOtherTempSchema, [Datum::Oid(oid)]) => {
             Ok(Datum::Bool(catalog.is_temporary(*oid) && call.temporary_schema() != Some(*oid)))
         }
-        ("pg_my_temp_schema", []) => Ok(Datum::Oid(call.temporary_schema().unwrap_or(0))),
-        ("obj_description", [Datum::Oid(oid), Datum::Text(class)]) => {
+        (F::PgMyTempSchema, []) => Ok(Datum::Oid(call.temporary_schema().unwrap_or(0))),
+        (F::ObjDescription, [Datum::Oid(oid), Datum::Text(class)]) => {
             text(comment_class(class).and_then(|class| catalog.comment(class, *oid, 0)).map(str::to_owned))
         }
-        ("obj_description", [Datum::Oid(oid)]) => {
+        (F::ObjDescription, [Datum::Oid(oid)]) => {
             let found = catalog.comments().find(|(_, object, sub, _)| object == oid && *sub == 0);
             text(found.map(|(.., comment)| comment.to_owned()))
         }
-        ("shobj_description", [Datum::Oid(oid), Datum::Text(class)]) => {
+        (F::ShobjDescription, [Datum::Oid(oid), Datum::Text(class)]) => {
             text(comment_class(class).and_then(|class| catalog.comment(class, *oid, 0)).map(str::to_owned))
         }
-        ("col_description", [Datum::Oid(oid), Datum::Int4(column)]) => {
+        (F::ColDescription, [Datum::Oid(oid), Datum::Int4(column)]) => {
             text(catalog.comment(class::RELATION, *oid, *column).map(str::to_owned))
         }
-        ("pg_tablespace_location", [Datum::Oid(_)]) => Ok(Datum::text("")),
-        ("pg_sequence_last_value", [Datum::Oid(oid)]) => {
+        (F::PgTablespaceLocation, [Datum::Oid(_)]) => Ok(Datum::text("")),
+        (F::PgSequenceLastValue, [Datum::Oid(oid)]) => {
             if let Some(other) = catalog.relation_by_oid(*oid).filter(|_| catalog.sequence(*oid).is_none()) {
                 return Err(SqlError::new(
                     SqlState::WRONG_OBJECT_TYPE,
@@ -133,36 +131,33 @@ pub fn call(
             let last = position.filter(|position| position.is_called).map(|position| position.last_value);
             Ok(last.map_or(Datum::Null, Datum::Int8))
         }
-        ("to_regclass", [Datum::Text(name)]) => {
+        (F::ToRegclass, [Datum::Text(name)]) => {
             catalog.require_usage_of_name(caller, name)?;
             Ok(catalog.relation_by_text(name, search_path).map_or(Datum::Null, |relation| Datum::Oid(relation.oid())))
         }
-        ("to_regtype", [Datum::Text(name)]) => {
+        (F::ToRegtype, [Datum::Text(name)]) => {
             let found = crate::types::text::type_by_name(name, context);
             Ok(found.map_or(Datum::Null, |data_type| Datum::Oid(data_type.declared_oid())))
         }
-        ("to_regnamespace", [Datum::Text(name)]) => {
+        (F::ToRegnamespace, [Datum::Text(name)]) => {
             Ok(catalog.schema_oid(&unquoted(name)).map_or(Datum::Null, Datum::Oid))
         }
-        ("to_regrole", [Datum::Text(name)]) => {
+        (F::ToRegrole, [Datum::Text(name)]) => {
             Ok(catalog.role_by_name(&unquoted(name)).map_or(Datum::Null, |role| Datum::Oid(role.oid)))
         }
-        ("to_regproc", [Datum::Text(name)]) => {
+        (F::ToRegproc, [Datum::Text(name)]) => {
             Ok(super::system::function_by_name(name).map_or(Datum::Null, Datum::Oid))
         }
-        ("pg_encoding_to_char", [Datum::Int4(number)]) => {
-            Ok(Datum::text(encoding::name_of(*number).unwrap_or_default()))
+        (F::PgEncodingToChar, [Datum::Int4(number)]) => Ok(Datum::text(encoding::name_of(*number).unwrap_or_default())),
+        (F::PgCharToEncoding, [Datum::Text(name)]) => Ok(Datum::Int4(encoding::number_of(name).unwrap_or(-1))),
+        (F::Getdatabaseencoding, []) => Ok(Datum::text("UTF8")),
+        (F::HasFunctionPrivilege | F::HasTypePrivilege | F::HasTablespacePrivilege | F::HasLanguagePrivilege, _) => {
+            call.has_fixed_privilege(function, args, context)
         }
-        ("pg_char_to_encoding", [Datum::Text(name)]) => Ok(Datum::Int4(encoding::number_of(name).unwrap_or(-1))),
-        ("getdatabaseencoding", []) => Ok(Datum::text("UTF8")),
-        (
-            "has_function_privilege" | "has_type_privilege" | "has_tablespace_privilege" | "has_language_privilege",
-            _,
-        ) => call.has_fixed_privilege(name, args, context),
-        ("pg_has_role", _) => call.has_role(args),
-        _ => match call.has_privilege(name, args)? {
+        (F::PgHasRole, _) => call.has_role(args),
+        _ => match call.has_privilege(function, args)? {
             Some(answer) => Ok(answer),
-            None => super::administration::call(name, args, catalog, context),
+            None => super::administration::call(function, args, catalog, context),
         },
     }
 }

@@ -37,6 +37,7 @@ mod predefined;
 mod privilege_functions;
 mod relation;
 mod rights;
+mod routine;
 pub mod sequence;
 mod shared_map;
 mod snapshot;

@@ -7,7 +7,7 @@ use super::information_functions::Call;
 use super::system::{LANGUAGES, PSEUDO_TYPES, SEQUENCE_COLUMNS, TABLESPACES, function_name};
 use super::{BOOTSTRAP_ROLE_OID, Catalog, Database, Grant, Oid, Privilege, Relation};
 use crate::error::{Result, SqlError, SqlState};
-use crate::functions::EvalContext;
+use crate::functions::{EvalContext, SessionFunction as F};
 use crate::types::{DataType, Datum, text};
 
 /// Built-in functions that PUBLIC may not execute.
@@ -21,16 +21,16 @@ struct Asked {
 
 impl Call<'_> {
     /// `has_…_privilege([role,] object, [column,] privileges)`; `None` when the function is none of them.
-    pub(super) fn has_privilege(&self, function: &str, args: &[Datum]) -> Result<Option<Datum>> {
+    pub(super) fn has_privilege(&self, function: F, args: &[Datum]) -> Result<Option<Datum>> {
         let kind = match function {
-            "has_table_privilege" => Securable::Relation,
-            "has_column_privilege" | "has_any_column_privilege" => Securable::Column,
-            "has_sequence_privilege" => Securable::Sequence,
-            "has_schema_privilege" => Securable::Schema,
-            "has_database_privilege" => Securable::Database,
+            F::HasTablePrivilege => Securable::Relation,
+            F::HasColumnPrivilege | F::HasAnyColumnPrivilege => Securable::Column,
+            F::HasSequencePrivilege => Securable::Sequence,
+            F::HasSchemaPrivilege => Securable::Schema,
+            F::HasDatabasePrivilege => Securable::Database,
             _ => return Ok(None),
         };
-        let own = if function == "has_column_privilege" { 3 } else { 2 };
+        let own = if function == F::HasColumnPrivilege { 3 } else { 2 };
         let (role, args) = match args.len().checked_sub(own) {
             Some(0) => (self.caller, args),
             Some(1) => (self.role(&args[0])?, &args[1..]),
@@ -49,10 +49,10 @@ impl Call<'_> {
                     return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
                 }
                 let asked = asked(kind, privileges)?;
-                if function == "has_column_privilege" {
+                if function == F::HasColumnPrivilege {
                     let Some(column) = column_position(&relation, &args[1])? else { return Ok(Some(Datum::Null)) };
                     Some(self.catalog.has_on_relation(role, &relation, &asked, column))
-                } else if function == "has_any_column_privilege" {
+                } else if function == F::HasAnyColumnPrivilege {
                     let mut columns = relation.column_positions();
                     let whole = self.catalog.has_on_relation(role, &relation, &asked, None);
                     Some(whole || columns.any(|at| self.catalog.has_on_relation(role, &relation, &asked, Some(at))))
@@ -65,7 +65,7 @@ impl Call<'_> {
     }
 
     /// The same for functions, types, languages and tablespaces. GRANT and REVOKE refuse those, so they keep their defaults.
-    pub(super) fn has_fixed_privilege(&self, function: &str, args: &[Datum], context: &EvalContext) -> Result<Datum> {
+    pub(super) fn has_fixed_privilege(&self, function: F, args: &[Datum], context: &EvalContext) -> Result<Datum> {
         let (role, object, privileges) = match args {
             [object, Datum::Text(privileges)] => (self.caller, object, privileges),
             [role, object, Datum::Text(privileges)] => (self.role(role)?, object, privileges),
@@ -83,11 +83,11 @@ impl Call<'_> {
         let mut owner = BOOTSTRAP_ROLE_OID;
         // The object's one privilege, and whether PUBLIC has it; `None` if there is no such object.
         let (privilege, is_public) = match function {
-            "has_function_privilege" => {
+            F::HasFunctionPrivilege => {
                 let name = function_name(oid_as(DataType::REGPROCEDURE)?);
                 ("EXECUTE", name.map(|name| !RESTRICTED_FUNCTIONS.iter().any(|known| name.ends_with(known))))
             }
-            "has_type_privilege" => {
+            F::HasTypePrivilege => {
                 let row_type = self.named_relation(object).ok().flatten().map(|found| super::row_type_oid(found.oid()));
                 let oid = oid_as(DataType::REGTYPE).or_else(|error| row_type.ok_or(error))?;
                 let found = text::type_of_oid(oid, context);
@@ -95,7 +95,7 @@ impl Call<'_> {
                     found.and_then(|found| self.catalog.custom_type(found.custom)).map_or(owner, |custom| custom.owner);
                 ("USAGE", is_type(oid, context).then_some(true))
             }
-            "has_language_privilege" => {
+            F::HasLanguagePrivilege => {
                 ("USAGE", listed_oid("language", &LANGUAGES.map(|(oid, name, ..)| (oid, name)), object)?.map(|_| true))
             }
             _ => ("CREATE", listed_oid("tablespace", &TABLESPACES, object)?.map(|_| false)),

@@ -44,6 +44,7 @@ pub struct Catalog {
     sequences: SharedMap<Oid, Arc<Sequence>>,
     extensions: SharedMap<Oid, Arc<Extension>>,
     custom_types: SharedMap<Oid, Arc<CustomType>>,
+    pub(crate) routines: super::routine::Routines,
     comments: SharedMap<(Oid, Oid, i32), Arc<str>>,
     statistics: SharedMap<Oid, Arc<TableStatistics>>,
     /// Index and primary key OID → its table.

@@ -10,6 +10,7 @@ use storage::key::{KeyOrder, KeyReader, MalformedKey, put_bytes};
 
 use crate::catalog::{Index, IndexMethod, Table};
 use crate::error::{Result, SqlError, SqlState};
+use crate::functions::Intrinsic;
 use crate::functions::trigram::{self, Trigram};
 use crate::types::codec::encode_key;
 use crate::types::{BaseType, DataType, Datum};
@@ -79,12 +80,15 @@ impl TermClass {
     }
 
     /// Whether a search by an operator, the column on its left, can use the index.
-    pub fn answers(self, operator: &str) -> bool {
+    pub fn answers(self, operator: Intrinsic) -> bool {
         match self {
-            Self::Array => matches!(operator, "@>" | "&&" | "="),
-            Self::Jsonb => matches!(operator, "@>" | "?" | "?|" | "?&"),
-            Self::JsonbPath => operator == "@>",
-            Self::Trigrams => matches!(operator, "~~" | "~~*" | "%"),
+            Self::Array => matches!(operator, Intrinsic::Contains | Intrinsic::Overlaps | Intrinsic::EQUAL),
+            Self::Jsonb => matches!(
+                operator,
+                Intrinsic::Contains | Intrinsic::HasKey | Intrinsic::HasAnyKey | Intrinsic::HasAllKeys
+            ),
+            Self::JsonbPath => operator == Intrinsic::Contains,
+            Self::Trigrams => matches!(operator, Intrinsic::Like | Intrinsic::ILike | Intrinsic::Similar),
         }
     }
 
@@ -108,20 +112,20 @@ impl TermClass {
     }
 
     /// The rows that an operator asks for with `value` on its right.
-    pub fn search(self, operator: &str, value: &Datum) -> Result<TermSearch> {
+    pub fn search(self, operator: Intrinsic, value: &Datum) -> Result<TermSearch> {
         Ok(match (self, operator, value) {
             (_, _, Datum::Null) => TermSearch::Nothing,
             // NULL equals no element.
-            (Self::Array, "@>", Datum::Array(array)) if array.elements.iter().any(Datum::is_null) => {
+            (Self::Array, Intrinsic::Contains, Datum::Array(array)) if array.elements.iter().any(Datum::is_null) => {
                 TermSearch::Nothing
             }
-            (Self::Array, "&&", _) => TermSearch::any(self.terms(value)?),
-            (Self::Jsonb, "?", Datum::Text(key)) => TermSearch::All(vec![limited(key_term(key))]),
-            (Self::Jsonb, "?|" | "?&", Datum::Array(keys)) => {
+            (Self::Array, Intrinsic::Overlaps, _) => TermSearch::any(self.terms(value)?),
+            (Self::Jsonb, Intrinsic::HasKey, Datum::Text(key)) => TermSearch::All(vec![limited(key_term(key))]),
+            (Self::Jsonb, Intrinsic::HasAnyKey | Intrinsic::HasAllKeys, Datum::Array(keys)) => {
                 let terms = distinct(keys.elements.iter().filter_map(Datum::as_str).map(key_term).collect());
-                if operator == "?|" { TermSearch::any(terms) } else { TermSearch::all(terms) }
+                if operator == Intrinsic::HasAnyKey { TermSearch::any(terms) } else { TermSearch::all(terms) }
             }
-            (Self::Trigrams, "~~" | "~~*", Datum::Text(pattern)) => {
+            (Self::Trigrams, Intrinsic::Like | Intrinsic::ILike, Datum::Text(pattern)) => {
                 TermSearch::all(trigram::of_pattern(pattern).iter().map(of_trigram).collect())
             }
             // Similar texts share some trigrams.
@@ -228,7 +232,7 @@ mod tests {
     }
 
     /// Whether a search finds a document by its terms alone.
-    fn finds(class: TermClass, operator: &str, document: &Datum, value: &Datum) -> bool {
+    fn finds(class: TermClass, operator: Intrinsic, document: &Datum, value: &Datum) -> bool {
         let terms = class.terms(document).expect("documents have terms");
         match class.search(operator, value).expect("values can be searched for") {
             TermSearch::Nothing => false,
@@ -252,21 +256,21 @@ mod tests {
         for (document, part) in cases {
             let (document, part) = (jsonb(document), jsonb(part));
             for class in [TermClass::Jsonb, TermClass::JsonbPath] {
-                assert!(finds(class, "@>", &document, &part), "{class:?} {document:?} {part:?}");
+                assert!(finds(class, Intrinsic::Contains, &document, &part), "{class:?} {document:?} {part:?}");
             }
         }
         // Only the paths tell these apart.
         let (document, part) = (jsonb(r#"{"a": 1, "b": 2}"#), jsonb(r#"{"a": 2}"#));
-        assert!(finds(TermClass::Jsonb, "@>", &document, &part));
-        assert!(!finds(TermClass::JsonbPath, "@>", &document, &part));
+        assert!(finds(TermClass::Jsonb, Intrinsic::Contains, &document, &part));
+        assert!(!finds(TermClass::JsonbPath, Intrinsic::Contains, &document, &part));
     }
 
     #[test]
     fn keys_and_texts_in_arrays_are_found_by_the_key_operators() {
         for document in [r#"{"x": 1}"#, r#"["x"]"#, r#""x""#] {
-            assert!(finds(TermClass::Jsonb, "?", &jsonb(document), &Datum::text("x")), "{document}");
-            assert!(!finds(TermClass::Jsonb, "?", &jsonb(document), &Datum::text("y")), "{document}");
+            assert!(finds(TermClass::Jsonb, Intrinsic::HasKey, &jsonb(document), &Datum::text("x")), "{document}");
+            assert!(!finds(TermClass::Jsonb, Intrinsic::HasKey, &jsonb(document), &Datum::text("y")), "{document}");
         }
-        assert!(!finds(TermClass::Jsonb, "?", &jsonb(r#"{"a": "x"}"#), &Datum::text("x")));
+        assert!(!finds(TermClass::Jsonb, Intrinsic::HasKey, &jsonb(r#"{"a": "x"}"#), &Datum::text("x")));
     }
 }

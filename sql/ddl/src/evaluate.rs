@@ -214,7 +214,7 @@ impl Work<'_> {
 pub(super) fn is_volatile(expr: &Expr) -> bool {
     let volatile = |exprs: &[Expr]| exprs.iter().any(is_volatile);
     match expr {
-        Expr::Call { function, args, .. } => function.volatility == Volatility::Volatile || volatile(args),
+        Expr::Call { function, args, .. } => function.volatility() == Volatility::Volatile || volatile(args),
         Expr::Cast { expr, .. } | Expr::Not(expr) | Expr::IsNull { expr, .. } | Expr::BooleanTest { expr, .. } => {
             is_volatile(expr)
         }
@@ -230,7 +230,9 @@ pub(super) fn is_volatile(expr: &Expr) -> bool {
                 || otherwise.as_ref().is_some_and(|expr| is_volatile(expr))
         }
         Expr::InList { expr, list, .. } => is_volatile(expr) || volatile(list),
-        Expr::Quantified { expr, array, .. } => is_volatile(expr) || is_volatile(array),
+        Expr::Quantified { expr, operator, array, .. } => {
+            operator.volatility() == Volatility::Volatile || is_volatile(expr) || is_volatile(array)
+        }
         Expr::Subscript { array, indexes, .. } => is_volatile(array) || volatile(indexes),
         Expr::Literal { .. } | Expr::Column { .. } | Expr::Outer { .. } | Expr::Parameter { .. } => false,
         Expr::Subquery(_) => true,

@@ -212,13 +212,15 @@ impl Compiler {
                     index: IndexAccess::new(table, index),
                     column: *column,
                     class: *class,
-                    operator,
+                    operator: *operator,
                     value: self.expr(value)?,
                 })
             }
-            plan::Node::FunctionScan { function, args, ordinality } => {
-                Arc::new(FunctionScanCode { function, args: self.exprs(args)?, ordinality: *ordinality })
-            }
+            plan::Node::FunctionScan { function, args, ordinality } => Arc::new(FunctionScanCode {
+                function: function.clone(),
+                args: self.exprs(args)?,
+                ordinality: *ordinality,
+            }),
             plan::Node::Filter { input, predicate } => {
                 Arc::new(FilterCode { input: self.boxed(input)?, predicate: self.expr(predicate)? })
             }
@@ -232,9 +234,11 @@ impl Compiler {
                 let item = |item: &plan::ProjectSetItem| {
                     Ok(match item {
                         plan::ProjectSetItem::Scalar(expr) => ProjectSetItemCode::Scalar(self.expr(expr)?),
-                        plan::ProjectSetItem::Set { function, args, row_type } => {
-                            ProjectSetItemCode::Set { function, args: self.exprs(args)?, row_type: row_type.clone() }
-                        }
+                        plan::ProjectSetItem::Set { function, args, row_type } => ProjectSetItemCode::Set {
+                            function: function.clone(),
+                            args: self.exprs(args)?,
+                            row_type: row_type.clone(),
+                        },
                     })
                 };
                 Arc::new(ProjectSetCode { input, items: exprs.iter().map(item).collect::<Result<_>>()? })
@@ -365,7 +369,7 @@ impl Compiler {
             Some((SortOrder::new(&call.order_by, positions, width), keys))
         };
         Ok(AggregateFunctionCode {
-            function: call.function,
+            function: call.function.clone(),
             args: self.exprs(&call.args)?,
             types: call.args.iter().map(Expr::data_type).collect(),
             distinct: call.distinct,

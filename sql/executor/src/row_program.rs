@@ -67,7 +67,9 @@ impl RowExpr {
 fn asks_more(expr: &Expr) -> bool {
     let mut more = match expr {
         Expr::Subquery(_) | Expr::Outer { .. } | Expr::Parameter { .. } => true,
-        Expr::Call { function, .. } => function.is_session() || function.volatility == Volatility::Volatile,
+        Expr::Call { function, .. } | Expr::Quantified { operator: function, .. } => {
+            !function.is_builtin() || function.is_session() || function.volatility() == Volatility::Volatile
+        }
         // Types that users have made are known to the session's thread.
         other => other.data_type().custom != 0,
     };

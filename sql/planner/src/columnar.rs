@@ -214,7 +214,7 @@ fn dissolve_parts(plan: &mut Plan, by_columns: bool) {
 
 /// Whether running it twice would be noticed, as happens when a part falls back.
 fn has_side_effects(plan: &Plan) -> bool {
-    has_expr(plan, |expr| matches!(expr, Expr::Call { function, .. } if function.volatility == Volatility::Volatile))
+    has_expr(plan, |expr| matches!(expr, Expr::Call { function, .. } if function.volatility() == Volatility::Volatile))
 }
 
 fn has_expr(plan: &Plan, test: fn(&Expr) -> bool) -> bool {

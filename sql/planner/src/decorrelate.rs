@@ -15,6 +15,7 @@ use super::simplify::{conjuncts, equality, substitute};
 use crate::binder::constant;
 use crate::binder::logical::Rel;
 use crate::binder::scalar::{ColumnId, Scalar, Subquery, SubqueryKind};
+use crate::functions::{FunctionRef, Intrinsic};
 use crate::plan::JoinKind;
 use crate::types::{DataType, Datum};
 
@@ -60,12 +61,14 @@ impl Planner<'_> {
                     JoinKind::Semi
                 }
             }
-            SubqueryKind::Quantified { operators, all: false, .. } if operators.iter().all(|op| op.name == "=") => {
+            SubqueryKind::Quantified { operators, all: false, .. }
+                if operators.iter().all(FunctionRef::is_equality) =>
+            {
                 JoinKind::Semi
             }
             SubqueryKind::Quantified { left, operators, all: true }
                 if operators.len() == 1
-                    && operators[0].name == "<>"
+                    && operators[0].intrinsic() == Some(Intrinsic::NOT_EQUAL)
                     && !self.nullable(&left[0])
                     && !self.nullable_output(&subquery.query, subquery.output[0]) =>
             {
@@ -101,9 +104,9 @@ impl Planner<'_> {
         if let SubqueryKind::Quantified { left, operators, .. } = asked {
             for ((left, operator), output) in left.into_iter().zip(operators).zip(&output) {
                 outputs.insert(*output);
-                let equal = match operator.name {
-                    "=" => operator,
-                    _ => match crate::binder::equal_operator(operator) {
+                let equal = match operator.is_equality() {
+                    true => operator,
+                    false => match crate::binder::equal_operator(&operator) {
                         Some(equal) => equal,
                         None => return Err(original),
                     },
@@ -179,7 +182,9 @@ impl Planner<'_> {
             })
         });
         exprs.iter().for_each(|(_, expr)| remaining.union_with(&ColumnSet::of(expr).minus(&defined)));
-        if !remaining.is_empty() || pulled.is_empty() {
+        // The value over no rows is known of built-in aggregates only.
+        let builtin = aggregates.iter().all(|(_, aggregate)| aggregate.function.is_builtin());
+        if !remaining.is_empty() || pulled.is_empty() || !builtin {
             return None;
         }
         let mut keys: Vec<(ColumnId, Scalar)> = Vec::new();
@@ -216,8 +221,10 @@ impl Planner<'_> {
         let over_nothing: Vec<(ColumnId, Scalar)> = aggregates
             .iter()
             .map(|(id, aggregate)| {
-                let value = match aggregate.function.name {
-                    "count" | "regr_count" => Scalar::Literal { value: Datum::Int8(0), data_type: DataType::INT8 },
+                let value = match aggregate.function.intrinsic() {
+                    Some(Intrinsic::Count | Intrinsic::CountPairs) => {
+                        Scalar::Literal { value: Datum::Int8(0), data_type: DataType::INT8 }
+                    }
                     _ => Scalar::null(aggregate.data_type),
                 };
                 (*id, value)

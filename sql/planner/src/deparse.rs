@@ -29,12 +29,12 @@ pub(super) fn deparse(expr: &Expr, names: &Names<'_>) -> String {
             .cloned()
             .unwrap_or_else(|| format!("outer column {index}")),
         Expr::Parameter { index, .. } => format!("${}", index + 1),
-        Expr::Call { function, args, .. } if function.operator => match args.as_slice() {
-            [operand] => format!("({} {})", function.name, show(operand)),
-            [left, right] => format!("({} {} {})", show(left), function.name, show(right)),
-            _ => format!("{}({})", function.name, list(args)),
+        Expr::Call { function, args, .. } if function.is_operator() => match args.as_slice() {
+            [operand] => format!("({} {})", function.name(), show(operand)),
+            [left, right] => format!("({} {} {})", show(left), function.name(), show(right)),
+            _ => format!("{}({})", function.name(), list(args)),
         },
-        Expr::Call { function, args, .. } => format!("{}({})", function.name, list(args)),
+        Expr::Call { function, args, .. } => format!("{}({})", function.name(), list(args)),
         Expr::Cast { expr, to, .. } => format!("({})::{}", show(expr), to.full_name()),
         Expr::And(terms) => joined(terms, " AND ", names),
         Expr::Or(terms) => joined(terms, " OR ", names),
@@ -70,7 +70,7 @@ pub(super) fn deparse(expr: &Expr, names: &Names<'_>) -> String {
         }
         Expr::Quantified { expr, operator, array, all } => {
             let quantifier = if *all { "ALL" } else { "ANY" };
-            format!("({} {} {quantifier} ({}))", show(expr), operator.name, show(array))
+            format!("({} {} {quantifier} ({}))", show(expr), operator.name(), show(array))
         }
         Expr::ArrayLiteral { elements, .. } => format!("ARRAY[{}]", list(elements)),
         Expr::Subscript { array, indexes, .. } => {
@@ -84,7 +84,7 @@ pub(super) fn deparse(expr: &Expr, names: &Names<'_>) -> String {
                 SubqueryKind::Exists { negated: true } => format!("(NOT ({name}))"),
                 SubqueryKind::Exists { .. } | SubqueryKind::Array | SubqueryKind::Scalar => format!("({name})"),
                 SubqueryKind::Quantified { left, operators, all } => {
-                    let operator = operators.first().map_or("=", |operator| operator.name);
+                    let operator = operators.first().map_or("=", |operator| operator.name());
                     let quantifier = if *all { "ALL" } else { "ANY" };
                     match left.as_slice() {
                         [left] => format!("({} {operator} {quantifier} ({name}))", show(left)),
@@ -117,7 +117,7 @@ pub(super) fn aggregate(call: &AggregateCall, names: &Names<'_>) -> String {
     let order = if order.is_empty() { String::new() } else { format!(" ORDER BY {}", order.join(", ")) };
     let filter =
         call.filter.as_ref().map_or(String::new(), |filter| format!(" FILTER (WHERE {})", deparse(filter, names)));
-    format!("{}({distinct}{args}{order}){filter}", call.function.name)
+    format!("{}({distinct}{args}{order}){filter}", call.function.name())
 }
 
 fn joined(terms: &[Expr], word: &str, names: &Names<'_>) -> String {

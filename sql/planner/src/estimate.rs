@@ -6,7 +6,7 @@ use super::histogram::part_of_bucket;
 use super::simplify::{column, comparisons};
 use crate::binder::scalar::{ColumnId, Scalar};
 use crate::catalog::{ColumnStatistics, Table};
-use crate::functions::Volatility;
+use crate::functions::{Comparison, Intrinsic, Volatility};
 use crate::types::{DataType, Datum, Place, SearchEnd, cast, place, search_fit};
 
 /// Selectivity of an equality nothing is known about.
@@ -79,10 +79,10 @@ impl Planner<'_> {
                 cast::cast(&value, expr.data_type(), *to, *explicit, &self.context.eval).ok()
             }
             Scalar::Call { function, args, .. }
-                if !function.is_session() && function.volatility != Volatility::Volatile =>
+                if !function.is_session() && function.volatility() != Volatility::Volatile =>
             {
                 let values = args.iter().map(|arg| self.known_value(arg)).collect::<Option<Vec<Datum>>>()?;
-                if function.strict && values.iter().any(Datum::is_null) {
+                if function.is_strict() && values.iter().any(Datum::is_null) {
                     return Some(Datum::Null);
                 }
                 let types: Vec<DataType> = args.iter().map(Scalar::data_type).collect();
@@ -128,10 +128,10 @@ impl Planner<'_> {
                 continue;
             }
             if let Some((operator, id, _)) = inequality(predicate) {
-                let upper = operator.starts_with('<');
+                let upper = operator.is_upper_bound();
                 let partner = predicates.iter().enumerate().skip(at + 1).find(|(other, predicate)| {
                     !used[*other]
-                        && inequality(predicate).is_some_and(|(op, c, _)| c == id && op.starts_with('<') != upper)
+                        && inequality(predicate).is_some_and(|(op, c, _)| c == id && op.is_upper_bound() != upper)
                 });
                 if let Some((other, partner)) = partner {
                     used[other] = true;
@@ -170,7 +170,7 @@ impl Planner<'_> {
                 let hit = each.min(1.0);
                 if *negated { 1.0 - hit } else { hit }
             }
-            Scalar::Quantified { expr, operator, array, all: false } if operator.name == "=" => match column(expr) {
+            Scalar::Quantified { expr, operator, array, all: false } if operator.is_equality() => match column(expr) {
                 Some((id, _)) => (self.array_length(array) / self.distinct(id)).min(1.0),
                 None => OTHER,
             },
@@ -179,8 +179,8 @@ impl Planner<'_> {
                 if *negated { 1.0 - holds } else { holds }
             }
             Scalar::Column { .. } => 0.5,
-            Scalar::Call { function, args, .. } if function.operator && args.len() == 2 => {
-                self.operator_selectivity(predicate, function.name, args)
+            Scalar::Call { function, args, .. } => {
+                function.intrinsic().map_or(OTHER, |operator| self.operator_selectivity(predicate, operator, args))
             }
             Scalar::Distinct { negated: true, .. } => EQUAL,
             _ => OTHER,
@@ -192,30 +192,41 @@ impl Planner<'_> {
         inequality(predicate).is_some_and(|(_, column, value)| column != id && self.known_value(value).is_none())
     }
 
-    fn operator_selectivity(&self, predicate: &Scalar, name: &str, args: &[Scalar]) -> f64 {
-        match name {
-            "=" => match (column(&args[0]), column(&args[1])) {
+    fn operator_selectivity(&self, predicate: &Scalar, operator: Intrinsic, args: &[Scalar]) -> f64 {
+        match operator {
+            Intrinsic::EQUAL => match (column(&args[0]), column(&args[1])) {
                 (Some((a, _)), Some((b, _))) => 1.0 / self.distinct(a).max(self.distinct(b)).max(1.0),
                 (Some((id, _)), None) => self.equal_to(id, &args[1]),
                 (None, Some((id, _))) => self.equal_to(id, &args[0]),
                 (None, None) => EQUAL,
             },
-            "<>" => 1.0 - EQUAL,
-            "<" | "<=" | ">" | ">=" => match inequality(predicate) {
+            Intrinsic::NOT_EQUAL => 1.0 - EQUAL,
+            Intrinsic::Compare(_) => match inequality(predicate) {
                 Some((operator, id, value)) => {
                     let below =
                         self.known_value(value).and_then(|known| self.share_below(id, &known, value.data_type()));
                     match below {
-                        Some(below) if operator.starts_with('<') => below,
+                        Some(below) if operator.is_upper_bound() => below,
                         Some(below) => 1.0 - below,
                         None => INEQUALITY,
                     }
                 }
                 None => INEQUALITY,
             },
-            "@>" | "<@" | "&&" | "?" | "?|" | "?&" => CONTAINS,
-            "~~" | "~~*" | "~" | "~*" | "%" => MATCH,
-            "!~~" | "!~~*" | "!~" | "!~*" => 1.0 - MATCH,
+            Intrinsic::Contains
+            | Intrinsic::ContainedBy
+            | Intrinsic::Overlaps
+            | Intrinsic::HasKey
+            | Intrinsic::HasAnyKey
+            | Intrinsic::HasAllKeys => CONTAINS,
+            Intrinsic::Like
+            | Intrinsic::ILike
+            | Intrinsic::RegexMatch
+            | Intrinsic::RegexIMatch
+            | Intrinsic::Similar => MATCH,
+            Intrinsic::NotLike | Intrinsic::NotILike | Intrinsic::NotRegexMatch | Intrinsic::NotRegexIMatch => {
+                1.0 - MATCH
+            }
             _ => OTHER,
         }
     }
@@ -280,8 +291,8 @@ impl Planner<'_> {
 }
 
 /// A column compared with something by `<`, `<=`, `>` or `>=`.
-fn inequality(predicate: &Scalar) -> Option<(&'static str, ColumnId, &Scalar)> {
-    comparisons(predicate).find(|(operator, ..)| *operator != "=")
+fn inequality(predicate: &Scalar) -> Option<(Comparison, ColumnId, &Scalar)> {
+    comparisons(predicate).find(|(operator, ..)| *operator != Comparison::Equal)
 }
 
 /// Whether a column alone is unique in its table.

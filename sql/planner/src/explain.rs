@@ -309,15 +309,16 @@ impl Explainer<'_> {
             }
             Node::InvertedScan { table, index, column, operator, value, filter, output, .. } => {
                 let column = index.column_name(table, &index.columns[*column]);
+                let operator = operator.symbol().expect("indexes are searched by operators");
                 properties.push(("Index Cond", format!("({column} {operator} {})", text(value))));
                 properties.extend(filter.iter().map(|filter| ("Filter", text(filter))));
                 format!("Index Scan using {} on {}", index.name, relation(table, output))
             }
             Node::FunctionScan { function, args, .. } => {
                 properties.extend(
-                    self.options.verbose.then(|| ("Function Call", format!("{}({})", function.name, list(args)))),
+                    self.options.verbose.then(|| ("Function Call", format!("{}({})", function.name(), list(args)))),
                 );
-                format!("Function Scan on {}", function.name)
+                format!("Function Scan on {}", function.name())
             }
             Node::ProjectSet { input, .. } => {
                 children.push((None, self.show(input, outer)));

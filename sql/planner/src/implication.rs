@@ -5,6 +5,7 @@
 use super::column_set::ColumnSet;
 use super::simplify::{comparison, rejects_null};
 use crate::binder::scalar::Scalar;
+use crate::functions::Comparison;
 use crate::types::Datum;
 
 /// Whether every row that meets all of `known` meets `wanted`.
@@ -46,16 +47,7 @@ fn one_implies(known: &Scalar, wanted: &Scalar) -> bool {
     if bound.is_null() {
         return false;
     }
-    let within = |operator: &str, value: &Datum| {
-        let order = value.compare(bound);
-        match operator {
-            "=" => order.is_eq(),
-            "<" => order.is_lt(),
-            "<=" => order.is_le(),
-            ">" => order.is_gt(),
-            _ => order.is_ge(),
-        }
-    };
+    let within = |operator: Comparison, value: &Datum| operator.holds(value.compare(bound));
     if let Some(values) = values_of(known, column) {
         return values.iter().all(|value| !value.is_null() && alike(value, bound) && within(operator, value));
     }
@@ -64,9 +56,11 @@ fn one_implies(known: &Scalar, wanted: &Scalar) -> bool {
         return false;
     }
     // `a < 5` implies `a < 5` and `a < 6`; `a <= 5` implies `a < 6`, and `a <= 5`.
-    match (found, operator) {
-        ("<", "<" | "<=") | (">", ">" | ">=") => within(if found == "<" { "<=" } else { ">=" }, value),
-        ("<=", "<" | "<=") | (">=", ">" | ">=") => within(operator, value),
+    match found {
+        Comparison::Less if operator.is_upper_bound() => within(Comparison::LessOrEqual, value),
+        Comparison::Greater if operator.is_lower_bound() => within(Comparison::GreaterOrEqual, value),
+        Comparison::LessOrEqual if operator.is_upper_bound() => within(operator, value),
+        Comparison::GreaterOrEqual if operator.is_lower_bound() => within(operator, value),
         _ => false,
     }
 }
@@ -78,7 +72,7 @@ fn values_of<'a>(predicate: &'a Scalar, expr: &Scalar) -> Option<Vec<&'a Datum>>
             list.iter().map(literal).collect()
         }
         _ => match comparison(predicate)? {
-            ("=", column, value) if column.same(expr) => literal(value).map(|value| vec![value]),
+            (Comparison::Equal, column, value) if column.same(expr) => literal(value).map(|value| vec![value]),
             _ => None,
         },
     }

@@ -13,6 +13,7 @@ use crate::binder::scalar::Scalar;
 use crate::catalog::terms::TermClass;
 use crate::catalog::{Index, IndexMethod};
 use crate::error::Result;
+use crate::functions::Intrinsic;
 use crate::plan::Node;
 use crate::types::{BaseType, DataType};
 
@@ -21,7 +22,7 @@ pub(super) struct InvertedSearch {
     index: Arc<Index>,
     column: usize,
     class: TermClass,
-    operator: &'static str,
+    operator: Intrinsic,
     value: Scalar,
     pub cost: f64,
 }
@@ -41,13 +42,13 @@ impl Planner<'_> {
             for predicate in predicates {
                 let Scalar::Call { function, args, .. } = predicate else { continue };
                 let [left, right] = args.as_slice() else { continue };
-                if !function.operator {
-                    continue;
-                }
-                let (operator, own, value) = match function.name {
-                    "<@" => ("@>", right, left),
-                    "&&" | "=" if outside(left) => (function.name, right, left),
-                    name => (name, left, right),
+                let (operator, own, value) = match function.intrinsic() {
+                    Some(Intrinsic::ContainedBy) => (Intrinsic::Contains, right, left),
+                    Some(operator @ (Intrinsic::Overlaps | Intrinsic::EQUAL)) if outside(left) => {
+                        (operator, right, left)
+                    }
+                    Some(operator) => (operator, left, right),
+                    None => continue,
                 };
                 let column = (0..keys.len()).find(|at| {
                     classes[*at].answers(operator) && is_key(own, &keys[*at], value.data_type()) && outside(value)

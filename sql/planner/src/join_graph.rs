@@ -196,11 +196,11 @@ fn hash_compatible(left: &Scalar, right: &Scalar) -> bool {
 /// Brings an equality of a date with a timestamp, or of one with a time zone, to one type: then it can be hashed.
 fn of_one_type(condition: &mut Scalar) {
     let Scalar::Call { function, args, .. } = condition else { return };
-    if !function.operator || function.name != "=" || args.len() != 2 {
+    if !function.is_equality() {
         return;
     }
     if let Some(operator) = same_type_operator(function) {
-        *args = std::mem::take(args).into_iter().map(|arg| arg.widened(operator)).collect();
+        *args = std::mem::take(args).into_iter().map(|arg| arg.widened(&operator)).collect();
         *function = operator;
     }
 }

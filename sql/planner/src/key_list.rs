@@ -10,6 +10,7 @@ use super::simplify::{column, comparisons};
 use crate::binder::logical::Scan;
 use crate::binder::scalar::{ColumnId, Scalar};
 use crate::error::Result;
+use crate::functions::Comparison;
 use crate::plan::{JoinKind, Node};
 use crate::types::hash::RowSet;
 use crate::types::{BaseType, DataType, Datum, SearchFit, search_fit};
@@ -87,7 +88,7 @@ impl Planner<'_> {
                 let rows = list.iter().map(|value| vec![value.clone()]).collect();
                 (vec![(position, data_type)], Keys::Rows(rows), list.len() as f64, true)
             }
-            Scalar::Quantified { expr, operator, array, all: false } if operator.name == "=" => {
+            Scalar::Quantified { expr, operator, array, all: false } if operator.is_equality() => {
                 let data_type = array.data_type().element()?;
                 let position = fits(expr, data_type)?;
                 if !(searching.outside)(array) {
@@ -211,7 +212,7 @@ fn rows_of_branches(searching: Searching<'_>, branches: &[Scalar]) -> Option<Key
             let key = comparisons(term).find_map(|(operator, id, value)| {
                 let position = id.checked_sub(scan.first).filter(|position| *position < scan.table.columns.len())?;
                 let data_type = scan.table.columns[position].data_type;
-                let usable = operator == "="
+                let usable = operator == Comparison::Equal
                     && (searching.outside)(value)
                     && search_fit(data_type, value.data_type()) == Some(SearchFit::Exact)
                     && equal.iter().all(|(known, _)| *known != position);

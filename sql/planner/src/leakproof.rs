@@ -6,17 +6,15 @@
 use super::column_set::ColumnSet;
 use crate::binder::logical::Rel;
 use crate::binder::scalar::Scalar;
-use crate::functions::ScalarFunction;
+use crate::functions::FunctionRef;
 use crate::types::{BaseType, keeps_order};
 
 /// Whether a scalar is leakproof, given the [`leaky_columns`] of its input.
 pub(super) fn is_leakproof(scalar: &Scalar, leaky: &ColumnSet) -> bool {
     let mut leakproof = match scalar {
         Scalar::Column { id, .. } => !leaky.contains(*id),
-        Scalar::Call { function, args, .. } => is_safe_comparison(function, args.iter()),
-        Scalar::Quantified { expr, operator, array, .. } => {
-            is_safe_comparison(operator, [&**expr, &**array].into_iter())
-        }
+        Scalar::Call { function, args, .. } => is_safe_call(function, args.iter()),
+        Scalar::Quantified { expr, operator, array, .. } => is_safe_call(operator, [&**expr, &**array].into_iter()),
         // Conversions of dates and timestamps can overflow.
         Scalar::Cast { expr, to, .. } => {
             keeps_order(expr.data_type(), *to) && !matches!(to.base, BaseType::Timestamp | BaseType::Timestamptz)
@@ -40,11 +38,11 @@ pub(super) fn is_leakproof(scalar: &Scalar, leaky: &ColumnSet) -> bool {
     leakproof
 }
 
-/// The built-in comparisons cannot fail, except where they convert a date to a timestamp.
-fn is_safe_comparison<'a>(function: &ScalarFunction, mut operands: impl Iterator<Item = &'a Scalar>) -> bool {
-    function.operator
-        && matches!(function.name, "=" | "<>" | "<" | "<=" | ">" | ">=")
-        && (function.args.iter().all(|arg| arg.base == BaseType::Date)
+/// A leakproof call. Comparisons are, except where they convert a date to a timestamp, which can overflow.
+fn is_safe_call<'a>(function: &FunctionRef, mut operands: impl Iterator<Item = &'a Scalar>) -> bool {
+    function.is_leakproof()
+        && (function.comparison().is_none()
+            || function.args().iter().all(|arg| arg.base == BaseType::Date)
             || operands.all(|operand| operand.data_type().base != BaseType::Date || operand.is_stable_constant()))
 }
 

@@ -33,7 +33,7 @@ impl Planner<'_> {
                 Expr::Parameter { index: *index, data_type: if data_type.is_unknown() { known } else { *data_type } }
             }
             Scalar::Call { function, args, data_type } => {
-                Expr::Call { function, args: self.lower_all(args, layout)?, data_type: *data_type }
+                Expr::Call { function: function.clone(), args: self.lower_all(args, layout)?, data_type: *data_type }
             }
             Scalar::Cast { expr, to, explicit } => {
                 Expr::Cast { expr: self.boxed(expr, layout)?, to: *to, explicit: *explicit }
@@ -70,7 +70,7 @@ impl Planner<'_> {
             }
             Scalar::Quantified { expr, operator, array, all } => Expr::Quantified {
                 expr: self.boxed(expr, layout)?,
-                operator,
+                operator: operator.clone(),
                 array: self.boxed(array, layout)?,
                 all: *all,
             },
@@ -115,7 +115,7 @@ impl Planner<'_> {
 
     pub(super) fn lower_aggregate(&mut self, aggregate: &Aggregate, layout: &[ColumnId]) -> Result<AggregateCall> {
         Ok(AggregateCall {
-            function: aggregate.function,
+            function: aggregate.function.clone(),
             args: self.lower_all(&aggregate.args, layout)?,
             distinct: aggregate.distinct,
             filter: match &aggregate.filter {

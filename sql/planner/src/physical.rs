@@ -7,6 +7,7 @@ use super::simplify::substitute;
 use crate::binder::logical::{Rel, SetCall, WindowFunction};
 use crate::binder::scalar::{Aggregate, ColumnId, Order, Scalar};
 use crate::error::{Result, SqlError};
+use crate::functions::Intrinsic;
 use crate::plan::{self, JoinKind, Node, OutputColumn, Plan, ProjectSetItem, SetOperation};
 use crate::store::RowLockMode;
 use crate::types::Datum;
@@ -123,7 +124,7 @@ impl Planner<'_> {
             }
             Rel::Function { function, args, ordinality, columns, .. } => {
                 let args = self.lower_all(args, &[])?;
-                let node = Node::FunctionScan { function, args, ordinality: *ordinality };
+                let node = Node::FunctionScan { function: function.clone(), args, ordinality: *ordinality };
                 Ok(self.physical(node, columns.clone(), cost::FUNCTION_ROWS, 0.0, cost::FUNCTION_ROWS * cost::ROW))
             }
             Rel::Cte { id, columns, .. } => {
@@ -382,7 +383,7 @@ impl Planner<'_> {
         }
         for set in sets {
             let args = self.lower_all(&set.args, &input.layout)?;
-            exprs.push(ProjectSetItem::Set { function: set.function, args, row_type: set.row_type.clone() });
+            exprs.push(ProjectSetItem::Set { function: set.function.clone(), args, row_type: set.row_type.clone() });
             layout.push(set.column);
         }
         let rows = input.plan.rows * cost::FUNCTION_ROWS;
@@ -464,9 +465,9 @@ impl Planner<'_> {
             return None;
         }
         let [(_, aggregate)] = aggregates else { return None };
-        let descending = match aggregate.function.name {
-            "min" => false,
-            "max" => true,
+        let descending = match aggregate.function.intrinsic()? {
+            Intrinsic::Min => false,
+            Intrinsic::Max => true,
             _ => return None,
         };
         let [Scalar::Column { id, .. }] = aggregate.args.as_slice() else { return None };

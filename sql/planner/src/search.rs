@@ -12,7 +12,7 @@ use super::simplify::{column, comparisons};
 use crate::binder::logical::Scan;
 use crate::binder::scalar::{ColumnId, Scalar};
 use crate::catalog::{Index, IndexColumn, IndexMethod, Table};
-use crate::functions::Volatility;
+use crate::functions::{Comparison, Intrinsic, Volatility};
 use crate::types::{BaseType, Datum, SearchFit, search_fit};
 
 /// An index, the primary key included, with what it is searched by.
@@ -90,7 +90,7 @@ pub(super) fn indexes(table: &Table) -> Vec<(Option<Arc<Index>>, Vec<IndexColumn
 pub(super) fn is_search_value(value: &Scalar, own: &ColumnSet) -> bool {
     !ColumnSet::of(value).intersects(own)
         && !value.any(&|part| match part {
-            Scalar::Call { function, .. } => function.volatility == Volatility::Volatile,
+            Scalar::Call { function, .. } => function.volatility() == Volatility::Volatile,
             // One that depends on nothing around it is run once, whatever it does.
             Scalar::Subquery(subquery) => !ColumnSet::free(&subquery.query).is_empty() && part.is_volatile(),
             _ => false,
@@ -111,7 +111,7 @@ pub(super) struct Searching<'a> {
 
 impl<'a> Searching<'a> {
     /// What a predicate compares a column with, and how well a search answers it.
-    fn compared(&self, predicate: &'a Scalar, position: usize) -> Option<(&'static str, &'a Scalar, SearchFit)> {
+    fn compared(&self, predicate: &'a Scalar, position: usize) -> Option<(Comparison, &'a Scalar, SearchFit)> {
         let id = self.scan.first + position;
         let data_type = self.scan.table.columns[position].data_type;
         comparisons(predicate)
@@ -139,7 +139,7 @@ impl<'a> Searching<'a> {
                 _ => None,
             },
             predicate => match self.compared(predicate, position)? {
-                ("=", value, SearchFit::Exact) => Some((value.clone(), false)),
+                (Comparison::Equal, value, SearchFit::Exact) => Some((value.clone(), false)),
                 _ => None,
             },
         }
@@ -155,11 +155,11 @@ impl<'a> Searching<'a> {
         {
             let (operator, value, SearchFit::Exact) = self.compared(first, next.column)? else { return None };
             let lower = match operator {
-                ">" => true,
-                "<" => false,
+                Comparison::Greater => true,
+                Comparison::Less => false,
                 _ => return None,
             };
-            let ("=", same, _) = self.compared(equal, next.column)? else { return None };
+            let (Comparison::Equal, same, _) = self.compared(equal, next.column)? else { return None };
             if !value.same(same) {
                 return None;
             }
@@ -179,11 +179,11 @@ impl<'a> Searching<'a> {
         }
         let (operator, value, fit) = self.compared(predicate, next.column)?;
         let lower = match operator {
-            ">" | ">=" => true,
-            "<" | "<=" => false,
+            Comparison::Greater | Comparison::GreaterOrEqual => true,
+            Comparison::Less | Comparison::LessOrEqual => false,
             _ => return None,
         };
-        let end = PathEnd { values: vec![value.clone()], included: operator.ends_with('=') };
+        let end = PathEnd { values: vec![value.clone()], included: operator.is_inclusive() };
         Some((lower, end, fit == SearchFit::Exact))
     }
 }
@@ -263,7 +263,7 @@ impl Planner<'_> {
                 used.push(at);
                 continue;
             }
-            if let Some(("=", value, SearchFit::Loose)) = searching.compared(predicate, position)
+            if let Some((Comparison::Equal, value, SearchFit::Loose)) = searching.compared(predicate, position)
                 && lower.is_none()
                 && upper.is_none()
             {
@@ -305,7 +305,7 @@ impl Planner<'_> {
 /// `column LIKE 'abc%'`: from `abc`, below `abd`.
 fn prefix_range(predicate: &Scalar, id: ColumnId) -> Option<(Scalar, Option<Scalar>)> {
     let Scalar::Call { function, args, .. } = predicate else { return None };
-    if !function.operator || function.name != "~~" {
+    if function.intrinsic() != Some(Intrinsic::Like) {
         return None;
     }
     let (Scalar::Column { id: column, data_type }, Scalar::Literal { value: Datum::Text(pattern), .. }) =

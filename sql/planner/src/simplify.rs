@@ -3,6 +3,7 @@
 use super::column_set::ColumnSet;
 use crate::binder::constant;
 use crate::binder::scalar::{ColumnId, Scalar};
+use crate::functions::{Comparison, FunctionRef};
 use crate::types::{DataType, Datum, keeps_order};
 
 /// Replaces columns by what defines them.
@@ -92,7 +93,7 @@ pub(super) fn rejects_null(predicate: &Scalar, columns: &ColumnSet) -> bool {
         Scalar::BooleanTest { expr, negated: false, .. } => null_with(expr, columns),
         Scalar::Literal { value: Datum::Null | Datum::Bool(false), .. } => true,
         // Never true, but false rather than NULL over an empty array: its negation rejects nothing.
-        Scalar::Quantified { expr, operator, all: false, .. } => operator.strict && null_with(expr, columns),
+        Scalar::Quantified { expr, operator, all: false, .. } => operator.is_strict() && null_with(expr, columns),
         other => null_with(other, columns),
     }
 }
@@ -101,7 +102,7 @@ pub(super) fn rejects_null(predicate: &Scalar, columns: &ColumnSet) -> bool {
 fn null_with(scalar: &Scalar, columns: &ColumnSet) -> bool {
     match scalar {
         Scalar::Column { id, .. } => columns.contains(*id),
-        Scalar::Call { function, args, .. } => function.strict && args.iter().any(|arg| null_with(arg, columns)),
+        Scalar::Call { function, args, .. } => function.is_strict() && args.iter().any(|arg| null_with(arg, columns)),
         Scalar::Cast { expr, .. } | Scalar::Not(expr) => null_with(expr, columns),
         Scalar::InList { expr, .. } => null_with(expr, columns),
         Scalar::Literal { value, .. } => value.is_null(),
@@ -113,9 +114,7 @@ fn null_with(scalar: &Scalar, columns: &ColumnSet) -> bool {
 /// `left = right`, when the predicate is an equality.
 pub(super) fn equality(predicate: &Scalar) -> Option<(&Scalar, &Scalar)> {
     match predicate {
-        Scalar::Call { function, args, .. } if function.operator && function.name == "=" && args.len() == 2 => {
-            Some((&args[0], &args[1]))
-        }
+        Scalar::Call { function, args, .. } if function.is_equality() => Some((&args[0], &args[1])),
         _ => None,
     }
 }
@@ -133,40 +132,31 @@ pub(super) fn column(scalar: &Scalar) -> Option<(ColumnId, DataType)> {
 }
 
 /// Operator, column, other side, with the column moved to the left. Where both sides are columns, both ways.
-pub(super) fn comparisons(predicate: &Scalar) -> impl Iterator<Item = (&'static str, ColumnId, &Scalar)> {
+pub(super) fn comparisons(predicate: &Scalar) -> impl Iterator<Item = (Comparison, ColumnId, &Scalar)> {
     let parts = match predicate {
-        Scalar::Call { function, args, .. } if function.operator && args.len() == 2 => {
-            mirrored(function.name).map(|mirrored| (function.name, mirrored, args))
-        }
+        Scalar::Call { function, args, .. } => searchable(function).map(|operator| (operator, args)),
         _ => None,
     };
-    parts.into_iter().flat_map(|(operator, mirrored, args)| {
+    parts.into_iter().flat_map(|(operator, args)| {
         let left = column(&args[0]).map(|(id, _)| (operator, id, &args[1]));
-        let right = column(&args[1]).map(|(id, _)| (mirrored, id, &args[0]));
+        let right = column(&args[1]).map(|(id, _)| (operator.commutator(), id, &args[0]));
         left.into_iter().chain(right)
     })
 }
 
 /// Operator, plain column, other side, with the column moved to the left.
-pub(super) fn comparison(predicate: &Scalar) -> Option<(&'static str, &Scalar, &Scalar)> {
+pub(super) fn comparison(predicate: &Scalar) -> Option<(Comparison, &Scalar, &Scalar)> {
     let Scalar::Call { function, args, .. } = predicate else { return None };
     let [left, right] = args.as_slice() else { return None };
-    let mirrored = mirrored(function.name).filter(|_| function.operator)?;
+    let operator = searchable(function)?;
     match (left, right) {
-        (Scalar::Column { .. }, other) => Some((function.name, left, other)),
-        (other, Scalar::Column { .. }) => Some((mirrored, right, other)),
+        (Scalar::Column { .. }, other) => Some((operator, left, other)),
+        (other, Scalar::Column { .. }) => Some((operator.commutator(), right, other)),
         _ => None,
     }
 }
 
-/// The operator that says the same with its sides exchanged.
-fn mirrored(operator: &str) -> Option<&'static str> {
-    Some(match operator {
-        "=" => "=",
-        "<" => ">",
-        "<=" => ">=",
-        ">" => "<",
-        ">=" => "<=",
-        _ => return None,
-    })
+/// The comparison that a function is, if it selects a range of values.
+pub(super) fn searchable(function: &FunctionRef) -> Option<Comparison> {
+    function.comparison().filter(|comparison| *comparison != Comparison::NotEqual)
 }

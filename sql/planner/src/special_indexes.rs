@@ -5,9 +5,11 @@ use std::sync::Arc;
 use super::Planner;
 use super::implication::implies;
 use super::search::{IndexPath, PathEnd, Searching};
+use super::simplify::searchable;
 use crate::binder::logical::Scan;
 use crate::binder::scalar::Scalar;
 use crate::catalog::Index;
+use crate::functions::Comparison;
 use crate::types::{BaseType, DataType};
 
 /// An expression over a table's row as one over a scan of it.
@@ -65,13 +67,14 @@ impl Planner<'_> {
                 Some(number) => over(scan, &bound.expressions[number]),
                 None => Scalar::Column { id: scan.first + column.column, data_type },
             };
-            let compared = |wanted: &'static [&'static str]| {
-                predicates.iter().enumerate().filter_map(|(at, predicate)| {
-                    let (operator, value) = compared_with(predicate, &key, data_type)?;
-                    (wanted.contains(&operator) && outside(value)).then_some((at, operator, value))
+            let compared = |wanted: fn(Comparison) -> bool| {
+                let key = &key;
+                predicates.iter().enumerate().filter_map(move |(at, predicate)| {
+                    let (operator, value) = compared_with(predicate, key, data_type)?;
+                    (wanted(operator) && outside(value)).then_some((at, operator, value))
                 })
             };
-            if let Some((at, _, value)) = compared(&["="]).next() {
+            if let Some((at, _, value)) = compared(|operator| operator == Comparison::Equal).next() {
                 path.selectivity *= self.selectivity(&predicates[at]);
                 path.decided.push(at);
                 path.equal.push(value.clone());
@@ -79,8 +82,12 @@ impl Planner<'_> {
             }
             // The comparisons are made again on the rows: NULLs lie at one end of the tree.
             let end = |value: &Scalar, included| PathEnd { values: vec![value.clone()], included };
-            path.lower = compared(&[">", ">="]).next().map(|(_, operator, value)| end(value, operator == ">="));
-            path.upper = compared(&["<", "<="]).next().map(|(_, operator, value)| end(value, operator == "<="));
+            path.lower = compared(Comparison::is_lower_bound)
+                .next()
+                .map(|(_, operator, value)| end(value, operator.is_inclusive()));
+            path.upper = compared(Comparison::is_upper_bound)
+                .next()
+                .map(|(_, operator, value)| end(value, operator.is_inclusive()));
             for bound in [&path.lower, &path.upper] {
                 path.selectivity *= if bound.is_some() { RANGE_SHARE } else { 1.0 };
             }
@@ -94,30 +101,17 @@ impl Planner<'_> {
 const RANGE_SHARE: f64 = 0.33;
 
 /// The operator and the other side of a comparison of an expression with a value of its type.
-fn compared_with<'p>(predicate: &'p Scalar, key: &Scalar, data_type: DataType) -> Option<(&'static str, &'p Scalar)> {
+fn compared_with<'p>(predicate: &'p Scalar, key: &Scalar, data_type: DataType) -> Option<(Comparison, &'p Scalar)> {
     let Scalar::Call { function, args, .. } = predicate else { return None };
     let [left, right] = args.as_slice() else { return None };
-    if !function.operator {
-        return None;
-    }
+    let operator = searchable(function)?;
     let text = |t: DataType| !t.array && matches!(t.base, BaseType::Text | BaseType::Varchar);
     let same = |t: DataType| t.same_type(data_type) || text(t) && text(data_type);
-    let (mirrored, value) = match (left.same(key), right.same(key)) {
-        (true, _) => (false, right),
-        (_, true) => (true, left),
+    let (operator, value) = match (left.same(key), right.same(key)) {
+        (true, _) => (operator, right),
+        (_, true) => (operator.commutator(), left),
         _ => return None,
     };
-    let alike = same(value.data_type()) && function.args.iter().all(|arg| same(*arg) || arg.base.is_polymorphic());
-    if !alike {
-        return None;
-    }
-    let operator = match (function.name, mirrored) {
-        ("=", _) => "=",
-        ("<", false) | (">", true) => "<",
-        ("<=", false) | (">=", true) => "<=",
-        (">", false) | ("<", true) => ">",
-        (">=", false) | ("<=", true) => ">=",
-        _ => return None,
-    };
-    Some((operator, value))
+    let alike = same(value.data_type()) && function.args().iter().all(|arg| same(*arg) || arg.base.is_polymorphic());
+    alike.then_some((operator, value))
 }

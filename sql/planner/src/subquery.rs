@@ -81,10 +81,10 @@ impl Planner<'_> {
         let mut converted = Vec::new();
         for ((value, operator), column) in left.iter_mut().zip(&mut operators).zip(&mut output) {
             let Some(wider) = same_type_operator(operator) else { continue };
-            let read = self.columns.scalar(*column).widened(wider);
+            let read = self.columns.scalar(*column).widened(&wider);
             *column = self.columns.add(read.data_type(), "key");
             converted.push((*column, read));
-            *value = value.clone().widened(wider);
+            *value = value.clone().widened(&wider);
             *operator = wider;
         }
         let kind = SubqueryKind::Quantified { left, operators, all: *all };
@@ -150,8 +150,8 @@ fn in_locking(scalar: &mut Scalar) {
     }
     let SubqueryKind::Quantified { left, operators, all: false } = &subquery.kind else { return };
     let ([left], [operator]) = (left.as_slice(), operators.as_slice()) else { return };
-    let element = operator.args.get(1).copied().unwrap_or(DataType::TEXT);
-    if operator.name != "=" || element.base.is_polymorphic() {
+    let element = operator.args().get(1).copied().unwrap_or(DataType::TEXT);
+    if !operator.is_equality() || element.base.is_polymorphic() {
         return;
     }
     let array = Subquery {
@@ -162,7 +162,7 @@ fn in_locking(scalar: &mut Scalar) {
     };
     *scalar = Scalar::Quantified {
         expr: Box::new(left.clone()),
-        operator,
+        operator: operator.clone(),
         array: Box::new(Scalar::Subquery(Box::new(array))),
         all: false,
     };

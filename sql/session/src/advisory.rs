@@ -8,6 +8,7 @@ use hashbrown::HashMap;
 use super::SessionContext;
 use crate::catalog::{Catalog, LockEntry, Relation, class};
 use crate::error::{Result, SqlError, SqlState};
+use crate::functions::SessionFunction as F;
 use crate::store::{AdvisoryKey, LockStatus, LockTarget, TableLockMode, WaitPolicy};
 use crate::types::Datum;
 
@@ -16,28 +17,33 @@ pub(super) type AdvisoryLocks = HashMap<(AdvisoryKey, bool), u32>;
 
 impl SessionContext {
     /// Calls `pg_advisory_…` and `pg_try_advisory_…`; `None` when the function is none of them.
-    pub(super) fn advisory(&self, function: &str, args: &[Datum]) -> Result<Option<Datum>> {
-        if function == "pg_advisory_unlock_all" {
+    pub(super) fn advisory(&self, function: F, args: &[Datum]) -> Result<Option<Datum>> {
+        if function == F::PgAdvisoryUnlockAll {
             self.unlock_all();
             return Ok(Some(Datum::text("")));
         }
-        let tries = function.starts_with("pg_try_advisory_");
-        let name = function.strip_prefix(if tries { "pg_try_advisory_" } else { "pg_advisory_" });
-        let Some(name) = name else { return Ok(None) };
         let Some(key) = self.advisory_key(args) else { return Ok(None) };
-        let exclusive = !name.ends_with("_shared");
-        let wait = if tries { WaitPolicy::Skip } else { WaitPolicy::Block };
-        let taken = match name.trim_end_matches("_shared") {
-            "unlock" => return Ok(Some(Datum::Bool(self.unlock(key, exclusive)))),
-            "lock" => self.lock_for_session(key, exclusive, wait)?,
-            "xact_lock" => {
-                let transaction =
-                    self.transaction().ok_or_else(|| SqlError::internal("a statement runs outside a transaction"))?;
-                transaction.lock_advisory(key, exclusive, wait)?
-            }
+        let (until_commit, exclusive, wait) = match function {
+            F::PgAdvisoryUnlock => return Ok(Some(Datum::Bool(self.unlock(key, true)))),
+            F::PgAdvisoryUnlockShared => return Ok(Some(Datum::Bool(self.unlock(key, false)))),
+            F::PgAdvisoryLock => (false, true, WaitPolicy::Block),
+            F::PgAdvisoryLockShared => (false, false, WaitPolicy::Block),
+            F::PgAdvisoryXactLock => (true, true, WaitPolicy::Block),
+            F::PgAdvisoryXactLockShared => (true, false, WaitPolicy::Block),
+            F::PgTryAdvisoryLock => (false, true, WaitPolicy::Skip),
+            F::PgTryAdvisoryLockShared => (false, false, WaitPolicy::Skip),
+            F::PgTryAdvisoryXactLock => (true, true, WaitPolicy::Skip),
+            F::PgTryAdvisoryXactLockShared => (true, false, WaitPolicy::Skip),
             _ => return Ok(None),
         };
-        Ok(Some(if tries { Datum::Bool(taken) } else { Datum::text("") }))
+        let taken = if until_commit {
+            let transaction =
+                self.transaction().ok_or_else(|| SqlError::internal("a statement runs outside a transaction"))?;
+            transaction.lock_advisory(key, exclusive, wait)?
+        } else {
+            self.lock_for_session(key, exclusive, wait)?
+        };
+        Ok(Some(if wait == WaitPolicy::Skip { Datum::Bool(taken) } else { Datum::text("") }))
     }
 
     fn advisory_key(&self, args: &[Datum]) -> Option<AdvisoryKey> {

@@ -3,6 +3,7 @@
 use super::SessionContext;
 use crate::catalog::Catalog;
 use crate::error::{Result, SqlError, SqlState};
+use crate::functions::SessionFunction as F;
 use crate::interrupt::InterruptReason;
 use crate::store::{StatementOutcome, Transaction};
 use crate::types::Datum;
@@ -43,17 +44,17 @@ impl SessionContext {
     }
 
     /// The recovery information functions.
-    pub(super) fn recovery_information(&self, function: &str) -> Result<Datum> {
+    pub(super) fn recovery_information(&self, function: F) -> Result<Datum> {
         match (function, self.server.store.replay_status()) {
-            ("pg_last_wal_replay_lsn", Some(status)) => Ok(Datum::PgLsn(status.applied_lsn.0)),
-            ("pg_last_wal_receive_lsn", Some(status)) => Ok(Datum::PgLsn(status.log_end_lsn.0)),
-            ("pg_last_xact_replay_timestamp", Some(status)) => {
+            (F::PgLastWalReplayLsn, Some(status)) => Ok(Datum::PgLsn(status.applied_lsn.0)),
+            (F::PgLastWalReceiveLsn, Some(status)) => Ok(Datum::PgLsn(status.log_end_lsn.0)),
+            (F::PgLastXactReplayTimestamp, Some(status)) => {
                 Ok(status.last_commit_us.map_or(Datum::Null, Datum::Timestamptz))
             }
             // Replay cannot be paused.
-            ("pg_is_wal_replay_paused", Some(_)) => Ok(Datum::Bool(false)),
-            ("pg_get_wal_replay_pause_state", Some(_)) => Ok(Datum::text("not paused")),
-            ("pg_is_wal_replay_paused" | "pg_get_wal_replay_pause_state", None) => {
+            (F::PgIsWalReplayPaused, Some(_)) => Ok(Datum::Bool(false)),
+            (F::PgGetWalReplayPauseState, Some(_)) => Ok(Datum::text("not paused")),
+            (F::PgIsWalReplayPaused | F::PgGetWalReplayPauseState, None) => {
                 Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "recovery is not in progress")
                     .with_hint("Recovery control functions can only be executed during recovery."))
             }

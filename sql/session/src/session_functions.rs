@@ -13,25 +13,25 @@ use crate::catalog::{
 use crate::engine::EngineTable;
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::define::string;
-use crate::functions::{EvalContext, IDENTITY_NEXT, ScalarFunction, SessionFunctions};
+use crate::functions::{EvalContext, SessionFunction as F, SessionFunctions};
 use crate::interrupt::InterruptReason;
 use crate::session::{DEFINITIONS, Kind, Scope};
 use crate::types::{Array, BaseType, DataType, Datum, Inet, TypeLookup};
 
 impl SessionFunctions for SessionContext {
-    fn call(&self, function: &'static ScalarFunction, args: &[Datum], context: &EvalContext) -> Result<Datum> {
-        match (function.name, args) {
-            ("nextval", [Datum::Oid(oid)]) => {
+    fn call(&self, function: F, args: &[Datum], context: &EvalContext) -> Result<Datum> {
+        match (function, args) {
+            (F::Nextval, [Datum::Oid(oid)]) => {
                 self.require_on_sequence(*oid, &[Privilege::Usage, Privilege::Update])?;
                 self.nextval(*oid).map(Datum::Int8)
             }
-            (_, [Datum::Oid(oid)]) if std::ptr::eq(function, &IDENTITY_NEXT) => self.nextval(*oid).map(Datum::Int8),
-            ("currval", [Datum::Oid(oid)]) => {
+            (F::IdentityNextval, [Datum::Oid(oid)]) => self.nextval(*oid).map(Datum::Int8),
+            (F::Currval, [Datum::Oid(oid)]) => {
                 let sequence = self.sequence(*oid)?;
                 self.require_on_sequence(*oid, &[Privilege::Usage, Privilege::Select])?;
                 self.sequences.lock().currval(&sequence).map(Datum::Int8)
             }
-            ("lastval", []) => {
+            (F::Lastval, []) => {
                 let catalog = self.catalog()?;
                 let last = self.sequences.lock().last_used();
                 if let Some(oid) = last.filter(|oid| catalog.sequence(*oid).is_some()) {
@@ -39,21 +39,21 @@ impl SessionFunctions for SessionContext {
                 }
                 self.sequences.lock().lastval(|oid| catalog.sequence(oid).is_some()).map(Datum::Int8)
             }
-            ("setval", [Datum::Oid(oid), Datum::Int8(value), rest @ ..]) => {
+            (F::Setval, [Datum::Oid(oid), Datum::Int8(value), rest @ ..]) => {
                 let is_called = !matches!(rest, [Datum::Bool(false)]);
                 self.require_on_sequence(*oid, &[Privilege::Update])?;
                 self.setval(*oid, SequencePosition { last_value: *value, is_called }).map(Datum::Int8)
             }
-            ("current_user" | "user" | "current_role", []) => self.role_name(self.role()).map(Datum::text),
-            ("session_user", []) => self.role_name(self.session_role()).map(Datum::text),
-            ("current_database" | "current_catalog", []) => Ok(Datum::text(&self.activity.database)),
-            ("current_schema", []) => {
+            (F::CurrentUser | F::User | F::CurrentRole, []) => self.role_name(self.role()).map(Datum::text),
+            (F::SessionUser, []) => self.role_name(self.session_role()).map(Datum::text),
+            (F::CurrentDatabase | F::CurrentCatalog, []) => Ok(Datum::text(&self.activity.database)),
+            (F::CurrentSchema, []) => {
                 let catalog = self.catalog()?;
                 let path = self.search_path().into_iter().filter(|name| !name.starts_with(TEMPORARY_SCHEMA_PREFIX));
                 let existing = path.into_iter().find(|name| catalog.schema_oid(name).is_some());
                 Ok(existing.map_or(Datum::Null, Datum::text))
             }
-            ("current_schemas", [Datum::Bool(implicit)]) => {
+            (F::CurrentSchemas, [Datum::Bool(implicit)]) => {
                 let catalog = self.catalog()?;
                 let mut path = self.search_path();
                 path.retain(|name| {
@@ -66,13 +66,13 @@ impl SessionFunctions for SessionContext {
                 let elements: Vec<_> = path.into_iter().map(Datum::text).collect();
                 Ok(Datum::Array(Arc::new(Array::one_dimensional(DataType::NAME, elements))))
             }
-            ("version", []) => Ok(Datum::text(format!(
+            (F::Version, []) => Ok(Datum::text(format!(
                 "PostgreSQL {} (Alluvium {})",
                 super::settings::definitions::SERVER_VERSION,
                 env!("CARGO_PKG_VERSION")
             ))),
-            ("current_query", []) => Ok(Datum::Text(self.activity.now.lock().query.clone())),
-            ("pg_stat_statements_reset", ids) => {
+            (F::CurrentQuery, []) => Ok(Datum::Text(self.activity.now.lock().query.clone())),
+            (F::PgStatStatementsReset, ids) => {
                 if !self.server.is_superuser(&self.role_name(self.role())?)? {
                     let message = "permission denied for function pg_stat_statements_reset";
                     return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
@@ -85,67 +85,63 @@ impl SessionFunctions for SessionContext {
                 self.server.statements.reset([id(0), id(1), id(2)]);
                 Ok(Datum::Null)
             }
-            ("pg_backend_pid", []) => Ok(Datum::Int4(self.activity.process as i32)),
-            ("current_setting", [Datum::Text(name), rest @ ..]) => match self.settings.lock().show(name) {
+            (F::PgBackendPid, []) => Ok(Datum::Int4(self.activity.process as i32)),
+            (F::CurrentSetting, [Datum::Text(name), rest @ ..]) => match self.settings.lock().show(name) {
                 Ok(value) => Ok(Datum::text(value)),
                 Err(_) if matches!(rest, [Datum::Bool(true)]) => Ok(Datum::Null),
                 Err(error) => Err(error),
             },
-            ("set_config", [Datum::Null, ..]) => {
+            (F::SetConfig, [Datum::Null, ..]) => {
                 Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "SET requires parameter name"))
             }
-            ("set_config", [Datum::Text(name), value, local]) => {
+            (F::SetConfig, [Datum::Text(name), value, local]) => {
                 let scope = if matches!(local, Datum::Bool(true)) { Scope::Local } else { Scope::Session };
                 self.set_setting(name, string(value).ok(), scope)?;
                 self.settings_changed();
                 self.settings.lock().show(name).map(Datum::text)
             }
-            ("txid_current" | "pg_current_xact_id", []) => self.assign_transaction_number().map(Datum::Int8),
-            ("txid_current_if_assigned" | "pg_current_xact_id_if_assigned", []) => {
+            (F::TxidCurrent | F::PgCurrentXactId, []) => self.assign_transaction_number().map(Datum::Int8),
+            (F::TxidCurrentIfAssigned | F::PgCurrentXactIdIfAssigned, []) => {
                 Ok(self.transaction_number().map_or(Datum::Null, Datum::Int8))
             }
-            ("pg_current_wal_lsn" | "pg_current_wal_flush_lsn" | "pg_current_wal_insert_lsn", [])
+            (F::PgCurrentWalLsn | F::PgCurrentWalFlushLsn | F::PgCurrentWalInsertLsn, [])
                 if self.server.store.is_standby() =>
             {
                 let error = SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "recovery is in progress");
                 Err(error.with_hint("WAL control functions cannot be executed during recovery."))
             }
-            ("pg_current_wal_lsn" | "pg_current_wal_flush_lsn" | "pg_current_wal_insert_lsn", []) => {
+            (F::PgCurrentWalLsn | F::PgCurrentWalFlushLsn | F::PgCurrentWalInsertLsn, []) => {
                 Ok(Datum::PgLsn(self.server.store.durable_lsn().0))
             }
-            ("pg_last_wal_replay_lsn" | "pg_last_wal_receive_lsn" | "pg_last_xact_replay_timestamp", [])
-            | ("pg_is_wal_replay_paused" | "pg_get_wal_replay_pause_state", []) => {
-                self.recovery_information(function.name)
-            }
-            ("pg_export_snapshot", []) => self.export_snapshot(),
-            ("pg_is_in_recovery", []) => Ok(Datum::Bool(self.server.store.is_standby())),
-            ("pg_postmaster_start_time", []) => Ok(Datum::Timestamptz(self.server.started_us)),
-            ("pg_conf_load_time", []) => Ok(Datum::Timestamptz(self.server.started_us)),
-            ("pg_cancel_backend", [Datum::Int4(process)]) => self.signal(*process, InterruptReason::UserCancel),
-            ("pg_terminate_backend", [Datum::Int4(process), Datum::Int8(wait_ms)]) => {
-                self.terminate(*process, *wait_ms)
-            }
-            ("pg_terminate_backend", [Datum::Int4(process)]) => self.signal(*process, InterruptReason::Shutdown),
-            ("pg_notify", [channel, payload]) => {
+            (F::PgLastWalReplayLsn | F::PgLastWalReceiveLsn | F::PgLastXactReplayTimestamp, [])
+            | (F::PgIsWalReplayPaused | F::PgGetWalReplayPauseState, []) => self.recovery_information(function),
+            (F::PgExportSnapshot, []) => self.export_snapshot(),
+            (F::PgIsInRecovery, []) => Ok(Datum::Bool(self.server.store.is_standby())),
+            (F::PgPostmasterStartTime, []) => Ok(Datum::Timestamptz(self.server.started_us)),
+            (F::PgConfLoadTime, []) => Ok(Datum::Timestamptz(self.server.started_us)),
+            (F::PgCancelBackend, [Datum::Int4(process)]) => self.signal(*process, InterruptReason::UserCancel),
+            (F::PgTerminateBackend, [Datum::Int4(process), Datum::Int8(wait_ms)]) => self.terminate(*process, *wait_ms),
+            (F::PgTerminateBackend, [Datum::Int4(process)]) => self.signal(*process, InterruptReason::Shutdown),
+            (F::PgNotify, [channel, payload]) => {
                 let text = |value: &Datum| string(value).unwrap_or_default().to_owned();
                 self.announce(&text(channel), &text(payload))?;
                 Ok(Datum::text(""))
             }
-            ("pg_notification_queue_usage", []) => Ok(Datum::Float8(self.notification_usage())),
-            ("pg_sleep", [Datum::Float8(seconds)]) => self.sleep(*seconds),
-            ("inet_client_addr", []) => Ok(client_of(&self.activity).0.map_or(Datum::Null, Datum::Inet)),
-            ("inet_client_port", []) => Ok(client_of(&self.activity).1.map_or(Datum::Null, Datum::Int4)),
-            ("inet_server_addr", []) => Ok(Inet::with_port(&self.activity.server).0.map_or(Datum::Null, Datum::Inet)),
-            ("inet_server_port", []) => Ok(Inet::with_port(&self.activity.server).1.map_or(Datum::Null, Datum::Int4)),
-            ("pg_blocking_pids", [Datum::Int4(process)]) => {
+            (F::PgNotificationQueueUsage, []) => Ok(Datum::Float8(self.notification_usage())),
+            (F::PgSleep, [Datum::Float8(seconds)]) => self.sleep(*seconds),
+            (F::InetClientAddr, []) => Ok(client_of(&self.activity).0.map_or(Datum::Null, Datum::Inet)),
+            (F::InetClientPort, []) => Ok(client_of(&self.activity).1.map_or(Datum::Null, Datum::Int4)),
+            (F::InetServerAddr, []) => Ok(Inet::with_port(&self.activity.server).0.map_or(Datum::Null, Datum::Inet)),
+            (F::InetServerPort, []) => Ok(Inet::with_port(&self.activity.server).1.map_or(Datum::Null, Datum::Int4)),
+            (F::PgBlockingPids, [Datum::Int4(process)]) => {
                 let array = Array::one_dimensional(DataType::INT4, self.blockers_of(*process));
                 Ok(Datum::Array(Arc::new(array)))
             }
-            _ => match self.advisory(function.name, args)? {
+            _ => match self.advisory(function, args)? {
                 Some(answer) => Ok(answer),
                 None => {
                     let (catalog, path) = (self.catalog()?, self.search_path());
-                    crate::catalog::information_functions::call(function.name, args, &catalog, &path, context)
+                    crate::catalog::information_functions::call(function, args, &catalog, &path, context)
                 }
             },
         }

@@ -1,7 +1,7 @@
 //! A search by a value's place finds what comparing each value finds.
 
 use super::{Place, SearchEnd, SearchFit, place, search_fit};
-use crate::functions::{EvalContext, resolve_operator};
+use crate::functions::{EvalContext, Overloads};
 use crate::types::datetime::{When, parse_zone};
 use crate::types::{DataType, Datum, text};
 
@@ -65,7 +65,7 @@ fn a_search_by_another_type_finds_what_the_comparison_is_true_for() {
             if fit == SearchFit::Loose && operator == "=" {
                 continue;
             }
-            let resolved = resolve_operator(operator, Some(column), other).unwrap();
+            let resolved = Overloads::builtin(operator).operator(Some(column), other).unwrap();
             let brought = |value: &Datum, from: DataType, to: DataType| {
                 crate::types::cast::cast(value, from, to, false, &eval).unwrap()
             };

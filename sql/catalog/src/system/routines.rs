@@ -15,7 +15,7 @@ use crate::catalog::PG_CATALOG_OID;
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::oids::{self, OperatorOids, function_oid, operator_oids};
 use crate::functions::registry::{all_aggregates, all_scalars, all_table_functions};
-use crate::functions::{ScalarFunction, Volatility};
+use crate::functions::{FunctionRef, ScalarFunction, Volatility};
 use crate::types::text::quote_identifier;
 use crate::types::{BaseType, DataType, Datum, TYPES};
 
@@ -123,13 +123,13 @@ fn functions_of_type(name: &str, functions: oids::TypeFunctions) -> Vec<Routine>
 static ROUTINES: LazyLock<Vec<Routine>> = LazyLock::new(|| {
     let mut all = Vec::new();
     for function in all_scalars().filter(|function| !function.operator) {
-        let Some(oid) = function_oid(function.name, function.args) else { continue };
+        let Some(oid) = FunctionRef::builtin(function).oid() else { continue };
         let routine = Routine::new(oid, function.name, type_oids(function.args), function.result.oid());
         let (variadic, strict, volatility) = (function.variadic, function.strict, function.volatility);
         all.push(Routine { variadic, strict, volatility, ..routine });
     }
     for function in all_aggregates() {
-        let Some(oid) = function_oid(function.name, function.args) else { continue };
+        let Some(oid) = FunctionRef::builtin(function).oid() else { continue };
         let routine = Routine::new(oid, function.name, type_oids(function.args), function.result.oid());
         all.push(Routine { kind: "a", strict: false, ..routine });
     }
@@ -138,7 +138,7 @@ static ROUTINES: LazyLock<Vec<Routine>> = LazyLock::new(|| {
         all.push(Routine { kind: "w", ..Routine::new(oid, name, type_oids(&args), result.oid()) });
     }
     for function in all_table_functions() {
-        let Some(oid) = function_oid(function.name, function.args) else { continue };
+        let Some(oid) = FunctionRef::builtin(function).oid() else { continue };
         let (result, columns) = match function.columns {
             [(_, data_type)] => (data_type.oid(), &[][..]),
             columns => (DataType::RECORD.oid(), columns),

@@ -1,6 +1,7 @@
 //! System views: every row fits its declaration, and what psql asks about is there.
 
 use super::*;
+use crate::functions::SessionFunction as F;
 use crate::types::{BaseType, DataType, Row};
 
 fn rows(session: &Session, schema: &str, name: &str) -> Vec<Row> {
@@ -189,8 +190,8 @@ fn definitions() {
     let session = sample();
     let catalog = session.catalog();
     let eval = EvalContext::detached();
-    let call = |name: &str, args: &[Datum]| match information_functions::call(
-        name,
+    let call = |function: F, args: &[Datum]| match information_functions::call(
+        function,
         args,
         &catalog,
         &session.search_path,
@@ -203,12 +204,12 @@ fn definitions() {
         other => format!("{other:?}"),
     };
     let Some(Relation::Table(table)) = catalog.relation(None, "t", &session.search_path) else { panic!("no table") };
-    assert_eq!(call("pg_get_constraintdef", &[Datum::Oid(table.checks[0].oid)]), "CHECK ((n > 0))");
-    assert_eq!(call("pg_get_constraintdef", &[Datum::Oid(table.indexes[0].constraint_oid)]), "UNIQUE (n, id)");
-    assert_eq!(call("pg_table_is_visible", &[Datum::Oid(table.oid)]), "Bool(true)");
-    assert_eq!(call("pg_get_serial_sequence", &[Datum::text("t"), Datum::text("id")]), "public.t_id_seq");
-    assert_eq!(call("to_regclass", &[Datum::text("public.nope")]), "null");
-    assert_eq!(call("has_table_privilege", &[Datum::text("t"), Datum::text("select, insert")]), "Bool(true)");
+    assert_eq!(call(F::PgGetConstraintdef, &[Datum::Oid(table.checks[0].oid)]), "CHECK ((n > 0))");
+    assert_eq!(call(F::PgGetConstraintdef, &[Datum::Oid(table.indexes[0].constraint_oid)]), "UNIQUE (n, id)");
+    assert_eq!(call(F::PgTableIsVisible, &[Datum::Oid(table.oid)]), "Bool(true)");
+    assert_eq!(call(F::PgGetSerialSequence, &[Datum::text("t"), Datum::text("id")]), "public.t_id_seq");
+    assert_eq!(call(F::ToRegclass, &[Datum::text("public.nope")]), "null");
+    assert_eq!(call(F::HasTablePrivilege, &[Datum::text("t"), Datum::text("select, insert")]), "Bool(true)");
     assert_eq!(
         catalog.default_definition(&table.columns[0], &session.search_path).unwrap(),
         "nextval('t_id_seq'::regclass)"

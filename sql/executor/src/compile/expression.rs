@@ -4,10 +4,8 @@ use std::sync::Arc;
 
 use super::{Compiler, Scope};
 use crate::error::{Result, SqlError};
-use crate::executor::expr::{
-    Arithmetic, Comparison, CompiledExpr, ConstantList, ListSource, SubqueryCode, SubqueryQuestion,
-};
-use crate::functions::{ScalarFunction, Volatility, operand};
+use crate::executor::expr::{Arithmetic, CompiledExpr, ConstantList, ListSource, SubqueryCode, SubqueryQuestion};
+use crate::functions::{FunctionRef, Intrinsic, Volatility, operand};
 use crate::plan::{Expr, Node, Plan, Subquery, SubqueryKind};
 use crate::types::{BaseType, DataType, Datum};
 
@@ -87,10 +85,15 @@ impl Compiler {
         Ok(())
     }
 
-    fn call(&mut self, function: &'static ScalarFunction, args: &[Expr]) -> Result<CompiledExpr> {
-        if function.volatility == Volatility::Volatile {
+    /// The answer of a subquery that calls a volatile function is not remembered.
+    fn note_call(&mut self, function: &FunctionRef) {
+        if function.volatility() == Volatility::Volatile {
             self.scopes.iter_mut().for_each(|scope| scope.unstable = true);
         }
+    }
+
+    fn call(&mut self, function: &FunctionRef, args: &[Expr]) -> Result<CompiledExpr> {
+        self.note_call(function);
         if operand::takes_slot(function)
             && let [Expr::Literal { value: Datum::Int4(slot), .. }, rest @ ..] = args
         {
@@ -103,25 +106,25 @@ impl Compiler {
             });
         }
         let mut codes = self.exprs(args)?;
-        if function.operator && codes.len() == 2 {
+        if codes.len() == 2 {
             let types = (args[0].data_type(), args[1].data_type());
-            if let Some(comparison) = Comparison::of_symbol(function.name)
+            if let Some(comparison) = function.comparison()
                 && is_ordered_alike(types.0, types.1)
             {
                 let right = Box::new(codes.pop().expect("two arguments"));
                 let left = Box::new(codes.pop().expect("two arguments"));
                 return Ok(CompiledExpr::Compare { comparison, left, right });
             }
-            if let Some(operation) = Arithmetic::of_symbol(function.name)
+            if let Some(operation) = Arithmetic::of(function)
                 && has_fast_arithmetic(types.0, types.1)
             {
                 let right = Box::new(codes.pop().expect("two arguments"));
                 let left = Box::new(codes.pop().expect("two arguments"));
-                return Ok(CompiledExpr::Arithmetic { operation, function, left, right });
+                return Ok(CompiledExpr::Arithmetic { operation, function: function.clone(), left, right });
             }
         }
         let types = if function.is_typed() { args.iter().map(Expr::data_type).collect() } else { Box::default() };
-        Ok(CompiledExpr::Call { function, args: codes.into(), types })
+        Ok(CompiledExpr::Call { function: function.clone(), args: codes.into(), types })
     }
 
     fn in_list(&mut self, expr: &Expr, list: &[Expr], negated: bool) -> Result<CompiledExpr> {
@@ -147,22 +150,17 @@ impl Compiler {
         Ok(CompiledExpr::InList { inner, list: list_code, negated })
     }
 
-    fn any_or_all(
-        &mut self,
-        expr: &Expr,
-        operator: &'static ScalarFunction,
-        array: &Expr,
-        all: bool,
-    ) -> Result<CompiledExpr> {
+    fn any_or_all(&mut self, expr: &Expr, operator: &FunctionRef, array: &Expr, all: bool) -> Result<CompiledExpr> {
         let inner = self.boxed_expr(expr)?;
         let array_code = self.boxed_expr(array)?;
-        let listed = operator.name == if all { "<>" } else { "=" };
+        self.note_call(operator);
+        let listed = is_membership_test(operator, all);
         let alike = array.data_type().element().is_some_and(|element| is_ordered_alike(expr.data_type(), element));
         if listed && alike && is_fixed(array) {
             let source = ListSource::Array(array_code);
             return Ok(CompiledExpr::InOnce { inner, source, slot: self.list(), negated: all });
         }
-        Ok(CompiledExpr::Quantified { inner, operator, array: array_code, all })
+        Ok(CompiledExpr::Quantified { inner, operator: operator.clone(), array: array_code, all })
     }
 
     fn list(&mut self) -> usize {
@@ -205,25 +203,27 @@ impl Compiler {
         Ok(SubqueryCode { slot, question, node, constant, reads, hashed: None })
     }
 
-    fn quantified(
-        &mut self,
-        left: &[Expr],
-        operators: &[&'static ScalarFunction],
-        all: bool,
-    ) -> Result<SubqueryQuestion> {
-        let wanted = if all { "<>" } else { "=" };
+    fn quantified(&mut self, left: &[Expr], operators: &[FunctionRef], all: bool) -> Result<SubqueryQuestion> {
+        operators.iter().for_each(|operator| self.note_call(operator));
         let by_order = left.iter().all(|expr| expr.data_type().base != BaseType::Json);
-        if by_order && operators.iter().all(|operator| operator.name == wanted) {
+        if by_order && operators.iter().all(|operator| is_membership_test(operator, all)) {
             return Ok(SubqueryQuestion::In { left: self.exprs(left)?.into(), negated: all });
         }
         match (left, operators) {
-            ([left], [operator]) => Ok(SubqueryQuestion::Quantified { left: self.expr(left)?, operator, all }),
+            ([left], [operator]) => {
+                Ok(SubqueryQuestion::Quantified { left: self.expr(left)?, operator: operator.clone(), all })
+            }
             _ => Err(SqlError::unsupported(format!(
                 "operator {} between a row and a subquery",
-                operators.first().map_or("?", |operator| operator.name)
+                operators.first().map_or("?", FunctionRef::name)
             ))),
         }
     }
+}
+
+/// Whether ANY, or ALL, with an operator is IN or NOT IN.
+fn is_membership_test(operator: &FunctionRef, all: bool) -> bool {
+    operator.intrinsic() == Some(if all { Intrinsic::NOT_EQUAL } else { Intrinsic::EQUAL })
 }
 
 /// Whether values of the two types compare by [`crate::executor::expr::compare`] as their operators do.
@@ -251,7 +251,9 @@ fn is_ordered_alike(left: DataType, right: DataType) -> bool {
 fn is_fixed(expr: &Expr) -> bool {
     let here = match expr {
         Expr::Column { .. } | Expr::Outer { .. } => false,
-        Expr::Call { function, .. } => function.volatility != Volatility::Volatile,
+        Expr::Call { function, .. } | Expr::Quantified { operator: function, .. } => {
+            function.volatility() != Volatility::Volatile
+        }
         Expr::Subquery(subquery) => {
             let mut fixed = !subquery.correlated;
             // A recursive query's working table changes.

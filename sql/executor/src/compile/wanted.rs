@@ -14,13 +14,15 @@ pub(super) fn relations<'f>(view: &SystemView, filter: &'f Expr) -> Option<(Rela
     };
     conditions.iter().find_map(|condition| {
         let (column, values) = match condition {
-            Expr::Call { function, args, .. } if function.operator && function.name == "=" => match args.as_slice() {
+            Expr::Call { function, args, .. } if function.is_equality() => match args.as_slice() {
                 [value, column] if is_fixed(value) => (column, vec![value]),
                 [column, value] => (column, vec![value]),
                 _ => return None,
             },
             Expr::InList { expr, list, negated: false } => (&**expr, list.iter().collect()),
-            Expr::Quantified { expr, operator, array, all: false } if operator.name == "=" => (&**expr, vec![&**array]),
+            Expr::Quantified { expr, operator, array, all: false } if operator.is_equality() => {
+                (&**expr, vec![&**array])
+            }
             _ => return None,
         };
         let key = view.relation_key(column_of(column)?)?;

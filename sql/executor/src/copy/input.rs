@@ -7,7 +7,6 @@ use super::split::{Field, Lines, bad_format, split_csv, split_text};
 use super::{CopyFormat, CopyOptions, Header};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::{CompiledExpr, Context, DeletedKeys, ExecContext, InsertBuffer, RowWriter, compile_writer};
-use crate::functions::domain_function;
 use crate::plan::{Expr, ResultRelation};
 use crate::table::LoadFailure;
 use crate::types::{DataType, Datum, Row, text};
@@ -40,7 +39,7 @@ impl CopyTarget {
 fn field_of_parameter(expr: Expr) -> Expr {
     match expr {
         Expr::Parameter { index, data_type } => Expr::Column { index, data_type },
-        Expr::Call { function, args, data_type } if std::ptr::eq(function, domain_function()) => {
+        Expr::Call { function, args, data_type } if function.is_domain_cast() => {
             Expr::Call { function, args: args.into_iter().map(field_of_parameter).collect(), data_type }
         }
         Expr::Cast { expr, to, explicit } => Expr::Cast { expr: Box::new(field_of_parameter(*expr)), to, explicit },

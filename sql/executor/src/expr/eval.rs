@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 use super::{Arithmetic, CompiledExpr, compare};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::Context;
-use crate::functions::ScalarFunction;
+use crate::functions::{FunctionRef, Intrinsic};
 use crate::types::{Array, DataType, Datum, Record, cast};
 
 impl CompiledExpr {
@@ -39,7 +39,7 @@ impl CompiledExpr {
                     null |= value.is_null();
                     values.push(value);
                 }
-                if null && function.strict {
+                if null && function.is_strict() {
                     return Ok(Datum::Null);
                 }
                 function.call(cx.eval(), &values, types)
@@ -233,25 +233,25 @@ fn junction(args: &[CompiledExpr], decisive: bool, row: &[Datum], cx: &Context) 
 
 /// Calls an operator whose answer is a boolean.
 pub(super) fn call_predicate(
-    operator: &'static ScalarFunction,
+    operator: &FunctionRef,
     left: &Datum,
     right: &Datum,
     cx: &Context,
 ) -> Result<Option<bool>> {
-    if operator.strict && (left.is_null() || right.is_null()) {
+    if operator.is_strict() && (left.is_null() || right.is_null()) {
         return Ok(None);
     }
-    match operator.call(cx.eval(), &[left.clone(), right.clone()], operator.args)? {
+    match operator.call(cx.eval(), &[left.clone(), right.clone()], operator.args())? {
         Datum::Bool(value) => Ok(Some(value)),
         Datum::Null => Ok(None),
-        other => Err(SqlError::internal(format!("operator {} gave {other:?}", operator.name))),
+        other => Err(SqlError::internal(format!("operator {} gave {other:?}", operator.name()))),
     }
 }
 
 /// `value operator ANY (elements)`, or ALL.
 fn quantified(
     value: &Datum,
-    operator: &'static ScalarFunction,
+    operator: &FunctionRef,
     elements: &[Datum],
     all: bool,
     cx: &Context,
@@ -268,11 +268,11 @@ fn quantified(
 }
 
 impl Arithmetic {
-    pub(crate) fn of_symbol(symbol: &str) -> Option<Self> {
-        Some(match symbol {
-            "+" => Arithmetic::Add,
-            "-" => Arithmetic::Subtract,
-            "*" => Arithmetic::Multiply,
+    pub(crate) fn of(function: &FunctionRef) -> Option<Self> {
+        Some(match function.intrinsic()? {
+            Intrinsic::Add => Arithmetic::Add,
+            Intrinsic::Subtract => Arithmetic::Subtract,
+            Intrinsic::Multiply => Arithmetic::Multiply,
             _ => return None,
         })
     }

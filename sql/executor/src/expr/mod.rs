@@ -11,10 +11,10 @@ mod subquery;
 
 use std::sync::Arc;
 
-use crate::functions::ScalarFunction;
+use crate::functions::{Comparison, FunctionRef};
 use crate::types::{DataType, Datum, RowType};
 
-pub(crate) use compare::{Comparison, compare};
+pub(crate) use compare::compare;
 pub(crate) use list::{ConstantList, ListSource};
 pub(super) use subquery::{SubqueryCode, SubqueryQuestion, SubqueryState};
 
@@ -35,12 +35,12 @@ pub(crate) enum CompiledExpr {
     },
     Arithmetic {
         operation: Arithmetic,
-        function: &'static ScalarFunction,
+        function: FunctionRef,
         left: Box<CompiledExpr>,
         right: Box<CompiledExpr>,
     },
     Call {
-        function: &'static ScalarFunction,
+        function: FunctionRef,
         args: Box<[CompiledExpr]>,
         /// Declared types of the arguments; empty unless the function reads them.
         types: Box<[DataType]>,
@@ -103,7 +103,7 @@ pub(crate) enum CompiledExpr {
     },
     Quantified {
         inner: Box<CompiledExpr>,
-        operator: &'static ScalarFunction,
+        operator: FunctionRef,
         array: Box<CompiledExpr>,
         all: bool,
     },

@@ -10,7 +10,7 @@ use crate::error::{Result, SqlError, SqlState};
 use crate::executor::Context;
 use crate::executor::hash::{RowSet, hash_row, row_bytes};
 use crate::executor::operators::Node;
-use crate::functions::ScalarFunction;
+use crate::functions::FunctionRef;
 use crate::types::{DataType, Datum, Row};
 
 /// Answers of a correlated subquery that are remembered at most.
@@ -30,7 +30,7 @@ pub(crate) enum SubqueryQuestion {
     /// One column and any operator.
     Quantified {
         left: CompiledExpr,
-        operator: &'static ScalarFunction,
+        operator: FunctionRef,
         all: bool,
     },
     Array {
@@ -272,7 +272,7 @@ impl SubqueryCode {
     fn quantified(
         &self,
         left: &Datum,
-        operator: &'static ScalarFunction,
+        operator: &FunctionRef,
         all: bool,
         row: &[Datum],
         cx: &Context,

@@ -8,12 +8,12 @@ use crate::error::Result;
 use crate::executor::hash::{RowSet, hash_row, row_bytes};
 use crate::executor::partitions::{Partition, Partitions, Source};
 use crate::executor::{CompiledExpr, Context, Reservation};
-use crate::functions::{AggregateFunction, AggregateState};
+use crate::functions::{AggregateRef, AggregateState};
 use crate::types::{DataType, Datum, Row};
 
 /// One compiled aggregate call.
 pub(crate) struct AggregateFunctionCode {
-    pub(crate) function: &'static AggregateFunction,
+    pub(crate) function: AggregateRef,
     pub(crate) args: Vec<CompiledExpr>,
     /// Their declared types.
     pub(crate) types: Vec<DataType>,
@@ -49,7 +49,7 @@ impl CallState {
 
 impl AggregateFunctionCode {
     fn plain_state(&self) -> Box<dyn AggregateState> {
-        let mut state = (self.function.state)();
+        let mut state = self.function.state();
         state.declare(&self.types);
         state
     }

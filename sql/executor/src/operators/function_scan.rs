@@ -5,14 +5,14 @@ use std::sync::Arc;
 use super::{Factory, Operator};
 use crate::error::Result;
 use crate::executor::{CompiledExpr, Context};
-use crate::functions::TableFunction;
+use crate::functions::TableFunctionRef;
 use crate::types::{Datum, Row};
 
 /// Rows of a set-returning function.
 pub(super) type FunctionRows = Box<dyn Iterator<Item = Result<Row>> + Send>;
 
 pub(crate) struct FunctionScanCode {
-    pub(crate) function: &'static TableFunction,
+    pub(crate) function: TableFunctionRef,
     pub(crate) args: Vec<CompiledExpr>,
     pub(crate) ordinality: bool,
 }
@@ -31,20 +31,20 @@ impl Factory for FunctionScanCode {
 
 /// Evaluates the arguments over `row` and starts the function.
 pub(super) fn start(
-    function: &TableFunction,
+    function: &TableFunctionRef,
     args: &[CompiledExpr],
     row: &[Datum],
     cx: &Context,
 ) -> Result<FunctionRows> {
     let args = args.iter().map(|arg| arg.eval(row, cx)).collect::<Result<Vec<_>>>()?;
-    (function.open)(cx.eval(), &args)
+    function.open(cx.eval(), &args)
 }
 
 impl Operator for FunctionScan {
     fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
         let rows = match &mut self.rows {
             Some(rows) => rows,
-            empty => empty.insert(start(self.code.function, &self.code.args, &[], cx)?),
+            empty => empty.insert(start(&self.code.function, &self.code.args, &[], cx)?),
         };
         cx.poll()?;
         let Some(row) = rows.next() else { return Ok(false) };

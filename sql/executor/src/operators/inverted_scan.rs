@@ -10,6 +10,7 @@ use super::scan::RowOutput;
 use super::{Factory, Operator};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::{CompiledExpr, Context};
+use crate::functions::Intrinsic;
 use crate::store::{Cursor, Direction, KeyRange};
 use crate::table::{IndexAccess, TermClass, TermSearch, put_term};
 use crate::types::Row;
@@ -24,7 +25,7 @@ pub(crate) struct InvertedScanCode {
     /// Position of the column in the index.
     pub(crate) column: usize,
     pub(crate) class: TermClass,
-    pub(crate) operator: &'static str,
+    pub(crate) operator: Intrinsic,
     pub(crate) value: CompiledExpr,
 }
 

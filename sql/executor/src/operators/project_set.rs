@@ -6,12 +6,12 @@ use super::function_scan::{FunctionRows, start};
 use super::{Factory, Node, Operator};
 use crate::error::Result;
 use crate::executor::{CompiledExpr, Context};
-use crate::functions::TableFunction;
+use crate::functions::TableFunctionRef;
 use crate::types::{Datum, Record, Row, RowType};
 
 pub(crate) enum ProjectSetItemCode {
     Scalar(CompiledExpr),
-    Set { function: &'static TableFunction, args: Vec<CompiledExpr>, row_type: Arc<RowType> },
+    Set { function: TableFunctionRef, args: Vec<CompiledExpr>, row_type: Arc<RowType> },
 }
 
 pub(crate) struct ProjectSetCode {

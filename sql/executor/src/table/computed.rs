@@ -85,7 +85,9 @@ impl GeneratedColumns {
 /// 42P17 for an expression that might not always give the same for the same row: `what` it stands in.
 pub fn require_immutable(expr: &Expr, what: &str) -> Result<()> {
     let fixed = match expr {
-        Expr::Call { function, .. } => function.volatility == Volatility::Immutable && !function.is_session(),
+        Expr::Call { function, .. } | Expr::Quantified { operator: function, .. } => {
+            function.volatility() == Volatility::Immutable && !function.is_session()
+        }
         Expr::Cast { expr, to, .. } => is_immutable_cast(expr.data_type(), *to),
         Expr::Subquery(_) => {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("cannot use subquery in {what}")));

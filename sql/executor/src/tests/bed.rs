@@ -8,7 +8,8 @@ use crate::engine::EngineUse;
 use crate::error::{Result, SqlError};
 use crate::executor::{ExecContext, Execution, HashMemory, Prepared};
 use crate::functions::{
-    AggregateFunction, AggregateState, Body, DateOrder, EvalContext, ScalarFunction, SessionFunctions, Volatility,
+    AggregateFunction, AggregateState, Body, DateOrder, EvalContext, FunctionRef, ScalarFunction, SessionFunction,
+    SessionFunctions, Volatility,
 };
 use crate::interrupt::Interrupt;
 use crate::plan::{AggregateCall, Expr, IndexRange, Node, OutputColumn, Plan, ScanOutput, SortKey};
@@ -20,8 +21,8 @@ use crate::types::{DataType, Datum, Row};
 pub(crate) struct NoSession;
 
 impl SessionFunctions for NoSession {
-    fn call(&self, function: &'static ScalarFunction, _: &[Datum], _: &EvalContext) -> Result<Datum> {
-        Err(SqlError::unsupported(function.name))
+    fn call(&self, function: SessionFunction, _: &[Datum], _: &EvalContext) -> Result<Datum> {
+        Err(SqlError::unsupported(function.name()))
     }
     fn relation_oid(&self, _: &str) -> Result<Option<u32>> {
         Ok(None)
@@ -285,7 +286,7 @@ pub(crate) static ADD: ScalarFunction = operator("+", DataType::INT4, out_of_ran
 pub(crate) static DIVIDE: ScalarFunction = operator("/", DataType::INT4, divide);
 
 pub(crate) fn call(function: &'static ScalarFunction, left: Expr, right: Expr) -> Expr {
-    Expr::Call { function, args: vec![left, right], data_type: function.result }
+    Expr::Call { function: FunctionRef::builtin(function), args: vec![left, right], data_type: function.result }
 }
 
 pub(crate) fn eq(left: Expr, right: Expr) -> Expr {
@@ -348,6 +349,7 @@ pub(crate) static LIST: AggregateFunction = AggregateFunction {
 
 pub(crate) fn aggregate(function: &'static AggregateFunction, arg: Expr) -> AggregateCall {
     let data_type = function.result;
+    let function = FunctionRef::builtin(function);
     AggregateCall { function, args: vec![arg], distinct: false, filter: None, order_by: Vec::new(), data_type }
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::bed::*;
 use crate::error::SqlState;
+use crate::functions::FunctionRef;
 use crate::plan::{
     Cte, Expr, FrameBound, FrameUnits, Node, Plan, SetOperation, SortKey, Subquery, SubqueryKind, WindowCall,
     WindowFrame, WindowFunction,
@@ -218,7 +219,7 @@ fn subqueries() {
 
     let quantified = |all: bool| SubqueryKind::Quantified {
         left: vec![col(0)],
-        operators: vec![if all { &NOT_EQUAL } else { &EQUAL }],
+        operators: vec![FunctionRef::builtin(if all { &NOT_EQUAL } else { &EQUAL })],
         all,
     };
     let keys = |rows: &[Row]| values(rows);
@@ -235,7 +236,8 @@ fn subqueries() {
     for (all, rows, expected) in cases {
         assert_eq!(ask(subquery(quantified(all), keys(rows), false)), expected, "{all} {}", show(rows));
     }
-    let less_than_all = SubqueryKind::Quantified { left: vec![col(0)], operators: vec![&LESS], all: true };
+    let less_than_all =
+        SubqueryKind::Quantified { left: vec![col(0)], operators: vec![FunctionRef::builtin(&LESS)], all: true };
     assert_eq!(ask(subquery(less_than_all, keys(&without[1..]), false)), "true; false; false; true; null");
 
     // Two levels: the inner one reads the outermost row.

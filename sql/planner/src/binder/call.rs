@@ -8,6 +8,7 @@ use super::resolve::{self, Context};
 use super::scalar::{Aggregate, ColumnId, Order, Scalar};
 use super::{Binder, order};
 use crate::error::{Result, SqlError, SqlState};
+use crate::functions::Intrinsic;
 use crate::functions::aggregates::ordered_set::ORDERED_SET;
 use crate::types::{BaseType, DataType};
 
@@ -121,7 +122,10 @@ impl Binder<'_> {
         }
         match resolve::function(name, &types) {
             // An untyped literal is reported as such, not as the text that other functions take it for.
-            Ok(resolved) if name == "pg_typeof" && matches!(args.as_slice(), [Scalar::Literal { .. }]) => {
+            Ok(resolved)
+                if resolved.function.intrinsic() == Some(Intrinsic::TypeOf)
+                    && matches!(args.as_slice(), [Scalar::Literal { .. }]) =>
+            {
                 Ok(Scalar::Call { function: resolved.function, args, data_type: resolved.result })
             }
             Ok(resolved) => self.call(resolved, args),

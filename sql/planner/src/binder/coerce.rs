@@ -195,7 +195,7 @@ fn domain_value(value: Scalar, to: DataType) -> Scalar {
 /// The value that a domain's rules are asked for.
 pub(super) fn beneath_domain(scalar: Scalar) -> Scalar {
     match scalar {
-        Scalar::Call { function, mut args, .. } if std::ptr::eq(function, domain_function()) => args.swap_remove(0),
+        Scalar::Call { function, mut args, .. } if function.is_domain_cast() => args.swap_remove(0),
         other => other,
     }
 }

@@ -15,8 +15,8 @@ use super::scalar::{Aggregate, ColumnId, Scalar, SubqueryKind};
 use super::{Binder, Columns, Query};
 use crate::catalog::{Oid, Table, collation};
 use crate::error::{Result, SqlError};
-use crate::functions::ScalarFunction;
 use crate::functions::define::scalar;
+use crate::functions::{FunctionRef, Intrinsic, ScalarFunction};
 use crate::types::{BaseType, DataType};
 
 /// `x COLLATE "C"` where it matters.
@@ -42,7 +42,7 @@ impl Binder<'_> {
             return Ok(scalar);
         }
         let data_type = scalar.data_type();
-        Ok(Scalar::Call { function: &BY_BYTES, args: vec![scalar], data_type })
+        Ok(Scalar::Call { function: FunctionRef::builtin(&BY_BYTES), args: vec![scalar], data_type })
     }
 
     /// 0A000 where the query orders text of a language. Otherwise the language of each output column; empty if none has one.
@@ -102,7 +102,7 @@ impl<'a> Languages<'a> {
         }
         match scalar {
             Scalar::Column { id, .. } => self.column(*id),
-            Scalar::Call { function, .. } if std::ptr::eq(*function, &BY_BYTES) => None,
+            Scalar::Call { function, .. } if function.is(&BY_BYTES) => None,
             Scalar::Subquery(subquery) => subquery.output.first().and_then(|id| self.column(*id)),
             scalar => {
                 let mut found = None;
@@ -123,14 +123,16 @@ impl<'a> Languages<'a> {
     fn aggregate(&mut self, aggregate: &Aggregate) {
         aggregate.order_by.iter().for_each(|key| self.ordered(&key.expr));
         // DISTINCT sorts the input, which shows in the aggregates that collect it.
-        let sorts = aggregate.distinct && aggregate.function.name.ends_with("_agg");
-        if sorts || matches!(aggregate.function.name, "min" | "max") {
+        let function = &aggregate.function;
+        let sorts = aggregate.distinct && (function.intrinsic() == Some(Intrinsic::Collect) || !function.is_builtin());
+        if sorts || matches!(function.intrinsic(), Some(Intrinsic::Min | Intrinsic::Max)) {
             aggregate.args.iter().for_each(|arg| self.ordered(arg));
         }
     }
 
     fn scalar(&mut self, scalar: &'a Scalar) {
-        let is_order = |function: &ScalarFunction| matches!(function.name, "<" | "<=" | ">" | ">=");
+        let is_order =
+            |function: &FunctionRef| function.comparison().is_some_and(|by| by.is_upper_bound() || by.is_lower_bound());
         match scalar {
             Scalar::Call { function, args, .. } if is_order(function) => args.iter().for_each(|arg| self.ordered(arg)),
             Scalar::Extremum { args, .. } if args.len() > 1 => args.iter().for_each(|arg| self.ordered(arg)),
@@ -141,7 +143,7 @@ impl<'a> Languages<'a> {
             Scalar::Subquery(subquery) => {
                 self.visit(&subquery.query);
                 if let SubqueryKind::Quantified { left, operators, .. } = &subquery.kind
-                    && operators.iter().any(|operator| is_order(operator))
+                    && operators.iter().any(is_order)
                 {
                     left.iter().for_each(|value| self.ordered(value));
                     self.found = self.found.or_else(|| subquery.output.iter().find_map(|id| self.column(*id)));

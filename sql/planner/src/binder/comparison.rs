@@ -7,21 +7,22 @@ use super::resolve::{self, Context};
 use super::scalar::Scalar;
 use super::{Binder, constant};
 use crate::error::{Result, SqlError, SqlState};
-use crate::functions::ScalarFunction;
+use crate::functions::{FunctionRef, Overloads};
 use crate::types::cast::{CastContext, can_cast};
 use crate::types::{BaseType, DataType};
 
 /// For an operator that converts one of its operands itself (date, timestamp and timestamptz with each other): the equivalent
 /// operator over the wider type alone.
-pub(crate) fn same_type_operator(operator: &ScalarFunction) -> Option<&'static ScalarFunction> {
+pub(crate) fn same_type_operator(operator: &FunctionRef) -> Option<FunctionRef> {
     const WIDENING: [DataType; 3] = [DataType::DATE, DataType::TIMESTAMP, DataType::TIMESTAMPTZ];
-    let rank = |at: usize| operator.args.get(at).and_then(|arg| WIDENING.iter().position(|own| own.same_type(*arg)));
+    let rank = |at: usize| operator.args().get(at).and_then(|arg| WIDENING.iter().position(|own| own.same_type(*arg)));
     let (left, right) = (rank(0)?, rank(1)?);
     if left == right {
         return None;
     }
     let wider = WIDENING[left.max(right)];
-    resolve::operator(operator.name, Some(wider), wider).ok().map(|resolved| resolved.function)
+    let symbol = operator.intrinsic()?.symbol()?;
+    Overloads::builtin(symbol).operator(Some(wider), wider).ok().map(|resolved| resolved.function)
 }
 
 /// Whether `left IN (items)` may be answered in the common type of all. PostgreSQL does so for two or more items that read no
@@ -43,8 +44,8 @@ pub(super) fn list_agrees_with_operators(left: DataType, items: &[Scalar], commo
 
 impl Scalar {
     /// The value cast to the operand type of a [`same_type_operator`].
-    pub(crate) fn widened(self, operator: &ScalarFunction) -> Scalar {
-        let to = operator.args[0];
+    pub(crate) fn widened(self, operator: &FunctionRef) -> Scalar {
+        let to = operator.args()[0];
         if self.data_type().same_type(to) { self } else { Scalar::Cast { expr: Box::new(self), to, explicit: false } }
     }
 }
@@ -70,7 +71,8 @@ impl Binder<'_> {
             }
             (left, right) => {
                 let resolved = resolve::operator("=", Some(left.data_type()), right.data_type())?;
-                let types = same_type_operator(resolved.function).map_or(&resolved.args[..], |operator| operator.args);
+                let wider = same_type_operator(&resolved.function);
+                let types = wider.as_ref().map_or(&resolved.args[..], FunctionRef::args);
                 let left = self.coerce(left, types[0], Context::Implicit)?;
                 let right = self.coerce(right, types[1], Context::Implicit)?;
                 Ok(Scalar::Distinct {

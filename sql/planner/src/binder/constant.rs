@@ -15,20 +15,20 @@ impl Binder<'_> {
 /// Evaluates an immutable call of literals.
 pub(crate) fn fold(scalar: Scalar, eval: &EvalContext) -> Scalar {
     let Scalar::Call { function, args, data_type } = &scalar else { return scalar };
-    if function.volatility != Volatility::Immutable || function.is_session() {
+    if function.volatility() != Volatility::Immutable || function.is_session() {
         return scalar;
     }
     let mut values = Vec::with_capacity(args.len());
     for arg in args {
         let Scalar::Literal { value, .. } = arg else {
-            if function.strict && args.iter().any(is_null) && !args.iter().any(fails) {
+            if function.is_strict() && args.iter().any(is_null) && !args.iter().any(fails) {
                 return Scalar::null(*data_type);
             }
             return scalar;
         };
         values.push(value.clone());
     }
-    if function.strict && values.iter().any(Datum::is_null) {
+    if function.is_strict() && values.iter().any(Datum::is_null) {
         return Scalar::null(*data_type);
     }
     let types: Vec<DataType> = args.iter().map(Scalar::data_type).collect();
@@ -41,7 +41,7 @@ pub(crate) fn fold(scalar: Scalar, eval: &EvalContext) -> Scalar {
 /// Whether it is a call of literals that was not folded: its error is the statement's.
 fn fails(scalar: &Scalar) -> bool {
     let Scalar::Call { function, args, .. } = scalar else { return false };
-    function.volatility == Volatility::Immutable
+    function.volatility() == Volatility::Immutable
         && !function.is_session()
         && args.iter().all(|arg| matches!(arg, Scalar::Literal { .. }))
 }

@@ -10,6 +10,7 @@ use super::row::{is_constructor, settled_row};
 use super::scalar::Scalar;
 use super::{Binder, constant};
 use crate::error::{Result, SqlError, SqlState};
+use crate::functions::Intrinsic;
 use crate::types::{DataType, Datum};
 
 impl Binder<'_> {
@@ -208,7 +209,11 @@ impl Binder<'_> {
         for (position, arg) in args.into_iter().enumerate() {
             let to = resolved.args.get(position).copied().unwrap_or(arg.data_type());
             // `text || anything` takes what can be assigned to text.
-            let context = if resolved.function.name == "||" { Context::Assignment } else { Context::Implicit };
+            let context = if resolved.function.intrinsic() == Some(Intrinsic::Concatenate) {
+                Context::Assignment
+            } else {
+                Context::Implicit
+            };
             let arg = self.coerce(arg, to, context)?;
             coerced.push(settled_row(self, arg)?);
         }

@@ -430,9 +430,9 @@ impl Binder<'_> {
         let single = resolved.columns.len() == 1;
         let mut ids = Vec::new();
         let mut columns = Vec::new();
-        for ((column, _), data_type) in resolved.function.columns.iter().zip(&resolved.columns) {
+        for ((column, _), data_type) in resolved.function.columns().into_iter().zip(&resolved.columns) {
             // A column that the function names keeps its name, else it is called as the function is here.
-            let column = if single && *column == resolved.function.name { visible.as_str() } else { column };
+            let column = if single && column == resolved.function.name() { visible.as_str() } else { column };
             let id = self.columns.add(*data_type, column);
             ids.push(id);
             columns.push((column.to_owned(), self.columns.scalar(id)));

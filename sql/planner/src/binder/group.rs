@@ -8,7 +8,7 @@ use super::scalar::{Aggregate, ColumnId, Scalar};
 use super::select::Item;
 use super::{Binder, order};
 use crate::error::{Result, SqlError, SqlState};
-use crate::functions::aggregates::ordered_set::ORDERED_SET;
+use crate::functions::Intrinsic;
 use crate::plan::SetOperation;
 use crate::types::{DataType, Datum};
 
@@ -375,7 +375,7 @@ fn limit_sets(count: usize) -> Result<()> {
 /// The arguments before WITHIN GROUP, which have one value for each group.
 fn direct_args(call: &Aggregate) -> &[Scalar] {
     match call.args.split_last() {
-        Some((_, direct)) if ORDERED_SET.contains(&call.function.name) => direct,
+        Some((_, direct)) if call.function.intrinsic() == Some(Intrinsic::OrderedSet) => direct,
         _ => &[],
     }
 }

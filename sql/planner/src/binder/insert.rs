@@ -10,7 +10,7 @@ use super::write_target::{Write, WriteTarget};
 use super::{Binder, Query};
 use crate::catalog::{Privilege, Table};
 use crate::error::{Result, SqlError, SqlState};
-use crate::functions::IDENTITY_NEXT;
+use crate::functions::{FunctionRef, IDENTITY_NEXT};
 use crate::plan::RowCheck;
 use crate::types::{DataType, Datum};
 
@@ -298,7 +298,11 @@ impl Binder<'_> {
         }
         if let Some(identity) = column.identity {
             let sequence = Scalar::Literal { value: Datum::Oid(identity.sequence), data_type: DataType::REGCLASS };
-            let next = Scalar::Call { function: &IDENTITY_NEXT, args: vec![sequence], data_type: DataType::INT8 };
+            let next = Scalar::Call {
+                function: FunctionRef::builtin(&IDENTITY_NEXT),
+                args: vec![sequence],
+                data_type: DataType::INT8,
+            };
             return self.assign(next, table, position);
         }
         let default = match &column.default {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use super::scalar::{Aggregate, ColumnId, Order, Scalar, SubqueryKind};
 use crate::catalog::{Index, SystemView, Table};
-use crate::functions::TableFunction;
+use crate::functions::TableFunctionRef;
 use crate::plan::RowCheck;
 use crate::plan::{JoinKind, SetOperation, WindowFrame};
 use crate::store::{RowLockMode, WaitPolicy};
@@ -30,7 +30,7 @@ pub enum Rel {
         alias: String,
     },
     Function {
-        function: &'static TableFunction,
+        function: TableFunctionRef,
         args: Vec<Scalar>,
         ordinality: bool,
         columns: Vec<ColumnId>,
@@ -131,7 +131,7 @@ pub struct Scan {
 #[allow(missing_docs)]
 pub struct SetCall {
     pub column: ColumnId,
-    pub function: &'static TableFunction,
+    pub function: TableFunctionRef,
     pub args: Vec<Scalar>,
     /// What its rows are; a single column is put out as it is.
     pub row_type: Arc<RowType>,

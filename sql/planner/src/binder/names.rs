@@ -8,7 +8,7 @@ use syntax::ast::Window;
 use super::logical::{Scan, SetCall, WindowCall};
 use super::scalar::{Aggregate, ColumnId, Scalar};
 use crate::error::{Result, SqlError, SqlState};
-use crate::functions::ROW_POSITION;
+use crate::functions::{FunctionRef, ROW_POSITION};
 use crate::types::{DataType, Datum};
 
 /// The transaction id of PostgreSQL that is older than all others.
@@ -183,7 +183,7 @@ impl Item {
                             .any(|integer| first.same_type(*integer))
                 });
                 let args = vec![key, Scalar::bool(scan.table.long_values.is_some()), Scalar::bool(is_integer)];
-                Ok(Some(Scalar::Call { function: &ROW_POSITION, args, data_type: DataType::TID }))
+                Ok(Some(Scalar::Call { function: FunctionRef::builtin(&ROW_POSITION), args, data_type: DataType::TID }))
             }
             // What the system catalogs show has committed for everyone.
             (Some(_), "xmin") if matches!(self.columns, ItemColumns::Listed(_)) => {

@@ -2,6 +2,7 @@
 
 use super::Binder;
 use super::scalar::Scalar;
+use crate::functions::FunctionRef;
 use crate::functions::operand::{OPERAND, WITH_OPERAND};
 use crate::types::{DataType, Datum};
 
@@ -14,7 +15,7 @@ impl SharedOperands {
     pub fn before(self, body: Scalar) -> Scalar {
         let data_type = body.data_type();
         self.0.into_iter().rfold(body, |body, (slot, value)| Scalar::Call {
-            function: &WITH_OPERAND,
+            function: FunctionRef::builtin(&WITH_OPERAND),
             args: vec![slot, value, body],
             data_type,
         })
@@ -37,6 +38,6 @@ impl Binder<'_> {
         self.next_operand += 1;
         let data_type = operand.data_type();
         shared.0.push((slot.clone(), operand));
-        Scalar::Call { function: &OPERAND, args: vec![slot], data_type }
+        Scalar::Call { function: FunctionRef::builtin(&OPERAND), args: vec![slot], data_type }
     }
 }

@@ -3,23 +3,20 @@
 use std::sync::Arc;
 
 pub(super) use crate::functions::Resolved as ResolvedOf;
-use crate::functions::{
-    AggregateFunction, EvalContext, ScalarFunction, TableFunction, registry, resolve_aggregate, resolve_function,
-    resolve_operator, resolve_table_function,
-};
+use crate::functions::{AggregateRef, EvalContext, FunctionKind, FunctionRef, Overloads, TableFunctionRef};
 pub(super) use crate::types::cast::CastContext as Context;
 pub(super) use crate::types::cast::{can_cast, cast};
 
 use super::scalar::Scalar;
-use crate::error::{Result, SqlError, SqlState};
+use crate::error::{Result, SqlError};
 use crate::types::{BaseType, Category, DataType, Datum, RowType, text};
 
 /// A resolved scalar call.
-pub(super) type Resolved = ResolvedOf<ScalarFunction>;
+pub(super) type Resolved = ResolvedOf<FunctionRef>;
 
 /// A resolved set-returning call.
 pub(super) struct ResolvedTable {
-    pub function: &'static TableFunction,
+    pub function: TableFunctionRef,
     pub args: Vec<DataType>,
     /// Types of the output columns, polymorphic ones decided.
     pub columns: Vec<DataType>,
@@ -28,27 +25,25 @@ pub(super) struct ResolvedTable {
 impl ResolvedTable {
     /// What its rows are.
     pub fn row_type(&self) -> Arc<RowType> {
-        let names = self.function.columns.iter().map(|(name, _)| (*name).to_owned());
+        let names = self.function.columns().into_iter().map(|(name, _)| name.to_owned());
         Arc::new(RowType { relation: None, columns: names.zip(self.columns.iter().copied()).collect() })
     }
 }
 
 pub(super) fn function(name: &str, args: &[DataType]) -> Result<Resolved> {
-    resolve_function(name, args)
+    Overloads::builtin(name).function(args)
 }
 
 pub(super) fn operator(symbol: &str, left: Option<DataType>, right: DataType) -> Result<Resolved> {
-    resolve_operator(symbol, left, right)
+    Overloads::builtin(symbol).operator(left, right)
 }
 
-pub(super) fn aggregate(name: &str, args: &[DataType]) -> Result<ResolvedOf<AggregateFunction>> {
-    resolve_aggregate(name, args).unwrap_or_else(|| {
-        Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("aggregate function {name} does not exist")))
-    })
+pub(super) fn aggregate(name: &str, args: &[DataType]) -> Result<ResolvedOf<AggregateRef>> {
+    Overloads::builtin(name).aggregate(args)
 }
 
 pub(super) fn is_aggregate(name: &str) -> bool {
-    !registry::aggregates(name).is_empty()
+    Overloads::builtin(name).has(FunctionKind::Aggregate)
 }
 
 pub(super) fn is_window_function(name: &str) -> bool {
@@ -57,12 +52,11 @@ pub(super) fn is_window_function(name: &str) -> bool {
 
 /// `None` when no set-returning function has the name.
 pub(super) fn table_function(name: &str, args: &[DataType]) -> Result<Option<ResolvedTable>> {
-    let Some(resolved) = resolve_table_function(name, args) else { return Ok(None) };
-    let resolved = resolved?;
+    let Some(resolved) = Overloads::builtin(name).table_function(args)? else { return Ok(None) };
     let element = resolved.args.first().and_then(|array| array.element()).unwrap_or(resolved.result);
-    let columns = resolved.function.columns.iter().map(|(_, data_type)| match data_type.base {
+    let columns = resolved.function.columns().into_iter().map(|(_, data_type)| match data_type.base {
         BaseType::AnyElement => element.bare(),
-        _ => *data_type,
+        _ => data_type,
     });
     let columns = columns.collect();
     Ok(Some(ResolvedTable { function: resolved.function, args: resolved.args, columns }))
@@ -141,14 +135,14 @@ pub(super) fn type_of_call(name: &str) -> Option<DataType> {
 }
 
 /// The `=` of the operands of a comparison.
-pub(crate) fn equal_operator(other: &'static ScalarFunction) -> Option<&'static ScalarFunction> {
-    let [left, right] = other.args else { return None };
-    resolve_operator("=", Some(*left), *right).ok().map(|resolved| resolved.function)
+pub(crate) fn equal_operator(other: &FunctionRef) -> Option<FunctionRef> {
+    let [left, right] = other.args() else { return None };
+    Overloads::builtin("=").operator(Some(*left), *right).ok().map(|resolved| resolved.function)
 }
 
 /// The sum of two bigints.
 pub(crate) fn add_int8(left: &Scalar, right: &Scalar, eval: &EvalContext) -> Option<Scalar> {
-    let resolved = resolve_operator("+", Some(DataType::INT8), DataType::INT8).ok()?;
+    let resolved = Overloads::builtin("+").operator(Some(DataType::INT8), DataType::INT8).ok()?;
     let call = Scalar::Call {
         function: resolved.function,
         args: vec![left.clone(), right.clone()],
@@ -158,9 +152,7 @@ pub(crate) fn add_int8(left: &Scalar, right: &Scalar, eval: &EvalContext) -> Opt
 }
 
 /// `unnest` of an array type.
-pub(crate) fn unnest(array: DataType) -> Result<&'static TableFunction> {
-    match resolve_table_function("unnest", &[array]) {
-        Some(resolved) => resolved.map(|resolved| resolved.function),
-        None => Err(SqlError::unsupported("unnest")),
-    }
+pub(crate) fn unnest(array: DataType) -> Result<TableFunctionRef> {
+    let resolved = Overloads::builtin("unnest").table_function(&[array])?;
+    resolved.map(|resolved| resolved.function).ok_or_else(|| SqlError::unsupported("unnest"))
 }

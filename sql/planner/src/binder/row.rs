@@ -210,8 +210,8 @@ impl Binder<'_> {
         if let ([Step::Index(index)], true) = (chain, data_type.same_type(DataType::NAME)) {
             let position = self.expr(index, scope)?;
             let position = self.coerce(position, DataType::INT4, Context::Assignment)?;
-            let function = &crate::functions::NAME_CHARACTER;
-            return Ok(Scalar::Call { function, args: vec![value, position], data_type: function.result });
+            let function = crate::functions::FunctionRef::builtin(&crate::functions::NAME_CHARACTER);
+            return Ok(Scalar::Call { function, args: vec![value, position], data_type: DataType::INTERNAL_CHAR });
         }
         let Some(element) = data_type.element() else {
             let name = data_type.name();

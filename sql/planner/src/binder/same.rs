@@ -39,8 +39,8 @@ impl Renaming {
             (S::Call { function: f, args: a, .. }, S::Call { function: g, args: b, .. }) => {
                 // Slots are numbered in the order of binding.
                 let from = usize::from(operand::takes_slot(f));
-                std::ptr::eq(*f, *g)
-                    && (self.volatile || f.volatility != Volatility::Volatile)
+                f == g
+                    && (self.volatile || f.volatility() != Volatility::Volatile)
                     && self.scalars(&a[from..], &b[from..])
             }
             (S::Cast { expr: a, to: s, explicit: e }, S::Cast { expr: b, to: t, explicit: f }) => {
@@ -74,7 +74,7 @@ impl Renaming {
             (
                 S::Quantified { expr: a, operator: f, array: c, all: s },
                 S::Quantified { expr: b, operator: g, array: d, all: t },
-            ) => s == t && std::ptr::eq(*f, *g) && self.scalar(a, b) && self.scalar(c, d),
+            ) => s == t && f == g && self.scalar(a, b) && self.scalar(c, d),
             (S::Subscript { array: a, indexes: i, .. }, S::Subscript { array: b, indexes: j, .. }) => {
                 self.scalar(a, b) && self.scalars(i, j)
             }
@@ -103,7 +103,7 @@ impl Renaming {
     }
 
     fn aggregate(self, left: &Aggregate, right: &Aggregate) -> bool {
-        std::ptr::eq(left.function, right.function)
+        left.function == right.function
             && left.distinct == right.distinct
             && self.scalars(&left.args, &right.args)
             && self.option(left.filter.as_ref(), right.filter.as_ref())
@@ -117,10 +117,7 @@ impl Renaming {
             (
                 SubqueryKind::Quantified { left: a, operators: f, all: s },
                 SubqueryKind::Quantified { left: b, operators: g, all: t },
-            ) => {
-                let operators = f.len() == g.len() && f.iter().zip(g).all(|(f, g)| std::ptr::eq(*f, *g));
-                s == t && operators && self.scalars(a, b)
-            }
+            ) => s == t && f == g && self.scalars(a, b),
             _ => false,
         };
         if !kind || !left.data_type.same_type(right.data_type) {
@@ -140,7 +137,7 @@ impl Renaming {
             (R::Scan(Scan { table: a, .. }), R::Scan(Scan { table: b, .. })) => a.oid == b.oid,
             (R::System { view: a, .. }, R::System { view: b, .. }) => std::ptr::eq(*a, *b),
             (R::Function { function: a, ordinality: s, .. }, R::Function { function: b, ordinality: t, .. }) => {
-                std::ptr::eq(*a, *b) && s == t
+                a == b && s == t
             }
             (R::Cte { id: a, .. }, R::Cte { id: b, .. }) => a == b,
             (R::Join { kind: a, .. }, R::Join { kind: b, .. }) => a == b,
@@ -148,7 +145,7 @@ impl Renaming {
             | (R::Map { .. }, R::Map { .. })
             | (R::Barrier { .. }, R::Barrier { .. }) => true,
             (R::ProjectSet { sets: a, .. }, R::ProjectSet { sets: b, .. }) => {
-                a.len() == b.len() && a.iter().zip(b).all(|(a, b)| std::ptr::eq(a.function, b.function))
+                a.len() == b.len() && a.iter().zip(b).all(|(a, b)| a.function == b.function)
             }
             (R::Aggregate { aggregates: a, sets: s, .. }, R::Aggregate { aggregates: b, sets: t, .. }) => {
                 s == t && a.len() == b.len() && a.iter().zip(b).all(|((_, a), (_, b))| self.aggregate(a, b))

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use super::logical::Rel;
-use crate::functions::{AggregateFunction, ScalarFunction, Volatility};
+use crate::functions::{AggregateRef, FunctionRef, Volatility};
 use crate::plan::RowNames;
 use crate::types::{DataType, Datum};
 
@@ -19,7 +19,7 @@ pub enum Scalar {
     Literal { value: Datum, data_type: DataType },
     Column { id: ColumnId, data_type: DataType },
     Parameter { index: usize, data_type: DataType },
-    Call { function: &'static ScalarFunction, args: Vec<Scalar>, data_type: DataType },
+    Call { function: FunctionRef, args: Vec<Scalar>, data_type: DataType },
     Cast { expr: Box<Scalar>, to: DataType, explicit: bool },
     And(Vec<Scalar>),
     Or(Vec<Scalar>),
@@ -31,7 +31,7 @@ pub enum Scalar {
     Coalesce { args: Vec<Scalar>, data_type: DataType },
     Extremum { args: Vec<Scalar>, greatest: bool, data_type: DataType },
     InList { expr: Box<Scalar>, list: Vec<Scalar>, negated: bool },
-    Quantified { expr: Box<Scalar>, operator: &'static ScalarFunction, array: Box<Scalar>, all: bool },
+    Quantified { expr: Box<Scalar>, operator: FunctionRef, array: Box<Scalar>, all: bool },
     ArrayLiteral { elements: Vec<Scalar>, data_type: DataType },
     Subscript { array: Box<Scalar>, indexes: Vec<Scalar>, data_type: DataType },
     Record { fields: Vec<Scalar>, names: Option<Arc<RowNames>> },
@@ -57,7 +57,7 @@ pub struct Subquery {
 pub enum SubqueryKind {
     Scalar,
     Exists { negated: bool },
-    Quantified { left: Vec<Scalar>, operators: Vec<&'static ScalarFunction>, all: bool },
+    Quantified { left: Vec<Scalar>, operators: Vec<FunctionRef>, all: bool },
     Array,
 }
 
@@ -65,7 +65,7 @@ pub enum SubqueryKind {
 #[derive(Clone, Debug)]
 #[allow(missing_docs)]
 pub struct Aggregate {
-    pub function: &'static AggregateFunction,
+    pub function: AggregateRef,
     pub args: Vec<Scalar>,
     pub distinct: bool,
     pub filter: Option<Scalar>,
@@ -216,8 +216,14 @@ impl Scalar {
     /// Whether two evaluations may differ, or an evaluation has effects.
     pub fn is_volatile(&self) -> bool {
         self.any(&|scalar| match scalar {
-            Scalar::Call { function, .. } => function.volatility == Volatility::Volatile,
-            Scalar::Subquery(subquery) => subquery.query.is_volatile(),
+            Scalar::Call { function, .. } | Scalar::Quantified { operator: function, .. } => {
+                function.volatility() == Volatility::Volatile
+            }
+            Scalar::Subquery(subquery) => {
+                let volatile = |operator: &FunctionRef| operator.volatility() == Volatility::Volatile;
+                matches!(&subquery.kind, SubqueryKind::Quantified { operators, .. } if operators.iter().any(volatile))
+                    || subquery.query.is_volatile()
+            }
             _ => false,
         })
     }
@@ -225,7 +231,9 @@ impl Scalar {
     /// Whether its value is the same for every row and every run.
     pub fn is_constant(&self) -> bool {
         !self.any(&|scalar| match scalar {
-            Scalar::Call { function, .. } => function.volatility != Volatility::Immutable || function.is_session(),
+            Scalar::Call { function, .. } | Scalar::Quantified { operator: function, .. } => {
+                function.volatility() != Volatility::Immutable || function.is_session()
+            }
             Scalar::Column { .. } | Scalar::Parameter { .. } | Scalar::Subquery(_) => true,
             _ => false,
         })
@@ -234,7 +242,9 @@ impl Scalar {
     /// Whether it stays the same while a statement runs and reads no row: literals, parameters and calls of them.
     pub fn is_stable_constant(&self) -> bool {
         !self.any(&|scalar| match scalar {
-            Scalar::Call { function, .. } => function.volatility == Volatility::Volatile,
+            Scalar::Call { function, .. } | Scalar::Quantified { operator: function, .. } => {
+                function.volatility() == Volatility::Volatile
+            }
             Scalar::Column { .. } | Scalar::Subquery(_) => true,
             _ => false,
         })

@@ -9,7 +9,7 @@ use super::scalar::Scalar;
 use crate::catalog::system::SEQUENCE_COLUMNS;
 use crate::catalog::{Privilege, Sequence};
 use crate::error::{Result, SqlError};
-use crate::functions::TableFunction;
+use crate::functions::{FunctionRef, TableFunction};
 use crate::types::{DataType, Datum};
 
 /// Reads a sequence. No name in SQL stands for it, so it is not in the registry.
@@ -39,8 +39,13 @@ impl Binder<'_> {
         let columns = columns.map(|((name, _), id)| ((*name).to_owned(), self.columns.scalar(*id))).collect();
         let schema = alias.is_none().then(|| self.schema_of(sequence.schema)).flatten();
         let args = vec![Scalar::Literal { value: Datum::Oid(sequence.oid), data_type: DataType::REGCLASS }];
-        let rel =
-            Rel::Function { function: &SEQUENCE_ROW, args, ordinality: false, columns: ids, alias: visible.clone() };
+        let rel = Rel::Function {
+            function: FunctionRef::builtin(&SEQUENCE_ROW),
+            args,
+            ordinality: false,
+            columns: ids,
+            alias: visible.clone(),
+        };
         let mut names = self.listed(visible, schema, columns, alias)?;
         names.items[0].oid = Some(sequence.oid);
         Ok((rel, names))

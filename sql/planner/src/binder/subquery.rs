@@ -10,7 +10,7 @@ use super::row::field_at;
 use super::scalar::{Scalar, Subquery, SubqueryKind};
 use super::{Binder, Query};
 use crate::error::{Result, SqlError, SqlState};
-use crate::functions::ScalarFunction;
+use crate::functions::FunctionRef;
 use crate::types::{DataType, Datum};
 
 impl Binder<'_> {
@@ -116,7 +116,7 @@ impl Binder<'_> {
         if left.len() > 1 && !matches!(symbol, "=" | "<>") {
             return Err(self.place(SqlError::unsupported("ordering of rows with ANY or ALL"), pos));
         }
-        let mut operators: Vec<&'static ScalarFunction> = Vec::with_capacity(left.len());
+        let mut operators: Vec<FunctionRef> = Vec::with_capacity(left.len());
         let mut coerced = Vec::with_capacity(left.len());
         let mut converted = Vec::new();
         let mut columns = Vec::with_capacity(left.len());
@@ -165,7 +165,8 @@ impl Binder<'_> {
         let Scalar::Subquery(mut subquery) = tested else { return Ok(constant::not(tested)) };
         if let SubqueryKind::Quantified { left, operators, all } = &mut subquery.kind
             && left.len() == 1
-            && let Ok(resolved) = resolve::operator("<>", Some(operators[0].args[0]), operators[0].args[1])
+            && operators[0].is_equality()
+            && let Ok(resolved) = resolve::operator("<>", Some(operators[0].args()[0]), operators[0].args()[1])
         {
             operators[0] = resolved.function;
             *all = true;

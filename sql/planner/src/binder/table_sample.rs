@@ -11,7 +11,7 @@ use super::names::{Clause, Level, Namespace, Scope};
 use super::resolve::Context;
 use super::scalar::Scalar;
 use crate::error::{Result, SqlError, SqlState};
-use crate::functions::{Body, EvalContext, ScalarFunction, Volatility};
+use crate::functions::{Body, EvalContext, FunctionRef, ScalarFunction, Volatility};
 use crate::types::{DataType, Datum};
 
 /// Keys that differ in so many of their last bits only are sampled together by SYSTEM, as rows of one page are in Postgres.
@@ -89,6 +89,10 @@ impl Binder<'_> {
             None => Scalar::null(DataType::FLOAT8),
         };
         let args = vec![self.columns.scalar(scan.key()), percent, seed];
-        Ok(rel.filtered(vec![Scalar::Call { function, args, data_type: DataType::BOOL }]))
+        Ok(rel.filtered(vec![Scalar::Call {
+            function: FunctionRef::builtin(function),
+            args,
+            data_type: DataType::BOOL,
+        }]))
     }
 }

@@ -88,7 +88,7 @@ impl Binder<'_> {
                 ));
             }
             let args = self.args(call.args, scope)?;
-            let (args, result) = self.window_args(call.name, args, result)?;
+            let (args, result) = self.window_args(call.name, &plain, args, result)?;
             return Ok(window(WindowFunction::Plain(plain), args, result));
         }
         if !resolve::is_aggregate(call.name) {
@@ -131,14 +131,14 @@ impl Binder<'_> {
     fn window_args(
         &mut self,
         name: &str,
+        function: &Plain,
         args: Vec<Scalar>,
         result: Option<DataType>,
     ) -> Result<(Vec<Scalar>, DataType)> {
-        let accepted = match name {
-            "ntile" => 1..=1,
-            "lag" | "lead" => 1..=3,
-            "first_value" | "last_value" => 1..=1,
-            "nth_value" => 2..=2,
+        let accepted = match function {
+            Plain::Ntile | Plain::FirstValue | Plain::LastValue => 1..=1,
+            Plain::Lag | Plain::Lead => 1..=3,
+            Plain::NthValue => 2..=2,
             _ => 0..=0,
         };
         if !accepted.contains(&args.len()) {
@@ -152,11 +152,11 @@ impl Binder<'_> {
             ));
         }
         let mut args = args;
-        if name == "ntile" {
+        if matches!(function, Plain::Ntile) {
             let buckets = args.remove(0);
             args.push(self.coerce(buckets, DataType::INT4, Context::Implicit)?);
         } else if !args.is_empty() {
-            if matches!(name, "lag" | "lead") && args.len() == 3 {
+            if matches!(function, Plain::Lag | Plain::Lead) && args.len() == 3 {
                 let default = args.pop().expect("three arguments");
                 let value = args.remove(0);
                 let (mut pair, _) = self.unify(vec![value, default], "CASE")?;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::Plan;
-use crate::functions::{AggregateFunction, ScalarFunction};
+use crate::functions::{AggregateRef, FunctionRef};
 use crate::types::{DataType, Datum, RowType};
 
 /// A bound scalar expression over an operator's input row.
@@ -32,7 +32,7 @@ pub enum Expr {
     },
     /// A function or operator. Strict functions are not called with a NULL argument.
     Call {
-        function: &'static ScalarFunction,
+        function: FunctionRef,
         args: Vec<Expr>,
         data_type: DataType,
     },
@@ -86,7 +86,7 @@ pub enum Expr {
     /// `expr operator ANY (array)` or ALL.
     Quantified {
         expr: Box<Expr>,
-        operator: &'static ScalarFunction,
+        operator: FunctionRef,
         array: Box<Expr>,
         all: bool,
     },
@@ -167,7 +167,7 @@ pub enum SubqueryKind {
     /// `left operator ANY (subquery)`, row-wise for several columns; IN is `=` ANY, NOT IN is `<>` ALL.
     Quantified {
         left: Vec<Expr>,
-        operators: Vec<&'static ScalarFunction>,
+        operators: Vec<FunctionRef>,
         all: bool,
     },
     /// `ARRAY(subquery)`
@@ -178,7 +178,7 @@ pub enum SubqueryKind {
 #[derive(Clone, Debug)]
 pub struct AggregateCall {
     /// The function.
-    pub function: &'static AggregateFunction,
+    pub function: AggregateRef,
     /// Arguments over the input row; none for `count(*)`.
     pub args: Vec<Expr>,
     /// DISTINCT.

@@ -21,7 +21,7 @@ pub use part::{EngineUse, PartOptions, PartPlanner, PlannedPart};
 
 use crate::catalog::terms::TermClass;
 use crate::catalog::{Index, Table};
-use crate::functions::TableFunction;
+use crate::functions::{Intrinsic, TableFunctionRef};
 use crate::store::{RowLockMode, WaitPolicy};
 use crate::types::{DataType, Row, RowType};
 
@@ -151,14 +151,14 @@ pub enum Node {
         /// Position in the index.
         column: usize,
         class: TermClass,
-        operator: &'static str,
+        operator: Intrinsic,
         value: Expr,
         output: ScanOutput,
         filter: Option<Expr>,
     },
     /// A set-returning function in FROM.
     FunctionScan {
-        function: &'static TableFunction,
+        function: TableFunctionRef,
         args: Vec<Expr>,
         ordinality: bool,
     },
@@ -281,7 +281,7 @@ pub enum Node {
 #[allow(missing_docs)]
 pub enum ProjectSetItem {
     Scalar(Expr),
-    Set { function: &'static TableFunction, args: Vec<Expr>, row_type: Arc<RowType> },
+    Set { function: TableFunctionRef, args: Vec<Expr>, row_type: Arc<RowType> },
 }
 
 /// A window function call.

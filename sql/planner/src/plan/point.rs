@@ -1,7 +1,7 @@
 //! Whether a plan is point work: a handful of rows, either by its shape or by what the planner expects. Only such plans may begin on a
 //! thread that others wait for. There they may read so many rows and no more (`Session::fetch_quickly`): estimates can be wrong.
 
-use super::{Expr, IndexRange, Node, Plan};
+use super::{Expr, IndexRange, Node, Plan, SubqueryKind};
 use crate::catalog::{Index, Table};
 
 /// More rows of VALUES than this are not point work.
@@ -35,11 +35,11 @@ impl Plan {
             Node::IndexScan { table, index, range, .. } | Node::IndexJoin { table, index, range, .. } => {
                 finds_one_row(table, index.as_deref(), range)
             }
+            Node::Aggregate { aggregates, .. } => aggregates.iter().all(|call| call.function.is_quick()),
             Node::Filter { .. }
             | Node::Project { .. }
             | Node::Limit { .. }
             | Node::Sort { .. }
-            | Node::Aggregate { .. }
             | Node::NestedLoopJoin { .. }
             | Node::LockRows { .. } => true,
             // What is done about rows that refer to a key taken away has no bound.
@@ -76,58 +76,12 @@ fn finds_one_row(table: &Table, index: Option<&Index>, range: &IndexRange) -> bo
     unique && range.equal.len() == columns && range.nulls.is_empty()
 }
 
-/// Functions that take microseconds whatever their arguments are, as long as those are short. A number may ask for any
-/// amount of work (`repeat`, `lpad`, `^`), a pattern too, and some functions wait: `pg_sleep`, or `nextval`, whose reservation
-/// waits for the log with the sequence locked; whoever waits for that on a thread that the log's answer needs would wait for
-/// ever.
-const QUICK_FUNCTIONS: &[&str] = &[
-    "abs",
-    "char_length",
-    "clock_timestamp",
-    "concat",
-    "current_catalog",
-    "current_database",
-    "current_date",
-    "current_role",
-    "current_schema",
-    "current_setting",
-    "current_time",
-    "current_timestamp",
-    "current_user",
-    "date_part",
-    "date_trunc",
-    "extract",
-    "gen_random_uuid",
-    "left",
-    "length",
-    "localtime",
-    "localtimestamp",
-    "lower",
-    "md5",
-    "mod",
-    "now",
-    "octet_length",
-    "pg_backend_pid",
-    "random",
-    "right",
-    "session_user",
-    "statement_timestamp",
-    "substr",
-    "substring",
-    "transaction_timestamp",
-    "upper",
-    "version",
-];
-
-/// Operators of the same kind.
-const QUICK_OPERATORS: &[&str] =
-    &["=", "<>", "<", "<=", ">", ">=", "+", "-", "*", "/", "%", "||", "->", "->>", "&", "|", "#"];
-
 /// Whether the expression may wait or run long.
 fn waits(expr: &Expr) -> bool {
     let here = match expr {
-        Expr::Call { function, .. } if function.operator => !QUICK_OPERATORS.contains(&function.name),
-        Expr::Call { function, .. } => !QUICK_FUNCTIONS.contains(&function.name),
+        Expr::Call { function, .. } | Expr::Quantified { operator: function, .. } => !function.is_quick(),
+        Expr::Subquery(subquery) => matches!(&subquery.kind, SubqueryKind::Quantified { operators, .. }
+            if operators.iter().any(|operator| !operator.is_quick())),
         // What was folded may be long, however short the statement is.
         Expr::Literal { value, .. } => value.heap_bytes() > MOST_BYTES,
         _ => false,

@@ -1,7 +1,7 @@
 //! Functions that pg_dump and administration tools call: access control lists as text, options, keywords, sizes.
 
 use super::define::{int4, scalar, session, string, unexpected};
-use super::{EvalContext, FunctionRows, ScalarFunction, TableFunction, registry};
+use super::{EvalContext, FunctionRows, ScalarFunction, SessionFunction as F, TableFunction};
 use crate::error::{Result, SqlError, SqlState};
 use crate::types::text::keywords::{KeywordKind, is_bare_label, keywords};
 use crate::types::{BaseType, DataType as T, Datum, Numeric, Row};
@@ -29,20 +29,20 @@ pub static ROW_POSITION: ScalarFunction =
 
 /// The signatures.
 pub static FUNCTIONS: &[ScalarFunction] = &[
-    session("acldefault", &[T::INTERNAL_CHAR, T::OID], TEXTS),
-    session("pg_export_snapshot", &[], T::TEXT).volatile(),
-    session("pg_is_wal_replay_paused", &[], T::BOOL).volatile(),
-    session("pg_get_wal_replay_pause_state", &[], T::TEXT).volatile(),
-    session("pg_last_xact_replay_timestamp", &[], T::TIMESTAMPTZ).volatile(),
-    session("pg_relation_filenode", &[T::REGCLASS], T::OID),
-    session("pg_relation_filepath", &[T::REGCLASS], T::TEXT),
-    session("pg_get_function_arg_default", &[T::OID, T::INT4], T::TEXT),
-    session("pg_get_statisticsobjdef", &[T::OID], T::TEXT),
-    session("pg_tablespace_size", &[T::OID], T::INT8).volatile(),
-    session("pg_tablespace_size", &[T::NAME], T::INT8).volatile(),
-    session("pg_ts_parser_is_visible", &[T::OID], T::BOOL),
-    session("pg_ts_dict_is_visible", &[T::OID], T::BOOL),
-    session("pg_ts_template_is_visible", &[T::OID], T::BOOL),
+    session(F::Acldefault, &[T::INTERNAL_CHAR, T::OID], TEXTS),
+    session(F::PgExportSnapshot, &[], T::TEXT).volatile(),
+    session(F::PgIsWalReplayPaused, &[], T::BOOL).volatile(),
+    session(F::PgGetWalReplayPauseState, &[], T::TEXT).volatile(),
+    session(F::PgLastXactReplayTimestamp, &[], T::TIMESTAMPTZ).volatile(),
+    session(F::PgRelationFilenode, &[T::REGCLASS], T::OID),
+    session(F::PgRelationFilepath, &[T::REGCLASS], T::TEXT),
+    session(F::PgGetFunctionArgDefault, &[T::OID, T::INT4], T::TEXT),
+    session(F::PgGetStatisticsobjdef, &[T::OID], T::TEXT),
+    session(F::PgTablespaceSize, &[T::OID], T::INT8).volatile(),
+    session(F::PgTablespaceSize, &[T::NAME], T::INT8).volatile(),
+    session(F::PgTsParserIsVisible, &[T::OID], T::BOOL),
+    session(F::PgTsDictIsVisible, &[T::OID], T::BOOL),
+    session(F::PgTsTemplateIsVisible, &[T::OID], T::BOOL),
     scalar("pg_jit_available", &[], T::BOOL, |_, _| Ok(Datum::Bool(false))).volatile(),
     scalar("pg_wal_lsn_diff", &[T::PG_LSN, T::PG_LSN], T::NUMERIC, |_, args| lsn_difference(args)),
     scalar("-", &[T::PG_LSN, T::PG_LSN], T::NUMERIC, |_, args| lsn_difference(args)).infix(),
@@ -172,9 +172,8 @@ fn role_oid(context: &EvalContext, name: &str) -> Result<Datum> {
         Some(quoted) => quoted.replace("\"\"", "\""),
         None => name.to_owned(),
     };
-    let lookup = registry::functions("to_regrole")[0];
     let quoted = format!("\"{}\"", name.replace('"', "\"\""));
-    match context.session.call(lookup, &[Datum::text(quoted)], context)? {
+    match context.session.call(F::ToRegrole, &[Datum::text(quoted)], context)? {
         // A role that has been dropped is shown by its OID.
         Datum::Null => Ok(name.parse().map_or(Datum::Null, Datum::Oid)),
         oid => Ok(oid),

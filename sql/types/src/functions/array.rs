@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::define::{array, int4, scalar, string, typed};
-use super::{EvalContext, FunctionRows, ScalarFunction, TableFunction, concatenate_arrays, with_element};
+use super::{EvalContext, FunctionRef, FunctionRows, ScalarFunction, TableFunction, concatenate_arrays, with_element};
 use crate::error::{Result, SqlError, SqlState};
 use crate::types::{Array, BaseType, DataType as T, Datum, text};
 
@@ -287,8 +287,8 @@ fn cut(args: &[Datum]) -> Result<Datum> {
 static SLICE: ScalarFunction = scalar("array slice", &[ANY, T::INT4], ANY, |_, args| slice(args)).variadic().nullable();
 
 /// What the binder makes of a slice; no call by name reaches it.
-pub fn slice_function() -> &'static ScalarFunction {
-    &SLICE
+pub fn slice_function() -> FunctionRef {
+    FunctionRef::builtin(&SLICE)
 }
 
 fn slice(args: &[Datum]) -> Result<Datum> {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::ScalarFunction;
 use super::define::{array, scalar, typed, unexpected};
+use super::{FunctionRef, ScalarFunction};
 use crate::error::{Result, SqlError, SqlState};
 use crate::types::{Array, BaseType, DataType as T, Datum};
 
@@ -31,13 +31,13 @@ static MEMBER: ScalarFunction =
     .nullable();
 
 /// What the binder makes of an assignment to an element or, when `slice`, to a part of an array.
-pub fn array_assignment(slice: bool) -> &'static ScalarFunction {
-    if slice { &SLICE } else { &ELEMENT }
+pub fn array_assignment(slice: bool) -> FunctionRef {
+    FunctionRef::builtin(if slice { &SLICE } else { &ELEMENT })
 }
 
 /// What the binder makes of an assignment to a member of a jsonb.
-pub fn member_assignment() -> &'static ScalarFunction {
-    &MEMBER
+pub fn member_assignment() -> FunctionRef {
+    FunctionRef::builtin(&MEMBER)
 }
 
 fn wrong_subscripts() -> SqlError {

@@ -1,6 +1,6 @@
 //! Writing signatures: a call of [`scalar`] for each, and what differs from an immutable strict function.
 
-use super::{Body, EvalContext, ScalarFunction, Volatility};
+use super::{Body, EvalContext, ScalarFunction, SessionFunction, Volatility};
 use crate::error::{Result, SqlError};
 use crate::types::{Array, BaseType, DataType, Datum, Interval, Numeric};
 
@@ -33,9 +33,9 @@ pub(crate) const fn typed(
 }
 
 /// A strict function that the session answers.
-pub(crate) const fn session(name: &'static str, args: &'static [DataType], result: DataType) -> ScalarFunction {
-    let function = scalar(name, args, result, |_, _| Ok(Datum::Null));
-    ScalarFunction { body: Body::Session, volatility: Volatility::Stable, ..function }
+pub(crate) const fn session(tag: SessionFunction, args: &'static [DataType], result: DataType) -> ScalarFunction {
+    let function = scalar(tag.name(), args, result, |_, _| Ok(Datum::Null));
+    ScalarFunction { body: Body::Session(tag), volatility: Volatility::Stable, ..function }
 }
 
 impl ScalarFunction {

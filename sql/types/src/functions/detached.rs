@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use super::{DateOrder, EvalContext, ScalarFunction, SessionFunctions};
+use super::{DateOrder, EvalContext, SessionFunction, SessionFunctions};
 use crate::error::{Result, SqlError};
 use crate::types::datetime::{DateFormat, IntervalStyle};
 use crate::types::encoding::Encoding;
@@ -11,8 +11,8 @@ use crate::types::{Datum, TypeLookup};
 struct NoSession;
 
 impl SessionFunctions for NoSession {
-    fn call(&self, function: &'static ScalarFunction, _: &[Datum], _: &EvalContext) -> Result<Datum> {
-        Err(SqlError::unsupported(format!("{}() outside of a session", function.name)))
+    fn call(&self, function: SessionFunction, _: &[Datum], _: &EvalContext) -> Result<Datum> {
+        Err(SqlError::unsupported(format!("{function}() outside of a session")))
     }
 
     fn relation_oid(&self, _: &str) -> Result<Option<u32>> {

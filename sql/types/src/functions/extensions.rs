@@ -206,7 +206,9 @@ mod tests {
     fn call(name: &str, args: &[Datum]) -> Datum {
         let fits = |function: &&ScalarFunction| function.name == name && function.args.len() == args.len();
         let function = FUNCTIONS.iter().find(fits).expect("the function is there");
-        function.call(&EvalContext::detached(), args, function.args).expect("it answers")
+        crate::functions::FunctionRef::builtin(function)
+            .call(&EvalContext::detached(), args, function.args)
+            .expect("it answers")
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Functions and operators compared with PostgreSQL's answers.
 
-use super::{resolve_function, resolve_operator};
+use super::Overloads;
 use crate::error::Result;
 use crate::types::cast::{apply_modifier, cast};
 use crate::types::{DataType, Datum, golden, text};
@@ -22,15 +22,15 @@ fn calls_answer_as_in_postgres() {
         let arguments = arguments?;
         let types: Vec<DataType> = arguments.iter().map(|argument| argument.1).collect();
         let call = match (fields[0].strip_prefix("op:"), types.as_slice()) {
-            (Some(symbol), [left, right]) => resolve_operator(symbol, Some(*left), *right)?,
-            (Some(symbol), [right]) => resolve_operator(symbol, None, *right)?,
-            _ => resolve_function(fields[0], &types)?,
+            (Some(symbol), [left, right]) => Overloads::builtin(symbol).operator(Some(*left), *right)?,
+            (Some(symbol), [right]) => Overloads::builtin(symbol).operator(None, *right)?,
+            _ => Overloads::builtin(fields[0]).function(&types)?,
         };
         let mut values = Vec::new();
         for ((value, from), to) in arguments.iter().zip(&call.args) {
             values.push(cast(value, *from, to.bare(), false, &context)?);
         }
-        if call.function.strict && values.iter().any(Datum::is_null) {
+        if call.function.is_strict() && values.iter().any(Datum::is_null) {
             return Ok(None);
         }
         let result = call.function.call(&context, &values, &call.args)?;

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::define::{jsonb, string, typed};
 use super::json::members;
-use super::{EvalContext, ScalarFunction};
+use super::{EvalContext, FunctionRef, ScalarFunction};
 use crate::error::{Result, SqlError, SqlState};
 use crate::types::{Array, BaseType, DataType as T, Datum, json, text};
 
@@ -45,8 +45,8 @@ static MEMBER: ScalarFunction = typed("member of", &[ANY, T::TEXT, ANY], ANY, |c
 .nullable();
 
 /// What the binder makes of a column of a record function; no call by name reaches it.
-pub fn member_function() -> &'static ScalarFunction {
-    &MEMBER
+pub fn member_function() -> FunctionRef {
+    FunctionRef::builtin(&MEMBER)
 }
 
 fn convert(value: &Value, to: T, context: &EvalContext) -> Result<Datum> {

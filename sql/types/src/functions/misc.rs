@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::define::{scalar, typed};
-use super::{ScalarFunction, TableFunction};
+use super::{FunctionRef, ScalarFunction, TableFunction};
 use crate::types::{BaseType, DataType as T, Datum};
 
 const ANY: T = T::new(BaseType::Any);
@@ -15,8 +15,8 @@ static FIELD: ScalarFunction = scalar("column of", &[T::RECORD, T::INT4], ANY, |
 });
 
 /// What the binder makes of `(row).column`; no call by name reaches it.
-pub fn field_function() -> &'static ScalarFunction {
-    &FIELD
+pub fn field_function() -> FunctionRef {
+    FunctionRef::builtin(&FIELD)
 }
 
 /// A value as one of a domain, whose OID is the second argument: 23502 or 23514 when the domain's rules forbid it.
@@ -29,8 +29,15 @@ static DOMAIN_VALUE: ScalarFunction = scalar("value of domain", &[ANY, T::OID], 
 .stable();
 
 /// What the binder makes of a cast to a domain; no call by name reaches it.
-pub fn domain_function() -> &'static ScalarFunction {
-    &DOMAIN_VALUE
+pub fn domain_function() -> FunctionRef {
+    FunctionRef::builtin(&DOMAIN_VALUE)
+}
+
+impl FunctionRef {
+    /// Whether it is the [`domain_function`].
+    pub fn is_domain_cast(&self) -> bool {
+        self.is(&DOMAIN_VALUE)
+    }
 }
 
 /// The signatures.

@@ -1,4 +1,7 @@
 //! Functions, operators and aggregates: their signatures, how calls are resolved, and what they do.
+//!
+//! Built-in functions are entries of static tables, one for each topic ([`registry`]). Others are [`Routine`]s. A call is resolved
+//! among the [`Overloads`] that the catalog finds for its name, and bound trees and plans hold the result as a [`FunctionRef`].
 
 mod administration;
 mod advisory;
@@ -21,6 +24,7 @@ mod golden_tests;
 mod hash;
 mod hstore;
 pub mod information;
+mod intrinsic;
 mod json;
 mod json_build;
 mod json_member;
@@ -33,15 +37,19 @@ mod network;
 pub mod oids;
 pub mod operand;
 mod operators;
+mod overloads;
 mod parse_datetime;
 pub mod pattern;
 mod privileges;
 mod range;
+mod reference;
 mod regexp;
 pub mod registry;
 mod resolve;
+mod routine;
 mod series;
 mod session;
+mod session_function;
 mod string;
 mod string_format;
 pub mod trigram;
@@ -49,16 +57,19 @@ pub mod trigram;
 use std::sync::{Arc, OnceLock};
 
 pub use administration::{NAME_CHARACTER, ROW_POSITION};
+pub use intrinsic::{Comparison, Intrinsic};
 pub use json_member::member_function;
 pub use jsonpath::path_pattern;
 pub use misc::{domain_function, field_function};
 pub use operators::datetime::{add_intervals, date_to_timestamp, scale_interval};
 pub use operators::other::{concatenate_arrays, with_element};
 pub use operators::text::like;
-pub use resolve::{
-    Resolved, common_type, resolve_aggregate, resolve_function, resolve_operator, resolve_table_function,
-};
+pub use overloads::Overloads;
+pub use reference::{AggregateRef, Builtin, FunctionKind, FunctionRef, Signature, TableFunctionRef};
+pub use resolve::{Resolved, common_type};
+pub use routine::{Routine, RoutineBody, RoutineCall};
 pub use session::IDENTITY_NEXT;
+pub use session_function::SessionFunction;
 
 use crate::error::Result;
 use crate::types::datetime::{DateFormat, DateStyle, IntervalStyle};
@@ -116,11 +127,11 @@ pub enum DateOrder {
     Ymd,
 }
 
-/// Functions whose answer depends on session, catalog or store. Called by name with evaluated arguments;
+/// Functions whose answer depends on session, catalog or store. Called with evaluated arguments;
 /// their signatures are in the same registry as all others ([`Body::Session`]).
 pub trait SessionFunctions: Send + Sync {
     /// Calls the function. Arguments have the types of the signature.
-    fn call(&self, function: &'static ScalarFunction, args: &[Datum], context: &EvalContext) -> Result<Datum>;
+    fn call(&self, function: SessionFunction, args: &[Datum], context: &EvalContext) -> Result<Datum>;
     /// Name → OID for regclass input; None when there is no such relation.
     fn relation_oid(&self, name: &str) -> Result<Option<u32>>;
     /// OID → name for regclass output, qualified where the search path would not find it.
@@ -170,7 +181,7 @@ pub enum Volatility {
     Volatile,
 }
 
-/// A scalar function or operator with one signature.
+/// A built-in scalar function or operator with one signature.
 pub struct ScalarFunction {
     /// Name as in `pg_proc`, or the operator's symbol.
     pub name: &'static str,
@@ -198,32 +209,10 @@ pub enum Body {
     /// Takes arguments of any type, and so their declared types too: a regclass is an OID that prints as a name.
     Typed(fn(&EvalContext, &[Datum], &[DataType]) -> Result<Datum>),
     /// Is answered by [`SessionFunctions::call`].
-    Session,
+    Session(SessionFunction),
 }
 
-impl ScalarFunction {
-    /// Calls it. `types` are the arguments' declared types; only a function that [`ScalarFunction::is_typed`] reads them.
-    #[inline]
-    pub fn call(&'static self, context: &EvalContext, args: &[Datum], types: &[DataType]) -> Result<Datum> {
-        match self.body {
-            Body::Plain(eval) => eval(context, args),
-            Body::Typed(eval) => eval(context, args, types),
-            Body::Session => context.session.call(self, args, context),
-        }
-    }
-
-    /// Whether the types of its arguments are passed to it.
-    pub fn is_typed(&self) -> bool {
-        matches!(self.body, Body::Typed(_))
-    }
-
-    /// Whether the session answers it.
-    pub fn is_session(&self) -> bool {
-        matches!(self.body, Body::Session)
-    }
-}
-
-/// An aggregate with one signature.
+/// A built-in aggregate with one signature.
 pub struct AggregateFunction {
     /// Name.
     pub name: &'static str,
@@ -256,7 +245,7 @@ pub trait AggregateState: Send {
 /// Rows of a set-returning function, made as they are asked for.
 pub type FunctionRows = Box<dyn Iterator<Item = Result<Row>> + Send>;
 
-/// A set-returning function.
+/// A built-in set-returning function.
 pub struct TableFunction {
     /// Name.
     pub name: &'static str,

@@ -4,7 +4,7 @@
 //! them. Their first argument is a literal: the number of a slot that is unique in the statement.
 
 use super::define::scalar;
-use super::{ANY, EvalContext, ScalarFunction};
+use super::{ANY, EvalContext, FunctionRef, ScalarFunction};
 use crate::error::{Result, SqlError};
 use crate::types::{DataType, Datum};
 
@@ -16,8 +16,8 @@ pub static WITH_OPERAND: ScalarFunction =
 pub static OPERAND: ScalarFunction = scalar("operand", &[DataType::INT4], ANY, uncompiled).volatile().nullable();
 
 /// Whether a function is one of the two.
-pub fn takes_slot(function: &ScalarFunction) -> bool {
-    std::ptr::eq(function, &WITH_OPERAND) || std::ptr::eq(function, &OPERAND)
+pub fn takes_slot(function: &FunctionRef) -> bool {
+    function.is(&WITH_OPERAND) || function.is(&OPERAND)
 }
 
 fn uncompiled(_: &EvalContext, _: &[Datum]) -> Result<Datum> {

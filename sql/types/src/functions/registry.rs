@@ -1,9 +1,9 @@
-//! All functions by name.
+//! The built-in functions by name. Calls are resolved through [`super::Overloads`], which adds those of the catalog.
 
 use hashbrown::HashMap;
 use std::sync::LazyLock;
 
-use super::{AggregateFunction, ScalarFunction, TableFunction};
+use super::{AggregateFunction, Builtin, FunctionRef, ScalarFunction, TableFunction};
 
 /// Scalar functions and operators, topic by topic.
 static SCALARS: &[&[ScalarFunction]] = &[
@@ -78,13 +78,13 @@ static TABLE_FUNCTIONS: &[&[TableFunction]] = &[
     super::citext::TABLE_FUNCTIONS,
 ];
 
-type ByName<T> = HashMap<&'static str, Vec<&'static T>>;
+type ByName<T> = HashMap<&'static str, Vec<FunctionRef<T>>>;
 
-fn by_name<T>(groups: &'static [&'static [T]], name: impl Fn(&T) -> Option<&'static str>) -> ByName<T> {
+fn by_name<T: Builtin>(groups: &'static [&'static [T]], name: impl Fn(&T) -> Option<&'static str>) -> ByName<T> {
     let mut names: ByName<T> = HashMap::new();
     for function in groups.iter().flat_map(|group| group.iter()) {
         if let Some(name) = name(function) {
-            names.entry(name).or_default().push(function);
+            names.entry(name).or_default().push(FunctionRef::builtin(function));
         }
     }
     names
@@ -93,7 +93,7 @@ fn by_name<T>(groups: &'static [&'static [T]], name: impl Fn(&T) -> Option<&'sta
 macro_rules! lookups {
     ($($(#[$doc:meta])* $name:ident: $type:ty = $groups:ident, $key:expr;)*) => {
         $($(#[$doc])*
-        pub fn $name(name: &str) -> &'static [&'static $type] {
+        pub fn $name(name: &str) -> &'static [FunctionRef<$type>] {
             static NAMES: LazyLock<ByName<$type>> = LazyLock::new(|| by_name($groups, $key));
             NAMES.get(name).map_or(&[], Vec::as_slice)
         })*

@@ -1,8 +1,7 @@
 //! Which function a call means: candidate selection as in PostgreSQL's manual, "Type Conversion", chapters
 //! 10.2 (operators), 10.3 (functions) and 10.5 (UNION, CASE and related constructs).
 
-use super::registry;
-use super::{AggregateFunction, ScalarFunction, TableFunction};
+use super::{Builtin, FunctionRef, Signature};
 use crate::error::{Result, SqlError, SqlState};
 use crate::types::cast::{CastContext, can_cast};
 use crate::types::{BaseType, Category, DataType};
@@ -13,66 +12,28 @@ mod tests;
 
 /// A resolved call.
 #[derive(Clone, Debug)]
-pub struct Resolved<F: 'static> {
+pub struct Resolved<F> {
     /// What is called.
-    pub function: &'static F,
+    pub function: F,
     /// The type that each argument must be coerced to.
     pub args: Vec<DataType>,
     /// Type of the result.
     pub result: DataType,
 }
 
-/// What candidate selection needs to know of a function.
-pub(super) trait Signature: 'static {
-    fn args(&self) -> &'static [DataType];
-    fn result(&self) -> DataType;
-    fn variadic(&self) -> bool {
-        false
+/// A candidate for selection.
+pub(super) trait Overload: Clone {
+    fn signature(&self) -> Signature<'_>;
+}
+
+impl<F: Builtin> Overload for FunctionRef<F> {
+    fn signature(&self) -> Signature<'_> {
+        FunctionRef::signature(self)
     }
 }
 
-impl Signature for ScalarFunction {
-    fn args(&self) -> &'static [DataType] {
-        self.args
-    }
-    fn result(&self) -> DataType {
-        self.result
-    }
-    fn variadic(&self) -> bool {
-        self.variadic
-    }
-}
-
-impl Signature for AggregateFunction {
-    fn args(&self) -> &'static [DataType] {
-        self.args
-    }
-    fn result(&self) -> DataType {
-        self.result
-    }
-}
-
-impl Signature for TableFunction {
-    fn args(&self) -> &'static [DataType] {
-        self.args
-    }
-    fn result(&self) -> DataType {
-        self.columns.first().map_or(DataType::RECORD, |column| column.1)
-    }
-}
-
-/// Resolves a function call by name (folded, unqualified or in `pg_catalog`). 42883, 42725.
-pub fn resolve_function(name: &str, args: &[DataType]) -> Result<Resolved<ScalarFunction>> {
-    resolve(registry::functions(name), name, args)
-}
-
-/// Resolves an aggregate call; `None` when no aggregate has that name.
-pub fn resolve_aggregate(name: &str, args: &[DataType]) -> Option<Result<Resolved<AggregateFunction>>> {
-    let candidates = registry::aggregates(name);
-    (!candidates.is_empty()).then(|| resolve(candidates, name, args))
-}
-
-fn resolve<F: Signature>(candidates: &[&'static F], name: &str, args: &[DataType]) -> Result<Resolved<F>> {
+/// Selects the function that a call means. 42883, 42725.
+pub(super) fn function<F: Overload>(candidates: &[F], name: &str, args: &[DataType]) -> Result<Resolved<F>> {
     match select(candidates, args) {
         Selection::One(resolved) => Ok(resolved),
         Selection::None => Err(undefined_function(name, args)),
@@ -84,22 +45,14 @@ fn resolve<F: Signature>(candidates: &[&'static F], name: &str, args: &[DataType
     }
 }
 
-/// Resolves a set-returning function; `None` when none has that name.
-pub fn resolve_table_function(name: &str, args: &[DataType]) -> Option<Result<Resolved<TableFunction>>> {
-    let candidates = registry::table_functions(name);
-    if candidates.is_empty() {
-        return None;
-    }
-    Some(match select(candidates, args) {
-        Selection::One(resolved) => Ok(resolved),
-        Selection::None | Selection::Ambiguous => Err(undefined_function(name, args)),
-    })
-}
-
-/// Resolves an operator; `left` is none for a prefix operator. 42883, 42725.
-pub fn resolve_operator(symbol: &str, left: Option<DataType>, right: DataType) -> Result<Resolved<ScalarFunction>> {
+/// Selects an operator; `left` is none for a prefix operator. 42883, 42725.
+pub(super) fn operator(
+    candidates: &[FunctionRef],
+    symbol: &str,
+    left: Option<DataType>,
+    right: DataType,
+) -> Result<Resolved<FunctionRef>> {
     let given: Vec<DataType> = left.into_iter().chain([right]).collect();
-    let candidates = registry::operators(symbol);
     // An untyped operand is first taken to be of the other's type.
     let assumed: Vec<DataType> = match given.as_slice() {
         [left, right] if left.is_unknown() && !right.is_unknown() => vec![*right, *right],
@@ -116,14 +69,12 @@ pub fn resolve_operator(symbol: &str, left: Option<DataType>, right: DataType) -
     };
     // An untyped operand of || is text rather than an array, whatever stands beside it.
     let untyped = given.iter().any(|data_type| data_type.is_unknown());
-    let selection =
-        if untyped && is_text_concatenation(symbol, &given) { Selection::None } else { select(candidates, &given) };
+    let concatenation =
+        is_text_concatenation(symbol, &given).then(|| exact(candidates, &[DataType::TEXT, DataType::TEXT])).flatten();
+    let selection = if untyped && concatenation.is_some() { Selection::None } else { select(candidates, &given) };
     match selection {
         Selection::One(resolved) => Ok(resolved),
-        Selection::None if is_text_concatenation(symbol, &given) => {
-            let text = [DataType::TEXT, DataType::TEXT];
-            exact(candidates, &text).ok_or_else(|| SqlError::internal("text concatenation is not registered"))
-        }
+        Selection::None if let Some(resolved) = concatenation => Ok(resolved),
         Selection::None => {
             Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("operator does not exist: {}", shown())).with_hint(
                 "No operator matches the given name and argument types. You might need to add explicit type casts.",
@@ -143,7 +94,7 @@ fn is_text_concatenation(symbol: &str, given: &[DataType]) -> bool {
         && !given.iter().any(|data_type| data_type.array)
 }
 
-fn undefined_function(name: &str, args: &[DataType]) -> SqlError {
+pub(super) fn undefined_function(name: &str, args: &[DataType]) -> SqlError {
     SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("function {} does not exist", call_text(name, args)))
         .with_hint("No function matches the given name and argument types. You might need to add explicit type casts.")
 }
@@ -153,31 +104,31 @@ fn call_text(name: &str, args: &[DataType]) -> String {
     format!("{name}({})", args.join(", "))
 }
 
-enum Selection<F: 'static> {
+enum Selection<F> {
     One(Resolved<F>),
     None,
     Ambiguous,
 }
 
 /// A candidate with the argument types that this call would coerce to.
-struct Candidate<F: 'static> {
-    function: &'static F,
+struct Candidate<'f, F> {
+    function: &'f F,
     wants: Vec<DataType>,
     result: DataType,
 }
 
-fn exact<F: Signature>(functions: &[&'static F], given: &[DataType]) -> Option<Resolved<F>> {
+fn exact<F: Overload>(functions: &[F], given: &[DataType]) -> Option<Resolved<F>> {
     functions.iter().find_map(|function| {
-        let candidate = candidate(*function, given)?;
+        let candidate = candidate(function, given)?;
         let same = candidate.wants.iter().zip(given).all(|(want, given)| want.same_type(*given));
         same.then(|| candidate.resolved(given))
     })
 }
 
 /// The argument types of the candidate for `given`, polymorphic types resolved; `None` if it does not match.
-fn candidate<F: Signature>(function: &'static F, given: &[DataType]) -> Option<Candidate<F>> {
-    let args = function.args();
-    let arity_fits = if function.variadic() { given.len() + 1 >= args.len() } else { args.len() == given.len() };
+fn candidate<'f, F: Overload>(function: &'f F, given: &[DataType]) -> Option<Candidate<'f, F>> {
+    let Signature { args, variadic, result, .. } = function.signature();
+    let arity_fits = if variadic { given.len() + 1 >= args.len() } else { args.len() == given.len() };
     if !arity_fits {
         return None;
     }
@@ -191,7 +142,7 @@ fn candidate<F: Signature>(function: &'static F, given: &[DataType]) -> Option<C
     }
     let wants: Vec<DataType> = declared.iter().zip(given).map(|(want, given)| bindings.fill(*want, *given)).collect();
     let fits = wants.iter().zip(given).all(|(want, given)| accepts(*want, *given));
-    let result = bindings.fill(function.result(), DataType::TEXT);
+    let result = bindings.fill(result, DataType::TEXT);
     fits.then_some(Candidate { function, wants, result })
 }
 
@@ -254,10 +205,10 @@ impl Polymorphic {
     }
 }
 
-impl<F: Signature> Candidate<F> {
+impl<F: Overload> Candidate<'_, F> {
     /// Whether the signature leaves the type of an argument open.
     fn is_polymorphic(&self, position: usize) -> bool {
-        let args = self.function.args();
+        let args = self.function.signature().args;
         args.get(position).or(args.last()).is_some_and(|declared| declared.base.is_polymorphic())
     }
 
@@ -270,20 +221,20 @@ impl<F: Signature> Candidate<F> {
         // An argument that already has the wanted type keeps its modifier; the rules of a domain are not asked for.
         let kept = |want: DataType, given: DataType| if want.same_type(given) { given.beneath() } else { want };
         let args = self.wants.iter().zip(given).map(|(want, given)| kept(*want, *given));
-        Resolved { function: self.function, args: args.collect(), result: self.result }
+        Resolved { function: self.function.clone(), args: args.collect(), result: self.result }
     }
 }
 
 /// Postgres' `func_select_candidate`.
-fn select<F: Signature>(functions: &[&'static F], given: &[DataType]) -> Selection<F> {
+fn select<F: Overload>(functions: &[F], given: &[DataType]) -> Selection<F> {
     if let Some(resolved) = exact(functions, given) {
         return Selection::One(resolved);
     }
-    let mut candidates: Vec<Candidate<F>> =
-        functions.iter().filter_map(|function| candidate(*function, given)).collect();
+    let mut candidates: Vec<Candidate<'_, F>> =
+        functions.iter().filter_map(|function| candidate(function, given)).collect();
     // Variadic forms count only when no fixed one fits.
-    if candidates.iter().any(|candidate| !candidate.function.variadic()) {
-        candidates.retain(|candidate| !candidate.function.variadic());
+    if candidates.iter().any(|candidate| !candidate.function.signature().variadic) {
+        candidates.retain(|candidate| !candidate.function.signature().variadic);
     }
     // A polymorphic argument fits, but is neither a match nor preferred.
     keep_best(&mut candidates, |candidate| {
@@ -310,7 +261,7 @@ fn select<F: Signature>(functions: &[&'static F], given: &[DataType]) -> Selecti
     }
 }
 
-fn keep_best<F>(candidates: &mut Vec<Candidate<F>>, score: impl Fn(&Candidate<F>) -> usize) {
+fn keep_best<F>(candidates: &mut Vec<Candidate<'_, F>>, score: impl Fn(&Candidate<'_, F>) -> usize) {
     if candidates.len() > 1 {
         let best = candidates.iter().map(&score).max().unwrap_or(0);
         candidates.retain(|candidate| score(candidate) == best);
@@ -319,7 +270,7 @@ fn keep_best<F>(candidates: &mut Vec<Candidate<F>>, score: impl Fn(&Candidate<F>
 
 /// Untyped arguments: prefer the string category, else the one category that all candidates agree on; then
 /// the preferred type in it; last, the type that the typed arguments share.
-fn decide_unknowns<F: Signature>(candidates: &mut Vec<Candidate<F>>, given: &[DataType]) {
+fn decide_unknowns<F: Overload>(candidates: &mut Vec<Candidate<'_, F>>, given: &[DataType]) {
     let unknown: Vec<usize> = (0..given.len()).filter(|position| given[*position].is_unknown()).collect();
     if unknown.is_empty() {
         return;
@@ -335,7 +286,7 @@ fn decide_unknowns<F: Signature>(candidates: &mut Vec<Candidate<F>>, given: &[Da
         chosen.push(category);
     }
     if chosen.iter().all(Option::is_some) {
-        let fits = |candidate: &Candidate<F>| {
+        let fits = |candidate: &Candidate<'_, F>| {
             unknown.iter().zip(&chosen).all(|(&position, category)| Some(candidate.category(position)) == *category)
         };
         if candidates.iter().any(fits) {
@@ -352,7 +303,7 @@ fn decide_unknowns<F: Signature>(candidates: &mut Vec<Candidate<F>>, given: &[Da
         if let Some(first) = known.next()
             && known.all(|other| other.same_type(*first))
         {
-            let fits = |candidate: &Candidate<F>| {
+            let fits = |candidate: &Candidate<'_, F>| {
                 unknown.iter().all(|&position| {
                     accepts(candidate.wants[position], *first) && candidate.wants[position].same_type(*first)
                 })

@@ -1,6 +1,7 @@
 //! Which function a call means. Expectations are PostgreSQL 15's (`pg_typeof`, and its error messages).
 
-use super::{common_type, resolve_aggregate, resolve_operator};
+use super::common_type;
+use crate::functions::{FunctionKind, Overloads};
 use crate::types::{BaseType, DataType};
 
 const UNKNOWN: DataType = DataType::UNKNOWN;
@@ -29,7 +30,8 @@ fn operators_resolve_to_the_result_type_of_postgres() {
         ("@>", text_array, text_array, "boolean"),
     ];
     for (symbol, left, right, wanted) in cases {
-        let resolved = resolve_operator(symbol, Some(left), right)
+        let resolved = Overloads::builtin(symbol)
+            .operator(Some(left), right)
             .unwrap_or_else(|error| panic!("{} {symbol} {}: {error}", left.name(), right.name()));
         assert_eq!(resolved.result.name(), wanted, "{} {symbol} {}", left.name(), right.name());
     }
@@ -44,7 +46,7 @@ fn operators_that_do_not_fit_are_refused() {
         ("=", DataType::TEXT, DataType::INT4, "42883", "operator does not exist: text = integer"),
     ];
     for (symbol, left, right, state, message) in cases {
-        let error = resolve_operator(symbol, Some(left), right).expect_err(message);
+        let error = Overloads::builtin(symbol).operator(Some(left), right).expect_err(message);
         assert_eq!((error.state().0, error.message()), (state, message));
     }
 }
@@ -63,10 +65,10 @@ fn aggregates_have_the_result_types_of_postgres() {
         ("count", DataType::JSON, "bigint"),
     ];
     for (name, argument, wanted) in cases {
-        let resolved = resolve_aggregate(name, &[argument]).expect("it is an aggregate").expect(name);
+        let resolved = Overloads::builtin(name).aggregate(&[argument]).expect(name);
         assert_eq!(resolved.result.name(), wanted, "{name}({})", argument.name());
     }
-    assert!(resolve_aggregate("lower", &[DataType::TEXT]).is_none());
+    assert!(!Overloads::builtin("lower").has(FunctionKind::Aggregate));
 }
 
 #[test]

@@ -1,0 +1,222 @@
+//! Properties of built-in functions that the planner and the engines rely on: [`Intrinsic`] tags, and which calls are quick.
+//!
+//! This is the only place that derives a property from a function's name, and it is applied to built-in functions only. Other
+//! code matches on the tag: a user may define a `max` or an `=` that does anything.
+
+use std::cmp::Ordering;
+
+/// The six comparison operators.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub enum Comparison {
+    Equal,
+    NotEqual,
+    Less,
+    LessOrEqual,
+    Greater,
+    GreaterOrEqual,
+}
+
+impl Comparison {
+    /// Whether it is true of operands in this order.
+    #[inline]
+    pub fn holds(self, order: Ordering) -> bool {
+        match self {
+            Self::Equal => order.is_eq(),
+            Self::NotEqual => order.is_ne(),
+            Self::Less => order.is_lt(),
+            Self::LessOrEqual => order.is_le(),
+            Self::Greater => order.is_gt(),
+            Self::GreaterOrEqual => order.is_ge(),
+        }
+    }
+
+    /// The comparison that gives the same result with the operands exchanged.
+    pub fn commutator(self) -> Self {
+        match self {
+            Self::Equal | Self::NotEqual => self,
+            Self::Less => Self::Greater,
+            Self::LessOrEqual => Self::GreaterOrEqual,
+            Self::Greater => Self::Less,
+            Self::GreaterOrEqual => Self::LessOrEqual,
+        }
+    }
+
+    /// Whether it is `<` or `<=`.
+    pub fn is_upper_bound(self) -> bool {
+        matches!(self, Self::Less | Self::LessOrEqual)
+    }
+
+    /// Whether it is `>` or `>=`.
+    pub fn is_lower_bound(self) -> bool {
+        matches!(self, Self::Greater | Self::GreaterOrEqual)
+    }
+
+    /// Whether it is true of equal operands.
+    pub fn is_inclusive(self) -> bool {
+        self.holds(Ordering::Equal)
+    }
+}
+
+/// The meaning of a built-in function that is treated specially. All overloads of a name share a tag, so code that handles
+/// only some types checks the arguments too. Tagged operators have two operands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub enum Intrinsic {
+    Compare(Comparison),
+    Add,
+    Subtract,
+    Multiply,
+    Modulo,
+    Concatenate,
+    Like,
+    NotLike,
+    ILike,
+    NotILike,
+    RegexMatch,
+    RegexIMatch,
+    NotRegexMatch,
+    NotRegexIMatch,
+    /// `%` of trigrams.
+    Similar,
+    Contains,
+    ContainedBy,
+    Overlaps,
+    HasKey,
+    HasAnyKey,
+    HasAllKeys,
+
+    Ascii,
+    Extract,
+    Left,
+    Substring,
+    TypeOf,
+
+    Average,
+    Count,
+    /// `regr_count`, which like `count` gives 0 for no rows.
+    CountPairs,
+    Max,
+    Min,
+    Sum,
+    /// An aggregate that lists its input in the order in which it comes.
+    Collect,
+    /// An aggregate that takes WITHIN GROUP.
+    OrderedSet,
+}
+
+/// Tags of the binary operators, by symbol.
+const OPERATORS: &[(&str, Intrinsic)] = &[
+    ("=", Intrinsic::EQUAL),
+    ("<>", Intrinsic::NOT_EQUAL),
+    ("<", Intrinsic::Compare(Comparison::Less)),
+    ("<=", Intrinsic::Compare(Comparison::LessOrEqual)),
+    (">", Intrinsic::Compare(Comparison::Greater)),
+    (">=", Intrinsic::Compare(Comparison::GreaterOrEqual)),
+    ("+", Intrinsic::Add),
+    ("-", Intrinsic::Subtract),
+    ("*", Intrinsic::Multiply),
+    ("%", Intrinsic::Modulo),
+    ("%", Intrinsic::Similar),
+    ("||", Intrinsic::Concatenate),
+    ("~~", Intrinsic::Like),
+    ("!~~", Intrinsic::NotLike),
+    ("~~*", Intrinsic::ILike),
+    ("!~~*", Intrinsic::NotILike),
+    ("~", Intrinsic::RegexMatch),
+    ("~*", Intrinsic::RegexIMatch),
+    ("!~", Intrinsic::NotRegexMatch),
+    ("!~*", Intrinsic::NotRegexIMatch),
+    ("@>", Intrinsic::Contains),
+    ("<@", Intrinsic::ContainedBy),
+    ("&&", Intrinsic::Overlaps),
+    ("?", Intrinsic::HasKey),
+    ("?|", Intrinsic::HasAnyKey),
+    ("?&", Intrinsic::HasAllKeys),
+];
+
+impl Intrinsic {
+    /// `=`
+    pub const EQUAL: Self = Self::Compare(Comparison::Equal);
+    /// `<>`
+    pub const NOT_EQUAL: Self = Self::Compare(Comparison::NotEqual);
+
+    /// The symbol of an operator; `None` for a function.
+    pub fn symbol(self) -> Option<&'static str> {
+        OPERATORS.iter().find(|(_, tag)| *tag == self).map(|(symbol, _)| *symbol)
+    }
+
+    /// The tag of a built-in binary operator. `is_predicate`: its result is boolean.
+    pub(super) fn of_operator(symbol: &str, is_predicate: bool) -> Option<Self> {
+        let (_, tag) = OPERATORS.iter().find(|(known, _)| *known == symbol)?;
+        Some(if *tag == Self::Modulo && is_predicate { Self::Similar } else { *tag })
+    }
+
+    /// The tag of a built-in function or aggregate.
+    pub(super) fn of_function(name: &str) -> Option<Self> {
+        Some(match name {
+            "ascii" => Self::Ascii,
+            "extract" => Self::Extract,
+            "left" => Self::Left,
+            "substr" | "substring" => Self::Substring,
+            "pg_typeof" => Self::TypeOf,
+            "avg" => Self::Average,
+            "count" => Self::Count,
+            "regr_count" => Self::CountPairs,
+            "max" => Self::Max,
+            "min" => Self::Min,
+            "sum" => Self::Sum,
+            "array_agg" | "string_agg" | "json_agg" | "jsonb_agg" | "json_object_agg" | "jsonb_object_agg" => {
+                Self::Collect
+            }
+            "mode" | "percentile_cont" | "percentile_disc" => Self::OrderedSet,
+            _ => return None,
+        })
+    }
+}
+
+/// Functions that take microseconds for any short arguments. A number may ask for any amount of work (`repeat`, `lpad`, `^`), a
+/// pattern too, and some functions wait: `pg_sleep`, or `nextval`, whose reservation waits for the log with the sequence locked.
+/// On a socket thread, which the log's answer needs, that wait would never end.
+pub(super) const QUICK_FUNCTIONS: &[&str] = &[
+    "abs",
+    "char_length",
+    "clock_timestamp",
+    "concat",
+    "current_catalog",
+    "current_database",
+    "current_date",
+    "current_role",
+    "current_schema",
+    "current_setting",
+    "current_time",
+    "current_timestamp",
+    "current_user",
+    "date_part",
+    "date_trunc",
+    "extract",
+    "gen_random_uuid",
+    "left",
+    "length",
+    "localtime",
+    "localtimestamp",
+    "lower",
+    "md5",
+    "mod",
+    "now",
+    "octet_length",
+    "pg_backend_pid",
+    "random",
+    "right",
+    "session_user",
+    "statement_timestamp",
+    "substr",
+    "substring",
+    "transaction_timestamp",
+    "upper",
+    "version",
+];
+
+/// Operators of the same kind.
+pub(super) const QUICK_OPERATORS: &[&str] =
+    &["=", "<>", "<", "<=", ">", ">=", "+", "-", "*", "/", "%", "||", "->", "->>", "&", "|", "#"];
