@@ -127,3 +127,54 @@ fn damaged_requests_are_refused() {
         assert!(server.share(&request, &Arc::default()).is_err(), "{request:?}");
     }
 }
+
+#[test]
+fn routines_with_built_in_names_are_neither_translated_nor_sent() {
+    use sql::catalog::{Catalog, POSTGRES_DATABASE_OID, PUBLIC_SCHEMA_OID};
+    use sql::functions::{EvalContext, Overloads, Routine, RoutineBody, Volatility};
+    use sql::plan::{Expr, PartPlanner};
+    use sql::types::{DataType, Datum};
+
+    let directory = tempfile::tempdir().unwrap();
+    let server = server_with(&Arc::default(), directory.path(), (MUCH, MUCH), None);
+    run(&mut connect(&server), "CREATE TABLE t (n int, kind text)");
+    let count = Overloads::builtin("count").aggregate(&[]).unwrap().function;
+    let constant = |value: Datum| RoutineBody::Scalar(Box::new(move |_, _| Ok(value.clone())));
+    let mut catalog = Catalog::clone(&server.catalogs.committed(POSTGRES_DATABASE_OID).unwrap());
+    for (oid, name, args, result, body) in [
+        (20_001, "max", vec![DataType::INT4], DataType::INT8, RoutineBody::Aggregate(Box::new(move || count.state()))),
+        (20_002, "lower", vec![DataType::TEXT], DataType::TEXT, constant(Datum::text("mine"))),
+        (20_003, "=", vec![DataType::INT4; 2], DataType::BOOL, constant(Datum::Bool(true))),
+    ] {
+        let (name, operator, volatility) = (name.to_owned(), name == "=", Volatility::Immutable);
+        let (variadic, strict, leakproof, quick) = (false, true, false, false);
+        let routine =
+            Routine { oid, name, operator, args, variadic, result, strict, volatility, leakproof, quick, body };
+        catalog.insert_routine(PUBLIC_SCHEMA_OID, Arc::new(routine));
+    }
+    let catalog = Arc::new(catalog);
+    let (directory, hash_memory) = (directory.path().to_owned(), server.hash_memory.clone());
+    let limits = crate::Limits { memory_bytes: MUCH, disk_bytes: MUCH, directory, hash_memory };
+    let engine = crate::Columnar::new(limits, None, None).unwrap();
+    let literal = |expr: &Expr| Ok(if let Expr::Literal { value, .. } = expr { Some(value.clone()) } else { None });
+    for query in ["SELECT max(n) FROM t", "SELECT count(lower(kind)) FROM t", "SELECT count(*) FROM t WHERE n = 1"] {
+        for (path, is_builtin) in [(["pg_catalog", "public"], true), (["public", "pg_catalog"], false)] {
+            let context = sql::planner::PlanContext {
+                catalog: catalog.clone(),
+                search_path: &path.map(str::to_owned),
+                eval: Arc::new(EvalContext::detached()),
+                parameter_hints: &[],
+                source: query,
+                row_estimate: None,
+                other_engine: None,
+                scans: Default::default(),
+            };
+            let parsed = sql::syntax::parse(query).unwrap();
+            let sql::syntax::ast::Statement::Dml(dml) = &parsed[0].ast else { panic!("{query} is a query") };
+            let plan = sql::planner::plan(dml, &context).unwrap().plan;
+            let snapshot = Snapshot { database: POSTGRES_DATABASE_OID, lsn: Lsn(0) };
+            let is_sent = Request::new(snapshot, &plan, &[0].into(), &literal).is_ok();
+            assert_eq!((engine.accept(&plan).is_ok(), is_sent), (is_builtin, is_builtin), "{query} in {path:?}");
+        }
+    }
+}

@@ -43,7 +43,7 @@ impl Catalog {
 
     /// Whether a schema shows the built-in functions of a name. All are in `pg_catalog`; those of an extension also where it
     /// was created, and a few are in `information_schema`.
-    pub fn has_builtin_function(&self, schema: &str, name: &str) -> bool {
+    fn has_builtin_function(&self, schema: &str, name: &str) -> bool {
         match schema {
             "pg_catalog" => true,
             "information_schema" => name.starts_with("_pg_"),

@@ -6,7 +6,7 @@ use syntax::ast::{self, ColumnRef, ExprKind, FromItem, QualifiedName, QueryBody,
 
 use crate::catalog::{Catalog, Oid, Privilege, Relation, Table, View};
 use crate::error::{Result, SqlError, SqlState};
-use crate::functions::registry::all_table_functions;
+use crate::functions::FunctionKind;
 
 /// What is done with the target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -129,9 +129,10 @@ pub fn descend(
 }
 
 /// Whether an item of a select list is a window function or gives several rows.
-fn gives_more_than_a_value(item: &Target) -> bool {
+fn gives_more_than_a_value(catalog: &Catalog, search_path: &[String], item: &Target) -> bool {
     let ExprKind::Call(call) = &item.expr.kind else { return false };
-    call.over.is_some() || all_table_functions().any(|known| known.name == call.name.0.name)
+    call.over.is_some()
+        || catalog.overloads(call.name.0.schema(), &call.name.0.name, search_path).has(FunctionKind::Table)
 }
 
 /// Which columns of a relation can be written; none when its rows cannot be written at all.
@@ -142,7 +143,9 @@ pub fn updatable_columns(catalog: &Catalog, search_path: &[String], relation: &R
         }
         Relation::View(_) => {
             let (_, layers) = descend(catalog, search_path, relation.clone(), Write::Delete).ok()?;
-            if layers.iter().any(|layer| layer.select.targets.iter().any(gives_more_than_a_value)) {
+            if layers.iter().any(|layer| {
+                layer.select.targets.iter().any(|item| gives_more_than_a_value(catalog, search_path, item))
+            }) {
                 return None;
             }
             Some(layers.first()?.columns.iter().map(Option::is_some).collect())

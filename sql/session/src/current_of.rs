@@ -122,7 +122,7 @@ impl Session {
             let text = crate::types::text::to_string(value, column.data_type, &eval)?;
             equalities.push(Expr::from(ExprKind::Binary {
                 left: Box::new(qualified(alias, &column.name)),
-                op: OperatorName(QualifiedName::new(None, "=")),
+                op: OperatorName(QualifiedName::new(Some("pg_catalog"), "=")),
                 right: Box::new(Literal::String(text).into()),
             }));
         }

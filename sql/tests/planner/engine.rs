@@ -4,13 +4,16 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use sql::catalog::{BOOTSTRAP_ROLE_OID, CatalogChanges, CatalogManager, POSTGRES_DATABASE_OID, TemporaryObjects};
+use sql::catalog::{
+    BOOTSTRAP_ROLE_OID, Catalog, CatalogChanges, CatalogManager, POSTGRES_DATABASE_OID, PUBLIC_SCHEMA_OID,
+    TemporaryObjects,
+};
 use sql::ddl::{self, DdlContext};
 use sql::engine::EngineUse;
 use sql::error::{Result, SqlError};
 use sql::executor::{ExecContext, Execution, Prepared};
-use sql::functions::EvalContext;
-use sql::planner::{PlanContext, plan};
+use sql::functions::{EvalContext, Routine};
+use sql::planner::{PlanContext, PlannedStatement, plan};
 use sql::store::{Interrupt, StatementOutcome, Store, TransactionOptions};
 use sql::syntax::ast::{ParsedStatement, Statement};
 use sql::syntax::parse;
@@ -23,6 +26,10 @@ pub struct Engine {
     manager: CatalogManager,
     row_ids: Arc<RowIds>,
     eval: Arc<EvalContext>,
+    /// Functions that queries find in `public`.
+    pub routines: Vec<Arc<Routine>>,
+    /// The search path of queries.
+    pub search_path: Vec<String>,
 }
 
 impl Engine {
@@ -30,7 +37,14 @@ impl Engine {
         let store: Arc<dyn Store> = Arc::new(MemoryStore::new());
         let manager = CatalogManager::open(Arc::clone(&store)).unwrap();
         let eval = Arc::new(EvalContext::detached());
-        Self { store, manager, row_ids: Arc::default(), eval }
+        Self {
+            store,
+            manager,
+            row_ids: Arc::default(),
+            eval,
+            routines: Vec::new(),
+            search_path: vec!["public".to_owned()],
+        }
     }
 
     /// Runs one statement; rows as psql's unaligned output shows them, or SQLSTATE and message of the error.
@@ -42,6 +56,31 @@ impl Engine {
             Ok(rows) => rows.join("\n"),
             Err(error) => format!("ERROR {}: {}", error.state().0, error.message()),
         }
+    }
+
+    /// Plans one statement.
+    pub fn plan(&self, sql: &str) -> Result<PlannedStatement> {
+        Ok(self.plan_statement(&parse(sql)?[0])?.0)
+    }
+
+    fn plan_statement(&self, statement: &ParsedStatement) -> Result<(PlannedStatement, Arc<Catalog>)> {
+        let Statement::Dml(dml) = &statement.ast else {
+            return Err(SqlError::internal("a utility statement needs a session"));
+        };
+        let mut catalog = Catalog::clone(&*self.manager.committed(POSTGRES_DATABASE_OID)?);
+        self.routines.iter().for_each(|routine| catalog.insert_routine(PUBLIC_SCHEMA_OID, routine.clone()));
+        let catalog = Arc::new(catalog);
+        let context = PlanContext {
+            catalog: catalog.clone(),
+            search_path: &self.search_path,
+            eval: self.eval.clone(),
+            parameter_hints: &[],
+            source: &statement.source,
+            row_estimate: None,
+            other_engine: None,
+            scans: Default::default(),
+        };
+        Ok((plan(dml, &context)?, catalog))
     }
 
     fn run(&self, statement: &ParsedStatement) -> Result<Vec<String>> {
@@ -69,21 +108,7 @@ impl Engine {
             transaction.commit()?;
             return Ok(Vec::new());
         }
-        let Statement::Dml(dml) = &statement.ast else {
-            return Err(SqlError::internal("a utility statement needs a session"));
-        };
-        let catalog = self.manager.committed(POSTGRES_DATABASE_OID)?;
-        let context = PlanContext {
-            catalog: catalog.clone(),
-            search_path: &search_path,
-            eval: self.eval.clone(),
-            parameter_hints: &[],
-            source: &statement.source,
-            row_estimate: None,
-            other_engine: None,
-            scans: Default::default(),
-        };
-        let planned = plan(dml, &context)?;
+        let (planned, catalog) = self.plan_statement(statement)?;
         let types: Vec<_> = planned.plan.columns.iter().map(|column| column.data_type).collect();
         let prepared = Arc::new(Prepared::new(planned.plan)?);
         transaction.begin_statement()?;

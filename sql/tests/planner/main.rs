@@ -6,5 +6,6 @@
 mod engine;
 mod golden;
 mod plans;
+mod routines;
 mod schema;
 mod tpch;

@@ -8,13 +8,14 @@ use super::resolve::{self, Context};
 use super::scalar::{Aggregate, ColumnId, Order, Scalar};
 use super::{Binder, order};
 use crate::error::{Result, SqlError, SqlState};
-use crate::functions::Intrinsic;
 use crate::functions::aggregates::ordered_set::ORDERED_SET;
+use crate::functions::{FunctionKind, Intrinsic, Overloads};
 use crate::types::{BaseType, DataType};
 
 /// The parts of a call.
 pub(super) struct Call<'a> {
     pub name: &'a str,
+    pub overloads: Overloads<'a>,
     /// In the order of the signature. The value of WITHIN GROUP is the last one.
     pub args: &'a [&'a Expr],
     pub distinct: bool,
@@ -35,14 +36,24 @@ impl Binder<'_> {
         let args = self.call_arguments(function).map_err(|error| place(self, error))?;
         let ast::Call { distinct, star, ref order_by, .. } = *function;
         let filter = function.filter.as_ref();
-        let call = Call { name: &function.name.0.name, args: &args, distinct, order_by, star, filter };
+        let name = &function.name.0.name;
+        let overloads = self.overloads(function.name.0.schema(), name);
+        let call = Call { name, overloads, args: &args, distinct, order_by, star, filter };
         if let Some(over) = &function.over {
             return self.window_call(&call, over, scope).map_err(|error| place(self, error));
         }
-        if resolve::is_aggregate(call.name) {
-            return self.aggregate(&call, scope).map_err(|error| place(self, error));
+        // Where an aggregate shares its name with other functions, the arguments decide which is meant.
+        let mut is_aggregate = call.overloads.has(FunctionKind::Aggregate);
+        let mut bound = None;
+        if is_aggregate && call.overloads.has_routines() {
+            let args = bound.insert(self.args(call.args, scope)?);
+            let types: Vec<DataType> = args.iter().map(Scalar::data_type).collect();
+            is_aggregate = call.overloads.kind(&types).map_err(|error| place(self, error))? == FunctionKind::Aggregate;
         }
-        if resolve::is_window_function(call.name) {
+        if is_aggregate {
+            return self.aggregate(&call, bound, scope).map_err(|error| place(self, error));
+        }
+        if resolve::is_window_function(call.name) && !call.overloads.has_routines() {
             let error = SqlError::new(
                 SqlState::WRONG_OBJECT_TYPE,
                 format!("window function {} requires an OVER clause", call.name),
@@ -58,8 +69,8 @@ impl Binder<'_> {
             };
             return Err(place(self, SqlError::new(SqlState::WRONG_OBJECT_TYPE, what)));
         }
-        let bound = self.args(call.args, scope)?;
-        self.plain_call(call.name, bound, scope).map_err(|error| {
+        let bound = bound.map_or_else(|| self.args(call.args, scope), Ok)?;
+        self.plain_call(&call, bound, scope).map_err(|error| {
             let missing =
                 super::special::missing_syntax(function).filter(|_| error.state() == SqlState::UNDEFINED_FUNCTION);
             self.place_call(missing.map_or(error, SqlError::unsupported), call.args, pos)
@@ -69,7 +80,8 @@ impl Binder<'_> {
     /// The arguments of a call in the order of the signature, once its name and its clauses are found valid.
     pub(super) fn call_arguments<'a>(&self, function: &'a ast::Call) -> Result<Vec<&'a Expr>> {
         let name = &function.name.0;
-        if !self.has_function(name.schema(), &name.name) {
+        let overloads = self.overloads(name.schema(), &name.name);
+        if !overloads.has_builtins() && !overloads.has_routines() {
             return Err(SqlError::new(
                 SqlState::UNDEFINED_FUNCTION,
                 format!("function {} does not exist", name.dotted()),
@@ -79,7 +91,8 @@ impl Binder<'_> {
             return Err(SqlError::unsupported("VARIADIC in a call"));
         }
         let mut args = super::named_args::positional(&name.name, &function.args)?;
-        let ordered_set = ORDERED_SET.contains(&name.name.as_str());
+        let ordered_set =
+            ORDERED_SET.contains(&name.name.as_str()) && (function.within_group || !overloads.has_routines());
         if ordered_set || function.within_group {
             args.push(within_group(&name.name, ordered_set, function)?);
         }
@@ -97,9 +110,10 @@ impl Binder<'_> {
     }
 
     /// A function by name on bound arguments: scalar, set-returning, or a cast written as a call.
-    fn plain_call(&mut self, name: &str, args: Vec<Scalar>, scope: &Scope<'_>) -> Result<Scalar> {
+    fn plain_call(&mut self, call: &Call<'_>, args: Vec<Scalar>, scope: &Scope<'_>) -> Result<Scalar> {
+        let name = call.name;
         let types: Vec<DataType> = args.iter().map(Scalar::data_type).collect();
-        if let Some(resolved) = resolve::table_function(name, &types)? {
+        if let Some(resolved) = resolve::table_function(&call.overloads, &types)? {
             if scope.clause != Clause::Select || scope.level.in_aggregate.get() {
                 return Err(SqlError::new(
                     SqlState::FEATURE_NOT_SUPPORTED,
@@ -120,7 +134,7 @@ impl Binder<'_> {
             scope.level.sets.borrow_mut().push(set);
             return Ok(self.columns.scalar(column));
         }
-        match resolve::function(name, &types) {
+        match call.overloads.function(&types) {
             // An untyped literal is reported as such, not as the text that other functions take it for.
             Ok(resolved)
                 if resolved.function.intrinsic() == Some(Intrinsic::TypeOf)
@@ -142,16 +156,20 @@ impl Binder<'_> {
         }
     }
 
-    /// A function called by name on bound arguments (for syntax that stands for a call).
+    /// A built-in function called by name on bound arguments (for syntax that stands for a call).
     pub(super) fn named(&mut self, name: &str, args: Vec<Scalar>) -> Result<Scalar> {
         let types: Vec<DataType> = args.iter().map(Scalar::data_type).collect();
-        let resolved = resolve::function(name, &types)?;
+        let resolved = Overloads::builtin(name).function(&types)?;
         self.call(resolved, args)
     }
 
-    /// An aggregate call: its result is a column of the level's aggregation.
-    fn aggregate(&mut self, call: &Call<'_>, scope: &Scope<'_>) -> Result<Scalar> {
-        let aggregate = self.aggregate_call(call, scope)?;
+    /// An aggregate call: its result is a column of the level's aggregation. `bound` are its arguments, if they have been bound.
+    fn aggregate(&mut self, call: &Call<'_>, bound: Option<Vec<Scalar>>, scope: &Scope<'_>) -> Result<Scalar> {
+        bound.iter().flatten().try_for_each(|arg| require_plain_argument(arg, scope))?;
+        let nested = scope.level.in_aggregate.replace(true);
+        let aggregate = self.aggregate_parts(call, bound, scope);
+        scope.level.in_aggregate.set(nested);
+        let aggregate = aggregate?;
         let mut columns = Vec::new();
         aggregate.for_each_scalar(&mut |scalar| scalar.for_each_column(&mut |id| columns.push(id)));
         let owner = owner_of(&columns, scope);
@@ -176,17 +194,9 @@ impl Binder<'_> {
         Ok(self.columns.scalar(id))
     }
 
-    /// The aggregate with its arguments bound.
-    pub(super) fn aggregate_call(&mut self, call: &Call<'_>, scope: &Scope<'_>) -> Result<Aggregate> {
-        let nested = scope.level.in_aggregate.replace(true);
-        let bound = self.aggregate_parts(call, scope);
-        scope.level.in_aggregate.set(nested);
-        bound
-    }
-
-    fn aggregate_parts(&mut self, call: &Call<'_>, scope: &Scope<'_>) -> Result<Aggregate> {
-        let args = if call.star { Vec::new() } else { self.args(call.args, scope)? };
-        if call.star && call.name != "count" {
+    fn aggregate_parts(&mut self, call: &Call<'_>, bound: Option<Vec<Scalar>>, scope: &Scope<'_>) -> Result<Aggregate> {
+        let args = bound.map_or_else(|| self.args(call.args, scope), Ok)?;
+        if call.star && call.overloads.aggregate(&[]).is_err() {
             return Err(SqlError::new(
                 SqlState::UNDEFINED_FUNCTION,
                 format!("function {}() does not exist", call.name),
@@ -199,7 +209,7 @@ impl Binder<'_> {
             ));
         }
         let types: Vec<DataType> = args.iter().map(Scalar::data_type).collect();
-        let resolved = resolve::aggregate(call.name, &types)?;
+        let resolved = call.overloads.aggregate(&types)?;
         let mut coerced = Vec::with_capacity(args.len());
         for (position, arg) in args.into_iter().enumerate() {
             let to = resolved.args.get(position).copied().unwrap_or(arg.data_type());
@@ -236,6 +246,20 @@ impl Binder<'_> {
     }
 }
 
+/// Refuses window and set-returning calls in an argument that was bound before its call was known to be an aggregate.
+fn require_plain_argument(arg: &Scalar, scope: &Scope<'_>) -> Result<()> {
+    let reads = |column: ColumnId| arg.any(&|part| matches!(part, Scalar::Column { id, .. } if *id == column));
+    if scope.level.windows.borrow().iter().any(|(column, _)| reads(*column)) {
+        let message = "aggregate function calls cannot contain window function calls";
+        return Err(SqlError::new(SqlState::GROUPING_ERROR, message));
+    }
+    if scope.level.sets.borrow().iter().any(|set| reads(set.column)) {
+        let message = "aggregate function calls cannot contain set-returning function calls";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    }
+    Ok(())
+}
+
 /// Binds a conditional expression. Set-returning calls in it are refused, because they would run unconditionally.
 pub(super) fn without_sets<T>(construct: &str, scope: &Scope<'_>, bind: impl FnOnce() -> Result<T>) -> Result<T> {
     let before = scope.level.sets.borrow().len();
@@ -261,7 +285,7 @@ fn within_group<'a>(name: &str, ordered_set: bool, function: &'a ast::Call) -> R
         _ if ordered_set => {
             Err(SqlError::new(SqlState::SYNTAX_ERROR, format!("{name} takes one ORDER BY, in WITHIN GROUP")))
         }
-        _ if resolve::is_aggregate(name) => {
+        _ if Overloads::builtin(name).has(FunctionKind::Aggregate) => {
             wrong(format!("{name} is not an ordered-set aggregate, so it cannot have WITHIN GROUP"))
         }
         _ => Err(SqlError::unsupported(format!("{name} WITHIN GROUP"))),

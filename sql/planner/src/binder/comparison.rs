@@ -3,6 +3,7 @@
 //! Hash tables, IN lists and IS DISTINCT FROM compare values directly. That agrees with the resolved operator only after the
 //! conversions that the operator would make.
 
+use super::operand::SharedOperands;
 use super::resolve::{self, Context};
 use super::scalar::Scalar;
 use super::{Binder, constant};
@@ -33,7 +34,8 @@ pub(super) fn list_agrees_with_operators(left: DataType, items: &[Scalar], commo
     let integer = |of: DataType| matches!(of.base, BaseType::Int2 | BaseType::Int4 | BaseType::Int8);
     let fits = |arg: &DataType| resolve::is_relabelling(common, *arg) || integer(common) && integer(*arg);
     let agrees = |item: &Scalar| {
-        resolve::operator("=", Some(left), item.data_type()).is_ok_and(|resolved| resolved.args.iter().all(fits))
+        resolve::builtin_operator("=", Some(left), item.data_type())
+            .is_ok_and(|resolved| resolved.args.iter().all(fits))
     };
     let converts = |from: DataType| {
         from.is_unknown() || from.same_type(common) || can_cast(from.beneath(), common, CastContext::Implicit)
@@ -70,7 +72,10 @@ impl Binder<'_> {
                 Ok(Scalar::Distinct { left: Box::new(value), right: Box::new(null), negated })
             }
             (left, right) => {
-                let resolved = resolve::operator("=", Some(left.data_type()), right.data_type())?;
+                let resolved = self.resolve_operator("=", Some(left.data_type()), right.data_type())?;
+                if !resolved.function.is_builtin() {
+                    return self.distinct_by_call(left, right, resolved, negated);
+                }
                 let wider = same_type_operator(&resolved.function);
                 let types = wider.as_ref().map_or(&resolved.args[..], FunctionRef::args);
                 let left = self.coerce(left, types[0], Context::Implicit)?;
@@ -82,5 +87,34 @@ impl Binder<'_> {
                 })
             }
         }
+    }
+
+    /// IS DISTINCT FROM with an `=` that is not built in: NULLs are compared here, other values by the operator.
+    fn distinct_by_call(
+        &mut self,
+        left: Scalar,
+        right: Scalar,
+        equal: resolve::Resolved,
+        negated: bool,
+    ) -> Result<Scalar> {
+        if !equal.result.same_type(DataType::BOOL) {
+            return Err(SqlError::new(
+                SqlState::DATATYPE_MISMATCH,
+                "IS DISTINCT FROM requires = operator to yield boolean",
+            ));
+        }
+        let left = self.coerce(left, equal.args[0], Context::Implicit)?;
+        let right = self.coerce(right, equal.args[1], Context::Implicit)?;
+        let mut shared = SharedOperands::default();
+        let (left, right) = (self.share(left, &mut shared), self.share(right, &mut shared));
+        // Not IS NULL, which a row of NULLs meets too.
+        let is_null = |value: &Scalar| Scalar::Distinct {
+            left: Box::new(value.clone()),
+            right: Box::new(Scalar::null(value.data_type())),
+            negated: true,
+        };
+        let branches = vec![(is_null(&left), is_null(&right)), (is_null(&right), Scalar::bool(false))];
+        let same = constant::case(branches, Some(Box::new(self.call(equal, vec![left, right])?)), DataType::BOOL);
+        Ok(shared.before(if negated { same } else { constant::not(same) }))
     }
 }

@@ -5,6 +5,7 @@ use syntax::ast::{ColumnRef, Expr, ExprKind, Ident, Literal, Pos, Test, TypeName
 use super::comparison::list_agrees_with_operators;
 use super::names::{Found, Scope};
 use super::operand::SharedOperands;
+use super::overloads::Operator;
 use super::resolve::{self, Context};
 use super::row::{is_constructor, settled_row};
 use super::scalar::Scalar;
@@ -39,7 +40,7 @@ impl Binder<'_> {
             ExprKind::Literal(literal) => self.literal(literal),
             ExprKind::Parameter(number) => self.parameter(*number as usize),
             ExprKind::Column(column) => self.column_ref(column, scope),
-            ExprKind::Unary { op, operand } => self.unary(&op.0.name, operand, scope),
+            ExprKind::Unary { op, operand } => self.unary(op.into(), operand, scope),
             ExprKind::Default => Err(SqlError::new(SqlState::SYNTAX_ERROR, "DEFAULT is not allowed in this context")),
             ExprKind::CurrentOf(_) => Err(SqlError::unsupported("WHERE CURRENT OF in this statement")),
             ExprKind::Unsupported(form) => Err(form.error()),
@@ -62,10 +63,10 @@ impl Binder<'_> {
                 return self.like(operand, (*kind, *negated), pattern, escape.as_deref(), pos, scope);
             }
             ExprKind::QuantifiedArray { left, op, all, array } => {
-                return self.quantified_array(left, &op.0.name, array, *all, pos, scope);
+                return self.quantified_array(left, op.into(), array, *all, pos, scope);
             }
             ExprKind::QuantifiedQuery { left, op, all, query } => {
-                return self.quantified_query(left, &op.0.name, query, *all, pos, scope);
+                return self.quantified_query(left, op.into(), query, *all, pos, scope);
             }
             ExprKind::Cast { operand, to } => return self.cast_expr(operand, to, pos, scope),
             ExprKind::Collate { operand, collation } => return self.collate(operand, collation, scope),
@@ -148,15 +149,15 @@ impl Binder<'_> {
     fn binary(&mut self, expr: &Expr, scope: &Scope<'_>) -> Result<Scalar> {
         let (mut spine, mut first) = (Vec::new(), expr);
         while let ExprKind::Binary { left, op, right } = &first.kind {
-            spine.push((&**left, op.0.name.as_str(), &**right, first.pos));
+            spine.push((&**left, Operator::from(op), &**right, first.pos));
             first = left;
         }
         let mut scalar: Option<Scalar> = None;
-        for (left_expr, symbol, right_expr, pos) in spine.into_iter().rev() {
+        for (left_expr, operator, right_expr, pos) in spine.into_iter().rev() {
             let left = match scalar.take() {
                 Some(scalar) => scalar,
                 None => {
-                    if let Some(row) = self.row_comparison(symbol, left_expr, right_expr, pos, scope)? {
+                    if let Some(row) = self.row_comparison(operator, left_expr, right_expr, pos, scope)? {
                         scalar = Some(row);
                         continue;
                     }
@@ -164,7 +165,7 @@ impl Binder<'_> {
                 }
             };
             let right = self.expr(right_expr, scope)?;
-            let bound = self.operator(symbol, left, right);
+            let bound = self.operator(operator, left, right);
             scalar = Some(bound.map_err(|error| self.place_call(error, &[left_expr, right_expr], pos))?);
         }
         Ok(scalar.expect("the spine has at least one operator"))
@@ -180,19 +181,25 @@ impl Binder<'_> {
     }
 
     /// Calls an operator on bound operands.
-    pub(super) fn operator(&mut self, symbol: &str, left: Scalar, right: Scalar) -> Result<Scalar> {
+    pub(super) fn operator<'n>(
+        &mut self,
+        operator: impl Into<Operator<'n>>,
+        left: Scalar,
+        right: Scalar,
+    ) -> Result<Scalar> {
+        let operator = operator.into();
         if let (Scalar::Record { fields: left, names: None }, Scalar::Record { fields: right, names: None }) =
             (&left, &right)
         {
-            return self.compare_rows(symbol, left.clone(), right.clone());
+            return self.compare_rows(operator, left.clone(), right.clone());
         }
-        let resolved = resolve::operator(symbol, Some(left.data_type()), right.data_type())?;
+        let resolved = self.resolve_operator(operator, Some(left.data_type()), right.data_type())?;
         self.call(resolved, vec![left, right])
     }
 
-    fn unary(&mut self, symbol: &str, operand: &Expr, scope: &Scope<'_>) -> Result<Scalar> {
+    fn unary(&mut self, operator: Operator<'_>, operand: &Expr, scope: &Scope<'_>) -> Result<Scalar> {
         let scalar = self.expr(operand, scope)?;
-        let resolved = resolve::operator(symbol, None, scalar.data_type())?;
+        let resolved = self.resolve_operator(operator, None, scalar.data_type())?;
         self.call(resolved, vec![scalar])
     }
 
@@ -294,12 +301,13 @@ impl Binder<'_> {
             items.push(self.expr(item, scope)?);
         }
         let row = is_constructor(&left);
-        if !row {
+        let symbol = if negated { "<>" } else { "=" };
+        if !row && self.compares_by_builtins(symbol, &left, &items) {
             let mut all = vec![left.clone()];
             all.extend(items.iter().cloned());
             // All of one type: one list. Else each is compared on its own, as Postgres does.
             if let Ok(common) = self.common_type(&all, "IN")
-                && let Ok(resolved) = resolve::operator("=", Some(common), common)
+                && let Ok(resolved) = resolve::builtin_operator("=", Some(common), common)
                 && resolved
                     .args
                     .first()
@@ -322,7 +330,7 @@ impl Binder<'_> {
         }
         let mut terms = Vec::with_capacity(items.len());
         for item in items {
-            let term = self.operator(if negated { "<>" } else { "=" }, left.clone(), item);
+            let term = self.operator(symbol, left.clone(), item);
             terms.push(term.map_err(|error| self.place(error, pos))?);
         }
         Ok(if negated { constant::and(terms) } else { constant::or(terms) })

@@ -13,6 +13,7 @@ use super::resolve;
 use super::scalar::{ColumnId, Scalar};
 use crate::catalog::{Privilege, Relation, View};
 use crate::error::{Result, SqlError, SqlState};
+use crate::functions::Overloads;
 use crate::plan::JoinKind;
 use crate::store::TableLockMode;
 use crate::types::{DataType, Datum};
@@ -350,7 +351,9 @@ impl Binder<'_> {
     ) -> Result<(Rel, Namespace)> {
         let (mut sets, mut columns) = (Vec::with_capacity(arrays.len()), Vec::with_capacity(arrays.len() + 1));
         for array in arrays {
-            let Some(resolved) = resolve::table_function("unnest", &[array.data_type()])? else { continue };
+            let Some(resolved) = resolve::table_function(&Overloads::builtin("unnest"), &[array.data_type()])? else {
+                continue;
+            };
             let args = vec![self.coerce(array, resolved.args[0], resolve::Context::Implicit)?];
             let column = self.columns.add(resolved.columns[0], "unnest");
             columns.push(("unnest".to_owned(), self.columns.scalar(column)));
@@ -411,14 +414,16 @@ impl Binder<'_> {
             return self.value_in_from(value, ordinality, visible, alias);
         };
         let bound = self.args(&args, &scope)?;
-        if function_name == "unnest" && bound.len() > 1 {
+        let overloads = self.overloads(call.and_then(|call| call.name.0.schema()), &function_name);
+        // Syntax, as in PostgreSQL, unless the call names a schema without the built-in function.
+        if function_name == "unnest" && bound.len() > 1 && overloads.has_builtins() {
             return self.side_by_side(bound, ordinality, visible, alias);
         }
         let types: Vec<DataType> = bound.iter().map(Scalar::data_type).collect();
         let Some(resolved) =
-            resolve::table_function(&function_name, &types).map_err(|error| self.place(error, expr.pos))?
+            resolve::table_function(&overloads, &types).map_err(|error| self.place(error, expr.pos))?
         else {
-            let resolved = resolve::function(&function_name, &types).map_err(|error| self.place(error, expr.pos))?;
+            let resolved = overloads.function(&types).map_err(|error| self.place(error, expr.pos))?;
             let call = self.call(resolved, bound)?;
             return self.value_in_from(call, ordinality, visible, alias);
         };

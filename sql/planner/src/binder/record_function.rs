@@ -12,6 +12,7 @@ use super::resolve;
 use super::scalar::Scalar;
 use crate::catalog::Relation;
 use crate::error::{Result, SqlError, SqlState};
+use crate::functions::Overloads;
 use crate::types::{DataType, Datum};
 
 /// A column with its type and what it is where the object has no such member.
@@ -53,7 +54,7 @@ impl Binder<'_> {
         let from = self.coerce(from, document, resolve::Context::Explicit)?;
         let item = self.columns.add(document, "item");
         let rel = if name.ends_with("set") {
-            let Some(resolved) = resolve::table_function(elements, &[document])? else {
+            let Some(resolved) = resolve::table_function(&Overloads::builtin(elements), &[document])? else {
                 return Err(SqlError::internal(format!("{elements} is not registered")));
             };
             let (function, columns) = (resolved.function, vec![item]);

@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-pub(super) use crate::functions::Resolved as ResolvedOf;
-use crate::functions::{AggregateRef, EvalContext, FunctionKind, FunctionRef, Overloads, TableFunctionRef};
+use crate::functions::{EvalContext, FunctionRef, Overloads, TableFunctionRef};
 pub(super) use crate::types::cast::CastContext as Context;
 pub(super) use crate::types::cast::{can_cast, cast};
 
@@ -12,7 +11,7 @@ use crate::error::{Result, SqlError};
 use crate::types::{BaseType, Category, DataType, Datum, RowType, text};
 
 /// A resolved scalar call.
-pub(super) type Resolved = ResolvedOf<FunctionRef>;
+pub(super) type Resolved = crate::functions::Resolved<FunctionRef>;
 
 /// A resolved set-returning call.
 pub(super) struct ResolvedTable {
@@ -30,29 +29,18 @@ impl ResolvedTable {
     }
 }
 
-pub(super) fn function(name: &str, args: &[DataType]) -> Result<Resolved> {
-    Overloads::builtin(name).function(args)
-}
-
-pub(super) fn operator(symbol: &str, left: Option<DataType>, right: DataType) -> Result<Resolved> {
+/// A built-in operator, whatever the search path finds first.
+pub(super) fn builtin_operator(symbol: &str, left: Option<DataType>, right: DataType) -> Result<Resolved> {
     Overloads::builtin(symbol).operator(left, right)
-}
-
-pub(super) fn aggregate(name: &str, args: &[DataType]) -> Result<ResolvedOf<AggregateRef>> {
-    Overloads::builtin(name).aggregate(args)
-}
-
-pub(super) fn is_aggregate(name: &str) -> bool {
-    Overloads::builtin(name).has(FunctionKind::Aggregate)
 }
 
 pub(super) fn is_window_function(name: &str) -> bool {
     super::window::plain_function(name).is_some()
 }
 
-/// `None` when no set-returning function has the name.
-pub(super) fn table_function(name: &str, args: &[DataType]) -> Result<Option<ResolvedTable>> {
-    let Some(resolved) = Overloads::builtin(name).table_function(args)? else { return Ok(None) };
+/// `None` when the call means a function of another kind.
+pub(super) fn table_function(overloads: &Overloads<'_>, args: &[DataType]) -> Result<Option<ResolvedTable>> {
+    let Some(resolved) = overloads.table_function(args)? else { return Ok(None) };
     let element = resolved.args.first().and_then(|array| array.element()).unwrap_or(resolved.result);
     let columns = resolved.function.columns().into_iter().map(|(_, data_type)| match data_type.base {
         BaseType::AnyElement => element.bare(),

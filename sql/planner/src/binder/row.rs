@@ -10,6 +10,7 @@ use syntax::ast::{Expr, Ident, Step};
 use super::coerce::beneath_domain;
 use super::logical::Rel;
 use super::names::{Item, ItemColumns, Namespace, Scope};
+use super::overloads::Operator;
 use super::resolve::Context;
 use super::scalar::{ColumnId, Scalar};
 use super::{Binder, Columns};
@@ -233,7 +234,7 @@ impl Binder<'_> {
     /// `document['key'][0]`
     fn members(&mut self, document: Scalar, chain: &[Step], scope: &Scope<'_>) -> Result<Scalar> {
         let path = self.json_path(chain, scope)?;
-        self.operator("#>", document, path)
+        self.operator(Operator::builtin("#>"), document, path)
     }
 
     /// Subscripts of a jsonb as a path of texts.

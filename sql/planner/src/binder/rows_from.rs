@@ -5,6 +5,7 @@ use syntax::ast::FromFunctions;
 use super::Binder;
 use super::logical::Rel;
 use super::names::{Namespace, Scope};
+use super::overloads::Operator;
 use super::scalar::{Order, Scalar};
 use crate::error::{Result, SqlError, SqlState};
 use crate::plan::JoinKind;
@@ -43,7 +44,7 @@ impl Binder<'_> {
             joined = Some(match joined {
                 None => (rel, number),
                 Some((left, counted)) => {
-                    let on = vec![self.operator("=", counted.clone(), number.clone())?];
+                    let on = vec![self.operator(Operator::builtin("="), counted.clone(), number.clone())?];
                     let rel = Rel::Join { kind: JoinKind::Full, left: Box::new(left), right: Box::new(rel), on };
                     (rel, Scalar::Coalesce { args: vec![counted, number], data_type: DataType::INT8 })
                 }

@@ -53,7 +53,7 @@ impl Binder<'_> {
             false => self.settle(left)?,
         };
         // The result is the first operand as the operator takes it.
-        let resolved = resolve::operator("=", Some(left.data_type()), right.data_type())?;
+        let resolved = self.resolve_operator("=", Some(left.data_type()), right.data_type())?;
         let left = match resolve::is_polymorphic(resolved.args[0]) {
             true => left,
             false => self.coerce_common(left, resolved.args[0], "NULLIF")?,

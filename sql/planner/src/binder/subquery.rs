@@ -5,6 +5,7 @@ use syntax::ast::{self, Expr, ExprKind, Pos};
 use super::constant;
 use super::names::Scope;
 use super::operand::SharedOperands;
+use super::overloads::Operator;
 use super::resolve;
 use super::row::field_at;
 use super::scalar::{Scalar, Subquery, SubqueryKind};
@@ -32,7 +33,7 @@ impl Binder<'_> {
         pos: Pos,
         scope: &Scope<'_>,
     ) -> Result<Scalar> {
-        let tested = self.quantified_query(left, "=", query, false, pos, scope)?;
+        let tested = self.quantified_query(left, "=".into(), query, false, pos, scope)?;
         if negated { self.negate_quantified(tested) } else { Ok(tested) }
     }
 
@@ -61,7 +62,7 @@ impl Binder<'_> {
     pub(super) fn quantified_array(
         &mut self,
         left: &Expr,
-        symbol: &str,
+        operator: Operator<'_>,
         right: &Expr,
         all: bool,
         pos: Pos,
@@ -82,7 +83,7 @@ impl Binder<'_> {
             let error = SqlError::new(SqlState::WRONG_OBJECT_TYPE, "op ANY/ALL (array) requires array on right side");
             return Err(self.place(error, pos));
         };
-        let resolved = resolve::operator(symbol, Some(left_type), element);
+        let resolved = self.resolve_operator(operator, Some(left_type), element);
         let resolved = resolved.map_err(|error| self.place(error, pos))?;
         if !resolved.result.same_type(DataType::BOOL) {
             let error =
@@ -100,7 +101,7 @@ impl Binder<'_> {
     pub(super) fn quantified_query(
         &mut self,
         left: &Expr,
-        symbol: &str,
+        operator: Operator<'_>,
         query: &ast::Query,
         all: bool,
         pos: Pos,
@@ -113,7 +114,7 @@ impl Binder<'_> {
             scalar => vec![scalar],
         };
         self.check_row_width(left.len(), output.len(), pos)?;
-        if left.len() > 1 && !matches!(symbol, "=" | "<>") {
+        if left.len() > 1 && !matches!(operator.symbol, "=" | "<>") {
             return Err(self.place(SqlError::unsupported("ordering of rows with ANY or ALL"), pos));
         }
         let mut operators: Vec<FunctionRef> = Vec::with_capacity(left.len());
@@ -122,7 +123,7 @@ impl Binder<'_> {
         let mut columns = Vec::with_capacity(left.len());
         for (value, column) in left.into_iter().zip(&output) {
             let data_type = self.columns.infos[column.id].data_type;
-            let resolved = resolve::operator(symbol, Some(value.data_type()), data_type);
+            let resolved = self.resolve_operator(operator, Some(value.data_type()), data_type);
             let resolved = resolved.map_err(|error| self.place(error, pos))?;
             coerced.push(self.coerce(value, resolved.args[0], resolve::Context::Implicit)?);
             let read = self.columns.scalar(column.id);
@@ -166,7 +167,7 @@ impl Binder<'_> {
         if let SubqueryKind::Quantified { left, operators, all } = &mut subquery.kind
             && left.len() == 1
             && operators[0].is_equality()
-            && let Ok(resolved) = resolve::operator("<>", Some(operators[0].args()[0]), operators[0].args()[1])
+            && let Ok(resolved) = resolve::builtin_operator("<>", Some(operators[0].args()[0]), operators[0].args()[1])
         {
             operators[0] = resolved.function;
             *all = true;
@@ -178,13 +179,15 @@ impl Binder<'_> {
     /// `(a, b) = (c, d)` and `(a, b) = (SELECT …)`; `None` when the left side is no row.
     pub(super) fn row_comparison(
         &mut self,
-        symbol: &str,
+        operator: Operator<'_>,
         left: &Expr,
         right: &Expr,
         pos: Pos,
         scope: &Scope<'_>,
     ) -> Result<Option<Scalar>> {
-        if !matches!(left.kind, ExprKind::Row { .. }) || !matches!(symbol, "=" | "<>" | "<" | "<=" | ">" | ">=") {
+        if !matches!(left.kind, ExprKind::Row { .. })
+            || !matches!(operator.symbol, "=" | "<>" | "<" | "<=" | ">" | ">=")
+        {
             return Ok(None);
         }
         let Scalar::Record { fields, names: None } = self.expr(left, scope)? else { return Ok(None) };
@@ -194,20 +197,20 @@ impl Binder<'_> {
                 self.check_row_width(fields.len(), query.output.len(), pos)?;
                 let mut shared = SharedOperands::default();
                 let others = self.single_row(query, &mut shared);
-                let compared = self.compare_rows(symbol, fields, others).map_err(|error| self.place(error, pos))?;
+                let compared = self.compare_rows(operator, fields, others).map_err(|error| self.place(error, pos))?;
                 Ok(Some(shared.before(compared)))
             }
             _ => match self.expr(right, scope)? {
                 Scalar::Record { fields: others, names: None } => {
-                    self.compare_rows(symbol, fields, others).map(Some).map_err(|error| self.place(error, pos))
+                    self.compare_rows(operator, fields, others).map(Some).map_err(|error| self.place(error, pos))
                 }
                 other if other.data_type().is_record() => {
-                    self.operator(symbol, Scalar::Record { fields, names: None }, other).map(Some)
+                    self.operator(operator, Scalar::Record { fields, names: None }, other).map(Some)
                 }
                 other => {
                     let error = SqlError::new(
                         SqlState::UNDEFINED_FUNCTION,
-                        format!("operator does not exist: record {symbol} {}", other.data_type().name()),
+                        format!("operator does not exist: record {} {}", operator.symbol, other.data_type().name()),
                     );
                     Err(self.place(error, pos))
                 }
@@ -216,7 +219,12 @@ impl Binder<'_> {
     }
 
     /// Rows compare by their first fields that differ.
-    pub(super) fn compare_rows(&mut self, symbol: &str, left: Vec<Scalar>, right: Vec<Scalar>) -> Result<Scalar> {
+    pub(super) fn compare_rows(
+        &mut self,
+        operator: Operator<'_>,
+        left: Vec<Scalar>,
+        right: Vec<Scalar>,
+    ) -> Result<Scalar> {
         if left.len() != right.len() {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "unequal number of entries in row expressions"));
         }
@@ -224,11 +232,12 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot compare rows of zero length"));
         }
         let pairs: Vec<(Scalar, Scalar)> = left.into_iter().zip(right).collect();
+        let symbol = operator.symbol;
         match symbol {
             "=" | "<>" => {
                 let mut terms = Vec::with_capacity(pairs.len());
                 for (left, right) in pairs {
-                    terms.push(self.operator(symbol, left, right)?);
+                    terms.push(self.operator(operator, left, right)?);
                 }
                 Ok(if symbol == "=" { constant::and(terms) } else { constant::or(terms) })
             }
@@ -241,11 +250,11 @@ impl Binder<'_> {
                     let own = if position == last { symbol } else { strict.as_str() };
                     let mut shared = SharedOperands::default();
                     let (left, right) = (self.share(left, &mut shared), self.share(right, &mut shared));
-                    let before = self.operator(own, left.clone(), right.clone())?;
+                    let before = self.operator(Operator { symbol: own, ..operator }, left.clone(), right.clone())?;
                     result = Some(shared.before(match result {
                         None => before,
                         Some(rest) => {
-                            let equal = self.operator("=", left, right)?;
+                            let equal = self.operator(Operator { symbol: "=", ..operator }, left, right)?;
                             constant::or(vec![before, constant::and(vec![equal, rest])])
                         }
                     }));

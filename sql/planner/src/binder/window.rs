@@ -5,10 +5,11 @@ use syntax::ast::{self, Ident, Over, Window};
 use super::call::Call;
 use super::logical::{WindowCall, WindowFunction};
 use super::names::{Clause, Level, Scope};
-use super::resolve::{self, Context};
+use super::resolve::Context;
 use super::scalar::{Order, Scalar};
 use super::{Binder, order};
 use crate::error::{Result, SqlError, SqlState};
+use crate::functions::FunctionKind;
 use crate::plan::{FrameBound, FrameUnits, WindowFrame, WindowFunction as Plain};
 use crate::types::{BaseType, DataType};
 
@@ -80,7 +81,9 @@ impl Binder<'_> {
         let frame = self.frame(spec, &order_by, scope)?;
         let window =
             |function, args, data_type| WindowCall { function, args, partition_by, order_by, frame, data_type };
-        if let Some((plain, result)) = plain_function(call.name) {
+        if let Some((plain, result)) = plain_function(call.name)
+            .filter(|_| call.overloads.has_builtins() && !call.overloads.has(FunctionKind::Aggregate))
+        {
             if call.filter.is_some() {
                 return Err(SqlError::new(
                     SqlState::FEATURE_NOT_SUPPORTED,
@@ -91,7 +94,7 @@ impl Binder<'_> {
             let (args, result) = self.window_args(call.name, &plain, args, result)?;
             return Ok(window(WindowFunction::Plain(plain), args, result));
         }
-        if !resolve::is_aggregate(call.name) {
+        if !call.overloads.has(FunctionKind::Aggregate) {
             return Err(SqlError::new(
                 SqlState::WRONG_OBJECT_TYPE,
                 format!("OVER specified, but {} is not a window function nor an aggregate function", call.name),
@@ -106,7 +109,7 @@ impl Binder<'_> {
         // Its arguments may hold aggregates of the level: sum(sum(x)) OVER ().
         let args = if call.star { Vec::new() } else { self.args(call.args, scope)? };
         let types: Vec<DataType> = args.iter().map(Scalar::data_type).collect();
-        let resolved = resolve::aggregate(call.name, &types)?;
+        let resolved = call.overloads.aggregate(&types)?;
         let mut coerced = Vec::with_capacity(args.len());
         for (position, arg) in args.into_iter().enumerate() {
             let to = resolved.args.get(position).copied().unwrap_or(arg.data_type());

@@ -37,6 +37,11 @@ impl<'a> Overloads<'a> {
         self.routines.push(Arc::clone(routine));
     }
 
+    /// Whether the built-in functions are visible.
+    pub fn has_builtins(&self) -> bool {
+        self.builtins_at.is_some()
+    }
+
     /// Whether a candidate is not built in.
     pub fn has_routines(&self) -> bool {
         !self.routines.is_empty()
