@@ -37,6 +37,7 @@ use crate::sequencer::{Commit, CommitTree, Sequencer};
 use crate::shipper::{Destination, Group, Shipper, drive};
 use crate::snapshot::Snapshots;
 use crate::standby::{self, REPORT_EVERY, Reporting, Standby};
+use crate::threads;
 use crate::transaction::{EngineTransaction, MovedRows, Spilling, TreeWrites, Write, Writes, get_newest, last_key};
 
 /// One compute: the primary of its branch until another takes the next epoch, or a read replica.
@@ -229,8 +230,7 @@ impl Compute {
             // It must not read what the new primary writes.
             driver.abort();
             let _ = (&mut driver).await;
-            // The thread is joined, which must not hold up the runtime.
-            let _ = tokio::task::spawn_blocking(move || drop((_metrics, _eviction))).await;
+            threads::stop((_metrics, _eviction)).await;
         }
         // What the writer before left unfinished stays so.
         old.sequencer.publish_end(grant.end_lsn);
@@ -323,11 +323,7 @@ impl Compute {
         if outcome.is_ok() || running.writing.is_none() {
             let _ = timeout(FAREWELL_WITHIN, self.log.status_for(self.engine.config.branch, &leaving)).await;
         }
-        // Threads are joined, which must not hold up the runtime.
-        let joined = tokio::task::spawn_blocking(move || drop(running)).await;
-        if joined.is_err() {
-            tracing::error!("a thread of the compute panicked while it stopped");
-        }
+        threads::stop(running).await;
         outcome
     }
 

@@ -90,6 +90,16 @@ impl Thread {
     }
 }
 
+/// Drops the owner of threads, which joins them, without blocking the runtime. Scheduled threads are not joined, and a thread
+/// outside the scheduler would make a simulation depend on real time.
+pub(crate) async fn stop(owner: impl Send + 'static) {
+    if scheduler().is_some() {
+        drop(owner);
+    } else if tokio::task::spawn_blocking(move || drop(owner)).await.is_err() {
+        tracing::error!("a thread of the compute panicked while it stopped");
+    }
+}
+
 /// Waits until [`std::thread::Thread::unpark`], `longest` at most.
 pub(crate) fn park(longest: Duration) {
     match scheduler() {

@@ -5,7 +5,7 @@
 //!                        the current one                    gap: 30..40 is a miss
 //! ```
 //!
-//! The rules (DESIGN §4, "Version rules"):
+//! Version rules:
 //! - A version holds for `[lsn, end)`. A reader at S takes the version whose interval holds S; if there is
 //!   none, that is a miss, never "the newest below S".
 //! - A version up to the *sealed* boundary never changes. Above it the current version may be changing: only
