@@ -25,6 +25,7 @@ const CRATES: &[&str] = &[
     "sql",
     "columnar",
     "compute",
+    "failover",
     "wire",
     "control",
     "workload",
@@ -62,6 +63,10 @@ const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str])] = &[
         ],
     ),
     ("compute", &["sql", "object_store", "raft", "axum", "datafusion", "arrow"]),
+    (
+        "failover",
+        &["base", "syntax", "types", "catalog", "planner", "executor", "settings", "ddl", "session", "sql", "rand"],
+    ),
     ("wire", &["storage", "logstore", "pageserver", "datafusion", "arrow"]),
     ("control", &["storage", "logstore", "pageserver", "sql", "compute", "raft", "datafusion", "arrow"]),
     ("alluvium", &["raft", "datafusion", "arrow"]),
@@ -93,6 +98,11 @@ const FORBIDDEN_TEXT: &[(&str, &[&str], &str)] = &[
         "the state machine does no I/O",
     ),
     ("compute/src", &["std::fs::", "tokio::fs"], "compute keeps no durable local state"),
+    (
+        "failover/src",
+        &["tokio::net", "std::net", "SystemTime", "WallClock::default"],
+        "the host has the sockets and the clock",
+    ),
     ("pageserver/src", &["std::fs::", "tokio::fs"], "a page server's disk is a cache, which storage::layer keeps"),
     ("proto/src", &["fn ", "impl "], "proto holds no logic"),
 ];

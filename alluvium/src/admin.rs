@@ -13,6 +13,7 @@ use control::status::StatusSource;
 use logstore::client::{LogClient, MetadataClient};
 use logstore::secret::Secret;
 use pageserver::client::PageClient;
+use pageserver::config::WallClock;
 use sha2::{Digest, Sha256};
 
 use crate::shell;
@@ -47,7 +48,7 @@ pub fn api(
     pages: Arc<dyn PageClient>,
     access: Access,
 ) -> Admin {
-    let computes = Computes::new(log.clone(), metadata.clone(), shell::clock_since_1970);
+    let computes = Computes::new(log.clone(), metadata.clone(), WallClock::default());
     let storage = Arc::new(Storage::new(log, metadata, pages, shell::clock_since_1970));
     Admin { cluster: cluster.to_owned(), computes: Arc::new(computes), storage, access }
 }

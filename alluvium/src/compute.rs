@@ -6,22 +6,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use cluster::agent::Agent;
-use cluster::{InstanceType, Node, NodeState};
+use cluster::{InstanceType, Node, NodeState, Role, RoleKind};
 use compute::ComputeConfig;
-use logstore::client::MetadataClient;
+use failover::{Clients, ComputeNode, NodeConfig, RoleSource};
 use pageserver::client::PageClient;
 use pageserver::cluster::directory::{Directory, DirectoryError};
 use parking_lot::Mutex;
 use storage::object::ObjectStore;
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 use wire::Authentication;
 
 use crate::backpressure::BackpressureArguments;
 use crate::directory::DataDirectory;
 use crate::front::FrontArguments;
-use crate::node::{Duty, Kind, Place, Station};
+use crate::host::{Port, PostgresHost};
 use crate::remote::ClusterArguments;
 use crate::server_log::say;
 use crate::shell::CLUSTER;
@@ -117,12 +116,24 @@ pub struct ComputeArguments {
     memory: u64,
 }
 
+impl ComputeArguments {
+    fn roles(&self) -> RoleSource {
+        let fixed = |kind| RoleSource::Fixed(Role::fixed(kind, self.branch.clone()));
+        match (self.pool, self.standby, self.replica) {
+            (true, ..) => {
+                RoleSource::Pool { takes: vec![InstanceType::Primary, InstanceType::ReadPool], primary_nodes: 2 }
+            }
+            (_, true, _) => fixed(RoleKind::Standby),
+            (.., true) => fixed(RoleKind::Replica),
+            _ => fixed(RoleKind::Primary),
+        }
+    }
+}
+
 /// A shorter one would stop reads for every pause of the network.
 const LEAST_SILENCE: Duration = Duration::from_millis(50);
 /// An object store that takes longer is away, which keeps no compute from starting.
 const STORE_ANSWERS_WITHIN: Duration = Duration::from_secs(1);
-/// How long a compute that ends tries to say so.
-const FAREWELL_WITHIN: Duration = Duration::from_millis(500);
 /// Less than this leaves no room for the pages that one transaction touches.
 const LEAST_MEMORY_BYTES: u64 = 64 << 20;
 
@@ -140,6 +151,7 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
     let admin_listener = shell::bind(arguments.admin_listen, "--admin-listen").await?;
     let (address, admin_address) = (shell::local_address(&listener)?, shell::local_address(&admin_listener)?);
     let directory = DataDirectory::open(&arguments.temp_dir)?;
+    let roles = arguments.roles();
     let remote = arguments.cluster.cluster()?;
     remote.renew_certificates()?;
     let log = remote.log_of_writer(arguments.log_near.as_deref())?;
@@ -152,8 +164,8 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
     let memory = usize::try_from(arguments.memory / 4 * 3).map_err(|_| "--memory is too large".to_owned())?;
     let temporary = directory.sub("spilled")?;
     let name = arguments.node_name.clone().unwrap_or_else(|| shell::own_name(address));
-    let config = ComputeConfig {
-        name: name.clone(),
+    let compute = ComputeConfig {
+        name,
         spill_directory: Some(temporary.clone()),
         spill_limit_bytes: arguments.front.spill_limit,
         backpressure: arguments.backpressure.config(),
@@ -166,7 +178,7 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
         Some(host) if !address.ip().is_loopback() => format!("{host}:{}", address.port()),
         _ => shell::reachable(address),
     };
-    let node = Node {
+    let record = Node {
         address: advertised(address),
         admin_address: advertised(admin_address),
         peer_address: advertised(peer_address),
@@ -178,32 +190,26 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
         Some(url) => Some(open_without_waiting(&arguments.s3, url)?),
         None => None,
     };
-    let metadata: Arc<dyn MetadataClient> = log.clone();
-    let station = Station {
-        front: Arc::new(arguments.front),
-        place: Place { address, is_shared: false, listener: Mutex::new(Some(listener)) },
+    let clients = Clients { log: log.clone(), metadata: log.clone(), pages: pages.clone() };
+    let host = PostgresHost {
+        arguments: Arc::new(arguments.front),
+        port: Port { address, is_shared: false, listener: Mutex::new(Some(listener)) },
         // Also on loopback: a proxy on this machine would make a superuser of everybody.
         authentication: Authentication::ScramSha256,
-        log: log.clone(),
-        metadata: metadata.clone(),
-        pages: pages.clone(),
+        clients: clients.clone(),
         objects,
         secret: remote.secret.clone(),
-        config,
+        peer_address: record.peer_address.clone(),
         temporary,
         hash_memory_bytes: arguments.memory / 4,
-        takeover_after: arguments.takeover_after,
-        drain_timeout: arguments.drain_timeout,
-        is_of_pool: arguments.pool,
-        is_alone: true,
-        yields_until: Mutex::new(Instant::now()),
-        node: watch::Sender::new(node),
-        served,
     };
+    let (takeover_after, drain_timeout) = (arguments.takeover_after, arguments.drain_timeout);
+    let config = NodeConfig { compute, roles, takeover_after, drain_timeout, owns_process: true };
+    let node = ComputeNode { host, clients, config, record: watch::Sender::new(record), served };
     let access = admin::tier_access(&remote.secret, admin_address);
-    let api = admin::api(CLUSTER, (log.clone(), metadata.clone()), pages.clone(), access.clone());
-    let tiers = Tiers { served: station.served.subscribe(), pages: Some(pages), page_problems: None, computes: None };
-    let routes = readiness::of_compute(station.node.subscribe(), station.served.subscribe(), api.computes.clone());
+    let api = admin::api(CLUSTER, (log.clone(), log.clone()), pages.clone(), access.clone());
+    let tiers = Tiers { served: node.served.subscribe(), pages: Some(pages), page_problems: None, computes: None };
+    let routes = readiness::of_compute(node.record.subscribe(), node.served.subscribe(), api.computes.clone());
     // Before the wait for the log service: a liveness probe must not kill a compute for another tier's outage.
     admin::serve(admin_listener, metrics, tiers, access, routes.merge(control::admin::router(api)));
     tokio::select! {
@@ -211,46 +217,19 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
         _ = stop.wait_for(Option::is_some) => return Ok(()),
     }
     // Copies of columns in another database's store would answer queries with that one's rows.
-    if let Some(objects) = &station.objects
+    if let Some(objects) = &node.host.objects
         && let Ok(Err(DirectoryError::Mismatch(reason))) =
             timeout(STORE_ANSWERS_WITHIN, Directory::new(log.clone()).is_store(objects)).await
     {
         return Err(reason);
     }
 
-    let roles = watch::Sender::new(None);
-    let duties = match arguments.pool {
-        true => Duty::of_places(roles.subscribe()),
-        false => {
-            let kind = match (arguments.standby, arguments.replica) {
-                (true, _) => Kind::Standby,
-                (_, true) => Kind::Replica,
-                _ => Kind::Primary,
-            };
-            watch::Sender::new(Some(Duty::new(kind, arguments.branch))).subscribe()
-        }
-    };
-    let takes = if arguments.pool { vec![InstanceType::Primary, InstanceType::ReadPool] } else { Vec::new() };
-    Agent::claim_name(&*log, &*metadata, &name, &advertised(address)).await.map_err(|error| error.to_string())?;
-    let agent = Agent {
-        log: log.clone(),
-        metadata: metadata.clone(),
-        name: name.clone(),
-        takes,
-        primary_nodes: 2,
-        clock: shell::clock_since_1970,
-        role: roles,
-    };
-    let agent = tokio::spawn(agent.run(station.node.subscribe()));
-    tokio::spawn(load::tell(station.node.clone()));
-    tokio::spawn(banner(station.node.subscribe(), address, admin_address));
-    let ended = station.run(duties, stop).await;
-    agent.abort();
-    let _ = timeout(FAREWELL_WITHIN, Agent::leave(&*log, &*metadata, &name)).await;
-    if ended.is_ok() {
-        tracing::info!("stopped");
-    }
-    ended
+    tokio::spawn(load::tell(node.record.clone()));
+    tokio::spawn(banner(node.record.subscribe(), address, admin_address));
+    let stopped = async move { drop(stop.wait_for(Option::is_some).await) };
+    node.run(stopped).await.map_err(|error| error.to_string())?;
+    tracing::info!("stopped");
+    Ok(())
 }
 
 /// Opens the object store. That it is away keeps no compute from starting.

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
 use cluster::{Computes, Instance, InstanceStatus, InstanceType, NodeStatus, Request, Verb};
+use pageserver::config::WallClock;
 
 use crate::remote::ClusterArguments;
-use crate::{shell, size};
+use crate::size;
 
 /// Settings of `alluvium ctl instance`.
 #[derive(Args)]
@@ -112,7 +113,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// Does one thing and ends.
 pub async fn run(arguments: InstanceArguments) -> Result<(), String> {
     let log = arguments.cluster.cluster()?.log()?;
-    let computes = Computes::new(log.clone(), log, shell::clock_since_1970);
+    let computes = Computes::new(log.clone(), log, WallClock::default());
     let request =
         |verb, instance: String, wanted| Request { verb, instance, wanted, etag: None, request_id: None, node: None };
     let (request, waiting) = match arguments.command {

@@ -6,6 +6,7 @@ use clap::Args;
 use cluster::{BranchStatus, Computes, InstanceStatus, NodeStatus, PageServerStatus, Storage};
 use control::admin::{Branch, InstanceResource, Node, PageServer};
 use pageserver::cluster::directory::Directory;
+use pageserver::config::WallClock;
 use serde_json::json;
 
 use crate::ctl_instance::show_instances;
@@ -28,7 +29,7 @@ pub struct StatusArguments {
 pub async fn run(arguments: StatusArguments) -> Result<(), String> {
     let cluster = arguments.cluster.cluster()?;
     let log = cluster.log()?;
-    let computes = Computes::new(log.clone(), log.clone(), shell::clock_since_1970);
+    let computes = Computes::new(log.clone(), log.clone(), WallClock::default());
     let storage = Storage::new(log.clone(), log.clone(), Arc::new(cluster.pages(log.clone())), shell::clock_since_1970);
     let text = |error: cluster::Refusal| error.to_string();
     let (instances, idle) = computes.instances().await.map_err(text)?;

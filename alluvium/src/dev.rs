@@ -7,16 +7,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use cluster::Computes;
 use cluster::agent::PRIMARY;
+use cluster::{Computes, Node, NodeState};
 use compute::{Compute, ComputeConfig};
 use control::admin::{Access, Admin};
-use control::status::Assignment;
+use failover::{Clients, FrontEnd, register_local_primary};
 use logstore::archive::give_up;
 use logstore::secret::Secret;
 use logstore::{LogStore, LogStoreConfig};
 use pageserver::cluster::agent::MAIN_NAME;
 use pageserver::cluster::directory::Directory;
+use pageserver::config::WallClock;
 use pageserver::{PageServer, PageServerConfig};
 use sql::store::Store;
 use storage::object::ObjectStore;
@@ -26,9 +27,9 @@ use wire::{Authentication, WireConfig};
 
 use crate::archive::ArchiveArguments;
 use crate::backpressure::BackpressureArguments;
+use crate::dev_replicas::{MAX_REPLICAS, ReplicaSettings};
 use crate::directory::DataDirectory;
 use crate::front::{Columns, Front, FrontArguments};
-use crate::read_pool::{MAX_REPLICAS, ReadPool, register_primary};
 use crate::server_log::say;
 use crate::status::{Served, Tiers};
 use crate::{admin, archive, shell, size};
@@ -172,7 +173,7 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
     // The replicas take shares of queries at ports of this machine, which are for this process alone.
     #[expect(clippy::disallowed_methods, reason = "the shell is where randomness comes from")]
     let secret = Secret::new(&Uuid::new_v4().to_string());
-    let computes = || Computes::new(log.client(), log.metadata(), shell::clock_since_1970);
+    let computes = || Computes::new(log.client(), log.metadata(), WallClock::default());
     let columns = Columns {
         branch: shell::MAIN_BRANCH,
         objects: Some(objects.clone()),
@@ -183,25 +184,28 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
     let wire = WireConfig { authentication, branch: MAIN_NAME.to_owned(), ..WireConfig::default() };
     let front = Front::start(&arguments.front, listener, store, temporary, hash_memory, wire, columns)?;
     step("compute open for writes");
-    let pool = ReadPool {
+    let settings = ReplicaSettings {
         front: Arc::new(arguments.front),
         authentication,
         listen: arguments.read_listen,
         memory_bytes: arguments.memory / 16,
-        log: log.client(),
-        metadata: log.metadata(),
-        pages: pages.client(),
+        clients: Clients { log: log.client(), metadata: log.metadata(), pages: pages.client() },
         objects,
         secret,
     };
-    let registered = register_primary(&log, address, admin_address);
-    let replicas = pool.start(&directory, &computes(), arguments.replicas).await?;
+    let record = Node {
+        admin_address: shell::reachable(admin_address),
+        ..Node::new(shell::reachable(address), NodeState::Primary)
+    };
+    let registered = register_local_primary(log.client(), log.metadata(), WallClock::default(), record);
+    let replicas = settings.start(&directory, &computes(), arguments.replicas).await?;
     let own = pages.clone();
     let tiers = Tiers {
         served: watch::Sender::new(Served {
-            assignment: Assignment { branch: MAIN_NAME.to_owned(), instance: PRIMARY.to_owned() },
+            branch_name: MAIN_NAME.to_owned(),
+            instance: PRIMARY.to_owned(),
             compute: Some(compute.clone()),
-            server: Some(front.server().clone()),
+            server: Some(front.server()),
             ..Served::new(shell::MAIN_BRANCH, log.client())
         })
         .subscribe(),
@@ -222,7 +226,7 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
         reason = log.stopped() => return Err(format!("the log service has stopped: {reason}")),
     }
     registered.abort();
-    replicas.stop().await;
+    replicas.pool.stop().await;
     front.stop(Duration::ZERO).await?;
     let flushed = compute.shutdown().await;
     pages.shutdown().await;

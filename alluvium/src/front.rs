@@ -5,8 +5,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use clap::Args;
 use cluster::Computes;
+use failover::{FrontEnd, Sessions};
 use logstore::secret::Secret;
 use sql::session::Server;
 use sql::store::Store;
@@ -15,7 +17,6 @@ use storage::object::ObjectStore;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use tokio::time::Instant;
 use wire::{Authentication, WireConfig};
 
 use crate::certificates::TlsArguments;
@@ -93,9 +94,6 @@ impl FrontArguments {
         self.max_connections + 64
     }
 }
-
-/// Interval at which idle detection checks for client sessions.
-const LOOK_FOR_CLIENTS: Duration = Duration::from_millis(500);
 
 /// What queries on columns use beside the store.
 #[cfg_attr(not(feature = "columnar"), expect(dead_code))]
@@ -183,35 +181,24 @@ impl Front {
         let serving = tokio::spawn(wire::serve(listener, server.clone(), wire, stopped));
         Ok(Front { server, stop, serving })
     }
+}
 
-    /// What its sessions share.
-    pub fn server(&self) -> &Arc<Server> {
-        &self.server
+#[async_trait]
+impl FrontEnd for Front {
+    type Server = Arc<Server>;
+
+    fn server(&self) -> Arc<Server> {
+        self.server.clone()
     }
 
-    /// Whether there are client sessions.
-    pub fn has_clients(&self) -> bool {
-        self.server.activity.connections().0
+    fn sessions(&self) -> Sessions {
+        let (any_open, opened) = self.server.activity.connections();
+        Sessions { any_open, opened }
     }
 
-    /// Resolves after a time without client sessions. `limit` is read at every check; `None` disables it.
-    pub async fn unused(&self, limit: impl Fn() -> Option<Duration>) {
-        let (mut since, mut connections) = (Instant::now(), self.server.activity.connections().1);
-        loop {
-            tokio::time::sleep(LOOK_FOR_CLIENTS).await;
-            let (is_used, now) = self.server.activity.connections();
-            if is_used || now != connections {
-                (since, connections) = (Instant::now(), now);
-            } else if limit().is_some_and(|limit| since.elapsed() >= limit) {
-                return;
-            }
-        }
-    }
-
-    /// Ends all sessions. Those in a transaction may end it first, within `patience`.
-    pub async fn stop(self, patience: Duration) -> Result<(), String> {
+    async fn stop(self, drain_timeout: Duration) -> Result<(), String> {
         // There is no receiver any more only when serving has ended by itself.
-        let _ = self.stop.send(Some(patience));
+        let _ = self.stop.send(Some(drain_timeout));
         self.serving.await.map_err(|error| format!("the front end ended abnormally: {error}"))
     }
 }

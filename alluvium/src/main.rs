@@ -17,26 +17,24 @@ mod ctl_local;
 mod ctl_pages;
 mod ctl_status;
 mod dev;
+mod dev_replicas;
 mod directory;
 #[cfg(test)]
 mod documentation_tests;
 mod front;
-mod history_lease;
+mod host;
 mod load;
 mod log_options;
 mod logstore_node;
-mod node;
 mod pageserver;
 #[cfg(feature = "columnar")]
 mod peers;
-mod read_pool;
 mod readiness;
 mod remote;
 mod server_log;
 mod shares;
 mod shell;
 mod size;
-mod standby;
 mod status;
 mod store;
 

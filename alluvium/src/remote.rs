@@ -6,12 +6,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use clap::Args;
-use logstore::client::{LogClient, LogError, MetadataClient};
+use logstore::client::{LogError, MetadataClient};
 use logstore::grpc::{RemoteConfig, RemoteLog};
 use logstore::secret::Secret;
 use pageserver::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus};
-use pageserver::cluster::agent::{MAIN_BRANCH, MAIN_NAME};
-use pageserver::cluster::branches::log_of;
 use pageserver::cluster::directory::Directory;
 use pageserver::cluster::routes::RoutedPages;
 use pageserver::compactors::JobSource;
@@ -120,27 +118,6 @@ fn on_this_machine(addresses: &[String]) -> Option<String> {
     let first = local.next()?;
     // Several are a machine for trials, where no way is shorter than another.
     local.next().is_none().then(|| first.clone())
-}
-
-/// A branch's number and name, and the log in its LSNs.
-pub async fn find_branch(
-    name: &str,
-    log: Arc<dyn LogClient>,
-    metadata: Arc<dyn MetadataClient>,
-) -> Result<(BranchId, String, Arc<dyn LogClient>), String> {
-    let snapshot = match Directory::new(metadata).load().await {
-        Ok(snapshot) => snapshot,
-        Err(error) => return Err(format!("branches cannot be looked up: {error}")),
-    };
-    match snapshot.branch(name) {
-        Some(record) => {
-            let log = log_of(&snapshot, record.branch, log).map_err(|error| error.to_string())?;
-            Ok((record.branch, record.name.clone(), log))
-        }
-        // A database without page servers, as yet.
-        None if name == MAIN_NAME && snapshot.branches.is_empty() => Ok((MAIN_BRANCH, MAIN_NAME.to_owned(), log)),
-        None => Err(format!("there is no branch {name:?}; `alluvium ctl branch list` shows them")),
-    }
 }
 
 /// A page server that gave an address which is none.

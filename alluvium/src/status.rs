@@ -31,30 +31,7 @@ const SILENT_FOR: Duration = Duration::from_millis(250);
 const LAG_WORTH_SAYING_BYTES: u64 = 256 << 20;
 
 /// The branch that a process tells about.
-#[derive(Clone)]
-pub struct Served {
-    pub branch: BranchId,
-    /// The names by which load balancers select the compute.
-    pub assignment: Assignment,
-    /// Its log, in its LSNs.
-    pub log: Arc<dyn LogClient>,
-    /// The compute that serves it, if there is one in this process.
-    pub compute: Option<Arc<Compute>>,
-    /// What serves the compute's clients.
-    pub server: Option<Arc<Server>>,
-    /// It is about to leave: load balancers send nobody any more.
-    pub is_draining: bool,
-    /// There is none until somebody connects: load balancers are to send the next client here.
-    pub is_suspended: bool,
-}
-
-impl Served {
-    /// A branch without a compute.
-    pub fn new(branch: BranchId, log: Arc<dyn LogClient>) -> Served {
-        let assignment = Assignment::default();
-        Served { branch, assignment, log, compute: None, server: None, is_draining: false, is_suspended: false }
-    }
-}
+pub type Served = failover::Served<Arc<Server>>;
 
 /// What a process runs or talks to.
 pub struct Tiers {
@@ -82,7 +59,7 @@ impl Tiers {
 #[async_trait]
 impl StatusSource for Tiers {
     fn role(&self) -> (Role, Assignment) {
-        let Served { assignment, compute, is_draining, is_suspended, .. } = self.served.borrow().clone();
+        let Served { branch_name, instance, compute, is_draining, is_suspended, .. } = self.served.borrow().clone();
         let role = match compute {
             Some(_) if is_draining => Role::Draining,
             Some(compute) if compute.failure().is_some() => Role::None,
@@ -93,7 +70,7 @@ impl StatusSource for Tiers {
             None if is_suspended => Role::Suspended,
             None => Role::None,
         };
-        (role, assignment)
+        (role, Assignment { branch: branch_name, instance })
     }
 
     fn lag_bytes(&self) -> u64 {

@@ -1,4 +1,4 @@
-//! The agent of a node: shows that it is there, takes and leaves places, and tells its compute what to be.
+//! Cluster agent of a node: sends heartbeats, claims and releases slots, and publishes the role that follows from them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -7,57 +7,42 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use logstore::client::{Asker, LogClient, LogError, MetadataClient, MetadataSnapshot};
+use pageserver::config::WallClock;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 
-use crate::metadata::{ALL, INSTANCES, NODES, PLACES, change, decode, encode, read_all};
+use crate::metadata::{ALL, INSTANCES, NODES, SLOTS, change, decode, encode, read_all};
 use crate::operation::{Refusal, RefusalKind};
 use crate::plan::{Snapshot, Step};
 use crate::presence::{self, GONE_AFTER, Presence, SHOW_EVERY};
-use crate::record::{Instance, InstanceType, Node, Order};
+use crate::record::{Instance, InstanceType, Node};
+use crate::role::Role;
 
 /// The instance that a new cluster has.
 pub const PRIMARY: &str = "primary";
 /// Between attempts to reach the log service.
 const RETRY: Duration = Duration::from_millis(250);
 
-/// What a node is to be.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Role {
-    /// The instance it belongs to.
-    pub instance: String,
-    /// What the nodes of that do.
-    pub instance_type: InstanceType,
-    /// The branch to serve, by name or number.
-    pub branch: String,
-    /// The instance is suspended: the node only keeps its port open.
-    pub is_suspended: bool,
-    /// Time without client sessions after which the instance is suspended; none: never.
-    pub suspend_after: Option<Duration>,
-    /// The last order to this node. One that comes with the first role after its start is an old one.
-    pub order: Option<Order>,
-}
-
 /// Joins a compute with the cluster.
 pub struct Agent {
-    /// The log service, which knows who is there.
+    /// The log service, which receives the heartbeats.
     pub log: Arc<dyn LogClient>,
     /// Its metadata map.
     pub metadata: Arc<dyn MetadataClient>,
     /// The node's name, which no other has.
     pub name: String,
-    /// What it may become.
+    /// Types of the instances whose slots it may claim.
     pub takes: Vec<InstanceType>,
     /// How many nodes the primary of a new cluster has. With two, one is ready to take over.
     pub primary_nodes: u32,
-    /// Microseconds since 1970 UTC.
-    pub clock: fn() -> u64,
-    /// Where the compute learns what to be.
+    /// Wall clock, for the creation time of the first instance.
+    pub clock: WallClock,
+    /// The role of the node; none while it holds no slot.
     pub role: watch::Sender<Option<Role>>,
 }
 
 impl Agent {
-    /// Works until it is dropped. `node` is what the compute says of itself.
+    /// Works until it is dropped. `node` is the record that it publishes.
     pub async fn run(self, mut node: watch::Receiver<Node>) {
         node.mark_changed();
         let (mut presence, mut gone) = (Presence::default(), BTreeSet::new());
@@ -76,7 +61,7 @@ impl Agent {
             };
             let outcome = tokio::select! {
                 _ = show.tick() => {
-                    let known = seen.nodes.keys().chain(seen.places.values().flatten());
+                    let known = seen.nodes.keys().chain(seen.slots.values().flatten());
                     let looked = presence.look(&*self.log, &self.name, known).await;
                     looked.map(|found| gone = found).map_err(Refusal::from)
                 }
@@ -106,7 +91,7 @@ impl Agent {
             if let Some(step) = seen.step(&self.name, &self.takes, &gone)
                 && let Err(error) = self.act(&step, &seen, &gone).await
             {
-                tracing::warn!(%error, ?step, "a place cannot be taken or left");
+                tracing::warn!(%error, ?step, "a slot cannot be taken or left");
             }
         }
     }
@@ -135,10 +120,10 @@ impl Agent {
         }
     }
 
-    /// Gives up what this node has, because its process ends.
+    /// Releases the slots and the record of a node whose process ends.
     pub async fn leave(log: &dyn LogClient, metadata: &dyn MetadataClient, name: &str) -> Result<(), Refusal> {
-        for (key, _) in metadata.list(PLACES).await? {
-            remove_place(metadata, &key, name).await?;
+        for (key, _) in metadata.list(SLOTS).await? {
+            release_slot(metadata, &key, name).await?;
         }
         change::<Node>(metadata, &format!("{NODES}{name}"), |_| None).await?;
         presence::leave(log, name).await.map_err(Refusal::from)
@@ -163,24 +148,17 @@ impl Agent {
         if !self.takes.contains(&InstanceType::Primary) || !self.metadata.list(INSTANCES).await?.is_empty() {
             return Ok(());
         }
-        let now_us = (self.clock)();
+        let now_us = self.clock.now_us();
         let wanted = Instance::new(InstanceType::Primary, "main", self.primary_nodes);
         let instance = Instance { created_us: now_us, updated_us: now_us, ..wanted };
-        // Whoever else does it means the same.
+        // A node that wins this race writes the same instance.
         self.metadata.compare_and_swap(&format!("{INSTANCES}{PRIMARY}"), None, Some(encode(&instance))).await?;
         Ok(())
     }
 
     fn assign(&self, seen: &Snapshot) {
-        let role = seen.place_of(&self.name).and_then(|id| Some((id, &seen.instances.get(id)?.0)));
-        let role = role.map(|(id, instance)| Role {
-            instance: id.to_owned(),
-            instance_type: instance.instance_type,
-            branch: instance.branch.clone(),
-            is_suspended: instance.is_suspended,
-            suspend_after: instance.suspend_after_seconds.map(|seconds| Duration::from_secs(seconds.into())),
-            order: instance.order.clone().filter(|order| order.nodes.contains(&self.name)),
-        });
+        let role = seen.slot_of(&self.name).and_then(|id| Some((id, &seen.instances.get(id)?.0)));
+        let role = role.map(|(id, instance)| Role::of_slot(&self.name, id, instance));
         self.role.send_if_modified(|known| {
             let differs = *known != role;
             *known = role;
@@ -190,28 +168,28 @@ impl Agent {
 
     async fn act(&self, step: &Step, seen: &Snapshot, gone: &BTreeSet<String>) -> Result<(), Refusal> {
         match step {
-            Step::Leave(id) => remove_place(&*self.metadata, &format!("{PLACES}{id}"), &self.name).await,
+            Step::Leave(id) => release_slot(&*self.metadata, &format!("{SLOTS}{id}"), &self.name).await,
             Step::Take(id) => {
                 let wanted = seen.instances.get(id).map_or(0, |(instance, _)| instance.wanted_nodes());
-                let take = |places: Option<Vec<String>>| {
-                    let mut places = places.unwrap_or_default();
-                    places.retain(|name| !gone.contains(name));
-                    if places.len() < wanted && !places.contains(&self.name) {
-                        places.push(self.name.clone());
+                let take = |slots: Option<Vec<String>>| {
+                    let mut slots = slots.unwrap_or_default();
+                    slots.retain(|name| !gone.contains(name));
+                    if slots.len() < wanted && !slots.contains(&self.name) {
+                        slots.push(self.name.clone());
                     }
-                    Some(places)
+                    Some(slots)
                 };
-                change(&*self.metadata, &format!("{PLACES}{id}"), take).await
+                change(&*self.metadata, &format!("{SLOTS}{id}"), take).await
             }
         }
     }
 }
 
-async fn remove_place(metadata: &dyn MetadataClient, key: &str, name: &str) -> Result<(), Refusal> {
-    let without = |places: Option<Vec<String>>| {
-        let mut places = places?;
-        places.retain(|other| other != name);
-        (!places.is_empty()).then_some(places)
+async fn release_slot(metadata: &dyn MetadataClient, key: &str, name: &str) -> Result<(), Refusal> {
+    let without = |slots: Option<Vec<String>>| {
+        let mut slots = slots?;
+        slots.retain(|other| other != name);
+        (!slots.is_empty()).then_some(slots)
     };
     change(metadata, key, without).await
 }

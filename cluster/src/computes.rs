@@ -1,4 +1,4 @@
-//! [`Computes`]: what operators ask and order. `alluvium ctl` and the admin API are its callers.
+//! [`Computes`]: queries and operations on instances. `alluvium ctl` and the admin API are its callers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,6 +6,7 @@ use std::time::Duration;
 use logstore::client::{Asker, LogClient, MetadataClient, SwapOutcome};
 use pageserver::cluster::agent::{MAIN_BRANCH, MAIN_NAME};
 use pageserver::cluster::directory::{Directory, Snapshot as BranchDirectory};
+use pageserver::config::WallClock;
 use storage::BranchId;
 use tokio::time::Instant;
 
@@ -28,8 +29,7 @@ const MAX_REQUEST_ID_BYTES: usize = 64;
 pub struct Computes {
     log: Arc<dyn LogClient>,
     metadata: Arc<dyn MetadataClient>,
-    /// Microseconds since 1970 UTC.
-    clock: fn() -> u64,
+    clock: WallClock,
     /// Everything runs in one process, with so many replicas at most.
     replicas_within: Option<u32>,
 }
@@ -40,7 +40,7 @@ fn refuse<T>(kind: RefusalKind, message: impl Into<String>) -> Result<T, Refusal
 
 impl Computes {
     /// Of the cluster that a log service belongs to.
-    pub fn new(log: Arc<dyn LogClient>, metadata: Arc<dyn MetadataClient>, clock: fn() -> u64) -> Computes {
+    pub fn new(log: Arc<dyn LogClient>, metadata: Arc<dyn MetadataClient>, clock: WallClock) -> Computes {
         Computes { log, metadata, clock, replicas_within: None }
     }
 
@@ -52,7 +52,7 @@ impl Computes {
     async fn load(&self) -> Result<View, Refusal> {
         let (found, operations) = read_all(&self.metadata.list(ALL).await?)?;
         let present = presence::present(&*self.log, &Asker::Other).await?;
-        let known = found.nodes.keys().chain(found.places.values().flatten());
+        let known = found.nodes.keys().chain(found.slots.values().flatten());
         let gone = known.filter(|name| !present.contains(*name)).chain(found.replaced_primaries()).cloned().collect();
         Ok(View { found, gone, operations })
     }
@@ -68,14 +68,14 @@ impl Computes {
                 None => (MAIN_BRANCH, instance.branch.clone()),
             };
             let following = self.log.status(branch).await.map(|status| status.replicas).unwrap_or_default();
-            let places = view.found.places.get(id).map_or(&[][..], Vec::as_slice);
+            let slots = view.found.slots.get(id).map_or(&[][..], Vec::as_slice);
             instances.push(InstanceStatus {
                 id: id.clone(),
                 instance: instance.clone(),
                 branch,
                 branch_name,
                 etag: version.to_string(),
-                nodes: places.iter().filter_map(|name| view.node(name, &following)).collect(),
+                nodes: slots.iter().filter_map(|name| view.node(name, &following)).collect(),
             });
         }
         Ok((instances, view.idle().filter_map(|name| view.node(name, &[])).collect()))
@@ -106,7 +106,7 @@ impl Computes {
     /// Begins an operation. `validate_only` checks the request and changes nothing.
     pub async fn begin(&self, request: &Request, validate_only: bool) -> Result<Operation, Refusal> {
         let view = self.load().await?;
-        let now_us = (self.clock)();
+        let now_us = self.clock.now_us();
         let id = match &request.request_id {
             Some(given) => format!("request-{}", checked_request_id(given)?),
             None => format!("operation-{now_us:x}"),
@@ -325,7 +325,7 @@ impl Computes {
             Some(_) => current.is_some_and(|(instance, _)| instance.changed_by == operation.id),
             None => current.is_none(),
         };
-        let now_us = (self.clock)();
+        let now_us = self.clock.now_us();
         if !has_effect {
             if current.map(|(_, version)| *version) != operation.base {
                 let message = format!("instance {} was changed by another operation", operation.instance);

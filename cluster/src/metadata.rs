@@ -11,7 +11,8 @@ use crate::plan::Snapshot;
 /// All that this crate has in the metadata map.
 pub(crate) const ALL: &str = "compute/";
 pub(crate) const INSTANCES: &str = "compute/instances/";
-pub(crate) const PLACES: &str = "compute/places/";
+/// The key keeps an earlier name, which existing clusters have stored.
+pub(crate) const SLOTS: &str = "compute/places/";
 pub(crate) const NODES: &str = "compute/nodes/";
 pub(crate) const OPERATIONS: &str = "compute/operations/";
 
@@ -60,8 +61,8 @@ pub(crate) fn read_all(values: &[(String, MetadataValue)]) -> Result<(Snapshot, 
     for (key, value) in values {
         if let Some(id) = key.strip_prefix(INSTANCES) {
             found.instances.insert(id.to_owned(), (decode(key, value)?, value.version));
-        } else if let Some(id) = key.strip_prefix(PLACES) {
-            found.places.insert(id.to_owned(), decode(key, value)?);
+        } else if let Some(id) = key.strip_prefix(SLOTS) {
+            found.slots.insert(id.to_owned(), decode(key, value)?);
         } else if let Some(name) = key.strip_prefix(NODES) {
             found.nodes.insert(name.to_owned(), decode(key, value)?);
             found.node_versions.insert(name.to_owned(), value.version);

@@ -1,5 +1,5 @@
-//! Changes that somebody asked for. An operation is written down before it takes effect, with what it makes of the instance,
-//! so that whoever looks at it can finish it: it survives the process that began it.
+//! Operations on instances. An operation is stored with its result before it takes effect, so that any reader can complete it:
+//! it survives the process that began it.
 //!
 //! ```text
 //!   written ──► instance changed ──► nodes follow ──► ended: done, or failed with a reason

@@ -1,71 +1,71 @@
-//! Which place a node takes or leaves. Pure: all nodes that see the same decide the same, and each does only its own part.
+//! Slot assignment. It is pure: nodes with the same snapshot reach the same decision, and each carries out only its own part.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::record::{Instance, InstanceType, Node, NodeState};
 
-/// Instances, places and nodes at a moment.
+/// Instances, slots and nodes at a moment.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Snapshot {
     /// By id, each with the version of its value.
     pub instances: BTreeMap<String, (Instance, u64)>,
     /// The nodes of each instance, in the order in which they came.
-    pub places: BTreeMap<String, Vec<String>>,
+    pub slots: BTreeMap<String, Vec<String>>,
     /// By name.
     pub nodes: BTreeMap<String, Node>,
     /// The versions of the nodes' values: the higher, the later it was written.
     pub node_versions: BTreeMap<String, u64>,
 }
 
-/// What a node does next.
+/// The next action of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Take a place of an instance.
+    /// Take a slot of an instance.
     Take(String),
-    /// Give its place up.
+    /// Give its slot up.
     Leave(String),
 }
 
 impl Snapshot {
     /// Nodes that still say that they write while another of the same instance says so since: that one has taken over.
     pub fn replaced_primaries(&self) -> impl Iterator<Item = &String> {
-        self.places.values().flat_map(|places| {
+        self.slots.values().flat_map(|slots| {
             let writes = |name: &&String| self.nodes.get(*name).is_some_and(|node| node.state == NodeState::Primary);
             let version = |name: &&String| self.node_versions.get(*name).copied();
-            let newest = places.iter().filter(writes).max_by_key(version);
-            places.iter().filter(writes).filter(move |name| Some(*name) != newest)
+            let newest = slots.iter().filter(writes).max_by_key(version);
+            slots.iter().filter(writes).filter(move |name| Some(*name) != newest)
         })
     }
 
-    /// The nodes that make up an instance: as many as are wanted of those that have a place and are not gone. The one that
+    /// The nodes that make up an instance: as many as are wanted of those that have a slot and are not gone. The one that
     /// writes comes first, so that fewer nodes never mean another primary.
     pub fn members(&self, id: &str, gone: &BTreeSet<String>) -> Vec<&str> {
-        let (Some((instance, _)), Some(places)) = (self.instances.get(id), self.places.get(id)) else {
+        let (Some((instance, _)), Some(slots)) = (self.instances.get(id), self.slots.get(id)) else {
             return Vec::new();
         };
         let holds_port = |state| matches!(state, NodeState::Primary | NodeState::Suspended);
         let writes = |name: &&str| self.nodes.get(*name).is_some_and(|node| holds_port(node.state));
-        let mut members: Vec<&str> = places.iter().map(String::as_str).filter(|name| !gone.contains(*name)).collect();
+        let mut members: Vec<&str> = slots.iter().map(String::as_str).filter(|name| !gone.contains(*name)).collect();
         members.sort_by_key(|name| !writes(name));
         members.truncate(instance.wanted_nodes());
         members
     }
 
-    /// The instance that a node has a place of.
-    pub fn place_of(&self, node: &str) -> Option<&str> {
-        let has_it = |places: &Vec<String>| places.iter().any(|name| name == node);
-        self.places.iter().find(|(_, places)| has_it(places)).map(|(id, _)| id.as_str())
+    /// The instance that a node has a slot of.
+    pub fn slot_of(&self, node: &str) -> Option<&str> {
+        let has_it = |slots: &Vec<String>| slots.iter().any(|name| name == node);
+        self.slots.iter().find(|(_, slots)| has_it(slots)).map(|(id, _)| id.as_str())
     }
 
-    /// What `node` does next, if anything. `gone` are nodes that have not shown themselves for long.
+    /// The next action of `node`, if any. `gone` are nodes that have not shown themselves for long.
     pub fn step(&self, node: &str, takes: &[InstanceType], gone: &BTreeSet<String>) -> Option<Step> {
-        if let Some(id) = self.place_of(node) {
+        if let Some(id) = self.slot_of(node) {
             return (!self.members(id, gone).contains(&node)).then(|| Step::Leave(id.to_owned()));
         }
         let has_room = |(id, (instance, _)): &(&String, &(Instance, u64))| {
             takes.contains(&instance.instance_type) && self.members(id, gone).len() < instance.wanted_nodes()
         };
-        // Primaries go before read pools, and whoever has nobody before who has some.
+        // Primaries go before read pools, and instances without nodes before the others.
         let urgency = |(id, (instance, _)): &(&String, &(Instance, u64))| {
             (instance.instance_type, !self.members(id, gone).is_empty())
         };

@@ -1,4 +1,4 @@
-//! Which nodes are there. They show themselves to the log's leader, which remembers it in memory: signs of life cost the log
+//! Failure detector for nodes. They send heartbeats to the log's leader, which keeps them in memory, so that they cost the log
 //! no writes.
 
 use std::collections::{BTreeSet, HashMap};
@@ -10,13 +10,13 @@ use tokio::time::Instant;
 
 /// How often a node shows itself.
 pub const SHOW_EVERY: Duration = Duration::from_millis(500);
-/// A node that has not shown itself for so long is gone: another one takes its place. A primary is followed by its standbys
+/// A node that has not shown itself for so long is gone: another one takes its slot. A primary is followed by its standbys
 /// long before, see the log's silence.
 pub const GONE_AFTER: Duration = Duration::from_secs(2);
 /// Where nodes show themselves: no branch has this number.
 const NODES: BranchId = BranchId(0);
 
-/// What one observer has seen.
+/// The heartbeats that one node has observed.
 #[derive(Default)]
 pub(crate) struct Presence {
     seen: HashMap<String, Instant>,
@@ -24,7 +24,7 @@ pub(crate) struct Presence {
 }
 
 impl Presence {
-    /// Shows the node `me`, and looks who of `known` is gone.
+    /// Shows the node `me`, and returns those of `known` that are gone.
     pub async fn look<'a>(
         &mut self,
         log: &dyn LogClient,
@@ -34,8 +34,8 @@ impl Presence {
         let report = ReplicaReport { name: me.to_owned(), applied_lsn: Lsn::ZERO, lag: Duration::ZERO };
         let present = present(log, &Asker::Replica(report)).await?;
         let now = Instant::now();
-        // Who has not looked cannot know who was there. And a log node that has just become the leader knows nobody yet, so
-        // that missing counts from the moment when it is first seen.
+        // A node that has not looked for a while has missed heartbeats, and a new leader of the log has none yet. So an absence
+        // counts from the moment when it is first observed.
         if self.looked.is_none_or(|looked| now.duration_since(looked) > GONE_AFTER / 2) {
             self.seen.clear();
         }

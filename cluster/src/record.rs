@@ -1,4 +1,4 @@
-//! What the metadata map holds of computes.
+//! Records of instances and nodes in the metadata map.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,7 +7,7 @@ pub const MAX_NODES: u32 = 20;
 /// Longest name of an instance, as in AlloyDB.
 const MAX_ID_BYTES: usize = 63;
 
-/// What the nodes of an instance do.
+/// The type of an instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 pub enum InstanceType {
@@ -88,7 +88,7 @@ pub struct Order {
     pub nodes: Vec<String>,
 }
 
-/// What there is to be told.
+/// The action that an order asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 pub enum OrderKind {
@@ -102,7 +102,7 @@ pub enum OrderKind {
     Crash,
 }
 
-/// A compute that takes the role it finds.
+/// The record that a node publishes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Node {
     /// Where it serves Postgres clients: host:port.
@@ -121,7 +121,14 @@ pub struct Node {
     pub obeyed: Option<String>,
 }
 
-/// What a node is.
+impl Node {
+    /// The record of a node that has only a port for Postgres clients.
+    pub fn new(address: String, state: NodeState) -> Node {
+        Node { address, admin_address: String::new(), peer_address: String::new(), state, load: 0.0, obeyed: None }
+    }
+}
+
+/// The state that a node reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 pub enum NodeState {

@@ -1,4 +1,4 @@
-//! How many nodes a read pool needs, by how busy those are that it has.
+//! Autoscaling of read pools by the load of their nodes.
 
 use std::collections::HashMap;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! [`View`]: everything about the computes at a moment, and what follows from it.
+//! [`View`]: status of instances, nodes and operations, derived from one snapshot.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -79,7 +79,7 @@ impl View {
 
     /// Nodes that are there and have no role.
     pub(crate) fn idle(&self) -> impl Iterator<Item = &String> {
-        self.found.nodes.keys().filter(|name| self.found.place_of(name).is_none() && !self.gone.contains(*name))
+        self.found.nodes.keys().filter(|name| self.found.slot_of(name).is_none() && !self.gone.contains(*name))
     }
 
     /// How far the nodes have followed an operation.
@@ -88,8 +88,8 @@ impl View {
             return Progress { ready, wanted, waits_for: String::new() };
         }
         let nodes = |count: usize, what: &str| format!("{count} node{} to {what}", if count == 1 { "" } else { "s" });
-        let places = self.found.places.get(&operation.instance).map_or(&[][..], Vec::as_slice);
-        let there = places.iter().filter(|name| !self.gone.contains(*name));
+        let slots = self.found.slots.get(&operation.instance).map_or(&[][..], Vec::as_slice);
+        let there = slots.iter().filter(|name| !self.gone.contains(*name));
         let there: Vec<(&String, &Node)> = there.filter_map(|name| Some((name, self.found.nodes.get(name)?))).collect();
         let Some(wanted) = &operation.wanted else {
             let waits_for = if there.is_empty() { String::new() } else { nodes(there.len(), "leave") };

@@ -4,16 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use logstore::{LogStore, LogStoreConfig};
+use pageserver::config::WallClock;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use crate::agent::{Agent, PRIMARY, Role};
+use crate::agent::{Agent, PRIMARY};
 use crate::*;
-
-fn clock() -> u64 {
-    std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).expect("it is later").as_micros() as u64
-}
 
 struct World {
     log: LogStore,
@@ -25,7 +22,7 @@ impl World {
     fn new() -> World {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let log = LogStore::open(LogStoreConfig::new(directory.path())).expect("the log opens");
-        let computes = Computes::new(log.client(), log.metadata(), clock);
+        let computes = Computes::new(log.client(), log.metadata(), WallClock::default());
         World { log, computes, _directory: directory }
     }
 
@@ -33,32 +30,31 @@ impl World {
     fn node(&self, name: &str) -> JoinHandle<()> {
         let role = watch::Sender::new(None);
         let mut roles = role.subscribe();
-        let new = Node {
-            address: format!("{name}:5432"),
-            admin_address: format!("{name}:8432"),
-            peer_address: String::new(),
-            state: NodeState::Idle,
-            load: 0.0,
-            obeyed: None,
-        };
-        let node = watch::Sender::new(new);
+        let node = watch::Sender::new(Node::new(format!("{name}:5432"), NodeState::Idle));
         let (log, metadata) = (self.log.client(), self.log.metadata());
         let takes = vec![InstanceType::Primary, InstanceType::ReadPool];
         let (metadata_of_agent, name_of_agent) = (metadata.clone(), name.to_owned());
-        let agent =
-            Agent { log, metadata: metadata_of_agent, name: name_of_agent, takes, primary_nodes: 2, clock, role };
+        let agent = Agent {
+            log,
+            metadata: metadata_of_agent,
+            name: name_of_agent,
+            takes,
+            primary_nodes: 2,
+            clock: WallClock::default(),
+            role,
+        };
         let (agent, name) = (agent.run(node.subscribe()), name.to_owned());
         let compute = async move {
             loop {
                 let role: Option<Role> = roles.borrow_and_update().clone();
                 let state = match &role {
                     None => NodeState::Idle,
-                    Some(role) if role.instance_type == InstanceType::ReadPool => NodeState::Replica,
+                    Some(role) if role.kind == RoleKind::Replica => NodeState::Replica,
                     // The first of the instance writes.
                     Some(role) => {
                         let key = format!("compute/places/{}", role.instance);
-                        let places = metadata.get(&key).await.expect("it answers").expect("this node has a place");
-                        match serde_json::from_slice::<Vec<String>>(&places.bytes).expect("a list")[0] == name {
+                        let slots = metadata.get(&key).await.expect("it answers").expect("this node has a slot");
+                        match serde_json::from_slice::<Vec<String>>(&slots.bytes).expect("a list")[0] == name {
                             true => NodeState::Primary,
                             false => NodeState::Standby,
                         }
@@ -192,7 +188,7 @@ async fn requests_are_checked_and_repeated_without_harm() {
         base: etag.parse().ok(),
         ended_us: None,
         nodes: None,
-        created_us: clock(),
+        created_us: WallClock::default().now_us(),
         ..first
     };
     let value = serde_json::to_vec(&left).expect("it is JSON").into();

@@ -1,4 +1,4 @@
-//! What nodes decide, without any of them running.
+//! Decisions of nodes, without any of them running.
 
 use std::collections::BTreeSet;
 
@@ -9,17 +9,13 @@ const ANY: &[InstanceType] = &[InstanceType::Primary, InstanceType::ReadPool];
 
 fn snapshot(instances: &[(&str, InstanceType, u32, &[&str])], writer: &str) -> Snapshot {
     let mut found = Snapshot::default();
-    for (id, instance_type, node_count, places) in instances {
+    for (id, instance_type, node_count, slots) in instances {
         let instance = Instance::new(*instance_type, "main", *node_count);
         found.instances.insert((*id).to_owned(), (instance, 1));
-        found.places.insert((*id).to_owned(), places.iter().map(|name| (*name).to_owned()).collect());
-        for name in *places {
+        found.slots.insert((*id).to_owned(), slots.iter().map(|name| (*name).to_owned()).collect());
+        for name in *slots {
             let state = if *name == writer { NodeState::Primary } else { NodeState::Standby };
-            let (address, admin_address) = (format!("{name}:5432"), format!("{name}:8432"));
-            found.nodes.insert(
-                (*name).to_owned(),
-                Node { address, admin_address, peer_address: String::new(), state, load: 0.0, obeyed: None },
-            );
+            found.nodes.insert((*name).to_owned(), Node::new(format!("{name}:5432"), state));
         }
     }
     found
@@ -39,7 +35,7 @@ fn an_idle_node_goes_where_it_is_needed_most() {
     assert_eq!(found.step("b", &[ReadPool], &none), take("a-pool"));
     let found = snapshot(&[("pool", ReadPool, 2, &["c"]), ("primary", Primary, 2, &["a", "b"])], "a");
     assert_eq!(found.step("d", ANY, &none), take("pool"));
-    assert_eq!(found.step("d", ANY, &names(&["a"])), take("primary"), "the place of a node that is gone is free");
+    assert_eq!(found.step("d", ANY, &names(&["a"])), take("primary"), "the slot of a node that is gone is free");
     let two = [("first", Primary, 2, &["a"][..]), ("second", Primary, 2, &[][..])];
     assert_eq!(snapshot(&two, "a").step("d", ANY, &none), take("second"), "nobody writes there yet");
     let full = snapshot(&[("primary", Primary, 1, &["a"])], "a");

@@ -1,0 +1,36 @@
+//! Errors that end a node's role.
+
+use cluster::Refusal;
+use compute::StartError;
+
+/// The reason why a node cannot go on in its role. A node of a pool starts its role again; any other node ends.
+#[derive(Debug, thiserror::Error)]
+pub enum NodeError {
+    /// The branch does not exist, or the directory does not answer.
+    #[error("{0}")]
+    Branch(String),
+    /// The cluster's directory refuses the node's name or the size of a pool.
+    #[error(transparent)]
+    Cluster(#[from] Refusal),
+    /// The compute did not start.
+    #[error("cannot start the compute: {0}")]
+    Start(#[from] StartError),
+    /// The standby was elected and did not become the primary.
+    #[error("this compute cannot take over: {0}")]
+    Promotion(StartError),
+    /// The primary accepts no more writes, most often because another one has fenced it.
+    #[error("{0}")]
+    PrimaryFailed(String),
+    /// The log did not confirm all commits before the primary stopped.
+    #[error("the last commits may not be durable: {0}")]
+    NotDurable(String),
+    /// An error of the [`crate::Host`] or its front end.
+    #[error("{0}")]
+    Host(String),
+    /// The task of the cluster agent has ended.
+    #[error("the cluster agent has ended, and this node cannot get a role")]
+    AgentEnded,
+    /// The replicas of a [`crate::LocalPool`] took too long to start.
+    #[error("the read replicas do not get ready")]
+    PoolNotReady,
+}

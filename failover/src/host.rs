@@ -1,0 +1,61 @@
+//! Interface to the process around a node: its port for clients, and the front end that serves them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use compute::Compute;
+use storage::BranchId;
+
+/// The process that a node runs in. Errors are messages for the operator.
+#[async_trait]
+pub trait Host: Send + Sync + 'static {
+    /// The front end that [`Host::open`] starts.
+    type FrontEnd: FrontEnd;
+
+    /// Whether the branch's first primary has written what a front end needs, such as the catalog. May block.
+    fn is_initialized(&self, replica: &Compute) -> Result<bool, String>;
+
+    /// Starts to serve clients from `compute`, including those that wait at the port. On a primary it initializes the branch if
+    /// necessary. May block.
+    fn open(&self, compute: &Arc<Compute>, branch: BranchId, branch_name: &str) -> Result<Self::FrontEnd, String>;
+
+    /// Opens the port without a front end. Connections wait in its queue.
+    fn listen(&self) -> Result<(), String>;
+
+    /// Resolves when a connection waits at the port that [`Host::listen`] has opened. The connection stays in the queue, and the
+    /// port stays open when the future is dropped.
+    async fn wait_for_client(&self) -> Result<(), String>;
+
+    /// Closes a port that no front end serves. Waiting connections are reset, and new ones are refused.
+    fn close_port(&self);
+
+    /// Ends the process as the failure of its machine would, for an injected fault.
+    fn crash(&self) -> !;
+}
+
+/// A front end that serves clients from one compute.
+#[async_trait]
+pub trait FrontEnd: Send + Sync + 'static {
+    /// The handle by which the rest of the process reaches it: see [`crate::Served::server`].
+    type Server: Clone + Send + Sync + 'static;
+
+    /// A handle of this front end.
+    fn server(&self) -> Self::Server;
+
+    /// Its client sessions.
+    fn sessions(&self) -> Sessions;
+
+    /// Closes the port and ends all sessions. Those in a transaction may finish it within `drain_timeout`. No session uses the
+    /// compute afterwards.
+    async fn stop(self, drain_timeout: Duration) -> Result<(), String>;
+}
+
+/// Client sessions of a front end, for idle detection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Sessions {
+    /// At least one is open.
+    pub any_open: bool,
+    /// Changes with every new session, which reveals those that begin and end between two checks.
+    pub opened: u32,
+}

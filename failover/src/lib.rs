@@ -1,0 +1,33 @@
+//! Failover: a compute node changes its role while its process stays the same.
+//!
+//! ```text
+//!   metadata map ◄──► cluster agent ──role──► role state machine ──► Compute: start, follow, promote, shut down
+//!                           ▲                     │        └───────► Host: the front end for clients
+//!                           └────────state────────┘
+//! ```
+//!
+//! [`ComputeNode`] runs the agent and the state machine of one node. The crate knows no SQL and opens no socket: clients are served
+//! through [`Host`], and the other tiers are reached through [`Clients`]. It draws no random numbers. Timers are the runtime's, and
+//! the wall clock is that of the compute's configuration. So the simulator runs the same code as the program.
+//!
+//! No safety property rests on this crate. Of two primaries of a branch the log accepts one, by its epoch; a wrong decision here
+//! costs a pause of writes.
+
+mod branch;
+mod election;
+mod error;
+mod history_lease;
+mod host;
+mod local_pool;
+mod machine;
+mod node;
+mod served;
+
+pub use error::NodeError;
+pub use host::{FrontEnd, Host, Sessions};
+pub use local_pool::{LocalPool, register_local_primary};
+pub use node::{Clients, ComputeNode, NodeConfig, RoleSource};
+pub use served::Served;
+
+#[cfg(test)]
+mod tests;

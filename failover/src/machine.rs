@@ -1,0 +1,332 @@
+//! Role state machine: idle, replica or primary.
+//!
+//! ```text
+//!              slot                      elected
+//!   idle ──────────────► read replica ──────────────────► primary
+//!     ▲                      │    ▲ drained, or fenced       │
+//!     └──────────────────────┘    └───────────┬──────────────┘
+//!            slot released                    │ no session for `suspend_after`
+//!                                         suspended ──► primary, at the next connection
+//! ```
+//!
+//! A front end is stopped before its compute is promoted or shut down. Every other change of role shuts the compute down and
+//! starts a new one: only a promotion keeps the cache.
+
+mod suspension;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster::{NodeState, OrderKind, Role, RoleKind};
+use compute::{Compute, ComputeConfig};
+use futures::future::{BoxFuture, Shared};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use crate::branch::Branch;
+use crate::election::{Election, POLL_INTERVAL, wait_for_first_primary};
+use crate::{ComputeNode, FrontEnd, Host, NodeError, RoleSource, Served, history_lease};
+use suspension::wait_until_unused;
+
+/// Pause before a failed role starts again, so that one that keeps failing costs little.
+const RESTART_DELAY: Duration = Duration::from_secs(1);
+/// How long a read replica that leaves its pool goes on before it ends sessions: some health checks of load balancers.
+const DRAIN_NOTICE: Duration = Duration::from_millis(500);
+/// How long a primary that was ordered to hand over stays out of the election. If no standby takes over, it writes again.
+const ELECTION_HOLDOFF: Duration = Duration::from_secs(3);
+
+/// Resolves once the node is to stop.
+type Stop = Shared<BoxFuture<'static, ()>>;
+
+/// The state machine of one node.
+pub(crate) struct RoleMachine<'a, H: Host> {
+    node: &'a ComputeNode<H>,
+    /// The role to serve; none: idle.
+    roles: watch::Receiver<Option<Role>>,
+    stop: Stop,
+    /// The node stands for no election before this time.
+    holdoff_until: Instant,
+}
+
+/// The step after a state has been left.
+enum Next {
+    /// The node stops.
+    Stop,
+    /// The node looks at its role again, which may be the same.
+    Role,
+}
+
+/// The reason why a compute stops serving.
+enum Reason {
+    Stop,
+    Role(Option<Role>),
+    Failure(String),
+}
+
+/// An event while a compute serves.
+enum Event {
+    Leave(Reason),
+    Unused,
+    Elected,
+}
+
+/// A compute with its front end.
+struct Serving<F> {
+    compute: Arc<Compute>,
+    front_end: F,
+    /// The task that holds history leases; ends when dropped.
+    _leases: JoinSet<()>,
+}
+
+impl<'a, H: Host> RoleMachine<'a, H> {
+    pub(crate) fn new(node: &'a ComputeNode<H>, roles: watch::Receiver<Option<Role>>, stop: Stop) -> Self {
+        RoleMachine { node, roles, stop, holdoff_until: Instant::now() }
+    }
+
+    /// Serves one role after another until the node stops, or until a fixed role fails.
+    pub(crate) async fn run(mut self) -> Result<(), NodeError> {
+        let mut previous: Option<Role> = None;
+        loop {
+            let role = self.roles.borrow_and_update().clone();
+            let outcome = match role {
+                None => Ok(self.idle().await?),
+                Some(role) => {
+                    if previous.replace(role.clone()).is_some_and(|previous| !previous.is_same_slot(&role)) {
+                        // Connections in the port's queue were meant for the previous instance.
+                        self.node.host.close_port();
+                    }
+                    if role.is_suspended { self.suspended(role).await } else { self.serve(role).await }
+                }
+            };
+            let next = match outcome {
+                Err(error) if self.is_of_pool() => {
+                    tracing::warn!(%error, "this node starts its role again");
+                    self.pause().await
+                }
+                outcome => outcome?,
+            };
+            if let Next::Stop = next {
+                return Ok(());
+            }
+        }
+    }
+
+    fn is_of_pool(&self) -> bool {
+        matches!(self.node.config.roles, RoleSource::Pool { .. })
+    }
+
+    async fn idle(&mut self) -> Result<Next, NodeError> {
+        self.report(NodeState::Idle, None);
+        self.node.host.close_port();
+        tokio::select! {
+            biased;
+            () = self.stop.clone() => Ok(Next::Stop),
+            changed = self.roles.changed() => changed.map(|()| Next::Role).map_err(|_| NodeError::AgentEnded),
+        }
+    }
+
+    /// Waits after a failure.
+    async fn pause(&self) -> Next {
+        if timeout(RESTART_DELAY, self.stop.clone()).await.is_ok() { Next::Stop } else { Next::Role }
+    }
+
+    /// Publishes the node's state. The order of `role` counts as obeyed: it is an old one, or the reason why the role starts again.
+    fn report(&self, state: NodeState, role: Option<&Role>) {
+        let obeyed = role.and_then(|role| role.order.as_ref()).map(|order| order.operation.clone());
+        self.node.record.send_if_modified(|record| {
+            let obeyed = obeyed.or_else(|| record.obeyed.clone());
+            let is_modified = (record.state, &record.obeyed) != (state, &obeyed);
+            (record.state, record.obeyed) = (state, obeyed);
+            is_modified
+        });
+    }
+
+    /// Looks up the branch of a role, and publishes it without a compute.
+    async fn resolve(&self, role: &Role) -> Result<Branch, NodeError> {
+        let branch = Branch::find(&role.branch, &self.node.clients).await?;
+        let (branch_name, instance) = (branch.name.clone(), role.instance.clone());
+        self.node.served.send_replace(Served { branch_name, instance, ..Served::new(branch.id, branch.log.clone()) });
+        Ok(branch)
+    }
+
+    /// Starts a compute and serves clients until there is a reason to stop.
+    async fn serve(&mut self, mut role: Role) -> Result<Next, NodeError> {
+        self.report(NodeState::Starting, Some(&role));
+        let branch = self.resolve(&role).await?;
+        let compute = tokio::select! {
+            biased;
+            started = self.start(&role, &branch) => started?,
+            () = self.stop.clone() => return Ok(Next::Stop),
+            _ = self.next_role(&role) => return Ok(Next::Role),
+        };
+        let mut serving = self.open(compute, &role, &branch)?;
+        if role.is_suspended {
+            self.resume(&role).await;
+            role.is_suspended = false;
+        }
+        loop {
+            match self.next_event(&serving, &role, &branch).await {
+                Event::Unused => self.set_suspended(&role, true).await,
+                Event::Elected => serving = self.promote(serving, &role, &branch).await?,
+                // A client has connected since the instance was found unused.
+                Event::Leave(Reason::Role(Some(next)))
+                    if next.is_suspended && serving.front_end.sessions().any_open =>
+                {
+                    self.resume(&role).await;
+                }
+                Event::Leave(reason) => return self.leave(serving, reason).await,
+            }
+        }
+    }
+
+    fn compute_config(&self, branch: &Branch) -> ComputeConfig {
+        ComputeConfig { branch: branch.id, ..self.node.config.compute.clone() }
+    }
+
+    /// Starts the compute of a role.
+    async fn start(&self, role: &Role, branch: &Branch) -> Result<Arc<Compute>, NodeError> {
+        let (config, log, pages) = (self.compute_config(branch), branch.log.clone(), self.node.clients.pages.clone());
+        compute::check_log(&*log, &*pages, branch.id).await?;
+        let follows = match role.kind {
+            RoleKind::Primary => false,
+            // A client waits to write.
+            _ if role.is_suspended => {
+                self.elected(branch).await;
+                false
+            }
+            RoleKind::Replica => true,
+            // Without a first primary there is nothing to follow: one of the standbys becomes it.
+            RoleKind::Standby => tokio::select! {
+                biased;
+                () = wait_for_first_primary(&*log, branch.id) => true,
+                () = self.elected(branch) => false,
+            },
+        };
+        if !follows {
+            return Ok(Compute::start(config, log, pages).await?);
+        }
+        let replica = Compute::follow(config, log, pages).await?;
+        self.initialized(&replica).await?;
+        Ok(replica)
+    }
+
+    /// Waits until the first primary has initialized the branch: a replica cannot answer before.
+    async fn initialized(&self, replica: &Compute) -> Result<(), NodeError> {
+        while !self.node.host.is_initialized(replica).map_err(NodeError::Host)? {
+            sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    /// Resolves when the branch has no primary and this node is to become it.
+    async fn elected(&self, branch: &Branch) {
+        sleep_until(self.holdoff_until).await;
+        let (metadata, config) = (&*self.node.clients.metadata, &self.node.config);
+        Election::new(metadata, branch.id, &config.compute.name).win(&*branch.log, config.takeover_after).await;
+    }
+
+    /// Opens the front end of a compute and publishes both.
+    fn open(&self, compute: Arc<Compute>, role: &Role, branch: &Branch) -> Result<Serving<H::FrontEnd>, NodeError> {
+        let ComputeNode { host, clients, config, served, .. } = self.node;
+        let front_end = host.open(&compute, branch.id, &branch.name).map_err(NodeError::Host)?;
+        let mut leases = JoinSet::new();
+        if config.owns_process {
+            let clients = crate::Clients { log: branch.log.clone(), ..clients.clone() };
+            leases.spawn(history_lease::hold(compute.clone(), clients, self.compute_config(branch)));
+        }
+        served
+            .send_modify(|served| (served.compute, served.server) = (Some(compute.clone()), Some(front_end.server())));
+        let state = match role.kind {
+            _ if !compute.is_replica() => NodeState::Primary,
+            RoleKind::Replica => NodeState::Replica,
+            RoleKind::Standby | RoleKind::Primary => NodeState::Standby,
+        };
+        self.report(state, Some(role));
+        Ok(Serving { compute, front_end, _leases: leases })
+    }
+
+    async fn next_event(&self, serving: &Serving<H::FrontEnd>, role: &Role, branch: &Branch) -> Event {
+        let is_primary = !serving.compute.is_replica();
+        let suspend_after = || self.roles.borrow().as_ref()?.suspend_after;
+        tokio::select! {
+            biased;
+            () = self.stop.clone() => Event::Leave(Reason::Stop),
+            next = self.next_role(role) => Event::Leave(Reason::Role(next)),
+            failure = serving.compute.failed() => Event::Leave(Reason::Failure(failure.message().to_owned())),
+            () = self.elected(branch), if role.kind == RoleKind::Standby && !is_primary => Event::Elected,
+            () = wait_until_unused(&serving.front_end, suspend_after), if is_primary => Event::Unused,
+        }
+    }
+
+    /// Waits for a role that supersedes `current`; none: the node has lost its slot.
+    async fn next_role(&self, current: &Role) -> Option<Role> {
+        let mut roles = self.roles.clone();
+        let supersedes = |next: &Option<Role>| next.as_ref().is_none_or(|next| next.supersedes(current));
+        let next = roles.wait_for(supersedes).await.map(|next| next.clone());
+        match next {
+            Ok(next) => next,
+            // A fixed role has no sender.
+            Err(_) => std::future::pending().await,
+        }
+    }
+
+    /// Makes an elected standby the primary.
+    async fn promote(
+        &self,
+        standby: Serving<H::FrontEnd>,
+        role: &Role,
+        branch: &Branch,
+    ) -> Result<Serving<H::FrontEnd>, NodeError> {
+        tracing::warn!("the primary is silent or has left: taking over");
+        standby.front_end.stop(Duration::ZERO).await.map_err(NodeError::Host)?;
+        let pages = self.node.clients.pages.clone();
+        let promoted = standby.compute.promote(self.compute_config(branch), branch.log.clone(), pages).await;
+        let primary = self.open(promoted.map_err(NodeError::Promotion)?, role, branch)?;
+        tracing::info!("this compute is the primary now");
+        Ok(primary)
+    }
+
+    /// Drains the front end and shuts the compute down.
+    async fn leave(&mut self, serving: Serving<H::FrontEnd>, reason: Reason) -> Result<Next, NodeError> {
+        let ComputeNode { host, config, served, .. } = self.node;
+        let is_primary = !serving.compute.is_replica();
+        let order = match &reason {
+            Reason::Role(Some(next)) => next.order.as_ref().map(|order| order.kind),
+            _ => None,
+        };
+        let drain_timeout = match (&reason, order) {
+            (_, Some(OrderKind::Crash)) if config.owns_process => host.crash(),
+            (_, Some(OrderKind::Restart | OrderKind::Yield | OrderKind::Crash)) => Duration::ZERO,
+            (Reason::Role(_), _) => config.drain_timeout,
+            // The clients of a replica outside a pool have no other node to move to meanwhile.
+            (Reason::Stop, _) if is_primary || self.is_of_pool() => config.drain_timeout,
+            (Reason::Stop | Reason::Failure(_), _) => Duration::ZERO,
+        };
+        if let Some(OrderKind::Drain | OrderKind::Yield) = order {
+            self.holdoff_until = Instant::now() + ELECTION_HOLDOFF;
+        }
+        self.report(NodeState::Draining, None);
+        served.send_modify(|served| served.is_draining = true);
+        if !is_primary && !drain_timeout.is_zero() {
+            // Once load balancers know, most sessions end by themselves.
+            sleep(DRAIN_NOTICE).await;
+        }
+        serving.front_end.stop(drain_timeout).await.map_err(NodeError::Host)?;
+        served.send_modify(|served| (served.compute, served.server, served.is_draining) = (None, None, false));
+        let flushed = serving.compute.shutdown().await;
+        match reason {
+            Reason::Failure(message) if is_primary => Err(NodeError::PrimaryFailed(message)),
+            // A replica loses nothing but its cache.
+            Reason::Failure(message) => {
+                tracing::warn!(reason = message, "this replica starts again");
+                Ok(self.pause().await)
+            }
+            Reason::Stop if is_primary => {
+                flushed.map(|()| Next::Stop).map_err(|error| NodeError::NotDurable(error.to_string()))
+            }
+            Reason::Stop => Ok(Next::Stop),
+            Reason::Role(_) => Ok(Next::Role),
+        }
+    }
+}

@@ -1,0 +1,44 @@
+//! The state that a node publishes within its process, for health checks and the status.
+
+use std::sync::Arc;
+
+use compute::Compute;
+use logstore::client::LogClient;
+use storage::BranchId;
+
+/// The branch that a node serves, and the compute that serves it. `S` is [`crate::FrontEnd::Server`].
+#[derive(Clone)]
+pub struct Served<S> {
+    /// The branch.
+    pub branch: BranchId,
+    /// Its name; empty before the first role.
+    pub branch_name: String,
+    /// The node's instance; empty for a fixed role.
+    pub instance: String,
+    /// The log, in the branch's LSNs.
+    pub log: Arc<dyn LogClient>,
+    /// The compute, while one serves.
+    pub compute: Option<Arc<Compute>>,
+    /// The front end of that compute.
+    pub server: Option<S>,
+    /// The node is leaving its role: load balancers must send no more clients.
+    pub is_draining: bool,
+    /// The compute starts at the next connection: load balancers must send it here.
+    pub is_suspended: bool,
+}
+
+impl<S> Served<S> {
+    /// A branch without a compute.
+    pub fn new(branch: BranchId, log: Arc<dyn LogClient>) -> Served<S> {
+        Served {
+            branch,
+            branch_name: String::new(),
+            instance: String::new(),
+            log,
+            compute: None,
+            server: None,
+            is_draining: false,
+            is_suspended: false,
+        }
+    }
+}

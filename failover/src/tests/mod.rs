@@ -1,0 +1,6 @@
+//! Tests with a log service and a page server in this process. Network faults and crashes are the simulator's (`tests/sim`).
+
+mod election;
+mod fixture;
+mod history_lease;
+mod roles;
