@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use logstore::client::{BranchStatus, LogError, MetadataValue};
+use logstore::client::{Asker, BranchStatus, LogError, MetadataValue};
 use logstore::command::Command;
 use logstore::state_machine::Outcome;
 use storage::{BranchId, Epoch, Lsn};
@@ -26,7 +26,7 @@ pub struct Request {
 pub enum Ask {
     Command(Command),
     Get(String),
-    Status(BranchId),
+    Status(BranchId, Asker),
     List(String),
 }
 

@@ -39,6 +39,7 @@ mod threads;
 mod trimming;
 mod world;
 
+pub use options::Mixture;
 pub use outage::{Outage, away_for_an_hour};
 pub use simulation::run;
 pub use world::Report;

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, sync_channel};
 
 use bytes::Bytes;
+use futures::FutureExt;
+use futures::future::BoxFuture;
 use logstore::client::{BranchStatus, LogError, MetadataValue};
 use logstore::command::Command;
 use logstore::core::CoreConfig;
@@ -26,6 +28,8 @@ use crate::pages::process::Process;
 
 /// What waits while the disk is busy; more is lost, as in a network.
 const INBOX_LIMIT: usize = 4096;
+/// Limit of the queue of status requests. It is never reached, because each round empties the queue.
+const STATUS_QUEUE_BYTES: usize = 64 << 20;
 
 /// What reaches a machine.
 pub enum Input {
@@ -76,6 +80,8 @@ enum Waiting {
     Outcome(Pending<Outcome>),
     Value(Pending<Option<MetadataValue>>),
     Status(Pending<BranchStatus>),
+    /// A call of the node's own client, polled after each round.
+    Call(BoxFuture<'static, Result<BranchStatus, LogError>>),
     List(Pending<Vec<(String, MetadataValue)>>),
 }
 
@@ -126,6 +132,8 @@ pub struct Machine {
     pub last_failure: Option<String>,
     /// What runs in the process beside the node.
     pub hosted: Option<Hosted>,
+    /// Answers status requests where nothing is hosted. They are the heartbeats of computes, which the node's client records.
+    statuses: Option<StepDriver>,
     inbox: VecDeque<Input>,
     waiting: Vec<(u64, Waiting)>,
     /// Syncs that the node leaves to others: at most one.
@@ -180,6 +188,7 @@ impl Machine {
             is_retired: false,
             last_failure: None,
             hosted: None,
+            statuses: None,
             inbox: VecDeque::new(),
             waiting: Vec::new(),
             syncs: None,
@@ -200,13 +209,14 @@ impl Machine {
         let mut node = Node::open(config, disk, spare, &mut outbox)?;
         let (requests, to_sync) = sync_channel(1);
         node.set_syncer(requests);
+        self.statuses = Some(StepDriver::new(&node, STATUS_QUEUE_BYTES));
         (self.node, self.syncs) = (Some(node), Some(to_sync));
         Ok(self.finish(now, syncs, outbox, None))
     }
 
     /// The process ends at once, whatever it was doing.
     pub fn stop(&mut self) {
-        (self.node, self.hosted) = (None, None);
+        (self.node, self.hosted, self.statuses) = (None, None, None);
         self.inbox.clear();
         self.waiting.clear();
         (self.syncs, self.syncing) = (None, None);
@@ -240,7 +250,7 @@ impl Machine {
 
     /// One round, as the store's thread does it: take what waits, write once, answer.
     pub fn work(&mut self, now: u64) -> Round {
-        let Some(node) = &mut self.node else { return Round::default() };
+        let (Some(node), Some(statuses)) = (&mut self.node, &self.statuses) else { return Round::default() };
         let done = self.syncing.take_if(|syncing| syncing.ends <= now).map(|done| {
             let outcome = done.outcome.unwrap_or_else(|| done.request.unsynced.sync());
             (done.request, outcome, done.took_ms)
@@ -269,7 +279,7 @@ impl Machine {
                 }
                 Input::Begin(members) => node.bootstrap(members, &mut outbox).map(|_| ()),
                 Input::Request(request) => {
-                    take_request(node, self.hosted.as_ref(), &mut self.waiting, request);
+                    self.waiting.push((request.id, take_request(node, self.hosted.as_ref(), statuses, request.ask)));
                     Ok(())
                 }
             };
@@ -316,6 +326,10 @@ impl Machine {
                 Waiting::Outcome(outcome) => outcome.try_recv().map(|outcome| outcome.map(Asked::Outcome)),
                 Waiting::Value(value) => value.try_recv().map(|value| value.map(Asked::Value)),
                 Waiting::Status(status) => status.try_recv().map(|status| status.map(Asked::Status)),
+                Waiting::Call(call) => call
+                    .now_or_never()
+                    .map(|status| status.map(Asked::Status))
+                    .ok_or(oneshot::error::TryRecvError::Empty),
                 Waiting::List(list) => list.try_recv().map(|list| list.map(Asked::List)),
             };
             match reply {
@@ -348,9 +362,8 @@ impl Machine {
     }
 }
 
-fn take_request(node: &mut Node, hosted: Option<&Hosted>, waiting: &mut Vec<(u64, Waiting)>, request: Request) {
-    let Request { id, ask } = request;
-    let answer = match ask {
+fn take_request(node: &mut Node, hosted: Option<&Hosted>, statuses: &StepDriver, ask: Ask) -> Waiting {
+    match ask {
         Ask::Command(command) => {
             let (reply, outcome) = oneshot::channel();
             node.propose(&command, reply);
@@ -361,26 +374,28 @@ fn take_request(node: &mut Node, hosted: Option<&Hosted>, waiting: &mut Vec<(u64
             node.read(Read::Get(key, reply));
             Waiting::Value(value)
         }
-        Ask::Status(branch) => {
-            let (reply, status) = oneshot::channel();
-            match hosted {
-                None => node.read(Read::Status(branch, reply)),
-                // With an archive, more can be read than the node holds.
-                Some(Hosted { driven, process }) => {
-                    let client = driven.client();
-                    // Who asked may have given up.
-                    process.spawn(async move { drop(reply.send(client.status(branch).await)) });
-                }
+        Ask::Status(branch, asker) => {
+            // With an archive, more can be read than the node holds.
+            let client = hosted.map_or(statuses, |hosted| &hosted.driven).client();
+            let call = async move { client.status_for(branch, &asker).await };
+            if let Some(Hosted { process, .. }) = hosted {
+                let (reply, status) = oneshot::channel();
+                // The caller may have given up.
+                process.spawn(async move { drop(reply.send(call.await)) });
+                return Waiting::Status(status);
             }
-            Waiting::Status(status)
+            // The first poll queues the read. No waker polls the call again, so the runtime must not make it yield.
+            let mut call = tokio::task::unconstrained(call).boxed();
+            assert!((&mut call).now_or_never().is_none(), "a status needs the node");
+            statuses.serve(node, |_| true);
+            Waiting::Call(call)
         }
         Ask::List(prefix) => {
             let (reply, list) = oneshot::channel();
             node.read(Read::List(prefix, reply));
             Waiting::List(list)
         }
-    };
-    waiting.push((id, answer));
+    }
 }
 
 /// For the admin's orders, whose outcome shows in the members.

@@ -8,6 +8,7 @@ use std::process::{Child, Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
+use sim::Mixture;
 
 /// Simulates whole clusters under faults, one run for each seed.
 #[derive(Parser)]
@@ -27,6 +28,10 @@ struct Arguments {
     /// Only this seed, with what it did.
     #[arg(long)]
     seed: Option<u64>,
+
+    /// Every seed has standbys that take over. Without this, about one in nine has.
+    #[arg(long, conflicts_with = "outage")]
+    failover: bool,
 
     /// No seed with faults: a cluster whose object store is away for an hour.
     #[arg(long, conflicts_with = "seeds")]
@@ -50,14 +55,15 @@ fn main() -> ExitCode {
                 let to_stderr = tracing_subscriber::fmt().with_writer(std::io::stderr).without_time();
                 to_stderr.with_env_filter(levels).with_ansi(false).init();
             }
-            run_one(seed, arguments.outage)
+            let mixture = if arguments.failover { Mixture::Failover } else { Mixture::Any };
+            run_one(seed, mixture, arguments.outage)
         }
         None => run_many(&arguments),
     }
 }
 
 /// In this process. Prints what it did.
-fn run_one(seed: u64, outage: bool) -> ExitCode {
+fn run_one(seed: u64, mixture: Mixture, outage: bool) -> ExitCode {
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         report(panic);
@@ -69,7 +75,7 @@ fn run_one(seed: u64, outage: bool) -> ExitCode {
     // A thread whose hash tables draw from the seed.
     let simulate = move || match outage {
         true => format!("{:?}", sim::away_for_an_hour(seed)),
-        false => format!("{:?}", sim::run(seed)),
+        false => format!("{:?}", sim::run(seed, mixture)),
     };
     let run = std::thread::Builder::new().name("simulation".into()).stack_size(16 << 20).spawn(simulate);
     match run.map(std::thread::JoinHandle::join) {
@@ -88,10 +94,11 @@ struct Running {
 }
 
 impl Running {
-    fn begin(seed: u64) -> Running {
+    fn begin(seed: u64, failover: bool) -> Running {
         let program = std::env::current_exe().expect("this program has a path");
         let process = Command::new(program)
             .args(["--seed", &seed.to_string()])
+            .args(failover.then_some("--failover"))
             // The message says what is wrong; a seed that failed can be run again for more.
             .env("RUST_BACKTRACE", "0")
             .stdout(Stdio::piped())
@@ -157,15 +164,16 @@ fn run_many(arguments: &Arguments) -> ExitCode {
         "archived_groups",
         "histories_checked",
         "jobs_handed_back",
+        "promotions",
     ];
-    let mut totals = [0; 11];
+    let mut totals = names.map(|_| 0);
     let (mut running, mut failed, mut done) = (Vec::<Running>::new(), Vec::new(), 0);
     let mut seeds = arguments.from..arguments.from + arguments.seeds;
     loop {
         while running.len() < arguments.jobs.max(1)
             && let Some(seed) = seeds.next()
         {
-            running.push(Running::begin(seed));
+            running.push(Running::begin(seed, arguments.failover));
         }
         if running.is_empty() {
             break;

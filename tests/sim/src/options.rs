@@ -38,6 +38,8 @@ pub struct Options {
     pub splits: bool,
     /// Workers that do page servers' rewrites.
     pub compactors: u64,
+    /// The computes are nodes that elect their primary, instead of competing for the epoch.
+    pub failover: Option<FailoverOptions>,
     /// One process does nothing for a minute, and goes on.
     pub long_pause: bool,
     /// There are writers beside computes.
@@ -50,6 +52,40 @@ pub struct Options {
     pub watch_every_ms: u64,
     /// What the log may take of a node's disk.
     pub log_budget_bytes: u64,
+}
+
+/// Settings of compute nodes that fail over.
+#[derive(Clone, Copy, Debug)]
+pub struct FailoverOptions {
+    /// The nodes claim slots of instances; otherwise all are standbys with a fixed role.
+    pub is_pool: bool,
+    pub nodes: u64,
+    pub takeover_after_ms: u64,
+    pub drain_timeout_ms: u64,
+    /// Mean pause between two actions of the operator.
+    pub action_every_ms: u64,
+}
+
+impl FailoverOptions {
+    fn draw(random: &mut Random) -> FailoverOptions {
+        let is_pool = random.percent(65);
+        FailoverOptions {
+            is_pool,
+            nodes: 2 + u64::from(is_pool) + u64::from(random.percent(35)),
+            takeover_after_ms: random.between(500, 900),
+            drain_timeout_ms: random.below(1_000),
+            action_every_ms: random.between(500, 3_000),
+        }
+    }
+}
+
+/// The mixtures that a seed is drawn from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mixture {
+    /// All of them.
+    Any,
+    /// Those with compute nodes that fail over, without branches, splits, compactors and the archive, which makes a seed cheaper.
+    Failover,
 }
 
 /// Of the object store.
@@ -215,8 +251,23 @@ impl PageOptions {
 }
 
 impl Options {
+    /// Draws until the options are of the mixture.
+    pub fn draw(mixture: Mixture, random: &mut Random, further: &mut Random) -> Options {
+        loop {
+            let options = Options::draw_any(random, further);
+            match mixture {
+                Mixture::Any => return options,
+                Mixture::Failover if options.failover.is_some() => {
+                    let pages = options.pages.map(|pages| PageOptions { branches: false, readers: 1, ..pages });
+                    return Options { pages, archive: None, splits: false, compactors: 0, ..options };
+                }
+                Mixture::Failover => {}
+            }
+        }
+    }
+
     /// `further`: what came later is drawn apart, or the mixtures of all seeds would be others.
-    pub fn draw(random: &mut Random, further: &mut Random) -> Options {
+    fn draw_any(random: &mut Random, further: &mut Random) -> Options {
         let (pages, store) = random.percent(70).then(|| PageOptions::draw(random)).unzip();
         let mut archive = further.percent(40).then(|| ArchiveOptions::draw(further));
         let archives = archive.is_some();
@@ -231,6 +282,11 @@ impl Options {
         if let Some(archive) = &mut archive {
             archive.given_up = further.percent(25);
         }
+        let has_computes = pages.as_ref().is_some_and(|pages| pages.computes > 0);
+        // Nodes poll the log throughout a long pause, which would take ten times as long. Their operator has pauses of its own.
+        let failover = (has_computes && !long_pause && further.percent(40)).then(|| FailoverOptions::draw(further));
+        // Under the usual density of faults a primary and a standby are seldom up at the same time.
+        let rarity = if failover.is_some() { further.between(2, 4) } else { 1 };
         let nodes = if random.percent(75) { 3 } else { 5 };
         let lossy = random.percent(50);
         let shortest = random.below(3);
@@ -243,8 +299,8 @@ impl Options {
             nodes,
             faulty_ms: if pages.is_some() { random.between(6_000, 18_000) } else { random.between(4_000, 12_000) }
                 + if long_pause { PAUSE_MS } else { 0 },
-            fault_every_ms: random.between(150, 1_500),
-            loss: if lossy { random.below(15) } else { 0 },
+            fault_every_ms: random.between(150, 1_500) * rarity,
+            loss: if lossy { random.below(15) / rarity } else { 0 },
             duplicates: if lossy { random.below(10) } else { 0 },
             delay_ms: (shortest, shortest + random.between(1, 40)),
             sync_ms: random.below(5),
@@ -265,11 +321,13 @@ impl Options {
             archive,
             splits,
             compactors,
+            failover,
             long_pause,
             writers: true,
             tick_ms: 20,
-            thread_pause_ms: 1,
-            watch_every_ms: 50,
+            // Each wake-up of a thread costs two context switches, and nodes have many threads.
+            thread_pause_ms: if failover.is_some() { 25 } else { 1 },
+            watch_every_ms: if failover.is_some() { 100 } else { 50 },
             log_budget_bytes: u64::MAX,
         }
     }

@@ -11,6 +11,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::archive::Archive;
+use crate::options::Mixture;
 use crate::pages::store::SimStore;
 use crate::pages::{Plane, PlaneReport};
 use crate::pauses::pause_one;
@@ -97,12 +98,12 @@ pub fn block_on<T>(run: impl Future<Output = T>) -> T {
 }
 
 /// Runs one seed on this thread. Panics when a check fails.
-pub fn run(seed: u64) -> Report {
-    block_on(simulate(seed))
+pub fn run(seed: u64, mixture: Mixture) -> Report {
+    block_on(simulate(seed, mixture))
 }
 
-async fn simulate(seed: u64) -> Report {
-    let sim = Sim::new(World::new(seed));
+async fn simulate(seed: u64, mixture: Mixture) -> Report {
+    let sim = Sim::new(World::new(seed, mixture));
     let store = SimStore::of(&sim);
     let archive = store.as_ref().and_then(|store| Archive::start(&sim, store));
     sim.with(World::begin);

@@ -18,7 +18,7 @@ use crate::checks::{History, hash};
 use crate::clients::{Ask, Asked, Batches, Reply, Request, Writer};
 use crate::faults::{Fault, Links, enabled};
 use crate::machine::{Input, Machine, Round, Sizes, order};
-use crate::options::Options;
+use crate::options::{Mixture, Options};
 use crate::pages::PlaneReport;
 use crate::pages::oracle::Oracle;
 use crate::pages::tables::Tables;
@@ -94,6 +94,8 @@ pub struct Report {
     pub histories_checked: u64,
     /// Rewrites that compactors did for page servers.
     pub jobs_handed_back: u64,
+    /// Standbys that were promoted before the last check, which adds one.
+    pub promotions: u64,
     pub faults: BTreeMap<String, u64>,
 }
 
@@ -144,9 +146,9 @@ pub struct World {
 
 impl World {
     /// Before anything has happened.
-    pub fn new(seed: u64) -> World {
+    pub fn new(seed: u64, mixture: Mixture) -> World {
         let mut random = Random::new(seed);
-        let options = Options::draw(&mut random, &mut Random::new(seed ^ FURTHER));
+        let options = Options::draw(mixture, &mut random, &mut Random::new(seed ^ FURTHER));
         World::with(options, random)
     }
 
@@ -777,6 +779,7 @@ impl World {
             archived_groups: self.archived_groups,
             histories_checked: of_pages.histories_checked,
             jobs_handed_back: of_pages.jobs_handed_back,
+            promotions: of_pages.promotions,
             faults: self.counts.clone(),
         }
     }

@@ -23,6 +23,19 @@ fn a_seed_repeats_itself_event_by_event() {
     assert_ne!(reports[0], reports[1]);
 }
 
+#[test]
+fn a_seed_with_failover_repeats_itself() {
+    let mut reports = Vec::new();
+    for seed in ["1", "2", "3"] {
+        let run = || simulate(&["--failover", "--seed", seed]);
+        let (holds, report, failure) = run();
+        assert!(holds, "seed {seed}: {failure}");
+        assert_eq!(run().1, report, "seed {seed}");
+        reports.push(report);
+    }
+    assert!(reports.iter().any(|report| !report.contains("promotions: 0,")), "{reports:?}");
+}
+
 /// FAULTS 14. What must hold is checked in `outage.rs`.
 #[test]
 fn an_hour_without_the_object_store_is_made_good() {

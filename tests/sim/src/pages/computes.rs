@@ -1,5 +1,6 @@
 //! Computes: the engine as it is, on threads that run one at a time. Two of them compete for the first branch, so that one
-//! takes over from the other again and again, also while that is paused. A read replica may follow them.
+//! takes over from the other again and again, also while that is paused. A read replica may follow them. In other seeds they are
+//! nodes that elect their primary ([`super::nodes`]).
 //!
 //! Each runs sessions with transactions on the database of [`super::tables`] (checkers B and C, in its own snapshots too), and
 //! remembers what it was told: what was acknowledged is there, for every snapshot that begins later and at the end; what was
@@ -11,36 +12,39 @@ use std::sync::Arc;
 
 use base::error::{Result, SqlError, SqlState};
 use base::store::{
-    Direction, Interrupt, IsolationLevel, KeyRange, RowLockMode, StatementOutcome, Store, Transaction,
-    TransactionOptions, WaitPolicy,
+    Direction, IsolationLevel, KeyRange, RowLockMode, StatementOutcome, Store, Transaction, TransactionOptions,
+    WaitPolicy,
 };
 use compute::{BackpressureConfig, Compute, ComputeConfig, StartError};
 use logstore::client::LogError;
 use pageserver::cluster::directory::Directory;
 use pageserver::cluster::routes::RoutedPages;
-use storage::{BranchId, PageNo};
+use storage::PageNo;
 
 use super::lists::Recorded;
 use super::log::SimLog;
 use super::process::Process;
 use super::servers::connect;
+use super::sessions::SessionThreads;
 use super::tables::{ACCOUNT, Fetched, ITEM, LISTS, MOST_ACCOUNTS, NODE, NODES, Rows, TREE, begun, key, number, value};
 use super::{Plane, tables};
 use crate::threads::{block_on, spawn};
 use crate::world::{MAIN, World};
 
 /// Computes are numbered from here.
-const FIRST_COMPUTE: u64 = 500;
+pub const FIRST_COMPUTE: u64 = 500;
 /// And read replicas from here, as processes and as sources of what checker E hears.
 const FIRST_REPLICA: u64 = 600;
 const REPLICA_LIVES: u64 = 1 << 32;
+/// Interval at which a session checks whether the clients are back.
+const AWAY_CHECK_MS: u64 = 100;
 
 /// What sessions were told of the transactions whose items say who appended them.
 #[derive(Default)]
 pub struct Ledger {
     next_tag: u64,
-    /// In this order: tag, and the life of the compute that said so.
-    acknowledged: Vec<(u64, u64)>,
+    /// In the order of their acknowledgement.
+    acknowledged: Vec<Acknowledged>,
     /// Refused, rolled back or never asked to be committed.
     refused: BTreeSet<u64>,
     lives: u64,
@@ -50,6 +54,40 @@ pub struct Ledger {
     pub snapshots_checked: u64,
     /// Transactions on lists.
     pub recorded: Recorded,
+}
+
+/// A transaction that was acknowledged.
+struct Acknowledged {
+    tag: u64,
+    /// The life of its compute.
+    life: u64,
+    at_ms: u64,
+}
+
+/// The beginning of a compute's life, which decides the commits that its snapshots must show.
+#[derive(Clone, Copy)]
+pub struct Origin {
+    pub number: u64,
+    /// The number of transactions that had been acknowledged when it asked for its epoch.
+    pub known: usize,
+    /// A statement sees all commits that any primary acknowledged longer than this before it began: a replaced primary must
+    /// stop answering. None for replicas, and for primaries without a silence limit.
+    pub staleness_limit_ms: Option<u64>,
+}
+
+impl Ledger {
+    /// A primary is about to ask for its epoch.
+    pub fn primary_begins(&mut self) -> Origin {
+        self.lives += 1;
+        self.recorded.primary_begins(self.lives);
+        Origin { number: self.lives, known: self.acknowledged.len(), staleness_limit_ms: None }
+    }
+
+    /// A replica begins. It may show an older state than others.
+    pub fn replica_begins(&mut self) -> Origin {
+        self.lives += 1;
+        Origin { number: REPLICA_LIVES + self.lives, known: 0, staleness_limit_ms: None }
+    }
 }
 
 /// What sessions of computes were told so far.
@@ -77,11 +115,8 @@ pub struct Life {
     pub plane: Arc<Plane>,
     pub process: Arc<Process>,
     pub number: u64,
-    /// It follows the log, and may show an older state than others.
-    is_replica: bool,
-    /// What had been acknowledged when it asked for its epoch.
-    known: usize,
-    branch: BranchId,
+    origin: Origin,
+    pub sessions: SessionThreads,
 }
 
 /// How a transaction's work ended.
@@ -103,6 +138,51 @@ impl Plane {
         for id in ids.chain((0..replicas).map(|number| FIRST_REPLICA + number)) {
             self.sim.with(|world| world.others.push(id));
             tokio::spawn(supervise(self.clone(), id));
+        }
+    }
+
+    /// The process of a compute. It may be set to end at one of its first durable steps.
+    pub fn start_compute_process(&self, id: u64) -> Arc<Process> {
+        let process = Process::new(&self.sim, id);
+        let (points, crashes) = self.sim.with(|world| {
+            let crashes = world.faulty && world.options.pages.as_ref().is_some_and(|pages| pages.crash_points);
+            (world.random.between(1, 12), crashes && world.random.percent(20))
+        });
+        if crashes {
+            process.crash_in(points);
+        }
+        self.sim.note("compute starts", &[id]);
+        self.computes.lock().insert(id, process.clone());
+        process
+    }
+
+    /// Forgets the process of a compute.
+    pub fn compute_process_ended(&self, id: u64) {
+        self.computes.lock().remove(&id);
+        self.sim.note("compute ended", &[id]);
+    }
+
+    /// A client of all page servers in a process.
+    pub fn pages_of(self: &Arc<Plane>, process: &Arc<Process>, log: &Arc<SimLog>) -> Arc<RoutedPages> {
+        let (plane, from) = (Arc::downgrade(self), process.clone());
+        let to_server = move |address: &str| connect(plane.clone(), from.clone(), address);
+        Arc::new(RoutedPages::new(Directory::new(log.clone()), to_server))
+    }
+
+    /// Settings of a compute in a process.
+    pub fn compute_config(&self, process: &Process) -> ComputeConfig {
+        let (pages, ingest_lag_bytes) = self.sim.with(|world| {
+            let options = world.options.pages.as_ref().expect("there are page servers");
+            (options.compute_pages, options.lag_bytes)
+        });
+        let (memory_bytes, limit_bytes) = (pages as usize * storage::page::PAGE_SIZE_BYTES, 1 << 20);
+        ComputeConfig {
+            memory_bytes,
+            transaction_limit_bytes: limit_bytes,
+            transactions_limit_bytes: 4 * limit_bytes,
+            backpressure: BackpressureConfig { ingest_lag_bytes, ..BackpressureConfig::default() },
+            clock: self.clock(process.id),
+            ..ComputeConfig::new(MAIN, memory_bytes)
         }
     }
 
@@ -143,14 +223,13 @@ impl Plane {
         let pages = Fetched(pages.into_iter().map(copy).collect());
         let at = format!("at the end, {last}");
         let rows = tables::check(&pages, &at).expect("all pages are there");
-        let told: BTreeSet<u64> = ledger.acknowledged.iter().map(|(tag, _)| *tag).collect();
+        let told: BTreeSet<u64> = ledger.acknowledged.iter().map(|acknowledged| acknowledged.tag).collect();
         let lost: Vec<_> = told.difference(&rows.tags).collect();
         assert!(lost.is_empty(), "{at}: acknowledged and not there: {lost:?}");
         let undead: Vec<_> = ledger.refused.intersection(&rows.tags).collect();
         assert!(undead.is_empty(), "{at}: refused and there: {undead:?}");
         // As one would see it who comes after all others.
-        let last = ledger.lives + 1;
-        ledger.recorded.primary_begins(last);
+        let last = ledger.primary_begins().number;
         let begun = ledger.recorded.tick();
         ledger.recorded.read_all(last, begun, &rows.histories);
         let histories = ledger.recorded.check();
@@ -165,84 +244,34 @@ async fn supervise(plane: Arc<Plane>, id: u64) {
     let mut rest_ms = if id == FIRST_COMPUTE { 10 } else { sim.random(|random| random.between(1_000, 6_000)) };
     loop {
         sim.sleep(rest_ms).await;
-        let process = Process::new(&sim, id);
-        let (points, crashes) = sim.with(|world| {
-            let crashes = world.faulty && world.options.pages.as_ref().is_some_and(|pages| pages.crash_points);
-            (world.random.between(1, 12), crashes && world.random.percent(20))
-        });
-        if crashes {
-            process.crash_in(points);
-        }
-        sim.note("compute starts", &[id]);
-        plane.computes.lock().insert(id, process.clone());
-        let life = {
-            let mut ledger = plane.ledger.lock();
-            ledger.lives += 1;
-            let (number, known) = match is_replica {
-                true => (REPLICA_LIVES + ledger.lives, 0),
-                false => (ledger.lives, ledger.acknowledged.len()),
-            };
-            if !is_replica {
-                ledger.recorded.primary_begins(number);
-            }
-            Life { plane: plane.clone(), process: process.clone(), number, is_replica, known, branch: MAIN }
-        };
-        spawn(&process, "primary", move || live(life));
+        let process = plane.start_compute_process(id);
+        let origin =
+            if is_replica { plane.ledger.lock().replica_begins() } else { plane.ledger.lock().primary_begins() };
+        let life = Life::new(plane.clone(), process.clone(), origin);
+        spawn(&process, "primary", move || live(&life, is_replica));
         process.ended().await;
-        plane.computes.lock().remove(&id);
-        sim.note("compute ended", &[id]);
+        plane.compute_process_ended(id);
         rest_ms = sim.random(|random| random.between(300, 6_000));
     }
 }
 
 /// From its start until another has taken over, and a little longer.
-fn live(life: Life) {
-    let sim = life.plane.sim.clone();
-    let log = SimLog::new(life.process.clone());
-    let (plane, from) = (Arc::downgrade(&life.plane), life.process.clone());
-    let to_server = move |address: &str| connect(plane.clone(), from.clone(), address);
-    let pages = RoutedPages::new(Directory::new(log.clone()), to_server);
-    let clock = life.plane.clock(life.process.id);
-    let (config, sessions) = sim.with(|world| {
-        let options = world.options.pages.as_ref().expect("there are page servers");
-        let memory_bytes = options.compute_pages as usize * storage::page::PAGE_SIZE_BYTES;
-        let backpressure = BackpressureConfig { ingest_lag_bytes: options.lag_bytes, ..BackpressureConfig::default() };
-        let limit_bytes = 1 << 20;
-        let config = ComputeConfig {
-            memory_bytes,
-            transaction_limit_bytes: limit_bytes,
-            transactions_limit_bytes: 4 * limit_bytes,
-            backpressure,
-            clock,
-            ..ComputeConfig::new(life.branch, memory_bytes)
-        };
-        (config, options.sessions)
-    });
-    let started = match life.is_replica {
-        true => block_on(Compute::follow(config, log, Arc::new(pages))),
-        false => block_on(Compute::start(config, log, Arc::new(pages))),
+fn live(life: &Arc<Life>, is_replica: bool) {
+    let (sim, process) = (&life.plane.sim, &life.process);
+    let log = SimLog::new(process.clone());
+    let (pages, config) = (life.plane.pages_of(process, &log), life.plane.compute_config(process));
+    let started = match is_replica {
+        true => block_on(Compute::follow(config, log, pages)),
+        false => block_on(Compute::start(config, log, pages)),
     };
     let compute = match started {
         Ok(compute) => compute,
         Err(error) => {
-            let is_expected = match &error {
-                StartError::Log(LogError::Unavailable { .. } | LogError::NoSpace { .. }) => true,
-                StartError::Initialize(error) => is_expected(error),
-                _ => false,
-            };
-            assert!(is_expected, "a compute does not start: {error}");
-            return life.process.end();
+            assert!(is_expected_at_start(&error), "a compute does not start: {error}");
+            return process.end();
         }
     };
-    sim.note("compute started", &[life.process.id, compute.durable_lsn().0]);
-    let process = life.process.clone();
-    let life = Arc::new(life);
-    for _ in 0..if life.is_replica { 0 } else { sessions } {
-        let (life, compute) = (life.clone(), compute.clone());
-        spawn(&process, "session", move || session(&life, &compute));
-    }
-    let (reading, read) = (life, compute.clone());
-    spawn(&process, "reader", move || reader(&reading, &read));
+    life.serve(&compute);
     let failure = block_on(compute.failed());
     sim.note("compute failed", &[process.id]);
     assert!(is_expected(&failure), "a compute ended by itself: {failure}");
@@ -258,6 +287,27 @@ pub fn is_expected(error: &SqlError) -> bool {
     !wrong.contains(&error.state())
 }
 
+/// The same for the start of a compute.
+pub fn is_expected_at_start(error: &StartError) -> bool {
+    match error {
+        StartError::Log(LogError::Unavailable { .. } | LogError::NoSpace { .. }) => true,
+        StartError::Initialize(error) => is_expected(error),
+        _ => false,
+    }
+}
+
+/// Whether a primary has written the first rows of the database.
+pub fn has_first_rows(compute: &Compute) -> Result<bool> {
+    has_rows(&*compute.begin(TransactionOptions::default(), Arc::default())?)
+}
+
+fn has_rows(transaction: &dyn Transaction) -> Result<bool> {
+    transaction.begin_statement()?;
+    let found = transaction.get(TREE, &key(NODE, 0, 0))?;
+    transaction.end_statement(StatementOutcome::Keep);
+    Ok(found.is_some())
+}
+
 fn session(life: &Life, compute: &Compute) {
     let sim = &life.plane.sim;
     loop {
@@ -265,7 +315,9 @@ fn session(life: &Life, compute: &Compute) {
             let pace = world.options.pages.as_ref().map_or(50, |pages| pages.writer_every_ms);
             world.random.below(2 * pace * world.slowness())
         });
-        block_on(sim.sleep(pause_ms));
+        if !life.pause(pause_ms) {
+            return;
+        }
         if sim.random(|random| random.percent(40)) {
             life.list_transaction(compute);
         } else {
@@ -275,6 +327,32 @@ fn session(life: &Life, compute: &Compute) {
 }
 
 impl Life {
+    pub fn new(plane: Arc<Plane>, process: Arc<Process>, origin: Origin) -> Arc<Life> {
+        Arc::new(Life { plane, process, number: origin.number, origin, sessions: SessionThreads::default() })
+    }
+
+    /// Starts a reader and, on a primary, the sessions that write.
+    pub fn serve(self: &Arc<Life>, compute: &Arc<Compute>) {
+        let sim = &self.plane.sim;
+        sim.note("compute started", &[self.process.id, compute.durable_lsn().0]);
+        let sessions = sim.with(|world| world.options.pages.as_ref().expect("there are page servers").sessions);
+        for _ in 0..if compute.is_replica() { 0 } else { sessions } {
+            let (life, compute) = (self.clone(), compute.clone());
+            self.sessions.spawn(&self.process, "session", move || session(&life, &compute));
+        }
+        let (life, compute) = (self.clone(), compute.clone());
+        self.sessions.spawn(&self.process, "reader", move || reader(&life, &compute));
+    }
+
+    /// Waits between two transactions, and for as long as clients are away. False: the session is to end.
+    fn pause(&self, pause_ms: u64) -> bool {
+        let mut goes_on = self.sessions.pause(pause_ms);
+        while goes_on && self.plane.nodes.clients_are_away() {
+            goes_on = self.sessions.pause(AWAY_CHECK_MS);
+        }
+        goes_on
+    }
+
     fn transaction(&self, compute: &Compute) {
         let sim = &self.plane.sim;
         let tag = {
@@ -295,9 +373,9 @@ impl Life {
             Ok(true) => {
                 ledger.commits += 1;
                 if has_item {
-                    ledger.acknowledged.push((tag, self.number));
+                    ledger.acknowledged.push(Acknowledged { tag, life: self.number, at_ms: sim.now() });
                 }
-                sim.with(|world| *world.commits.entry(self.branch).or_default() += 1);
+                sim.with(|world| *world.commits.entry(MAIN).or_default() += 1);
             }
             Ok(false) => drop(ledger.refused.insert(tag)),
             Err(error) if error.state() == SqlState::TRANSACTION_RESOLUTION_UNKNOWN => {}
@@ -313,7 +391,8 @@ impl Life {
     fn commit(&self, compute: &Compute, tag: u64, has_item: &mut bool) -> Result<bool> {
         let repeatable = self.plane.sim.random(|random| random.percent(50));
         let isolation = if repeatable { IsolationLevel::RepeatableRead } else { IsolationLevel::ReadCommitted };
-        let transaction = compute.begin(TransactionOptions { isolation, read_only: false }, Arc::default())?;
+        let transaction =
+            compute.begin(TransactionOptions { isolation, read_only: false }, self.sessions.interrupt())?;
         let running = Running { life: self, transaction, tag };
         if running.work(has_item)? == Work::Rollback {
             running.transaction.rollback();
@@ -364,7 +443,7 @@ impl Running<'_> {
     }
 
     fn work(&self, has_item: &mut bool) -> Result<Work> {
-        if !self.has_rows()? {
+        if !has_rows(&*self.transaction)? {
             return self.begin();
         }
         let statements = 1 + self.below(3);
@@ -389,13 +468,6 @@ impl Running<'_> {
             self.think();
         }
         Ok(if self.below(20) == 0 || !*has_item && self.below(4) == 0 { Work::Rollback } else { Work::Commit })
-    }
-
-    fn has_rows(&self) -> Result<bool> {
-        self.transaction.begin_statement()?;
-        let found = self.transaction.get(TREE, &key(NODE, 0, 0))?;
-        self.transaction.end_statement(StatementOutcome::Keep);
-        Ok(found.is_some())
     }
 
     /// The first rows of all.
@@ -482,7 +554,9 @@ fn reader(life: &Life, compute: &Compute) {
             let pace = world.options.pages.as_ref().map_or(50, |pages| pages.writer_every_ms);
             world.random.between(50, 1_500.max(10 * pace)) * world.calm()
         });
-        block_on(sim.sleep(pause_ms));
+        if !life.pause(pause_ms) {
+            return;
+        }
         if let Err(error) = life.read(compute) {
             assert!(is_expected(&error), "a reader: {error}");
         }
@@ -493,13 +567,19 @@ impl Life {
     /// The whole database in one snapshot, with all that this compute has acknowledged before.
     fn read(&self, compute: &Compute) -> Result<()> {
         let options = TransactionOptions { isolation: IsolationLevel::RepeatableRead, read_only: true };
-        let transaction = compute.begin(options, Arc::<Interrupt>::default())?;
+        let transaction = compute.begin(options, self.sessions.interrupt())?;
         let (begun, expected): (_, Vec<u64>) = {
             let mut ledger = self.plane.ledger.lock();
             let begun = ledger.recorded.tick();
-            let known = |(place, (_, life)): &(usize, &(u64, u64))| *place < self.known || *life == self.number;
+            let Origin { known, staleness_limit_ms, .. } = self.origin;
+            let now = self.plane.sim.now();
+            let must_show = |(position, acknowledged): &(usize, &Acknowledged)| {
+                *position < known
+                    || acknowledged.life == self.number
+                    || staleness_limit_ms.is_some_and(|limit_ms| acknowledged.at_ms + limit_ms < now)
+            };
             let acknowledged = ledger.acknowledged.iter().enumerate();
-            (begun, acknowledged.filter(known).map(|(_, (tag, _))| *tag).collect())
+            (begun, acknowledged.filter(must_show).map(|(_, acknowledged)| acknowledged.tag).collect())
         };
         transaction.begin_statement()?;
         let at = transaction.snapshot_lsn();
@@ -523,9 +603,10 @@ impl Life {
 
     /// Pages in its memory are what replay of the log gives (checker P).
     fn compare_memory(&self, compute: &Compute, at: storage::Lsn) {
-        let expected: BTreeMap<_, _> = self.plane.sim.with(|world| {
-            if world.look_at(self.branch) >= at { world.oracles[&self.branch].pages(at) } else { BTreeMap::new() }
-        });
+        let expected: BTreeMap<_, _> = self
+            .plane
+            .sim
+            .with(|world| if world.look_at(MAIN) >= at { world.oracles[&MAIN].pages(at) } else { BTreeMap::new() });
         for (page_no, page) in expected {
             if let Some(found) = compute.page_in_memory(page_no, at) {
                 let same = found.lsn() == page.lsn() && found.bytes() == page.bytes();

@@ -92,7 +92,7 @@ impl Life {
             false => (Isolation::ReadCommitted, IsolationLevel::ReadCommitted),
         };
         let options = TransactionOptions { isolation: level, read_only: false };
-        let Ok(transaction) = compute.begin(options, Arc::default()) else { return };
+        let Ok(transaction) = compute.begin(options, self.sessions.interrupt()) else { return };
         let place = {
             let transactions = &mut self.plane.ledger.lock().recorded.history.transactions;
             transactions.push(Told::begun(self.number, isolation));

@@ -1,7 +1,7 @@
 //! A process' client of the simulated log: the contract of the real one over gRPC, on the simulated network.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
 use logstore::client::{
-    BranchStatus, EpochGrant, LogChunk, LogClient, LogError, MetadataClient, MetadataSnapshot, MetadataValue,
+    Asker, BranchStatus, EpochGrant, LogChunk, LogClient, LogError, MetadataClient, MetadataSnapshot, MetadataValue,
     SwapOutcome,
 };
 use logstore::command::Command;
@@ -35,6 +35,7 @@ pub struct SimLog {
     process: Arc<Process>,
     /// The node that it believes to lead.
     target: AtomicU64,
+    before_epoch_request: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
 
 fn unavailable(reason: &str) -> LogError {
@@ -45,7 +46,12 @@ impl SimLog {
     pub fn new(process: Arc<Process>) -> Arc<SimLog> {
         // Any of the addresses that it was given.
         let target = process.sim.with(|world| world.random.one_of(&world.all()).unwrap_or(1));
-        Arc::new(SimLog { process, target: AtomicU64::new(target) })
+        Arc::new(SimLog { process, target: AtomicU64::new(target), before_epoch_request: OnceLock::new() })
+    }
+
+    /// Calls `hook` before each request for an epoch.
+    pub fn before_epoch_request(&self, hook: impl Fn() + Send + Sync + 'static) {
+        assert!(self.before_epoch_request.set(Box::new(hook)).is_ok(), "a client has one hook");
     }
 
     fn move_on(&self, leader: Option<&str>) {
@@ -101,6 +107,9 @@ impl SimLog {
 #[async_trait]
 impl LogClient for SimLog {
     async fn acquire_epoch(&self, branch: BranchId) -> Result<EpochGrant, LogError> {
+        if let Some(hook) = self.before_epoch_request.get() {
+            hook();
+        }
         match self.order(Command::AcquireEpoch { branch }, false).await? {
             Outcome::Granted(grant) => {
                 self.process.sim.with(|world| world.history.granted(branch, grant.epoch, grant.end_lsn));
@@ -184,7 +193,11 @@ impl LogClient for SimLog {
     }
 
     async fn status(&self, branch: BranchId) -> Result<BranchStatus, LogError> {
-        match self.ask(Ask::Status(branch), true).await? {
+        self.status_for(branch, &Asker::Other).await
+    }
+
+    async fn status_for(&self, branch: BranchId, asker: &Asker) -> Result<BranchStatus, LogError> {
+        match self.ask(Ask::Status(branch, asker.clone()), true).await? {
             Asked::Status(status) => Ok(status),
             _ => panic!("a status was asked for, something else was answered"),
         }

@@ -24,8 +24,10 @@ pub mod compactors;
 mod computes;
 mod faults;
 mod lists;
+mod nodes;
 mod readers;
 pub mod servers;
+mod sessions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -43,6 +45,7 @@ use crate::world::MAIN;
 use compactors::Compactor;
 use computes::Ledger;
 use log::SimLog;
+use nodes::Nodes;
 use process::Process;
 use servers::Server;
 use store::SimStore;
@@ -79,6 +82,8 @@ pub struct PlaneReport {
     pub histories_checked: u64,
     /// Rewrites that compactors handed back in time.
     pub jobs_handed_back: u64,
+    /// Standbys that were promoted before the last check, which adds one.
+    pub promotions: u64,
     /// Branches that are deleted, or may be.
     pub deleted: BTreeSet<BranchId>,
 }
@@ -91,6 +96,7 @@ pub struct Plane {
     /// Computes whose process runs.
     computes: Mutex<BTreeMap<u64, Arc<Process>>>,
     ledger: Mutex<Ledger>,
+    nodes: Nodes,
     compactors: Mutex<BTreeMap<u64, Compactor>>,
     /// How far ahead wall clocks are, by process, in microseconds.
     clocks: Arc<Mutex<BTreeMap<u64, u64>>>,
@@ -128,6 +134,7 @@ impl Plane {
                 client: client.clone(),
                 computes: Mutex::default(),
                 ledger: Mutex::default(),
+                nodes: Nodes::default(),
                 compactors: Mutex::default(),
                 clocks: Arc::default(),
                 store: store.clone(),
@@ -147,7 +154,10 @@ impl Plane {
         for _ in 0..servers {
             plane.add_server();
         }
-        plane.start_computes();
+        match sim.with(|world| world.options.failover) {
+            Some(options) => plane.start_nodes(options),
+            None => plane.start_computes(),
+        }
         plane.start_compactors();
         tokio::spawn(faults::inject(plane.clone()));
         for _ in 0..readers {
@@ -172,6 +182,7 @@ impl Plane {
     /// No more faults: whoever is paused goes on, and whoever has ended starts.
     pub fn heal(&self) {
         self.healed.store(true, Ordering::Relaxed);
+        self.nodes.recall_clients();
         for server in self.servers.lock().values() {
             server.process.resume();
             server.process.forget_crash_point();
@@ -219,6 +230,10 @@ impl Plane {
 
     /// Waits until every page of every branch can be read and is right.
     pub async fn finish(&self, within_ms: u64) -> PlaneReport {
+        let promotions = self.nodes.promotions();
+        if let Some(options) = self.sim.with(|world| world.options.failover) {
+            self.finish_nodes(options).await;
+        }
         let deadline = self.sim.now() + within_ms;
         readers::read_everything(self, deadline).await;
         branching::splits_are_done(self, deadline).await;
@@ -233,6 +248,7 @@ impl Plane {
             snapshots_checked: computes.snapshots,
             histories_checked: computes.histories,
             jobs_handed_back: self.jobs_handed_back.load(Ordering::Relaxed),
+            promotions,
             deleted: self.deleted_branches(),
         }
     }
