@@ -76,10 +76,7 @@ impl Agent {
                 }
                 () = sleep_until(retry_at), if is_blind => {
                     retry_at = Instant::now() + RETRY;
-                    match self.metadata.watch(ALL).await {
-                        Ok(opened) => { changes = Some(opened); self.ensure_primary().await }
-                        Err(error) => Err(error.into()),
-                    }
+                    self.connect().await.map(|opened| changes = Some(opened))
                 }
             };
             if let Err(error) = outcome {
@@ -141,6 +138,12 @@ impl Agent {
 
     async fn tell(&self, node: &Node) -> Result<(), Refusal> {
         change(&*self.metadata, &format!("{NODES}{}", self.name), |_| Some(node.clone())).await
+    }
+
+    /// Opens the watch of the directory. The first instance is created before, so that a failure of either is retried.
+    async fn connect(&self) -> Result<BoxStream<'static, Result<MetadataSnapshot, LogError>>, Refusal> {
+        self.ensure_primary().await?;
+        Ok(self.metadata.watch(ALL).await?)
     }
 
     /// A new cluster has a primary without being told so.

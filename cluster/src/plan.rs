@@ -51,14 +51,21 @@ impl Snapshot {
         members
     }
 
-    /// The instance that a node has a slot of.
+    /// The instance whose slot a node serves.
     pub fn slot_of(&self, node: &str) -> Option<&str> {
-        let has_it = |slots: &Vec<String>| slots.iter().any(|name| name == node);
-        self.slots.iter().find(|(_, slots)| has_it(slots)).map(|(id, _)| id.as_str())
+        self.slots_of(node).next()
+    }
+
+    /// The instances in which a node holds a slot. There can be several: it may claim one before it has seen its last claim succeed.
+    fn slots_of(&self, node: &str) -> impl Iterator<Item = &str> {
+        self.slots.iter().filter(move |(_, slots)| slots.iter().any(|name| name == node)).map(|(id, _)| id.as_str())
     }
 
     /// The next action of `node`, if any. `gone` are nodes that have not shown themselves for long.
     pub fn step(&self, node: &str, takes: &[InstanceType], gone: &BTreeSet<String>) -> Option<Step> {
+        if let Some(surplus) = self.slots_of(node).nth(1) {
+            return Some(Step::Leave(surplus.to_owned()));
+        }
         if let Some(id) = self.slot_of(node) {
             return (!self.members(id, gone).contains(&node)).then(|| Step::Leave(id.to_owned()));
         }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use logstore::client::{LogClient, LogError, MetadataClient, SwapOutcome};
-use storage::{BranchId, Epoch};
+use storage::{BranchId, Epoch, Lsn};
 use tokio::time::{Instant, sleep};
 
 /// Pause between two requests to the log.
@@ -67,9 +67,9 @@ impl<'a> Election<'a> {
     }
 }
 
-/// Waits until the branch has had a primary.
+/// Waits until the branch has had a primary, and its log is not empty.
 pub(crate) async fn wait_for_first_primary(log: &dyn LogClient, branch: BranchId) {
-    while !log.status(branch).await.is_ok_and(|status| status.epoch > Epoch(0)) {
+    while !log.status(branch).await.is_ok_and(|status| status.epoch > Epoch(0) && status.durable_lsn > Lsn::ZERO) {
         sleep(POLL_INTERVAL).await;
     }
 }

@@ -196,7 +196,7 @@ impl<'a, H: Host> RoleMachine<'a, H> {
                 false
             }
             RoleKind::Replica => true,
-            // Without a first primary there is nothing to follow: one of the standbys becomes it.
+            // An empty log cannot be followed: one of the standbys becomes the first primary.
             RoleKind::Standby => tokio::select! {
                 biased;
                 () = wait_for_first_primary(&*log, branch.id) => true,
@@ -206,9 +206,15 @@ impl<'a, H: Host> RoleMachine<'a, H> {
         if !follows {
             return Ok(Compute::start(config, log, pages).await?);
         }
-        let replica = Compute::follow(config, log, pages).await?;
-        self.initialized(&replica).await?;
-        Ok(replica)
+        let replica = Compute::follow(config.clone(), log.clone(), pages.clone()).await?;
+        tokio::select! {
+            biased;
+            initialized = self.initialized(&replica) => initialized.map(|()| replica.clone()),
+            // The first primary has failed before it initialized the branch.
+            () = self.elected(branch), if role.kind == RoleKind::Standby => {
+                replica.promote(config, log, pages).await.map_err(NodeError::Promotion)
+            }
+        }
     }
 
     /// Waits until the first primary has initialized the branch: a replica cannot answer before.
@@ -282,6 +288,11 @@ impl<'a, H: Host> RoleMachine<'a, H> {
         standby.front_end.stop(Duration::ZERO).await.map_err(NodeError::Host)?;
         let pages = self.node.clients.pages.clone();
         let promoted = standby.compute.promote(self.compute_config(branch), branch.log.clone(), pages).await;
+        if promoted.is_err() {
+            // Without a front end it must not pass the health checks of a replica.
+            self.node.served.send_modify(|served| (served.compute, served.server) = (None, None));
+            self.report(NodeState::Starting, None);
+        }
         let primary = self.open(promoted.map_err(NodeError::Promotion)?, role, branch)?;
         tracing::info!("this compute is the primary now");
         Ok(primary)

@@ -54,6 +54,14 @@ fn a_primary_never_leaves_for_a_standby() {
 }
 
 #[test]
+fn a_node_with_two_slots_releases_the_one_that_it_does_not_serve() {
+    let both = [("primary", InstanceType::Primary, 2, &["a", "b"][..]), ("reads", InstanceType::ReadPool, 1, &["b"])];
+    let found = snapshot(&both, "a");
+    assert_eq!(found.slot_of("b"), Some("primary"));
+    assert_eq!(found.step("b", ANY, &names(&[])), Some(Step::Leave("reads".to_owned())));
+}
+
+#[test]
 fn of_two_primaries_the_newer_one_counts() {
     let mut found = snapshot(&[("primary", InstanceType::Primary, 3, &["a", "b", "c"])], "a");
     found.node_versions = [("a", 7), ("b", 9), ("c", 10)].map(|(name, version)| (name.to_owned(), version)).into();
