@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use sql::catalog::Table;
 use sql::error::Result;
-use sql::store::{IsolationLevel, Leaf, Store, Transaction, TransactionOptions};
+use sql::store::{IsolationLevel, Leaf, Statement, Store, TransactionOptions};
 use storage::{Lsn, TreeId};
 
 use crate::copy::TableCopy;
@@ -25,9 +25,9 @@ pub(crate) struct Version {
 }
 
 impl Version {
-    /// The version at the snapshot of a transaction. Changed rows are read as it sees them, with its own writes.
-    pub(crate) fn moved(&self, (transaction, table): (&dyn Transaction, &Table), store: &dyn Store) -> Result<Version> {
-        let at = transaction.snapshot_lsn();
+    /// The version at the snapshot of a statement. Changed rows are read as it sees them, with the transaction's earlier writes.
+    pub(crate) fn moved(&self, (transaction, table): (&Statement, &Table), store: &dyn Store) -> Result<Version> {
+        let at = transaction.snapshot_lsn()?;
         if at == self.at {
             return Ok(self.clone());
         }
@@ -60,8 +60,7 @@ pub(crate) fn ranges_of(mut keys: Vec<Bytes>) -> Vec<Range> {
 fn leaves_at(store: &dyn Store, tree: TreeId, lsn: Lsn) -> Result<Vec<Leaf>> {
     let options = TransactionOptions { isolation: IsolationLevel::RepeatableRead, read_only: true };
     let transaction = store.begin(options, Arc::default())?;
-    let leaves =
-        transaction.read_at(lsn).and_then(|()| transaction.begin_statement()).and_then(|()| transaction.leaves(tree));
+    let leaves = transaction.read_at(lsn).and_then(|()| transaction.begin_query()?.leaves(tree));
     transaction.rollback();
     leaves
 }

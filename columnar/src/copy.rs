@@ -18,7 +18,7 @@ use arrow::datatypes::DataType;
 use bytes::Bytes;
 use sql::catalog::Table;
 use sql::error::{Result, SqlError, SqlState};
-use sql::store::Transaction;
+use sql::store::Statement;
 
 use crate::cache::ColumnCache;
 use crate::masked::{Masked, merge};
@@ -78,7 +78,7 @@ impl TableCopy {
     }
 
     /// Reads the columns of all rows at a transaction's snapshot.
-    pub(crate) fn read(source: (&dyn Transaction, &Table), layout: Layout, limit_bytes: usize) -> Result<TableCopy> {
+    pub(crate) fn read(source: (&Statement, &Table), layout: Layout, limit_bytes: usize) -> Result<TableCopy> {
         let mut writer = SegmentWriter::new(source, &layout, limit_bytes);
         writer.read(&(Bound::Unbounded, Bound::Unbounded))?;
         let segments = writer.finish()?;
@@ -123,11 +123,7 @@ impl TableCopy {
     }
 
     /// The copy with the rows of `ranges` as the transaction sees them. The ranges ascend and do not overlap.
-    pub(crate) fn patched(
-        self: &Arc<Self>,
-        source: (&dyn Transaction, &Table),
-        ranges: &[Range],
-    ) -> Result<Arc<TableCopy>> {
+    pub(crate) fn patched(self: &Arc<Self>, source: (&Statement, &Table), ranges: &[Range]) -> Result<Arc<TableCopy>> {
         if ranges.is_empty() {
             return Ok(self.clone());
         }

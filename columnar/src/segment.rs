@@ -8,7 +8,7 @@ use arrow::datatypes::DataType;
 use bytes::Bytes;
 use sql::catalog::Table;
 use sql::error::{Result, SqlError};
-use sql::store::{Direction, KeyRange, Transaction};
+use sql::store::{Direction, KeyRange, Statement};
 use sql::table::RowCodec;
 use sql::types::Row;
 
@@ -147,7 +147,7 @@ fn gallop(keys: &BinaryArray, mut low: usize, skipped: impl Fn(&[u8]) -> bool) -
 
 /// Turns rows into segments, in key order.
 pub(crate) struct SegmentWriter<'t> {
-    transaction: &'t dyn Transaction,
+    transaction: &'t Statement,
     table: &'t Table,
     layout: &'t Layout,
     codec: RowCodec,
@@ -168,7 +168,7 @@ struct Filling {
 impl<'t> SegmentWriter<'t> {
     /// Reads at the snapshot of `transaction`. The segments may take `room_bytes` together.
     pub(crate) fn new(
-        (transaction, table): (&'t dyn Transaction, &'t Table),
+        (transaction, table): (&'t Statement, &'t Table),
         layout: &'t Layout,
         room_bytes: usize,
     ) -> SegmentWriter<'t> {

@@ -14,9 +14,7 @@ use sql::engine::EngineTable;
 use sql::error::{Result, SqlError, SqlState};
 use sql::executor::ExecContext;
 use sql::priority::lower_priority;
-use sql::store::{
-    Interrupt, IsolationLevel, StatementOutcome, Store, TableLockMode, Transaction, TransactionOptions, WaitPolicy,
-};
+use sql::store::{Interrupt, IsolationLevel, Statement, Store, TableLockMode, TransactionOptions, WaitPolicy};
 use sql::types::BaseType;
 use storage::{Lsn, TreeId};
 use tokio::time::Instant;
@@ -138,7 +136,7 @@ impl Tables {
         columns: &[usize],
         (context, waits): (&ExecContext, bool),
     ) -> Result<Arc<TableCopy>> {
-        let transaction = &*context.transaction;
+        let transaction = &context.transaction;
         let source = TableSource::new(table, context)?;
         let too_much = || refused(format!("this transaction's writes to table {} do not fit in memory", table.name));
         let written = ranges_of(transaction.written_keys(table.tree)?.ok_or_else(too_much)?);
@@ -156,8 +154,8 @@ impl Tables {
         };
         let reason = match known {
             // In these cases reading the table again would not mend a failure.
-            Some(known) if transaction.snapshot_lsn() < known.at || !written.is_empty() => {
-                return at_snapshot(self.older(table.tree, &known, transaction.snapshot_lsn()).unwrap_or(known));
+            Some(known) if transaction.snapshot_lsn()? < known.at || !written.is_empty() => {
+                return at_snapshot(self.older(table.tree, &known, transaction.snapshot_lsn()?).unwrap_or(known));
             }
             Some(known) => match at_snapshot(known) {
                 Ok(copy) => return Ok(copy),
@@ -322,7 +320,7 @@ impl Tables {
                 let layout = Layout::new(table, columns.into_iter().collect(), &self.cache)?;
                 let copy = Arc::new(TableCopy::read((transaction, table), layout, self.limit_bytes)?);
                 let leaves = store.changed_keys().is_none().then(|| transaction.leaves(table.tree)).transpose()?;
-                Ok(Version { copy, at: transaction.snapshot_lsn(), leaves: leaves.map(Arc::new) })
+                Ok(Version { copy, at: transaction.snapshot_lsn()?, leaves: leaves.map(Arc::new) })
             })
         };
         let mut outcome = read(!has_odd_columns);
@@ -426,11 +424,11 @@ impl TableSource {
         Ok(TableSource { store: Arc::downgrade(&context.store), table: table.clone(), database, catalog_version })
     }
 
-    /// Calls `read` with a transaction that sees the newest rows. The keys that commits write from then on are noted, if the store can.
+    /// Calls `read` with a statement that sees the newest rows. The keys that commits write from then on are noted, if the store can.
     fn at_newest<T>(
         &self,
         interrupt: Arc<Interrupt>,
-        read: impl FnOnce(&dyn Transaction, &dyn Store) -> Result<T>,
+        read: impl FnOnce(&Statement, &dyn Store) -> Result<T>,
     ) -> Result<T> {
         let busy = |reason: String| SqlError::new(SqlState::LOCK_NOT_AVAILABLE, reason);
         let store = self.store.upgrade().ok_or_else(|| busy("the server stops".to_owned()))?;
@@ -442,14 +440,12 @@ impl TableSource {
         let in_transaction = || {
             let is_locked =
                 transaction.lock_table(self.table.oid.into(), TableLockMode::AccessShare, WaitPolicy::Skip)?;
-            transaction.begin_statement_at_newest()?;
+            let statement = transaction.begin_statement_at_newest()?;
             // A replica has no locks of the primary: its snapshot tells.
             if !is_locked || store.catalog_version() > self.catalog_version {
                 return Err(busy(format!("table {} may be changing its definition", self.table.name)));
             }
-            let outcome = read(&*transaction, &*store);
-            transaction.end_statement(StatementOutcome::Keep);
-            outcome
+            read(&statement, &*store)
         };
         let outcome = in_transaction();
         transaction.rollback();

@@ -7,9 +7,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use base::store::{
-    Interrupt, IsolationLevel, RowLockMode, StatementOutcome, Store, Transaction, TransactionOptions, WaitPolicy,
-};
+use base::store::{Interrupt, IsolationLevel, RowLockMode, Store, Transaction, TransactionOptions, WaitPolicy};
 use bytes::Bytes;
 use compute::testing::{MemoryLog, ReplayPages};
 use compute::{BackpressureConfig, Compute, ComputeConfig};
@@ -74,14 +72,14 @@ fn begin(compute: &Arc<Compute>, interrupt: &Arc<Interrupt>) -> Arc<dyn Transact
 
 fn load(compute: &Arc<Compute>, rows: u64) -> TreeId {
     let transaction = begin(compute, &Arc::default());
-    transaction.begin_statement().expect("statement");
+    let statement = transaction.begin_statement().expect("statement");
     let tree = transaction.create_tree().expect("create");
     let mut loader = transaction.bulk_load(tree).expect("load");
     for row in 0..rows {
         loader.push(&key(row), &[7; 92]).expect("push");
     }
     loader.finish().expect("finish");
-    transaction.end_statement(StatementOutcome::Keep);
+    statement.finish();
     transaction.commit().expect("commit");
     tree
 }
@@ -94,13 +92,13 @@ fn random(state: &mut u64) -> u64 {
 
 fn lookups(compute: &Arc<Compute>, tree: TreeId) {
     let transaction = begin(compute, &Arc::default());
-    transaction.begin_statement().expect("statement");
+    let statement = transaction.begin_statement().expect("statement");
     let mut state = 1;
     for round in 0..2 {
         let (began, cpu_before) = (Instant::now(), thread_cpu());
         let mut bytes = 0;
         for _ in 0..LOOKUPS {
-            let found = transaction.get(tree, &key(random(&mut state) % ROWS)).expect("get");
+            let found = statement.get(tree, &key(random(&mut state) % ROWS)).expect("get");
             bytes += found.expect("it exists").len();
         }
         assert_eq!(bytes as u64, LOOKUPS * 92);
@@ -122,19 +120,19 @@ fn tpcb(compute: &Arc<Compute>, trees: [TreeId; 4], thread: u64, locks: bool) ->
         let transaction = begin(compute, &interrupt);
         let number = random(&mut state);
         for (tree, row) in [(accounts, number % ROWS), (tellers, number % 100), (branches, number % 10)] {
-            transaction.begin_statement().expect("statement");
+            let statement = transaction.begin_statement().expect("statement");
             let mut value = vec![7; 92];
             value[..8].copy_from_slice(&done.to_le_bytes());
             if locks {
-                transaction.get(tree, &key(row)).expect("get").expect("it exists");
-                transaction.lock_row(tree, &key(row), RowLockMode::Exclusive, WaitPolicy::Block).expect("no cycle");
+                statement.get(tree, &key(row)).expect("get").expect("it exists");
+                statement.lock_row(tree, &key(row), RowLockMode::Exclusive, WaitPolicy::Block).expect("no cycle");
             }
-            transaction.put(tree, &key(row), Bytes::from(value)).expect("put");
-            transaction.end_statement(StatementOutcome::Keep);
+            statement.put(tree, &key(row), Bytes::from(value)).expect("put");
+            statement.finish();
         }
-        transaction.begin_statement().expect("statement");
-        transaction.put(history, &key(unique + done), Bytes::from_static(&[1; 40])).expect("put");
-        transaction.end_statement(StatementOutcome::Keep);
+        let statement = transaction.begin_statement().expect("statement");
+        statement.put(history, &key(unique + done), Bytes::from_static(&[1; 40])).expect("put");
+        statement.finish();
         transaction.commit().expect("commit").expect("wrote");
         done += 1;
     }

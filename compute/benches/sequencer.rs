@@ -12,7 +12,7 @@
 use std::sync::{Arc, Barrier};
 use std::time::{Duration, Instant};
 
-use base::store::{Interrupt, StatementOutcome, Store, TransactionOptions};
+use base::store::{Interrupt, Store, TransactionOptions};
 use bytes::Bytes;
 use compute::testing::{BareCommit, MemoryLog, ReplayPages};
 use compute::{BackpressureConfig, Compute, ComputeConfig};
@@ -125,14 +125,14 @@ fn key(number: u64) -> Vec<u8> {
 
 fn load(compute: &Arc<Compute>, rows: u64) -> TreeId {
     let transaction = compute.begin(TransactionOptions::default(), Arc::new(Interrupt::default())).expect("begin");
-    transaction.begin_statement().expect("statement");
+    let statement = transaction.begin_statement().expect("statement");
     let tree = transaction.create_tree().expect("create");
     let mut loader = transaction.bulk_load(tree).expect("load");
     for row in 0..rows {
         loader.push(&key(row), &[7; 92]).expect("push");
     }
     loader.finish().expect("finish");
-    transaction.end_statement(StatementOutcome::Keep);
+    statement.finish();
     transaction.commit().expect("commit");
     tree
 }

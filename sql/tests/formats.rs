@@ -222,8 +222,8 @@ fn catalog_rows_that_are_cut_or_newer_are_refused() {
         let (tree, key, _) = &rows[changed];
         store.put_immediate(*tree, key, Bytes::copy_from_slice(value)).expect("memory takes it");
         let transaction = store.begin(TransactionOptions::default(), Arc::new(Interrupt::default()))?;
-        transaction.begin_statement()?;
-        Catalog::load(&*transaction, &store, POSTGRES_DATABASE_OID)
+        let statement = transaction.begin_statement()?;
+        Catalog::load(&statement, &store, POSTGRES_DATABASE_OID)
     };
     let mut refused = 0;
     for (number, (tree, key, value)) in rows.iter().enumerate() {

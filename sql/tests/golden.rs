@@ -16,7 +16,7 @@ use sql::error::{Result, SqlError, SqlState};
 use sql::executor::{ExecContext, Execution, Prepared};
 use sql::functions::EvalContext;
 use sql::planner::{PlanContext, StatementKind, plan};
-use sql::store::{Interrupt, StatementOutcome, Store, Transaction, TransactionOptions};
+use sql::store::{Interrupt, Store, Transaction, TransactionOptions};
 use sql::table::RowIds;
 use sql::testing::MemoryStore;
 use sql::types::{Row, text};
@@ -95,6 +95,7 @@ impl Client {
         let search_path = ["public".to_owned()];
         if let Statement::Ddl(definition) = &statement.ast {
             let context = DdlContext {
+                tables_in_use: &[],
                 transaction: &open.transaction,
                 manager: &self.manager,
                 changes: &open.changes,
@@ -128,9 +129,9 @@ impl Client {
                 scans: Default::default(),
             },
         )?;
-        open.transaction.begin_statement()?;
+        let statement = open.transaction.begin_statement()?;
         let context = ExecContext {
-            transaction: Arc::clone(&open.transaction),
+            transaction: statement.handle(),
             store: Arc::clone(&self.store),
             catalog,
             params: Arc::from([]),
@@ -166,8 +167,9 @@ impl Client {
             }
             Ok(lines.trim_end_matches('\n').to_owned())
         })();
-        let outcome = if result.is_ok() { StatementOutcome::Keep } else { StatementOutcome::Discard };
-        open.transaction.end_statement(outcome);
+        if result.is_ok() {
+            statement.finish();
+        }
         result
     }
 

@@ -9,7 +9,7 @@ use futures::future::join_all;
 use sql::engine::EngineUse;
 use sql::error::Result;
 use sql::plan::{Expr, Node, Plan};
-use sql::store::Transaction;
+use sql::store::Statement;
 use tokio::time::timeout;
 
 use super::{Divided, Peer, Request, Snapshot, divisible, ranges};
@@ -39,7 +39,7 @@ impl Translator<'_> {
         if most < 2 {
             return Ok(());
         }
-        if reads_own_writes(aggregate, &*context.transaction)? {
+        if reads_own_writes(aggregate, &context.transaction)? {
             self.seen.push("no other computes: they cannot see this transaction's writes".to_owned());
             return Ok(());
         }
@@ -50,7 +50,7 @@ impl Translator<'_> {
             self.seen.push("no other computes".to_owned());
             return Ok(());
         }
-        let snapshot = Snapshot { database: context.catalog.database_oid(), lsn: context.transaction.snapshot_lsn() };
+        let snapshot = Snapshot { database: context.catalog.database_oid(), lsn: context.transaction.snapshot_lsn()? };
         let value = |expr: &Expr| if has_one_value(expr) { self.value_of(expr) } else { Ok(None) };
         let request = match Request::new(snapshot, aggregate, wanted, &value) {
             Ok(request) => request,
@@ -83,7 +83,7 @@ impl Translator<'_> {
     }
 }
 
-fn reads_own_writes(plan: &Plan, transaction: &dyn Transaction) -> Result<bool> {
+fn reads_own_writes(plan: &Plan, transaction: &Statement) -> Result<bool> {
     let mut found = Ok(false);
     plan.for_each_node(&mut |plan| {
         if let (Node::SeqScan { table, .. }, Ok(false)) = (&plan.node, &found) {

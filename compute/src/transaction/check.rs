@@ -142,7 +142,7 @@ impl TreeVisitor<CheckError> for Report<'_, '_> {
     }
 }
 
-/// See [`base::store::Transaction::check_pages`]. `trees` are none of the caller's own.
+/// See [`base::store::Statement::check_pages`]. `trees` are none of the caller's own.
 pub(super) fn check_pages(
     sequencer: &Sequencer,
     at: Lsn,

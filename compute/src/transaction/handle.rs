@@ -2,23 +2,21 @@
 
 mod cursor_rows;
 mod row_locks;
+mod statement;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use base::error::{Result, SqlError, SqlState};
 use base::store::{
-    AdvisoryKey, BulkLoader, Cursor, CursorMark, Direction, Interrupt, IsolationLevel, KeyRange, Leaf, LockedRow,
-    PageProblem, RowLockMode, SavepointId, StatementOutcome, TableLockMode, Transaction, TransactionOptions,
-    WaitPolicy,
+    AdvisoryKey, BulkLoader, CursorMark, Interrupt, IsolationLevel, RowLockMode, SavepointId, TableLockMode,
+    Transaction, TransactionOptions, WaitPolicy,
 };
 use bytes::Bytes;
 use parking_lot::Mutex;
 use storage::pending_frees::PendingFree;
 use storage::{Lsn, TreeId};
 
-use super::check::check_pages;
-use super::cursor::MergeCursor;
 use super::large;
 use super::load::Loader;
 use super::locks::Locks;
@@ -26,6 +24,7 @@ use super::moved_rows::Moves;
 use super::overlay::Overlay;
 use super::own_trees::{OwnTree, Trees, TreesMark};
 use super::read;
+use super::statements::OpenStatements;
 use super::writes::{TreeWrites, Write, Writes};
 use crate::engine::Engine;
 use crate::group_commit::LastWrite;
@@ -42,11 +41,11 @@ pub(crate) struct EngineTransaction {
     read_only: AtomicBool,
     temporary_writes: AtomicBool,
     owner: OwnerId,
+    /// The registration of one open statement, or of the last one. Statements beside it have their own.
     snapshot: Snapshot,
-    snapshot_lsn: AtomicU64,
     /// Commits up to here may have given back locks that this transaction has got.
     builds_on: AtomicU64,
-    /// What must be durable before the running statement reads its snapshot, which is taken then; 0: it has been taken.
+    /// The LSN that must be durable before the newest statement reads its snapshot, which is taken then; 0: it has been taken.
     unsettled: AtomicU64,
     shared: Arc<Shared>,
 }
@@ -63,8 +62,8 @@ struct State {
     trees: Trees,
     moves: Moves,
     no_op_updates: Moves,
-    /// Where `trees` stood at the statement's begin and at each savepoint.
-    statement_mark: TreesMark,
+    statements: OpenStatements,
+    /// Where `trees` stood at each savepoint.
     savepoint_marks: Vec<(SavepointId, TreesMark)>,
     /// Loads begun so far.
     loads: u64,
@@ -72,7 +71,7 @@ struct State {
     /// its own.
     transaction_snapshot: Option<Lsn>,
     /// Keeps an earlier snapshot registered while statements read at later ones.
-    retained: Option<Snapshot>,
+    retained: Option<(Lsn, Snapshot)>,
     last_write: LastWrite,
     /// On a read replica, from the first table of a statement until its snapshot.
     gate_pass: Option<GatePass>,
@@ -92,7 +91,8 @@ impl Shared {
     }
 
     pub(super) fn set_loaded(&self, tree: TreeId, lsn: Lsn) {
-        self.with_own(tree, |own| own.loaded = Some(lsn));
+        let sequence = self.state.lock().overlay.sequence();
+        self.with_own(tree, |own| (own.loaded, own.loaded_at) = (Some(lsn), sequence));
     }
 
     fn with_own(&self, tree: TreeId, change: impl FnOnce(&mut OwnTree)) {
@@ -112,6 +112,13 @@ impl State {
             no_op_updates: self.no_op_updates.mark(),
         }
     }
+
+    /// Forgets the savepoints from this one on.
+    fn release(&mut self, savepoint: SavepointId) {
+        self.overlay.release(savepoint);
+        self.savepoint_marks.retain(|(id, _)| *id < savepoint);
+        self.locks.release_savepoint(savepoint);
+    }
 }
 
 impl EngineTransaction {
@@ -127,7 +134,7 @@ impl EngineTransaction {
             trees: Trees::default(),
             moves: Moves::default(),
             no_op_updates: Moves::default(),
-            statement_mark: TreesMark::default(),
+            statements: OpenStatements::default(),
             savepoint_marks: Vec::new(),
             loads: 0,
             transaction_snapshot: None,
@@ -143,17 +150,11 @@ impl EngineTransaction {
             temporary_writes: AtomicBool::new(false),
             owner,
             snapshot: engine.snapshots.register(lsn),
-            snapshot_lsn: AtomicU64::new(lsn.0),
             builds_on: AtomicU64::new(0),
             unsettled: AtomicU64::new(0),
             shared: Arc::new(Shared { interrupt, state: Mutex::new(state) }),
             engine,
         })
-    }
-
-    fn set_snapshot(&self, lsn: Lsn) {
-        self.snapshot_lsn.store(lsn.0, Ordering::Release);
-        self.snapshot.set(lsn);
     }
 
     /// A lock was granted.
@@ -170,53 +171,12 @@ impl EngineTransaction {
         (lsn > self.engine.positions.durable()).then_some(lsn)
     }
 
-    /// Before the running statement reads its snapshot for the first time: what earlier statements found under locks must be in
-    /// it. Only readers wait, so that a contended row is not held until the update before is durable.
-    fn settle(&self) -> Result<()> {
-        let lsn = self.unsettled.load(Ordering::Acquire);
-        if lsn == 0 {
-            return Ok(());
-        }
-        self.engine.block_durable(Lsn(lsn))?;
-        let mut state = self.shared.state.lock();
-        if self.unsettled.swap(0, Ordering::AcqRel) != 0 {
-            let durable = self.engine.positions.durable();
-            if !self.options.isolation.is_by_statement() {
-                state.transaction_snapshot = Some(durable);
-            }
-            self.set_snapshot(durable);
-        }
-        Ok(())
-    }
-
     fn check_writable(&self) -> Result<()> {
         if self.options().read_only && !self.temporary_writes.load(Ordering::Acquire) {
             let text = "cannot write in a read-only transaction";
             return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, text));
         }
         Ok(())
-    }
-
-    /// Where committed rows of a tree are read: `None` for an own tree without any.
-    fn base_of(&self, state: &State, tree: TreeId) -> Option<Lsn> {
-        match state.trees.own(tree) {
-            Some(own) => own.loaded,
-            None => {
-                let at = self.snapshot_lsn();
-                (!self.engine.sequencer.attached_after(tree, at)).then_some(at)
-            }
-        }
-    }
-
-    fn write(&self, tree: TreeId, key: &[u8], write: Write) -> Result<()> {
-        self.check_writable()?;
-        storage::btree::check_limits(key, write.value().map(|value| &**value)).map_err(crate::cache::tree_error)?;
-        let mut state = self.shared.state.lock();
-        if state.finished {
-            return Err(over());
-        }
-        self.engine.shipper.group_commit.writers().wrote(&mut state.last_write);
-        state.overlay.write(tree, key, write)
     }
 
     /// Undoes creations, loads, drops and moves after a mark.
@@ -228,7 +188,6 @@ impl EngineTransaction {
         state.no_op_updates.rollback_to(mark.no_op_updates);
         let gone: Vec<OwnTree> = state.trees.created.drain(mark.created.min(state.trees.created.len())..).collect();
         for own in gone {
-            state.overlay.forget_tree(own.tree);
             self.engine.reclaim_later(own.pending_free());
         }
         for own in &mut state.trees.created {
@@ -246,7 +205,7 @@ impl EngineTransaction {
         }
     }
 
-    /// On a read replica, once a statement has its snapshot or ends. False: the catalog is not the one that it was planned
+    /// On a read replica, once a statement has its snapshot or has failed. False: the catalog is not the one that it was planned
     /// with.
     fn leave_gate(&self, state: &mut State) -> bool {
         match (&self.engine.standby, state.gate_pass.take()) {
@@ -260,6 +219,8 @@ impl EngineTransaction {
         state.finished = true;
         self.leave_gate(state);
         self.engine.shipper.group_commit.writers().ended(&mut state.last_write);
+        self.unsettled.store(0, Ordering::Release);
+        state.statements.end_from(0);
         state.overlay.clear();
         self.publish_moves(state, committed);
         state.locks.finish(&self.engine.locks, committed.max(self.undurable()));
@@ -277,8 +238,8 @@ impl EngineTransaction {
     }
 
     /// The writes with what the tree of pending frees must learn.
-    fn assemble(&self, state: &mut State) -> Result<(Commit, Vec<PendingFree>)> {
-        let mut trees: Vec<CommitTree> = state.overlay.take()?.into_iter().map(CommitTree::new).collect();
+    fn assemble(&self, state: &mut State) -> (Commit, Vec<PendingFree>) {
+        let mut trees: Vec<CommitTree> = state.overlay.take().into_iter().map(CommitTree::new).collect();
         let dropped = std::mem::take(&mut state.trees.dropped);
         trees.retain(|writes| !dropped.contains(&writes.tree));
         let (mut rows, mut reclaim, mut gone) = (TreeWrites::new(), Vec::new(), Vec::new());
@@ -309,7 +270,7 @@ impl EngineTransaction {
             trees.push(CommitTree::new(Writes::of_memory(tree, rows)));
             trees.sort_unstable_by_key(|writes| writes.tree);
         }
-        Ok((Commit { trees, dropped: gone, attached }, reclaim))
+        (Commit { trees, dropped: gone, attached }, reclaim)
     }
 }
 
@@ -340,10 +301,6 @@ fn over() -> SqlError {
 }
 
 impl Transaction for EngineTransaction {
-    fn snapshot_lsn(&self) -> Lsn {
-        Lsn(self.snapshot_lsn.load(Ordering::Acquire))
-    }
-
     fn transaction_snapshot(&self) -> Result<Option<Lsn>> {
         if self.options.isolation.is_by_statement() {
             return Ok(None);
@@ -354,9 +311,9 @@ impl Transaction for EngineTransaction {
 
     fn retain_snapshot(&self) -> Result<Lsn> {
         self.settle()?;
-        let lsn = self.snapshot_lsn();
-        // History is kept from the oldest registered snapshot on.
-        self.shared.state.lock().retained.get_or_insert_with(|| self.engine.snapshots.register(lsn));
+        let state = &mut *self.shared.state.lock();
+        let lsn = state.statements.newest().ok_or_else(|| SqlError::internal("no statement is open"))?.snapshot;
+        self.retain(state, lsn);
         Ok(lsn)
     }
 
@@ -373,65 +330,14 @@ impl Transaction for EngineTransaction {
         self.temporary_writes.store(self.engine.standby.is_none(), Ordering::Release);
     }
 
-    fn begin_statement(&self) -> Result<()> {
-        self.engine.contact.check(&self.engine.shipper, &self.engine.runtime)?;
-        let mut state = self.shared.state.lock();
-        if state.finished {
-            return Err(over());
-        }
-        let durable = self.engine.positions.durable();
-        let read_committed = self.options.isolation.is_by_statement();
-        let is_new = read_committed || state.transaction_snapshot.is_none();
-        let unsettled = self.undurable().filter(|_| is_new).unwrap_or(Lsn::ZERO);
-        self.unsettled.store(unsettled.0, Ordering::Release);
-        let lsn = if read_committed { durable } else { *state.transaction_snapshot.get_or_insert(durable) };
-        self.set_snapshot(lsn);
-        if !self.leave_gate(&mut state) && read_committed {
-            let text = "could not serialize access due to a concurrent change of the schema on the primary";
-            return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text).with_hint("Run the statement again."));
-        }
-        state.statement_mark = state.mark();
-        Ok(())
-    }
-
-    fn begin_statement_at_newest(&self) -> Result<()> {
-        self.engine.block_durable(self.engine.positions.applied())?;
-        let mut state = self.shared.state.lock();
-        if state.finished {
-            return Err(over());
-        }
-        let durable = self.engine.positions.durable();
-        if !self.options.isolation.is_by_statement() {
-            let lsn = *state.transaction_snapshot.get_or_insert(durable);
-            state.retained.get_or_insert_with(|| self.engine.snapshots.register(lsn));
-        }
-        self.unsettled.store(0, Ordering::Release);
-        self.set_snapshot(durable);
-        state.statement_mark = state.mark();
-        Ok(())
-    }
-
     fn read_at(&self, lsn: Lsn) -> Result<()> {
         let mut state = self.shared.state.lock();
         if state.finished {
             return Err(over());
         }
         state.transaction_snapshot = Some(lsn);
-        self.set_snapshot(lsn);
+        self.snapshot.set(lsn);
         Ok(())
-    }
-
-    fn end_statement(&self, outcome: StatementOutcome) {
-        let mut state = self.shared.state.lock();
-        let keep = outcome == StatementOutcome::Keep;
-        self.leave_gate(&mut state);
-        self.unsettled.store(0, Ordering::Release);
-        state.overlay.end_statement(keep);
-        let mark = state.statement_mark;
-        if !keep && !state.finished {
-            self.undo_trees(&mut state, mark);
-        }
-        state.statement_mark = state.mark();
     }
 
     fn savepoint(&self) -> SavepointId {
@@ -445,62 +351,24 @@ impl Transaction for EngineTransaction {
 
     fn rollback_to(&self, savepoint: SavepointId) {
         let mut state = self.shared.state.lock();
-        state.overlay.rollback_to(savepoint);
-        let Some(position) = state.savepoint_marks.iter().position(|(id, _)| *id == savepoint) else { return };
+        self.leave_gate(&mut state);
+        let Some(position) = state.savepoint_marks.iter().rposition(|(id, _)| *id == savepoint) else { return };
         state.savepoint_marks.truncate(position + 1);
         let mark = state.savepoint_marks[position].1;
         if !state.finished {
-            self.undo_trees(&mut state, mark);
+            self.undo(&mut state, savepoint.0, mark);
             state.locks.rollback_to(&self.engine.locks, savepoint, self.undurable());
         }
-        state.statement_mark = state.mark();
     }
 
     fn release(&self, savepoint: SavepointId) {
-        let mut state = self.shared.state.lock();
-        state.overlay.release(savepoint);
-        state.savepoint_marks.retain(|(id, _)| *id < savepoint);
-        state.locks.release_savepoint(savepoint);
-    }
-
-    fn get(&self, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>> {
-        self.settle()?;
-        let at = {
-            let state = self.shared.state.lock();
-            if let Some(write) = state.overlay.joined(tree, key)? {
-                return Ok(write.value().cloned());
-            }
-            self.base_of(&state, tree)
-        };
-        match at {
-            Some(at) => read::get_at(&self.engine.cache, tree, key, at),
-            None => Ok(None),
-        }
-    }
-
-    fn scan(&self, tree: TreeId, range: KeyRange, direction: Direction) -> Result<Box<dyn Cursor>> {
-        self.settle()?;
-        let (at, overlay) = {
-            let state = self.shared.state.lock();
-            (self.base_of(&state, tree), state.overlay.tree(tree)?)
-        };
-        let overlay = overlay.map(|writes| {
-            let (lower, upper) = (range.lower.as_ref().map(|key| &key[..]), range.upper.as_ref().map(|key| &key[..]));
-            writes.cursor(lower, upper, direction == Direction::Forward)
-        });
-        let overlay = overlay.transpose()?;
-        let interrupt = self.shared.interrupt.clone();
-        Ok(Box::new(MergeCursor::new(&self.engine.cache, tree, at, overlay, range, direction, interrupt)))
+        self.shared.state.lock().release(savepoint);
     }
 
     fn get_latest(&self, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>> {
         let own = {
             let state = self.shared.state.lock();
-            let write = match state.overlay.of_statement(tree, key)? {
-                Some(write) => Some(write),
-                None => state.overlay.joined(tree, key)?,
-            };
-            if let Some(write) = write {
+            if let Some(write) = state.overlay.latest(tree, key)? {
                 return Ok(write.value().cloned());
             }
             state.trees.own(tree).map(|own| own.loaded)
@@ -516,17 +384,6 @@ impl Transaction for EngineTransaction {
         self.transaction_snapshot()?.map_or(Ok(None), |snapshot| self.had_key(tree, key, snapshot))
     }
 
-    fn lock_row(&self, tree: TreeId, key: &[u8], mode: RowLockMode, wait: WaitPolicy) -> Result<LockedRow> {
-        Ok(self.lock_row_if(tree, key, mode, wait, || true)?.expect("the condition holds"))
-    }
-
-    fn follow_row(&self, tree: TreeId, key: &mut Bytes, mode: RowLockMode, wait: WaitPolicy) -> Result<LockedRow> {
-        match self.options.isolation.is_by_statement() {
-            true => self.lock_moving_row(tree, key, mode, wait),
-            false => self.lock_row(tree, key, mode, wait),
-        }
-    }
-
     fn note_move(&self, tree: TreeId, from: &[u8], to: &[u8]) {
         let mut state = self.shared.state.lock();
         if from == to {
@@ -534,10 +391,6 @@ impl Transaction for EngineTransaction {
         } else if state.trees.own(tree).is_none() || state.moves.has_cursor() {
             state.moves.push(tree, from, to);
         }
-    }
-
-    fn mark_cursor(&self, locks_rows: bool) -> Result<CursorMark> {
-        self.cursor_mark(locks_rows)
     }
 
     fn find_cursor_row(&self, tree: TreeId, key: &[u8], mark: CursorMark, mode: RowLockMode) -> Result<Option<Bytes>> {
@@ -600,14 +453,6 @@ impl Transaction for EngineTransaction {
         Ok(true)
     }
 
-    fn put(&self, tree: TreeId, key: &[u8], value: Bytes) -> Result<()> {
-        self.write(tree, key, Write::Put(value))
-    }
-
-    fn delete(&self, tree: TreeId, key: &[u8]) -> Result<()> {
-        self.write(tree, key, Write::Delete)
-    }
-
     fn claim_absent(&self, tree: TreeId, keys: &[&[u8]]) -> Result<bool> {
         let Some(first) = keys.first() else { return Ok(true) };
         if !self.is_own_tree(tree) {
@@ -625,12 +470,8 @@ impl Transaction for EngineTransaction {
             }
             if !ends_before {
                 for key in keys {
-                    let written = match state.overlay.of_statement(tree, key)? {
-                        Some(write) => Some(write),
-                        None => state.overlay.joined(tree, key)?,
-                    };
                     // Deleted here, and to be inserted again: the tree below has it still.
-                    if written.is_some() {
+                    if state.overlay.latest(tree, key)?.is_some() {
                         drop(state);
                         return self.none_latest(tree, keys);
                     }
@@ -640,24 +481,12 @@ impl Transaction for EngineTransaction {
         read::none_stands(&self.engine.sequencer, tree, keys)
     }
 
-    fn put_all(&self, tree: TreeId, rows: Vec<(&[u8], Bytes)>) -> Result<()> {
-        self.check_writable()?;
-        for (key, value) in &rows {
-            storage::btree::check_limits(key, Some(value)).map_err(crate::cache::tree_error)?;
-        }
-        let mut state = self.shared.state.lock();
-        if state.finished {
-            return Err(over());
-        }
-        self.engine.shipper.group_commit.writers().wrote(&mut state.last_write);
-        state.overlay.write_all(tree, rows.into_iter().map(|(key, value)| (key, Write::Put(value))))
-    }
-
     fn create_tree(&self) -> Result<TreeId> {
         self.check_writable()?;
         let tree = self.engine.sequencer.create_tree()?;
         let mut state = self.shared.state.lock();
-        let own = OwnTree { tree, load: None, loaded: None, runs: vec![PageRun { first: tree.0, pages: 1 }] };
+        let own =
+            OwnTree { tree, load: None, loaded: None, loaded_at: 0, runs: vec![PageRun { first: tree.0, pages: 1 }] };
         if state.finished {
             self.engine.reclaim_later(own.pending_free());
             return Err(over());
@@ -682,23 +511,15 @@ impl Transaction for EngineTransaction {
         self.shared.state.lock().trees.own(tree).is_some()
     }
 
+    fn has_written_to(&self, tree: TreeId) -> bool {
+        self.shared.state.lock().overlay.has_written_to(tree)
+    }
+
     fn estimated_rows(&self, tree: TreeId) -> Result<Option<f64>> {
         // Statements are planned before they have a snapshot.
         let own = self.shared.state.lock().trees.own(tree).map(|own| own.loaded);
         let at = own.unwrap_or_else(|| Some(self.engine.positions.durable()));
         at.map_or(Ok(None), |at| read::estimate_rows(&self.engine.cache, tree, at))
-    }
-
-    fn written_keys(&self, tree: TreeId) -> Result<Option<Vec<Bytes>>> {
-        self.settle()?;
-        let Some(writes) = self.shared.state.lock().overlay.tree(tree)? else { return Ok(Some(Vec::new())) };
-        Ok(writes.in_memory().map(|writes| writes.keys().map(|key| Bytes::copy_from_slice(key)).collect()))
-    }
-
-    fn leaves(&self, tree: TreeId) -> Result<Vec<Leaf>> {
-        self.settle()?;
-        let at = self.base_of(&self.shared.state.lock(), tree);
-        at.map_or(Ok(Vec::new()), |at| read::leaves(&self.engine, tree, at))
     }
 
     fn estimated_pages(&self, tree: TreeId) -> Result<Option<f64>> {
@@ -723,20 +544,6 @@ impl Transaction for EngineTransaction {
         Ok(Box::new(Loader::new(self.engine.clone(), self.shared.clone(), tree)))
     }
 
-    fn check_pages(
-        &self,
-        trees: &[TreeId],
-        whole: bool,
-        found: &mut dyn FnMut(PageProblem) -> Result<()>,
-    ) -> Result<()> {
-        let trees: Vec<TreeId> = {
-            let state = self.shared.state.lock();
-            trees.iter().copied().filter(|tree| state.trees.own(*tree).is_none()).collect()
-        };
-        let interrupted = || self.shared.interrupt.check();
-        check_pages(&self.engine.sequencer, self.snapshot_lsn(), &trees, whole, &interrupted, found)
-    }
-
     fn commit(&self) -> Result<Option<Lsn>> {
         let mut state = self.shared.state.lock();
         if state.finished {
@@ -748,13 +555,7 @@ impl Transaction for EngineTransaction {
             return Ok(self.undurable());
         }
         let runs: Vec<PendingFree> = state.trees.created.iter().flat_map(OwnTree::pending_free).collect();
-        let (commit, reclaim) = match self.assemble(&mut state) {
-            Ok(assembled) => assembled,
-            Err(error) => {
-                self.abort(&mut state);
-                return Err(error);
-            }
-        };
+        let (commit, reclaim) = self.assemble(&mut state);
         if commit.trees.is_empty() {
             self.finish(&mut state, None);
             self.engine.reclaim_later(reclaim);

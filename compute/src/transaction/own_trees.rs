@@ -29,6 +29,8 @@ pub(super) struct OwnTree {
     pub(super) load: Option<u64>,
     /// Where its loaded rows can be read.
     pub(super) loaded: Option<Lsn>,
+    /// The transaction's sequence number at the end of the load: only later statements see its rows.
+    pub(super) loaded_at: u64,
     /// The page numbers that are its own; the first run is the root's.
     pub(super) runs: Vec<PageRun>,
 }

@@ -1,84 +1,124 @@
-//! [`Runs`]: one layer's runs on disk, oldest first.
+//! [`Runs`]: the segments of the overlay that are on local disk, oldest first.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use base::error::Result;
-use storage::spill::{Merge, Run, SpillSpace};
+use storage::TreeId;
+use storage::spill::{Merge, Run, RunWriter, SpillSpace};
 
-use super::writes::{Write, spill_failed};
+use super::overlay::Sequence;
+use super::writes::{Write, spill_failed, spilled_key};
 
 /// So many runs of one size are merged into one: a lookup asks few runs, and a write is written again but as often
 /// as the size can grow that many times.
 const MERGE_RUNS: usize = 8;
 
-/// A run, and how often its writes were merged.
-#[derive(Clone)]
-struct Leveled {
+/// One segment.
+pub(super) struct SpilledRun {
+    start: Sequence,
     run: Arc<Run>,
+    /// The trees that it has writes to, ascending.
+    trees: Vec<TreeId>,
+    /// How often its writes were merged.
     level: u32,
 }
 
+impl SpilledRun {
+    /// Writes at most `count` entries, which ascend by tree and key; `None` if there are none.
+    pub(super) fn write<'w>(
+        start: Sequence,
+        count: usize,
+        entries: impl Iterator<Item = (TreeId, &'w [u8], &'w Write)>,
+        space: &Arc<SpillSpace>,
+    ) -> Result<Option<Self>> {
+        let mut entries = entries.peekable();
+        if entries.peek().is_none() {
+            return Ok(None);
+        }
+        let (mut run, mut trees) = (RunWriter::new(space, Some(count as u64)).map_err(spill_failed)?, Vec::new());
+        for (tree, key, write) in entries {
+            if trees.last() != Some(&tree) {
+                trees.push(tree);
+            }
+            run.push(&spilled_key(tree, key), write.value().map(|value| &**value)).map_err(spill_failed)?;
+        }
+        Ok(Some(Self { start, run: Arc::new(run.finish().map_err(spill_failed)?), trees, level: 0 }))
+    }
+
+    fn has(&self, starts: &Range<Sequence>, tree: TreeId) -> bool {
+        starts.contains(&self.start) && self.trees.binary_search(&tree).is_ok()
+    }
+}
+
 /// See the module.
-#[derive(Clone, Default)]
-pub(super) struct Runs(Vec<Leveled>);
+#[derive(Default)]
+pub(super) struct Runs(Vec<SpilledRun>);
 
 impl Runs {
+    #[inline]
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub(super) fn len(&self) -> usize {
-        self.0.len()
-    }
-
-    /// Adds the newest.
-    pub(super) fn push(&mut self, run: Arc<Run>) {
-        self.0.push(Leveled { run, level: 0 });
-    }
-
     /// Adds runs that are all newer.
-    pub(super) fn put_on_top(&mut self, newer: Runs) {
-        self.0.extend(newer.0);
+    pub(super) fn extend(&mut self, newer: Vec<SpilledRun>) {
+        self.0.extend(newer);
     }
 
-    pub(super) fn truncate(&mut self, count: usize) {
-        self.0.truncate(count);
+    /// Drops the runs that start at a position or later.
+    pub(super) fn drop_from(&mut self, position: Sequence) {
+        self.0.truncate(self.0.partition_point(|run| run.start < position));
     }
 
-    /// The newest of what they know about a key.
-    pub(super) fn get(&self, spilled_key: &[u8]) -> Result<Option<Write>> {
-        for Leveled { run, .. } in self.0.iter().rev() {
-            if let Some(value) = run.get(spilled_key).map_err(spill_failed)? {
+    /// The trees that have writes here, some of them several times.
+    pub(super) fn trees(&self) -> impl Iterator<Item = TreeId> {
+        self.0.iter().flat_map(|run| &run.trees).copied()
+    }
+
+    /// The newest write to a key in the runs with these starts.
+    pub(super) fn get(&self, starts: Range<Sequence>, tree: TreeId, key: &[u8]) -> Result<Option<Write>> {
+        let mut spilled = None;
+        for SpilledRun { run, .. } in self.0.iter().rev().filter(|run| run.has(&starts, tree)) {
+            let spilled = spilled.get_or_insert_with(|| spilled_key(tree, key));
+            if let Some(value) = run.get(spilled).map_err(spill_failed)? {
                 return Ok(Some(value.map_or(Write::Delete, |value| Write::Put(value.into()))));
             }
         }
         Ok(None)
     }
 
-    /// All, oldest first.
-    pub(super) fn shared(&self) -> Arc<[Arc<Run>]> {
-        self.0.iter().map(|leveled| leveled.run.clone()).collect()
+    /// The runs with these starts that have writes to a tree, oldest first.
+    pub(super) fn of_tree(&self, starts: Range<Sequence>, tree: TreeId) -> Vec<Arc<Run>> {
+        self.0.iter().filter(|run| run.has(&starts, tree)).map(|run| run.run.clone()).collect()
     }
 
-    /// Merges where there are many; runs below `floor` stay as they are.
-    pub(super) fn compact(&mut self, floor: usize, space: &Arc<SpillSpace>) -> Result<()> {
-        loop {
-            let Some(first) = self.0.len().checked_sub(MERGE_RUNS).filter(|first| *first >= floor) else {
-                return Ok(());
-            };
-            let newest = &self.0[first..];
-            // Levels fall from old to new, except where a statement's runs were put on top.
-            let level = newest.iter().map(|leveled| leveled.level).max().unwrap_or(0);
-            let ripe = newest.iter().filter(|leveled| leveled.level == level).count() == MERGE_RUNS
-                || newest.first().is_some_and(|oldest| oldest.level < level);
-            if !ripe {
-                return Ok(());
+    /// Merges where there are many. `separated` tells by their starts whether two runs must stay apart.
+    pub(super) fn compact(
+        &mut self,
+        separated: impl Fn(Sequence, Sequence) -> bool,
+        space: &Arc<SpillSpace>,
+    ) -> Result<()> {
+        let mut end = self.0.len();
+        while let Some(first) = end.checked_sub(MERGE_RUNS) {
+            let runs = &self.0[first..end];
+            // Levels fall from old to new, except where a statement or savepoint once kept runs apart.
+            let level = runs.iter().map(|run| run.level).max().unwrap_or(0);
+            let ripe = runs.iter().all(|run| run.level == level) || runs[0].level < level;
+            if !ripe || separated(runs[0].start, runs[MERGE_RUNS - 1].start) {
+                end -= 1;
+                continue;
             }
-            let entries = newest.iter().map(|leveled| leveled.run.entries()).sum();
-            let merge = Merge::of_runs(newest.iter().rev().map(|leveled| &leveled.run)).map_err(spill_failed)?;
-            let run = merge.into_run(space, Some(entries), true).map_err(spill_failed)?;
-            self.0.truncate(first);
-            self.0.push(Leveled { run: Arc::new(run), level: level + 1 });
+            let entries = runs.iter().map(|run| run.run.entries()).sum();
+            let merge = Merge::of_runs(runs.iter().rev().map(|run| &run.run)).map_err(spill_failed)?;
+            let run = Arc::new(merge.into_run(space, Some(entries), true).map_err(spill_failed)?);
+            let mut trees: Vec<TreeId> = runs.iter().flat_map(|run| &run.trees).copied().collect();
+            trees.sort_unstable();
+            trees.dedup();
+            self.0[first] = SpilledRun { start: runs[0].start, run, trees, level: level + 1 };
+            self.0.drain(first + 1..end);
+            end = first + 1;
         }
+        Ok(())
     }
 }

@@ -67,24 +67,33 @@ pub(super) fn spilled_key(tree: TreeId, key: &[u8]) -> Vec<u8> {
 
 const TREE_BYTES: usize = 8;
 
-/// See the module. Cheap to clone; never changes.
+/// See the module. Never changes.
 #[derive(Clone)]
 pub(crate) struct Writes {
     tree: TreeId,
-    /// Newer than all runs.
+    /// The newest ones.
     memory: Arc<TreeWrites>,
+    /// Maps that an open statement keeps apart from `memory`, newest first. Newer than all runs.
+    older: Vec<Arc<TreeWrites>>,
     /// Oldest first.
-    runs: Arc<[Arc<Run>]>,
+    runs: Vec<Arc<Run>>,
 }
 
 impl Writes {
-    pub(super) fn new(tree: TreeId, memory: Arc<TreeWrites>, runs: Arc<[Arc<Run>]>) -> Self {
-        Self { tree, memory, runs }
+    /// `maps` come newest first. `None` if there is neither a map nor a run.
+    #[inline]
+    pub(super) fn new(
+        tree: TreeId,
+        mut maps: impl Iterator<Item = Arc<TreeWrites>>,
+        runs: Vec<Arc<Run>>,
+    ) -> Option<Self> {
+        let memory = maps.next().or_else(|| (!runs.is_empty()).then(Arc::default))?;
+        Some(Self { tree, memory, older: maps.collect(), runs })
     }
 
     /// Writes that are all in memory.
     pub(crate) fn of_memory(tree: TreeId, memory: TreeWrites) -> Self {
-        Self { tree, memory: Arc::new(memory), runs: Arc::new([]) }
+        Self { tree, memory: Arc::new(memory), older: Vec::new(), runs: Vec::new() }
     }
 
     /// Where they go.
@@ -92,19 +101,26 @@ impl Writes {
         self.tree
     }
 
-    /// All of them, if nothing is on disk.
+    /// All of them, if they are one map in memory.
     pub(crate) fn in_memory(&self) -> Option<&TreeWrites> {
-        self.runs.is_empty().then_some(&self.memory)
+        (self.runs.is_empty() && self.older.is_empty()).then_some(&self.memory)
     }
 
     /// The same, to be kept.
     pub(crate) fn shared(&self) -> Option<Arc<TreeWrites>> {
-        self.runs.is_empty().then(|| self.memory.clone())
+        self.in_memory().map(|_| self.memory.clone())
+    }
+
+    /// Their keys, some of them several times, if nothing is on disk.
+    pub(super) fn keys_in_memory(&self) -> Option<Vec<Bytes>> {
+        let keys = self.older.iter().chain([&self.memory]).flat_map(|map| map.keys());
+        self.runs.is_empty().then(|| keys.map(|key| Bytes::copy_from_slice(key)).collect())
     }
 
     /// A cursor over a range, before its first write.
     pub(crate) fn cursor(&self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, forward: bool) -> Result<WritesCursor> {
-        let memory = MemoryCursor::new(Arc::clone(&self.memory), lower, upper, forward);
+        let open = |map: &Arc<TreeWrites>| MapCursor::new(map.clone(), lower, upper, forward);
+        let memory = MemoryCursor { newest: open(&self.memory), older: self.older.iter().map(open).collect() };
         let runs = if self.runs.is_empty() { None } else { Some(self.merge(lower, upper, forward)?) };
         let mut cursor = WritesCursor { memory, runs, next: None };
         cursor.find()?;
@@ -209,8 +225,34 @@ impl WritesCursor {
 /// Writes that a cursor takes out of the map at a time: finding its place in the map costs more than a step there.
 const TAKEN_AT_A_TIME: usize = 64;
 
-/// A position among writes in memory.
+/// A position among the writes in memory.
 struct MemoryCursor {
+    newest: MapCursor,
+    /// Newest first.
+    older: Vec<MapCursor>,
+}
+
+impl MemoryCursor {
+    fn peek(&self) -> Option<&[u8]> {
+        let keys = self.older.iter().chain([&self.newest]).filter_map(MapCursor::peek);
+        if self.newest.forward { keys.min() } else { keys.max() }
+    }
+
+    #[inline]
+    fn pop(&mut self) -> Option<(Box<[u8]>, Write)> {
+        if self.older.is_empty() {
+            return self.newest.pop();
+        }
+        let (key, mut found) = (Box::<[u8]>::from(self.peek()?), None);
+        for map in std::iter::once(&mut self.newest).chain(&mut self.older).filter(|map| map.peek() == Some(&key)) {
+            found = found.or(map.pop());
+        }
+        found
+    }
+}
+
+/// A position in one map.
+struct MapCursor {
     writes: Arc<TreeWrites>,
     /// What is left beyond `taken`.
     lower: Bound<Box<[u8]>>,
@@ -220,7 +262,7 @@ struct MemoryCursor {
     taken: VecDeque<(Box<[u8]>, Write)>,
 }
 
-impl MemoryCursor {
+impl MapCursor {
     fn new(writes: Arc<TreeWrites>, lower: Bound<&[u8]>, upper: Bound<&[u8]>, forward: bool) -> Self {
         let (lower, upper) = (lower.map(Box::from), upper.map(Box::from));
         let mut cursor = Self { writes, lower, upper, forward, taken: VecDeque::new() };

@@ -6,11 +6,10 @@
 //! anything but point work. All handles are `Send + Sync` and owned (`Arc`), so that a suspended portal
 //! can keep its cursors.
 //!
-//! **Statement layers.** A transaction's writes sit in a private overlay. Writes of the *running*
-//! statement are kept apart until [`Transaction::end_statement`]: `get` and `scan` read the snapshot
-//! plus the writes of earlier statements only (so a statement never meets its own writes: no Halloween
-//! problem), while `get_latest` and `lock_row` also see the running statement's. Ending a statement with
-//! [`StatementOutcome::Discard`] is statement-level atomicity.
+//! A transaction's writes are private until it commits. Rows are read and written through its statements ([`Statement`]), each of
+//! which has a snapshot of its own.
+
+mod statement;
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -21,6 +20,8 @@ use storage::{Lsn, PageNo, TreeId};
 
 use crate::catalog_history::CatalogDelta;
 use crate::error::{Result, SqlError};
+
+pub use self::statement::{OpenStatement, Statement, StatementId, StatementMode, StatementOutcome, Statements};
 
 /// SQL isolation levels.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -136,8 +137,10 @@ pub enum LockedRow {
     Changed(Bytes),
     /// Deleted after the snapshot (READ COMMITTED only).
     Deleted,
-    /// Already written by the running statement: leave it alone.
+    /// Already written by this statement: leave it alone.
     WrittenByThisStatement,
+    /// Written by a statement that began after this one: a nested one, or any beside a cursor.
+    WrittenByLaterStatement,
     /// [`WaitPolicy::Skip`] and another transaction holds it.
     Skipped,
 }
@@ -206,7 +209,7 @@ pub trait BulkLoader: Send {
     /// Adds one row. Keys must ascend strictly; a key not above the last answers [`BulkPush::OutOfOrder`]
     /// and is not added.
     fn push(&mut self, key: &[u8], value: &[u8]) -> Result<BulkPush>;
-    /// Attaches what was pushed; visible to later statements of the transaction and, at commit, to all.
+    /// Attaches what was pushed; visible to statements that begin afterwards and, at commit, to all.
     fn finish(self: Box<Self>) -> Result<()>;
 }
 
@@ -218,7 +221,7 @@ pub enum BulkPush {
     OutOfOrder,
 }
 
-/// A point in a transaction to return to.
+/// A point to return to: a position in the sequence that also numbers the transaction's statements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SavepointId(pub u64);
 
@@ -233,16 +236,7 @@ pub struct CursorMark {
     pub unrecorded_moves: u64,
 }
 
-/// How a statement ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StatementOutcome {
-    /// Its writes join the transaction.
-    Keep,
-    /// Its writes are dropped. Its locks stay until the transaction's end.
-    Discard,
-}
-
-/// Something wrong with a page, as [`Transaction::check_pages`] finds it.
+/// Something wrong with a page, as [`Statement::check_pages`] finds it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PageProblem {
     /// The tree on whose way it was found; none for what belongs to the branch as a whole.
@@ -256,12 +250,10 @@ pub struct PageProblem {
 /// One running transaction.
 ///
 /// Dropping the last handle of an unfinished transaction rolls it back.
-pub trait Transaction: Send + Sync {
-    /// The LSN that the running statement reads at.
-    fn snapshot_lsn(&self) -> Lsn;
+pub trait Transaction: Statements + Send + Sync {
     /// The snapshot of a REPEATABLE READ transaction, once it has taken one.
     fn transaction_snapshot(&self) -> Result<Option<Lsn>>;
-    /// The running statement's snapshot, which is final from now on and stays readable until the transaction ends.
+    /// The snapshot of the newest open statement, which is final from now on and stays readable until the transaction ends.
     fn retain_snapshot(&self) -> Result<Lsn>;
     /// Its options.
     fn options(&self) -> TransactionOptions;
@@ -269,47 +261,26 @@ pub trait Transaction: Send + Sync {
     fn make_read_only(&self);
     /// Accepts writes on a primary although the transaction is read-only. The caller restricts them to temporary objects.
     fn allow_temporary_writes(&self);
-    /// Opens a statement: a new snapshot under READ COMMITTED (the durable LSN now), an empty layer.
-    fn begin_statement(&self) -> Result<()>;
-    /// Opens a statement whose snapshot holds *every* commit applied by now, whatever the isolation level,
-    /// waiting until they are durable. DDL calls it once it holds its table locks: locks are released
-    /// before durability, so an index built at the durable LSN of that moment could miss rows.
-    fn begin_statement_at_newest(&self) -> Result<()>;
     /// Makes a REPEATABLE READ transaction in which no statement has begun read at an older LSN. Whether history still
     /// reaches it is told by the first read.
     fn read_at(&self, lsn: Lsn) -> Result<()>;
-    /// Closes the statement's layer.
-    fn end_statement(&self, outcome: StatementOutcome);
-    /// Marks a point between statements.
+    /// Marks a point to return to.
     fn savepoint(&self) -> SavepointId;
-    /// Drops all writes after the point, which stays, and gives back the locks taken since.
+    /// Drops all writes after the point, which stays, ends the statements begun since and gives back the locks taken since.
     fn rollback_to(&self, savepoint: SavepointId);
     /// Forgets the point and those after it; their writes stay.
     fn release(&self, savepoint: SavepointId);
 
-    /// The value at the snapshot (plus earlier statements' writes).
-    fn get(&self, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>>;
-    /// Rows of a range at the snapshot (plus earlier statements' writes), in key order. A tree that did
-    /// not exist at the snapshot reads as empty (`catalog::older_snapshot` keeps plans away from such trees).
-    fn scan(&self, tree: TreeId, range: KeyRange, direction: Direction) -> Result<Box<dyn Cursor>>;
-    /// The newest value, committed by anyone or written here, the running statement's included. Only
+    /// The newest value, committed by anyone or written by any statement here. Only
     /// meaningful while this transaction holds the key's row lock.
     fn get_latest(&self, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>>;
     /// Whether the snapshot of a REPEATABLE READ transaction has a key. `None` where only the newest state counts: under READ
     /// COMMITTED, for a key that the transaction has written, and in a tree that is newer than the snapshot.
     fn snapshot_has(&self, tree: TreeId, key: &[u8]) -> Result<Option<bool>>;
 
-    /// Locks a key (of an existing row or of one to be inserted) until the transaction ends and returns
-    /// what became of the row since the snapshot. Raises 40001 under REPEATABLE READ when it changed.
-    fn lock_row(&self, tree: TreeId, key: &[u8], mode: RowLockMode, wait: WaitPolicy) -> Result<LockedRow>;
-    /// [`Transaction::lock_row`] for the row that the snapshot shows at `key`. If commits have moved it since, it is locked at its
-    /// new key, which replaces `key`, and is [`LockedRow::Changed`]. 40001 when it cannot be followed.
-    fn follow_row(&self, tree: TreeId, key: &mut Bytes, mode: RowLockMode, wait: WaitPolicy) -> Result<LockedRow>;
-    /// Records for [`Transaction::follow_row`] that a row gets another key. The caller holds the locks of both.
+    /// Records for [`Statement::follow_row`] that a row gets another key. The caller holds the locks of both.
     /// Equal keys record an update that leaves the row as it was, which conflicts under REPEATABLE READ like any other.
     fn note_move(&self, tree: TreeId, from: &[u8], to: &[u8]);
-    /// Marks the running statement as the query of a cursor. `locks_rows`: it has FOR UPDATE or the like.
-    fn mark_cursor(&self, locks_rows: bool) -> Result<CursorMark>;
     /// The key at which the next statement finds the row that a cursor read at `key`, unless it was deleted; `None` if another row has
     /// moved there. A row that other transactions could still move is locked in `mode`. 40001 or 54000 when it cannot be followed.
     fn find_cursor_row(&self, tree: TreeId, key: &[u8], mark: CursorMark, mode: RowLockMode) -> Result<Option<Bytes>>;
@@ -324,12 +295,7 @@ pub trait Transaction: Send + Sync {
     /// [`WaitPolicy::Skip`].
     fn lock_table(&self, table: u64, mode: TableLockMode, wait: WaitPolicy) -> Result<bool>;
 
-    /// Inserts or replaces. The caller holds the row lock, or knows the key to be its own (row ids).
-    fn put(&self, tree: TreeId, key: &[u8], value: Bytes) -> Result<()>;
-    /// Deletes; a missing key is no error.
-    fn delete(&self, tree: TreeId, key: &[u8]) -> Result<()>;
-
-    /// Locks the keys of rows to be inserted, as [`Transaction::lock_row`] does, and returns whether nothing stands at
+    /// Locks the keys of rows to be inserted, as [`Transaction::lock_key`] does, and returns whether nothing stands at
     /// any of them now, be it committed or written here. `keys` ascend strictly. After `false` any part of them may be
     /// locked.
     fn claim_absent(&self, tree: TreeId, keys: &[&[u8]]) -> Result<bool> {
@@ -344,10 +310,6 @@ pub trait Transaction: Send + Sync {
         }
         Ok(true)
     }
-    /// [`Transaction::put`] for many keys, which ascend strictly.
-    fn put_all(&self, tree: TreeId, rows: Vec<(&[u8], Bytes)>) -> Result<()> {
-        rows.into_iter().try_for_each(|(key, value)| self.put(tree, key, value))
-    }
 
     /// A new empty tree, which exists for others once this transaction commits.
     fn create_tree(&self) -> Result<TreeId>;
@@ -358,6 +320,8 @@ pub trait Transaction: Send + Sync {
         let _ = tree;
         false
     }
+    /// Whether this transaction has written to a tree.
+    fn has_written_to(&self, tree: TreeId) -> bool;
     /// Roughly how many rows a tree has by now, for planning; `None` where that is not known cheaply.
     fn estimated_rows(&self, tree: TreeId) -> Result<Option<f64>> {
         let _ = tree;
@@ -368,34 +332,8 @@ pub trait Transaction: Send + Sync {
         let _ = tree;
         Ok(None)
     }
-    /// Loads into a tree created by this transaction and still empty.
+    /// Loads into a tree created by this transaction and still empty. No other statement may write to it before the load is finished.
     fn bulk_load(&self, tree: TreeId) -> Result<Box<dyn BulkLoader>>;
-
-    /// Checks the pages of `trees` as of the running statement's snapshot: their checksums and structure, that none
-    /// is free or reached twice, and that the copies in memory, where there are any, are the stored bytes. `whole`:
-    /// `trees` are all that the catalog knows, so every other page must have another use or be free. `found` is told
-    /// of each problem; its error ends the check. Trees that this transaction has made are passed over.
-    ///
-    /// A store without pages has nothing to check.
-    fn check_pages(
-        &self,
-        trees: &[TreeId],
-        whole: bool,
-        found: &mut dyn FnMut(PageProblem) -> Result<()>,
-    ) -> Result<()> {
-        let _ = (trees, whole, found);
-        Ok(())
-    }
-
-    /// The leaves of a tree at the snapshot, in key order. None where it did not exist yet, or the store has no pages.
-    fn leaves(&self, tree: TreeId) -> Result<Vec<Leaf>> {
-        let _ = tree;
-        Ok(Vec::new())
-    }
-
-    /// The keys of a tree that earlier statements have written, in any order; `None` when they are too many to be in memory. Like every
-    /// read it makes the statement's snapshot final, which may still advance before that.
-    fn written_keys(&self, tree: TreeId) -> Result<Option<Vec<Bytes>>>;
 
     /// Validates, applies and logs. `None`: nothing was written. The commit may be acknowledged once
     /// [`Store::wait_durable`] has answered for the LSN. The transaction is over, whatever comes back.
@@ -464,7 +402,7 @@ pub trait ChangedKeys: Send + Sync {
 
 /// The engine of one compute.
 pub trait Store: Send + Sync {
-    /// Finds out which pages have changed after `since`, an LSN from before this compute began, so that [`Transaction::leaves`] tells it. An
+    /// Finds out which pages have changed after `since`, an LSN from before this compute began, so that [`Statement::leaves`] tells it. An
     /// error when that cannot be known any more.
     fn learn_changes(&self, since: Lsn) -> Result<()> {
         let _ = since;

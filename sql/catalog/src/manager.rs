@@ -7,7 +7,7 @@
 //! session ever plans with objects that a lost log tail could take back, or whose trees its own snapshot does not hold.
 //!
 //! **Order for a statement:** take the catalog, plan, lock the tables, take the catalog again (same `Arc`:
-//! go on; else plan anew), and only then `begin_statement`: its snapshot then holds every object planned with.
+//! go on; else plan anew), and only then begin the statement: its snapshot then holds every object planned with.
 
 use hashbrown::HashMap;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use super::pinned::PinnedCatalog;
 use super::sequence::Sequences;
 use super::{BOOTSTRAP_ROLE_OID, Catalog, Database, Oid, Role, Schema, TEMPORARY_SCHEMA_PREFIX};
 use crate::error::{Result, SqlError, SqlState};
-use crate::store::{Direction, Interrupt, KeyRange, StatementOutcome, Store, Transaction, TransactionOptions};
+use crate::store::{Direction, Interrupt, KeyRange, Statement, Store, TransactionOptions};
 
 /// `pg_database.oid` of the database `postgres`, as in Postgres 15.
 pub const POSTGRES_DATABASE_OID: Oid = 5;
@@ -94,30 +94,31 @@ impl CatalogChanges {
     }
 }
 
-fn has_objects(transaction: &dyn Transaction, store: &dyn Store) -> Result<bool> {
-    transaction.begin_statement_at_newest()?;
-    transaction.scan(store.catalog_tree(), KeyRange::ALL, Direction::Forward)?.advance()
+fn has_objects(statement: &Statement, store: &dyn Store) -> Result<bool> {
+    statement.scan(store.catalog_tree(), KeyRange::ALL, Direction::Forward)?.advance()
 }
 
 /// Whether the first primary of a database has written the first objects: a replica cannot serve before.
 pub fn is_initialized(store: &dyn Store) -> Result<bool> {
     let transaction = store.begin(TransactionOptions::default(), Arc::new(Interrupt::default()))?;
-    has_objects(&*transaction, store)
+    let statement = transaction.begin_statement_at_newest()?;
+    has_objects(&statement, store)
 }
 
 impl CatalogManager {
     /// Opens the catalog of a store, writing the first objects when it is empty.
     pub fn open(store: Arc<dyn Store>) -> Result<Self> {
         let transaction = store.begin(TransactionOptions::default(), Arc::new(Interrupt::default()))?;
-        let empty = !has_objects(&*transaction, &*store)?;
+        let statement = transaction.begin_statement_at_newest()?;
+        let empty = !has_objects(&statement, &*store)?;
         if empty && store.is_standby() {
             let message = "the database has not been initialized by its primary yet";
             return Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, message));
         }
         if empty {
-            Catalog::bootstrap(&*transaction, &*store)?;
+            Catalog::bootstrap(&statement, &*store)?;
         }
-        transaction.end_statement(StatementOutcome::Keep);
+        statement.finish();
         if let Some(lsn) = transaction.commit()? {
             store.block_until_durable(lsn)?;
         }
@@ -208,9 +209,9 @@ impl CatalogManager {
     /// Temporary schemas, by database and name. Those found at start-up belong to sessions that are gone.
     pub fn temporary_schemas(&self) -> Result<Vec<(Oid, String)>> {
         let transaction = self.store.begin(TransactionOptions::default(), Arc::new(Interrupt::default()))?;
-        transaction.begin_statement_at_newest()?;
+        let statement = transaction.begin_statement_at_newest()?;
         let range = KeyRange::prefix(Bytes::from(vec![ObjectKind::Schema as u8]));
-        let mut cursor = transaction.scan(self.store.catalog_tree(), range, Direction::Forward)?;
+        let mut cursor = statement.scan(self.store.catalog_tree(), range, Direction::Forward)?;
         let mut found = Vec::new();
         while cursor.advance()? {
             let key = ObjectKey::decode(cursor.key())?;
@@ -229,21 +230,22 @@ impl CatalogManager {
     fn read(&self, database: Oid, known: Option<Arc<Catalog>>, version: u64) -> Result<Arc<Catalog>> {
         self.store.block_until_durable(Lsn(version))?;
         let transaction = self.store.begin(TransactionOptions::default(), Arc::new(Interrupt::default()))?;
-        transaction.begin_statement()?;
+        let statement = transaction.begin_query()?;
+        let snapshot = statement.snapshot_lsn()?;
         let changes = known.and_then(|known| {
-            let delta = self.store.catalog_changes(Lsn(known.version()), transaction.snapshot_lsn())?;
+            let delta = self.store.catalog_changes(Lsn(known.version()), snapshot)?;
             Some((known, delta))
         });
         let mut catalog;
         if let Some((known, delta)) = changes {
             catalog = Arc::unwrap_or_clone(known);
             for key in &delta.keys {
-                let value = transaction.get(self.store.catalog_tree(), key)?;
+                let value = statement.get(self.store.catalog_tree(), key)?;
                 catalog.apply_row(key, value.as_deref())?;
             }
             catalog.set_version(delta.version.0);
         } else {
-            catalog = Arc::unwrap_or_clone(Catalog::load(&*transaction, &*self.store, database)?);
+            catalog = Arc::unwrap_or_clone(Catalog::load(&statement, &*self.store, database)?);
             // It may hold later commits already; it is known to hold this one.
             catalog.set_version(version);
         }
@@ -255,11 +257,11 @@ impl CatalogManager {
 impl Catalog {
     /// Writes what an empty store begins with: role `postgres` (superuser), databases `postgres` and
     /// `template1`, and their schema `public`.
-    pub fn bootstrap(transaction: &dyn Transaction, store: &dyn Store) -> Result<()> {
+    pub fn bootstrap(statement: &Statement, store: &dyn Store) -> Result<()> {
         let put = |database: Oid, object: Object| {
-            transaction.put(store.catalog_tree(), &object.key(database).encode(), object.encode()?)
+            statement.put(store.catalog_tree(), &object.key(database).encode(), object.encode()?)
         };
-        put(0, Object::Counters(transaction.create_tree()?))?;
+        put(0, Object::Counters(statement.create_tree()?))?;
         put(0, Object::Role(Role::superuser(BOOTSTRAP_ROLE_OID, "postgres")))?;
         let owner = BOOTSTRAP_ROLE_OID;
         for (database, name) in [(POSTGRES_DATABASE_OID, "postgres"), (TEMPLATE_DATABASE_OID, "template1")] {

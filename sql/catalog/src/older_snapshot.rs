@@ -23,7 +23,7 @@ use storage::Lsn;
 use super::object::{Object, ObjectKey, ObjectKind, decode_row};
 use super::{Catalog, CatalogChanges, CatalogManager, Index, Oid, Table};
 use crate::error::{Result, SqlError, SqlState};
-use crate::store::{Direction, IsolationLevel, KeyRange, Store, Transaction, TransactionOptions};
+use crate::store::{self, Direction, IsolationLevel, KeyRange, Store, Transaction, TransactionOptions};
 
 /// The descriptors that a transaction has compared with its snapshot, with the results.
 pub(super) type SnapshotTables = HashMap<Oid, (Arc<Table>, Visibility)>;
@@ -77,8 +77,7 @@ impl CatalogManager {
                 Visibility::Empty(readable) => (readable, false),
                 // A referential action may have written to the new trees.
                 Visibility::OldTrees(readable)
-                    if !locks_rows_of(table.oid)
-                        && transaction.written_keys(table.tree)?.is_some_and(|keys| keys.is_empty()) =>
+                    if !locks_rows_of(table.oid) && !transaction.has_written_to(table.tree) =>
                 {
                     (readable, false)
                 }
@@ -146,7 +145,7 @@ impl Comparison<'_> {
         let past = reader(self.store, self.snapshot)?;
         // An index that the transaction has built has entries for rows that it does not see.
         let empty = || Visibility::Empty(Arc::new(with_indexes(now, |index| !is_own(index.tree()))));
-        let then = match self.descriptor(now.oid, &*past)? {
+        let then = match self.descriptor(now.oid, &past)? {
             Some(then) if then.truncations == now.truncations => then,
             _ if is_own(now.tree) => return Ok(Visibility::Current),
             _ => return Ok(empty()),
@@ -154,7 +153,7 @@ impl Comparison<'_> {
         if then.rewrites != now.rewrites {
             return Ok(if is_own(now.tree) { Visibility::Current } else { Visibility::Rewritten });
         }
-        let own_trees_fit = now.trees().any(is_own) && self.is_unchanged(&then, &*past)?;
+        let own_trees_fit = now.trees().any(is_own) && self.is_unchanged(&then, &past)?;
         if then.tree == now.tree {
             let fits =
                 |index: &Index| then.trees().any(|tree| tree == index.tree()) || own_trees_fit && is_own(index.tree());
@@ -172,9 +171,9 @@ impl Comparison<'_> {
     }
 
     /// Whether no commit has changed a table's rows since the snapshot. The transaction's DDL has locked out writers.
-    fn is_unchanged(&self, then: &Table, past: &dyn Transaction) -> Result<bool> {
+    fn is_unchanged(&self, then: &Table, past: &store::Statement) -> Result<bool> {
         let present = reader(self.store, self.store.durable_lsn())?;
-        if self.descriptor(then.oid, &*present)?.is_none_or(|committed| committed.tree != then.tree) {
+        if self.descriptor(then.oid, &present)?.is_none_or(|committed| committed.tree != then.tree) {
             return Ok(false);
         }
         let leaves = present.leaves(then.tree)?;
@@ -182,7 +181,7 @@ impl Comparison<'_> {
             && leaves.iter().map(|leaf| leaf.page).eq(past.leaves(then.tree)?.iter().map(|leaf| leaf.page)))
     }
 
-    fn descriptor(&self, table: Oid, reader: &dyn Transaction) -> Result<Option<Table>> {
+    fn descriptor(&self, table: Oid, reader: &store::Statement) -> Result<Option<Table>> {
         let key = ObjectKey::new(ObjectKind::Table, self.database, table);
         let stored = reader.get(self.store.catalog_tree(), &key.encode())?;
         Ok(match stored.map(|value| decode_row(key, &value)).transpose()? {
@@ -192,13 +191,12 @@ impl Comparison<'_> {
     }
 }
 
-/// A transaction that reads committed rows at an LSN.
-fn reader(store: &dyn Store, at: Lsn) -> Result<Arc<dyn Transaction>> {
+/// A statement that reads committed rows at an LSN.
+fn reader(store: &dyn Store, at: Lsn) -> Result<store::OpenStatement> {
     let options = TransactionOptions { isolation: IsolationLevel::RepeatableRead, read_only: true };
     let reader = store.begin(options, Arc::default())?;
     reader.read_at(at)?;
-    reader.begin_statement()?;
-    Ok(reader)
+    reader.begin_query()
 }
 
 /// A copy of a descriptor in which only some indexes may be read.

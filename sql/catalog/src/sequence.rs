@@ -14,7 +14,7 @@ use storage::TreeId;
 use super::{Oid, Sequence};
 use crate::error::{Result, SqlError, SqlState};
 pub use crate::functions::information::SequencePosition;
-use crate::store::{Store, Transaction};
+use crate::store::{Statement, Store};
 
 /// Values reserved at first, as Postgres' `SEQ_LOG_VALS`.
 const FIRST_BLOCK: u64 = 32;
@@ -141,7 +141,7 @@ impl Sequence {
     pub fn logged_position(
         &self,
         store: &dyn Store,
-        transaction: &dyn Transaction,
+        transaction: &Statement,
         counters: TreeId,
     ) -> Result<SequencePosition> {
         let stored = match store.get_newest(counters, &key(self))? {

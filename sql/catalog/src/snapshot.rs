@@ -19,7 +19,7 @@ use super::{
 };
 use crate::error::{Result, SqlError, SqlState};
 use crate::shared_map::SharedMap;
-use crate::store::{Direction, KeyRange, Store, Transaction};
+use crate::store::{Direction, KeyRange, Statement, Store};
 use crate::types::text::quote_identifier;
 pub use crate::types::text::split_qualified_name;
 
@@ -71,8 +71,8 @@ impl Catalog {
     ///
     /// Ordinary statements take it from a [`super::CatalogManager`] instead, which reads it only when it
     /// has changed.
-    pub fn load(transaction: &dyn Transaction, store: &dyn Store, database: Oid) -> Result<Arc<Catalog>> {
-        let mut catalog = Catalog { database, version: transaction.snapshot_lsn().0, ..Catalog::default() };
+    pub fn load(transaction: &Statement, store: &dyn Store, database: Oid) -> Result<Arc<Catalog>> {
+        let mut catalog = Catalog { database, version: transaction.snapshot_lsn()?.0, ..Catalog::default() };
         super::predefined::roles().for_each(|role| catalog.insert(Object::Role(role)));
         let mut cursor = transaction.scan(store.catalog_tree(), KeyRange::ALL, Direction::Forward)?;
         while cursor.advance()? {

@@ -36,6 +36,14 @@ pub(super) fn alter(work: &mut Work<'_>, statement: &AlterTable) -> Result<()> {
     if found.definition().is_some() || matches!(found, Relation::Index(_) | Relation::Sequence(_)) {
         statement.actions.iter().try_for_each(|action| refuse_unless_table(&found, action))?;
     }
+    let renames = |action: &TableAction| {
+        matches!(action, TableAction::Rename(_) | TableAction::RenameColumn { .. } | TableAction::SetSchema(_))
+    };
+    if let Relation::Table(table) = &found
+        && !statement.actions.iter().all(renames)
+    {
+        work.require_unused(table, "ALTER TABLE")?;
+    }
     statement.actions.iter().try_for_each(|action| apply(work, &name, action))
 }
 

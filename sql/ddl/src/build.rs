@@ -10,7 +10,7 @@ use crate::catalog::{Index, Table};
 use crate::entry_sorter::EntrySorter;
 use crate::error::{Result, SqlError, SqlState};
 use crate::planner::stored::index_reads;
-use crate::store::{BulkPush, Direction, KeyRange};
+use crate::store::{BulkPush, Direction, KeyRange, Statement};
 use crate::table::{
     ColumnDecoder, IndexAccess, LoadingLongValues, LongValueLoader, LongValues, RowCodec, RunContext, TableAccess,
     UniqueKey, WriteContext,
@@ -22,9 +22,9 @@ pub type EachRow<'a> = &'a mut dyn FnMut(&[u8], &Row, Option<&[u8]>) -> Result<(
 
 impl Work<'_> {
     /// What writing to tables needs.
-    pub fn write_context(&self) -> WriteContext<'_> {
+    pub fn write_context<'a>(&'a self, statement: &'a Statement) -> WriteContext<'a> {
         WriteContext {
-            transaction: &**self.context.transaction,
+            transaction: statement,
             store: &**self.context.manager.store(),
             row_ids: self.context.row_ids,
             eval: self.context.eval,
@@ -45,7 +45,7 @@ impl Work<'_> {
 
     /// Every row of a table: its key, the columns that `decoders` read, and as it is stored.
     pub fn for_each_decoded(&self, table: &Table, decoders: &[ColumnDecoder], visit: EachRow<'_>) -> Result<()> {
-        let transaction = self.context.transaction;
+        let transaction = self.statement();
         let codec = RowCodec::new(table);
         let mut cursor = transaction.scan(table.tree, KeyRange::ALL, Direction::Forward)?;
         let mut row: Row = vec![Datum::Null; table.columns.len()];
@@ -53,16 +53,16 @@ impl Work<'_> {
             transaction.interrupt().check()?;
             let reader = codec.reader(cursor.value())?;
             for decoder in decoders {
-                row[decoder.column] = decoder.read(&reader, &**transaction)?;
+                row[decoder.column] = decoder.read(&reader, &transaction)?;
             }
             visit(cursor.key(), &row, Some(cursor.value()))?;
         }
         Ok(())
     }
 
-    fn run_context<'a>(&'a self, table: &'a Table) -> RunContext<'a> {
+    fn run_context<'a>(&'a self, statement: &'a Statement, table: &'a Table) -> RunContext<'a> {
         RunContext {
-            transaction: &**self.context.transaction,
+            transaction: statement,
             table,
             work_mem_bytes: self.context.work_mem_bytes,
             temporary_directory: &self.context.temporary_directory,
@@ -92,7 +92,10 @@ impl Work<'_> {
     /// 55006 while a deferred UNIQUE or PRIMARY KEY constraint is violated: its pending checks name keys as they are stored now.
     pub fn refuse_pending_duplicates(&self, table: &Table) -> Result<()> {
         for index in table.indexes.iter().filter(|index| index.deferral.is_deferrable()) {
-            if IndexAccess::new(table, index).find_duplicate(&self.run_context(table), KeyRange::ALL)?.is_some() {
+            if IndexAccess::new(table, index)
+                .find_duplicate(&self.run_context(&self.statement(), table), KeyRange::ALL)?
+                .is_some()
+            {
                 let message = format!("cannot ALTER TABLE \"{}\" because it has pending trigger events", table.name);
                 return Err(SqlError::new(SqlState::OBJECT_IN_USE, message));
             }
@@ -107,7 +110,7 @@ impl Work<'_> {
         }
         self.next_layer()?;
         let access = IndexAccess::new(table, index);
-        match access.find_duplicate(&self.run_context(table), KeyRange::ALL)? {
+        match access.find_duplicate(&self.run_context(&self.statement(), table), KeyRange::ALL)? {
             None => Ok(()),
             Some(values) => {
                 Err(self.not_unique(access.violation(table, &values, self.context.eval), &access.index().name))
@@ -143,7 +146,9 @@ impl Work<'_> {
             match stored {
                 Some(stored) => value.extend_from_slice(stored),
                 None => {
-                    let mut sink = LoadingLongValues { loader: &mut long_values, context: self.write_context() };
+                    let statement = self.statement();
+                    let mut sink =
+                        LoadingLongValues { loader: &mut long_values, context: self.write_context(&statement) };
                     access.codec().encode(row, &LongValues::default(), &mut sink, &mut encoder, &mut value)?;
                 }
             }
@@ -163,7 +168,7 @@ impl Work<'_> {
                 let key_of = |value: &[u8]| {
                     let primary = new.primary_key.as_ref().expect("only a primary key can have duplicates");
                     let mut row = Row::new();
-                    access.codec().decode_all(value, &**self.context.transaction, &mut row)?;
+                    access.codec().decode_all(value, &self.statement(), &mut row)?;
                     let violation = access.duplicate(UniqueKey::Primary, &row, self.context.eval);
                     Ok(self.not_unique(violation, &primary.name))
                 };
@@ -228,8 +233,8 @@ impl IndexBuilder {
         let (access, codec) = (self.access, RowCodec::new(table));
         work.load(access.tree(), self.sorter, |_, row_key| {
             let mut row = Row::new();
-            match work.context.transaction.get(table.tree, row_key)? {
-                Some(value) => codec.decode_all(&value, &**work.context.transaction, &mut row)?,
+            match work.statement().get(table.tree, row_key)? {
+                Some(value) => codec.decode_all(&value, &work.statement(), &mut row)?,
                 None => return Err(SqlError::internal("an indexed row is gone")),
             }
             let values = access.values(&row)?.unwrap_or_default();

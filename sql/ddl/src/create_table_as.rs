@@ -10,7 +10,7 @@ use super::work::Work;
 use crate::catalog::{Column, Oid, Table};
 use crate::error::{Result, SqlError, SqlState};
 use crate::plan::Plan;
-use crate::store::{StatementOutcome, TableLockMode};
+use crate::store::{StatementMode, TableLockMode};
 use crate::types::{DataType, Row};
 
 /// The query of CREATE TABLE AS or CREATE MATERIALIZED VIEW.
@@ -89,8 +89,7 @@ impl Work<'_> {
         if transaction.options().isolation.is_by_statement() {
             return Ok(plan);
         }
-        transaction.end_statement(StatementOutcome::Keep);
-        transaction.begin_statement()?;
+        self.next_step(StatementMode::Write)?;
         let statement = Dml::Query(Box::new(query.clone()));
         let planned = self.plan_query(&statement)?;
         let adapted =

@@ -230,7 +230,7 @@ pub(super) fn drop(work: &mut Work<'_>, statement: &DropDatabase) -> Result<()> 
         keys.extend([(ObjectKind::Table, table.oid), (ObjectKind::Statistics, table.oid)]);
     }
     for sequence in inside.sequences() {
-        transaction.delete(inside.counters(), &crate::catalog::sequence::key(sequence))?;
+        work.statement().delete(inside.counters(), &crate::catalog::sequence::key(sequence))?;
         keys.push((ObjectKind::Sequence, sequence.oid));
     }
     keys.extend(inside.views().map(|view| (ObjectKind::View, view.oid)));

@@ -210,6 +210,7 @@ fn drop_index(work: &mut Work<'_>, name: &QualifiedName, if_exists: bool, cascad
         let hint = format!("You can drop constraint {index} on table {} instead.", table.name);
         return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message).with_hint(hint));
     };
+    work.require_unused(table, "DROP INDEX")?;
     work.release_index(plain.oid, &format!("index {index}"), cascade)?;
     work.context.transaction.drop_tree(plain.tree())?;
     let table = work.catalog.table(table.oid).ok_or_else(|| SqlError::internal("a locked table is gone"))?;
@@ -477,6 +478,7 @@ impl Work<'_> {
             }
             Target::Table(oid) => {
                 let Some(table) = self.catalog.table(oid).cloned() else { return Ok(()) };
+                self.require_unused(&table, "DROP TABLE")?;
                 table.trees().try_for_each(|tree| transaction.drop_tree(tree))?;
                 for index in &table.indexes {
                     self.delete_comments(class::RELATION, index.oid)?;
@@ -498,7 +500,7 @@ impl Work<'_> {
             }
             Target::Sequence(oid) => {
                 let Some(sequence) = self.catalog.sequence(oid).cloned() else { return Ok(()) };
-                transaction.delete(self.catalog.counters(), &crate::catalog::sequence::key(&sequence))?;
+                self.statement().delete(self.catalog.counters(), &crate::catalog::sequence::key(&sequence))?;
                 self.delete_comments(class::RELATION, oid)?;
                 self.delete(ObjectKind::Sequence, oid)
             }

@@ -108,10 +108,10 @@ impl Work<'_> {
         }
     }
 
-    /// Opens a plan in the running statement layer.
+    /// Opens a plan in the current step.
     pub fn execute(&self, plan: Arc<Plan>) -> Result<Execution> {
         let context = ExecContext {
-            transaction: Arc::clone(self.context.transaction),
+            transaction: self.statement(),
             store: Arc::clone(self.context.manager.store()),
             catalog: Arc::clone(&self.catalog),
             params: Arc::from([]),

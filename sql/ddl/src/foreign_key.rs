@@ -226,7 +226,6 @@ impl Work<'_> {
         let parent = if constraint.parent == table.oid { Some(table) } else { self.catalog.table(constraint.parent) };
         let parent = parent.ok_or_else(|| SqlError::internal("a locked table is gone"))?;
         let access = ForeignKeyAccess::new(constraint, table, parent)?;
-        let context = self.write_context();
         // Neighbouring rows often refer to the same key.
         let mut last = Wanted::Nothing;
         self.for_each_row(table, &constraint.columns, |_, row| {
@@ -235,7 +234,7 @@ impl Work<'_> {
                 return Ok(());
             }
             let found = match &wanted {
-                Wanted::Key(key) => access.exists(context, key)?,
+                Wanted::Key(key) => access.exists(&**self.context.transaction, key)?,
                 Wanted::Nothing | Wanted::Mixed | Wanted::Impossible => false,
             };
             if !found {

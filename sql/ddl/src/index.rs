@@ -39,6 +39,7 @@ pub(super) fn create(work: &mut Work<'_>, statement: &CreateIndex) -> Result<()>
     }
     // Conflicts with itself: two builds on a table would both rewrite its descriptor.
     let table = work.lock_stored(&table_name, TableLockMode::ShareRowExclusive)?;
+    work.require_unused(&table, "CREATE INDEX")?;
     work.catalog.require_schema_privilege(work.context.role, table.schema, Privilege::Create)?;
     let mut index = Index {
         table: table.oid,

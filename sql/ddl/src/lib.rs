@@ -1,7 +1,6 @@
 //! DDL: statements that change the catalog, inside the caller's transaction.
 //!
-//! [`execute`] opens and closes the statement layers of the transaction itself (some statements need
-//! several): the session calls it *between* `begin_statement`/`end_statement` pairs, and on an error finds
+//! [`execute`] begins the store's statements itself, since some commands need several. An error leaves
 //! the transaction and [`CatalogChanges`] as they were before. Locks come first: names and tables are locked,
 //! then the catalog is read again, then things are decided.
 
@@ -82,7 +81,7 @@ use crate::catalog::{CatalogChanges, CatalogManager, Oid, TemporaryObjects};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::HashMemory;
 use crate::functions::EvalContext;
-use crate::store::{StatementOutcome, Transaction};
+use crate::store::Transaction;
 use crate::table::RowIds;
 
 /// What a statement that answers with a command tag answers: `CREATE TABLE`, `SELECT 3` …
@@ -91,8 +90,10 @@ pub struct CommandTag(pub String);
 
 /// What DDL works with.
 pub struct DdlContext<'a> {
-    /// The transaction, outside of any statement layer.
+    /// The transaction.
     pub transaction: &'a Arc<dyn Transaction>,
+    /// Tables that open statements of the session read.
+    pub tables_in_use: &'a [Oid],
     /// The store's catalog.
     pub manager: &'a CatalogManager,
     /// What this transaction has changed in the catalog.
@@ -148,14 +149,15 @@ fn in_statement<T>(context: &DdlContext<'_>, run: impl FnOnce(&mut Work<'_>) -> 
     let transaction = context.transaction;
     let mark = context.changes.lock().mark();
     let savepoint = transaction.savepoint();
-    let result = transaction.begin_statement().and_then(|()| run(&mut Work::new(context)?));
-    match &result {
-        Ok(_) => transaction.end_statement(StatementOutcome::Keep),
-        Err(_) => {
-            transaction.end_statement(StatementOutcome::Discard);
-            transaction.rollback_to(savepoint);
-            context.changes.lock().rollback_to(mark);
-        }
+    let result = transaction.begin_statement().and_then(|statement| {
+        let step = work::Step::new(Some(statement));
+        let result = run(&mut Work::new(context, &step)?)?;
+        step.into_inner().expect("every step has begun").finish();
+        Ok(result)
+    });
+    if result.is_err() {
+        transaction.rollback_to(savepoint);
+        context.changes.lock().rollback_to(mark);
     }
     transaction.release(savepoint);
     result

@@ -228,6 +228,7 @@ fn tables_within(work: &Work<'_>, name: Option<&str>, kind: ReindexScope) -> Res
 /// Gives all secondary indexes of a locked table, or `only` one, a new tree.
 fn rebuild(work: &mut Work<'_>, table: Oid, only: Option<Oid>) -> Result<()> {
     let Some(old) = work.catalog.table(table).cloned() else { return Ok(()) };
+    work.require_unused(&old, "REINDEX TABLE")?;
     let (transaction, mut table) = (work.context.transaction, Table::clone(&old));
     for index in table.indexes.iter_mut().filter(|index| only.is_none_or(|oid| oid == index.oid)) {
         transaction.drop_tree(index.tree())?;

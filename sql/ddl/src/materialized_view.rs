@@ -107,6 +107,7 @@ fn replace_rows(
     no_data: bool,
     concurrently: bool,
 ) -> Result<()> {
+    work.require_unused(table, "REFRESH MATERIALIZED VIEW")?;
     let plan = match no_data {
         true => None,
         false => Some(work.snapshot_plan(&*syntax::parse_query(&view.query)?, table.owner)?),
@@ -165,7 +166,8 @@ impl Work<'_> {
             }
         }
         drop(execution);
-        let (access, context) = (TableAccess::new(table), self.write_context());
+        let statement = self.statement();
+        let (access, context) = (TableAccess::new(table), self.write_context(&statement));
         self.for_each_decoded(table, &decoders, &mut |key, row, stored| match old.get_mut(&digest(row)) {
             Some(left) if *left > 0 => {
                 *left -= 1;

@@ -58,7 +58,7 @@ impl Work<'_> {
         access: &TableAccess,
         mut visit: impl FnMut(&[u8], &[u8]) -> Result<bool>,
     ) -> Result<()> {
-        let transaction = self.context.transaction;
+        let transaction = self.statement();
         let columns: Vec<usize> = access.key_columns().iter().map(|column| column.column).collect();
         let decoders = access.codec().decoders(&columns, &[]);
         let mut row: Row = vec![Datum::Null; old.columns.len()];
@@ -68,7 +68,7 @@ impl Work<'_> {
             transaction.interrupt().check()?;
             let reader = access.codec().reader(cursor.value())?;
             for (column, decoder) in columns.iter().zip(&decoders) {
-                row[*column] = decoder.read(&reader, &**transaction)?;
+                row[*column] = decoder.read(&reader, &transaction)?;
             }
             key.clear();
             if columns.iter().all(|column| !row[*column].is_null()) {

@@ -55,7 +55,7 @@ fn create_elements(work: &mut Work<'_>, name: &str, owner: Oid, elements: &[Ddl]
         ranked.push((rank, element));
     }
     ranked.sort_by_key(|(rank, _)| *rank);
-    let mut inner = Work::new(&context)?;
+    let mut inner = Work::new(&context, work.step)?;
     ranked.into_iter().try_for_each(|(_, element)| super::dispatch(element, &mut inner).map(drop))?;
     work.refresh()
 }

@@ -82,6 +82,7 @@ impl Session {
         let notices = Mutex::default();
         let (transaction, changes, _) = self.transaction.as_ref().unwrap();
         let context = DdlContext {
+            tables_in_use: &[],
             transaction,
             manager: &self.manager,
             changes,

@@ -49,6 +49,7 @@ fn empty(work: &mut Work<'_>, statement: &Truncate, is_refill: bool) -> Result<(
     }
     for oid in tables {
         let table = work.catalog.table(oid).cloned().ok_or_else(|| SqlError::internal("a locked table is gone"))?;
+        work.require_unused(&table, "TRUNCATE")?;
         let mut emptied = work.with_new_trees(&table)?;
         emptied.truncations += u64::from(!is_refill);
         work.put_table(emptied)?;
@@ -133,7 +134,7 @@ impl Work<'_> {
         let store = self.context.manager.store();
         self.context.manager.sequences().prepare(&**store, self.catalog.counters(), &moved, position)?;
         let key = crate::catalog::sequence::key(sequence);
-        self.context.transaction.delete(self.catalog.counters(), &key)?;
+        self.statement().delete(self.catalog.counters(), &key)?;
         self.put(Object::Sequence(moved))
     }
 }

@@ -195,7 +195,7 @@ impl Work<'_> {
     /// Before a primary key is dropped: 2BP01 for the views that need it to select columns which they do not group by.
     /// CASCADE drops them.
     pub fn release_grouped_views(&mut self, table: &Table, constraint: &str, cascade: bool) -> Result<()> {
-        let mut keyless = Work { context: self.context, catalog: Arc::clone(&self.catalog) };
+        let mut keyless = Work { context: self.context, step: self.step, catalog: Arc::clone(&self.catalog) };
         Arc::make_mut(&mut keyless.catalog).insert(Object::Table(Table { primary_key: None, ..table.clone() }));
         let needs_key = |view: &Relation| {
             view.definition().is_some_and(|(query, _)| {

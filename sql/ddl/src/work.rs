@@ -1,5 +1,6 @@
 //! [`Work`]: one running DDL statement. Locks, names, and the catalog as changed so far.
 
+use std::cell::RefCell;
 use std::sync::Arc;
 
 use syntax::ast::{self, RoleSpec, TypeName};
@@ -12,7 +13,7 @@ use crate::catalog::{
     Catalog, INFORMATION_SCHEMA_OID, Oid, PG_CATALOG_OID, Privilege, Relation, Role, TEMPORARY_SCHEMA_PREFIX, Table,
 };
 use crate::error::{Result, SqlError, SqlState};
-use crate::store::{RowLockMode, StatementOutcome, TableLockMode, WaitPolicy};
+use crate::store::{OpenStatement, RowLockMode, Statement, StatementMode, TableLockMode, WaitPolicy};
 use crate::types::DataType;
 pub(super) use crate::types::text::MAX_NAME_BYTES;
 
@@ -21,7 +22,11 @@ pub(super) struct Work<'a> {
     pub context: &'a DdlContext<'a>,
     /// The newest catalog with this transaction's changes.
     pub catalog: Arc<Catalog>,
+    pub step: &'a Step,
 }
+
+/// The store's statement for the current step of a DDL statement. `None` once the next one has failed to begin.
+pub(super) type Step = RefCell<Option<OpenStatement>>;
 
 /// A name of an object, with the schema it was given with.
 #[derive(Clone, Debug)]
@@ -59,9 +64,9 @@ pub(super) fn relation_of_column(column: &ast::QualifiedName, work: &Work<'_>) -
 }
 
 impl<'a> Work<'a> {
-    pub fn new(context: &'a DdlContext<'a>) -> Result<Self> {
+    pub fn new(context: &'a DdlContext<'a>, step: &'a Step) -> Result<Self> {
         let catalog = context.manager.catalog(context.database, &mut context.changes.lock())?;
-        Ok(Self { context, catalog })
+        Ok(Self { context, catalog, step })
     }
 
     /// Reads the catalog again: after every lock that was waited for.
@@ -70,10 +75,33 @@ impl<'a> Work<'a> {
         Ok(())
     }
 
-    /// Ends the statement layer and opens one that sees every commit and everything written so far.
+    /// The statement that rows are read and written in, until the next step.
+    pub fn statement(&self) -> Statement {
+        self.step.borrow().as_ref().expect("DDL stops when a step fails to begin").handle()
+    }
+
+    /// Begins a step that sees every commit and everything written so far.
     pub fn next_layer(&self) -> Result<()> {
-        self.context.transaction.end_statement(StatementOutcome::Keep);
-        self.context.transaction.begin_statement_at_newest()
+        self.next_step(StatementMode::WriteAtNewest)
+    }
+
+    /// Begins a step that sees everything written so far.
+    pub fn next_step(&self, mode: StatementMode) -> Result<()> {
+        if let Some(ended) = self.step.take() {
+            ended.finish();
+        }
+        self.step.replace(Some(self.context.transaction.begin(mode)?));
+        Ok(())
+    }
+
+    /// 55006 if an open statement of the session reads a table.
+    pub fn require_unused(&self, table: &Table, command: &str) -> Result<()> {
+        if !self.context.tables_in_use.contains(&table.oid) {
+            return Ok(());
+        }
+        let name = &table.name;
+        let message = format!("cannot {command} \"{name}\" because it is being used by active queries in this session");
+        Err(SqlError::new(SqlState::OBJECT_IN_USE, message))
     }
 
     /// Writes an object of the session's database.
@@ -89,7 +117,7 @@ impl<'a> Work<'a> {
         let key = object.key(database).encode();
         let value = object.encode()?;
         let tree = self.context.manager.store().catalog_tree();
-        self.context.transaction.put(tree, &key, value.clone())?;
+        self.statement().put(tree, &key, value.clone())?;
         self.context.changes.lock().push(key, Some(value));
         if database == self.context.database {
             Arc::make_mut(&mut self.catalog).insert(object);
@@ -142,7 +170,7 @@ impl<'a> Work<'a> {
     pub fn delete_key(&mut self, key: ObjectKey) -> Result<()> {
         let bytes = key.encode();
         let tree = self.context.manager.store().catalog_tree();
-        self.context.transaction.delete(tree, &bytes)?;
+        self.statement().delete(tree, &bytes)?;
         self.context.changes.lock().push(bytes, None);
         if key.database == 0 || key.database == self.context.database {
             Arc::make_mut(&mut self.catalog).remove(key);
@@ -167,7 +195,7 @@ impl<'a> Work<'a> {
         key.extend(space.to_be_bytes());
         key.extend(name.as_bytes());
         let tree = self.context.manager.store().catalog_tree();
-        self.context.transaction.lock_row(tree, &key, RowLockMode::Exclusive, WaitPolicy::Block)?;
+        self.statement().lock_row(tree, &key, RowLockMode::Exclusive, WaitPolicy::Block)?;
         self.refresh()
     }
 

@@ -12,7 +12,7 @@ use super::operators::CteState;
 use super::references::References;
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
-use crate::store::Transaction;
+use crate::store::Statement;
 use crate::table::WriteContext;
 use crate::types::{Datum, Row};
 
@@ -95,13 +95,13 @@ impl Context {
     }
 
     #[inline]
-    pub(crate) fn transaction(&self) -> &dyn Transaction {
-        &*self.exec().transaction
+    pub(crate) fn transaction(&self) -> &Statement {
+        &self.exec().transaction
     }
 
     pub(crate) fn write_context(&self) -> WriteContext<'_> {
         let exec = self.exec();
-        WriteContext { transaction: &*exec.transaction, store: &*exec.store, row_ids: &exec.row_ids, eval: &exec.eval }
+        WriteContext { transaction: &exec.transaction, store: &*exec.store, row_ids: &exec.row_ids, eval: &exec.eval }
     }
 
     /// The error to stop with, if the statement must stop.

@@ -77,15 +77,15 @@ use crate::engine::EngineUse;
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
 use crate::plan::Plan;
-use crate::store::{Store, Transaction};
+use crate::store::{OpenStatement, Statement, Store};
 use crate::table::RowIds;
 use crate::types::{Datum, Row};
 
 /// What an execution reads and writes through.
 #[derive(Clone)]
 pub struct ExecContext {
-    /// The transaction, with its statement begun.
-    pub transaction: Arc<dyn Transaction>,
+    /// The statement that it runs in.
+    pub transaction: Statement,
     /// The engine.
     pub store: Arc<dyn Store>,
     /// The catalog that the plan was made from.
@@ -112,7 +112,7 @@ pub struct Prepared {
     root: Node,
     shape: context::Shape,
     modifies: bool,
-    foreign_keys: bool,
+    writes_rows: bool,
 }
 
 impl Prepared {
@@ -120,18 +120,14 @@ impl Prepared {
     pub fn new(plan: Arc<Plan>) -> Result<Self> {
         let (root, shape) = compile::compile(&plan)?;
         let modifies = modifies(&plan);
-        let mut foreign_keys = false;
-        plan.for_each_node(&mut |node| {
-            foreign_keys |= node.result_relation().is_some_and(|target| {
-                !target.references.is_empty() || !target.referenced.is_empty() || node.writes_deferrable_key()
-            });
-        });
-        Ok(Self { plan, root, shape, modifies, foreign_keys })
+        let mut writes_rows = false;
+        plan.for_each_node(&mut |node| writes_rows |= node.result_relation().is_some());
+        Ok(Self { plan, root, shape, modifies, writes_rows })
     }
 
-    /// Whether foreign keys or deferrable unique ones have to be kept: the execution is then to be run with [`Execution::run_out`].
-    pub fn has_foreign_keys(&self) -> bool {
-        self.foreign_keys
+    /// Whether any part of the plan writes rows: the execution is then to be run with [`Execution::run_out`].
+    pub fn writes_rows(&self) -> bool {
+        self.writes_rows
     }
 
     /// The plan.
@@ -154,6 +150,8 @@ pub struct Execution {
     root: Box<dyn Operator>,
     modifies: bool,
     _prepared: Arc<Prepared>,
+    /// Ends after the operators and their scans are gone.
+    _statement: Option<OpenStatement>,
 }
 
 impl Execution {
@@ -170,7 +168,17 @@ impl Execution {
         }
         let context = Context::new(context, &prepared.shape, instrumented);
         let root = prepared.root.open(&context);
-        Ok(Self { context, root, modifies: prepared.modifies, _prepared: prepared })
+        Ok(Self { context, root, modifies: prepared.modifies, _prepared: prepared, _statement: None })
+    }
+
+    /// Makes the execution the owner of its statement, a query, which then ends with it.
+    pub fn owning(self, statement: OpenStatement) -> Self {
+        Self { _statement: Some(statement), ..self }
+    }
+
+    /// The statement that it runs in.
+    pub fn statement(&self) -> &Statement {
+        self.context.transaction()
     }
 
     /// Lets searches read so many rows from now on. One more is an error: see `SqlError::is_beyond_allowance`.

@@ -213,7 +213,7 @@ impl Context {
             self.transaction().lock_table(table, TableLockMode::Share, WaitPolicy::Block)?;
             found.table_locked = true;
         }
-        let exists = reference.is_visible(self.write_context(), key)?;
+        let exists = reference.is_visible(&**self.transaction(), key)?;
         if exists && found.keys.len() < MAX_REMEMBERED {
             found.keys.insert(key.clone());
         }
@@ -234,7 +234,7 @@ impl Context {
                 Some(values) => self.keep_key(&reference, true, values.into_iter())?,
                 None => {
                     if let Wanted::Key(key) = &wanted {
-                        reference.check_concurrent_removal(self.write_context().transaction, key)?;
+                        reference.check_concurrent_removal(&**self.transaction(), key)?;
                     }
                     return Err(reference.missing(&row, wanted == Wanted::Mixed, self.eval()));
                 }

@@ -183,6 +183,7 @@ impl RowWriter {
     }
 
     /// Locks the stored row behind an input row, which begins with the columns that `decoders` read and the row's locator.
+    /// 27000 if a nested statement has written the row.
     #[inline]
     pub(super) fn lock(
         &self,
@@ -209,6 +210,10 @@ impl RowWriter {
             }
             LockedRow::Deleted => TargetState::Deleted,
             LockedRow::WrittenByThisStatement => TargetState::AlreadyWritten,
+            LockedRow::WrittenByLaterStatement => {
+                let message = "tuple to be updated or deleted was already modified by an operation triggered by the current command";
+                return Err(SqlError::new(SqlState::TRIGGERED_DATA_CHANGE_VIOLATION, message));
+            }
             LockedRow::Skipped => return Err(SqlError::internal("a blocking lock request was skipped")),
         })
     }

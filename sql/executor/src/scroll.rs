@@ -4,6 +4,7 @@ use super::hash::row_bytes;
 use super::rows::RowBuffer;
 use super::{Execution, Finished};
 use crate::error::Result;
+use crate::store::Statement;
 use crate::types::Row;
 
 /// Memory of a scrolling cursor's rows before they go to its file, which is read back in pieces of this size, bytes.
@@ -44,12 +45,12 @@ pub enum Scrolled {
 }
 
 impl Scroll {
-    /// Nothing runs before the first row is asked for.
-    pub fn new(execution: Execution, keep: Keep) -> Self {
+    /// Nothing runs before the first row is asked for. `passed`: the rows that the execution has given already.
+    pub fn new(execution: Execution, passed: u64, keep: Keep) -> Self {
         let exec = execution.context.exec();
         let memory_bytes = if let Keep::UpTo(bytes) = keep { bytes.max(PIECE_BYTES) } else { PIECE_BYTES };
         let rows = RowBuffer::new(memory_bytes, &exec.temporary_directory);
-        Self { execution: Some(execution), keep, passed: 0, rows, memory_bytes: 0, piece: None }
+        Self { execution: Some(execution), keep, passed, rows, memory_bytes: 0, piece: None }
     }
 
     /// Row `number`, counted from 1, into `out`.
@@ -92,7 +93,7 @@ impl Scroll {
         }
     }
 
-    /// Runs to the end and lets go of the execution: the rows outlive its snapshot. Answers how many there are.
+    /// Runs to the end and ends the statement: the rows outlive its snapshot. Answers how many there are.
     pub fn finish(&mut self) -> Result<u64> {
         let mut row = Row::new();
         while let Some(execution) = &mut self.execution {
@@ -105,21 +106,14 @@ impl Scroll {
         Ok(self.passed + self.rows.len() as u64)
     }
 
-    /// Whether it still reads at the snapshot of its statement.
-    pub fn is_running(&self) -> bool {
-        self.execution.is_some()
+    /// The statement that it still reads in.
+    pub fn statement(&self) -> Option<&Statement> {
+        self.execution.as_ref().map(Execution::statement)
     }
 
     /// Whether passed rows can be asked for.
     pub fn is_scrollable(&self) -> bool {
         self.keep != Keep::Nothing
-    }
-}
-
-impl Scroll {
-    /// The rest of a statement that has given `passed` rows.
-    pub fn resume(execution: Execution, passed: u64) -> Self {
-        Self { passed, ..Self::new(execution, Keep::Nothing) }
     }
 
     /// The rows of a statement that has done its work.

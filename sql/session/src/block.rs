@@ -6,7 +6,7 @@ use syntax::ast::{ParsedStatement, TransactionModes};
 
 use super::{Session, Settings, Severity, TransactionStatus};
 use crate::error::{Result, SqlError, SqlState};
-use crate::store::{IsolationLevel, SavepointId, StatementOutcome, Transaction, TransactionOptions};
+use crate::store::{IsolationLevel, SavepointId, Transaction, TransactionOptions};
 
 /// Where a session stands between transactions.
 #[derive(Default)]
@@ -105,11 +105,6 @@ impl Session {
             self.block = Block::Implicit(self.start_transaction(TransactionModes::default())?);
         }
         Ok(())
-    }
-
-    /// The running transaction, if there is one.
-    pub(super) fn current_transaction(&mut self) -> Option<&Arc<dyn Transaction>> {
-        self.block.open().map(|open| &open.transaction)
     }
 
     fn check_writable(&self, modes: TransactionModes) -> Result<()> {
@@ -243,7 +238,7 @@ impl Session {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
         open.started = true;
-        self.context.import_snapshot(name, &*open.transaction)
+        self.context.import_snapshot(name, &open.transaction)
     }
 
     /// COMMIT. Answers the command tag: a failed transaction's COMMIT is a ROLLBACK.
@@ -310,9 +305,7 @@ impl Session {
         if self.deferred.is_empty() && self.context.temporary.on_commit().is_empty() {
             return Ok(());
         }
-        // Statements follow: what a portal still has to read, it reads before.
-        let parked = self.park_portals("");
-        let checked = parked.and_then(|()| self.check_deferred(None));
+        let checked = self.check_deferred(None);
         checked.and_then(|()| self.run_on_commit()).inspect_err(|_| self.abort_transaction())
     }
 
@@ -408,8 +401,7 @@ impl Session {
                 self.block = Block::Failed(None);
             }
             Block::Explicit(open) => {
-                self.end_running_portals();
-                open.transaction.end_statement(StatementOutcome::Discard);
+                self.end_portals_of_failure(open.savepoints.len());
                 // What came after the last savepoint is lost in any case: others need not wait for its locks.
                 if let Some(savepoint) = open.savepoints.last() {
                     open.transaction.rollback_to(savepoint.id);

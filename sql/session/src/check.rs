@@ -7,7 +7,7 @@ use storage::TreeId;
 use super::SessionContext;
 use crate::catalog::{Catalog, Relation, Table};
 use crate::error::{Result, SqlError, SqlState};
-use crate::store::{PageProblem, Transaction};
+use crate::store::{PageProblem, Statement};
 use crate::types::{Datum, Row, custom};
 
 /// Problems told by one call; a database with more needs a restore, not a longer list.
@@ -42,13 +42,14 @@ struct Named {
 }
 
 impl SessionContext {
-    /// Checks one relation, or everything that the store holds, as of the running statement's snapshot: the
+    /// Checks one relation, or everything that the store holds, in a statement of its own: the
     /// rows that `alluvium_check` answers.
     pub(super) fn check(&self, relation: Option<u32>) -> Result<Vec<Row>> {
         let transaction =
             self.transaction().ok_or_else(|| SqlError::internal("a statement runs outside a transaction"))?;
+        let transaction = transaction.begin_query()?;
         // The catalog as of the snapshot: the newest one may name trees that the snapshot lacks.
-        let catalog = Catalog::load(&*transaction, &*self.server.store, self.database)?;
+        let catalog = Catalog::load(&transaction, &*self.server.store, self.database)?;
         if !catalog.is_superuser(self.role()) {
             let text = "permission denied for function alluvium_check";
             return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, text));
@@ -62,14 +63,14 @@ impl SessionContext {
                 if let Some(index) = index {
                     trees.retain(|named| named.tree == index);
                 }
-                check(&*transaction, &database, &trees, false, &[table], &mut problems)?;
+                check(&transaction, &database, &trees, false, &[table], &mut problems)?;
             }
-            None => self.check_all(&*transaction, &catalog, &mut problems)?,
+            None => self.check_all(&transaction, &catalog, &mut problems)?,
         }
         Ok(problems.rows)
     }
 
-    fn check_all(&self, transaction: &dyn Transaction, own: &Catalog, problems: &mut Problems) -> Result<()> {
+    fn check_all(&self, transaction: &Statement, own: &Catalog, problems: &mut Problems) -> Result<()> {
         if !self.changes.lock().is_empty() {
             let text = "alluvium_check() cannot run in a transaction that has changed the catalog";
             return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, text)
@@ -127,7 +128,7 @@ fn names<'t>(database: &str, catalog: &Catalog, tables: impl Iterator<Item = &'t
 
 /// Pages of the trees, then rows of the tables.
 fn check(
-    transaction: &dyn Transaction,
+    transaction: &Statement,
     database: &str,
     trees: &[Named],
     whole: bool,
@@ -149,12 +150,7 @@ fn check(
     check_rows(transaction, database, tables, problems)
 }
 
-fn check_rows(
-    transaction: &dyn Transaction,
-    database: &str,
-    tables: &[Arc<Table>],
-    problems: &mut Problems,
-) -> Result<()> {
+fn check_rows(transaction: &Statement, database: &str, tables: &[Arc<Table>], problems: &mut Problems) -> Result<()> {
     for table in tables {
         let outcome = crate::table::check_table(table, transaction, &mut |relation, problem| {
             problems.add(database, Some(relation), None, problem)

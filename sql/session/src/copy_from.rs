@@ -15,13 +15,13 @@ use crate::engine::Engine;
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
 use crate::plan::Node;
-use crate::store::{Direction, KeyRange, StatementOutcome, TableLockMode, WaitPolicy};
+use crate::store::{Direction, KeyRange, OpenStatement, TableLockMode, WaitPolicy};
 use crate::types::custom;
 
 /// A COPY that is going on.
 pub(super) enum CopyInProgress {
     /// FROM STDIN.
-    In(Box<CopyIn>),
+    In(Box<CopyIn>, OpenStatement),
     /// TO STDOUT.
     Out(Box<CopyTo>),
 }
@@ -45,7 +45,6 @@ impl Session {
         let binary = matches!(options.format, CopyFormat::Binary | CopyFormat::Parquet);
         self.heavy = true;
         self.holds_locks |= !to;
-        self.park_portals("")?;
         if to {
             let (copy, columns) = self.start_copy_out(parsed, source, options)?;
             if let CopyEndpoint::File(filename) = &statement.endpoint {
@@ -84,11 +83,11 @@ impl Session {
             return Err(SqlError::internal("an INSERT was not planned as one"));
         };
         let target = CopyTarget::of_insert(insert, positions);
-        transaction.begin_statement()?;
-        let context = self.exec_context(transaction, Arc::from([]), eval)?;
+        let statement = transaction.begin_statement()?;
+        let context = self.exec_context(statement.handle(), Arc::from([]), eval)?;
         let copy = CopyIn::begin(target, options, context)?;
         let columns = copy.columns();
-        self.copy_in = Some(CopyInProgress::In(Box::new(copy)));
+        self.copy_in = Some(CopyInProgress::In(Box::new(copy), statement));
         Ok(columns)
     }
 
@@ -100,16 +99,16 @@ impl Session {
         let catalog = self.context.catalog()?;
         if transaction.is_own_tree(table.tree)
             || transaction.options().read_only
+            || self.tables_in_use().contains(&table.oid)
             || !catalog.has_privilege(self.context.role(), table.oid, Privilege::Truncate)
             || !transaction.lock_table(u64::from(table.oid), TableLockMode::AccessExclusive, WaitPolicy::Skip)?
             || !Arc::ptr_eq(&catalog, &self.context.catalog()?)
         {
             return Ok(false);
         }
-        transaction.begin_statement_at_newest()?;
-        let empty = transaction.scan(table.tree, KeyRange::ALL, Direction::Forward).and_then(|mut rows| rows.advance());
-        transaction.end_statement(StatementOutcome::Keep);
-        if empty? {
+        let has_rows =
+            transaction.begin_statement_at_newest()?.scan(table.tree, KeyRange::ALL, Direction::Forward)?.advance()?;
+        if has_rows {
             return Ok(false);
         }
         let schema = catalog.schema_name(table.schema).unwrap_or("public");
@@ -146,8 +145,11 @@ impl Session {
         let State::Running(running) = self.start_plan(&prepared, Arc::from([]))? else {
             return Err(SqlError::internal("a query gives rows"));
         };
-        let lsn = self.transaction()?.snapshot_lsn();
         let writer = if is_parquet {
+            let lsn = match running.statement() {
+                Some(statement) => statement.snapshot_lsn()?,
+                None => self.transaction()?.begin_query()?.snapshot_lsn()?,
+            };
             Writer::parquet(self.engine_for("COPY with format \"parquet\"")?.parquet(&columns, lsn)?)
         } else {
             Writer::lines(lines)
@@ -195,7 +197,7 @@ impl Session {
     pub fn copy_data(&mut self, bytes: &[u8]) -> Result<()> {
         custom::enter(&self.context);
         match &mut self.copy_in {
-            Some(CopyInProgress::In(copy)) => copy.push(bytes).map_err(|error| self.with_schema_name(error)),
+            Some(CopyInProgress::In(copy, _)) => copy.push(bytes).map_err(|error| self.with_schema_name(error)),
             _ => Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, "there is no COPY that takes data")),
         }
     }
@@ -203,11 +205,11 @@ impl Session {
     /// CopyDone: the command tag.
     pub fn copy_done(&mut self) -> Result<String> {
         custom::enter(&self.context);
-        let Some(CopyInProgress::In(copy)) = self.copy_in.take() else {
+        let Some(CopyInProgress::In(copy, statement)) = self.copy_in.take() else {
             return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, "there is no COPY that takes data"));
         };
         let (rows, missing) = copy.finish().map_err(|error| self.with_schema_name(error))?;
-        self.end_copy();
+        statement.finish();
         if let Some(missing) = missing {
             self.run_referential_actions(missing).map_err(|error| self.with_schema_name(error))?;
         }
@@ -229,14 +231,7 @@ impl Session {
         };
         let Some(tag) = out.give(take)? else { return Ok(None) };
         self.copy_in = None;
-        self.end_copy();
         Ok(Some(tag))
-    }
-
-    fn end_copy(&mut self) {
-        if let Some(transaction) = self.current_transaction() {
-            transaction.end_statement(StatementOutcome::Keep);
-        }
     }
 }
 

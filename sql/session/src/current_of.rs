@@ -14,7 +14,7 @@ use super::prepared::oids;
 use super::utility::Utility;
 use crate::catalog::{Oid, Relation, Table};
 use crate::error::{Result, SqlError, SqlState};
-use crate::store::{CursorMark, RowLockMode, StatementOutcome};
+use crate::store::{CursorMark, RowLockMode};
 use crate::table::TableAccess;
 use crate::types::{DataType, Datum, Row};
 
@@ -73,7 +73,6 @@ impl Session {
         let (values, scanned) = self.current_key(cursor, &table)?;
         let condition = self.key_condition(&table, &alias, &scanned.key, &values)?;
         let mut prepared = self.prepare_parsed(Some(parsed.part(with_filter(dml, Some(condition)))), &oids(types))?;
-        self.park_portals("")?;
         // Privileges and table locks come before the lock of the row.
         self.locked_plan(&prepared, parameters)?;
         if let Some(condition) = self.condition_after_move(&table, &alias, &scanned, values, mode)? {
@@ -103,13 +102,12 @@ impl Session {
             return Ok(None);
         }
         let mut values = Row::new();
-        transaction.begin_statement()?;
+        let statement = transaction.begin_query()?;
         if let Some(present) = present
-            && let Some(stored) = transaction.get(table.tree, &present)?
+            && let Some(stored) = statement.get(table.tree, &present)?
         {
-            access.codec().decode(&stored, &scanned.key, &*transaction, &mut values)?;
+            access.codec().decode(&stored, &scanned.key, &statement, &mut values)?;
         }
-        transaction.end_statement(StatementOutcome::Keep);
         self.key_condition(table, alias, &scanned.key, &values).map(Some)
     }
 

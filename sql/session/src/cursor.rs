@@ -1,5 +1,8 @@
 //! SQL cursors: DECLARE, FETCH, MOVE, CLOSE. A cursor is a portal that is read by SQL; portals of the protocol can be, too.
 //!
+//! A cursor keeps its statement open and runs only as far as rows are asked for. It sees its own snapshot, and what the
+//! transaction wrote before it was declared.
+//!
 //! Rows that have been passed can be asked for again, unless NO SCROLL was said; without SCROLL only as long as they fit into
 //! `work_mem`. A cursor WITH HOLD runs to its end when its transaction commits, and keeps its rows.
 
@@ -10,7 +13,7 @@ use parking_lot::Mutex;
 use syntax::ast::{DeclareCursor, Dml, FetchDirection, Ident, ParsedStatement, Query};
 
 use super::current_of::CursorTable;
-use super::portal::{Portal, State, missing_portal};
+use super::portal::{Portal, State, cannot_run, missing_portal};
 use super::prepared::oids;
 use super::utility::Utility;
 use super::{Fetched, Format, Session};
@@ -19,6 +22,7 @@ use crate::error::{Result, SqlError, SqlState};
 use crate::executor::{Keep, Scroll, Scrolled};
 use crate::functions::EvalContext;
 use crate::plan::OutputColumn;
+use crate::planner::PlannedStatement;
 use crate::types::{DataType, Datum, Row};
 
 /// What DECLARE said of a cursor.
@@ -39,8 +43,10 @@ pub(super) struct CursorRows {
     /// The row that it is on, counted from 1: 0 is before the first, one more than there are after the last.
     at: u64,
     eval: Arc<EvalContext>,
-    /// Whether it has a statement's snapshot.
-    reads: bool,
+    /// Its query; `None` for a data change, which has ended.
+    pub query: Option<Arc<PlannedStatement>>,
+    /// A fetch has failed: the execution cannot go on.
+    failed: bool,
     /// The last columns of each row, which are not given: the key of its table's row.
     key_columns: usize,
     /// The key of the row that it is on.
@@ -78,9 +84,8 @@ pub(super) enum Walked {
 }
 
 impl CursorRows {
-    pub fn new(scroll: Scroll, at: u64, eval: Arc<EvalContext>) -> Self {
-        let reads = scroll.is_running();
-        Self { scroll, at, eval, reads, key_columns: 0, key: None }
+    pub fn new(scroll: Scroll, at: u64, eval: Arc<EvalContext>, query: Option<Arc<PlannedStatement>>) -> Self {
+        Self { scroll, at, eval, query, failed: false, key_columns: 0, key: None }
     }
 
     /// The key of the table's row that it is on.
@@ -90,6 +95,14 @@ impl CursorRows {
 
     /// Goes where `walk` says, which keeps what is left to go.
     pub fn walk(
+        &mut self,
+        walk: &mut Walk,
+        give: &mut dyn FnMut(&[Datum], &EvalContext) -> Result<bool>,
+    ) -> Result<Walked> {
+        self.try_walk(walk, give).inspect_err(|_| (self.failed, self.key, self.query) = (true, None, None))
+    }
+
+    fn try_walk(
         &mut self,
         walk: &mut Walk,
         give: &mut dyn FnMut(&[Datum], &EvalContext) -> Result<bool>,
@@ -154,19 +167,8 @@ impl CursorRows {
         Ok(true)
     }
 
-    /// Reads all rows there are. Whether that ended its statement.
-    pub fn finish(&mut self) -> Result<bool> {
-        self.scroll.finish()?;
-        Ok(self.has_ended())
-    }
-
-    /// Whether its statement has ended; true once.
-    pub fn has_ended(&mut self) -> bool {
-        !self.scroll.is_running() && std::mem::take(&mut self.reads)
-    }
-
-    pub fn is_running(&self) -> bool {
-        self.scroll.is_running()
+    pub fn has_failed(&self) -> bool {
+        self.failed
     }
 
     pub fn is_scrollable(&self) -> bool {
@@ -206,7 +208,6 @@ impl Session {
             None => (self.prepare_parsed(Some(of(query.clone())), &oids(types))?, None),
         };
         let (prepared, key_columns) = (Arc::new(prepared), table.as_ref().map_or(0, |table| table.key.len()));
-        self.park_portals("")?;
         let keep = match declare.scroll {
             Some(true) => Keep::All,
             Some(false) => Keep::Nothing,
@@ -214,10 +215,11 @@ impl Session {
         };
         let state = self.start_cursor(&prepared, parameters.clone(), keep)?;
         if let State::Cursor(rows) = &state {
-            rows.lock().key_columns = key_columns;
-        }
-        if let Some(table) = &mut table {
-            table.mark = self.transaction()?.mark_cursor(!query.locking.is_empty())?;
+            let mut rows = rows.lock();
+            rows.key_columns = key_columns;
+            if let (Some(table), Some(statement)) = (&mut table, rows.scroll.statement()) {
+                table.mark = statement.mark_cursor(!query.locking.is_empty())?;
+            }
         }
         let binary = declare.binary;
         let formats = if binary { vec![Format::Binary] } else { Vec::new() };
@@ -240,43 +242,43 @@ impl Session {
     fn cursor(&mut self, name: &str) -> Result<Arc<Mutex<CursorRows>>> {
         let portal = self.portals.get(name).ok_or_else(|| missing_cursor(name))?;
         if let State::Cursor(rows) = &portal.state {
-            return Ok(rows.clone());
+            return if rows.lock().failed { Err(cannot_run(name)) } else { Ok(rows.clone()) };
         }
         if portal.columns.is_none() || !portal.prepared.has_plan() {
-            let message = format!("portal \"{name}\" cannot be run");
-            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+            return Err(cannot_run(name));
         }
         if matches!(portal.state, State::New) {
             let (prepared, parameters) = (portal.prepared.clone(), portal.parameters.clone());
-            self.park_portals(name)?;
             let keep = Keep::UpTo(self.context.settings.lock().typed().work_mem_bytes);
             let state = self.start_cursor(&prepared, parameters, keep)?;
-            self.portals.get_mut(name).expect("still there").state = state;
+            self.set_started(name, state);
         }
         let portal = self.portals.get_mut(name).expect("still there");
         portal.state = match std::mem::replace(&mut portal.state, State::Done) {
-            State::Running(running) => running.into_cursor(portal.rows),
+            State::Running(running) => running.into_cursor(portal.rows, Keep::Nothing),
             state => state,
         };
         match &portal.state {
             State::Cursor(rows) => Ok(rows.clone()),
-            _ => Err(SqlError::new(
-                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
-                format!("portal \"{name}\" cannot be run"),
-            )),
+            _ => Err(cannot_run(name)),
         }
     }
 
     /// At COMMIT: cursors WITH HOLD read their rows while there is a snapshot.
     pub(super) fn hold_cursors(&mut self) -> Result<()> {
+        let mut held = Vec::new();
         for portal in self.portals.values_mut() {
             if let (Some(declared), State::Cursor(rows)) = (&mut portal.declared, &portal.state)
                 && declared.hold
+                && let mut rows = rows.lock()
+                && !rows.failed
             {
-                rows.lock().finish()?;
-                declared.held = true;
+                rows.scroll.finish()?;
+                rows.query = None;
+                held.push(declared);
             }
         }
+        held.into_iter().for_each(|declared| declared.held = true);
         Ok(())
     }
 

@@ -9,7 +9,7 @@ use super::Session;
 use crate::catalog::{Deferral, ForeignKeyAction, Oid};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::{DeletedKeys, TakenKey};
-use crate::store::{KeyRange, StatementOutcome};
+use crate::store::KeyRange;
 use crate::table::{IndexAccess, RunContext};
 use crate::types::DataType;
 
@@ -87,7 +87,7 @@ impl Session {
 
     /// 23505 for the first key that two rows have. Answers with the keys of other constraints than `only`.
     fn check_unique(&mut self, keys: &mut DeletedKeys, only: Option<&[Oid]>) -> Result<DeletedKeys> {
-        let (mut others, mut open) = (self.no_keys(), None);
+        let (mut others, mut open, mut statement) = (self.no_keys(), None, None);
         let transaction = self.transaction()?;
         while let Some((index, key)) = keys.next_unique()? {
             let catalog = self.context.catalog()?;
@@ -97,16 +97,17 @@ impl Session {
                 others.push_unique(index, key)?;
                 continue;
             }
-            if open.is_none() {
-                transaction.begin_statement_at_newest()?;
-            }
+            let statement = match &statement {
+                Some(statement) => statement,
+                None => statement.insert(transaction.begin_statement_at_newest()?),
+            };
             if open.as_ref().is_none_or(|open: &IndexAccess| open.index().oid != index) {
                 open = Some(IndexAccess::new(&found.table, definition));
             }
             let access = open.as_ref().expect("made above");
             let work_mem_bytes = self.context.settings.lock().typed().work_mem_bytes;
             let context = RunContext {
-                transaction: &*transaction,
+                transaction: statement,
                 table: &found.table,
                 work_mem_bytes,
                 temporary_directory: &self.context.server.temporary_directory,
@@ -115,9 +116,6 @@ impl Session {
             if let Some(values) = access.find_duplicate(&context, KeyRange::prefix(key))? {
                 return Err(access.violation(&found.table, &values, &self.context.eval_context()));
             }
-        }
-        if open.is_some() {
-            transaction.end_statement(StatementOutcome::Keep);
         }
         Ok(others)
     }
@@ -185,7 +183,6 @@ impl Session {
         }
         let constraints = (!names.is_empty()).then_some(constraints);
         if !deferred {
-            self.park_portals("")?;
             self.check_deferred(constraints.as_deref())?;
         }
         if constraints.is_none() && !self.has_savepoints() {

@@ -10,7 +10,6 @@ use super::{Fetched, Format, RowSink, Session, Severity};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
 use crate::plan::OutputColumn;
-use crate::store::StatementOutcome;
 use crate::types::{DataType, Datum, text};
 
 /// Keeps the first value of the first row, as text.
@@ -160,9 +159,10 @@ impl Session {
         let settings = self.context.settings.lock().clone();
         let (catalog_mark, constraints_mark) = (self.context.catalog_mark(), self.deferred.mark());
         let savepoint = transaction.savepoint();
+        let portals: Vec<String> = self.portals.keys().cloned().collect();
         let result = run(self);
         if result.is_err() {
-            transaction.end_statement(StatementOutcome::Discard);
+            self.portals.retain(|name, _| portals.contains(name));
             transaction.rollback_to(savepoint);
             self.context.settings.lock().rollback_to(&settings);
             self.context.rollback_catalog_to(catalog_mark);

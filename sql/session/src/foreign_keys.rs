@@ -14,14 +14,14 @@ use crate::catalog::ForeignKeyAction;
 use crate::error::Result;
 use crate::executor::{DeletedKeys, Execution, TakenKey};
 use crate::functions::EvalContext;
-use crate::store::StatementOutcome;
+use crate::store::StatementMode;
 use crate::table::ForeignKeyAccess;
 use crate::types::cast::cast;
 use crate::types::text::quote_identifier;
 use crate::types::{BaseType, DataType, Datum, Row};
 
 impl Session {
-    /// Does what foreign keys ask for. No statement layer is open.
+    /// Does what foreign keys ask for. The statement that took the keys has ended.
     pub(super) fn run_referential_actions(&mut self, mut taken: DeletedKeys) -> Result<()> {
         let transaction = self.transaction()?;
         let eval = self.context.eval_context();
@@ -91,12 +91,9 @@ impl Session {
         let transaction = self.transaction()?;
         let plan = self.locked_plan(&prepared, &values)?;
         // REPEATABLE READ would return to the snapshot of the transaction.
-        if newest || !transaction.options().isolation.is_by_statement() {
-            transaction.begin_statement_at_newest()?;
-        } else {
-            transaction.begin_statement()?;
-        }
-        let context = self.exec_context(transaction.clone(), values.into(), eval.clone())?;
+        let newest = newest || !transaction.options().isolation.is_by_statement();
+        let statement = transaction.begin(if newest { StatementMode::WriteAtNewest } else { StatementMode::Write })?;
+        let context = self.exec_context(statement.handle(), values.into(), eval.clone())?;
         let mut execution = Execution::open(plan.compiled.clone(), context)?;
         let taken = if matches!(action, ForeignKeyAction::NoAction | ForeignKeyAction::Restrict) {
             if execution.next(&mut Row::new())? {
@@ -117,23 +114,15 @@ impl Session {
             // The table's defaults and checks run with the rights of its owner.
             self.context.restricted(child.owner, || Ok(execution.run_out()?.take_deleted_keys()))?
         };
-        transaction.end_statement(StatementOutcome::Keep);
+        statement.finish();
         Ok(taken)
     }
 
     /// Whether another row has taken the key.
     fn is_there_again(&mut self, key: &TakenKey) -> Result<bool> {
         let transaction = self.transaction()?;
-        let eval = self.context.eval_context();
-        let server = self.context.server.clone();
-        let context = crate::table::WriteContext {
-            transaction: &*transaction,
-            store: &*server.store,
-            row_ids: &server.row_ids,
-            eval: &eval,
-        };
         match key.constraint.key_of_values(&key.old)? {
-            Some(bytes) => key.constraint.is_visible(context, &bytes),
+            Some(bytes) => key.constraint.is_visible(&*transaction, &bytes),
             None => Ok(false),
         }
     }

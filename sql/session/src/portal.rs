@@ -7,13 +7,15 @@ use parking_lot::Mutex;
 use syntax::ast::{ParsedStatement, Statement, TransactionControl};
 
 use super::cursor::{CursorRows, Declared, Fetching, Walk, Walked};
-use super::prepared::{CachedPlan, PlanRuns, is_plannable};
+use super::prepared::{CachedPlan, PlanRuns, is_plannable, tag_of};
 use super::{Format, Prepared, Session};
+use crate::catalog::Oid;
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::{ExecContext, Execution, Finished, Keep, Scroll};
 use crate::functions::EvalContext;
 use crate::plan::OutputColumn;
-use crate::store::StatementOutcome;
+use crate::planner::PlannedStatement;
+use crate::store::{self, StatementMode};
 use crate::types::{Datum, Row};
 
 /// A statement bound to its parameters.
@@ -35,7 +37,7 @@ pub struct Portal {
     pub(super) plan: Option<Arc<CachedPlan>>,
     /// Where the named statement that it was bound from counts its plans.
     pub(super) runs: Option<Arc<PlanRuns>>,
-    /// Savepoints that there were when it was made: it goes with a later one that is rolled back to.
+    /// Savepoints that there were when it was made or started: it goes with a later one that is rolled back to.
     pub(super) savepoints: usize,
     /// What DECLARE said of it.
     pub(super) declared: Option<Declared>,
@@ -58,19 +60,21 @@ pub(super) enum State {
     Rows { rows: VecDeque<Row>, tag: String, eval: Arc<EvalContext> },
     /// Ended; the tag it gave.
     Done,
+    /// Ended with an error.
+    Failed,
 }
 
 pub(super) struct Running {
     source: Source,
     eval: Arc<EvalContext>,
-    tag: &'static str,
+    planned: Arc<PlannedStatement>,
 }
 
 /// Where the rows of a running statement come from.
 pub(super) enum Source {
-    /// Operators that run as rows are asked for.
+    /// A query, which runs as rows are asked for. Its statement stays open, whatever others run beside it.
     Execution(Execution),
-    /// A statement that had to do all its work first: it has foreign keys to keep.
+    /// A statement that writes rows, and has done all its work first.
     Finished(Finished),
 }
 
@@ -83,11 +87,6 @@ impl Source {
         }
     }
 
-    /// Whether it reads at the snapshot of its statement.
-    fn is_running(&self) -> bool {
-        matches!(self, Self::Execution(_))
-    }
-
     fn rows_affected(&self) -> Option<u64> {
         match self {
             Self::Execution(execution) => execution.rows_affected(),
@@ -97,13 +96,17 @@ impl Source {
 }
 
 impl Running {
-    /// The same with all its work done.
-    fn run_out(self) -> Result<Self> {
-        let source = match self.source {
-            Source::Execution(execution) => Source::Finished(execution.run_out()?),
-            finished => finished,
-        };
-        Ok(Self { source, ..self })
+    /// The statement of a query.
+    pub(super) fn statement(&self) -> Option<&store::Statement> {
+        match &self.source {
+            Source::Execution(execution) => Some(execution.statement()),
+            Source::Finished(_) => None,
+        }
+    }
+
+    /// Makes the snapshot final before the client can do anything else.
+    fn fix_snapshot(&self) -> Result<()> {
+        self.statement().map_or(Ok(()), |statement| statement.snapshot_lsn().map(drop))
     }
 
     /// What runs, and what its values are formatted with.
@@ -112,12 +115,12 @@ impl Running {
     }
 
     /// The same as rows that SQL reads; `passed` of them have been given.
-    pub(super) fn into_cursor(self, passed: u64) -> State {
-        let scroll = match self.source {
-            Source::Execution(execution) => Scroll::resume(execution, passed),
-            Source::Finished(finished) => Scroll::finished(finished),
+    pub(super) fn into_cursor(self, passed: u64, keep: Keep) -> State {
+        let (scroll, query) = match self.source {
+            Source::Execution(execution) => (Scroll::new(execution, passed, keep), Some(self.planned)),
+            Source::Finished(finished) => (Scroll::finished(finished), None),
         };
-        State::Cursor(Arc::new(Mutex::new(CursorRows::new(scroll, passed, self.eval))))
+        State::Cursor(Arc::new(Mutex::new(CursorRows::new(scroll, passed, self.eval, query))))
     }
 }
 
@@ -292,7 +295,7 @@ impl Session {
         }
         match (&portal.state, &parsed.ast) {
             (State::Running(_) | State::Cursor(_) | State::Fetch(_) | State::Export(_), _) => false,
-            (State::Rows { .. } | State::Done, _) => true,
+            (State::Rows { .. } | State::Done | State::Failed, _) => true,
             (State::New, ast) if is_plannable(ast) => {
                 let bytes = parsed.text.len() + portal.parameters.iter().map(Datum::heap_bytes).sum::<usize>();
                 bytes <= MAX_QUICK_BYTES && self.has_point_plan(portal)
@@ -324,9 +327,6 @@ impl Session {
         self.allowance = u32::MAX;
         match fetched {
             Err(error) if error.is_beyond_allowance() => {
-                if let Some(transaction) = self.current_transaction() {
-                    transaction.end_statement(StatementOutcome::Discard);
-                }
                 if let Some(portal) = self.portals.get_mut(name) {
                     (portal.state, portal.rows, portal.is_long) = (State::New, 0, true);
                 }
@@ -390,7 +390,6 @@ impl Session {
         if matches!(portal.state, State::New) {
             let (prepared, parameters) = (portal.prepared.clone(), portal.parameters.clone());
             if is_plannable(&parsed_statement(&prepared).ast) {
-                self.park_portals(name)?;
                 let portal = self.portals.get_mut(name).expect("still there");
                 let (plan, runs) = (portal.plan.take(), portal.runs.clone());
                 let plan = match plan {
@@ -405,8 +404,7 @@ impl Session {
                     runs.note(&plan);
                 }
                 let state = self.start_locked_plan(&plan, parameters)?;
-                let portal = self.portals.get_mut(name).expect("still there");
-                (portal.state, portal.is_bulk) = (state, plan.bulk);
+                self.set_started(name, state).is_bulk = plan.bulk;
                 if plan.bulk && sink.pauses_before_bulk() {
                     return Ok(Fetched::Paused);
                 }
@@ -421,8 +419,8 @@ impl Session {
                         return Ok(fetched);
                     }
                     super::utility::Utility::Running(state) => {
-                        let portal = self.portals.get_mut(name).expect("still there");
-                        (portal.is_bulk, portal.state) = (matches!(state, State::Export(_)), state);
+                        let portal = self.set_started(name, state);
+                        portal.is_bulk = matches!(portal.state, State::Export(_));
                         if portal.is_bulk && sink.pauses_before_bulk() {
                             return Ok(Fetched::Paused);
                         }
@@ -437,7 +435,20 @@ impl Session {
         } else {
             self.check_acceptable(Some(&parsed.ast))?;
         }
-        self.pull(name, limit, sink)
+        self.pull(name, limit, sink).inspect_err(|_| {
+            if let Some(Portal { state: state @ (State::Running(_) | State::Export(_)), .. }) =
+                self.portals.get_mut(name)
+            {
+                *state = State::Failed;
+            }
+        })
+    }
+
+    /// Gives a portal the state that it has started with. Its statement ends with a rollback to any savepoint that there is now.
+    pub(super) fn set_started(&mut self, name: &str, state: State) -> &mut Portal {
+        let portal = self.portals.get_mut(name).expect("still there");
+        (portal.state, portal.savepoints) = (state, self.block.savepoints());
+        portal
     }
 
     pub(super) fn start_plan(&mut self, prepared: &Prepared, parameters: Arc<[Datum]>) -> Result<State> {
@@ -450,12 +461,8 @@ impl Session {
         let State::Running(running) = self.start_plan(prepared, parameters)? else {
             return Err(SqlError::internal("a plan gives rows"));
         };
-        let (source, eval) = running.into_parts();
-        let scroll = match source {
-            Source::Execution(execution) => Scroll::new(execution, keep),
-            Source::Finished(finished) => Scroll::finished(finished),
-        };
-        Ok(State::Cursor(Arc::new(Mutex::new(CursorRows::new(scroll, 0, eval)))))
+        running.fix_snapshot()?;
+        Ok(running.into_cursor(0, keep))
     }
 
     pub(super) fn start_locked_plan(&mut self, plan: &CachedPlan, parameters: Arc<[Datum]>) -> Result<State> {
@@ -466,27 +473,28 @@ impl Session {
         }
         self.heavy |= !plan.point;
         self.holds_locks |= plan.locks_rows;
-        transaction.begin_statement()?;
-        let context = self.exec_context(transaction.clone(), parameters, eval.clone())?;
+        let writes = plan.compiled.writes_rows();
+        let statement = transaction.begin(if writes { StatementMode::Write } else { StatementMode::Query })?;
+        let context = self.exec_context(statement.handle(), parameters, eval.clone())?;
         let execution = Execution::open(plan.compiled.clone(), context)?;
         execution.allow(self.allowance);
-        let source = if plan.compiled.has_foreign_keys() {
+        let source = if writes {
             let mut finished = execution.run_out()?;
-            transaction.end_statement(StatementOutcome::Keep);
+            statement.finish();
             if let Some(taken) = finished.take_deleted_keys() {
                 self.run_referential_actions(taken)?;
             }
             Source::Finished(finished)
         } else {
-            Source::Execution(execution)
+            Source::Execution(execution.owning(statement))
         };
-        Ok(State::Running(Box::new(Running { source, eval, tag: plan.tag() })))
+        Ok(State::Running(Box::new(Running { source, eval, planned: plan.planned.clone() })))
     }
 
     /// What an execution needs of this session.
     pub(super) fn exec_context(
         &self,
-        transaction: Arc<dyn crate::store::Transaction>,
+        transaction: store::Statement,
         params: Arc<[Datum]>,
         eval: Arc<EvalContext>,
     ) -> Result<ExecContext> {
@@ -518,7 +526,6 @@ impl Session {
             State::Export(export) => {
                 let tag = export.run()?;
                 portal.state = State::Done;
-                self.end_statement();
                 Ok(Fetched::Complete(tag))
             }
             State::Done => {
@@ -527,11 +534,9 @@ impl Session {
                     return Ok(Fetched::Complete(complete_tag(tag, 0)));
                 }
                 // Running a finished data change again must not repeat it.
-                Err(SqlError::new(
-                    SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
-                    format!("portal \"{name}\" cannot be run"),
-                ))
+                Err(cannot_run(name))
             }
+            State::Failed => Err(cannot_run(name)),
             State::Rows { rows, tag, eval } => {
                 while let Some(row) = rows.pop_front() {
                     portal.rows += 1;
@@ -555,6 +560,7 @@ impl Session {
                     *limit -= 1;
                     let more = sink.row(&row, columns, &portal.formats, &running.eval)?;
                     if *limit == 0 {
+                        running.fix_snapshot()?;
                         return Ok(Fetched::Suspended);
                     }
                     if !more {
@@ -562,26 +568,22 @@ impl Session {
                     }
                 }
                 let affected = running.source.rows_affected().unwrap_or(portal.rows);
-                let tag = complete_tag(running.tag, affected);
-                let reads = running.source.is_running();
+                let tag = complete_tag(tag_of(running.planned.kind), affected);
                 portal.state = State::Done;
-                if reads {
-                    self.end_statement();
-                }
                 Ok(Fetched::Complete(tag))
             }
             State::Cursor(rows) => {
                 let rows = rows.clone();
                 let mut rows = rows.lock();
+                if rows.has_failed() {
+                    return Err(cannot_run(name));
+                }
                 let given = rows.walk(&mut Walk::Forward(*limit), &mut |row, eval| {
                     portal.rows += 1;
                     *limit -= 1;
                     sink.row(row, columns, &portal.formats, eval)
                 })?;
                 let passed = portal.rows;
-                if rows.has_ended() {
-                    self.end_statement();
-                }
                 match given {
                     _ if *limit == 0 => Ok(Fetched::Suspended),
                     Walked::Paused => Ok(Fetched::Paused),
@@ -600,12 +602,9 @@ impl Session {
                     *limit -= 1;
                     Ok(sink.row(row, columns, &portal.formats, eval)? && *limit > 0)
                 })?;
-                let (ended, given) = (rows.has_ended(), portal.rows);
+                let given = portal.rows;
                 if walked == Walked::End {
                     portal.state = State::Done;
-                }
-                if ended {
-                    self.end_statement();
                 }
                 match walked {
                     Walked::Paused if *limit == 0 => Ok(Fetched::Suspended),
@@ -616,33 +615,14 @@ impl Session {
         }
     }
 
-    /// Before another statement begins: a suspended portal reads the rest of its rows, at its own snapshot, since a
-    /// statement's snapshot ends with it.
-    pub(super) fn park_portals(&mut self, except: &str) -> Result<()> {
-        let mut parked = false;
-        for (_, portal) in self.portals.iter_mut().filter(|(name, _)| *name != except) {
-            match &mut portal.state {
-                State::Running(running) if running.source.is_running() => {
-                    parked = true;
-                    if let State::Running(running) = std::mem::replace(&mut portal.state, State::Done) {
-                        portal.state = State::Running(Box::new(running.run_out()?));
-                    }
-                }
-                State::Cursor(rows) => parked |= rows.lock().finish()?,
-                _ => {}
-            }
-        }
-        if parked {
-            self.end_statement();
-        }
-        Ok(())
-    }
-
-    /// Ends the running statement: its writes stay, its snapshot goes.
-    fn end_statement(&mut self) {
-        if let Some(transaction) = self.current_transaction() {
-            transaction.end_statement(StatementOutcome::Keep);
-        }
+    /// The tables that the queries of open portals read.
+    pub(super) fn tables_in_use(&self) -> Vec<Oid> {
+        let queries = self.portals.values().filter_map(|portal| match &portal.state {
+            State::Running(running) => running.statement().map(|_| running.planned.clone()),
+            State::Cursor(rows) => rows.lock().query.clone(),
+            _ => None,
+        });
+        queries.flat_map(|query| query.tables.iter().map(|(oid, _)| *oid).collect::<Vec<_>>()).collect()
     }
 
     /// Makes a portal that runs a plan.
@@ -656,14 +636,10 @@ impl Session {
         self.portals.retain(|_, portal| portal.is_held());
     }
 
-    /// Drops what a failed statement leaves: portals that still read at its snapshot.
-    pub(super) fn end_running_portals(&mut self) {
-        self.portals.retain(|_, portal| match &portal.state {
-            State::Cursor(rows) => !rows.lock().is_running(),
-            State::Running(running) => !running.source.is_running(),
-            State::New => true,
-            State::Fetch(_) | State::Export(_) | State::Rows { .. } | State::Done => false,
-        });
+    /// Drops the portals that cannot go on after a statement has failed in a transaction with so many savepoints.
+    pub(super) fn end_portals_of_failure(&mut self, savepoints: usize) {
+        self.end_portals_after(savepoints);
+        self.portals.retain(|_, portal| !portal.is_simple() && !matches!(portal.state, State::Fetch(_)));
     }
 
     /// Drops portals made after a savepoint that is rolled back to; `savepoints` were there with it.
@@ -719,6 +695,10 @@ fn complete_tag(tag: &str, rows: u64) -> String {
         "SELECT" | "UPDATE" | "DELETE" | "MERGE" | "FETCH" | "MOVE" => format!("{tag} {rows}"),
         other => other.to_owned(),
     }
+}
+
+pub(super) fn cannot_run(name: &str) -> SqlError {
+    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("portal \"{name}\" cannot be run"))
 }
 
 pub(super) fn missing_portal(name: &str) -> SqlError {

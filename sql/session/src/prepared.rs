@@ -125,7 +125,7 @@ impl CachedPlan {
     }
 }
 
-fn tag_of(kind: StatementKind) -> &'static str {
+pub(super) fn tag_of(kind: StatementKind) -> &'static str {
     match kind {
         StatementKind::Select => "SELECT",
         StatementKind::Insert => "INSERT",
@@ -454,7 +454,7 @@ impl Session {
         values: &[Datum],
     ) -> Result<Option<Arc<CachedPlan>>> {
         let transaction = self.transaction()?;
-        self.context.pin_catalog(&*transaction)?;
+        self.context.pin_catalog(&transaction)?;
         let read_only = transaction.options().read_only;
         loop {
             let catalog = self.context.catalog()?;

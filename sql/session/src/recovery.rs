@@ -1,11 +1,13 @@
 //! Sessions on a read replica, which PostgreSQL calls a server in recovery.
 
+use std::sync::Arc;
+
 use super::SessionContext;
 use crate::catalog::Catalog;
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::SessionFunction as F;
 use crate::interrupt::InterruptReason;
-use crate::store::{StatementOutcome, Transaction};
+use crate::store::Transaction;
 use crate::types::Datum;
 
 impl SessionContext {
@@ -18,17 +20,16 @@ impl SessionContext {
     }
 
     /// Gives a REPEATABLE READ transaction on a replica its snapshot and the catalog as of it, unless it has them.
-    pub(super) fn pin_catalog(&self, transaction: &dyn Transaction) -> Result<()> {
+    pub(super) fn pin_catalog(&self, transaction: &Arc<dyn Transaction>) -> Result<()> {
         let store = &*self.server.store;
         if !store.is_standby() || transaction.options().isolation.is_by_statement() || self.changes.lock().is_pinned() {
             return Ok(());
         }
-        transaction.begin_statement()?;
+        let statement = transaction.begin_query()?;
         let mut catalog = self.server.catalogs.committed(self.database)?;
-        if store.catalog_version() > transaction.snapshot_lsn().0 {
-            catalog = Catalog::load(transaction, store, self.database)?;
+        if store.catalog_version() > statement.snapshot_lsn()?.0 {
+            catalog = Catalog::load(&statement, store, self.database)?;
         }
-        transaction.end_statement(StatementOutcome::Keep);
         self.changes.lock().pin(catalog);
         Ok(())
     }

@@ -253,7 +253,7 @@ impl SessionContext {
     fn position_of(&self, sequence: &Sequence) -> Result<SequencePosition> {
         let (store, counters) = (&*self.server.store, self.catalog()?.counters());
         match self.transaction().filter(|_| store.is_standby()) {
-            Some(transaction) => sequence.logged_position(store, &*transaction, counters),
+            Some(transaction) => sequence.logged_position(store, &*transaction.begin_query()?, counters),
             None => self.server.catalogs.sequences().position(store, counters, sequence),
         }
     }

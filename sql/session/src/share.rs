@@ -39,9 +39,8 @@ impl Server {
         let options = TransactionOptions { isolation: IsolationLevel::RepeatableRead, read_only: true };
         let transaction = self.store.begin(options, interrupt.clone())?;
         transaction.read_at(lsn)?;
-        transaction.begin_statement()?;
         Ok(ExecContext {
-            transaction,
+            transaction: transaction.begin_query()?.detach(),
             store: self.store.clone(),
             catalog: self.catalogs.committed(database)?,
             params: Arc::from([]),

@@ -5,6 +5,7 @@
 //! could read rows that were changed before it was given their table.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use hashbrown::HashMap;
@@ -48,7 +49,7 @@ impl SessionContext {
     }
 
     /// Makes a transaction read at an exported snapshot; 22023 when there is none of this name.
-    pub(super) fn import_snapshot(&self, name: &str, transaction: &dyn Transaction) -> Result<()> {
+    pub(super) fn import_snapshot(&self, name: &str, transaction: &Arc<dyn Transaction>) -> Result<()> {
         let invalid =
             || SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid snapshot identifier: \"{name}\""));
         let lsn = parse_snapshot_name(name).ok_or_else(invalid)?;

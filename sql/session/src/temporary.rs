@@ -33,7 +33,14 @@ impl Session {
             return Ok(());
         }
         self.transaction()?.allow_temporary_writes();
-        self.with_ddl(ddl::run_on_commit)
+        // Cursors end with the transaction, and can read the old rows until then.
+        self.with_ddl(|context| {
+            ddl::run_on_commit(&DdlContext {
+                tables_in_use: &[],
+                temporary_directory: context.temporary_directory.clone(),
+                ..*context
+            })
+        })
     }
 
     /// DISCARD TEMP.
@@ -66,6 +73,7 @@ impl Server {
         let changes = Mutex::new(CatalogChanges::default());
         let context = DdlContext {
             transaction: &transaction,
+            tables_in_use: &[],
             manager: &self.catalogs,
             changes: &changes,
             database,

@@ -458,8 +458,8 @@ fn long_values_go_with_their_rows() {
         let catalog = server.catalogs.committed(crate::catalog::POSTGRES_DATABASE_OID).expect("readable");
         let tree = catalog.tables().find_map(|table| table.long_values).expect("the table can have long values");
         let transaction = server.store.begin(Default::default(), Default::default()).expect("begins");
-        transaction.begin_statement().expect("begins");
-        let mut cursor = transaction.scan(tree, KeyRange::ALL, Direction::Forward).expect("opens");
+        let query = transaction.begin_query().expect("begins");
+        let mut cursor = query.scan(tree, KeyRange::ALL, Direction::Forward).expect("opens");
         let found = std::iter::from_fn(|| cursor.advance().expect("reads").then_some(())).count();
         assert_eq!(found, stored, "after {statement}");
     }

@@ -19,7 +19,7 @@ use crate::error::{Result, SqlError, SqlState};
 use crate::executor;
 use crate::plan::OutputColumn;
 use crate::planner::{ExplainFormat, ExplainOptions};
-use crate::store::{StatementOutcome, TableLockMode, WaitPolicy};
+use crate::store::{TableLockMode, WaitPolicy};
 use crate::types::cast::{CastContext, can_cast, cast};
 use crate::types::{DataType, Datum, Row};
 use ddl::{self, DdlContext};
@@ -166,13 +166,13 @@ impl Session {
     #[expect(clippy::disallowed_methods, reason = "salts of passwords must not repeat, also not in tests")]
     pub(super) fn with_ddl<T>(&mut self, run: impl FnOnce(&DdlContext<'_>) -> Result<T>) -> Result<T> {
         (self.heavy, self.holds_locks) = (true, true);
-        self.park_portals("")?;
         let transaction = self.transaction()?;
         let eval = self.context.eval_context();
         let notices = Mutex::new(Vec::new());
         let search_path = self.context.search_path();
         let context = DdlContext {
             transaction: &transaction,
+            tables_in_use: &self.tables_in_use(),
             manager: &self.context.server.catalogs,
             changes: &self.context.changes,
             database: self.context.database,
@@ -227,7 +227,6 @@ impl Session {
             )
             .with_detail(format!("Expected {wanted} parameters but got {given}.")));
         }
-        self.park_portals("")?;
         let values = self.execute_arguments(arguments, &prepared.parameters, parsed)?;
         prepared.check_domains(&values, &self.context.eval_context())?;
         Ok((prepared, values))
@@ -257,12 +256,11 @@ impl Session {
         }
         let eval = self.context.eval_context();
         let plan = self.locked_plan(&prepared, &[])?;
-        let transaction = self.transaction()?;
-        transaction.begin_statement()?;
-        let context = self.exec_context(transaction.clone(), Arc::from([]), eval.clone())?;
+        let statement = self.transaction()?.begin_query()?;
+        let context = self.exec_context(statement.handle(), Arc::from([]), eval.clone())?;
         let mut row = Row::new();
         executor::Execution::open(plan.compiled.clone(), context)?.next(&mut row)?;
-        transaction.end_statement(StatementOutcome::Keep);
+        statement.finish();
         let columns = &plan.planned.plan.columns;
         let coerce = |(position, to): (usize, &DataType)| {
             let (value, column, argument) = (&row[position], &columns[position], &arguments[position]);
@@ -407,7 +405,7 @@ impl Session {
             self.context.refuse_during_recovery("LOCK TABLE")?;
         }
         // A replica cannot hold up the primary's DDL: the snapshot keeps the table readable instead.
-        self.context.pin_catalog(&*transaction)?;
+        self.context.pin_catalog(&transaction)?;
         let wait = if lock.nowait { WaitPolicy::Error } else { WaitPolicy::Block };
         let catalog = self.context.catalog()?;
         let search_path = self.context.search_path();
@@ -457,7 +455,6 @@ impl Session {
         types: &[DataType],
     ) -> Result<Utility> {
         let options = ExplainOptions::of(&explain.options)?;
-        self.park_portals("")?;
         let transaction = self.transaction()?;
         let eval = self.context.eval_context();
         // Only the query is planned of a statement that keeps its result.
@@ -483,17 +480,17 @@ impl Session {
         let plan = self.locked_plan(&prepared, &parameters)?;
         let started_us = (self.context.server.clock)();
         let actuals = if options.analyze {
-            transaction.begin_statement()?;
-            let context = self.exec_context(transaction.clone(), parameters.clone(), eval)?;
+            let statement = transaction.begin_statement()?;
+            let context = self.exec_context(statement.handle(), parameters.clone(), eval)?;
             let (actuals, taken) = crate::executor::run_instrumented(plan.compiled.clone(), context)?;
-            transaction.end_statement(crate::store::StatementOutcome::Keep);
+            statement.finish();
             if let Some(taken) = taken {
                 self.run_referential_actions(taken)?;
             }
             Some(actuals)
         } else {
-            // On a replica, a planned statement holds up changes of the catalog until it ends.
-            transaction.end_statement(StatementOutcome::Keep);
+            // On a replica, a planned statement holds up changes of the catalog until it has a snapshot.
+            transaction.begin_query()?.finish();
             None
         };
         let execution_us = (self.context.server.clock)() - started_us;

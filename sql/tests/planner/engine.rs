@@ -14,7 +14,7 @@ use sql::error::{Result, SqlError};
 use sql::executor::{ExecContext, Execution, Prepared};
 use sql::functions::{EvalContext, Routine};
 use sql::planner::{PlanContext, PlannedStatement, plan};
-use sql::store::{Interrupt, StatementOutcome, Store, TransactionOptions};
+use sql::store::{Interrupt, Store, TransactionOptions};
 use sql::syntax::ast::{ParsedStatement, Statement};
 use sql::syntax::parse;
 use sql::table::RowIds;
@@ -88,6 +88,7 @@ impl Engine {
         let search_path = ["public".to_owned()];
         if let Statement::Ddl(definition) = &statement.ast {
             let context = DdlContext {
+                tables_in_use: &[],
                 transaction: &transaction,
                 manager: &self.manager,
                 changes: &Mutex::<CatalogChanges>::default(),
@@ -111,9 +112,9 @@ impl Engine {
         let (planned, catalog) = self.plan_statement(statement)?;
         let types: Vec<_> = planned.plan.columns.iter().map(|column| column.data_type).collect();
         let prepared = Arc::new(Prepared::new(planned.plan)?);
-        transaction.begin_statement()?;
+        let statement = transaction.begin_statement()?;
         let context = ExecContext {
-            transaction: transaction.clone(),
+            transaction: statement.handle(),
             store: self.store.clone(),
             catalog,
             params: Arc::from([]),
@@ -135,7 +136,7 @@ impl Engine {
             lines.push(shown.collect::<Vec<_>>().join("|"));
         }
         drop(execution);
-        transaction.end_statement(StatementOutcome::Keep);
+        statement.finish();
         transaction.commit()?;
         Ok(lines)
     }

@@ -32,6 +32,7 @@ impl Database {
         for statement in parse(statements).unwrap() {
             let transaction = store.begin(TransactionOptions::default(), Arc::new(Interrupt::default())).unwrap();
             let context = DdlContext {
+                tables_in_use: &[],
                 transaction: &transaction,
                 manager: &manager,
                 changes: &Mutex::<CatalogChanges>::default(),

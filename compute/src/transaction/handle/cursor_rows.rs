@@ -16,14 +16,6 @@ use crate::transaction::moved_rows::Location;
 use crate::transaction::read::{self, Since};
 
 impl EngineTransaction {
-    /// [`Transaction::mark_cursor`].
-    pub(super) fn cursor_mark(&self, locks_rows: bool) -> Result<CursorMark> {
-        let follows_commits = self.options.isolation.is_by_statement() && !self.options.read_only && !locks_rows;
-        // Moves are remembered for registered snapshots only.
-        let snapshot = follows_commits.then(|| self.retain_snapshot()).transpose()?;
-        Ok(self.shared.state.lock().moves.mark_cursor(snapshot))
-    }
-
     /// [`Transaction::find_cursor_row`].
     pub(super) fn cursor_row(
         &self,
@@ -39,7 +31,7 @@ impl EngineTransaction {
         let Some(key) = committed else { return Ok(None) };
         let state = self.shared.state.lock();
         // A move writes both of its keys.
-        if state.overlay.joined(tree, &key)?.is_none() {
+        if state.overlay.latest(tree, &key)?.is_none() {
             return Ok(Some(key));
         }
         match state.moves.locate(tree, &key, mark) {
@@ -68,7 +60,7 @@ impl EngineTransaction {
                     return Ok(None);
                 }
             };
-            if self.lock_row_if(tree, &present, mode, WaitPolicy::Block, || locate() == location)?.is_none() {
+            if self.acquire_row_if(tree, &present, mode, WaitPolicy::Block, || locate() == location)?.is_none() {
                 continue;
             }
             let is_lost = location == Location::Unknown

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use base::error::{Result, SqlError, SqlState};
-use base::store::{LockedRow, RowLockMode, Transaction, WaitPolicy};
+use base::store::{LockedRow, RowLockMode, StatementId, Transaction, WaitPolicy};
 use bytes::Bytes;
 use smallvec::SmallVec;
 use storage::{Lsn, TreeId};
@@ -17,50 +17,63 @@ use crate::transaction::read::{self, Since};
 const LOCKS_AT_A_TIME: usize = 64;
 
 impl EngineTransaction {
-    /// [`Transaction::lock_row`]. `None`: `is_wanted` was false after the wait, and a new lock was released again.
+    /// Locks a row for a statement. `None`: `is_wanted` was false after the wait, and a new lock was released again.
     pub(super) fn lock_row_if(
         &self,
+        id: StatementId,
         tree: TreeId,
         key: &[u8],
         mode: RowLockMode,
         wait: WaitPolicy,
         is_wanted: impl FnOnce() -> bool,
     ) -> Result<Option<LockedRow>> {
-        {
+        // A referential action reads the newest rows, but REPEATABLE READ may change only those of the transaction's snapshot.
+        let is_bound = !self.options.isolation.is_by_statement() && mode != RowLockMode::KeyShare;
+        let (snapshot, is_written) = {
             let state = self.shared.state.lock();
             if state.finished {
                 return Err(over());
             }
-            if state.overlay.of_statement(tree, key)?.is_some() {
-                return Ok(Some(LockedRow::WrittenByThisStatement));
+            let statement = state.statements.get(id)?;
+            if let Some(written) = state.overlay.written_since(id, statement.writes, tree, key)? {
+                return Ok(Some(written));
             }
             // No other transaction can see the tree.
             if state.trees.own(tree).is_some() {
                 return Ok(Some(LockedRow::Unchanged));
             }
+            let snapshot = state.transaction_snapshot.filter(|_| is_bound).unwrap_or(statement.snapshot);
+            (snapshot, state.overlay.visible(id, tree, key)?.is_some())
+        };
+        match self.acquire_row_if(tree, key, mode, wait, is_wanted)? {
+            None => Ok(None),
+            Some(false) => Ok(Some(LockedRow::Skipped)),
+            // Written by an earlier statement, so locked since then.
+            Some(true) if is_written => Ok(Some(LockedRow::Unchanged)),
+            Some(true) => self.locked_row(tree, key, snapshot, is_bound).map(Some),
         }
+    }
+
+    /// Takes the lock of a row; false if it was skipped. `None` as for [`EngineTransaction::lock_row_if`].
+    pub(super) fn acquire_row_if(
+        &self,
+        tree: TreeId,
+        key: &[u8],
+        mode: RowLockMode,
+        wait: WaitPolicy,
+        is_wanted: impl FnOnce() -> bool,
+    ) -> Result<Option<bool>> {
         let (name, modes) = (LockName::row(tree, key), LockModes::of_row(mode));
         let acquired = self.engine.locks.acquire(self.owner, name, modes, wait, &self.shared.interrupt)?;
         if acquired == Acquired::New && !is_wanted() {
             self.engine.locks.release(self.owner, [name]);
             return Ok(None);
         }
-        if !self.keep_lock(name, modes, acquired)? {
-            return Ok(Some(LockedRow::Skipped));
-        }
-        self.locked_row(tree, key, mode).map(Some)
+        self.keep_lock(name, modes, acquired).map(Some)
     }
 
-    /// Compares a locked row with the snapshot.
-    fn locked_row(&self, tree: TreeId, key: &[u8], mode: RowLockMode) -> Result<LockedRow> {
-        // Written by an earlier statement, so locked since then.
-        if self.shared.state.lock().overlay.joined(tree, key)?.is_some() {
-            return Ok(LockedRow::Unchanged);
-        }
-        // A referential action reads the newest rows, but REPEATABLE READ may change only those of the transaction's snapshot.
-        let is_bound = !self.options.isolation.is_by_statement() && mode != RowLockMode::KeyShare;
-        let fixed = if is_bound { self.shared.state.lock().transaction_snapshot } else { None };
-        let snapshot = fixed.unwrap_or_else(|| self.snapshot_lsn());
+    /// Compares a locked row with a snapshot. `is_bound`: an update that changed nothing is a conflict, too.
+    fn locked_row(&self, tree: TreeId, key: &[u8], snapshot: Lsn, is_bound: bool) -> Result<LockedRow> {
         let changed = match read::changed_since(&self.engine.sequencer, tree, key, snapshot)? {
             Since::Unchanged if is_bound && self.engine.no_op_updates.locate(tree, key, snapshot) != Location::Same => {
                 return Err(concurrent("update"));
@@ -75,15 +88,17 @@ impl EngineTransaction {
         Err(concurrent(if changed == LockedRow::Deleted { "delete" } else { "update" }))
     }
 
-    /// [`Transaction::follow_row`] under READ COMMITTED. Each further round needs another commit that moves the row.
+    /// Locks a row under READ COMMITTED, wherever commits have moved it. Each further round needs another commit that moves the row.
     pub(super) fn lock_moving_row(
         &self,
+        id: StatementId,
         tree: TreeId,
         key: &mut Bytes,
         mode: RowLockMode,
         wait: WaitPolicy,
     ) -> Result<LockedRow> {
-        let locate = || self.engine.moved_rows.locate(tree, key, self.snapshot_lsn());
+        let snapshot = self.shared.state.lock().statements.get(id)?.snapshot;
+        let locate = || self.engine.moved_rows.locate(tree, key, snapshot);
         let (location, locked) = loop {
             let location = locate();
             let present: &[u8] = match &location {
@@ -95,7 +110,7 @@ impl EngineTransaction {
                     return Ok(LockedRow::Deleted);
                 }
             };
-            match self.lock_row_if(tree, present, mode, wait, || locate() == location)? {
+            match self.lock_row_if(id, tree, present, mode, wait, || locate() == location)? {
                 Some(locked) => break (location, locked),
                 None => self.shared.interrupt.check()?,
             }
@@ -128,9 +143,7 @@ impl EngineTransaction {
     pub(super) fn had_key(&self, tree: TreeId, key: &[u8], snapshot: Lsn) -> Result<Option<bool>> {
         let is_own = {
             let state = self.shared.state.lock();
-            state.trees.own(tree).is_some()
-                || state.overlay.of_statement(tree, key)?.is_some()
-                || state.overlay.joined(tree, key)?.is_some()
+            state.trees.own(tree).is_some() || state.overlay.latest(tree, key)?.is_some()
         };
         if is_own || self.engine.sequencer.attached_after(tree, snapshot) {
             return Ok(None);

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use base::error::SqlState;
 use base::store::{
-    BulkPush, IsolationLevel, LockedRow, RowLockMode, StatementOutcome, Store, TableLockMode, Transaction,
-    TransactionOptions, WaitPolicy,
+    BulkPush, IsolationLevel, LockedRow, RowLockMode, StatementOutcome, Store, TableLockMode, TransactionOptions,
+    WaitPolicy,
 };
+use base::testing::Sequential;
 use bytes::Bytes;
 
 use super::{World, config, put, rows, text};
@@ -156,7 +157,7 @@ fn a_commit_is_seen_by_writers_before_it_is_durable_and_by_snapshots_after() {
 /// lock, at a REPEATABLE READ that begins with it, and nobody is told to have read what may still be lost.
 #[test]
 fn statements_after_a_lock_see_what_its_holder_before_committed() {
-    type Lock = fn(&Arc<dyn Transaction>, storage::TreeId) -> base::error::Result<()>;
+    type Lock = fn(&Sequential, storage::TreeId) -> base::error::Result<()>;
     let row: Lock = |one, tree| one.lock_row(tree, b"lock", RowLockMode::Exclusive, WaitPolicy::Block).map(drop);
     let changed: Lock = |one, tree| one.lock_row(tree, b"a", RowLockMode::Exclusive, WaitPolicy::Block).map(drop);
     let table: Lock = |one, _| one.lock_table(7, TableLockMode::Exclusive, WaitPolicy::Block).map(drop);
@@ -168,7 +169,7 @@ fn statements_after_a_lock_see_what_its_holder_before_committed() {
         (writes, table, true),
         (table, writes, true),
     ];
-    for (before, after, repeatable) in cases {
+    for ((before, after, repeatable), reads) in cases.into_iter().flat_map(|case| [(case, true), (case, false)]) {
         for isolation in [IsolationLevel::ReadCommitted, IsolationLevel::RepeatableRead] {
             if isolation == IsolationLevel::RepeatableRead && !repeatable {
                 // A row that has changed since the snapshot: 40001.
@@ -185,6 +186,10 @@ fn statements_after_a_lock_see_what_its_holder_before_committed() {
             let lsn = writer.commit().expect("commit").expect("wrote");
             let next = world.begin_at(isolation);
             after(&next, tree).expect("free");
+            if !reads {
+                assert_eq!(next.commit().expect("commit"), Some(lsn), "what it was shown must last");
+                continue;
+            }
             let reading = next.clone();
             let reader = thread::spawn(move || {
                 reading.begin_statement().expect("statement");
@@ -192,7 +197,6 @@ fn statements_after_a_lock_see_what_its_holder_before_committed() {
             });
             thread::sleep(Duration::from_millis(20));
             assert!(!reader.is_finished(), "it has read before the commit that it builds on was durable");
-            assert_eq!(next.commit().expect("commit"), Some(lsn), "what it was shown must last");
             world.log.hold(false);
             assert_eq!(reader.join().expect("no panic"), Some("2".into()));
         }
@@ -487,7 +491,7 @@ fn limits_and_options() {
     assert_eq!(error.state(), SqlState::FEATURE_NOT_SUPPORTED);
 
     let options = TransactionOptions { isolation: IsolationLevel::ReadCommitted, read_only: true };
-    let reader = world.compute.begin(options, Arc::default()).expect("begin");
+    let reader = Sequential::new(world.compute.begin(options, Arc::default()).expect("begin"));
     let error = reader.put(tree, b"a", Bytes::new()).expect_err("read only");
     assert_eq!(error.state(), SqlState::READ_ONLY_SQL_TRANSACTION);
 

@@ -33,7 +33,7 @@ fn problems(compute: &Arc<Compute>, trees: &[TreeId], whole: bool) -> Vec<PagePr
         found.push(problem);
         Ok(())
     };
-    transaction.check_pages(trees, whole, &mut add).expect("the check runs");
+    transaction.statement().expect("statement").check_pages(trees, whole, &mut add).expect("the check runs");
     found
 }
 
@@ -148,8 +148,12 @@ fn a_check_can_be_cancelled_and_ended_by_whom_it_tells() {
     transaction.begin_statement().expect("statement");
     let stop = SqlError::internal("enough");
     let mut refuse = |_| Err(stop.clone());
-    assert_eq!(transaction.check_pages(&[tree, tree], false, &mut refuse), Err(stop.clone()));
+    assert_eq!(
+        transaction.statement().expect("statement").check_pages(&[tree, tree], false, &mut refuse),
+        Err(stop.clone())
+    );
     transaction.interrupt().raise(InterruptReason::UserCancel);
-    let cancelled = transaction.check_pages(&[tree], false, &mut refuse).expect_err("cancelled");
+    let cancelled =
+        transaction.statement().expect("statement").check_pages(&[tree], false, &mut refuse).expect_err("cancelled");
     assert_eq!(cancelled.state().0, "57014");
 }

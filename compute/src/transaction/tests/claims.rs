@@ -5,7 +5,8 @@ use std::sync::{Arc, Barrier};
 use std::thread;
 
 use base::error::SqlState;
-use base::store::{IsolationLevel, RowLockMode, StatementOutcome, Transaction, WaitPolicy};
+use base::store::{IsolationLevel, RowLockMode, StatementOutcome, WaitPolicy};
+use base::testing::Sequential;
 use bytes::Bytes;
 use storage::TreeId;
 
@@ -21,16 +22,16 @@ fn random(state: &mut u64, below: u64) -> u64 {
     (*state >> 33) % below
 }
 
-fn claim(transaction: &Arc<dyn Transaction>, tree: TreeId, keys: &BTreeSet<u64>) -> bool {
+fn claim(transaction: &Sequential, tree: TreeId, keys: &BTreeSet<u64>) -> bool {
     let keys: Vec<Vec<u8>> = keys.iter().map(|number| key(*number)).collect();
     let keys: Vec<&[u8]> = keys.iter().map(Vec::as_slice).collect();
     transaction.claim_absent(tree, &keys).expect("claim")
 }
 
-fn put_all(transaction: &Arc<dyn Transaction>, tree: TreeId, keys: &BTreeSet<u64>) {
+fn put_all(transaction: &Sequential, tree: TreeId, keys: &BTreeSet<u64>) {
     let keys: Vec<Vec<u8>> = keys.iter().map(|number| key(*number)).collect();
     let rows = keys.iter().map(|key| (key.as_slice(), Bytes::from(vec![7; 90]))).collect();
-    transaction.put_all(tree, rows).expect("put");
+    transaction.statement().expect("statement").put_all(tree, rows).expect("put");
 }
 
 #[test]

@@ -6,9 +6,8 @@ use std::thread;
 use std::time::Duration;
 
 use base::error::SqlState;
-use base::store::{
-    Direction, IsolationLevel, KeyRange, LockedRow, RowLockMode, StatementOutcome, Transaction, WaitPolicy,
-};
+use base::store::{Direction, IsolationLevel, KeyRange, LockedRow, RowLockMode, StatementOutcome, WaitPolicy};
+use base::testing::Sequential;
 use bytes::Bytes;
 use storage::TreeId;
 
@@ -43,7 +42,7 @@ fn bank(world: &World) -> TreeId {
     tree
 }
 
-fn sum(transaction: &Arc<dyn Transaction>, tree: TreeId) -> (i64, u64) {
+fn sum(transaction: &Sequential, tree: TreeId) -> (i64, u64) {
     let mut cursor = transaction.scan(tree, KeyRange::ALL, Direction::Forward).expect("scan");
     let (mut total, mut count) = (0, 0);
     while cursor.advance().expect("advance") {
@@ -64,7 +63,7 @@ impl Random {
 }
 
 /// `UPDATE … SET balance = balance + delta`, as the executor does it. False: the transaction must be repeated.
-fn add(transaction: &Arc<dyn Transaction>, tree: TreeId, account: u64, delta: i64) -> bool {
+fn add(transaction: &Sequential, tree: TreeId, account: u64, delta: i64) -> bool {
     let key = key(account);
     transaction.begin_statement().expect("statement");
     let seen = transaction.get(tree, &key).expect("get").expect("it exists");

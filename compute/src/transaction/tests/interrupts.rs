@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use base::error::Result;
-use base::store::{Direction, Interrupt, InterruptReason, KeyRange, Store, Transaction, TransactionOptions};
+use base::store::{Direction, Interrupt, InterruptReason, KeyRange, Store, TransactionOptions};
+use base::testing::Sequential;
 use pageserver::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus};
 use storage::{BranchId, TreeId};
 
@@ -45,10 +46,10 @@ fn ends_soon(
     compute: &Arc<Compute>,
     reason: InterruptReason,
     state: &str,
-    work: impl FnOnce(&Arc<dyn Transaction>) -> Result<()> + Send + 'static,
+    work: impl FnOnce(&Sequential) -> Result<()> + Send + 'static,
 ) {
     let interrupt = Arc::new(Interrupt::default());
-    let transaction = compute.begin(TransactionOptions::default(), interrupt.clone()).expect("begin");
+    let transaction = Sequential::new(compute.begin(TransactionOptions::default(), interrupt.clone()).expect("begin"));
     transaction.begin_statement().expect("statement");
     let scope_of = interrupt.clone();
     let worker = std::thread::spawn(move || {
@@ -65,7 +66,7 @@ fn ends_soon(
     assert!(raised.elapsed() < Duration::from_secs(10), "{reason:?}: {:?}", raised.elapsed());
 }
 
-fn scan(transaction: &Arc<dyn Transaction>, tree: TreeId) -> Result<()> {
+fn scan(transaction: &Sequential, tree: TreeId) -> Result<()> {
     let mut cursor = transaction.scan(tree, KeyRange::ALL, Direction::Forward)?;
     while cursor.advance()? {}
     Ok(())

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use base::store::{Direction, IsolationLevel, KeyRange, RowLockMode, StatementOutcome, Store, Transaction, WaitPolicy};
+use base::store::{Direction, IsolationLevel, KeyRange, RowLockMode, StatementOutcome, Store, WaitPolicy};
+use base::testing::Sequential;
 use bytes::Bytes;
 use storage::{TreeId, btree};
 
@@ -19,18 +20,18 @@ fn key(row: u32) -> Vec<u8> {
 }
 
 /// One statement of its own.
-fn statement(transaction: &Arc<dyn Transaction>, outcome: StatementOutcome, work: impl FnOnce()) {
+fn statement(transaction: &Sequential, outcome: StatementOutcome, work: impl FnOnce()) {
     transaction.begin_statement().expect("statement");
     work();
     transaction.end_statement(outcome);
 }
 
-fn put(transaction: &Arc<dyn Transaction>, tree: TreeId, model: &mut Rows, row: u32, value: Vec<u8>) {
+fn put(transaction: &Sequential, tree: TreeId, model: &mut Rows, row: u32, value: Vec<u8>) {
     transaction.put(tree, &key(row), Bytes::from(value.clone())).expect("put");
     model.insert(key(row), value);
 }
 
-fn contents(transaction: &Arc<dyn Transaction>, tree: TreeId) -> Rows {
+fn contents(transaction: &Sequential, tree: TreeId) -> Rows {
     let mut cursor = transaction.scan(tree, KeyRange::ALL, Direction::Forward).expect("scan");
     let mut rows = Rows::new();
     while cursor.advance().expect("advance") {
@@ -40,7 +41,7 @@ fn contents(transaction: &Arc<dyn Transaction>, tree: TreeId) -> Rows {
 }
 
 #[track_caller]
-fn assert_rows(transaction: &Arc<dyn Transaction>, tree: TreeId, expected: &Rows) {
+fn assert_rows(transaction: &Sequential, tree: TreeId, expected: &Rows) {
     let found = contents(transaction, tree);
     assert!(found == *expected, "{} rows instead of {}, or others", found.len(), expected.len());
 }
@@ -61,7 +62,7 @@ fn check(world: &World, trees: &[TreeId], models: &[&Rows]) {
         Ok(())
     };
     transaction.begin_statement().expect("statement");
-    transaction.check_pages(trees, true, &mut add).expect("the check runs");
+    transaction.statement().expect("statement").check_pages(trees, true, &mut add).expect("the check runs");
     assert_eq!(problems, []);
     let reader = crate::cache::SnapshotReader::new(engine.cache.clone(), engine.positions.durable());
     for (number, expected) in storage::testing::replay(&world.log.bytes()) {

@@ -12,7 +12,8 @@ mod record;
 use std::sync::Arc;
 
 use base::error::Result;
-use base::store::{Interrupt, IsolationLevel, Store, Transaction, TransactionOptions};
+use base::store::{Interrupt, IsolationLevel, Store, TransactionOptions};
+use base::testing::Sequential;
 use bytes::Bytes;
 use storage::{BranchId, TreeId};
 use tokio::runtime::Runtime;
@@ -68,16 +69,16 @@ impl World {
         self.compute = self.runtime.block_on(start(&self.log, &self.pages, &self.config));
     }
 
-    pub(super) fn begin(&self) -> Arc<dyn Transaction> {
+    pub(super) fn begin(&self) -> Sequential {
         self.begin_at(IsolationLevel::ReadCommitted)
     }
 
-    pub(super) fn begin_at(&self, isolation: IsolationLevel) -> Arc<dyn Transaction> {
+    pub(super) fn begin_at(&self, isolation: IsolationLevel) -> Sequential {
         begin(&self.compute, isolation)
     }
 
     /// Commits and waits until it is durable.
-    pub(super) fn commit(&self, transaction: &Arc<dyn Transaction>) -> Result<()> {
+    pub(super) fn commit(&self, transaction: &Sequential) -> Result<()> {
         match transaction.commit()? {
             Some(lsn) => self.runtime.block_on(self.compute.wait_durable(lsn)),
             None => Ok(()),
@@ -122,12 +123,12 @@ async fn start(log: &Arc<MemoryLog>, pages: &Arc<ReplayPages>, config: &ComputeC
     Compute::start(config.clone(), log.clone(), pages.clone()).await.expect("start")
 }
 
-pub(super) fn begin(compute: &Arc<Compute>, isolation: IsolationLevel) -> Arc<dyn Transaction> {
+pub(super) fn begin(compute: &Arc<Compute>, isolation: IsolationLevel) -> Sequential {
     let options = TransactionOptions { isolation, read_only: false };
-    compute.begin(options, Arc::new(Interrupt::default())).expect("begin")
+    Sequential::new(compute.begin(options, Arc::new(Interrupt::default())).expect("begin"))
 }
 
-pub(super) fn put(transaction: &Arc<dyn Transaction>, tree: TreeId, key: &str, value: &str) {
+pub(super) fn put(transaction: &Sequential, tree: TreeId, key: &str, value: &str) {
     transaction.put(tree, key.as_bytes(), Bytes::copy_from_slice(value.as_bytes())).expect("put");
 }
 
@@ -136,7 +137,7 @@ pub(super) fn text(value: Option<Bytes>) -> Option<String> {
 }
 
 /// All rows that a transaction sees, by a forward scan checked against a backward one.
-pub(super) fn rows(transaction: &Arc<dyn Transaction>, tree: TreeId) -> Vec<(String, String)> {
+pub(super) fn rows(transaction: &Sequential, tree: TreeId) -> Vec<(String, String)> {
     use base::store::{Direction, KeyRange};
     let read = |direction| {
         let mut cursor = transaction.scan(tree, KeyRange::ALL, direction).expect("scan");

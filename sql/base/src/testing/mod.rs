@@ -4,9 +4,11 @@
 mod cursor;
 mod locks;
 mod memory_store;
+mod sequential;
 mod transaction;
 
 pub use memory_store::MemoryStore;
+pub use sequential::Sequential;
 
 #[cfg(test)]
 mod tests;

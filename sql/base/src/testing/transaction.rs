@@ -1,4 +1,4 @@
-//! Transactions of the [`MemoryStore`](super::MemoryStore): a stack of write layers over a snapshot.
+//! Transactions of the [`MemoryStore`](super::MemoryStore): every write is kept with its position in the transaction.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -14,50 +14,84 @@ use super::memory_store::{Shared, Writes};
 use crate::error::{Result, SqlError, SqlState};
 use crate::interrupt::Interrupt;
 use crate::store::{
-    AdvisoryKey, BulkLoader, BulkPush, Cursor, CursorMark, Direction, IsolationLevel, KeyRange, LockedRow, RowLockMode,
-    SavepointId, StatementOutcome, TableLockMode, Transaction, TransactionOptions, WaitPolicy,
+    AdvisoryKey, BulkLoader, BulkPush, Cursor, CursorMark, Direction, KeyRange, LockedRow, RowLockMode, SavepointId,
+    StatementId, StatementMode, StatementOutcome, Statements, TableLockMode, Transaction, TransactionOptions,
+    WaitPolicy,
 };
 
-/// Writes of one statement, or of all statements between two savepoints.
-#[derive(Default)]
-struct Layer {
-    writes: Writes,
-    created: Vec<TreeId>,
-    dropped: Vec<TreeId>,
+/// One write to a key.
+struct Version {
+    /// The transaction's sequence number at the time.
+    sequence: u64,
+    writer: StatementId,
+    value: Option<Bytes>,
 }
 
-impl Layer {
-    fn get(&self, tree: TreeId, key: &[u8]) -> Option<&Option<Bytes>> {
-        self.writes.get(&tree)?.get(key)
-    }
-
-    fn absorb(&mut self, newer: Layer) {
-        for (tree, rows) in newer.writes {
-            self.writes.entry(tree).or_default().extend(rows);
-        }
-        self.created.extend(newer.created);
-        self.dropped.extend(newer.dropped);
-    }
-}
-
-struct State {
-    /// What the running statement reads.
+struct Open {
+    id: StatementId,
     snapshot: Lsn,
-    /// What statements of a REPEATABLE READ transaction read.
+    writes: bool,
+}
+
+#[derive(Default)]
+struct State {
+    /// The snapshot of a REPEATABLE READ transaction.
     first_snapshot: Lsn,
-    /// Finished statements; a savepoint ends a layer.
-    layers: Vec<Layer>,
-    statement: Layer,
-    /// Savepoints with the number of layers below them, and of locks taken before.
-    savepoints: Vec<(SavepointId, usize, usize)>,
-    next_savepoint: u64,
+    /// The number of the newest statement or savepoint.
+    sequence: u64,
+    /// Versions of each key, oldest first.
+    writes: HashMap<TreeId, BTreeMap<Bytes, Vec<Version>>>,
+    created: Vec<(u64, TreeId)>,
+    dropped: Vec<(u64, TreeId)>,
+    statements: Vec<Open>,
+    /// Savepoints with the number of locks taken before.
+    savepoints: Vec<(SavepointId, usize)>,
     ended: bool,
 }
 
 impl State {
-    fn earlier(&self, tree: TreeId, key: &[u8]) -> Option<&Option<Bytes>> {
-        self.layers.iter().rev().find_map(|layer| layer.get(tree, key))
+    fn snapshot(&self, id: StatementId) -> Result<Lsn> {
+        let open = self.statements.iter().find(|open| open.id == id);
+        open.map(|open| open.snapshot).ok_or_else(|| SqlError::internal("the statement has ended"))
     }
+
+    fn versions(&self, tree: TreeId, key: &[u8]) -> &[Version] {
+        self.writes.get(&tree).and_then(|keys| keys.get(key)).map_or(&[], Vec::as_slice)
+    }
+
+    /// The newest statement that may write.
+    fn writer(&self) -> Option<StatementId> {
+        self.statements.iter().rfind(|open| open.writes).map(|open| open.id)
+    }
+
+    fn write(&mut self, writer: StatementId, tree: TreeId, key: Bytes, value: Option<Bytes>) -> Result<()> {
+        if self.writer() != Some(writer) {
+            return Err(SqlError::internal("the statement may not write"));
+        }
+        let version = Version { sequence: self.sequence, writer, value };
+        self.writes.entry(tree).or_default().entry(key).or_default().push(version);
+        Ok(())
+    }
+
+    /// Undoes everything from a sequence number on.
+    fn undo(&mut self, from: u64) {
+        self.writes.retain(|_, keys| {
+            keys.retain(|_, versions| {
+                versions.retain(|version| version.sequence < from);
+                !versions.is_empty()
+            });
+            !keys.is_empty()
+        });
+        self.created.retain(|(sequence, _)| *sequence < from);
+        self.dropped.retain(|(sequence, _)| *sequence < from);
+        self.statements.retain(|open| open.id.0 < from);
+        self.savepoints.retain(|(id, _)| id.0 <= from);
+    }
+}
+
+/// The value that a statement sees of a key's versions; `None` if it sees none of them.
+fn visible(versions: &[Version], id: StatementId) -> Option<&Option<Bytes>> {
+    versions.iter().rfind(|version| version.sequence < id.0).map(|version| &version.value)
 }
 
 pub(super) struct MemoryTransaction {
@@ -73,16 +107,7 @@ pub(super) struct MemoryTransaction {
 
 impl MemoryTransaction {
     pub(super) fn new(id: u64, shared: Arc<Shared>, options: TransactionOptions, interrupt: Arc<Interrupt>) -> Self {
-        let snapshot = shared.committed().lsn;
-        let state = State {
-            snapshot,
-            first_snapshot: snapshot,
-            layers: vec![Layer::default()],
-            statement: Layer::default(),
-            savepoints: Vec::new(),
-            next_savepoint: 1,
-            ended: false,
-        };
+        let state = State { first_snapshot: shared.committed().lsn, ..State::default() };
         let owner = Owner { process: interrupt.process(), transaction: id };
         Self {
             owner,
@@ -105,32 +130,126 @@ impl MemoryTransaction {
         }
         Ok(())
     }
+}
 
-    fn write(&self, tree: TreeId, key: &[u8], value: Option<Bytes>) -> Result<()> {
-        self.writable()?;
+impl Statements for MemoryTransaction {
+    fn open_statement(&self, mode: StatementMode) -> Result<StatementId> {
         let mut state = self.state.lock();
-        state.statement.writes.entry(tree).or_default().insert(Bytes::copy_from_slice(key), value);
-        Ok(())
+        if state.ended {
+            return Err(SqlError::internal("statement in a transaction that has ended"));
+        }
+        let is_new = mode == StatementMode::WriteAtNewest || self.options.isolation.is_by_statement();
+        let snapshot = if is_new { self.shared.committed().lsn } else { state.first_snapshot };
+        state.sequence += 1;
+        let id = StatementId(state.sequence);
+        state.statements.push(Open { id, snapshot, writes: mode != StatementMode::Query });
+        Ok(id)
+    }
+
+    fn close_statement(&self, id: StatementId, outcome: StatementOutcome) {
+        let mut state = self.state.lock();
+        let Some(position) = state.statements.iter().position(|open| open.id == id) else { return };
+        state.statements.remove(position);
+        if outcome == StatementOutcome::Discard {
+            state.undo(id.0);
+        }
+    }
+
+    fn snapshot_lsn(&self, id: StatementId) -> Result<Lsn> {
+        self.state.lock().snapshot(id)
+    }
+
+    fn get(&self, id: StatementId, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>> {
+        let state = self.state.lock();
+        let snapshot = state.snapshot(id)?;
+        if let Some(own) = visible(state.versions(tree, key), id) {
+            return Ok(own.clone());
+        }
+        Ok(self.shared.committed().get(tree, key, snapshot).cloned())
+    }
+
+    fn scan(&self, id: StatementId, tree: TreeId, range: KeyRange, direction: Direction) -> Result<Box<dyn Cursor>> {
+        let state = self.state.lock();
+        let mut own = BTreeMap::new();
+        if let Some(keys) = state.writes.get(&tree).filter(|_| !is_empty(&range)) {
+            let keys = keys.range::<[u8], _>((as_slice(&range.lower), as_slice(&range.upper)));
+            own.extend(keys.filter_map(|(key, versions)| Some((key.clone(), visible(versions, id)?.clone()))));
+        }
+        Ok(Box::new(MemoryCursor::new(Arc::clone(&self.shared), tree, state.snapshot(id)?, range, direction, own)))
+    }
+
+    fn lock_row(
+        &self,
+        id: StatementId,
+        tree: TreeId,
+        key: &[u8],
+        mode: RowLockMode,
+        wait: WaitPolicy,
+    ) -> Result<LockedRow> {
+        let name = LockName::Row(tree, Bytes::copy_from_slice(key));
+        if !self.shared.locks.acquire(self.owner, name, LockMode::Row(mode), wait, &self.interrupt)? {
+            return Ok(LockedRow::Skipped);
+        }
+        let state = self.state.lock();
+        let snapshot = state.snapshot(id)?;
+        match state.versions(tree, key) {
+            [] => {}
+            own if own.iter().any(|version| version.sequence >= id.0 && version.writer != id) => {
+                return Ok(LockedRow::WrittenByLaterStatement);
+            }
+            [.., last] if last.writer == id => return Ok(LockedRow::WrittenByThisStatement),
+            _ => return Ok(LockedRow::Unchanged),
+        }
+        let committed = self.shared.committed();
+        let versions = committed.trees.get(&tree).and_then(|tree| tree.get(key));
+        let newest = versions.and_then(|versions| versions.last()).filter(|(lsn, _)| *lsn > snapshot);
+        match newest {
+            None => Ok(LockedRow::Unchanged),
+            Some(_) if !self.options.isolation.is_by_statement() => {
+                let message = "could not serialize access due to concurrent update";
+                Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, message))
+            }
+            Some((_, Some(value))) => Ok(LockedRow::Changed(value.clone())),
+            Some((_, None)) => Ok(LockedRow::Deleted),
+        }
+    }
+
+    /// This store does not track moves: a moved row counts as deleted.
+    fn follow_row(
+        &self,
+        id: StatementId,
+        tree: TreeId,
+        key: &mut Bytes,
+        mode: RowLockMode,
+        wait: WaitPolicy,
+    ) -> Result<LockedRow> {
+        self.lock_row(id, tree, key, mode, wait)
+    }
+
+    fn mark_cursor(&self, _: StatementId, _: bool) -> Result<CursorMark> {
+        Ok(CursorMark::default())
+    }
+
+    fn write(&self, id: StatementId, tree: TreeId, key: &[u8], value: Option<Bytes>) -> Result<()> {
+        self.writable()?;
+        self.state.lock().write(id, tree, Bytes::copy_from_slice(key), value)
+    }
+
+    fn written_keys(&self, id: StatementId, tree: TreeId) -> Result<Option<Vec<Bytes>>> {
+        let state = self.state.lock();
+        let keys = state.writes.get(&tree).into_iter().flatten();
+        Ok(Some(keys.filter(|(_, versions)| visible(versions, id).is_some()).map(|(key, _)| key.clone()).collect()))
     }
 }
 
 impl Transaction for MemoryTransaction {
-    fn written_keys(&self, tree: TreeId) -> Result<Option<Vec<Bytes>>> {
-        let state = self.state.lock();
-        let keys = state.layers.iter().filter_map(|layer| layer.writes.get(&tree)).flat_map(|writes| writes.keys());
-        Ok(Some(keys.map(|key| Bytes::copy_from_slice(key)).collect()))
-    }
-
-    fn snapshot_lsn(&self) -> Lsn {
-        self.state.lock().snapshot
-    }
-
     fn transaction_snapshot(&self) -> Result<Option<Lsn>> {
         Ok((!self.options.isolation.is_by_statement()).then(|| self.state.lock().first_snapshot))
     }
 
     fn retain_snapshot(&self) -> Result<Lsn> {
-        Ok(self.snapshot_lsn())
+        let newest = self.state.lock().statements.last().map(|open| open.snapshot);
+        newest.ok_or_else(|| SqlError::internal("no statement is open"))
     }
 
     fn options(&self) -> TransactionOptions {
@@ -146,96 +265,33 @@ impl Transaction for MemoryTransaction {
         self.temporary_writes.store(true, Ordering::Release);
     }
 
-    fn begin_statement(&self) -> Result<()> {
-        let mut state = self.state.lock();
-        if state.ended {
-            return Err(SqlError::internal("statement in a transaction that has ended"));
-        }
-        state.snapshot = match self.options.isolation {
-            IsolationLevel::ReadCommitted | IsolationLevel::ReadUncommitted => self.shared.committed().lsn,
-            _ => state.first_snapshot,
-        };
-        state.statement = Layer::default();
-        Ok(())
-    }
-
-    fn begin_statement_at_newest(&self) -> Result<()> {
-        self.begin_statement()?;
-        self.state.lock().snapshot = self.shared.committed().lsn;
-        Ok(())
-    }
-
     fn read_at(&self, lsn: Lsn) -> Result<()> {
         self.state.lock().first_snapshot = lsn;
         Ok(())
     }
 
-    fn end_statement(&self, outcome: StatementOutcome) {
-        let mut state = self.state.lock();
-        let statement = std::mem::take(&mut state.statement);
-        if outcome == StatementOutcome::Keep {
-            let top = state.layers.last_mut().expect("a transaction always has a layer");
-            top.absorb(statement);
-        }
-    }
-
     fn savepoint(&self) -> SavepointId {
         let mut state = self.state.lock();
-        let id = SavepointId(state.next_savepoint);
-        state.next_savepoint += 1;
-        let depth = state.layers.len();
-        state.savepoints.push((id, depth, self.shared.locks.mark(self.owner)));
-        state.layers.push(Layer::default());
+        state.sequence += 1;
+        let id = SavepointId(state.sequence);
+        state.savepoints.push((id, self.shared.locks.mark(self.owner)));
         id
     }
 
     fn rollback_to(&self, savepoint: SavepointId) {
         let mut state = self.state.lock();
-        let Some(at) = state.savepoints.iter().position(|(id, ..)| *id == savepoint) else { return };
-        let (_, depth, locks) = state.savepoints[at];
-        state.savepoints.truncate(at + 1);
-        state.layers.truncate(depth);
-        state.layers.push(Layer::default());
-        state.statement = Layer::default();
-        if !state.ended {
-            self.shared.locks.release_after(self.owner, locks);
-        }
+        let Some((_, locks)) = state.savepoints.iter().find(|(id, _)| *id == savepoint).copied() else { return };
+        state.undo(savepoint.0);
+        self.shared.locks.release_after(self.owner, locks);
     }
 
     fn release(&self, savepoint: SavepointId) {
-        let mut state = self.state.lock();
-        let Some(at) = state.savepoints.iter().position(|(id, ..)| *id == savepoint) else { return };
-        let depth = state.savepoints[at].1;
-        state.savepoints.truncate(at);
-        for newer in state.layers.split_off(depth) {
-            state.layers.last_mut().expect("the layer below a savepoint").absorb(newer);
-        }
-    }
-
-    fn get(&self, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>> {
-        let state = self.state.lock();
-        if let Some(own) = state.earlier(tree, key) {
-            return Ok(own.clone());
-        }
-        Ok(self.shared.committed().get(tree, key, state.snapshot).cloned())
-    }
-
-    fn scan(&self, tree: TreeId, range: KeyRange, direction: Direction) -> Result<Box<dyn Cursor>> {
-        let state = self.state.lock();
-        let mut own = BTreeMap::new();
-        if !is_empty(&range) {
-            for rows in state.layers.iter().filter_map(|layer| layer.writes.get(&tree)) {
-                let bounds = (as_slice(&range.lower), as_slice(&range.upper));
-                own.extend(rows.range::<[u8], _>(bounds).map(|(key, value)| (key.clone(), value.clone())));
-            }
-        }
-        Ok(Box::new(MemoryCursor::new(Arc::clone(&self.shared), tree, state.snapshot, range, direction, own)))
+        self.state.lock().savepoints.retain(|(id, _)| *id < savepoint);
     }
 
     fn get_latest(&self, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>> {
-        let state = self.state.lock();
-        if let Some(own) = state.statement.get(tree, key).or_else(|| state.earlier(tree, key)) {
-            return Ok(own.clone());
+        if let Some(own) = self.state.lock().versions(tree, key).last() {
+            return Ok(own.value.clone());
         }
         Ok(self.shared.committed().get(tree, key, Lsn::MAX).cloned())
     }
@@ -245,42 +301,7 @@ impl Transaction for MemoryTransaction {
         Ok(None)
     }
 
-    fn lock_row(&self, tree: TreeId, key: &[u8], mode: RowLockMode, wait: WaitPolicy) -> Result<LockedRow> {
-        let name = LockName::Row(tree, Bytes::copy_from_slice(key));
-        if !self.shared.locks.acquire(self.owner, name, LockMode::Row(mode), wait, &self.interrupt)? {
-            return Ok(LockedRow::Skipped);
-        }
-        let state = self.state.lock();
-        if state.statement.get(tree, key).is_some() {
-            return Ok(LockedRow::WrittenByThisStatement);
-        }
-        if state.earlier(tree, key).is_some() {
-            return Ok(LockedRow::Unchanged);
-        }
-        let committed = self.shared.committed();
-        let versions = committed.trees.get(&tree).and_then(|tree| tree.get(key));
-        let newest = versions.and_then(|versions| versions.last()).filter(|(lsn, _)| *lsn > state.snapshot);
-        match newest {
-            None => Ok(LockedRow::Unchanged),
-            Some(_) if !self.options.isolation.is_by_statement() => {
-                let message = "could not serialize access due to concurrent update";
-                Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, message))
-            }
-            Some((_, Some(value))) => Ok(LockedRow::Changed(value.clone())),
-            Some((_, None)) => Ok(LockedRow::Deleted),
-        }
-    }
-
-    /// This store does not track moves: a moved row counts as deleted.
-    fn follow_row(&self, tree: TreeId, key: &mut Bytes, mode: RowLockMode, wait: WaitPolicy) -> Result<LockedRow> {
-        self.lock_row(tree, key, mode, wait)
-    }
-
     fn note_move(&self, _: TreeId, _: &[u8], _: &[u8]) {}
-
-    fn mark_cursor(&self, _: bool) -> Result<CursorMark> {
-        Ok(CursorMark::default())
-    }
 
     fn find_cursor_row(&self, _: TreeId, key: &[u8], _: CursorMark, _: RowLockMode) -> Result<Option<Bytes>> {
         Ok(Some(Bytes::copy_from_slice(key)))
@@ -309,30 +330,27 @@ impl Transaction for MemoryTransaction {
         self.shared.locks.acquire(self.owner, LockName::Table(table), LockMode::Table(mode), wait, &self.interrupt)
     }
 
-    fn put(&self, tree: TreeId, key: &[u8], value: Bytes) -> Result<()> {
-        self.write(tree, key, Some(value))
-    }
-
-    fn delete(&self, tree: TreeId, key: &[u8]) -> Result<()> {
-        self.write(tree, key, None)
-    }
-
     fn create_tree(&self) -> Result<TreeId> {
         self.writable()?;
         let tree = self.shared.allocate_tree();
-        self.state.lock().statement.created.push(tree);
+        let state = &mut *self.state.lock();
+        state.created.push((state.sequence, tree));
         Ok(tree)
     }
 
     fn drop_tree(&self, tree: TreeId) -> Result<()> {
         self.writable()?;
-        self.state.lock().statement.dropped.push(tree);
+        let state = &mut *self.state.lock();
+        state.dropped.push((state.sequence, tree));
         Ok(())
     }
 
     fn is_own_tree(&self, tree: TreeId) -> bool {
-        let state = self.state.lock();
-        state.layers.iter().chain([&state.statement]).any(|layer| layer.created.contains(&tree))
+        self.state.lock().created.iter().any(|(_, created)| *created == tree)
+    }
+
+    fn has_written_to(&self, tree: TreeId) -> bool {
+        self.state.lock().writes.contains_key(&tree)
     }
 
     fn estimated_rows(&self, tree: TreeId) -> Result<Option<f64>> {
@@ -341,40 +359,33 @@ impl Transaction for MemoryTransaction {
 
     fn bulk_load(&self, tree: TreeId) -> Result<Box<dyn BulkLoader>> {
         self.writable()?;
-        let state = self.state.lock();
-        let mut layers = state.layers.iter().chain([&state.statement]);
-        let empty = layers.clone().all(|layer| layer.writes.get(&tree).is_none_or(BTreeMap::is_empty));
-        if !empty || !layers.any(|layer| layer.created.contains(&tree)) {
+        if !self.is_own_tree(tree) || self.has_written_to(tree) {
             return Err(SqlError::internal(format!("bulk load into tree {tree}, which is not new and empty")));
         }
         Ok(Box::new(MemoryBulkLoader { tree, rows: BTreeMap::new(), state: Arc::clone(&self.state) }))
     }
 
     fn commit(&self) -> Result<Option<Lsn>> {
-        let mut state = self.state.lock();
-        if std::mem::replace(&mut state.ended, true) {
+        let state = std::mem::replace(&mut *self.state.lock(), State { ended: true, ..State::default() });
+        if state.ended {
             return Err(SqlError::internal("commit of a transaction that has ended"));
         }
-        let mut all = Layer::default();
-        for layer in std::mem::take(&mut state.layers) {
-            all.absorb(layer);
-        }
-        drop(state);
-        let nothing = all.writes.is_empty() && all.created.is_empty() && all.dropped.is_empty();
-        let lsn = (!nothing).then(|| self.shared.apply(all.writes, all.created, &all.dropped));
+        let newest = |(key, mut versions): (Bytes, Vec<Version>)| Some((key, versions.pop()?.value));
+        let writes = state.writes.into_iter().map(|(tree, keys)| (tree, keys.into_iter().filter_map(newest).collect()));
+        let writes: Writes = writes.collect();
+        let trees = |list: Vec<(u64, TreeId)>| list.into_iter().map(|(_, tree)| tree).collect::<Vec<_>>();
+        let (created, dropped) = (trees(state.created), trees(state.dropped));
+        let nothing = writes.is_empty() && created.is_empty() && dropped.is_empty();
+        let lsn = (!nothing).then(|| self.shared.apply(writes, created, &dropped));
         self.shared.locks.release_after(self.owner, 0);
         Ok(lsn)
     }
 
     fn rollback(&self) {
-        let mut state = self.state.lock();
-        if std::mem::replace(&mut state.ended, true) {
-            return;
+        let state = std::mem::replace(&mut *self.state.lock(), State { ended: true, ..State::default() });
+        if !state.ended {
+            self.shared.locks.release_after(self.owner, 0);
         }
-        state.layers = vec![Layer::default()];
-        state.statement = Layer::default();
-        drop(state);
-        self.shared.locks.release_after(self.owner, 0);
     }
 
     fn interrupt(&self) -> &Arc<Interrupt> {
@@ -388,7 +399,7 @@ impl Drop for MemoryTransaction {
     }
 }
 
-/// Collects rows and adds them to the running statement's writes at the end.
+/// Collects rows and adds them to the writes of the newest statement at the end.
 struct MemoryBulkLoader {
     tree: TreeId,
     rows: BTreeMap<Bytes, Option<Bytes>>,
@@ -406,8 +417,8 @@ impl BulkLoader for MemoryBulkLoader {
 
     fn finish(self: Box<Self>) -> Result<()> {
         let Self { tree, rows, state } = *self;
-        let writes = HashMap::from([(tree, rows)]);
-        state.lock().statement.absorb(Layer { writes, ..Layer::default() });
-        Ok(())
+        let mut state = state.lock();
+        let writer = state.writer().ok_or_else(|| SqlError::internal("a load ends outside a statement"))?;
+        rows.into_iter().try_for_each(|(key, value)| state.write(writer, tree, key, value))
     }
 }

@@ -1,7 +1,7 @@
 //! ALTER TABLE and CREATE INDEX over rows: what they check, and that every tree agrees with the rows after.
 
 use super::*;
-use crate::store::{Direction, KeyRange, StatementOutcome};
+use crate::store::{Direction, KeyRange};
 use crate::table::{TableAccess, WriteContext};
 use crate::types::Row;
 
@@ -29,10 +29,10 @@ impl Data {
         let store = &*self.session.store;
         let transaction = store.begin(TransactionOptions::default(), Arc::new(Interrupt::default())).unwrap();
         let eval = EvalContext::detached();
-        transaction.begin_statement().unwrap();
-        let context = WriteContext { transaction: &*transaction, store, row_ids: &self.session.row_ids, eval: &eval };
+        let statement = transaction.begin_statement().unwrap();
+        let context = WriteContext { transaction: &statement, store, row_ids: &self.session.row_ids, eval: &eval };
         rows.iter().for_each(|row| drop(access.insert(context, row).unwrap()));
-        transaction.end_statement(StatementOutcome::Keep);
+        statement.finish();
         transaction.commit().unwrap();
     }
 
@@ -42,9 +42,9 @@ impl Data {
         let access = TableAccess::new(&table);
         let store = &*self.session.store;
         let transaction = store.begin(TransactionOptions::default(), Arc::new(Interrupt::default())).unwrap();
-        transaction.begin_statement().unwrap();
+        let statement = transaction.begin_statement().unwrap();
         let scan = |tree| {
-            let mut cursor = transaction.scan(tree, KeyRange::ALL, Direction::Forward).unwrap();
+            let mut cursor = statement.scan(tree, KeyRange::ALL, Direction::Forward).unwrap();
             let mut found = Vec::new();
             while cursor.advance().unwrap() {
                 found.push((cursor.key().to_vec(), cursor.value().to_vec()));
@@ -54,7 +54,7 @@ impl Data {
         let (mut shown, mut entries) = (Vec::new(), vec![Vec::new(); table.indexes.len()]);
         for (key, value) in scan(table.tree) {
             let mut row = Row::new();
-            access.codec().decode_all(&value, &*transaction, &mut row).unwrap();
+            access.codec().decode_all(&value, &statement, &mut row).unwrap();
             let mut own = Vec::new();
             assert!(!access.primary_key(&row, &mut own).unwrap() || own == key, "row under another row's key");
             for (index, entries) in access.indexes().iter().zip(&mut entries) {

@@ -7,7 +7,7 @@ use crate::catalog::Table;
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::tests::bed::{Bed, eval_context, result_relation, seq_scan, show};
 use crate::plan::{Expr, OutputColumn};
-use crate::store::{IsolationLevel, StatementOutcome, Transaction};
+use crate::store::{IsolationLevel, Transaction};
 use crate::types::{DataType, Datum, Row};
 
 /// The options of `COPY t FROM STDIN <text>`.
@@ -40,13 +40,15 @@ fn copy_in(
     options: CopyOptions,
     pieces: &[&[u8]],
 ) -> Result<u64> {
-    transaction.begin_statement()?;
+    let statement = transaction.begin_statement()?;
     let result = (|| {
-        let mut copy = CopyIn::begin(target, options, bed.context(Arc::clone(transaction), &[]))?;
+        let mut copy = CopyIn::begin(target, options, bed.context(statement.handle(), &[]))?;
         pieces.iter().try_for_each(|piece| copy.push(piece))?;
         copy.finish().map(|(rows, _)| rows)
     })();
-    transaction.end_statement(if result.is_ok() { StatementOutcome::Keep } else { StatementOutcome::Discard });
+    if result.is_ok() {
+        statement.finish();
+    }
     result
 }
 
@@ -266,13 +268,13 @@ fn bulk_within(work_mem_bytes: usize, data: &str) -> (Result<u64, SqlError>, Str
     bed.work_mem_bytes = work_mem_bytes;
     let model = bed.table("t", 2, &[0], &[(&[1], true), (&[1, 0], false)]);
     let transaction = bed.begin(IsolationLevel::ReadCommitted);
-    transaction.begin_statement().expect("statement");
+    let statement = transaction.begin_statement().expect("statement");
     let mut table = (*model).clone();
     table.tree = transaction.create_tree().expect("tree");
     for index in &mut table.indexes {
         Arc::make_mut(index).tree = transaction.create_tree().expect("tree").0.0;
     }
-    transaction.end_statement(StatementOutcome::Keep);
+    statement.finish();
     let table = Arc::new(table);
     let options = options_of("(delimiter ' ')", true).expect("options");
     let result = copy_in(&bed, &transaction, target(&table, &[0, 1]), options, &[data.as_bytes()]);

@@ -133,7 +133,7 @@ fn lock_existing(
         UniqueKey::Index(_) => transaction.get_latest(access.unique_tree(arbiter), &key)?.ok_or_else(gone)?,
     };
     let locked = transaction.lock_row(access.tree(), &key, RowLockMode::Exclusive, WaitPolicy::Block)?;
-    if locked == LockedRow::WrittenByThisStatement {
+    if matches!(locked, LockedRow::WrittenByThisStatement | LockedRow::WrittenByLaterStatement) {
         let message = "ON CONFLICT DO UPDATE command cannot affect row a second time";
         return Err(SqlError::new(SqlState::CARDINALITY_VIOLATION, message).with_hint(
             "Ensure that no rows proposed for insertion within the same command have duplicate constrained values.",

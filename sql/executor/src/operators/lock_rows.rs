@@ -52,7 +52,7 @@ impl LockRowsCode {
             let locked = cx.transaction().follow_row(target.access.tree(), &mut key, target.mode, self.wait);
             match locked.map_err(|error| self.name_relation(error, target))? {
                 LockedRow::Unchanged | LockedRow::WrittenByThisStatement => {}
-                LockedRow::Deleted | LockedRow::Skipped => return Ok(false),
+                LockedRow::Deleted | LockedRow::Skipped | LockedRow::WrittenByLaterStatement => return Ok(false),
                 LockedRow::Changed(bytes) => {
                     let mut latest = Row::with_capacity(target.columns.len());
                     let reader = target.access.codec().reader(&bytes)?;

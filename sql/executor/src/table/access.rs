@@ -16,7 +16,7 @@ use super::row_id::RowIds;
 use crate::catalog::Table;
 use crate::error::{Result, SqlError};
 use crate::functions::EvalContext;
-use crate::store::{Store, Transaction};
+use crate::store::{Statement, Store};
 use crate::types::Datum;
 use crate::types::codec::encode_key;
 use crate::types::text::quote_identifier;
@@ -25,7 +25,7 @@ use crate::types::text::quote_identifier;
 #[derive(Clone, Copy)]
 pub struct WriteContext<'a> {
     /// The running transaction.
-    pub transaction: &'a dyn Transaction,
+    pub transaction: &'a Statement,
     /// Its store.
     pub store: &'a dyn Store,
     /// Row ids of the store.

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use super::{IndexAccess, TableAccess};
 use crate::catalog::Table;
 use crate::error::{Result, SqlError, SqlState};
-use crate::store::{Direction, KeyRange, Transaction};
+use crate::store::{Direction, KeyRange, Statement};
 use crate::types::Row;
 
 /// What belongs in an index, or stands in it: a count, and a sum that does not depend on the order. Two
@@ -38,7 +38,7 @@ impl Tally {
 /// index and the problem; its error ends the check.
 pub fn check_table(
     table: &Arc<Table>,
-    transaction: &dyn Transaction,
+    transaction: &Statement,
     found: &mut dyn FnMut(&str, String) -> Result<()>,
 ) -> Result<()> {
     let access = TableAccess::new(table);
@@ -88,7 +88,7 @@ type EachRow<'a> = &'a mut dyn FnMut(&Row, &[u8], &[u8]) -> Result<()>;
 /// Goes through the rows, telling of those that are wrong by themselves.
 fn each_row(
     access: &TableAccess,
-    transaction: &dyn Transaction,
+    transaction: &Statement,
     found: &mut dyn FnMut(&str, String) -> Result<()>,
     each: EachRow<'_>,
 ) -> Result<()> {
@@ -123,7 +123,7 @@ fn each_row(
 fn name_differences(
     access: &TableAccess,
     position: usize,
-    transaction: &dyn Transaction,
+    transaction: &Statement,
     found: &mut dyn FnMut(&str, String) -> Result<()>,
 ) -> Result<()> {
     let index: &IndexAccess = &access.indexes()[position];

@@ -8,7 +8,7 @@ use super::MAX_ROW_BYTES;
 use super::long_value::{self, LongValueSink, LongValues, UNREAD};
 use crate::catalog::Table;
 use crate::error::{Result, SqlError, SqlState};
-use crate::store::Transaction;
+use crate::store::Statement;
 use crate::types::codec::{column_width, decode_value, encode_value};
 use crate::types::{DataType, Datum, Row};
 
@@ -128,7 +128,7 @@ impl RowCodec {
     }
 
     /// Appends the columns at `columns` to `out`.
-    pub fn decode(&self, bytes: &[u8], columns: &[usize], transaction: &dyn Transaction, out: &mut Row) -> Result<()> {
+    pub fn decode(&self, bytes: &[u8], columns: &[usize], transaction: &Statement, out: &mut Row) -> Result<()> {
         let reader = self.reader(bytes)?;
         for column in columns {
             out.push(self.columns[*column].read(&reader, transaction)?);
@@ -137,17 +137,12 @@ impl RowCodec {
     }
 
     /// Appends all columns to `out`, by position.
-    pub fn decode_all(&self, bytes: &[u8], transaction: &dyn Transaction, out: &mut Row) -> Result<()> {
+    pub fn decode_all(&self, bytes: &[u8], transaction: &Statement, out: &mut Row) -> Result<()> {
         decode_columns(&self.reader(bytes)?, &self.columns, transaction, out)
     }
 
     /// Puts into `row` what [`UNREAD`] stands for there: the long values of the stored row.
-    pub(crate) fn read_long(
-        &self,
-        values: &LongValues,
-        transaction: &dyn Transaction,
-        row: &mut [Datum],
-    ) -> Result<()> {
+    pub(crate) fn read_long(&self, values: &LongValues, transaction: &Statement, row: &mut [Datum]) -> Result<()> {
         for (column, stored) in values.iter() {
             row[column] = self.columns[column].read_stored(stored, transaction)?;
         }
@@ -158,7 +153,7 @@ impl RowCodec {
 impl ColumnDecoder {
     /// The column's value in a row.
     #[inline]
-    pub fn read(&self, reader: &RowReader<'_>, transaction: &dyn Transaction) -> Result<Datum> {
+    pub fn read(&self, reader: &RowReader<'_>, transaction: &Statement) -> Result<Datum> {
         match reader.field(self.column).map_err(damaged)? {
             Field::Value(bytes) => decode_value(self.data_type, bytes),
             Field::Null => Ok(Datum::Null),
@@ -169,7 +164,7 @@ impl ColumnDecoder {
     }
 
     #[cold]
-    fn read_stored(&self, stored: &[u8], transaction: &dyn Transaction) -> Result<Datum> {
+    fn read_stored(&self, stored: &[u8], transaction: &Statement) -> Result<Datum> {
         decode_value(self.data_type, &long_value::read(self.long_values, stored, transaction)?)
     }
 }
@@ -179,7 +174,7 @@ impl ColumnDecoder {
 pub fn decode_columns(
     reader: &RowReader<'_>,
     decoders: &[ColumnDecoder],
-    transaction: &dyn Transaction,
+    transaction: &Statement,
     out: &mut Row,
 ) -> Result<()> {
     out.reserve(decoders.len());

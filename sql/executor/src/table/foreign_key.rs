@@ -154,14 +154,14 @@ impl ForeignKeyAccess {
     }
 
     /// Whether a row of the referenced table has the key now. The key lock is held.
-    pub fn exists(&self, context: WriteContext<'_>, key: &[u8]) -> Result<bool> {
-        Ok(context.transaction.get_latest(self.parent.unique_tree(self.key), key)?.is_some())
+    pub fn exists(&self, transaction: &dyn Transaction, key: &[u8]) -> Result<bool> {
+        Ok(transaction.get_latest(self.parent.unique_tree(self.key), key)?.is_some())
     }
 
     /// Whether the key [exists](Self::exists), and was not added after the snapshot of a REPEATABLE READ transaction.
-    pub fn is_visible(&self, context: WriteContext<'_>, key: &[u8]) -> Result<bool> {
+    pub fn is_visible(&self, transaction: &dyn Transaction, key: &[u8]) -> Result<bool> {
         let tree = self.parent.unique_tree(self.key);
-        Ok(self.exists(context, key)? && context.transaction.snapshot_has(tree, key)? != Some(false))
+        Ok(self.exists(transaction, key)? && transaction.snapshot_has(tree, key)? != Some(false))
     }
 
     /// For a key that was not found: 40001 if the snapshot of a REPEATABLE READ transaction still has it.

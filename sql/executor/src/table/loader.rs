@@ -15,7 +15,7 @@ use super::long_key::{indexed_columns, is_abbreviated};
 use super::long_value::{LoadingLongValues, LongValueLoader, LongValues};
 use crate::entry_sorter::{EntrySorter, spill_failed};
 use crate::error::{Result, SqlError};
-use crate::store::{BulkLoader, BulkPush, Transaction};
+use crate::store::{BulkLoader, BulkPush, Statement};
 use crate::types::codec::decode_key;
 use crate::types::{Datum, Row};
 
@@ -84,7 +84,7 @@ impl TableLoader {
     /// `None`: the table is not new to this transaction, or has had rows.
     pub fn begin(
         access: &Arc<TableAccess>,
-        transaction: &dyn Transaction,
+        transaction: &Statement,
         work_mem_bytes: usize,
         temporary_directory: &Arc<Path>,
     ) -> Option<Self> {
@@ -273,13 +273,13 @@ enum EntryTarget<'a> {
     Bulk(Box<dyn BulkLoader>),
     /// The tree has had entries before.
     Puts {
-        transaction: &'a dyn Transaction,
+        transaction: &'a Statement,
         tree: TreeId,
     },
 }
 
 impl<'a> EntryTarget<'a> {
-    fn begin(transaction: &'a dyn Transaction, tree: TreeId) -> Self {
+    fn begin(transaction: &'a Statement, tree: TreeId) -> Self {
         match transaction.bulk_load(tree) {
             Ok(loader) => EntryTarget::Bulk(loader),
             Err(_) => EntryTarget::Puts { transaction, tree },

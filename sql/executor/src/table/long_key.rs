@@ -23,7 +23,7 @@ use crate::catalog::Table;
 use crate::entry_sorter::{EntrySorter, spill_failed};
 use crate::error::{Result, SqlError, SqlState};
 use crate::planner::stored::index_reads;
-use crate::store::{Cursor, Direction, KeyRange, Transaction};
+use crate::store::{Cursor, Direction, KeyRange, Statement};
 use crate::types::{Datum, Row};
 
 /// The longest key before abbreviation.
@@ -55,7 +55,7 @@ pub(super) fn is_abbreviated(stored: &[u8]) -> bool {
 
 /// The table of an index, and the resources for sorting a run.
 pub struct RunContext<'a> {
-    pub transaction: &'a dyn Transaction,
+    pub transaction: &'a Statement,
     pub table: &'a Table,
     pub work_mem_bytes: usize,
     pub temporary_directory: &'a Path,
@@ -84,7 +84,7 @@ struct Run {
 impl IndexCursor {
     /// Opens a scan of a range of full keys.
     pub(crate) fn open(
-        transaction: &dyn Transaction,
+        transaction: &Statement,
         index: &IndexAccess,
         mut range: KeyRange,
         direction: Direction,
@@ -192,7 +192,7 @@ pub(super) fn indexed_columns(
     index: &IndexAccess,
     table: &Table,
     stored: &[u8],
-    transaction: &dyn Transaction,
+    transaction: &Statement,
 ) -> Result<Row> {
     let columns: Vec<usize> =
         (0..table.columns.len()).filter(|column| index_reads(index.index(), table, *column)).collect();

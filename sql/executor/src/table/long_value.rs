@@ -22,7 +22,7 @@ use storage::row::RowReader;
 use super::access::WriteContext;
 use crate::catalog::LONG_BYTES;
 use crate::error::{Result, SqlError, SqlState};
-use crate::store::{BulkLoader, BulkPush, Transaction};
+use crate::store::{BulkLoader, BulkPush, Statement};
 use crate::types::Datum;
 
 /// Form, length and number.
@@ -77,7 +77,7 @@ fn damaged(what: &str) -> SqlError {
 }
 
 /// The bytes of the value that `stored` stands for.
-pub(super) fn read(tree: Option<TreeId>, stored: &[u8], transaction: &dyn Transaction) -> Result<Vec<u8>> {
+pub(super) fn read(tree: Option<TreeId>, stored: &[u8], transaction: &Statement) -> Result<Vec<u8>> {
     let stored = Stored::parse(stored)?;
     let found;
     let block = match stored.number()? {
@@ -215,7 +215,7 @@ impl LongValues {
     pub(super) fn release(
         &mut self,
         tree: Option<TreeId>,
-        transaction: &dyn Transaction,
+        transaction: &Statement,
         gone: impl Fn(usize) -> bool,
     ) -> Result<()> {
         let (released, kept) = std::mem::take(&mut self.columns).into_iter().partition(|(column, _)| gone(*column));

@@ -11,7 +11,7 @@ use super::long_value::{LongValueSink, LongValues};
 use super::{MAX_KEY_BYTES, RowIds, TableAccess};
 use crate::catalog::{Column, PrimaryKey, Table};
 use crate::error::{Result, SqlError, SqlState};
-use crate::store::{Interrupt, Store, Transaction, TransactionOptions};
+use crate::store::{Interrupt, OpenStatement, Store, TransactionOptions};
 use crate::testing::MemoryStore;
 use crate::types::{DataType, Datum, Row};
 
@@ -33,9 +33,9 @@ impl TableAccess {
     }
 }
 
-fn transaction() -> Arc<dyn Transaction> {
+fn statement() -> OpenStatement {
     let begun = MemoryStore::new().begin(TransactionOptions::default(), Arc::new(Interrupt::default()));
-    begun.expect("begins")
+    begun.expect("begins").begin_query().expect("begins")
 }
 
 fn table(columns: Vec<Column>) -> Arc<Table> {
@@ -60,14 +60,14 @@ fn rows_outlive_changes_of_their_table() {
     dropped.dropped = true;
     let new = TableAccess::new(&table(vec![Column::new("a", DataType::INT4), dropped, added]));
     let mut row = Row::new();
-    new.codec().decode(&bytes, &[2, 0], &*transaction(), &mut row).expect("decodes");
+    new.codec().decode(&bytes, &[2, 0], &statement(), &mut row).expect("decodes");
     assert_eq!(row, vec![Datum::Int8(7), Datum::Int4(1)]);
     // Dropped columns are stored as NULL from then on.
     let bytes = new.encode(&[Datum::Int4(1), Datum::text("gone"), Datum::Null]).expect("encodes");
     let mut row = Row::new();
-    new.codec().decode_all(&bytes, &*transaction(), &mut row).expect("decodes");
+    new.codec().decode_all(&bytes, &statement(), &mut row).expect("decodes");
     assert_eq!(row, vec![Datum::Int4(1), Datum::Null, Datum::Null]);
-    let junk = new.codec().decode_all(b"junk", &*transaction(), &mut row);
+    let junk = new.codec().decode_all(b"junk", &statement(), &mut row);
     assert_eq!(junk.expect_err("damaged").state(), SqlState::DATA_CORRUPTED);
 }
 

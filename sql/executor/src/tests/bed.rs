@@ -13,7 +13,7 @@ use crate::functions::{
 };
 use crate::interrupt::Interrupt;
 use crate::plan::{AggregateCall, Expr, IndexRange, Node, OutputColumn, Plan, ScanOutput, SortKey};
-use crate::store::{IsolationLevel, StatementOutcome, Store, Transaction, TransactionOptions};
+use crate::store::{IsolationLevel, Statement, Store, Transaction, TransactionOptions};
 use crate::table::RowIds;
 use crate::testing::MemoryStore;
 use crate::types::{DataType, Datum, Row};
@@ -93,7 +93,7 @@ impl Bed {
         indexes: &[(&[usize], bool)],
     ) -> Arc<Table> {
         let transaction = self.begin(IsolationLevel::ReadCommitted);
-        transaction.begin_statement().expect("statement");
+        let statement = transaction.begin_statement().expect("statement");
         let columns = types.iter().enumerate().map(|(position, data_type)| {
             let mut column = Column::new(((b'a' + position as u8) as char).to_string(), *data_type);
             column.not_null = key.contains(&position);
@@ -127,12 +127,12 @@ impl Bed {
                 ..Index::default()
             }));
         }
-        transaction.end_statement(StatementOutcome::Keep);
+        statement.finish();
         transaction.commit().expect("commit");
         Arc::new(table)
     }
 
-    pub(crate) fn context(&self, transaction: Arc<dyn Transaction>, params: &[Datum]) -> ExecContext {
+    pub(crate) fn context(&self, transaction: Statement, params: &[Datum]) -> ExecContext {
         ExecContext {
             transaction,
             store: Arc::new(self.store.clone()),
@@ -154,10 +154,10 @@ impl Bed {
         plan: Plan,
         params: &[Datum],
     ) -> Result<(Vec<Row>, u64)> {
-        transaction.begin_statement()?;
+        let statement = transaction.begin_statement()?;
         let result = (|| {
             let prepared = Arc::new(Prepared::new(Arc::new(plan))?);
-            let mut execution = Execution::open(prepared, self.context(Arc::clone(transaction), params))?;
+            let mut execution = Execution::open(prepared, self.context(statement.handle(), params))?;
             let (mut rows, mut row) = (Vec::new(), Row::new());
             while execution.next(&mut row)? {
                 rows.push(std::mem::take(&mut row));
@@ -165,8 +165,9 @@ impl Bed {
             let affected = execution.rows_affected().unwrap_or(rows.len() as u64);
             Ok((rows, affected))
         })();
-        let outcome = if result.is_ok() { StatementOutcome::Keep } else { StatementOutcome::Discard };
-        transaction.end_statement(outcome);
+        if result.is_ok() {
+            statement.finish();
+        }
         result
     }
 

@@ -217,16 +217,17 @@ fn read_committed_rechecks_changed_rows() {
     let table = bed.table("t", 2, &[0], &[]);
     bed.fill(&table, &[ints(&[1, 1]), ints(&[2, 1]), ints(&[3, 1])]);
     let slow = bed.begin(IsolationLevel::ReadCommitted);
-    slow.begin_statement().expect("statement");
+    let statement = slow.begin_statement().expect("statement");
     // Behind the open statement's back: row 1 leaves the predicate, row 2 changes within it, row 3 goes.
     bed.run(update(&table, Some(eq(col(0), int(1))), vec![(1, int(50))], None)).expect("update");
     bed.run(update(&table, Some(eq(col(0), int(2))), vec![(1, int(2))], None)).expect("update");
     bed.run(delete(&table, Some(eq(col(0), int(3))), None)).expect("delete");
     let changed = update(&table, Some(less(col(1), int(10))), vec![(1, add(col(1), int(100)))], None);
     let prepared = Arc::new(crate::executor::Prepared::new(Arc::new(changed)).expect("compiles"));
-    let mut execution = crate::executor::Execution::open(prepared, bed.context(Arc::clone(&slow), &[])).expect("opens");
+    let mut execution =
+        crate::executor::Execution::open(prepared, bed.context(statement.handle(), &[])).expect("opens");
     assert_eq!(execution.run().expect("runs"), 1);
-    slow.end_statement(crate::store::StatementOutcome::Keep);
+    statement.finish();
     slow.commit().expect("commit");
     assert_eq!(bed.contents(&table), "1 50; 2 102");
 

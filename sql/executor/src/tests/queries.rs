@@ -375,8 +375,8 @@ fn instrumented_runs_count_rows_and_loops() {
     );
     let prepared = Arc::new(crate::executor::Prepared::new(Arc::new(join)).expect("compiles"));
     let transaction = bed.begin(crate::store::IsolationLevel::ReadCommitted);
-    transaction.begin_statement().expect("statement");
-    let context = bed.context(transaction, &[]);
+    let statement = transaction.begin_statement().expect("statement");
+    let context = bed.context(statement.handle(), &[]);
     let (actuals, _) = crate::executor::run_instrumented(Arc::clone(&prepared), context).expect("runs");
     let Node::NestedLoopJoin { left, right, .. } = &prepared.plan().node else { panic!("a join") };
     let counts = |plan: &Plan| actuals.of(plan).map(|node| (node.rows, node.loops));

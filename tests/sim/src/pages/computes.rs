@@ -12,9 +12,9 @@ use std::sync::Arc;
 
 use base::error::{Result, SqlError, SqlState};
 use base::store::{
-    Direction, IsolationLevel, KeyRange, RowLockMode, StatementOutcome, Store, Transaction, TransactionOptions,
-    WaitPolicy,
+    Direction, IsolationLevel, KeyRange, RowLockMode, StatementOutcome, Store, TransactionOptions, WaitPolicy,
 };
+use base::testing::Sequential;
 use compute::{BackpressureConfig, Compute, ComputeConfig, StartError};
 use logstore::client::LogError;
 use pageserver::cluster::directory::Directory;
@@ -298,10 +298,10 @@ pub fn is_expected_at_start(error: &StartError) -> bool {
 
 /// Whether a primary has written the first rows of the database.
 pub fn has_first_rows(compute: &Compute) -> Result<bool> {
-    has_rows(&*compute.begin(TransactionOptions::default(), Arc::default())?)
+    has_rows(&Sequential::new(compute.begin(TransactionOptions::default(), Arc::default())?))
 }
 
-fn has_rows(transaction: &dyn Transaction) -> Result<bool> {
+fn has_rows(transaction: &Sequential) -> Result<bool> {
     transaction.begin_statement()?;
     let found = transaction.get(TREE, &key(NODE, 0, 0))?;
     transaction.end_statement(StatementOutcome::Keep);
@@ -391,8 +391,8 @@ impl Life {
     fn commit(&self, compute: &Compute, tag: u64, has_item: &mut bool) -> Result<bool> {
         let repeatable = self.plane.sim.random(|random| random.percent(50));
         let isolation = if repeatable { IsolationLevel::RepeatableRead } else { IsolationLevel::ReadCommitted };
-        let transaction =
-            compute.begin(TransactionOptions { isolation, read_only: false }, self.sessions.interrupt())?;
+        let options = TransactionOptions { isolation, read_only: false };
+        let transaction = Sequential::new(compute.begin(options, self.sessions.interrupt())?);
         let running = Running { life: self, transaction, tag };
         if running.work(has_item)? == Work::Rollback {
             running.transaction.rollback();
@@ -413,7 +413,7 @@ impl Life {
 /// A transaction that writes.
 struct Running<'a> {
     life: &'a Life,
-    transaction: Arc<dyn Transaction>,
+    transaction: Sequential,
     tag: u64,
 }
 
@@ -443,7 +443,7 @@ impl Running<'_> {
     }
 
     fn work(&self, has_item: &mut bool) -> Result<Work> {
-        if !has_rows(&*self.transaction)? {
+        if !has_rows(&self.transaction)? {
             return self.begin();
         }
         let statements = 1 + self.below(3);
@@ -581,11 +581,11 @@ impl Life {
             let acknowledged = ledger.acknowledged.iter().enumerate();
             (begun, acknowledged.filter(must_show).map(|(_, acknowledged)| acknowledged.tag).collect())
         };
-        transaction.begin_statement()?;
-        let at = transaction.snapshot_lsn();
+        let statement = transaction.begin_query()?;
+        let at = statement.snapshot_lsn()?;
         let name = format!("compute {} at {at}", self.process.id);
         let mut rows = Rows::default();
-        let mut cursor = transaction.scan(TREE, KeyRange::ALL, Direction::Forward)?;
+        let mut cursor = statement.scan(TREE, KeyRange::ALL, Direction::Forward)?;
         while cursor.advance()? {
             rows.add(cursor.key(), cursor.value(), &name);
         }

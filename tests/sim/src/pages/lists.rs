@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use ::history::{History, Isolation, Operation, Outcome, Transaction as Told};
 use base::error::{Result, SqlError, SqlState};
-use base::store::{IsolationLevel, RowLockMode, StatementOutcome, Store, Transaction, TransactionOptions, WaitPolicy};
+use base::store::{IsolationLevel, RowLockMode, StatementOutcome, Store, TransactionOptions, WaitPolicy};
+use base::testing::Sequential;
 use compute::Compute;
 
 use super::computes::{Life, Work, is_expected};
@@ -77,7 +78,7 @@ impl Recorded {
 /// A transaction on lists, while it runs.
 struct Running<'a> {
     life: &'a Life,
-    transaction: Arc<dyn Transaction>,
+    transaction: Sequential,
     /// Its place in the history, where it stands from its begin: this thread may stop anywhere.
     place: usize,
 }
@@ -92,7 +93,7 @@ impl Life {
             false => (Isolation::ReadCommitted, IsolationLevel::ReadCommitted),
         };
         let options = TransactionOptions { isolation: level, read_only: false };
-        let Ok(transaction) = compute.begin(options, self.sessions.interrupt()) else { return };
+        let Ok(transaction) = compute.begin(options, self.sessions.interrupt()).map(Sequential::new) else { return };
         let place = {
             let transactions = &mut self.plane.ledger.lock().recorded.history.transactions;
             transactions.push(Told::begun(self.number, isolation));

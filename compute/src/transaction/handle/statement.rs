@@ -1,0 +1,263 @@
+//! Statements of an [`EngineTransaction`]: their beginning and end, reads and writes.
+
+use std::sync::atomic::Ordering;
+
+use base::error::{Result, SqlError, SqlState};
+use base::store::{
+    Cursor, CursorMark, Direction, KeyRange, Leaf, LockedRow, PageProblem, RowLockMode, SavepointId, StatementId,
+    StatementMode, StatementOutcome, Statements, WaitPolicy,
+};
+use bytes::Bytes;
+use storage::{Lsn, TreeId};
+
+use super::{EngineTransaction, State, over};
+use crate::cache::tree_error;
+use crate::transaction::check::check_pages;
+use crate::transaction::cursor::MergeCursor;
+use crate::transaction::own_trees::TreesMark;
+use crate::transaction::read;
+use crate::transaction::statements::Open;
+use crate::transaction::writes::Write;
+
+impl EngineTransaction {
+    /// Makes the snapshot of the newest statement final, before its first read: it must hold what earlier statements found under
+    /// locks. Only readers wait, so that a contended row is not held until the update before is durable.
+    #[inline]
+    pub(super) fn settle(&self) -> Result<()> {
+        match self.unsettled.load(Ordering::Acquire) {
+            0 => Ok(()),
+            lsn => self.settle_after(Lsn(lsn)),
+        }
+    }
+
+    fn settle_after(&self, lsn: Lsn) -> Result<()> {
+        self.engine.block_durable(lsn)?;
+        let mut state = self.shared.state.lock();
+        if self.unsettled.swap(0, Ordering::AcqRel) != 0 {
+            let durable = self.engine.positions.durable();
+            if !self.options.isolation.is_by_statement() {
+                state.transaction_snapshot = Some(durable);
+            }
+            let open = state.statements.newest().expect("an unsettled statement is open");
+            open.snapshot = durable;
+            open.registration.as_ref().unwrap_or(&self.snapshot).set(durable);
+        }
+        Ok(())
+    }
+
+    /// Keeps history from `lsn` on until the transaction ends.
+    pub(super) fn retain(&self, state: &mut State, lsn: Lsn) {
+        if state.retained.as_ref().is_none_or(|(retained, _)| *retained > lsn) {
+            state.retained = Some((lsn, self.engine.snapshots.register(lsn)));
+        }
+    }
+
+    /// Undoes everything since a savepoint or the beginning of a statement, except for locks.
+    pub(super) fn undo(&self, state: &mut State, position: u64, mark: TreesMark) {
+        if state.statements.newest().is_some_and(|open| open.id.0 >= position) {
+            self.unsettled.store(0, Ordering::Release);
+        }
+        state.statements.end_from(position);
+        state.overlay.rollback_to(position);
+        self.undo_trees(state, mark);
+    }
+
+    /// The LSN at which a statement reads the pages of a tree; `None` where it sees none.
+    fn base_of(&self, state: &State, id: StatementId, tree: TreeId) -> Result<Option<Lsn>> {
+        let at = state.statements.get(id)?.snapshot;
+        Ok(match state.trees.own(tree) {
+            Some(own) => own.loaded.filter(|_| own.loaded_at < id.0),
+            None => (!self.engine.sequencer.attached_after(tree, at)).then_some(at),
+        })
+    }
+
+    /// Prepares a statement's write, and returns whether the statement is nested in another writer.
+    #[inline]
+    fn begin_write(&self, state: &mut State, id: StatementId) -> Result<bool> {
+        if state.finished {
+            return Err(over());
+        }
+        let writer = state.statements.writer().filter(|writer| writer.id == id);
+        let is_nested = writer.ok_or_else(|| SqlError::internal("the statement may not write"))?.is_nested;
+        self.engine.shipper.group_commit.writers().wrote(&mut state.last_write);
+        Ok(is_nested)
+    }
+}
+
+impl Statements for EngineTransaction {
+    fn open_statement(&self, mode: StatementMode) -> Result<StatementId> {
+        // An enclosing statement must not get a later snapshot than this one.
+        self.settle()?;
+        let at_newest = mode == StatementMode::WriteAtNewest;
+        if at_newest {
+            self.engine.block_durable(self.engine.positions.applied())?;
+        } else {
+            self.engine.contact.check(&self.engine.shipper, &self.engine.runtime)?;
+        }
+        let state = &mut *self.shared.state.lock();
+        if state.finished {
+            return Err(over());
+        }
+        let durable = self.engine.positions.durable();
+        let read_committed = self.options.isolation.is_by_statement();
+        let is_new = read_committed || state.transaction_snapshot.is_none();
+        let mut snapshot = if read_committed { durable } else { *state.transaction_snapshot.get_or_insert(durable) };
+        if at_newest && !read_committed {
+            self.retain(state, snapshot);
+            snapshot = durable;
+        }
+        let registration =
+            state.statements.uses_shared_registration().then(|| self.engine.snapshots.register(snapshot));
+        if registration.is_none() {
+            self.snapshot.set(snapshot);
+        }
+        if !self.leave_gate(state) && read_committed && !at_newest {
+            let text = "could not serialize access due to a concurrent change of the schema on the primary";
+            return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text).with_hint("Run the statement again."));
+        }
+        if let Some(lsn) = self.undurable().filter(|_| is_new && !at_newest) {
+            self.unsettled.store(lsn.0, Ordering::Release);
+        }
+        let (id, mark) = (state.overlay.begin_statement(), state.mark());
+        let (writes, is_nested) = (mode != StatementMode::Query, state.statements.writer().is_some());
+        state.statements.push(Open { id, snapshot, registration, writes, is_nested, mark });
+        Ok(id)
+    }
+
+    fn close_statement(&self, id: StatementId, outcome: StatementOutcome) {
+        let state = &mut *self.shared.state.lock();
+        if state.statements.newest().is_some_and(|open| open.id == id) {
+            self.unsettled.store(0, Ordering::Release);
+        }
+        let Some(open) = state.statements.remove(id) else { return };
+        match outcome {
+            StatementOutcome::Keep => state.overlay.end_statement(id),
+            StatementOutcome::Discard => {
+                self.undo(state, id.0, open.mark);
+                state.release(SavepointId(id.0));
+            }
+        }
+    }
+
+    fn snapshot_lsn(&self, id: StatementId) -> Result<Lsn> {
+        self.settle()?;
+        Ok(self.shared.state.lock().statements.get(id)?.snapshot)
+    }
+
+    fn get(&self, id: StatementId, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>> {
+        self.settle()?;
+        let at = {
+            let state = self.shared.state.lock();
+            let at = self.base_of(&state, id, tree)?;
+            if let Some(write) = state.overlay.visible(id, tree, key)? {
+                return Ok(write.value().cloned());
+            }
+            at
+        };
+        at.map_or(Ok(None), |at| read::get_at(&self.engine.cache, tree, key, at))
+    }
+
+    fn scan(&self, id: StatementId, tree: TreeId, range: KeyRange, direction: Direction) -> Result<Box<dyn Cursor>> {
+        self.settle()?;
+        let (at, overlay) = {
+            let state = self.shared.state.lock();
+            (self.base_of(&state, id, tree)?, state.overlay.tree(id, tree))
+        };
+        let overlay = overlay.map(|writes| {
+            let (lower, upper) = (range.lower.as_ref().map(|key| &key[..]), range.upper.as_ref().map(|key| &key[..]));
+            writes.cursor(lower, upper, direction == Direction::Forward)
+        });
+        let overlay = overlay.transpose()?;
+        let interrupt = self.shared.interrupt.clone();
+        Ok(Box::new(MergeCursor::new(&self.engine.cache, tree, at, overlay, range, direction, interrupt)))
+    }
+
+    fn lock_row(
+        &self,
+        id: StatementId,
+        tree: TreeId,
+        key: &[u8],
+        mode: RowLockMode,
+        wait: WaitPolicy,
+    ) -> Result<LockedRow> {
+        Ok(self.lock_row_if(id, tree, key, mode, wait, || true)?.expect("the condition holds"))
+    }
+
+    fn follow_row(
+        &self,
+        id: StatementId,
+        tree: TreeId,
+        key: &mut Bytes,
+        mode: RowLockMode,
+        wait: WaitPolicy,
+    ) -> Result<LockedRow> {
+        match self.options.isolation.is_by_statement() {
+            true => self.lock_moving_row(id, tree, key, mode, wait),
+            false => self.lock_row(id, tree, key, mode, wait),
+        }
+    }
+
+    fn mark_cursor(&self, id: StatementId, locks_rows: bool) -> Result<CursorMark> {
+        let follows_commits = self.options.isolation.is_by_statement() && !self.options.read_only && !locks_rows;
+        let snapshot = follows_commits.then(|| self.snapshot_lsn(id)).transpose()?;
+        let state = &mut *self.shared.state.lock();
+        // Moves are remembered for registered snapshots only.
+        if let Some(snapshot) = snapshot {
+            self.retain(state, snapshot);
+        }
+        Ok(state.moves.mark_cursor(snapshot))
+    }
+
+    fn write(&self, id: StatementId, tree: TreeId, key: &[u8], value: Option<Bytes>) -> Result<()> {
+        self.check_writable()?;
+        storage::btree::check_limits(key, value.as_deref()).map_err(tree_error)?;
+        let state = &mut *self.shared.state.lock();
+        if self.begin_write(state, id)? {
+            state.overlay.note_nested_write(id, tree, key)?;
+        }
+        state.overlay.write(tree, key, value.map_or(Write::Delete, Write::Put))
+    }
+
+    fn put_all(&self, id: StatementId, tree: TreeId, rows: Vec<(&[u8], Bytes)>) -> Result<()> {
+        self.check_writable()?;
+        for (key, value) in &rows {
+            storage::btree::check_limits(key, Some(value)).map_err(tree_error)?;
+        }
+        let state = &mut *self.shared.state.lock();
+        if self.begin_write(state, id)? {
+            rows.iter().try_for_each(|(key, _)| state.overlay.note_nested_write(id, tree, key))?;
+        }
+        state.overlay.write_all(tree, rows.into_iter().map(|(key, value)| (key, Write::Put(value))))
+    }
+
+    fn written_keys(&self, id: StatementId, tree: TreeId) -> Result<Option<Vec<Bytes>>> {
+        self.settle()?;
+        let writes = {
+            let state = self.shared.state.lock();
+            state.statements.get(id)?;
+            state.overlay.tree(id, tree)
+        };
+        Ok(writes.map_or(Some(Vec::new()), |writes| writes.keys_in_memory()))
+    }
+
+    fn leaves(&self, id: StatementId, tree: TreeId) -> Result<Vec<Leaf>> {
+        self.settle()?;
+        let at = self.base_of(&self.shared.state.lock(), id, tree)?;
+        at.map_or(Ok(Vec::new()), |at| read::leaves(&self.engine, tree, at))
+    }
+
+    fn check_pages(
+        &self,
+        id: StatementId,
+        trees: &[TreeId],
+        whole: bool,
+        found: &mut dyn FnMut(PageProblem) -> Result<()>,
+    ) -> Result<()> {
+        let at = self.snapshot_lsn(id)?;
+        let trees: Vec<TreeId> = {
+            let state = self.shared.state.lock();
+            trees.iter().copied().filter(|tree| state.trees.own(*tree).is_none()).collect()
+        };
+        check_pages(&self.engine.sequencer, at, &trees, whole, &|| self.shared.interrupt.check(), found)
+    }
+}

@@ -1,0 +1,61 @@
+//! [`OpenStatements`]: the snapshots of a transaction's open statements.
+
+use base::error::{Result, SqlError};
+use base::store::StatementId;
+use smallvec::SmallVec;
+use storage::Lsn;
+
+use super::own_trees::TreesMark;
+use crate::snapshot::Snapshot;
+
+/// One open statement.
+pub(super) struct Open {
+    pub(super) id: StatementId,
+    pub(super) snapshot: Lsn,
+    /// `None`: the transaction's own registration stands for it.
+    pub(super) registration: Option<Snapshot>,
+    pub(super) writes: bool,
+    /// An older statement that may write is open.
+    pub(super) is_nested: bool,
+    /// The state to return to if it is discarded.
+    pub(super) mark: TreesMark,
+}
+
+/// See the module. Oldest first.
+#[derive(Default)]
+pub(super) struct OpenStatements(SmallVec<[Open; 1]>);
+
+impl OpenStatements {
+    pub(super) fn push(&mut self, open: Open) {
+        self.0.push(open);
+    }
+
+    #[inline]
+    pub(super) fn get(&self, id: StatementId) -> Result<&Open> {
+        self.0.iter().rfind(|open| open.id == id).ok_or_else(|| SqlError::internal("the statement has ended"))
+    }
+
+    pub(super) fn newest(&mut self) -> Option<&mut Open> {
+        self.0.last_mut()
+    }
+
+    /// The only statement that may write now.
+    #[inline]
+    pub(super) fn writer(&self) -> Option<&Open> {
+        self.0.iter().rfind(|open| open.writes)
+    }
+
+    /// Whether the transaction's own registration stands for one of them.
+    pub(super) fn uses_shared_registration(&self) -> bool {
+        self.0.iter().any(|open| open.registration.is_none())
+    }
+
+    pub(super) fn remove(&mut self, id: StatementId) -> Option<Open> {
+        self.0.iter().rposition(|open| open.id == id).map(|position| self.0.remove(position))
+    }
+
+    /// Ends the statements that began at a position or later.
+    pub(super) fn end_from(&mut self, position: u64) {
+        self.0.retain(|open| open.id.0 < position);
+    }
+}

@@ -1,0 +1,270 @@
+//! Statements: the values through which a transaction reads and writes rows.
+//!
+//! A statement reads its own snapshot, merged with the writes that its transaction made before it began. It therefore never meets its
+//! own writes (no Halloween problem), nor those of later statements. Several statements may be open at once: cursors, and statements
+//! nested in one that is still running.
+//!
+//! ```text
+//! UPDATE  ├─ put a ──────────────── put c ─┤        sees none of a, b, c
+//! nested           ├─ put b ─┤                      sees a
+//! cursor                       ├───────────────…    sees a and b, however long it stays open
+//! ```
+//!
+//! Statements and savepoints are numbered by one sequence. A rollback to a savepoint ends the statements that began after it, and
+//! leaves the view of the others as it is. Of the open statements that may write, only the newest does.
+
+use std::ops::Deref;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use storage::{Lsn, TreeId};
+
+use super::{
+    Cursor, CursorMark, Direction, KeyRange, Leaf, LockedRow, PageProblem, RowLockMode, Transaction, WaitPolicy,
+};
+use crate::error::Result;
+
+/// The position of a statement's beginning in its transaction's sequence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct StatementId(pub u64);
+
+/// The snapshot that a statement takes, and whether it may write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StatementMode {
+    /// Reads and locks rows. Its snapshot is the durable LSN under READ COMMITTED, else the transaction's.
+    Query,
+    /// The same snapshot; it may write.
+    Write,
+    /// May write. Its snapshot holds every commit applied by now, whatever the isolation level.
+    WriteAtNewest,
+}
+
+/// The end of a statement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StatementOutcome {
+    /// Its writes stay in the transaction.
+    Keep,
+    /// All writes since its beginning are undone, and later statements and savepoints end. Locks stay.
+    Discard,
+}
+
+/// The part of a [`Transaction`] that depends on a statement. Stores implement it; other code calls it through [`Statement`], which
+/// documents the methods. A statement that has ended answers with an error.
+#[allow(missing_docs)]
+pub trait Statements {
+    fn open_statement(&self, mode: StatementMode) -> Result<StatementId>;
+    /// Does nothing for a statement that has ended with a rollback or with the transaction.
+    fn close_statement(&self, id: StatementId, outcome: StatementOutcome);
+    fn snapshot_lsn(&self, id: StatementId) -> Result<Lsn>;
+    fn get(&self, id: StatementId, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>>;
+    fn scan(&self, id: StatementId, tree: TreeId, range: KeyRange, direction: Direction) -> Result<Box<dyn Cursor>>;
+    fn lock_row(
+        &self,
+        id: StatementId,
+        tree: TreeId,
+        key: &[u8],
+        mode: RowLockMode,
+        wait: WaitPolicy,
+    ) -> Result<LockedRow>;
+    fn follow_row(
+        &self,
+        id: StatementId,
+        tree: TreeId,
+        key: &mut Bytes,
+        mode: RowLockMode,
+        wait: WaitPolicy,
+    ) -> Result<LockedRow>;
+    fn mark_cursor(&self, id: StatementId, locks_rows: bool) -> Result<CursorMark>;
+    /// `None` deletes.
+    fn write(&self, id: StatementId, tree: TreeId, key: &[u8], value: Option<Bytes>) -> Result<()>;
+    fn put_all(&self, id: StatementId, tree: TreeId, rows: Vec<(&[u8], Bytes)>) -> Result<()> {
+        rows.into_iter().try_for_each(|(key, value)| self.write(id, tree, key, Some(value)))
+    }
+    fn written_keys(&self, id: StatementId, tree: TreeId) -> Result<Option<Vec<Bytes>>>;
+    fn leaves(&self, id: StatementId, tree: TreeId) -> Result<Vec<Leaf>> {
+        let _ = (id, tree);
+        Ok(Vec::new())
+    }
+    fn check_pages(
+        &self,
+        id: StatementId,
+        trees: &[TreeId],
+        whole: bool,
+        found: &mut dyn FnMut(PageProblem) -> Result<()>,
+    ) -> Result<()> {
+        let _ = (id, trees, whole, found);
+        Ok(())
+    }
+}
+
+impl dyn Transaction {
+    /// Begins a statement.
+    pub fn begin(self: &Arc<Self>, mode: StatementMode) -> Result<OpenStatement> {
+        let id = self.open_statement(mode)?;
+        let outcome = if mode == StatementMode::Query { StatementOutcome::Keep } else { StatementOutcome::Discard };
+        Ok(OpenStatement { statement: Statement { transaction: self.clone(), id }, outcome: Some(outcome) })
+    }
+
+    /// Begins a statement that does not write.
+    pub fn begin_query(self: &Arc<Self>) -> Result<OpenStatement> {
+        self.begin(StatementMode::Query)
+    }
+
+    /// Begins a statement that may write.
+    pub fn begin_statement(self: &Arc<Self>) -> Result<OpenStatement> {
+        self.begin(StatementMode::Write)
+    }
+
+    /// Begins a statement whose snapshot holds *every* commit applied by now, waiting until they are durable. DDL calls it once it
+    /// holds its table locks: locks are released before durability, so an index built at the durable LSN of that moment could miss rows.
+    pub fn begin_statement_at_newest(self: &Arc<Self>) -> Result<OpenStatement> {
+        self.begin(StatementMode::WriteAtNewest)
+    }
+}
+
+/// The owner of a statement. Dropping it ends the statement; one that may write is then discarded, unless it was
+/// [finished](OpenStatement::finish).
+#[must_use = "dropping it ends the statement"]
+pub struct OpenStatement {
+    statement: Statement,
+    /// `None`: it has been detached.
+    outcome: Option<StatementOutcome>,
+}
+
+impl OpenStatement {
+    /// Ends the statement and keeps its writes.
+    pub fn finish(mut self) {
+        self.outcome = Some(StatementOutcome::Keep);
+    }
+
+    /// Leaves the statement open until its transaction ends.
+    pub fn detach(mut self) -> Statement {
+        self.outcome = None;
+        self.handle()
+    }
+
+    /// A handle that reads and writes through it while it is open.
+    pub fn handle(&self) -> Statement {
+        self.statement.clone()
+    }
+}
+
+impl Deref for OpenStatement {
+    type Target = Statement;
+
+    #[inline]
+    fn deref(&self) -> &Statement {
+        &self.statement
+    }
+}
+
+impl Drop for OpenStatement {
+    fn drop(&mut self) {
+        if let Some(outcome) = self.outcome {
+            self.statement.transaction.close_statement(self.statement.id, outcome);
+        }
+    }
+}
+
+/// A handle of a statement; see the module. It dereferences to its transaction.
+#[derive(Clone)]
+pub struct Statement {
+    transaction: Arc<dyn Transaction>,
+    id: StatementId,
+}
+
+impl Deref for Statement {
+    type Target = dyn Transaction;
+
+    #[inline]
+    fn deref(&self) -> &Self::Target {
+        &*self.transaction
+    }
+}
+
+impl Statement {
+    /// Its transaction.
+    pub fn transaction(&self) -> &Arc<dyn Transaction> {
+        &self.transaction
+    }
+
+    /// The LSN that it reads at. Like every read this makes the snapshot final, which may still advance before that.
+    pub fn snapshot_lsn(&self) -> Result<Lsn> {
+        self.transaction.snapshot_lsn(self.id)
+    }
+
+    /// The value of a key.
+    #[inline]
+    pub fn get(&self, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>> {
+        self.transaction.get(self.id, tree, key)
+    }
+
+    /// Rows of a range, in key order. A tree that did not exist at the snapshot reads as empty (`catalog::older_snapshot` keeps plans
+    /// away from such trees).
+    #[inline]
+    pub fn scan(&self, tree: TreeId, range: KeyRange, direction: Direction) -> Result<Box<dyn Cursor>> {
+        self.transaction.scan(self.id, tree, range, direction)
+    }
+
+    /// Locks a key (of an existing row or of one to be inserted) until the transaction ends and returns what became of the row since
+    /// the statement began. Raises 40001 under REPEATABLE READ when another transaction changed it.
+    #[inline]
+    pub fn lock_row(&self, tree: TreeId, key: &[u8], mode: RowLockMode, wait: WaitPolicy) -> Result<LockedRow> {
+        self.transaction.lock_row(self.id, tree, key, mode, wait)
+    }
+
+    /// [`Statement::lock_row`] for the row that the snapshot shows at `key`. If commits have moved it since, it is locked at its
+    /// new key, which replaces `key`, and is [`LockedRow::Changed`]. 40001 when it cannot be followed.
+    #[inline]
+    pub fn follow_row(&self, tree: TreeId, key: &mut Bytes, mode: RowLockMode, wait: WaitPolicy) -> Result<LockedRow> {
+        self.transaction.follow_row(self.id, tree, key, mode, wait)
+    }
+
+    /// Marks the statement, which has just begun, as the query of a cursor. `locks_rows`: it has FOR UPDATE or the like.
+    pub fn mark_cursor(&self, locks_rows: bool) -> Result<CursorMark> {
+        self.transaction.mark_cursor(self.id, locks_rows)
+    }
+
+    /// Inserts or replaces. The caller holds the row lock, or knows the key to be its own (row ids).
+    #[inline]
+    pub fn put(&self, tree: TreeId, key: &[u8], value: Bytes) -> Result<()> {
+        self.transaction.write(self.id, tree, key, Some(value))
+    }
+
+    /// Deletes; a missing key is no error.
+    #[inline]
+    pub fn delete(&self, tree: TreeId, key: &[u8]) -> Result<()> {
+        self.transaction.write(self.id, tree, key, None)
+    }
+
+    /// [`Statement::put`] for many keys, which ascend strictly.
+    pub fn put_all(&self, tree: TreeId, rows: Vec<(&[u8], Bytes)>) -> Result<()> {
+        self.transaction.put_all(self.id, tree, rows)
+    }
+
+    /// The keys of a tree that the transaction wrote before the statement began, in any order and possibly repeated; `None` when they
+    /// are too many to be in memory.
+    pub fn written_keys(&self, tree: TreeId) -> Result<Option<Vec<Bytes>>> {
+        self.transaction.written_keys(self.id, tree)
+    }
+
+    /// The leaves of a tree at the snapshot, in key order. None where it did not exist yet, or the store has no pages.
+    pub fn leaves(&self, tree: TreeId) -> Result<Vec<Leaf>> {
+        self.transaction.leaves(self.id, tree)
+    }
+
+    /// Checks the pages of `trees` as of the snapshot: their checksums and structure, that none is free or reached twice, and that
+    /// the copies in memory, where there are any, are the stored bytes. `whole`: `trees` are all that the catalog knows, so every
+    /// other page must have another use or be free. `found` is told of each problem; its error ends the check. Trees that the
+    /// transaction has made are passed over.
+    ///
+    /// A store without pages has nothing to check.
+    pub fn check_pages(
+        &self,
+        trees: &[TreeId],
+        whole: bool,
+        found: &mut dyn FnMut(PageProblem) -> Result<()>,
+    ) -> Result<()> {
+        self.transaction.check_pages(self.id, trees, whole, found)
+    }
+}
