@@ -96,6 +96,7 @@ impl Client {
         if let Statement::Ddl(definition) = &statement.ast {
             let context = DdlContext {
                 tables_in_use: &[],
+                runner: None,
                 transaction: &open.transaction,
                 manager: &self.manager,
                 changes: &open.changes,
@@ -132,6 +133,7 @@ impl Client {
         let statement = open.transaction.begin_statement()?;
         let context = ExecContext {
             transaction: statement.handle(),
+            runner: None,
             store: Arc::clone(&self.store),
             catalog,
             params: Arc::from([]),

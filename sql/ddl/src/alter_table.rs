@@ -37,7 +37,13 @@ pub(super) fn alter(work: &mut Work<'_>, statement: &AlterTable) -> Result<()> {
         statement.actions.iter().try_for_each(|action| refuse_unless_table(&found, action))?;
     }
     let renames = |action: &TableAction| {
-        matches!(action, TableAction::Rename(_) | TableAction::RenameColumn { .. } | TableAction::SetSchema(_))
+        matches!(
+            action,
+            TableAction::Rename(_)
+                | TableAction::RenameColumn { .. }
+                | TableAction::RenameConstraint { .. }
+                | TableAction::SetSchema(_)
+        )
     };
     if let Relation::Table(table) = &found
         && !statement.actions.iter().all(renames)

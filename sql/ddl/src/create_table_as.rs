@@ -107,7 +107,8 @@ impl Work<'_> {
                 rows += 1;
                 visit(&rows.to_be_bytes(), &row, None)?;
             }
-            Ok(())
+            // The query may have a data change in its WITH.
+            execution.run_after_statement()
         })?;
         Ok(rows)
     }

@@ -112,6 +112,7 @@ impl Work<'_> {
     pub fn execute(&self, plan: Arc<Plan>) -> Result<Execution> {
         let context = ExecContext {
             transaction: self.statement(),
+            runner: self.context.runner.cloned(),
             store: Arc::clone(self.context.manager.store()),
             catalog: Arc::clone(&self.catalog),
             params: Arc::from([]),

@@ -79,7 +79,7 @@ use syntax::ast::{self, AlterObject, Ddl, ObjectAddress, ObjectKind};
 use self::work::Work;
 use crate::catalog::{CatalogChanges, CatalogManager, Oid, TemporaryObjects};
 use crate::error::{Result, SqlError, SqlState};
-use crate::executor::HashMemory;
+use crate::executor::{HashMemory, StatementRunner};
 use crate::functions::EvalContext;
 use crate::store::Transaction;
 use crate::table::RowIds;
@@ -94,6 +94,8 @@ pub struct DdlContext<'a> {
     pub transaction: &'a Arc<dyn Transaction>,
     /// Tables that open statements of the session read.
     pub tables_in_use: &'a [Oid],
+    /// Runs nested statements; `None` without a session.
+    pub runner: Option<&'a Arc<dyn StatementRunner>>,
     /// The store's catalog.
     pub manager: &'a CatalogManager,
     /// What this transaction has changed in the catalog.

@@ -83,6 +83,7 @@ impl Session {
         let (transaction, changes, _) = self.transaction.as_ref().unwrap();
         let context = DdlContext {
             tables_in_use: &[],
+            runner: None,
             transaction,
             manager: &self.manager,
             changes,

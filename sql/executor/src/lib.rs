@@ -47,6 +47,7 @@ mod references;
 mod row_program;
 mod row_writer;
 mod rows;
+mod runner;
 mod scroll;
 pub mod table;
 mod uniqueness;
@@ -70,6 +71,7 @@ pub use row_program::RowExpr;
 pub(crate) use row_program::RowProgram;
 pub(crate) use row_writer::{InsertBuffer, RowWriter};
 use rows::{RowBuffer, RowPosition};
+pub use runner::StatementRunner;
 pub use scroll::{Keep, Scroll, Scrolled};
 
 use crate::catalog::Catalog;
@@ -86,6 +88,8 @@ use crate::types::{Datum, Row};
 pub struct ExecContext {
     /// The statement that it runs in.
     pub transaction: Statement,
+    /// Runs nested statements; `None` without a session.
+    pub runner: Option<Arc<dyn StatementRunner>>,
     /// The engine.
     pub store: Arc<dyn Store>,
     /// The catalog that the plan was made from.
@@ -197,17 +201,38 @@ impl Execution {
         Ok(false)
     }
 
-    /// Runs to the end and keeps the rows: whatever the client reads of them, all work has been done, foreign keys have
-    /// been looked up, and referenced keys taken away are known.
-    pub fn run_out(mut self) -> Result<Finished> {
+    /// Runs to the end, finishes its statement and runs the referential actions. The rows are kept, so all work is done whatever
+    /// the client reads of them.
+    pub fn run_out(mut self, statement: OpenStatement) -> Result<Finished> {
         let exec = self.context.exec();
         let mut rows = RowBuffer::new(exec.work_mem_bytes, &exec.temporary_directory);
         let mut row = Row::new();
         while self.next(&mut row)? {
             rows.push(std::mem::take(&mut row))?;
         }
-        let taken = self.context.take_deleted_keys();
-        Ok(Finished { rows, position: RowPosition::default(), rows_affected: self.rows_affected(), taken })
+        let rows_affected = self.rows_affected();
+        self.finish(statement)?;
+        Ok(Finished { rows, position: RowPosition::default(), rows_affected })
+    }
+
+    /// Finishes the statement of an execution that has given its last row, and runs the referential actions.
+    fn finish(self, statement: OpenStatement) -> Result<Context> {
+        let Execution { context, root, .. } = self;
+        // Merging the statement's writes would copy those that a scan still holds.
+        drop(root);
+        statement.finish();
+        context.run_after_statement()?;
+        Ok(context)
+    }
+
+    /// Runs the referential actions of an execution that has given its last row, nested in its statement.
+    pub fn run_after_statement(self) -> Result<()> {
+        self.context.run_after_statement()
+    }
+
+    /// The keys that [`Execution::run_after_statement`] would act on, for a caller that queues them.
+    pub fn into_deleted_keys(self) -> Option<DeletedKeys> {
+        self.context.take_deleted_keys()
     }
 
     /// Rows inserted, updated or deleted by the statement's main operator; `None` when that changes nothing.
@@ -231,7 +256,6 @@ pub struct Finished {
     rows: RowBuffer,
     position: RowPosition,
     rows_affected: Option<u64>,
-    taken: Option<DeletedKeys>,
 }
 
 impl Finished {
@@ -243,11 +267,6 @@ impl Finished {
     /// As [`Execution::rows_affected`].
     pub fn rows_affected(&self) -> Option<u64> {
         self.rows_affected
-    }
-
-    /// The referenced keys that it took away; none the second time.
-    pub fn take_deleted_keys(&mut self) -> Option<DeletedKeys> {
-        self.taken.take()
     }
 }
 
@@ -282,12 +301,9 @@ pub(crate) fn compile_writer(
 }
 
 /// Runs a plan to its end with every operator's rows counted and time measured, for EXPLAIN ANALYZE.
-/// Referenced keys that it took away come with them.
-pub fn run_instrumented(prepared: Arc<Prepared>, context: ExecContext) -> Result<(Actuals, Option<DeletedKeys>)> {
+/// It then ends as with [`Execution::run_out`].
+pub fn run_instrumented(prepared: Arc<Prepared>, context: ExecContext, statement: OpenStatement) -> Result<Actuals> {
     let mut execution = Execution::open_with(prepared, context, true)?;
     execution.run()?;
-    let Execution { context, root, .. } = execution;
-    drop(root);
-    let taken = context.take_deleted_keys();
-    Ok((context.into_actuals(), taken))
+    Ok(execution.finish(statement)?.into_actuals())
 }

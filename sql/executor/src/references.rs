@@ -2,7 +2,7 @@
 //!
 //! A new reference is looked up at once. One that is not found is kept and looked up again when the statement has done all
 //! its work, since a later row of the same statement may be what it refers to. A key taken away is locked and kept: what is
-//! done about rows that refer to it is the session's to do, in statements of their own (`session::foreign_keys`). So is the
+//! done about rows that refer to it is left to the [`StatementRunner`](super::StatementRunner). So is the
 //! key that a reference of a deferrable constraint did not find: it may still come before the commit.
 
 use std::cell::RefCell;

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use syntax::ast::{ParsedStatement, TransactionModes};
 
-use super::{Session, Settings, Severity, TransactionStatus};
+use super::runner::{Runner, Savepoint};
+use super::{Session, Severity, TransactionStatus};
 use crate::error::{Result, SqlError, SqlState};
-use crate::store::{IsolationLevel, SavepointId, Transaction, TransactionOptions};
+use crate::store::{IsolationLevel, Transaction, TransactionOptions};
 
 /// Where a session stands between transactions.
 #[derive(Default)]
@@ -24,19 +25,12 @@ pub(super) enum Block {
 
 /// A transaction of this session.
 pub(super) struct Open {
-    pub transaction: Arc<dyn Transaction>,
-    savepoints: Vec<Savepoint>,
+    runner: Runner,
+    savepoints: Vec<(String, Savepoint)>,
+    /// Savepoints of the exception blocks that are running.
+    subtransactions: usize,
     /// Whether a statement has run: the isolation level is fixed from then on.
     started: bool,
-}
-
-struct Savepoint {
-    name: String,
-    id: SavepointId,
-    settings: Settings,
-    catalog_mark: usize,
-    constraints_mark: usize,
-    announcements_mark: usize,
 }
 
 impl Block {
@@ -51,7 +45,7 @@ impl Block {
     /// How many savepoints there are.
     pub fn savepoints(&self) -> usize {
         match self {
-            Block::Implicit(open) | Block::Explicit(open) => open.savepoints.len(),
+            Block::Implicit(open) | Block::Explicit(open) => open.savepoints.len() + open.subtransactions,
             Block::Idle | Block::Failed(_) => 0,
         }
     }
@@ -85,12 +79,18 @@ impl Session {
     }
 
     /// The running transaction, begun implicitly when there is none.
-    pub(super) fn transaction(&mut self) -> Result<Arc<dyn Transaction>> {
+    pub(super) fn transaction(&mut self) -> Result<&Arc<dyn Transaction>> {
+        Ok(&self.runner()?.transaction)
+    }
+
+    /// The runner of that transaction.
+    #[inline]
+    pub(super) fn runner(&mut self) -> Result<&Runner> {
         self.check_not_failed()?;
         self.begin_implicit()?;
         let open = self.block.open().expect("neither idle nor failed");
         open.started = true;
-        Ok(open.transaction.clone())
+        Ok(&open.runner)
     }
 
     /// Whether a statement runs in a transaction block, explicit or implicit.
@@ -143,8 +143,8 @@ impl Session {
         }
         let transaction = self.context.server.store.begin(options, self.context.interrupt.clone())?;
         self.context.begin_transaction(transaction.clone());
-        (self.heavy, self.holds_locks) = (false, false);
-        Ok(Open { transaction, savepoints: Vec::new(), started: false })
+        let runner = Runner { context: self.context.clone(), transaction };
+        Ok(Open { runner, savepoints: Vec::new(), subtransactions: 0, started: false })
     }
 
     /// BEGIN.
@@ -179,7 +179,7 @@ impl Session {
     pub(super) fn set_transaction_modes(&mut self, modes: TransactionModes) -> Result<()> {
         self.check_not_failed()?;
         let options = match &self.block {
-            Block::Explicit(open) | Block::Implicit(open) => open.transaction.options(),
+            Block::Explicit(open) | Block::Implicit(open) => open.runner.transaction.options(),
             Block::Idle | Block::Failed(_) => {
                 let message = "SET TRANSACTION can only be used in transaction blocks";
                 self.notify(Severity::Warning, SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
@@ -202,7 +202,7 @@ impl Session {
         let open = self.block.open().expect("checked above");
         if wanted.isolation == options.isolation && wanted.read_only {
             // Giving rights up is possible at any time.
-            open.transaction.make_read_only();
+            open.runner.transaction.make_read_only();
             self.context.settings.lock().overwrite("transaction_read_only", "on");
             return Ok(());
         }
@@ -217,7 +217,7 @@ impl Session {
             ));
         }
         // Nothing has run yet: a new transaction with the wanted options is the same one.
-        open.transaction.rollback();
+        open.runner.transaction.rollback();
         let (isolation, read_only) = (Some(wanted.isolation), Some(wanted.read_only));
         let modes = TransactionModes { isolation, read_only, deferrable: self.deferrable };
         let fresh = self.start_transaction(modes)?;
@@ -233,12 +233,12 @@ impl Session {
             let message = "SET TRANSACTION SNAPSHOT must be called before any query";
             return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
         }
-        if open.transaction.options().isolation.is_by_statement() {
+        if open.runner.transaction.options().isolation.is_by_statement() {
             let message = "a snapshot-importing transaction must have isolation level SERIALIZABLE or REPEATABLE READ";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
         open.started = true;
-        self.context.import_snapshot(name, &open.transaction)
+        self.context.import_snapshot(name, &open.runner.transaction)
     }
 
     /// COMMIT. Answers the command tag: a failed transaction's COMMIT is a ROLLBACK.
@@ -292,20 +292,17 @@ impl Session {
         Ok(())
     }
 
-    /// Whether there is a point in the transaction to return to.
-    pub(super) fn has_savepoints(&mut self) -> bool {
-        self.block.open().is_some_and(|open| !open.savepoints.is_empty())
-    }
-
     /// What belongs to the transaction and can only be done at its end. An error rolls it back.
     fn before_commit(&mut self) -> Result<()> {
         if !matches!(self.block, Block::Implicit(_) | Block::Explicit(_)) {
             return Ok(());
         }
-        if self.deferred.is_empty() && self.context.temporary.on_commit().is_empty() {
+        // Deferring a check makes a transaction heavy.
+        let has_checks = self.context.is_heavy() && !self.context.deferred().is_empty();
+        if !has_checks && self.context.temporary.on_commit().is_empty() {
             return Ok(());
         }
-        let checked = self.check_deferred(None);
+        let checked = self.runner()?.check_deferred(None);
         checked.and_then(|()| self.run_on_commit()).inspect_err(|_| self.abort_transaction())
     }
 
@@ -335,7 +332,6 @@ impl Session {
             return Err(error);
         }
         self.end_portals();
-        self.deferred = Default::default();
         let announcing = match self.context.begin_announcing() {
             Ok(announcing) => announcing,
             Err(error) => {
@@ -343,7 +339,7 @@ impl Session {
                 return Err(error);
             }
         };
-        let committed = open.transaction.commit();
+        let committed = open.runner.transaction.commit();
         self.context.end_transaction(committed.is_ok());
         self.commit_lsn = committed?.or(self.commit_lsn);
         if let Some(announcing) = announcing {
@@ -355,9 +351,8 @@ impl Session {
 
     fn roll_back_open(&mut self, open: Option<Open>) {
         self.end_portals();
-        self.deferred = Default::default();
         if let Some(open) = open {
-            open.transaction.rollback();
+            open.runner.transaction.rollback();
         }
         self.context.end_transaction(false);
     }
@@ -397,14 +392,14 @@ impl Session {
                 // Nothing can be gone back to: give the locks back at once.
                 self.end_portals();
                 self.context.end_exports();
-                open.transaction.rollback();
+                open.runner.transaction.rollback();
                 self.block = Block::Failed(None);
             }
             Block::Explicit(open) => {
                 self.end_portals_of_failure(open.savepoints.len());
                 // What came after the last savepoint is lost in any case: others need not wait for its locks.
-                if let Some(savepoint) = open.savepoints.last() {
-                    open.transaction.rollback_to(savepoint.id);
+                if let Some((_, savepoint)) = open.savepoints.last() {
+                    open.runner.transaction.rollback_to(savepoint.id);
                 }
                 self.block = Block::Failed(Some(open));
             }
@@ -415,14 +410,8 @@ impl Session {
     /// SAVEPOINT.
     pub(super) fn savepoint(&mut self, name: &str) -> Result<()> {
         self.check_not_failed()?;
-        let settings = self.context.settings.lock().clone();
-        let (catalog_mark, constraints_mark) = (self.context.catalog_mark(), self.deferred.mark());
-        let announcements_mark = self.context.announcements.lock().mark();
         let Block::Explicit(open) = &mut self.block else { return Err(no_transaction("SAVEPOINT")) };
-        let id = open.transaction.savepoint();
-        let name = name.to_owned();
-        let savepoint = Savepoint { name, id, settings, catalog_mark, constraints_mark, announcements_mark };
-        open.savepoints.push(savepoint);
+        open.savepoints.push((name.to_owned(), open.runner.savepoint()));
         Ok(())
     }
 
@@ -431,7 +420,7 @@ impl Session {
         self.check_not_failed()?;
         let Block::Explicit(open) = &mut self.block else { return Err(no_transaction("RELEASE SAVEPOINT")) };
         let position = position_of(&open.savepoints, name)?;
-        open.transaction.release(open.savepoints[position].id);
+        open.runner.release(&open.savepoints[position].1);
         open.savepoints.truncate(position);
         self.release_portals(position);
         Ok(())
@@ -454,23 +443,32 @@ impl Session {
         if let Ok(position) = found {
             self.end_portals_after(position + 1);
             open.savepoints.truncate(position + 1);
-            let savepoint = &open.savepoints[position];
-            open.transaction.rollback_to(savepoint.id);
-            self.context.settings.lock().rollback_to(&savepoint.settings);
-            self.context.settings_changed();
-            self.context.rollback_catalog_to(savepoint.catalog_mark);
-            self.deferred.rollback_to(savepoint.constraints_mark);
-            self.context.announcements.lock().rollback_to(savepoint.announcements_mark);
+            open.runner.rollback_to(&open.savepoints[position].1);
             self.block = Block::Explicit(open);
             return Ok(());
         }
         self.block = Block::Failed(Some(open));
         found.map(drop)
     }
+
+    /// An exception block begins: portals made from now on belong to it.
+    pub(super) fn enter_subtransaction(&mut self) {
+        self.block.open().expect("a statement is running").subtransactions += 1;
+    }
+
+    /// The exception block ends. Its portals go unless its work is kept.
+    pub(super) fn leave_subtransaction(&mut self, kept: bool) {
+        let savepoints = self.block.savepoints();
+        if !kept {
+            self.end_portals_after(savepoints);
+        }
+        self.release_portals(savepoints - 1);
+        self.block.open().expect("a statement is running").subtransactions -= 1;
+    }
 }
 
-fn position_of(savepoints: &[Savepoint], name: &str) -> Result<usize> {
-    savepoints.iter().rposition(|savepoint| savepoint.name == name).ok_or_else(|| missing_savepoint(name))
+fn position_of(savepoints: &[(String, Savepoint)], name: &str) -> Result<usize> {
+    savepoints.iter().rposition(|(known, _)| known == name).ok_or_else(|| missing_savepoint(name))
 }
 
 fn missing_savepoint(name: &str) -> SqlError {

@@ -1,12 +1,13 @@
 //! [`SessionContext`]: what statements, functions and system views of one session share.
 
-use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, OnceLock};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 
-use parking_lot::Mutex;
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 
 use super::advisory::AdvisoryLocks;
 use super::basis::{PlanningReads, Surroundings};
+use super::deferred::Deferred;
 use super::notifications::{Announcements, Inbox};
 use super::settings::SettingRole;
 use super::{Notice, Server, SessionActivity, Settings, Severity};
@@ -57,6 +58,12 @@ pub struct SessionContext {
     pub(super) inbox: Arc<Inbox>,
     /// Whether the running transaction has exported a snapshot.
     pub(super) has_exported: AtomicBool,
+    /// Whether the running transaction has done more than point work.
+    pub(super) heavy: AtomicBool,
+    /// Whether it has written or locked something: others may wait for its end.
+    pub(super) holds_locks: AtomicBool,
+    /// The tables of each query that stays open beside other statements.
+    pub(super) tables_in_use: Mutex<Vec<Weak<[Oid]>>>,
 }
 
 /// Surroundings, and what they were worked out from.
@@ -76,6 +83,7 @@ struct State {
     transaction_started_us: i64,
     /// What `txid_current()` has answered.
     transaction_number: Option<i64>,
+    deferred: Deferred,
 }
 
 impl SessionContext {
@@ -93,6 +101,9 @@ impl SessionContext {
             planning: Mutex::default(),
             listed: Mutex::default(),
             has_exported: AtomicBool::new(false),
+            heavy: AtomicBool::new(false),
+            holds_locks: AtomicBool::new(false),
+            tables_in_use: Mutex::default(),
             announcements: Mutex::default(),
             inbox: Arc::new(Inbox::new(activity.interrupt.clone())),
             interrupt: activity.interrupt.clone(),
@@ -126,6 +137,11 @@ impl SessionContext {
         self.state.lock().transaction.clone()
     }
 
+    /// The deferred constraints of the running transaction. Nothing else of the context may be used while they are held.
+    pub(super) fn deferred(&self) -> MappedMutexGuard<'_, Deferred> {
+        MutexGuard::map(self.state.lock(), |state| &mut state.deferred)
+    }
+
     /// The number of the running transaction, if it has asked for one.
     pub(super) fn transaction_number(&self) -> Option<i64> {
         self.state.lock().transaction_number
@@ -144,8 +160,9 @@ impl SessionContext {
 
     pub(super) fn begin_transaction(&self, transaction: Arc<dyn Transaction>) {
         let now = (self.server.clock)();
-        *self.state.lock() =
-            State { transaction: Some(transaction), transaction_started_us: now, transaction_number: None };
+        *self.state.lock() = State { transaction: Some(transaction), transaction_started_us: now, ..State::default() };
+        self.heavy.store(false, Ordering::Relaxed);
+        self.holds_locks.store(false, Ordering::Relaxed);
         self.activity.now.lock().transaction_started_us = Some(now);
     }
 
@@ -217,9 +234,10 @@ impl SessionContext {
 
     /// Runs `plan`, and returns what it has read of this session.
     pub(super) fn observed<T>(&self, plan: impl FnOnce() -> T) -> (T, PlanningReads) {
-        *self.planning.lock() = Some(PlanningReads::default());
+        // Planning may evaluate a function that plans a statement of its own.
+        let outer = self.planning.lock().replace(PlanningReads::default());
         let planned = plan();
-        (planned, self.planning.lock().take().unwrap_or_default())
+        (planned, std::mem::replace(&mut *self.planning.lock(), outer).unwrap_or_default())
     }
 
     /// Notes what the statement that is being planned asks for.

@@ -43,8 +43,7 @@ impl Session {
         }
         let options = CopyOptions::of(&statement.options, statement.from)?;
         let binary = matches!(options.format, CopyFormat::Binary | CopyFormat::Parquet);
-        self.heavy = true;
-        self.holds_locks |= !to;
+        self.runner()?.context.note_work(true, !to);
         if to {
             let (copy, columns) = self.start_copy_out(parsed, source, options)?;
             if let CopyEndpoint::File(filename) = &statement.endpoint {
@@ -63,7 +62,7 @@ impl Session {
         let CopyRelation::Table { name: table_name, columns } = source else {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "COPY query cannot be used with FROM"));
         };
-        let transaction = self.transaction()?;
+        let runner = self.runner()?.clone();
         let table = self.copied_table(table_name, "to")?;
         let table = if self.give_new_trees(&table)? { self.copied_table(table_name, "to")? } else { table };
         let positions = column_positions(&table, columns)?;
@@ -78,13 +77,13 @@ impl Session {
             format!("INSERT INTO {table_name} ({names}) OVERRIDING SYSTEM VALUE VALUES ({values})")
         };
         let (prepared, eval) = self.prepare_internal(&insert)?;
-        let plan = self.locked_plan(&prepared, &[])?;
+        let plan = runner.locked_plan(&prepared, &[])?;
         let Node::Insert(insert) = &plan.planned.plan.node else {
             return Err(SqlError::internal("an INSERT was not planned as one"));
         };
         let target = CopyTarget::of_insert(insert, positions);
-        let statement = transaction.begin_statement()?;
-        let context = self.exec_context(statement.handle(), Arc::from([]), eval)?;
+        let statement = runner.transaction.begin_statement()?;
+        let context = runner.exec_context(statement.handle(), Arc::from([]), eval)?;
         let copy = CopyIn::begin(target, options, context)?;
         let columns = copy.columns();
         self.copy_in = Some(CopyInProgress::In(Box::new(copy), statement));
@@ -95,11 +94,11 @@ impl Session {
     /// are loaded in bulk, without holding all rows in memory until the commit. Whether it was done; when not,
     /// the rows go the way of INSERT.
     fn give_new_trees(&mut self, table: &Table) -> Result<bool> {
-        let transaction = self.transaction()?;
+        let transaction = self.transaction()?.clone();
         let catalog = self.context.catalog()?;
         if transaction.is_own_tree(table.tree)
             || transaction.options().read_only
-            || self.tables_in_use().contains(&table.oid)
+            || self.context.tables_in_use().contains(&table.oid)
             || !catalog.has_privilege(self.context.role(), table.oid, Privilege::Truncate)
             || !transaction.lock_table(u64::from(table.oid), TableLockMode::AccessExclusive, WaitPolicy::Skip)?
             || !Arc::ptr_eq(&catalog, &self.context.catalog()?)
@@ -113,7 +112,7 @@ impl Session {
         }
         let schema = catalog.schema_name(table.schema).unwrap_or("public");
         let name = QualifiedName::new(Some(schema), &table.name);
-        self.with_ddl(|context| ddl::refill(&name, context))?;
+        self.runner()?.with_ddl(|context| ddl::refill(&name, context))?;
         Ok(true)
     }
 
@@ -208,11 +207,7 @@ impl Session {
         let Some(CopyInProgress::In(copy, statement)) = self.copy_in.take() else {
             return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, "there is no COPY that takes data"));
         };
-        let (rows, missing) = copy.finish().map_err(|error| self.with_schema_name(error))?;
-        statement.finish();
-        if let Some(missing) = missing {
-            self.run_referential_actions(missing).map_err(|error| self.with_schema_name(error))?;
-        }
+        let rows = copy.finish(statement).map_err(|error| self.with_schema_name(error))?;
         Ok(format!("COPY {rows}"))
     }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::portal::Source;
+use super::runner::Source;
 use crate::copy::CopyOut;
 use crate::engine::ParquetFile;
 use crate::error::Result;

@@ -74,7 +74,7 @@ impl Session {
         let condition = self.key_condition(&table, &alias, &scanned.key, &values)?;
         let mut prepared = self.prepare_parsed(Some(parsed.part(with_filter(dml, Some(condition)))), &oids(types))?;
         // Privileges and table locks come before the lock of the row.
-        self.locked_plan(&prepared, parameters)?;
+        self.runner()?.locked_plan(&prepared, parameters)?;
         if let Some(condition) = self.condition_after_move(&table, &alias, &scanned, values, mode)? {
             prepared = self.prepare_parsed(Some(parsed.part(with_filter(dml, Some(condition)))), &oids(types))?;
         }
@@ -90,13 +90,13 @@ impl Session {
         values: Vec<Datum>,
         mode: RowLockMode,
     ) -> Result<Option<Expr>> {
-        let (transaction, access) = (self.transaction()?, TableAccess::new(table));
+        let (transaction, access) = (self.transaction()?.clone(), TableAccess::new(table));
         let (mut row, mut key) = (vec![Datum::Null; table.columns.len()], Vec::new());
         for (column, value) in scanned.key.iter().zip(values) {
             row[*column] = value;
         }
         access.primary_key(&row, &mut key)?;
-        self.holds_locks = true;
+        self.context.note_work(false, true);
         let present = transaction.find_cursor_row(table.tree, &key, scanned.mark, mode)?;
         if present.as_deref() == Some(&key[..]) {
             return Ok(None);

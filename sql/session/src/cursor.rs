@@ -17,12 +17,11 @@ use super::portal::{Portal, State, cannot_run, missing_portal};
 use super::prepared::oids;
 use super::utility::Utility;
 use super::{Fetched, Format, Session};
-use crate::catalog::{CursorEntry, PreparedStatementEntry};
+use crate::catalog::{CursorEntry, Oid, PreparedStatementEntry};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::{Keep, Scroll, Scrolled};
 use crate::functions::EvalContext;
 use crate::plan::OutputColumn;
-use crate::planner::PlannedStatement;
 use crate::types::{DataType, Datum, Row};
 
 /// What DECLARE said of a cursor.
@@ -43,8 +42,8 @@ pub(super) struct CursorRows {
     /// The row that it is on, counted from 1: 0 is before the first, one more than there are after the last.
     at: u64,
     eval: Arc<EvalContext>,
-    /// Its query; `None` for a data change, which has ended.
-    pub query: Option<Arc<PlannedStatement>>,
+    /// The tables that its query keeps in use.
+    tables: Option<Arc<[Oid]>>,
     /// A fetch has failed: the execution cannot go on.
     failed: bool,
     /// The last columns of each row, which are not given: the key of its table's row.
@@ -84,8 +83,8 @@ pub(super) enum Walked {
 }
 
 impl CursorRows {
-    pub fn new(scroll: Scroll, at: u64, eval: Arc<EvalContext>, query: Option<Arc<PlannedStatement>>) -> Self {
-        Self { scroll, at, eval, query, failed: false, key_columns: 0, key: None }
+    pub fn new(scroll: Scroll, at: u64, eval: Arc<EvalContext>, tables: Option<Arc<[Oid]>>) -> Self {
+        Self { scroll, at, eval, tables, failed: false, key_columns: 0, key: None }
     }
 
     /// The key of the table's row that it is on.
@@ -99,7 +98,7 @@ impl CursorRows {
         walk: &mut Walk,
         give: &mut dyn FnMut(&[Datum], &EvalContext) -> Result<bool>,
     ) -> Result<Walked> {
-        self.try_walk(walk, give).inspect_err(|_| (self.failed, self.key, self.query) = (true, None, None))
+        self.try_walk(walk, give).inspect_err(|_| (self.failed, self.key, self.tables) = (true, None, None))
     }
 
     fn try_walk(
@@ -274,7 +273,7 @@ impl Session {
                 && !rows.failed
             {
                 rows.scroll.finish()?;
-                rows.query = None;
+                rows.tables = None;
                 held.push(declared);
             }
         }

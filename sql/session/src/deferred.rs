@@ -5,7 +5,7 @@
 
 use syntax::ast::QualifiedName;
 
-use super::Session;
+use super::runner::Runner;
 use crate::catalog::{Deferral, ForeignKeyAction, Oid};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::{DeletedKeys, TakenKey};
@@ -16,9 +16,18 @@ use crate::types::DataType;
 /// Deferred constraints of the running transaction.
 #[derive(Default)]
 pub(super) struct Deferred {
-    keys: Option<DeletedKeys>,
+    keys: Option<Box<DeletedKeys>>,
+    /// The number of savepoints.
+    savepoints: usize,
     /// What SET CONSTRAINTS said, in order: for which constraints (none: all), and whether they are deferred.
     modes: Vec<(Option<Vec<Oid>>, bool)>,
+}
+
+/// The state of [`Deferred`] before a savepoint.
+#[derive(Clone, Copy)]
+pub(super) struct DeferredMark {
+    savepoints: usize,
+    modes: usize,
 }
 
 impl Deferred {
@@ -27,14 +36,18 @@ impl Deferred {
         self.keys.is_none()
     }
 
-    /// Take it at SAVEPOINT.
-    pub fn mark(&self) -> usize {
-        self.modes.len()
+    pub fn savepoint(&mut self) -> DeferredMark {
+        self.savepoints += 1;
+        DeferredMark { savepoints: self.savepoints - 1, modes: self.modes.len() }
     }
 
-    /// ROLLBACK TO SAVEPOINT.
-    pub fn rollback_to(&mut self, mark: usize) {
-        self.modes.truncate(mark);
+    pub fn rollback_to(&mut self, mark: DeferredMark) {
+        self.savepoints = mark.savepoints + 1;
+        self.modes.truncate(mark.modes);
+    }
+
+    pub fn release(&mut self, mark: DeferredMark) {
+        self.savepoints = mark.savepoints;
     }
 
     /// Whether a constraint waits for the commit.
@@ -50,34 +63,31 @@ impl Deferred {
     }
 }
 
-impl Session {
+impl Runner {
     fn no_keys(&self) -> DeletedKeys {
         let limit_bytes = self.context.settings.lock().typed().work_mem_bytes;
         DeletedKeys::new(limit_bytes, &self.context.server.temporary_directory)
     }
 
-    /// Keeps a key until its constraint is checked.
-    pub(super) fn defer_key(&mut self, key: TakenKey) -> Result<()> {
-        let mut keys = self.deferred.keys.take().unwrap_or_else(|| self.no_keys());
-        let kept = keys.push(key);
-        self.deferred.keys = Some(keys);
+    /// Adds to the keys that wait for their constraints to be checked.
+    pub(super) fn defer(&self, add: impl FnOnce(&mut DeletedKeys) -> Result<()>) -> Result<()> {
         // The commit has work to do.
-        self.heavy = true;
-        kept
+        self.context.note_work(true, false);
+        let keys = self.context.deferred().keys.take();
+        let mut keys = keys.unwrap_or_else(|| Box::new(self.no_keys()));
+        let added = add(&mut keys);
+        self.context.deferred().keys = Some(keys);
+        added
     }
 
     /// Looks at the keys of deferrable unique constraints that a statement wrote, or keeps them.
-    pub(super) fn settle_unique(&mut self, keys: &mut DeletedKeys) -> Result<()> {
+    pub(super) fn settle_unique(&self, keys: &mut DeletedKeys) -> Result<()> {
         let mut at_once = self.no_keys();
         while let Some((index, key)) = keys.next_unique()? {
             let found = self.context.catalog()?.index_by_oid(index).and_then(|found| found.index);
             let Some(found) = found else { continue };
-            if self.deferred.defers(found.constraint_oid, found.deferral) {
-                let mut deferred = self.deferred.keys.take().unwrap_or_else(|| self.no_keys());
-                let kept = deferred.push_unique(index, key);
-                self.deferred.keys = Some(deferred);
-                self.heavy = true;
-                kept?;
+            if self.context.deferred().defers(found.constraint_oid, found.deferral) {
+                self.defer(|deferred| deferred.push_unique(index, key))?;
             } else {
                 at_once.push_unique(index, key)?;
             }
@@ -86,9 +96,9 @@ impl Session {
     }
 
     /// 23505 for the first key that two rows have. Answers with the keys of other constraints than `only`.
-    fn check_unique(&mut self, keys: &mut DeletedKeys, only: Option<&[Oid]>) -> Result<DeletedKeys> {
+    fn check_unique(&self, keys: &mut DeletedKeys, only: Option<&[Oid]>) -> Result<DeletedKeys> {
         let (mut others, mut open, mut statement) = (self.no_keys(), None, None);
-        let transaction = self.transaction()?;
+        let transaction = &self.transaction;
         while let Some((index, key)) = keys.next_unique()? {
             let catalog = self.context.catalog()?;
             let Some(found) = catalog.index_by_oid(index) else { continue };
@@ -121,10 +131,24 @@ impl Session {
     }
 
     /// Checks what was deferred, of some constraints or of all: 23503 for the first that does not hold.
-    pub(super) fn check_deferred(&mut self, only: Option<&[Oid]>) -> Result<()> {
-        let Some(mut keys) = self.deferred.keys.take() else { return Ok(()) };
+    pub(super) fn check_deferred(&self, only: Option<&[Oid]>) -> Result<()> {
+        let Some(mut keys) = self.context.deferred().keys.take() else { return Ok(()) };
+        let checked = self.check_keys(&mut keys, only);
+        let mut deferred = self.context.deferred();
+        // A return to a savepoint may take back what has made a check hold, or follow one that failed: it is made again.
+        if deferred.savepoints > 0 {
+            keys.rewind();
+            deferred.keys = Some(keys);
+            return checked.map(drop);
+        }
+        deferred.keys = Some(Box::new(checked?));
+        Ok(())
+    }
+
+    /// Returns the keys of other constraints than `only`.
+    fn check_keys(&self, keys: &mut DeletedKeys, only: Option<&[Oid]>) -> Result<DeletedKeys> {
         let eval = self.context.eval_context();
-        let (mut others, mut first) = (self.check_unique(&mut keys, only)?, true);
+        let (mut others, mut first) = (self.check_unique(keys, only)?, true);
         while let Some(key) = keys.next_key()? {
             if only.is_some_and(|only| !only.contains(&key.constraint.constraint().oid)) {
                 others.push(key)?;
@@ -133,13 +157,7 @@ impl Session {
                 first = false;
             }
         }
-        // A return to a savepoint may take back what has made a check hold: it is made again.
-        let again = self.has_savepoints();
-        if again {
-            keys.rewind();
-        }
-        self.deferred.keys = Some(if again { keys } else { others });
-        Ok(())
+        Ok(others)
     }
 
     /// The key with its constraint as it is now; `None`: that has been dropped, or validated for all rows.
@@ -161,8 +179,7 @@ impl Session {
     }
 
     /// SET CONSTRAINTS; without names, of all.
-    pub(super) fn set_constraints(&mut self, names: &[QualifiedName], deferred: bool) -> Result<()> {
-        self.transaction()?;
+    pub(super) fn set_constraints(&self, names: &[QualifiedName], deferred: bool) -> Result<()> {
         let catalog = self.context.catalog()?;
         let mut constraints = Vec::new();
         for name in names {
@@ -185,10 +202,11 @@ impl Session {
         if !deferred {
             self.check_deferred(constraints.as_deref())?;
         }
-        if constraints.is_none() && !self.has_savepoints() {
-            self.deferred.modes.clear();
+        let mut state = self.context.deferred();
+        if constraints.is_none() && state.savepoints == 0 {
+            state.modes.clear();
         }
-        self.deferred.modes.push((constraints, deferred));
+        state.modes.push((constraints, deferred));
         Ok(())
     }
 }

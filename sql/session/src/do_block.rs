@@ -1,16 +1,20 @@
 //! DO: blocks of PL/pgSQL as migrations write them: SQL statements, IF, PERFORM, EXECUTE, RAISE, and EXCEPTION. Variables and
 //! loops are 0A000.
+//!
+//! The runner executes the statements. Those that use cursors or prepared statements go back to the session.
 
 use std::sync::Arc;
 
-use syntax::ast::{Do, ParsedStatement, PlBlock, PlHandler, PlStatement, RaiseLevel};
+use syntax::ast::{Do, ParsedStatement, PlBlock, PlHandler, PlStatement, RaiseLevel, Set, SetAction, Statement};
 
 use super::portal::Portal;
-use super::{Fetched, Format, RowSink, Session, Severity};
+use super::prepared::is_plannable;
+use super::runner::{Frame, Runner};
+use super::{Fetched, Format, RowSink, Scope, Session, Severity};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
 use crate::plan::OutputColumn;
-use crate::types::{DataType, Datum, text};
+use crate::types::{DataType, Datum, Row, text};
 
 /// Keeps the first value of the first row, as text.
 #[derive(Default)]
@@ -31,9 +35,9 @@ impl RowSink for FirstValue {
     }
 }
 
-impl Session {
+impl Runner {
     /// Runs a DO statement of the query string `source`.
-    pub(super) fn run_do(&mut self, code: &Do, source: &str) -> Result<()> {
+    pub fn run_do(&self, code: &Do, source: &str, session: &mut Session) -> Result<()> {
         if code.language.as_deref().is_some_and(|language| language != "plpgsql") {
             return Err(SqlError::unsupported("A DO block in this language"));
         }
@@ -44,14 +48,24 @@ impl Session {
                 _ => error.without_position(),
             }
         })?;
-        self.run_block(&block).map_err(SqlError::without_position)
+        let frame = Frame { role: None, context: &|| "PL/pgSQL function inline_code_block".to_owned() };
+        self.in_frame(frame, || Interpreter { runner: self, session }.run_block(&block))
+            .map_err(SqlError::without_position)
     }
+}
 
+/// One running DO statement.
+struct Interpreter<'a> {
+    runner: &'a Runner,
+    session: &'a mut Session,
+}
+
+impl Interpreter<'_> {
     fn run_block(&mut self, block: &PlBlock) -> Result<()> {
         if block.handlers.is_empty() {
             return self.run_steps(&block.statements);
         }
-        let error = match self.undoable(|session| session.run_steps(&block.statements)) {
+        let error = match self.run_subtransaction(&block.statements) {
             Ok(()) => return Ok(()),
             Err(error) => error,
         };
@@ -79,9 +93,7 @@ impl Session {
                 Ok(())
             }
             PlStatement::Execute(expression) => match self.value_of(expression)? {
-                Some(text) => {
-                    self.parse_script(&text)?.into_iter().try_for_each(|parsed| self.run_inner(parsed).map(drop))
-                }
+                Some(text) => syntax::parse(&text)?.into_iter().try_for_each(|parsed| self.run_inner(parsed).map(drop)),
                 None => {
                     let message = "query string argument of EXECUTE is null";
                     Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message))
@@ -102,7 +114,7 @@ impl Session {
                     RaiseLevel::Warning => (Severity::Warning, SqlState::WARNING),
                     _ => (Severity::Notice, SqlState::SUCCESSFUL_COMPLETION),
                 };
-                self.notify(severity, SqlError::new(state, message));
+                self.runner.context.notify(severity, SqlError::new(state, message));
                 Ok(())
             }
             PlStatement::If { branches, otherwise } => {
@@ -120,7 +132,7 @@ impl Session {
     /// Whether a condition is true. A value of another type is converted through its text.
     fn holds(&mut self, condition: &ParsedStatement) -> Result<bool> {
         let Some(value) = self.value_of(condition)? else { return Ok(false) };
-        Ok(matches!(text::parse(&value, DataType::BOOL, &self.context.eval_context())?, Datum::Bool(true)))
+        Ok(matches!(text::parse(&value, DataType::BOOL, &self.runner.context.eval_context())?, Datum::Bool(true)))
     }
 
     fn value_of(&mut self, expression: &ParsedStatement) -> Result<Option<String>> {
@@ -131,44 +143,82 @@ impl Session {
         Ok(found.value)
     }
 
-    /// Runs a statement inside of another one.
-    fn run_inner(&mut self, mut parsed: ParsedStatement) -> Result<FirstValue> {
-        let mut found = FirstValue::default();
-        parsed.in_implicit_block = true;
-        let prepared = Arc::new(self.prepare_parsed(Some(parsed), &[])?);
-        // A DO inside of a DO has a portal of its own.
-        let name = format!("\0inner {}", self.portals.len());
-        self.portals.insert(name.clone(), Portal::new(prepared, Arc::from([]), Vec::new()));
-        let ended = loop {
-            match self.fetch(&name, &mut u64::MAX.clone(), &mut found) {
-                Ok(Fetched::Paused) => {}
-                Ok(Fetched::Complete(_) | Fetched::Empty | Fetched::Suspended) => break Ok(()),
-                Ok(Fetched::CopyIn { .. } | Fetched::CopyOut { .. }) => {
-                    break Err(SqlError::unsupported("COPY to or from the client in a DO block"));
-                }
-                Err(error) => break Err(error),
-            }
-        };
-        self.portals.remove(&name);
-        ended.map(|()| found)
+    /// Runs one SQL statement in a frame of its own.
+    fn run_inner(&mut self, parsed: ParsedStatement) -> Result<FirstValue> {
+        let (runner, text, mut found) = (self.runner, parsed.text.clone(), FirstValue::default());
+        let frame = Frame { role: None, context: &|| format!("SQL statement \"{text}\"") };
+        runner.in_frame(frame, || self.run_sql(parsed, &mut found))?;
+        Ok(found)
     }
 
-    /// Runs a part of a statement. What it has done is taken back if it fails, and the transaction goes on.
-    fn undoable(&mut self, run: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
-        let transaction = self.transaction()?;
-        let settings = self.context.settings.lock().clone();
-        let (catalog_mark, constraints_mark) = (self.context.catalog_mark(), self.deferred.mark());
-        let savepoint = transaction.savepoint();
-        let portals: Vec<String> = self.portals.keys().cloned().collect();
-        let result = run(self);
-        if result.is_err() {
-            self.portals.retain(|name, _| portals.contains(name));
-            transaction.rollback_to(savepoint);
-            self.context.settings.lock().rollback_to(&settings);
-            self.context.rollback_catalog_to(catalog_mark);
-            self.deferred.rollback_to(constraints_mark);
+    fn run_sql(&mut self, parsed: ParsedStatement, found: &mut FirstValue) -> Result<()> {
+        let (runner, context) = (self.runner, &self.runner.context);
+        match &parsed.ast {
+            statement if is_plannable(statement) => self.run_plan(parsed, found),
+            Statement::Transaction(_) => Err(SqlError::unsupported("transaction control in a DO block")),
+            Statement::Do(code) => runner.run_do(code, &parsed.source, self.session),
+            Statement::Ddl(statement) if let Some(command) = ddl::forbidden_in_block(statement) => {
+                let message = format!("{command} cannot be executed from a function");
+                Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message))
+            }
+            Statement::Ddl(_)
+            | Statement::Lock(_)
+            | Statement::SetConstraints { .. }
+            | Statement::Listen(_)
+            | Statement::Unlisten(_)
+            | Statement::Notify { .. } => runner.run_command(&parsed.ast).map(drop),
+            Statement::Set(Set { local, action: SetAction::Setting { name, value } }) => {
+                let scope = if *local { Scope::Local } else { Scope::Session };
+                context.set_setting(name, context.setting_text(name, value)?.as_deref(), scope)?;
+                context.settings_changed();
+                Ok(())
+            }
+            _ => self.run_in_portal(parsed, found),
         }
-        transaction.release(savepoint);
+    }
+
+    /// Runs a query or a data change.
+    fn run_plan(&mut self, parsed: ParsedStatement, found: &mut FirstValue) -> Result<()> {
+        let prepared = self.runner.prepare(parsed, &[])?;
+        let plan = self.runner.locked_plan(&prepared, &[])?;
+        if plan.lists_session {
+            self.session.list_for_views();
+        }
+        let (eval, mut row) = (self.runner.context.eval_context(), Row::new());
+        let mut rows = self.runner.start(&plan, Arc::from([]), eval.clone(), u32::MAX)?;
+        while rows.next(&mut row)? {
+            found.row(&row, &plan.planned.plan.columns, &[], &eval)?;
+        }
+        Ok(())
+    }
+
+    /// Runs a statement that may need the session's cursors or prepared statements.
+    fn run_in_portal(&mut self, mut parsed: ParsedStatement, found: &mut FirstValue) -> Result<()> {
+        /// No client can name it, and the statements that run in it do not nest.
+        const PORTAL: &str = "\0inner";
+        parsed.in_implicit_block = true;
+        let session = &mut *self.session;
+        let prepared = Arc::new(session.prepare_parsed(Some(parsed), &[])?);
+        session.portals.insert(PORTAL.to_owned(), Portal::new(prepared, Arc::from([]), Vec::new()));
+        let fetched = session.fetch(PORTAL, &mut u64::MAX.clone(), found);
+        session.portals.remove(PORTAL);
+        if matches!(fetched?, Fetched::CopyIn { .. } | Fetched::CopyOut { .. }) {
+            session.copy_in = None;
+            return Err(SqlError::unsupported("COPY to or from the client in a DO block"));
+        }
+        Ok(())
+    }
+
+    /// Runs the body of a block with exception handlers. If it fails, its work is undone and the transaction goes on.
+    fn run_subtransaction(&mut self, steps: &[PlStatement]) -> Result<()> {
+        let savepoint = self.runner.savepoint();
+        self.session.enter_subtransaction();
+        let result = self.run_steps(steps);
+        self.session.leave_subtransaction(result.is_ok());
+        if result.is_err() {
+            self.runner.rollback_to(&savepoint);
+        }
+        self.runner.release(&savepoint);
         result
     }
 }

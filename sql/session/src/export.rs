@@ -52,7 +52,7 @@ impl Session {
     /// Creates or replaces what COPY TO names: an absolute path, or `store://` and the name of an object.
     pub(super) fn create_export(&mut self, name: &str) -> Result<Box<dyn ExportFile>> {
         if let Some(name) = name.strip_prefix(STORE_SCHEME) {
-            let transaction = self.transaction()?;
+            let transaction = self.transaction()?.clone();
             return self.engine_for("COPY to the object store")?.export(name, transaction.interrupt());
         }
         if !name.starts_with('/') {

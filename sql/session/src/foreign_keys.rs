@@ -9,7 +9,7 @@
 
 use std::sync::Arc;
 
-use super::{Prepared, Session};
+use super::runner::{Frame, Runner};
 use crate::catalog::ForeignKeyAction;
 use crate::error::Result;
 use crate::executor::{DeletedKeys, Execution, TakenKey};
@@ -20,10 +20,10 @@ use crate::types::cast::cast;
 use crate::types::text::quote_identifier;
 use crate::types::{BaseType, DataType, Datum, Row};
 
-impl Session {
-    /// Does what foreign keys ask for. The statement that took the keys has ended.
-    pub(super) fn run_referential_actions(&mut self, mut taken: DeletedKeys) -> Result<()> {
-        let transaction = self.transaction()?;
+impl Runner {
+    /// Does what foreign keys ask for. The statement that took the keys has written all its rows.
+    pub(super) fn run_referential_actions(&self, mut taken: DeletedKeys) -> Result<()> {
+        let transaction = &self.transaction;
         let eval = self.context.eval_context();
         loop {
             self.settle_unique(&mut taken)?;
@@ -37,8 +37,10 @@ impl Session {
                     Some(_) => constraint.on_update,
                     None => constraint.on_delete,
                 };
-                if action == ForeignKeyAction::NoAction && self.deferred.defers(constraint.oid, constraint.deferral) {
-                    self.defer_key(key)?;
+                if action == ForeignKeyAction::NoAction
+                    && self.context.deferred().defers(constraint.oid, constraint.deferral)
+                {
+                    self.defer(|deferred| deferred.push(key))?;
                     continue;
                 }
                 let more = self.follow_key(&key, action, first, &eval)?;
@@ -63,7 +65,7 @@ impl Session {
 
     /// Does what one key asks for. `newest`: what was committed while the key was waited for may not be durable yet.
     pub(super) fn follow_key(
-        &mut self,
+        &self,
         key: &TakenKey,
         action: ForeignKeyAction,
         newest: bool,
@@ -87,8 +89,8 @@ impl Session {
             types.extend(key.constraint.parent_types());
             values.extend(new.iter().cloned());
         }
-        let prepared = self.action_plan(&text, &types)?;
-        let transaction = self.transaction()?;
+        let prepared = self.prepare_unchecked(&text, &types)?;
+        let transaction = &self.transaction;
         let plan = self.locked_plan(&prepared, &values)?;
         // REPEATABLE READ would return to the snapshot of the transaction.
         let newest = newest || !transaction.options().isolation.is_by_statement();
@@ -100,7 +102,7 @@ impl Session {
                 if key.missing
                     && let Some(bytes) = key.constraint.key_of_values(&key.old)?
                 {
-                    key.constraint.check_concurrent_removal(&*transaction, &bytes)?;
+                    key.constraint.check_concurrent_removal(&**transaction, &bytes)?;
                 }
                 return Err(match missing {
                     Some(values) => key.constraint.missing_key(&values, eval),
@@ -108,37 +110,23 @@ impl Session {
                 });
             }
             None
-        } else if child.owner == self.context.role() {
-            execution.run_out()?.take_deleted_keys()
         } else {
             // The table's defaults and checks run with the rights of its owner.
-            self.context.restricted(child.owner, || Ok(execution.run_out()?.take_deleted_keys()))?
+            let frame = Frame { role: Some(child.owner), context: &|| format!("SQL statement \"{text}\"") };
+            self.in_frame(frame, || execution.run())?;
+            execution.into_deleted_keys()
         };
         statement.finish();
         Ok(taken)
     }
 
     /// Whether another row has taken the key.
-    fn is_there_again(&mut self, key: &TakenKey) -> Result<bool> {
-        let transaction = self.transaction()?;
+    fn is_there_again(&self, key: &TakenKey) -> Result<bool> {
+        let transaction = &self.transaction;
         match key.constraint.key_of_values(&key.old)? {
-            Some(bytes) => key.constraint.is_visible(&*transaction, &bytes),
+            Some(bytes) => key.constraint.is_visible(&**transaction, &bytes),
             None => Ok(false),
         }
-    }
-
-    /// The statement, kept for the next key.
-    fn action_plan(&mut self, text: &str, types: &[DataType]) -> Result<Arc<Prepared>> {
-        let types = super::prepared::oids(types);
-        if let Some(prepared) = self.known(text, &types, true)? {
-            return Ok(prepared);
-        }
-        let parsed = self.parse_script(text)?.pop();
-        let mut prepared = self.prepare_parsed(parsed, &types)?;
-        prepared.unchecked = true;
-        let prepared = Arc::new(prepared);
-        self.keep_known(text, &types, true, &prepared);
-        Ok(prepared)
     }
 }
 

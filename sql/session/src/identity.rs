@@ -1,6 +1,8 @@
 //! The roles of a session: the one that logged in, SET SESSION AUTHORIZATION, SET ROLE, and the schemas that its role may look
 //! into.
 
+use syntax::ast::{OptionValue, SettingValue};
+
 use super::settings::{Definition, SettingRole, assignment};
 use super::{Scope, SessionContext, SettingContext, Settings};
 use crate::catalog::{Catalog, Oid, Privilege};
@@ -27,6 +29,18 @@ impl SessionContext {
     /// The name of a role; that of one dropped since is its OID.
     pub(super) fn role_name(&self, role: Oid) -> Result<String> {
         Ok(self.catalog()?.role(role).map_or_else(|| role.to_string(), |role| role.name.clone()))
+    }
+
+    /// The value that a SET gives to a setting; `None` for DEFAULT.
+    pub(super) fn setting_text(&self, name: &str, value: &SettingValue) -> Result<Option<String>> {
+        Ok(match value {
+            SettingValue::Default => None,
+            SettingValue::Current => Some(self.settings.lock().show(name)?),
+            SettingValue::List(values) => {
+                let arguments: Vec<_> = values.iter().map(OptionValue::text).collect();
+                Some(assignment::join_arguments(name, &arguments)?)
+            }
+        })
     }
 
     /// Changes a setting, or resets it for `None`, if the current role may do so.

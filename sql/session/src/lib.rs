@@ -10,6 +10,8 @@
 //! [`Session::end_statement_group`] (the end of a Query message, or Sync). A commit leaves its LSN in
 //! [`Session::take_commit_lsn`]: the caller awaits its durability before the client hears of it.
 //!
+//! Statements are planned and run by the runner (`runner`), which statements can call again.
+//!
 //! Calls block (locks, page misses, long statements): see [`Session::effort`].
 
 // Tests may read clocks, sleep and draw at random.
@@ -54,6 +56,7 @@ mod plan_cache;
 mod portal;
 mod prepared;
 mod recovery;
+mod runner;
 mod session_functions;
 mod share;
 mod signals;
@@ -207,12 +210,6 @@ pub struct Session {
     portals: HashMap<String, portal::Portal>,
     copy_in: Option<copy_from::CopyInProgress>,
     commit_lsn: Option<Lsn>,
-    /// What constraints have still to be checked before the transaction commits.
-    deferred: deferred::Deferred,
-    /// Whether the transaction did more than point work: its commit may take long.
-    heavy: bool,
-    /// Whether the transaction has written or locked something: others may wait for its end.
-    holds_locks: bool,
     /// Whether the transaction was asked to be deferrable.
     deferrable: Option<bool>,
     /// Rows that searches of the statement that begins now may read.

@@ -2,20 +2,22 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use parking_lot::Mutex;
 use syntax::ast::{ParsedStatement, Statement, TransactionControl};
 
 use super::cursor::{CursorRows, Declared, Fetching, Walk, Walked};
 use super::prepared::{CachedPlan, PlanRuns, is_plannable, tag_of};
-use super::{Format, Prepared, Session};
+use super::runner::Source;
+use super::{Format, Prepared, Session, SessionContext};
 use crate::catalog::Oid;
 use crate::error::{Result, SqlError, SqlState};
-use crate::executor::{ExecContext, Execution, Finished, Keep, Scroll};
+use crate::executor::{Keep, Scroll};
 use crate::functions::EvalContext;
 use crate::plan::OutputColumn;
 use crate::planner::PlannedStatement;
-use crate::store::{self, StatementMode};
+use crate::store;
 use crate::types::{Datum, Row};
 
 /// A statement bound to its parameters.
@@ -68,31 +70,8 @@ pub(super) struct Running {
     source: Source,
     eval: Arc<EvalContext>,
     planned: Arc<PlannedStatement>,
-}
-
-/// Where the rows of a running statement come from.
-pub(super) enum Source {
-    /// A query, which runs as rows are asked for. Its statement stays open, whatever others run beside it.
-    Execution(Execution),
-    /// A statement that writes rows, and has done all its work first.
-    Finished(Finished),
-}
-
-impl Source {
-    /// The next row, as [`Execution::next`].
-    pub(super) fn next(&mut self, row: &mut Row) -> Result<bool> {
-        match self {
-            Self::Execution(execution) => execution.next(row),
-            Self::Finished(finished) => finished.next(row),
-        }
-    }
-
-    fn rows_affected(&self) -> Option<u64> {
-        match self {
-            Self::Execution(execution) => execution.rows_affected(),
-            Self::Finished(finished) => finished.rows_affected(),
-        }
-    }
+    /// The tables that a query keeps in use, once it has been suspended.
+    tables: Option<Arc<[Oid]>>,
 }
 
 impl Running {
@@ -104,9 +83,13 @@ impl Running {
         }
     }
 
-    /// Makes the snapshot final before the client can do anything else.
-    fn fix_snapshot(&self) -> Result<()> {
-        self.statement().map_or(Ok(()), |statement| statement.snapshot_lsn().map(drop))
+    /// Prepares a query to stay open while other statements run: its snapshot becomes final, and its tables are in use.
+    fn suspend(&mut self, context: &SessionContext) -> Result<()> {
+        if let (Some(statement), None) = (self.statement(), &self.tables) {
+            statement.snapshot_lsn()?;
+            self.tables = Some(context.use_tables(self.planned.tables.iter().map(|(oid, _)| *oid)));
+        }
+        Ok(())
     }
 
     /// What runs, and what its values are formatted with.
@@ -116,11 +99,11 @@ impl Running {
 
     /// The same as rows that SQL reads; `passed` of them have been given.
     pub(super) fn into_cursor(self, passed: u64, keep: Keep) -> State {
-        let (scroll, query) = match self.source {
-            Source::Execution(execution) => (Scroll::new(execution, passed, keep), Some(self.planned)),
-            Source::Finished(finished) => (Scroll::finished(finished), None),
+        let scroll = match self.source {
+            Source::Execution(execution) => Scroll::new(execution, passed, keep),
+            Source::Finished(finished) => Scroll::finished(finished),
         };
-        State::Cursor(Arc::new(Mutex::new(CursorRows::new(scroll, passed, self.eval, query))))
+        State::Cursor(Arc::new(Mutex::new(CursorRows::new(scroll, passed, self.eval, self.tables))))
     }
 }
 
@@ -285,7 +268,7 @@ impl Session {
 
     /// Where much is read: behind transactions, unless others may wait for the end of this one.
     pub fn bulk_effort(&self) -> Effort {
-        if self.holds_locks { Effort::Normal } else { Effort::Bulk }
+        if self.context.holds_locks.load(Ordering::Relaxed) { Effort::Normal } else { Effort::Bulk }
     }
 
     fn is_quick(&self, portal: &Portal) -> bool {
@@ -300,7 +283,7 @@ impl Session {
                 let bytes = parsed.text.len() + portal.parameters.iter().map(Datum::heap_bytes).sum::<usize>();
                 bytes <= MAX_QUICK_BYTES && self.has_point_plan(portal)
             }
-            (State::New, Statement::Transaction(TransactionControl::Commit { .. })) => !self.heavy,
+            (State::New, Statement::Transaction(TransactionControl::Commit { .. })) => !self.context.is_heavy(),
             (State::New, ast) => matches!(ast, Statement::Transaction(_) | Statement::Set(_) | Statement::Show(_)),
         }
     }
@@ -315,7 +298,7 @@ impl Session {
 
     /// Whether ending the statement group takes microseconds.
     pub fn commit_is_quick(&self) -> bool {
-        !self.heavy
+        !self.context.is_heavy()
     }
 
     /// [`Session::fetch`] for [`Effort::Point`], on a thread that others wait for. `None`: it reads more than
@@ -394,7 +377,7 @@ impl Session {
                 let (plan, runs) = (portal.plan.take(), portal.runs.clone());
                 let plan = match plan {
                     Some(plan) => plan,
-                    None => self.locked_plan(&prepared, &parameters)?,
+                    None => self.runner()?.locked_plan(&prepared, &parameters)?,
                 };
                 // The plan for an older snapshot may lack the index that makes the cached one quick.
                 if !plan.point && self.allowance != u32::MAX {
@@ -452,69 +435,28 @@ impl Session {
     }
 
     pub(super) fn start_plan(&mut self, prepared: &Prepared, parameters: Arc<[Datum]>) -> Result<State> {
-        let plan = self.locked_plan(prepared, &parameters)?;
+        let plan = self.runner()?.locked_plan(prepared, &parameters)?;
         self.start_locked_plan(&plan, parameters)
     }
 
     /// Starts a query whose rows SQL reads.
     pub(super) fn start_cursor(&mut self, prepared: &Prepared, parameters: Arc<[Datum]>, keep: Keep) -> Result<State> {
-        let State::Running(running) = self.start_plan(prepared, parameters)? else {
+        let State::Running(mut running) = self.start_plan(prepared, parameters)? else {
             return Err(SqlError::internal("a plan gives rows"));
         };
-        running.fix_snapshot()?;
+        running.suspend(&self.context)?;
         Ok(running.into_cursor(0, keep))
     }
 
     pub(super) fn start_locked_plan(&mut self, plan: &CachedPlan, parameters: Arc<[Datum]>) -> Result<State> {
-        let transaction = self.transaction()?;
-        let eval = self.context.eval_context();
         if plan.lists_session {
             self.list_for_views();
         }
-        self.heavy |= !plan.point;
-        self.holds_locks |= plan.locks_rows;
-        let writes = plan.compiled.writes_rows();
-        let statement = transaction.begin(if writes { StatementMode::Write } else { StatementMode::Query })?;
-        let context = self.exec_context(statement.handle(), parameters, eval.clone())?;
-        let execution = Execution::open(plan.compiled.clone(), context)?;
-        execution.allow(self.allowance);
-        let source = if writes {
-            let mut finished = execution.run_out()?;
-            statement.finish();
-            if let Some(taken) = finished.take_deleted_keys() {
-                self.run_referential_actions(taken)?;
-            }
-            Source::Finished(finished)
-        } else {
-            Source::Execution(execution.owning(statement))
-        };
-        Ok(State::Running(Box::new(Running { source, eval, planned: plan.planned.clone() })))
-    }
-
-    /// What an execution needs of this session.
-    pub(super) fn exec_context(
-        &self,
-        transaction: store::Statement,
-        params: Arc<[Datum]>,
-        eval: Arc<EvalContext>,
-    ) -> Result<ExecContext> {
-        let server = &self.context.server;
-        let (work_mem_bytes, spread) = {
-            let settings = self.context.settings.lock();
-            (settings.typed().work_mem_bytes, settings.typed().distributed)
-        };
-        Ok(ExecContext {
-            transaction,
-            store: server.store.clone(),
-            catalog: self.context.catalog()?,
-            params,
-            eval,
-            row_ids: server.row_ids.clone(),
-            work_mem_bytes,
-            spread,
-            hash_memory: server.hash_memory.clone(),
-            temporary_directory: server.temporary_directory.clone(),
-        })
+        let allowance = self.allowance;
+        let runner = self.runner()?;
+        let eval = runner.context.eval_context();
+        let source = runner.start(plan, parameters, eval.clone(), allowance)?;
+        Ok(State::Running(Box::new(Running { source, eval, planned: plan.planned.clone(), tables: None })))
     }
 
     pub(super) fn pull(&mut self, name: &str, limit: &mut u64, sink: &mut dyn RowSink) -> Result<Fetched> {
@@ -560,7 +502,7 @@ impl Session {
                     *limit -= 1;
                     let more = sink.row(&row, columns, &portal.formats, &running.eval)?;
                     if *limit == 0 {
-                        running.fix_snapshot()?;
+                        running.suspend(&self.context)?;
                         return Ok(Fetched::Suspended);
                     }
                     if !more {
@@ -613,16 +555,6 @@ impl Session {
                 }
             }
         }
-    }
-
-    /// The tables that the queries of open portals read.
-    pub(super) fn tables_in_use(&self) -> Vec<Oid> {
-        let queries = self.portals.values().filter_map(|portal| match &portal.state {
-            State::Running(running) => running.statement().map(|_| running.planned.clone()),
-            State::Cursor(rows) => rows.lock().query.clone(),
-            _ => None,
-        });
-        queries.flat_map(|query| query.tables.iter().map(|(oid, _)| *oid).collect::<Vec<_>>()).collect()
     }
 
     /// Makes a portal that runs a plan.

@@ -1,8 +1,6 @@
 //! Prepared statements: parsed once, planned when needed, planned anew when what they were planned with has changed.
-//!
-//! **Generic and custom plans**, as in PostgreSQL: a statement with parameters is first planned for the values of each
-//! execution. After five of them its generic plan, which knows no values, runs unless it is estimated to cost more than the
-//! others did on average. Point work is the same whatever the values are: it always runs the generic plan.
+
+mod planning;
 
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -11,21 +9,20 @@ use parking_lot::Mutex;
 use storage::TreeId;
 use syntax::ast::{Dml, ParsedStatement, Statement, TransactionControl};
 
-use super::Session;
 use super::basis::{Basis, Surroundings};
 use super::current_of::{current_of, with_filter};
 use super::plan_cache::{KeyRef, MAX_TEXT_BYTES};
 use super::settings::PlanCacheMode;
 use super::statement_statistics::Shaped;
-use super::table_sizes::{self, TableSizes};
+use super::table_sizes;
+use super::{Session, SessionContext};
 use crate::binder::Bound;
 use crate::catalog::Catalog;
-use crate::engine::{Engine, EngineUse};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor;
 use crate::functions::EvalContext;
 use crate::plan::OutputColumn;
-use crate::planner::{self, OtherEngine, PlanContext, PlannedStatement, ScanMethods, StatementKind};
+use crate::planner::{PlannedStatement, StatementKind};
 use crate::store::Transaction;
 use crate::types::{DataType, Datum};
 
@@ -203,6 +200,20 @@ pub(super) fn takes_values(statement: &Statement, parameters: usize) -> bool {
 }
 
 impl Prepared {
+    /// A statement without a plan, parameters or columns.
+    fn new(parsed: Option<ParsedStatement>) -> Self {
+        Self {
+            parsed,
+            parameters: Vec::new(),
+            columns: None,
+            unchecked: false,
+            basis: None,
+            plans: Mutex::default(),
+            takes_values: OnceLock::new(),
+            shaped: OnceLock::new(),
+        }
+    }
+
     /// Its text.
     pub fn text(&self) -> &str {
         self.parsed.as_ref().map_or("", |parsed| &parsed.text)
@@ -306,208 +317,52 @@ fn hinted_types(hints: &[u32], eval: &EvalContext) -> Result<Vec<Option<DataType
     hints.iter().map(hinted).collect()
 }
 
+impl SessionContext {
+    /// Puts a statement that has come before into the plan cache.
+    pub(super) fn keep_known(&self, text: &str, types: &[u32], internal: bool, prepared: &Arc<Prepared>) {
+        let always_the_same = match (&prepared.basis, &prepared.parsed) {
+            (Some(basis), _) => basis.may_be_shared() && !self.has_changed_catalog(),
+            (None, Some(parsed)) => matches!(
+                parsed.ast,
+                Statement::Transaction(
+                    TransactionControl::Begin { .. }
+                        | TransactionControl::Commit { .. }
+                        | TransactionControl::Rollback { .. }
+                ) | Statement::Set(_)
+            ),
+            (None, None) => false,
+        };
+        let surroundings = self.surroundings();
+        let key = KeyRef { text, types, internal, surroundings: &surroundings };
+        let plans = &self.server.plans;
+        if always_the_same && plans.comes_again(key) {
+            plans.insert(key, prepared.clone());
+        }
+    }
+}
+
 impl Session {
     /// Parses and, where the statement has a plan, plans one statement. `hints` are the client's
     /// parameter types, zero for unspecified ones.
     pub(super) fn prepare_parsed(&mut self, parsed: Option<ParsedStatement>, hints: &[u32]) -> Result<Prepared> {
         let hints = hinted_types(hints, &self.context.eval_context())?;
-        let mut prepared = Prepared {
-            parsed,
-            parameters: Vec::new(),
-            columns: None,
-            unchecked: false,
-            basis: None,
-            plans: Mutex::default(),
-            takes_values: OnceLock::new(),
-            shaped: OnceLock::new(),
-        };
-        let Some(parsed) = &prepared.parsed else { return Ok(prepared) };
+        let Some(parsed) = parsed else { return Ok(Prepared::new(None)) };
         if is_plannable(&parsed.ast) {
-            let plan = self.make_plan(parsed, &hints)?;
-            prepared.parameters = plan.planned.parameters.clone();
-            prepared.columns = plan.columns();
-            prepared.basis = Some(plan.basis.clone());
-            prepared.keep_plan(Arc::new(plan));
-        } else {
-            let parsed = parsed.clone();
-            prepared.columns = self.utility_columns(&parsed)?;
-            prepared.parameters = match inner_query(&parsed) {
-                Some(inner) => {
-                    let plan = self.make_plan(&inner, &hints)?;
-                    // WHERE CURRENT OF.
-                    if matches!(parsed.ast, Statement::Dml(_)) {
-                        prepared.columns = plan.columns();
-                    }
-                    plan.planned.parameters.clone()
+            return self.runner()?.prepare(parsed, &hints);
+        }
+        let mut columns = self.utility_columns(&parsed)?;
+        let parameters = match inner_query(&parsed) {
+            Some(inner) => {
+                let plan = self.runner()?.make_plan(&inner, &hints)?;
+                // WHERE CURRENT OF.
+                if matches!(parsed.ast, Statement::Dml(_)) {
+                    columns = plan.columns();
                 }
-                None => hints.iter().map(|hint| hint.unwrap_or(DataType::TEXT)).collect(),
-            };
-        }
-        Ok(prepared)
-    }
-
-    fn scan_methods(&self) -> ScanMethods {
-        self.context.settings.lock().typed().scans
-    }
-
-    fn other_engine<'e>(&self, engine: &'e Option<Arc<dyn Engine>>) -> Option<OtherEngine<'e>> {
-        let used = self.context.settings.lock().typed().columnar;
-        let engine = engine.as_deref().filter(|_| used != EngineUse::Off)?;
-        Some(OtherEngine { engine, used })
-    }
-
-    /// Binds and plans a statement without regard to its parameters' values.
-    fn make_plan(&mut self, parsed: &ParsedStatement, hints: &[Option<DataType>]) -> Result<CachedPlan> {
-        // Planning reads the catalog and may evaluate functions: it happens in a transaction.
-        let transaction = self.transaction()?;
-        let (catalog, surroundings) = (self.context.catalog()?, self.context.surroundings());
-        let sizes = TableSizes::new(transaction);
-        let engine = self.context.server.engine.clone();
-        let context = PlanContext {
-            catalog: catalog.clone(),
-            search_path: &surroundings.search_path,
-            eval: self.context.eval_context(),
-            parameter_hints: hints,
-            source: &parsed.source,
-            row_estimate: Some(&|table| sizes.rows(table)),
-            other_engine: self.other_engine(&engine),
-            scans: self.scan_methods(),
+                plan.planned.parameters.clone()
+            }
+            None => hints.iter().map(|hint| hint.unwrap_or(DataType::TEXT)).collect(),
         };
-        let (made, reads) = self.context.observed(|| -> Result<_> {
-            let bound = planner::bind(dml_of(parsed)?, &context)?;
-            let again = (!bound.parameters.is_empty()).then(|| bound.clone());
-            Ok((planner::plan_bound(bound, &context)?, again))
-        });
-        let (planned, bound) = made?;
-        let basis = Basis::new(&planned, reads, surroundings.clone(), &catalog);
-        let mut plan = CachedPlan::new(planned, Arc::new(basis))?;
-        plan.bound = bound.filter(|_| !plan.point);
-        plan.sizes = sizes.guesses();
-        Ok(plan)
-    }
-
-    /// The generic plan's statement, planned for these values.
-    fn make_custom_plan(
-        &mut self,
-        parsed: &ParsedStatement,
-        generic: &CachedPlan,
-        values: &[Datum],
-    ) -> Result<CachedPlan> {
-        let bound = generic.bound.as_ref().expect("a custom plan was asked for");
-        let sizes = TableSizes::new(self.transaction()?);
-        let engine = self.context.server.engine.clone();
-        let context = PlanContext {
-            catalog: self.context.catalog()?,
-            search_path: &generic.basis.surroundings.search_path,
-            eval: self.context.eval_context(),
-            parameter_hints: &[],
-            source: &parsed.source,
-            row_estimate: Some(&|table| sizes.rows(table)),
-            other_engine: self.other_engine(&engine),
-            scans: self.scan_methods(),
-        };
-        CachedPlan::new(planner::plan_for_values(bound, values, &context)?, generic.basis.clone())
-    }
-
-    /// The plan to run with these parameters, for the catalog as it is now. `None`: the statement does not give the columns
-    /// any more that it was prepared with.
-    fn choose_plan(
-        &mut self,
-        prepared: &Prepared,
-        values: &[Datum],
-        catalog: &Arc<Catalog>,
-    ) -> Result<Option<Arc<CachedPlan>>> {
-        let parsed = prepared.parsed.as_ref().expect("an empty query has no plan");
-        let transaction = self.transaction()?;
-        let usable = prepared.generic_plan(&self.context.surroundings(), catalog);
-        let generic = match usable.filter(|plan| plan.still_fits_sizes(&*transaction)) {
-            Some(plan) => plan,
-            None => {
-                let hints: Vec<_> = prepared.parameters.iter().copied().map(Some).collect();
-                let plan = Arc::new(self.make_plan(parsed, &hints)?);
-                if plan.columns().as_deref().map(shape) != prepared.columns.as_deref().map(shape) {
-                    return Ok(None);
-                }
-                prepared.keep_plan(plan.clone());
-                plan
-            }
-        };
-        let mode = self.context.settings.lock().typed().plan_cache_mode;
-        if values.is_empty() || !prepared.wants_custom_plan(&generic, mode) {
-            return Ok(Some(generic));
-        }
-        let mut custom = self.make_custom_plan(parsed, &generic, values)?;
-        custom.custom = true;
-        prepared.note_custom_plan(&custom.planned);
-        Ok(Some(Arc::new(custom)))
-    }
-
-    /// The plan to run, its tables locked; chosen anew until the catalog does not change between planning and locking.
-    pub(super) fn locked_plan(&mut self, prepared: &Prepared, values: &[Datum]) -> Result<Arc<CachedPlan>> {
-        self.locked_plan_if_same(prepared, values)?.ok_or_else(SqlError::result_type_changed)
-    }
-
-    /// As [`Session::locked_plan`]; `None` if the types of the result have changed.
-    pub(super) fn locked_plan_if_same(
-        &mut self,
-        prepared: &Prepared,
-        values: &[Datum],
-    ) -> Result<Option<Arc<CachedPlan>>> {
-        let transaction = self.transaction()?;
-        self.context.pin_catalog(&transaction)?;
-        let read_only = transaction.options().read_only;
-        loop {
-            let catalog = self.context.catalog()?;
-            let Some(plan) = self.choose_plan(prepared, values, &catalog)? else { return Ok(None) };
-            if read_only && plan.planned.writes {
-                if !super::temporary::writes_only_temporary(&plan.planned, &catalog) {
-                    let message = format!("cannot execute {} in a read-only transaction", plan.tag());
-                    return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
-                }
-                transaction.allow_temporary_writes();
-            }
-            if !prepared.unchecked {
-                catalog.require_access(self.context.role(), &plan.planned.access)?;
-            }
-            for &(table, mode) in &plan.planned.tables {
-                transaction.lock_table(u64::from(table), mode, crate::store::WaitPolicy::Block)?;
-            }
-            if Arc::ptr_eq(&self.context.catalog()?, &catalog) {
-                return self.plan_for_snapshot(prepared, plan, &catalog, &transaction).map(Some);
-            }
-        }
-    }
-
-    /// `plan`, or one for this execution alone if the transaction's snapshot is older than the definitions of its tables.
-    fn plan_for_snapshot(
-        &self,
-        prepared: &Prepared,
-        plan: Arc<CachedPlan>,
-        catalog: &Arc<Catalog>,
-        transaction: &Arc<dyn Transaction>,
-    ) -> Result<Arc<CachedPlan>> {
-        // Referential actions read the newest rows.
-        if prepared.unchecked {
-            return Ok(plan);
-        }
-        let server = &self.context.server;
-        let adapted =
-            plan.planned.adapt_to_snapshot(&server.catalogs, catalog, &**transaction, &self.context.changes)?;
-        let Some(adapted) = adapted else { return Ok(plan) };
-        let parsed = prepared.parsed.as_ref().expect("an empty query has no plan");
-        let hints: Vec<_> = prepared.parameters.iter().copied().map(Some).collect();
-        let sizes = TableSizes::new(transaction.clone());
-        let context = PlanContext {
-            catalog: catalog.clone(),
-            search_path: &plan.basis.surroundings.search_path,
-            eval: self.context.eval_context(),
-            parameter_hints: &hints,
-            source: &parsed.source,
-            row_estimate: Some(&|table| sizes.rows(table.newest())),
-            other_engine: self.other_engine(&server.engine),
-            scans: self.scan_methods(),
-        };
-        CachedPlan::new(planner::plan_adapted(dml_of(parsed)?, adapted, context)?, plan.basis.clone()).map(Arc::new)
+        Ok(Prepared { parameters, columns, ..Prepared::new(Some(parsed)) })
     }
 
     /// A statement of the plan cache, if preparing it again would give the same.
@@ -527,28 +382,6 @@ impl Session {
             }
         }
         Ok(Some(prepared))
-    }
-
-    /// Puts a statement that has come before into the plan cache.
-    pub(super) fn keep_known(&mut self, text: &str, types: &[u32], internal: bool, prepared: &Arc<Prepared>) {
-        let always_the_same = match (&prepared.basis, &prepared.parsed) {
-            (Some(basis), _) => basis.may_be_shared() && !self.context.has_changed_catalog(),
-            (None, Some(parsed)) => matches!(
-                parsed.ast,
-                Statement::Transaction(
-                    TransactionControl::Begin { .. }
-                        | TransactionControl::Commit { .. }
-                        | TransactionControl::Rollback { .. }
-                ) | Statement::Set(_)
-            ),
-            (None, None) => false,
-        };
-        let surroundings = self.context.surroundings();
-        let key = KeyRef { text, types, internal, surroundings: &surroundings };
-        let plans = &self.context.server.plans;
-        if always_the_same && plans.comes_again(key) {
-            plans.insert(key, prepared.clone());
-        }
     }
 
     /// Parse message for a statement of the plan cache, which needs no parsing and planning. False: use
@@ -588,7 +421,7 @@ impl Session {
         let parsed = parsed.pop();
         self.check_acceptable(parsed.as_ref().map(|parsed| &parsed.ast))?;
         let prepared = Arc::new(self.prepare_parsed(parsed, hints)?);
-        self.keep_known(text, hints, false, &prepared);
+        self.context.keep_known(text, hints, false, &prepared);
         self.statements.insert(name.to_owned(), self.named(prepared, false));
         Ok(())
     }
@@ -659,11 +492,6 @@ impl Session {
 /// Types as a client would name them.
 pub(super) fn oids(types: &[DataType]) -> Vec<u32> {
     types.iter().map(|data_type| data_type.oid()).collect()
-}
-
-/// What a client has been told of the columns.
-fn shape(columns: &[OutputColumn]) -> Vec<(&str, DataType)> {
-    columns.iter().map(|column| (column.name.as_str(), column.data_type)).collect()
 }
 
 /// The columns of a statement with one text column.

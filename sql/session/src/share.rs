@@ -41,6 +41,7 @@ impl Server {
         transaction.read_at(lsn)?;
         Ok(ExecContext {
             transaction: transaction.begin_query()?.detach(),
+            runner: None,
             store: self.store.clone(),
             catalog: self.catalogs.committed(database)?,
             params: Arc::from([]),

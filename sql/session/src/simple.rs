@@ -93,7 +93,7 @@ impl Session {
     fn start_simple(&mut self, prepared: &Arc<Prepared>, values: Arc<[Datum]>) -> Result<Option<Columns>> {
         let mut portal = Portal::new(prepared.clone(), values, Vec::new());
         if prepared.has_plan() {
-            let Some(plan) = self.locked_plan_if_same(prepared, &portal.parameters)? else { return Ok(None) };
+            let Some(plan) = self.runner()?.locked_plan_if_same(prepared, &portal.parameters)? else { return Ok(None) };
             if !prepared.still_means(&self.context.surroundings(), &self.context.catalog()?) {
                 return Ok(None);
             }
@@ -121,7 +121,7 @@ impl Session {
         }
         // Positions in errors refer to the whole query string.
         if syntax::without_semicolon(&parsed.source) == parsed.text {
-            self.keep_known(&parsed.text, &[], false, prepared);
+            self.context.keep_known(&parsed.text, &[], false, prepared);
         }
         Ok(())
     }

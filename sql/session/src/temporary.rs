@@ -34,7 +34,7 @@ impl Session {
         }
         self.transaction()?.allow_temporary_writes();
         // Cursors end with the transaction, and can read the old rows until then.
-        self.with_ddl(|context| {
+        self.runner()?.with_ddl(|context| {
             ddl::run_on_commit(&DdlContext {
                 tables_in_use: &[],
                 temporary_directory: context.temporary_directory.clone(),
@@ -50,7 +50,7 @@ impl Session {
         }
         let schema = self.context.temporary.schema().to_owned();
         self.transaction()?.allow_temporary_writes();
-        self.with_ddl(|context| ddl::drop_temporary_schema(context, &schema))
+        self.runner()?.with_ddl(|context| ddl::drop_temporary_schema(context, &schema))
     }
 
     /// At the end of the session. What cannot be dropped now is dropped when the server starts again.
@@ -73,6 +73,7 @@ impl Server {
         let changes = Mutex::new(CatalogChanges::default());
         let context = DdlContext {
             transaction: &transaction,
+            runner: None,
             tables_in_use: &[],
             manager: &self.catalogs,
             changes: &changes,

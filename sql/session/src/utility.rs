@@ -2,27 +2,21 @@
 
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-use rand::RngCore;
 use syntax::ast::{
-    Ddl, DiscardTarget, Dml, Execute, Explain, Expr, Literal, LockTable, OptionValue, ParsedStatement, Pos, Prepare,
-    Query, QueryBody, RowSource, Select, Set, SetAction, SettingValue, Statement, Target, TransactionControl,
-    TransactionModes,
+    Ddl, DiscardTarget, Dml, Execute, Explain, Expr, Literal, ParsedStatement, Pos, Prepare, Query, QueryBody,
+    RowSource, Select, Set, SetAction, Statement, Target, TransactionControl, TransactionModes,
 };
 
 use super::current_of::current_of;
 use super::prepared::{is_plannable, oids, text_column};
 use super::settings::assignment;
 use super::{Definition, Fetched, Prepared, Scope, Session, Severity};
-use crate::catalog::{Privilege, Relation};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor;
 use crate::plan::OutputColumn;
 use crate::planner::{ExplainFormat, ExplainOptions};
-use crate::store::{TableLockMode, WaitPolicy};
 use crate::types::cast::{CastContext, can_cast, cast};
 use crate::types::{DataType, Datum, Row};
-use ddl::{self, DdlContext};
 
 /// What a utility statement gives.
 pub(super) enum Utility {
@@ -75,13 +69,12 @@ impl Session {
                 done("RESET")
             }
             Statement::Show(name) => self.show(name.as_deref()),
-            Statement::SetConstraints { names, deferred } => {
+            Statement::SetConstraints { .. } => {
                 if !self.is_in_block(parsed) {
                     let message = "SET CONSTRAINTS can only be used in transaction blocks";
                     self.notify(Severity::Warning, SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
                 }
-                self.set_constraints(names, *deferred)?;
-                done("SET CONSTRAINTS")
+                done(&self.runner()?.run_command(&parsed.ast)?)
             }
             Statement::Prepare(prepare) => self.prepare_by_sql(prepare, parsed),
             Statement::Execute(execute) => self.execute_sql(execute, parsed),
@@ -105,28 +98,18 @@ impl Session {
                 None => Err(SqlError::internal("a statement with a plan is no utility statement")),
             },
             Statement::Discard(target) => self.discard(*target),
-            Statement::Listen(channel) => {
-                self.context.refuse_during_recovery("LISTEN")?;
-                self.transaction()?;
-                self.context.listen(channel.name.clone());
-                done("LISTEN")
+            Statement::Lock(_) if !self.is_in_block(parsed) => Err(SqlError::new(
+                SqlState::NO_ACTIVE_SQL_TRANSACTION,
+                "LOCK TABLE can only be used in transaction blocks",
+            )),
+            Statement::Lock(_) | Statement::Listen(_) | Statement::Unlisten(_) | Statement::Notify { .. } => {
+                done(&self.runner()?.run_command(&parsed.ast)?)
             }
-            Statement::Unlisten(channel) => {
-                self.transaction()?;
-                self.context.unlisten(channel.as_ref().map(|channel| channel.name.clone()));
-                done("UNLISTEN")
-            }
-            Statement::Notify { channel, payload } => {
-                self.transaction()?;
-                self.context.announce(&channel.name, payload)?;
-                done("NOTIFY")
-            }
-            Statement::Lock(lock) => self.lock_tables(lock, parsed),
             Statement::Explain(explain) => self.explain(explain, parsed, parameters, types),
             Statement::Copy(copy) => self.start_copy(copy, parsed),
             Statement::Checkpoint => self.checkpoint(),
             Statement::Do(code) => {
-                self.run_do(code, &parsed.source)?;
+                self.runner()?.clone().run_do(code, &parsed.source, self)?;
                 done("DO")
             }
             Statement::Ddl(statement) => {
@@ -136,7 +119,7 @@ impl Session {
                     let message = format!("{command} cannot run inside a transaction block");
                     return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
                 }
-                done(&self.with_ddl(|context| ddl::execute(statement, context))?.0)
+                done(&self.runner()?.run_command(&parsed.ast)?)
             }
             Statement::Call(_) => Err(SqlError::unsupported("CALL")),
             Statement::CreateRoutine(create) => Err(SqlError::unsupported(format!("CREATE {}", create.kind.sql()))),
@@ -162,39 +145,6 @@ impl Session {
         }
     }
 
-    /// Runs DDL in the session's transaction, and passes on its notices.
-    #[expect(clippy::disallowed_methods, reason = "salts of passwords must not repeat, also not in tests")]
-    pub(super) fn with_ddl<T>(&mut self, run: impl FnOnce(&DdlContext<'_>) -> Result<T>) -> Result<T> {
-        (self.heavy, self.holds_locks) = (true, true);
-        let transaction = self.transaction()?;
-        let eval = self.context.eval_context();
-        let notices = Mutex::new(Vec::new());
-        let search_path = self.context.search_path();
-        let context = DdlContext {
-            transaction: &transaction,
-            tables_in_use: &self.tables_in_use(),
-            manager: &self.context.server.catalogs,
-            changes: &self.context.changes,
-            database: self.context.database,
-            role: self.context.role(),
-            session_role: self.context.session_role(),
-            search_path: &search_path,
-            temporary: &self.context.temporary,
-            eval: &eval,
-            work_mem_bytes: self.context.settings.lock().typed().work_mem_bytes,
-            row_ids: &self.context.server.row_ids,
-            hash_memory: &self.context.server.hash_memory,
-            temporary_directory: self.context.server.temporary_directory.clone(),
-            notices: &notices,
-            random: &|bytes| rand::rng().fill_bytes(bytes),
-        };
-        let result = run(&context);
-        for notice in notices.into_inner() {
-            self.notify(if notice.warning { Severity::Warning } else { Severity::Notice }, notice.error);
-        }
-        result
-    }
-
     /// SQL's PREPARE.
     fn prepare_by_sql(&mut self, prepare: &Prepare, parsed: &ParsedStatement) -> Result<Utility> {
         if current_of(&prepare.body).is_some() {
@@ -210,7 +160,7 @@ impl Session {
     /// SQL's EXECUTE.
     fn execute_sql(&mut self, execute: &Execute, parsed: &ParsedStatement) -> Result<Utility> {
         let (prepared, values) = self.executed(execute, parsed)?;
-        let plan = self.locked_plan(&prepared, &values)?;
+        let plan = self.runner()?.locked_plan(&prepared, &values)?;
         self.named_statement(&execute.name.name)?.runs.note(&plan);
         Ok(Utility::Running(self.start_locked_plan(&plan, values)?))
     }
@@ -254,13 +204,10 @@ impl Session {
         if !prepared.parameters.is_empty() {
             return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, "there is no parameter $1"));
         }
-        let eval = self.context.eval_context();
-        let plan = self.locked_plan(&prepared, &[])?;
-        let statement = self.transaction()?.begin_query()?;
-        let context = self.exec_context(statement.handle(), Arc::from([]), eval.clone())?;
+        let runner = self.runner()?;
+        let (eval, plan) = (runner.context.eval_context(), runner.locked_plan(&prepared, &[])?);
         let mut row = Row::new();
-        executor::Execution::open(plan.compiled.clone(), context)?.next(&mut row)?;
-        statement.finish();
+        runner.start(&plan, Arc::from([]), eval.clone(), u32::MAX)?.next(&mut row)?;
         let columns = &plan.planned.plan.columns;
         let coerce = |(position, to): (usize, &DataType)| {
             let (value, column, argument) = (&row[position], &columns[position], &arguments[position]);
@@ -293,14 +240,7 @@ impl Session {
         }
         match &set.action {
             SetAction::Setting { name, value } => {
-                let value = match value {
-                    SettingValue::Default => None,
-                    SettingValue::Current => Some(self.context.settings.lock().show(name)?),
-                    SettingValue::List(values) => {
-                        let arguments: Vec<_> = values.iter().map(OptionValue::text).collect();
-                        Some(assignment::join_arguments(name, &arguments)?)
-                    }
-                };
+                let value = self.context.setting_text(name, value)?;
                 self.assign(name, value.as_deref(), scope)?;
             }
             SetAction::Transaction(modes) => self.set_transaction_modes(*modes)?,
@@ -392,61 +332,6 @@ impl Session {
         done(target.command())
     }
 
-    fn lock_tables(&mut self, lock: &LockTable, parsed: &ParsedStatement) -> Result<Utility> {
-        if !self.is_in_block(parsed) {
-            return Err(SqlError::new(
-                SqlState::NO_ACTIVE_SQL_TRANSACTION,
-                "LOCK TABLE can only be used in transaction blocks",
-            ));
-        }
-        let transaction = self.transaction()?;
-        let mode = lock.mode;
-        if mode > TableLockMode::RowExclusive {
-            self.context.refuse_during_recovery("LOCK TABLE")?;
-        }
-        // A replica cannot hold up the primary's DDL: the snapshot keeps the table readable instead.
-        self.context.pin_catalog(&transaction)?;
-        let wait = if lock.nowait { WaitPolicy::Error } else { WaitPolicy::Block };
-        let catalog = self.context.catalog()?;
-        let search_path = self.context.search_path();
-        for table in &lock.tables {
-            if table.name.database().is_some() {
-                return Err(SqlError::unsupported("LOCK TABLE of another database"));
-            }
-            let (schema, name) = (table.name.schema(), &table.name.name);
-            if let Some(schema) = schema.and_then(|schema| catalog.schema_oid(schema)) {
-                catalog.require_schema_privilege(self.context.role(), schema, Privilege::Usage)?;
-            }
-            // A view's relations are locked with it, with the rights of its owner.
-            let mut found = vec![(catalog.require_relation(schema, name, &search_path)?, self.context.role())];
-            let named = found[0].0.clone();
-            if !is_lockable(&named) {
-                let message = format!("cannot lock relation \"{}\"", named.name());
-                let detail = format!("This operation is not supported for {}.", kinds_name(&named));
-                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).with_detail(detail));
-            }
-            while let Some((relation, role)) = found.pop() {
-                let enough: &[Privilege] = match mode {
-                    TableLockMode::AccessShare => &[Privilege::Select],
-                    TableLockMode::RowExclusive => {
-                        &[Privilege::Insert, Privilege::Update, Privilege::Delete, Privilege::Truncate]
-                    }
-                    _ => &[Privilege::Update, Privilege::Delete, Privilege::Truncate],
-                };
-                catalog.require_one_of(role, relation.oid(), enough)?;
-                if !self.context.server.store.is_standby() {
-                    transaction.lock_table(u64::from(relation.oid()), mode, wait)?;
-                }
-                if let Relation::View(view) = &relation {
-                    let role = if view.has_option("security_invoker") { role } else { view.owner };
-                    let read = view.dependencies.iter().filter_map(|oid| catalog.relation_by_oid(*oid));
-                    found.extend(read.filter(is_lockable).map(|relation| (relation, role)));
-                }
-            }
-        }
-        done("LOCK TABLE")
-    }
-
     fn explain(
         &mut self,
         explain: &Explain,
@@ -455,7 +340,7 @@ impl Session {
         types: &[DataType],
     ) -> Result<Utility> {
         let options = ExplainOptions::of(&explain.options)?;
-        let transaction = self.transaction()?;
+        let runner = self.runner()?.clone();
         let eval = self.context.eval_context();
         // Only the query is planned of a statement that keeps its result.
         let kept = match &explain.statement {
@@ -477,20 +362,16 @@ impl Session {
             Statement::Ddl(statement) => return Err(SqlError::unsupported(format!("EXPLAIN of {}", statement.tag()))),
             _ => return Err(SqlError::unsupported("EXPLAIN of DECLARE CURSOR")),
         };
-        let plan = self.locked_plan(&prepared, &parameters)?;
+        let plan = runner.locked_plan(&prepared, &parameters)?;
         let started_us = (self.context.server.clock)();
         let actuals = if options.analyze {
-            let statement = transaction.begin_statement()?;
-            let context = self.exec_context(statement.handle(), parameters.clone(), eval)?;
-            let (actuals, taken) = crate::executor::run_instrumented(plan.compiled.clone(), context)?;
-            statement.finish();
-            if let Some(taken) = taken {
-                self.run_referential_actions(taken)?;
-            }
-            Some(actuals)
+            self.context.note_work(true, plan.locks_rows);
+            let statement = runner.transaction.begin_statement()?;
+            let context = runner.exec_context(statement.handle(), parameters.clone(), eval)?;
+            Some(executor::run_instrumented(plan.compiled.clone(), context, statement)?)
         } else {
             // On a replica, a planned statement holds up changes of the catalog until it has a snapshot.
-            transaction.begin_query()?.finish();
+            runner.transaction.begin_query()?.finish();
             None
         };
         let execution_us = (self.context.server.clock)() - started_us;
@@ -519,20 +400,4 @@ fn show_all_columns() -> Arc<[OutputColumn]> {
         .map(|name| OutputColumn { name: name.to_owned(), data_type: DataType::TEXT, origin: None })
         .into_iter()
         .collect()
-}
-
-fn is_lockable(relation: &Relation) -> bool {
-    match relation {
-        Relation::Table(table) => table.materialized.is_none(),
-        other => matches!(other, Relation::View(_)),
-    }
-}
-
-fn kinds_name(relation: &Relation) -> &'static str {
-    match relation {
-        Relation::Table(_) => "materialized views",
-        Relation::Sequence(_) => "sequences",
-        Relation::Index(_) => "indexes",
-        Relation::View(_) | Relation::System(_) => "system catalogs",
-    }
 }

@@ -89,6 +89,7 @@ impl Engine {
         if let Statement::Ddl(definition) = &statement.ast {
             let context = DdlContext {
                 tables_in_use: &[],
+                runner: None,
                 transaction: &transaction,
                 manager: &self.manager,
                 changes: &Mutex::<CatalogChanges>::default(),
@@ -115,6 +116,7 @@ impl Engine {
         let statement = transaction.begin_statement()?;
         let context = ExecContext {
             transaction: statement.handle(),
+            runner: None,
             store: self.store.clone(),
             catalog,
             params: Arc::from([]),

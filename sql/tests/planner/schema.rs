@@ -33,6 +33,7 @@ impl Database {
             let transaction = store.begin(TransactionOptions::default(), Arc::new(Interrupt::default())).unwrap();
             let context = DdlContext {
                 tables_in_use: &[],
+                runner: None,
                 transaction: &transaction,
                 manager: &manager,
                 changes: &Mutex::<CatalogChanges>::default(),

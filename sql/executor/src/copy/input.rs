@@ -6,8 +6,9 @@ use super::binary::BinaryReader;
 use super::split::{Field, Lines, bad_format, split_csv, split_text};
 use super::{CopyFormat, CopyOptions, Header};
 use crate::error::{Result, SqlError, SqlState};
-use crate::executor::{CompiledExpr, Context, DeletedKeys, ExecContext, InsertBuffer, RowWriter, compile_writer};
+use crate::executor::{CompiledExpr, Context, ExecContext, InsertBuffer, RowWriter, compile_writer};
 use crate::plan::{Expr, ResultRelation};
+use crate::store::OpenStatement;
 use crate::table::LoadFailure;
 use crate::types::{DataType, Datum, Row, text};
 
@@ -157,8 +158,8 @@ impl CopyIn {
         }
     }
 
-    /// All bytes have come: finishes and answers the number of rows, and keys that foreign keys have not found yet.
-    pub fn finish(mut self) -> Result<(u64, Option<DeletedKeys>)> {
+    /// All bytes have come: finishes the statement, checks its deferrable constraints and returns the number of rows.
+    pub fn finish(mut self, statement: OpenStatement) -> Result<u64> {
         match &mut self.source {
             Source::Lines(lines) if !self.sink.ended => self.sink.take_lines(lines, true)?,
             Source::Binary(reader) => reader.finish().map_err(|error| self.sink.at_next_line(error))?,
@@ -168,7 +169,9 @@ impl CopyIn {
             .finish(&self.sink.context)
             .map_err(|failure| self.sink.at_end(failure))?;
         self.sink.context.finish_references()?;
-        Ok((self.sink.rows, self.sink.context.take_deleted_keys()))
+        statement.finish();
+        self.sink.context.run_after_statement()?;
+        Ok(self.sink.rows)
     }
 }
 

@@ -41,15 +41,9 @@ fn copy_in(
     pieces: &[&[u8]],
 ) -> Result<u64> {
     let statement = transaction.begin_statement()?;
-    let result = (|| {
-        let mut copy = CopyIn::begin(target, options, bed.context(statement.handle(), &[]))?;
-        pieces.iter().try_for_each(|piece| copy.push(piece))?;
-        copy.finish().map(|(rows, _)| rows)
-    })();
-    if result.is_ok() {
-        statement.finish();
-    }
-    result
+    let mut copy = CopyIn::begin(target, options, bed.context(statement.handle(), &[]))?;
+    pieces.iter().try_for_each(|piece| copy.push(piece))?;
+    copy.finish(statement)
 }
 
 /// Copies `data` into a new table of an int and a text column, in pieces of every size, and shows its rows.

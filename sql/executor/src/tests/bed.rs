@@ -135,6 +135,7 @@ impl Bed {
     pub(crate) fn context(&self, transaction: Statement, params: &[Datum]) -> ExecContext {
         ExecContext {
             transaction,
+            runner: None,
             store: Arc::new(self.store.clone()),
             catalog: Arc::new(Catalog::default()),
             params: params.into(),

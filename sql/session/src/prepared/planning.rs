@@ -1,0 +1,205 @@
+//! Planning: the choice of a prepared statement's plan, and the locks of its tables.
+//!
+//! **Generic and custom plans**, as in PostgreSQL: a statement with parameters is first planned for the values of each
+//! execution. After five of them its generic plan, which knows no values, runs unless it is estimated to cost more than the
+//! others did on average. Point work is the same whatever the values are: it always runs the generic plan.
+
+use std::sync::Arc;
+
+use syntax::ast::ParsedStatement;
+
+use super::{CachedPlan, Prepared, dml_of, hinted_types, oids};
+use crate::basis::Basis;
+use crate::catalog::Catalog;
+use crate::engine::{Engine, EngineUse};
+use crate::error::{Result, SqlError, SqlState};
+use crate::plan::OutputColumn;
+use crate::plan_cache::KeyRef;
+use crate::planner::{self, OtherEngine, PlanContext, ScanMethods};
+use crate::runner::Runner;
+use crate::table_sizes::TableSizes;
+use crate::types::{DataType, Datum};
+
+impl Runner {
+    /// Plans a query or a data change. `hints` are the known types of its parameters.
+    pub fn prepare(&self, parsed: ParsedStatement, hints: &[Option<DataType>]) -> Result<Prepared> {
+        let plan = self.make_plan(&parsed, hints)?;
+        let (parameters, columns, basis) = (plan.planned.parameters.clone(), plan.columns(), Some(plan.basis.clone()));
+        let prepared = Prepared { parameters, columns, basis, ..Prepared::new(Some(parsed)) };
+        prepared.keep_plan(Arc::new(plan));
+        Ok(prepared)
+    }
+
+    /// A statement of the system's own, which needs no privileges. The plan cache keeps it.
+    pub fn prepare_unchecked(&self, text: &str, types: &[DataType]) -> Result<Arc<Prepared>> {
+        let (types, surroundings) = (oids(types), self.context.surroundings());
+        let key = KeyRef { text, types: &types, internal: true, surroundings: &surroundings };
+        if let Some(prepared) = self.context.server.plans.get(key)
+            && prepared.still_means(&surroundings, &self.context.catalog()?)
+        {
+            return Ok(prepared);
+        }
+        let parsed = syntax::parse(text)?.pop().ok_or_else(|| SqlError::internal("an internal statement is empty"))?;
+        let prepared = self.prepare(parsed, &hinted_types(&types, &self.context.eval_context())?)?;
+        let prepared = Arc::new(Prepared { unchecked: true, ..prepared });
+        self.context.keep_known(text, &types, true, &prepared);
+        Ok(prepared)
+    }
+
+    fn scan_methods(&self) -> ScanMethods {
+        self.context.settings.lock().typed().scans
+    }
+
+    fn other_engine<'e>(&self, engine: &'e Option<Arc<dyn Engine>>) -> Option<OtherEngine<'e>> {
+        let used = self.context.settings.lock().typed().columnar;
+        let engine = engine.as_deref().filter(|_| used != EngineUse::Off)?;
+        Some(OtherEngine { engine, used })
+    }
+
+    /// Binds and plans a statement without regard to its parameters' values.
+    pub(super) fn make_plan(&self, parsed: &ParsedStatement, hints: &[Option<DataType>]) -> Result<CachedPlan> {
+        let (catalog, surroundings) = (self.context.catalog()?, self.context.surroundings());
+        let sizes = TableSizes::new(self.transaction.clone());
+        let engine = self.context.server.engine.clone();
+        let context = PlanContext {
+            catalog: catalog.clone(),
+            search_path: &surroundings.search_path,
+            eval: self.context.eval_context(),
+            parameter_hints: hints,
+            source: &parsed.source,
+            row_estimate: Some(&|table| sizes.rows(table)),
+            other_engine: self.other_engine(&engine),
+            scans: self.scan_methods(),
+        };
+        let (made, reads) = self.context.observed(|| -> Result<_> {
+            let bound = planner::bind(dml_of(parsed)?, &context)?;
+            let again = (!bound.parameters.is_empty()).then(|| bound.clone());
+            Ok((planner::plan_bound(bound, &context)?, again))
+        });
+        let (planned, bound) = made?;
+        let basis = Basis::new(&planned, reads, surroundings.clone(), &catalog);
+        let mut plan = CachedPlan::new(planned, Arc::new(basis))?;
+        plan.bound = bound.filter(|_| !plan.point);
+        plan.sizes = sizes.guesses();
+        Ok(plan)
+    }
+
+    /// The generic plan's statement, planned for these values.
+    fn make_custom_plan(&self, parsed: &ParsedStatement, generic: &CachedPlan, values: &[Datum]) -> Result<CachedPlan> {
+        let bound = generic.bound.as_ref().expect("a custom plan was asked for");
+        let sizes = TableSizes::new(self.transaction.clone());
+        let engine = self.context.server.engine.clone();
+        let context = PlanContext {
+            catalog: self.context.catalog()?,
+            search_path: &generic.basis.surroundings.search_path,
+            eval: self.context.eval_context(),
+            parameter_hints: &[],
+            source: &parsed.source,
+            row_estimate: Some(&|table| sizes.rows(table)),
+            other_engine: self.other_engine(&engine),
+            scans: self.scan_methods(),
+        };
+        CachedPlan::new(planner::plan_for_values(bound, values, &context)?, generic.basis.clone())
+    }
+
+    /// The plan to run with these parameters, for the catalog as it is now. `None`: the statement does not give the columns
+    /// any more that it was prepared with.
+    fn choose_plan(
+        &self,
+        prepared: &Prepared,
+        values: &[Datum],
+        catalog: &Arc<Catalog>,
+    ) -> Result<Option<Arc<CachedPlan>>> {
+        let parsed = prepared.parsed.as_ref().expect("an empty query has no plan");
+        let transaction = &self.transaction;
+        let usable = prepared.generic_plan(&self.context.surroundings(), catalog);
+        let generic = match usable.filter(|plan| plan.still_fits_sizes(&**transaction)) {
+            Some(plan) => plan,
+            None => {
+                let hints: Vec<_> = prepared.parameters.iter().copied().map(Some).collect();
+                let plan = Arc::new(self.make_plan(parsed, &hints)?);
+                if plan.columns().as_deref().map(shape) != prepared.columns.as_deref().map(shape) {
+                    return Ok(None);
+                }
+                prepared.keep_plan(plan.clone());
+                plan
+            }
+        };
+        let mode = self.context.settings.lock().typed().plan_cache_mode;
+        if values.is_empty() || !prepared.wants_custom_plan(&generic, mode) {
+            return Ok(Some(generic));
+        }
+        let mut custom = self.make_custom_plan(parsed, &generic, values)?;
+        custom.custom = true;
+        prepared.note_custom_plan(&custom.planned);
+        Ok(Some(Arc::new(custom)))
+    }
+
+    /// The plan to run, its tables locked; chosen anew until the catalog does not change between planning and locking.
+    pub fn locked_plan(&self, prepared: &Prepared, values: &[Datum]) -> Result<Arc<CachedPlan>> {
+        self.locked_plan_if_same(prepared, values)?.ok_or_else(SqlError::result_type_changed)
+    }
+
+    /// As [`Runner::locked_plan`]; `None` if the types of the result have changed.
+    pub fn locked_plan_if_same(&self, prepared: &Prepared, values: &[Datum]) -> Result<Option<Arc<CachedPlan>>> {
+        let transaction = &self.transaction;
+        self.context.pin_catalog(transaction)?;
+        let read_only = transaction.options().read_only;
+        loop {
+            let catalog = self.context.catalog()?;
+            let Some(plan) = self.choose_plan(prepared, values, &catalog)? else { return Ok(None) };
+            if read_only && plan.planned.writes {
+                if !crate::temporary::writes_only_temporary(&plan.planned, &catalog) {
+                    let message = format!("cannot execute {} in a read-only transaction", plan.tag());
+                    return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
+                }
+                transaction.allow_temporary_writes();
+            }
+            if !prepared.unchecked {
+                catalog.require_access(self.context.role(), &plan.planned.access)?;
+            }
+            for &(table, mode) in &plan.planned.tables {
+                transaction.lock_table(u64::from(table), mode, crate::store::WaitPolicy::Block)?;
+            }
+            if Arc::ptr_eq(&self.context.catalog()?, &catalog) {
+                return self.plan_for_snapshot(prepared, plan, &catalog).map(Some);
+            }
+        }
+    }
+
+    /// `plan`, or one for this execution alone if the transaction's snapshot is older than the definitions of its tables.
+    fn plan_for_snapshot(
+        &self,
+        prepared: &Prepared,
+        plan: Arc<CachedPlan>,
+        catalog: &Arc<Catalog>,
+    ) -> Result<Arc<CachedPlan>> {
+        // Referential actions read the newest rows.
+        if prepared.unchecked {
+            return Ok(plan);
+        }
+        let server = &self.context.server;
+        let adapted =
+            plan.planned.adapt_to_snapshot(&server.catalogs, catalog, &*self.transaction, &self.context.changes)?;
+        let Some(adapted) = adapted else { return Ok(plan) };
+        let parsed = prepared.parsed.as_ref().expect("an empty query has no plan");
+        let hints: Vec<_> = prepared.parameters.iter().copied().map(Some).collect();
+        let sizes = TableSizes::new(self.transaction.clone());
+        let context = PlanContext {
+            catalog: catalog.clone(),
+            search_path: &plan.basis.surroundings.search_path,
+            eval: self.context.eval_context(),
+            parameter_hints: &hints,
+            source: &parsed.source,
+            row_estimate: Some(&|table| sizes.rows(table.newest())),
+            other_engine: self.other_engine(&server.engine),
+            scans: self.scan_methods(),
+        };
+        CachedPlan::new(planner::plan_adapted(dml_of(parsed)?, adapted, context)?, plan.basis.clone()).map(Arc::new)
+    }
+}
+
+/// What a client has been told of the columns.
+fn shape(columns: &[OutputColumn]) -> Vec<(&str, DataType)> {
+    columns.iter().map(|column| (column.name.as_str(), column.data_type)).collect()
+}

@@ -1,0 +1,213 @@
+//! [`Runner`]: plans and runs statements in a transaction, below the session.
+//!
+//! The session owns what belongs to the client: transaction blocks, portals and prepared statements. The runner has the rest:
+//! planning and table locks (`prepared::planning`), execution, savepoints, DDL, referential actions (`foreign_keys`), deferred
+//! constraints and DO. It takes `&self` and holds no lock while a statement runs, so a statement can run others. The executor
+//! reaches it through [`StatementRunner`].
+//!
+//! A nested statement is a statement of the store like any other, with its own snapshot. It runs in a [`Frame`].
+
+mod commands;
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use super::deferred::DeferredMark;
+use super::prepared::CachedPlan;
+use super::{SessionContext, Settings};
+use crate::catalog::Oid;
+use crate::error::{Result, SqlError};
+use crate::executor::{DeletedKeys, ExecContext, Execution, Finished, StatementRunner};
+use crate::functions::EvalContext;
+use crate::store::{SavepointId, Statement, StatementMode, Transaction};
+use crate::types::{Datum, Row};
+
+/// Length beyond which outer frames add nothing to the context of an error.
+const MAX_CONTEXT_BYTES: usize = 16 << 10;
+
+/// See the module. All state is in the session's context.
+#[derive(Clone)]
+pub(super) struct Runner {
+    pub context: Arc<SessionContext>,
+    pub transaction: Arc<dyn Transaction>,
+}
+
+/// The environment of nested statements.
+pub(super) struct Frame<'a> {
+    /// The role that they run as, in a security-restricted operation whose changes of settings are undone. `None`: the caller's.
+    pub role: Option<Oid>,
+    /// The line that is added to the context of an error.
+    pub context: &'a dyn Fn() -> String,
+}
+
+/// A point to which a transaction and the state of its session can return.
+pub(super) struct Savepoint {
+    pub id: SavepointId,
+    settings: Settings,
+    catalog_mark: usize,
+    constraints_mark: DeferredMark,
+    announcements_mark: usize,
+}
+
+/// The rows of a statement that has been started.
+pub(super) enum Source {
+    /// A query, which runs as rows are asked for. Its statement stays open, whatever others run beside it.
+    Execution(Execution),
+    /// A statement that writes rows, and has done all its work first.
+    Finished(Finished),
+}
+
+impl Source {
+    /// The next row, as [`Execution::next`].
+    pub fn next(&mut self, row: &mut Row) -> Result<bool> {
+        match self {
+            Self::Execution(execution) => execution.next(row),
+            Self::Finished(finished) => finished.next(row),
+        }
+    }
+
+    pub fn rows_affected(&self) -> Option<u64> {
+        match self {
+            Self::Execution(execution) => execution.rows_affected(),
+            Self::Finished(finished) => finished.rows_affected(),
+        }
+    }
+}
+
+impl StatementRunner for SessionContext {
+    fn run_after_statement(self: Arc<Self>, keys: DeletedKeys) -> Result<()> {
+        let transaction =
+            self.transaction().ok_or_else(|| SqlError::internal("a statement runs outside a transaction"))?;
+        Runner { context: self, transaction }.run_referential_actions(keys)
+    }
+}
+
+impl Runner {
+    /// Starts a plan whose tables are locked. `allowance`: the rows that its searches may read.
+    #[inline]
+    pub fn start(
+        &self,
+        plan: &CachedPlan,
+        parameters: Arc<[Datum]>,
+        eval: Arc<EvalContext>,
+        allowance: u32,
+    ) -> Result<Source> {
+        self.context.note_work(!plan.point, plan.locks_rows);
+        let writes = plan.compiled.writes_rows();
+        let statement = self.transaction.begin(if writes { StatementMode::Write } else { StatementMode::Query })?;
+        let execution =
+            Execution::open(plan.compiled.clone(), self.exec_context(statement.handle(), parameters, eval)?)?;
+        execution.allow(allowance);
+        Ok(if writes {
+            Source::Finished(execution.run_out(statement)?)
+        } else {
+            Source::Execution(execution.owning(statement))
+        })
+    }
+
+    /// The context of an execution in one of the transaction's statements.
+    pub fn exec_context(
+        &self,
+        statement: Statement,
+        params: Arc<[Datum]>,
+        eval: Arc<EvalContext>,
+    ) -> Result<ExecContext> {
+        let server = &self.context.server;
+        let (work_mem_bytes, spread) = {
+            let settings = self.context.settings.lock();
+            (settings.typed().work_mem_bytes, settings.typed().distributed)
+        };
+        Ok(ExecContext {
+            transaction: statement,
+            runner: Some(self.context.clone()),
+            store: server.store.clone(),
+            catalog: self.context.catalog()?,
+            params,
+            eval,
+            row_ids: server.row_ids.clone(),
+            work_mem_bytes,
+            spread,
+            hash_memory: server.hash_memory.clone(),
+            temporary_directory: server.temporary_directory.clone(),
+        })
+    }
+
+    /// Runs nested statements. 54001 when they nest too deeply.
+    pub fn in_frame<T>(&self, frame: Frame<'_>, run: impl FnOnce() -> Result<T>) -> Result<T> {
+        crate::stack::check()?;
+        self.context.interrupt.check()?;
+        let result = match frame.role.filter(|role| *role != self.context.role()) {
+            Some(role) => self.context.restricted(role, run),
+            None => run(),
+        };
+        result.map_err(|error| match error.fields().context.clone() {
+            None => error.with_context((frame.context)()),
+            Some(inner) if inner.len() < MAX_CONTEXT_BYTES => {
+                error.with_context(format!("{inner}\n{}", (frame.context)()))
+            }
+            Some(_) => error,
+        })
+    }
+
+    /// Marks a point to return to.
+    pub fn savepoint(&self) -> Savepoint {
+        let context = &self.context;
+        let settings = context.settings.lock().clone();
+        let announcements_mark = context.announcements.lock().mark();
+        let (catalog_mark, constraints_mark) = (context.catalog_mark(), context.deferred().savepoint());
+        Savepoint { id: self.transaction.savepoint(), settings, catalog_mark, constraints_mark, announcements_mark }
+    }
+
+    /// Undoes everything since a savepoint, which stays. The statements begun since then end.
+    pub fn rollback_to(&self, savepoint: &Savepoint) {
+        self.transaction.rollback_to(savepoint.id);
+        self.context.settings.lock().rollback_to(&savepoint.settings);
+        self.context.settings_changed();
+        self.context.rollback_catalog_to(savepoint.catalog_mark);
+        self.context.deferred().rollback_to(savepoint.constraints_mark);
+        self.context.announcements.lock().rollback_to(savepoint.announcements_mark);
+    }
+
+    /// Forgets a savepoint and those after it.
+    pub fn release(&self, savepoint: &Savepoint) {
+        self.transaction.release(savepoint.id);
+        self.context.deferred().release(savepoint.constraints_mark);
+    }
+}
+
+impl SessionContext {
+    /// Notes that the transaction does more than point work, or takes locks that others may wait for.
+    #[inline]
+    pub(super) fn note_work(&self, heavy: bool, locks: bool) {
+        if heavy {
+            self.heavy.store(true, Ordering::Relaxed);
+        }
+        if locks {
+            self.holds_locks.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Whether the transaction has done more than point work: its commit may take long.
+    pub(super) fn is_heavy(&self) -> bool {
+        self.heavy.load(Ordering::Relaxed)
+    }
+
+    /// Protects tables from the session's own DDL while a query over them stays open: until the result is dropped.
+    pub(super) fn use_tables(&self, tables: impl Iterator<Item = Oid>) -> Arc<[Oid]> {
+        let tables: Arc<[Oid]> = tables.collect();
+        let mut used = self.tables_in_use.lock();
+        used.retain(|tables| tables.strong_count() > 0);
+        used.push(Arc::downgrade(&tables));
+        tables
+    }
+
+    /// The tables that open queries read.
+    pub(super) fn tables_in_use(&self) -> Vec<Oid> {
+        self.tables_in_use
+            .lock()
+            .iter()
+            .filter_map(|tables| tables.upgrade())
+            .flat_map(|tables| tables.to_vec())
+            .collect()
+    }
+}

@@ -1,0 +1,141 @@
+//! Utility statements that need neither portals nor prepared statements: DDL, LOCK, SET CONSTRAINTS, LISTEN and NOTIFY.
+
+use std::sync::Arc;
+
+use ddl::DdlContext;
+use parking_lot::Mutex;
+use rand::RngCore;
+use syntax::ast::{LockTable, Statement};
+
+use super::Runner;
+use crate::Severity;
+use crate::catalog::{Privilege, Relation};
+use crate::error::{Result, SqlError, SqlState};
+use crate::executor::StatementRunner;
+use crate::store::{TableLockMode, WaitPolicy};
+
+impl Runner {
+    /// Runs one of these statements, and returns its command tag.
+    pub fn run_command(&self, statement: &Statement) -> Result<String> {
+        let tag = match statement {
+            Statement::Ddl(statement) => return Ok(self.with_ddl(|context| ddl::execute(statement, context))?.0),
+            Statement::Lock(lock) => self.lock_tables(lock).map(|()| "LOCK TABLE")?,
+            Statement::SetConstraints { names, deferred } => {
+                self.set_constraints(names, *deferred).map(|()| "SET CONSTRAINTS")?
+            }
+            Statement::Listen(channel) => {
+                self.context.refuse_during_recovery("LISTEN")?;
+                self.context.listen(channel.name.clone());
+                "LISTEN"
+            }
+            Statement::Unlisten(channel) => {
+                self.context.unlisten(channel.as_ref().map(|channel| channel.name.clone()));
+                "UNLISTEN"
+            }
+            Statement::Notify { channel, payload } => {
+                self.context.announce(&channel.name, payload).map(|()| "NOTIFY")?
+            }
+            _ => return Err(SqlError::internal("the statement is not one of the runner's commands")),
+        };
+        Ok(tag.to_owned())
+    }
+
+    /// Runs DDL in the transaction, and passes on its notices.
+    #[expect(clippy::disallowed_methods, reason = "salts of passwords must not repeat, also not in tests")]
+    pub fn with_ddl<T>(&self, run: impl FnOnce(&DdlContext<'_>) -> Result<T>) -> Result<T> {
+        self.context.note_work(true, true);
+        let runner: Arc<dyn StatementRunner> = self.context.clone();
+        let eval = self.context.eval_context();
+        let notices = Mutex::new(Vec::new());
+        let search_path = self.context.search_path();
+        let context = DdlContext {
+            transaction: &self.transaction,
+            runner: Some(&runner),
+            tables_in_use: &self.context.tables_in_use(),
+            manager: &self.context.server.catalogs,
+            changes: &self.context.changes,
+            database: self.context.database,
+            role: self.context.role(),
+            session_role: self.context.session_role(),
+            search_path: &search_path,
+            temporary: &self.context.temporary,
+            eval: &eval,
+            work_mem_bytes: self.context.settings.lock().typed().work_mem_bytes,
+            row_ids: &self.context.server.row_ids,
+            hash_memory: &self.context.server.hash_memory,
+            temporary_directory: self.context.server.temporary_directory.clone(),
+            notices: &notices,
+            random: &|bytes| rand::rng().fill_bytes(bytes),
+        };
+        let result = run(&context);
+        for notice in notices.into_inner() {
+            self.context.notify(if notice.warning { Severity::Warning } else { Severity::Notice }, notice.error);
+        }
+        result
+    }
+
+    fn lock_tables(&self, lock: &LockTable) -> Result<()> {
+        let transaction = &self.transaction;
+        let mode = lock.mode;
+        if mode > TableLockMode::RowExclusive {
+            self.context.refuse_during_recovery("LOCK TABLE")?;
+        }
+        // A replica cannot hold up the primary's DDL: the snapshot keeps the table readable instead.
+        self.context.pin_catalog(transaction)?;
+        let wait = if lock.nowait { WaitPolicy::Error } else { WaitPolicy::Block };
+        let catalog = self.context.catalog()?;
+        let search_path = self.context.search_path();
+        for table in &lock.tables {
+            if table.name.database().is_some() {
+                return Err(SqlError::unsupported("LOCK TABLE of another database"));
+            }
+            let (schema, name) = (table.name.schema(), &table.name.name);
+            if let Some(schema) = schema.and_then(|schema| catalog.schema_oid(schema)) {
+                catalog.require_schema_privilege(self.context.role(), schema, Privilege::Usage)?;
+            }
+            // A view's relations are locked with it, with the rights of its owner.
+            let mut found = vec![(catalog.require_relation(schema, name, &search_path)?, self.context.role())];
+            let named = found[0].0.clone();
+            if !is_lockable(&named) {
+                let message = format!("cannot lock relation \"{}\"", named.name());
+                let detail = format!("This operation is not supported for {}.", kinds_name(&named));
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).with_detail(detail));
+            }
+            while let Some((relation, role)) = found.pop() {
+                let enough: &[Privilege] = match mode {
+                    TableLockMode::AccessShare => &[Privilege::Select],
+                    TableLockMode::RowExclusive => {
+                        &[Privilege::Insert, Privilege::Update, Privilege::Delete, Privilege::Truncate]
+                    }
+                    _ => &[Privilege::Update, Privilege::Delete, Privilege::Truncate],
+                };
+                catalog.require_one_of(role, relation.oid(), enough)?;
+                if !self.context.server.store.is_standby() {
+                    transaction.lock_table(u64::from(relation.oid()), mode, wait)?;
+                }
+                if let Relation::View(view) = &relation {
+                    let role = if view.has_option("security_invoker") { role } else { view.owner };
+                    let read = view.dependencies.iter().filter_map(|oid| catalog.relation_by_oid(*oid));
+                    found.extend(read.filter(is_lockable).map(|relation| (relation, role)));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn is_lockable(relation: &Relation) -> bool {
+    match relation {
+        Relation::Table(table) => table.materialized.is_none(),
+        other => matches!(other, Relation::View(_)),
+    }
+}
+
+fn kinds_name(relation: &Relation) -> &'static str {
+    match relation {
+        Relation::Table(_) => "materialized views",
+        Relation::Sequence(_) => "sequences",
+        Relation::Index(_) => "indexes",
+        Relation::View(_) | Relation::System(_) => "system catalogs",
+    }
+}
