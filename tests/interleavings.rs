@@ -130,6 +130,11 @@ async fn a_cursor_follows_its_row_to_a_new_primary_key() {
 }
 
 #[tokio::test]
+async fn a_cursor_keeps_its_view_beside_other_statements() {
+    run("open_cursors").await.0.stop();
+}
+
+#[tokio::test]
 async fn refresh_and_foreign_keys_respect_the_snapshot() {
     run("repeatable_read").await.0.stop();
 }

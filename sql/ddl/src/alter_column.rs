@@ -25,7 +25,7 @@ impl Work<'_> {
         let (mut table, column) = (Table::clone(old), &old.columns[at]);
         match action {
             ColumnAction::SetNotNull(true) => {
-                self.next_layer()?;
+                self.next_step_at_newest()?;
                 self.validate_not_null(old, at)?;
                 table.columns[at].not_null = true;
             }

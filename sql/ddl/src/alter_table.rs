@@ -196,7 +196,7 @@ impl Work<'_> {
             }
             (None, None) => None,
         };
-        self.next_layer()?;
+        self.next_step_at_newest()?;
         let empty = self.is_empty(old)?;
         let default = match default {
             None if column.data_type.is_domain() => Some(self.default_of_domain(column.data_type, &name)?),
@@ -252,29 +252,29 @@ impl Work<'_> {
         new: Table,
         computed: Vec<(usize, Expr)>,
     ) -> Result<()> {
-        self.next_layer()?;
+        self.next_step_at_newest()?;
         self.refuse_pending_duplicates(old)?;
         let new = Arc::new(Table { rewrites: old.rewrites + 1, ..self.with_new_trees(&new)? });
         self.rewrite(old, &new, |visit| self.for_each_computed(old, computed, visit))?;
         new.indexes.iter().try_for_each(|index| self.validate_deferrable(&new, index))?;
         self.put_table(Table::clone(&new))?;
-        self.next_layer()
+        self.next_step_at_newest()
     }
 
     /// Writes a table anew under a descriptor with another primary key.
     fn recluster(&mut self, old: &Arc<Table>, new: Table) -> Result<()> {
-        self.next_layer()?;
+        self.next_step_at_newest()?;
         let new = Arc::new(self.with_new_row_trees(&new)?);
         self.recluster_rows(old, &new)?;
         self.put_table(Table::clone(&new))?;
-        self.next_layer()
+        self.next_step_at_newest()
     }
 
     /// VALIDATE CONSTRAINT: looks at the rows that were there when it was added.
     fn validate_constraint(&mut self, old: &Arc<Table>, name: &str) -> Result<()> {
         let mut table = Table::clone(old);
         let found = find_constraint(old, name).ok_or_else(|| undefined_constraint(old, name))?;
-        self.next_layer()?;
+        self.next_step_at_newest()?;
         match found {
             FoundConstraint::Check(at) if old.checks[at].not_valid => {
                 self.validate_check(old, &old.checks[at].name, &old.checks[at].expression)?;
@@ -282,7 +282,7 @@ impl Work<'_> {
             }
             FoundConstraint::ForeignKey(at) if old.foreign_keys[at].not_valid => {
                 self.lock(old.foreign_keys[at].parent, TableLockMode::ShareRowExclusive)?;
-                self.next_layer()?;
+                self.next_step_at_newest()?;
                 self.validate_foreign_key(old, &old.foreign_keys[at])?;
                 table.foreign_keys[at].not_valid = false;
             }
@@ -302,7 +302,7 @@ impl Work<'_> {
     pub fn add_constraint(&mut self, old: &Arc<Table>, constraint: NewConstraint, not_valid: bool) -> Result<()> {
         let mut table = Table::clone(old);
         self.attach_constraint(&mut table, constraint)?;
-        self.next_layer()?;
+        self.next_step_at_newest()?;
         for (at, column) in table.live_columns() {
             if column.not_null && !old.columns[at].not_null {
                 self.validate_not_null(old, at)?;

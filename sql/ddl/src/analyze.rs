@@ -35,7 +35,7 @@ pub(super) fn analyze(work: &mut Work<'_>, table: &Table, wait: WaitPolicy) -> R
     }
     work.refresh()?;
     let Some(table) = work.catalog.table(table.oid).cloned() else { return Ok(()) };
-    work.next_layer()?;
+    work.next_step_at_newest()?;
     let statistics = sample(work, &table)?;
     work.put(Object::Statistics(table.oid, statistics))
 }

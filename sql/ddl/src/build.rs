@@ -31,8 +31,8 @@ impl Work<'_> {
         }
     }
 
-    /// Every row of a table with its key. Only the columns at `columns` are read, the others are NULL. The statement
-    /// layer must be at the newest snapshot.
+    /// Every row of a table with its key. Only the columns at `columns` are read, the others are NULL. The step
+    /// must be at the newest snapshot.
     pub fn for_each_row(
         &self,
         table: &Table,
@@ -108,7 +108,7 @@ impl Work<'_> {
         if !index.deferral.is_deferrable() {
             return Ok(());
         }
-        self.next_layer()?;
+        self.next_step_at_newest()?;
         let access = IndexAccess::new(table, index);
         match access.find_duplicate(&self.run_context(&self.statement(), table), KeyRange::ALL)? {
             None => Ok(()),

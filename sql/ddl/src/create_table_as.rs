@@ -59,7 +59,7 @@ pub(super) fn create(work: &mut Work<'_>, statement: &CreateTableAs) -> Result<O
 
 impl Work<'_> {
     /// The plan of a query that runs with a role's rights. What it reads is locked until the transaction ends, and the
-    /// statement layer is at the newest snapshot.
+    /// step is at the newest snapshot.
     fn locked_plan(&mut self, query: &Query, role: Oid) -> Result<Arc<Plan>> {
         let statement = Dml::Query(Box::new(query.clone()));
         let planned = self.plan_query(&statement)?;
@@ -68,7 +68,7 @@ impl Work<'_> {
             self.lock(*oid, *mode)?;
         }
         self.refresh()?;
-        self.next_layer()?;
+        self.next_step_at_newest()?;
         Ok(self.plan_query(&statement)?.plan)
     }
 
@@ -82,7 +82,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// Like `locked_plan`, but under REPEATABLE READ the statement layer is at the transaction's snapshot.
+    /// Like `locked_plan`, but under REPEATABLE READ the step is at the transaction's snapshot.
     pub fn snapshot_plan(&mut self, query: &Query, role: Oid) -> Result<Arc<Plan>> {
         let plan = self.locked_plan(query, role)?;
         let transaction = &**self.context.transaction;

@@ -179,7 +179,7 @@ impl Work<'_> {
         // A table may have got new trees while its lock was waited for.
         self.refresh()?;
         let tables: Vec<Arc<Table>> = self.catalog.tables_using_type(domain.oid).cloned().collect();
-        self.next_layer()?;
+        self.next_step_at_newest()?;
         for table in &tables {
             for (at, column) in table.live_columns().filter(|(_, column)| column.data_type.custom == domain.oid) {
                 let Some(condition) = condition else {

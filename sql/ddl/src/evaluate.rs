@@ -169,7 +169,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// 23514 when a row does not obey a condition. The statement layer must be at the newest snapshot.
+    /// 23514 when a row does not obey a condition. The step must be at the newest snapshot.
     pub fn validate_check(&self, table: &Arc<Table>, name: &str, text: &str) -> Result<()> {
         // NULL obeys: only a false condition is found.
         let filter = Expr::Not(Box::new(self.bind(text, Some(table), None)?));
@@ -184,12 +184,12 @@ impl Work<'_> {
         Err(error.of_table(table.schema, &table.name).with_constraint(name))
     }
 
-    /// Whether a row meets a condition. The statement layer must be at the newest snapshot.
+    /// Whether a row meets a condition. The step must be at the newest snapshot.
     pub fn has_row(&self, table: &Arc<Table>, condition: Expr) -> Result<bool> {
         self.execute(scan(table, Some(condition)))?.next(&mut Row::new())
     }
 
-    /// 23502 when a column has a NULL. The statement layer must be at the newest snapshot.
+    /// 23502 when a column has a NULL. The step must be at the newest snapshot.
     pub fn validate_not_null(&self, table: &Arc<Table>, column: usize) -> Result<()> {
         let data_type = table.columns[column].data_type;
         let read = Expr::Column { index: column, data_type };

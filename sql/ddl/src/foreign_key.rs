@@ -220,7 +220,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// 23503 when a row refers to what is not there. The statement layer is at the newest snapshot, and the referenced
+    /// 23503 when a row refers to what is not there. The step is at the newest snapshot, and the referenced
     /// table is locked against writers.
     pub fn validate_foreign_key(&self, table: &Arc<Table>, constraint: &ForeignKey) -> Result<()> {
         let parent = if constraint.parent == table.oid { Some(table) } else { self.catalog.table(constraint.parent) };

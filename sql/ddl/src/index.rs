@@ -86,7 +86,7 @@ pub(super) fn create(work: &mut Work<'_>, statement: &CreateIndex) -> Result<()>
     index.oid = work.allocate_oid()?;
     index.tree = work.context.transaction.create_tree()?.0.0;
     let index = Arc::new(index);
-    work.next_layer()?;
+    work.next_step_at_newest()?;
     work.build_index(&table, &index)?;
     let mut changed = Table::clone(&table);
     changed.indexes.push(index);

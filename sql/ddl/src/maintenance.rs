@@ -234,7 +234,7 @@ fn rebuild(work: &mut Work<'_>, table: Oid, only: Option<Oid>) -> Result<()> {
         transaction.drop_tree(index.tree())?;
         let method = if index.method == IndexMethod::OrderedHash { IndexMethod::Hash } else { index.method };
         *index = Arc::new(Index { tree: transaction.create_tree()?.0.0, method, ..Index::clone(index) });
-        work.next_layer()?;
+        work.next_step_at_newest()?;
         work.build_index(&old, index)?;
     }
     work.put_table(table)

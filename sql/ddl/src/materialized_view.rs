@@ -120,7 +120,7 @@ fn replace_rows(
             emptied.materialized = Some(Materialized { populated: plan.is_some(), ..view.clone() });
             let emptied = Arc::new(emptied);
             plan.map(|plan| work.fill(&emptied, plan)).transpose()?;
-            work.next_layer()?;
+            work.next_step_at_newest()?;
             work.put_table(Table::clone(&emptied))?;
         }
     }

@@ -15,7 +15,7 @@ use crate::types::{Datum, Row};
 
 impl Work<'_> {
     /// Writes the rows of `old` into the trees of `new`, which this transaction has made and which are empty. The
-    /// tables differ in their primary key only. Writers are locked out, and the statement layer is at the newest
+    /// tables differ in their primary key only. Writers are locked out, and the step is at the newest
     /// snapshot.
     pub fn recluster_rows(&self, old: &Table, new: &Arc<Table>) -> Result<()> {
         let access = TableAccess::new(new);

@@ -81,7 +81,7 @@ impl<'a> Work<'a> {
     }
 
     /// Begins a step that sees every commit and everything written so far.
-    pub fn next_layer(&self) -> Result<()> {
+    pub fn next_step_at_newest(&self) -> Result<()> {
         self.next_step(StatementMode::WriteAtNewest)
     }
 

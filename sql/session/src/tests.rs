@@ -227,6 +227,43 @@ fn a_suspended_portal_keeps_its_snapshot() {
 }
 
 #[test]
+fn a_suspended_portal_runs_no_further_than_it_is_fetched() {
+    let mut session = connect(&server());
+    query(&mut session, "CREATE TABLE t (a int PRIMARY KEY); INSERT INTO t VALUES (1), (2), (3), (4); BEGIN");
+    session.prepare("", "SELECT 6 / (3 - a) FROM t", &[]).expect("it is prepared");
+    session.bind("p", "", &[], &[], &[]).expect("it is bound");
+    let mut lines = Lines::default();
+    let mut fetch = |session: &mut Session| {
+        let fetched = session.fetch("p", &mut 1, &mut lines).inspect_err(|_| session.statement_failed());
+        fetched.err().map(|error| error.state().0)
+    };
+    assert_eq!(fetch(&mut session), None);
+    assert_eq!(query(&mut session, "SAVEPOINT s; DELETE FROM t"), "DELETE 4");
+    assert_eq!(query(&mut session, "DROP TABLE t"), "55006");
+    query(&mut session, "ROLLBACK TO s");
+    assert_eq!(fetch(&mut session), None);
+    assert_eq!(fetch(&mut session), Some("22012"));
+    query(&mut session, "ROLLBACK TO s");
+    assert_eq!(fetch(&mut session), Some("55000"));
+    assert_eq!(lines.0, ["3", "6"]);
+}
+
+#[test]
+fn nested_statements_name_their_frames_and_stop_at_the_stack_limit() {
+    let mut session = connect(&server());
+    let parsed = session.parse_script("DO $$ BEGIN EXECUTE 'SELECT 1 / 0'; END $$").expect("it is valid").remove(0);
+    session.run_statement(parsed).expect("it starts");
+    let error = session.fetch_simple(&mut Lines::default()).err().expect("it fails");
+    let context = "SQL statement \"SELECT 1 / 0\"\nPL/pgSQL function inline_code_block";
+    assert_eq!(error.fields().context.as_deref(), Some(context));
+    session.statement_failed();
+    query(&mut session, "CREATE TABLE code AS SELECT 'DO $$ BEGIN EXECUTE (TABLE code); END $$' AS again");
+    let recurse = move || query(&mut session, "DO $$ BEGIN EXECUTE (TABLE code); END $$");
+    let thread = std::thread::Builder::new().stack_size(4 << 20).spawn(recurse).expect("a thread");
+    assert_eq!(thread.join().expect("no overflow"), "54001");
+}
+
+#[test]
 fn repeated_statements_share_a_plan_and_its_literals_count() {
     check(&[
         ("CREATE TABLE t (a bigint PRIMARY KEY, b text)", "CREATE TABLE"),
