@@ -26,26 +26,26 @@ pub(crate) struct Version {
 
 impl Version {
     /// The version at the snapshot of a statement. Changed rows are read as it sees them, with the transaction's earlier writes.
-    pub(crate) fn moved(&self, (transaction, table): (&Statement, &Table), store: &dyn Store) -> Result<Version> {
-        let at = transaction.snapshot_lsn()?;
+    pub(crate) fn moved(&self, (statement, table): (&Statement, &Table), store: &dyn Store) -> Result<Version> {
+        let at = statement.snapshot_lsn()?;
         if at == self.at {
             return Ok(self.clone());
         }
         let (after, until, mut keys) = (self.at.min(at), self.at.max(at), Vec::new());
         let mut note = |key: &[u8]| keys.push(Bytes::copy_from_slice(key));
         if store.changed_keys().is_some_and(|changed| changed.between(table.tree, after, until, &mut note)) {
-            return Ok(Version { copy: self.copy.patched((transaction, table), &ranges_of(keys))?, at, leaves: None });
+            return Ok(Version { copy: self.copy.patched((statement, table), &ranges_of(keys))?, at, leaves: None });
         }
         let before = match &self.leaves {
             Some(leaves) => leaves.clone(),
             None => Arc::new(leaves_at(store, table.tree, self.at)?),
         };
-        let now = Arc::new(transaction.leaves(table.tree)?);
+        let now = Arc::new(statement.leaves(table.tree)?);
         let ranges: Vec<Range> = changed_ranges(&before, &now, after)
             .into_iter()
             .map(|(lower, upper)| (Bound::Included(lower), upper.map_or(Bound::Unbounded, Bound::Excluded)))
             .collect();
-        Ok(Version { copy: self.copy.patched((transaction, table), &ranges)?, at, leaves: Some(now) })
+        Ok(Version { copy: self.copy.patched((statement, table), &ranges)?, at, leaves: Some(now) })
     }
 }
 

@@ -205,7 +205,7 @@ impl ColumnarPart {
         }
         let (operators, outputs) = translated?;
         let operators = push_down(operators).and_then(with_yields).map_err(failed)?;
-        let interrupt = context.transaction.interrupt();
+        let interrupt = context.statement.interrupt();
         // The turn ends before rows go out: neither a slow client nor the statement's next part may wait with it.
         let turn = wait(&workers.handle(), interrupt, workers.admission.turn())?;
         let mut batches = Batches::start(operators.clone(), translator.has_ended, workers, interrupt);

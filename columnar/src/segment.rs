@@ -147,7 +147,7 @@ fn gallop(keys: &BinaryArray, mut low: usize, skipped: impl Fn(&[u8]) -> bool) -
 
 /// Turns rows into segments, in key order.
 pub(crate) struct SegmentWriter<'t> {
-    transaction: &'t Statement,
+    statement: &'t Statement,
     table: &'t Table,
     layout: &'t Layout,
     codec: RowCodec,
@@ -168,24 +168,24 @@ struct Filling {
 impl<'t> SegmentWriter<'t> {
     /// Reads at the snapshot of `transaction`. The segments may take `room_bytes` together.
     pub(crate) fn new(
-        (transaction, table): (&'t Statement, &'t Table),
+        (statement, table): (&'t Statement, &'t Table),
         layout: &'t Layout,
         room_bytes: usize,
     ) -> SegmentWriter<'t> {
         let (codec, filling) = (RowCodec::new(table), Filling::default());
-        Self { transaction, table, layout, codec, row: Row::new(), filling, segments: Vec::new(), room_bytes }
+        Self { statement, table, layout, codec, row: Row::new(), filling, segments: Vec::new(), room_bytes }
     }
 
     /// Adds the table's rows of a range of keys, which lies above those added before.
     pub(crate) fn read(&mut self, range: &Range) -> Result<()> {
-        self.transaction.interrupt().check()?;
+        self.statement.interrupt().check()?;
         if let (Bound::Included(key), Bound::Included(last)) = range
             && key == last
         {
-            return self.transaction.get(self.table.tree, key)?.map_or(Ok(()), |value| self.push(key, &value));
+            return self.statement.get(self.table.tree, key)?.map_or(Ok(()), |value| self.push(key, &value));
         }
         let (lower, upper) = range.clone();
-        let mut cursor = self.transaction.scan(self.table.tree, KeyRange { lower, upper }, Direction::Forward)?;
+        let mut cursor = self.statement.scan(self.table.tree, KeyRange { lower, upper }, Direction::Forward)?;
         while cursor.advance()? {
             self.push(cursor.key(), cursor.value())?;
         }
@@ -200,7 +200,7 @@ impl<'t> SegmentWriter<'t> {
     fn push(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
         let (Layout { columns, types, .. }, filling) = (self.layout, &mut self.filling);
         self.row.clear();
-        self.codec.decode(value, columns, self.transaction, &mut self.row)?;
+        self.codec.decode(value, columns, self.statement, &mut self.row)?;
         if filling.keys.is_empty() {
             filling.builders = types.iter().map(Builder::new).collect();
         }

@@ -136,26 +136,26 @@ impl Tables {
         columns: &[usize],
         (context, waits): (&ExecContext, bool),
     ) -> Result<Arc<TableCopy>> {
-        let transaction = &context.transaction;
+        let statement = &context.statement;
         let source = TableSource::new(table, context)?;
         let too_much = || refused(format!("this transaction's writes to table {} do not fit in memory", table.name));
-        let written = ranges_of(transaction.written_keys(table.tree)?.ok_or_else(too_much)?);
+        let written = ranges_of(statement.written_keys(table.tree)?.ok_or_else(too_much)?);
         let at_snapshot = |known: Version| {
-            let version = known.moved((transaction, table), &*context.store)?;
+            let version = known.moved((statement, table), &*context.store)?;
             // Other transactions must never see uncommitted rows.
             if written.is_empty() {
                 self.keep(table.tree, &known, &version);
             }
-            version.copy.patched((transaction, table), &written)
+            version.copy.patched((statement, table), &written)
         };
         let known = match self.look(&source, columns, waits)? {
-            None => self.load(&source, columns, transaction.interrupt())?,
+            None => self.load(&source, columns, statement.interrupt())?,
             known => known,
         };
         let reason = match known {
             // In these cases reading the table again would not mend a failure.
-            Some(known) if transaction.snapshot_lsn()? < known.at || !written.is_empty() => {
-                return at_snapshot(self.older(table.tree, &known, transaction.snapshot_lsn()?).unwrap_or(known));
+            Some(known) if statement.snapshot_lsn()? < known.at || !written.is_empty() => {
+                return at_snapshot(self.older(table.tree, &known, statement.snapshot_lsn()?).unwrap_or(known));
             }
             Some(known) => match at_snapshot(known) {
                 Ok(copy) => return Ok(copy),
@@ -163,10 +163,10 @@ impl Tables {
             },
             None => refused(format!("the columns of table {} are being read", table.name)),
         };
-        transaction.interrupt().check()?;
+        statement.interrupt().check()?;
         self.forget_dropped(context);
-        if waits || transaction.estimated_rows(table.tree)?.is_some_and(|rows| rows <= QUICK_ROWS) {
-            return at_snapshot(self.read(&source, columns, transaction.interrupt().clone())?);
+        if waits || statement.estimated_rows(table.tree)?.is_some_and(|rows| rows <= QUICK_ROWS) {
+            return at_snapshot(self.read(&source, columns, statement.interrupt().clone())?);
         }
         self.read_in_background(source, false);
         Err(reason)
@@ -309,18 +309,18 @@ impl Tables {
             (known.wanted.clone(), known.has_odd_columns)
         };
         let read = |with_small: bool| {
-            source.at_newest(interrupt.clone(), |transaction, store| {
+            source.at_newest(interrupt.clone(), |statement, store| {
                 let mut columns = wanted.clone();
                 let small = (0..table.columns.len()).filter(|column| is_small(&table.columns[*column]));
                 let small: Vec<usize> = small.collect();
-                let rows = transaction.estimated_rows(table.tree)?.unwrap_or(0.0);
+                let rows = statement.estimated_rows(table.tree)?.unwrap_or(0.0);
                 if with_small && rows * (SMALL_BYTES * small.len()) as f64 <= (self.limit_bytes / SPARE) as f64 {
                     columns.extend(small);
                 }
                 let layout = Layout::new(table, columns.into_iter().collect(), &self.cache)?;
-                let copy = Arc::new(TableCopy::read((transaction, table), layout, self.limit_bytes)?);
-                let leaves = store.changed_keys().is_none().then(|| transaction.leaves(table.tree)).transpose()?;
-                Ok(Version { copy, at: transaction.snapshot_lsn()?, leaves: leaves.map(Arc::new) })
+                let copy = Arc::new(TableCopy::read((statement, table), layout, self.limit_bytes)?);
+                let leaves = store.changed_keys().is_none().then(|| statement.leaves(table.tree)).transpose()?;
+                Ok(Version { copy, at: statement.snapshot_lsn()?, leaves: leaves.map(Arc::new) })
             })
         };
         let mut outcome = read(!has_odd_columns);
@@ -417,7 +417,7 @@ impl KnownTable {
 impl TableSource {
     /// An error if the definition is not committed: copies outlive the transaction.
     fn new(table: &Arc<Table>, context: &ExecContext) -> Result<TableSource> {
-        if context.catalog.has_uncommitted_definition(table.oid) || context.transaction.is_own_tree(table.tree) {
+        if context.catalog.has_uncommitted_definition(table.oid) || context.statement.is_own_tree(table.tree) {
             return Err(refused(format!("this transaction has created or altered table {}", table.name)));
         }
         let (database, catalog_version) = (context.catalog.database_oid(), context.catalog.version());

@@ -132,7 +132,7 @@ impl Client {
         )?;
         let statement = open.transaction.begin_statement()?;
         let context = ExecContext {
-            transaction: statement.handle(),
+            statement: statement.handle(),
             runner: None,
             store: Arc::clone(&self.store),
             catalog,

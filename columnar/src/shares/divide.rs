@@ -39,18 +39,18 @@ impl Translator<'_> {
         if most < 2 {
             return Ok(());
         }
-        if reads_own_writes(aggregate, &context.transaction)? {
+        if reads_own_writes(aggregate, &context.statement)? {
             self.seen.push("no other computes: they cannot see this transaction's writes".to_owned());
             return Ok(());
         }
-        let interrupt = context.transaction.interrupt();
+        let interrupt = context.statement.interrupt();
         let mut found = wait(&workers.handle(), interrupt, peers.list())?;
         found.truncate(most - 1);
         if found.is_empty() {
             self.seen.push("no other computes".to_owned());
             return Ok(());
         }
-        let snapshot = Snapshot { database: context.catalog.database_oid(), lsn: context.transaction.snapshot_lsn()? };
+        let snapshot = Snapshot { database: context.catalog.database_oid(), lsn: context.statement.snapshot_lsn()? };
         let value = |expr: &Expr| if has_one_value(expr) { self.value_of(expr) } else { Ok(None) };
         let request = match Request::new(snapshot, aggregate, wanted, &value) {
             Ok(request) => request,
@@ -83,11 +83,11 @@ impl Translator<'_> {
     }
 }
 
-fn reads_own_writes(plan: &Plan, transaction: &Statement) -> Result<bool> {
+fn reads_own_writes(plan: &Plan, statement: &Statement) -> Result<bool> {
     let mut found = Ok(false);
     plan.for_each_node(&mut |plan| {
         if let (Node::SeqScan { table, .. }, Ok(false)) = (&plan.node, &found) {
-            found = transaction.written_keys(table.tree).map(|keys| keys.is_none_or(|keys| !keys.is_empty()));
+            found = statement.written_keys(table.tree).map(|keys| keys.is_none_or(|keys| !keys.is_empty()));
         }
     });
     found

@@ -107,10 +107,10 @@ impl Tables {
         // A replica that is behind the stored state cannot tell which of its rows are from the future.
         store.block_until_durable(at)?;
         store.learn_changes(at)?;
-        let found = source.at_newest(interrupt.clone(), |transaction, store| {
+        let found = source.at_newest(interrupt.clone(), |statement, store| {
             // A row that has not changed since is the same as at that time; `moved` reads the others again.
-            let copy = Arc::new(copy).patched((transaction, table), &ranges_of(changed))?;
-            Version { copy, at, leaves: Some(Arc::new(leaves)) }.moved((transaction, table), store)
+            let copy = Arc::new(copy).patched((statement, table), &ranges_of(changed))?;
+            Version { copy, at, leaves: Some(Arc::new(leaves)) }.moved((statement, table), store)
         })?;
         tracing::info!(
             table = table.name,
@@ -142,8 +142,8 @@ impl Tables {
         if before.as_ref().is_some_and(is_new) {
             return Ok(());
         }
-        let (version, leaves) = source.at_newest(Arc::default(), |transaction, store| {
-            Ok((newest.moved((transaction, &source.table), store)?, transaction.leaves(source.table.tree)?))
+        let (version, leaves) = source.at_newest(Arc::default(), |statement, store| {
+            Ok((newest.moved((statement, &source.table), store)?, statement.leaves(source.table.tree)?))
         })?;
         // What a lost end of the log could take back is not stored.
         store.block_until_durable(version.at)?;

@@ -71,7 +71,7 @@ impl Tables {
         let Some(before) = self.newest(table.tree).filter(|newest| newest.copy.layout.has(table, &[])) else {
             return Ok(());
         };
-        let moved = source.at_newest(Arc::default(), |transaction, store| before.moved((transaction, table), store))?;
+        let moved = source.at_newest(Arc::default(), |statement, store| before.moved((statement, table), store))?;
         self.keep(table.tree, &before, &moved);
         if moved.copy.changed_rows() > 0 {
             self.install(source, Version { copy: Arc::new(moved.copy.compacted()?), ..moved }, Some(&before));

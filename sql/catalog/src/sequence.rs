@@ -141,12 +141,12 @@ impl Sequence {
     pub fn logged_position(
         &self,
         store: &dyn Store,
-        transaction: &Statement,
+        statement: &Statement,
         counters: TreeId,
     ) -> Result<SequencePosition> {
         let stored = match store.get_newest(counters, &key(self))? {
             // It may have been restarted or dropped since the snapshot.
-            None => transaction.get(counters, &key(self))?,
+            None => statement.get(counters, &key(self))?,
             newest => newest,
         };
         stored.map_or(Ok(SequencePosition { last_value: self.start, is_called: false }), |value| decode(&value))

@@ -71,12 +71,12 @@ impl Catalog {
     ///
     /// Ordinary statements take it from a [`super::CatalogManager`] instead, which reads it only when it
     /// has changed.
-    pub fn load(transaction: &Statement, store: &dyn Store, database: Oid) -> Result<Arc<Catalog>> {
-        let mut catalog = Catalog { database, version: transaction.snapshot_lsn()?.0, ..Catalog::default() };
+    pub fn load(statement: &Statement, store: &dyn Store, database: Oid) -> Result<Arc<Catalog>> {
+        let mut catalog = Catalog { database, version: statement.snapshot_lsn()?.0, ..Catalog::default() };
         super::predefined::roles().for_each(|role| catalog.insert(Object::Role(role)));
-        let mut cursor = transaction.scan(store.catalog_tree(), KeyRange::ALL, Direction::Forward)?;
+        let mut cursor = statement.scan(store.catalog_tree(), KeyRange::ALL, Direction::Forward)?;
         while cursor.advance()? {
-            transaction.interrupt().check()?;
+            statement.interrupt().check()?;
             catalog.apply_row(cursor.key(), Some(cursor.value()))?;
         }
         // Earlier versions stored it like any other extension.

@@ -43,20 +43,20 @@ pub(super) fn analyze(work: &mut Work<'_>, table: &Table, wait: WaitPolicy) -> R
 /// Reads the table once, keeping every row while they are few and one in n when they are many. A hash of the row's number chooses, so the
 /// sample is the same for the same rows. Taking every n-th would miss values that repeat in neighbouring rows or with a period.
 fn sample(work: &Work<'_>, table: &Table) -> Result<TableStatistics> {
-    let transaction = work.statement();
+    let statement = work.statement();
     let codec = RowCodec::new(table);
     let long: Vec<usize> = (0..table.columns.len()).filter(|at| table.columns[*at].may_be_long()).collect();
     let decoders = codec.all_decoders(&long);
-    let mut cursor = transaction.scan(table.tree, KeyRange::ALL, Direction::Forward)?;
+    let mut cursor = statement.scan(table.tree, KeyRange::ALL, Direction::Forward)?;
     let (mut rows, mut bytes, mut step) = (0u64, 0u64, 1u64);
     let mut kept: Vec<(u64, Row)> = Vec::new();
     while cursor.advance()? {
-        transaction.interrupt().check()?;
+        statement.interrupt().check()?;
         bytes += cursor.value().len() as u64;
         let hash = FixedState::with_seed(1).hash_one(rows);
         if hash.is_multiple_of(step) {
             let mut row = Row::with_capacity(table.columns.len());
-            decode_columns(&codec.reader(cursor.value())?, &decoders, &transaction, &mut row)?;
+            decode_columns(&codec.reader(cursor.value())?, &decoders, &statement, &mut row)?;
             kept.push((hash, row));
             if kept.len() > 2 * SAMPLE_ROWS {
                 step *= 2;

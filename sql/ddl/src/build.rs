@@ -24,7 +24,7 @@ impl Work<'_> {
     /// What writing to tables needs.
     pub fn write_context<'a>(&'a self, statement: &'a Statement) -> WriteContext<'a> {
         WriteContext {
-            transaction: statement,
+            statement,
             store: &**self.context.manager.store(),
             row_ids: self.context.row_ids,
             eval: self.context.eval,
@@ -45,15 +45,15 @@ impl Work<'_> {
 
     /// Every row of a table: its key, the columns that `decoders` read, and as it is stored.
     pub fn for_each_decoded(&self, table: &Table, decoders: &[ColumnDecoder], visit: EachRow<'_>) -> Result<()> {
-        let transaction = self.statement();
+        let statement = self.statement();
         let codec = RowCodec::new(table);
-        let mut cursor = transaction.scan(table.tree, KeyRange::ALL, Direction::Forward)?;
+        let mut cursor = statement.scan(table.tree, KeyRange::ALL, Direction::Forward)?;
         let mut row: Row = vec![Datum::Null; table.columns.len()];
         while cursor.advance()? {
-            transaction.interrupt().check()?;
+            statement.interrupt().check()?;
             let reader = codec.reader(cursor.value())?;
             for decoder in decoders {
-                row[decoder.column] = decoder.read(&reader, &transaction)?;
+                row[decoder.column] = decoder.read(&reader, &statement)?;
             }
             visit(cursor.key(), &row, Some(cursor.value()))?;
         }
@@ -62,7 +62,7 @@ impl Work<'_> {
 
     fn run_context<'a>(&'a self, statement: &'a Statement, table: &'a Table) -> RunContext<'a> {
         RunContext {
-            transaction: statement,
+            statement,
             table,
             work_mem_bytes: self.context.work_mem_bytes,
             temporary_directory: &self.context.temporary_directory,

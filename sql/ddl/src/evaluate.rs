@@ -111,7 +111,7 @@ impl Work<'_> {
     /// Opens a plan in the current step.
     pub fn execute(&self, plan: Arc<Plan>) -> Result<Execution> {
         let context = ExecContext {
-            transaction: self.statement(),
+            statement: self.statement(),
             runner: self.context.runner.cloned(),
             store: Arc::clone(self.context.manager.store()),
             catalog: Arc::clone(&self.catalog),

@@ -58,17 +58,17 @@ impl Work<'_> {
         access: &TableAccess,
         mut visit: impl FnMut(&[u8], &[u8]) -> Result<bool>,
     ) -> Result<()> {
-        let transaction = self.statement();
+        let statement = self.statement();
         let columns: Vec<usize> = access.key_columns().iter().map(|column| column.column).collect();
         let decoders = access.codec().decoders(&columns, &[]);
         let mut row: Row = vec![Datum::Null; old.columns.len()];
         let mut key = Vec::new();
-        let mut cursor = transaction.scan(old.tree, KeyRange::ALL, Direction::Forward)?;
+        let mut cursor = statement.scan(old.tree, KeyRange::ALL, Direction::Forward)?;
         while cursor.advance()? {
-            transaction.interrupt().check()?;
+            statement.interrupt().check()?;
             let reader = access.codec().reader(cursor.value())?;
             for (column, decoder) in columns.iter().zip(&decoders) {
-                row[*column] = decoder.read(&reader, &transaction)?;
+                row[*column] = decoder.read(&reader, &statement)?;
             }
             key.clear();
             if columns.iter().all(|column| !row[*column].is_null()) {

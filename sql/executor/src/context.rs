@@ -95,19 +95,19 @@ impl Context {
     }
 
     #[inline]
-    pub(crate) fn transaction(&self) -> &Statement {
-        &self.exec().transaction
+    pub(crate) fn statement(&self) -> &Statement {
+        &self.exec().statement
     }
 
     pub(crate) fn write_context(&self) -> WriteContext<'_> {
         let exec = self.exec();
-        WriteContext { transaction: &exec.transaction, store: &*exec.store, row_ids: &exec.row_ids, eval: &exec.eval }
+        WriteContext { statement: &exec.statement, store: &*exec.store, row_ids: &exec.row_ids, eval: &exec.eval }
     }
 
     /// The error to stop with, if the statement must stop.
     #[inline]
     pub(crate) fn poll(&self) -> Result<()> {
-        self.exec().transaction.interrupt().check()
+        self.exec().statement.interrupt().check()
     }
 
     /// A search has read one more row. An error where that is more than the statement may.

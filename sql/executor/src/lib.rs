@@ -87,7 +87,7 @@ use crate::types::{Datum, Row};
 #[derive(Clone)]
 pub struct ExecContext {
     /// The statement that it runs in.
-    pub transaction: Statement,
+    pub statement: Statement,
     /// Runs nested statements; `None` without a session.
     pub runner: Option<Arc<dyn StatementRunner>>,
     /// The engine.
@@ -182,7 +182,7 @@ impl Execution {
 
     /// The statement that it runs in.
     pub fn statement(&self) -> &Statement {
-        self.context.transaction()
+        self.context.statement()
     }
 
     /// Lets searches read so many rows from now on. One more is an error: see `SqlError::is_beyond_allowance`.

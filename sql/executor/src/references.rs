@@ -210,10 +210,10 @@ impl Context {
             found.locks += 1;
         } else if !found.table_locked {
             let table = u64::from(reference.parent().oid);
-            self.transaction().lock_table(table, TableLockMode::Share, WaitPolicy::Block)?;
+            self.statement().lock_table(table, TableLockMode::Share, WaitPolicy::Block)?;
             found.table_locked = true;
         }
-        let exists = reference.is_visible(&**self.transaction(), key)?;
+        let exists = reference.is_visible(&**self.statement(), key)?;
         if exists && found.keys.len() < MAX_REMEMBERED {
             found.keys.insert(key.clone());
         }
@@ -234,7 +234,7 @@ impl Context {
                 Some(values) => self.keep_key(&reference, true, values.into_iter())?,
                 None => {
                     if let Wanted::Key(key) = &wanted {
-                        reference.check_concurrent_removal(&**self.transaction(), key)?;
+                        reference.check_concurrent_removal(&**self.statement(), key)?;
                     }
                     return Err(reference.missing(&row, wanted == Wanted::Mixed, self.eval()));
                 }

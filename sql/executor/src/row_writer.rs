@@ -145,7 +145,7 @@ impl RowWriter {
         if self.references.iter().any(|reference| reference.parent().oid == self.access.table().oid) {
             return InsertBuffer::None;
         }
-        match TableLoader::begin(&self.access, cx.transaction(), cx.exec().work_mem_bytes, cx.temporary_directory()) {
+        match TableLoader::begin(&self.access, cx.statement(), cx.exec().work_mem_bytes, cx.temporary_directory()) {
             Some(loader) => InsertBuffer::Load(Box::new(loader)),
             None => InsertBuffer::Batch(Box::new(RowBatch::new(&self.access))),
         }
@@ -192,18 +192,18 @@ impl RowWriter {
         mode: RowLockMode,
         cx: &Context,
     ) -> Result<TargetState> {
-        let (access, transaction) = (&*self.access, cx.transaction());
+        let (access, statement) = (&*self.access, cx.statement());
         let (mut key, is_long) = access.locate(&row[decoders.len()])?;
-        Ok(match transaction.follow_row(access.tree(), &mut key, mode, WaitPolicy::Block)? {
+        Ok(match statement.follow_row(access.tree(), &mut key, mode, WaitPolicy::Block)? {
             LockedRow::Unchanged if is_long => {
-                let bytes = transaction.get(access.tree(), &key)?;
+                let bytes = statement.get(access.tree(), &key)?;
                 let bytes = bytes.ok_or_else(|| SqlError::internal("a locked row is gone"))?;
                 TargetState::Unchanged(TargetRow { key, long_values: access.codec().long_values(&bytes)? })
             }
             LockedRow::Unchanged => TargetState::Unchanged(TargetRow { key, long_values: LongValues::default() }),
             LockedRow::Changed(bytes) => {
                 let mut latest = Row::new();
-                decode_columns(&access.codec().reader(&bytes)?, decoders, transaction, &mut latest)?;
+                decode_columns(&access.codec().reader(&bytes)?, decoders, statement, &mut latest)?;
                 row.iter_mut().zip(latest).for_each(|(old, new)| *old = new);
                 row[decoders.len()] = access.locator(&key, is_long);
                 TargetState::Updated(TargetRow { key, long_values: access.codec().long_values(&bytes)? })
@@ -241,7 +241,7 @@ impl RowWriter {
             self.with_whole_row(&target, assignments, new, cx, |new| self.check(&self.check_options, new, cx));
         if assignments.keys.iter().any(|column| !old[*column].is_identical(&new[*column])) {
             // A change of a key conflicts with FOR KEY SHARE.
-            cx.transaction().lock_key(access.tree(), &target.key)?;
+            cx.statement().lock_key(access.tree(), &target.key)?;
         }
         cx.take_away(&self.referenced, old, Some(new))?;
         let changes = |column| assignments.changes(access, column);
@@ -300,7 +300,7 @@ impl RowWriter {
     #[cold]
     fn whole_row(&self, target: &TargetRow, assignments: &Assignments, new: &[Datum], cx: &Context) -> Result<Row> {
         let mut whole = new.to_vec();
-        self.access.codec().read_long(&target.long_values, cx.transaction(), &mut whole)?;
+        self.access.codec().read_long(&target.long_values, cx.statement(), &mut whole)?;
         for column in (0..new.len()).filter(|column| assignments.changes(&self.access, *column)) {
             whole[column].clone_from(&new[column]);
         }

@@ -28,8 +28,8 @@ impl Context {
                     continue;
                 }
             }
-            if !self.transaction().is_own_tree(index.tree()) {
-                self.transaction().lock_row(
+            if !self.statement().is_own_tree(index.tree()) {
+                self.statement().lock_row(
                     index.tree(),
                     &stored_key(&key),
                     RowLockMode::Exclusive,

@@ -47,9 +47,9 @@ impl SessionContext {
     pub(super) fn check(&self, relation: Option<u32>) -> Result<Vec<Row>> {
         let transaction =
             self.transaction().ok_or_else(|| SqlError::internal("a statement runs outside a transaction"))?;
-        let transaction = transaction.begin_query()?;
+        let statement = transaction.begin_query()?;
         // The catalog as of the snapshot: the newest one may name trees that the snapshot lacks.
-        let catalog = Catalog::load(&transaction, &*self.server.store, self.database)?;
+        let catalog = Catalog::load(&statement, &*self.server.store, self.database)?;
         if !catalog.is_superuser(self.role()) {
             let text = "permission denied for function alluvium_check";
             return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, text));
@@ -63,14 +63,14 @@ impl SessionContext {
                 if let Some(index) = index {
                     trees.retain(|named| named.tree == index);
                 }
-                check(&transaction, &database, &trees, false, &[table], &mut problems)?;
+                check(&statement, &database, &trees, false, &[table], &mut problems)?;
             }
-            None => self.check_all(&transaction, &catalog, &mut problems)?,
+            None => self.check_all(&statement, &catalog, &mut problems)?,
         }
         Ok(problems.rows)
     }
 
-    fn check_all(&self, transaction: &Statement, own: &Catalog, problems: &mut Problems) -> Result<()> {
+    fn check_all(&self, statement: &Statement, own: &Catalog, problems: &mut Problems) -> Result<()> {
         if !self.changes.lock().is_empty() {
             let text = "alluvium_check() cannot run in a transaction that has changed the catalog";
             return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, text)
@@ -78,19 +78,19 @@ impl SessionContext {
         }
         let (mut trees, mut tables) = (Vec::new(), Vec::new());
         for database in own.databases() {
-            let catalog = Catalog::load(transaction, &*self.server.store, database.oid)?;
+            let catalog = Catalog::load(statement, &*self.server.store, database.oid)?;
             trees.extend(names(&database.name, &catalog, catalog.tables()));
             tables.push((database.name.clone(), catalog));
         }
         let counters = own.counters();
         trees.push(Named { tree: counters, database: String::new(), relation: "(sequences and counters)".to_owned() });
-        check(transaction, "", &trees, true, &[], problems)?;
+        check(statement, "", &trees, true, &[], problems)?;
         for (database, catalog) in tables {
             if problems.is_full() {
                 break;
             }
             let tables: Vec<_> = catalog.tables().cloned().collect();
-            custom::with_catalog(catalog.clone(), || check_rows(transaction, &database, &tables, problems))?;
+            custom::with_catalog(catalog.clone(), || check_rows(statement, &database, &tables, problems))?;
         }
         Ok(())
     }
@@ -128,7 +128,7 @@ fn names<'t>(database: &str, catalog: &Catalog, tables: impl Iterator<Item = &'t
 
 /// Pages of the trees, then rows of the tables.
 fn check(
-    transaction: &Statement,
+    statement: &Statement,
     database: &str,
     trees: &[Named],
     whole: bool,
@@ -136,7 +136,7 @@ fn check(
     problems: &mut Problems,
 ) -> Result<()> {
     let ids: Vec<TreeId> = trees.iter().map(|named| named.tree).collect();
-    let outcome = transaction.check_pages(&ids, whole, &mut |found: PageProblem| {
+    let outcome = statement.check_pages(&ids, whole, &mut |found: PageProblem| {
         let named = found.tree.and_then(|tree| trees.iter().find(|named| named.tree == tree));
         let relation = match (named, found.tree) {
             (Some(named), _) => Some(named.relation.clone()),
@@ -147,12 +147,12 @@ fn check(
         problems.add(database, relation.as_deref(), Some(found.page.0), found.problem)
     });
     pass_on(outcome, problems)?;
-    check_rows(transaction, database, tables, problems)
+    check_rows(statement, database, tables, problems)
 }
 
-fn check_rows(transaction: &Statement, database: &str, tables: &[Arc<Table>], problems: &mut Problems) -> Result<()> {
+fn check_rows(statement: &Statement, database: &str, tables: &[Arc<Table>], problems: &mut Problems) -> Result<()> {
     for table in tables {
-        let outcome = crate::table::check_table(table, transaction, &mut |relation, problem| {
+        let outcome = crate::table::check_table(table, statement, &mut |relation, problem| {
             problems.add(database, Some(relation), None, problem)
         });
         match outcome {

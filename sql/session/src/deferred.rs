@@ -117,7 +117,7 @@ impl Runner {
             let access = open.as_ref().expect("made above");
             let work_mem_bytes = self.context.settings.lock().typed().work_mem_bytes;
             let context = RunContext {
-                transaction: statement,
+                statement,
                 table: &found.table,
                 work_mem_bytes,
                 temporary_directory: &self.context.server.temporary_directory,

@@ -118,7 +118,7 @@ impl Runner {
             (settings.typed().work_mem_bytes, settings.typed().distributed)
         };
         Ok(ExecContext {
-            transaction: statement,
+            statement,
             runner: Some(self.context.clone()),
             store: server.store.clone(),
             catalog: self.context.catalog()?,

@@ -40,7 +40,7 @@ impl Server {
         let transaction = self.store.begin(options, interrupt.clone())?;
         transaction.read_at(lsn)?;
         Ok(ExecContext {
-            transaction: transaction.begin_query()?.detach(),
+            statement: transaction.begin_query()?.detach(),
             runner: None,
             store: self.store.clone(),
             catalog: self.catalogs.committed(database)?,

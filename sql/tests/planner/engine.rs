@@ -115,7 +115,7 @@ impl Engine {
         let prepared = Arc::new(Prepared::new(planned.plan)?);
         let statement = transaction.begin_statement()?;
         let context = ExecContext {
-            transaction: statement.handle(),
+            statement: statement.handle(),
             runner: None,
             store: self.store.clone(),
             catalog,

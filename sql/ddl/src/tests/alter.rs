@@ -30,7 +30,7 @@ impl Data {
         let transaction = store.begin(TransactionOptions::default(), Arc::new(Interrupt::default())).unwrap();
         let eval = EvalContext::detached();
         let statement = transaction.begin_statement().unwrap();
-        let context = WriteContext { transaction: &statement, store, row_ids: &self.session.row_ids, eval: &eval };
+        let context = WriteContext { statement: &statement, store, row_ids: &self.session.row_ids, eval: &eval };
         rows.iter().for_each(|row| drop(access.insert(context, row).unwrap()));
         statement.finish();
         transaction.commit().unwrap();

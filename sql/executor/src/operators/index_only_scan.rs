@@ -88,7 +88,7 @@ impl Operator for IndexOnlyScan {
         match search {
             Search::Ended => return Ok(false),
             Search::Point(key) => {
-                let found = match cx.transaction().get(index.tree(), &stored_key(key))? {
+                let found = match cx.statement().get(index.tree(), &stored_key(key))? {
                     Some(row_key) => code.put(index, key, &row_key, cx, out)?,
                     None => false,
                 };

@@ -174,10 +174,8 @@ impl Searched {
         let direction = if self.backward { Direction::Backward } else { Direction::Forward };
         *search = match (self.key_range(access, row, cx)?, &self.index) {
             (None, _) => Search::Ended,
-            (Some(range), None) => Search::Range(cx.transaction().scan(access.tree(), range, direction)?),
-            (Some(range), Some(index)) => {
-                Search::Entries(IndexCursor::open(cx.transaction(), index, range, direction)?)
-            }
+            (Some(range), None) => Search::Range(cx.statement().scan(access.tree(), range, direction)?),
+            (Some(range), Some(index)) => Search::Entries(IndexCursor::open(cx.statement(), index, range, direction)?),
         };
         Ok(())
     }
@@ -196,11 +194,11 @@ impl Searched {
             Search::Point(_) => {
                 let Search::Point(key) = std::mem::replace(search, Search::Ended) else { return Ok(false) };
                 let Some(index) = &self.index else {
-                    let found = cx.transaction().get(access.tree(), &key)?;
+                    let found = cx.statement().get(access.tree(), &key)?;
                     return found.map_or(Ok(false), |value| each(&key, &value));
                 };
-                let Some(row_key) = cx.transaction().get(index.tree(), &stored_key(&key))? else { return Ok(false) };
-                let value = cx.transaction().get(access.tree(), &row_key)?.ok_or_else(|| dangling(index))?;
+                let Some(row_key) = cx.statement().get(index.tree(), &stored_key(&key))? else { return Ok(false) };
+                let value = cx.statement().get(access.tree(), &row_key)?.ok_or_else(|| dangling(index))?;
                 each(&row_key, &value)
             }
             Search::Range(cursor) => {
@@ -220,7 +218,7 @@ impl Searched {
                     cx.poll()?;
                     cx.spend()?;
                     let row_key = index.row_key(key, value)?;
-                    let row = cx.transaction().get(access.tree(), row_key)?.ok_or_else(|| dangling(index))?;
+                    let row = cx.statement().get(access.tree(), row_key)?.ok_or_else(|| dangling(index))?;
                     if each(row_key, &row)? {
                         return Ok(true);
                     }
@@ -241,7 +239,7 @@ pub(super) fn next_entry<'a>(
     cx: &Context,
 ) -> Result<Option<(&'a [u8], &'a [u8])>> {
     let context = RunContext {
-        transaction: cx.transaction(),
+        statement: cx.statement(),
         table: access.table(),
         work_mem_bytes: cx.exec().work_mem_bytes,
         temporary_directory: cx.temporary_directory(),

@@ -74,7 +74,7 @@ impl ConflictAction {
         let conflict = || self.conflicting_key(writer.access(), proposed, cx);
         let Some(update) = &self.update else {
             // DO NOTHING leaves the existing row unlocked.
-            return Ok(!cx.transaction().keep_locks_if(&mut || Ok(conflict()?.is_none()))?);
+            return Ok(!cx.statement().keep_locks_if(&mut || Ok(conflict()?.is_none()))?);
         };
         let Some((arbiter, key)) = conflict()? else { return Ok(false) };
         let mut both = Row::with_capacity(2 * proposed.len());
@@ -99,8 +99,8 @@ impl ConflictAction {
                 }
             };
             if exclusive && let Some(holder) = access.holder(cx.write_context(), *arbiter, &key)? {
-                let transaction = cx.transaction();
-                if !transaction.options().isolation.is_by_statement() {
+                let statement = cx.statement();
+                if !statement.options().isolation.is_by_statement() {
                     // A row that the snapshot does not show must not decide what happens: 40001.
                     let (tree, key, mode) = match arbiter {
                         // The snapshot has no entries of a newer index.
@@ -109,7 +109,7 @@ impl ConflictAction {
                         }
                         _ => (access.unique_tree(*arbiter), &key[..], RowLockMode::Exclusive),
                     };
-                    transaction.lock_row(tree, key, mode, WaitPolicy::Block)?;
+                    statement.lock_row(tree, key, mode, WaitPolicy::Block)?;
                 }
                 return Ok(Some((*arbiter, key.into())));
             }
@@ -126,20 +126,20 @@ fn lock_existing(
     row: &mut Row,
     cx: &Context,
 ) -> Result<TargetRow> {
-    let transaction = cx.transaction();
+    let statement = cx.statement();
     let gone = || SqlError::new(SqlState::DATA_CORRUPTED, "a unique key has an entry without a row");
     let key = match arbiter {
         UniqueKey::Primary => key,
-        UniqueKey::Index(_) => transaction.get_latest(access.unique_tree(arbiter), &key)?.ok_or_else(gone)?,
+        UniqueKey::Index(_) => statement.get_latest(access.unique_tree(arbiter), &key)?.ok_or_else(gone)?,
     };
-    let locked = transaction.lock_row(access.tree(), &key, RowLockMode::Exclusive, WaitPolicy::Block)?;
+    let locked = statement.lock_row(access.tree(), &key, RowLockMode::Exclusive, WaitPolicy::Block)?;
     if matches!(locked, LockedRow::WrittenByThisStatement | LockedRow::WrittenByLaterStatement) {
         let message = "ON CONFLICT DO UPDATE command cannot affect row a second time";
         return Err(SqlError::new(SqlState::CARDINALITY_VIOLATION, message).with_hint(
             "Ensure that no rows proposed for insertion within the same command have duplicate constrained values.",
         ));
     }
-    let bytes = transaction.get_latest(access.tree(), &key)?.ok_or_else(gone)?;
-    access.codec().decode_all(&bytes, transaction, row)?;
+    let bytes = statement.get_latest(access.tree(), &key)?.ok_or_else(gone)?;
+    access.codec().decode_all(&bytes, statement, row)?;
     Ok(TargetRow { key, long_values: access.codec().long_values(&bytes)? })
 }

@@ -43,7 +43,7 @@ impl Postings {
         let mut prefix = Vec::with_capacity(term.len() + 8);
         put_term(column, term, &mut prefix);
         let prefix = Bytes::from(prefix);
-        let cursor = cx.transaction().scan(index.tree(), KeyRange::prefix(prefix.clone()), Direction::Forward)?;
+        let cursor = cx.statement().scan(index.tree(), KeyRange::prefix(prefix.clone()), Direction::Forward)?;
         Ok(Self { prefix, cursor, key: Vec::new() })
     }
 
@@ -71,7 +71,7 @@ impl Postings {
         }
         let lower = Bound::Included([&self.prefix, target].concat().into());
         let range = KeyRange { lower, ..KeyRange::prefix(self.prefix.clone()) };
-        self.cursor = cx.transaction().scan(index.tree(), range, Direction::Forward)?;
+        self.cursor = cx.statement().scan(index.tree(), range, Direction::Forward)?;
         self.advance()
     }
 }
@@ -95,7 +95,7 @@ impl Search {
         Ok(match code.class.search(code.operator, &value)? {
             TermSearch::Nothing => Self::Ended,
             TermSearch::Everything => {
-                Self::Table(cx.transaction().scan(code.output.access.tree(), KeyRange::ALL, Direction::Forward)?)
+                Self::Table(cx.statement().scan(code.output.access.tree(), KeyRange::ALL, Direction::Forward)?)
             }
             TermSearch::All(terms) => Self::All(open(terms)?),
             TermSearch::Any(terms) => {
@@ -182,7 +182,7 @@ impl Operator for InvertedScan {
         }
         while search.next_key(&mut self.key, index, cx)? {
             cx.poll()?;
-            let Some(value) = cx.transaction().get(output.access.tree(), &self.key)? else {
+            let Some(value) = cx.statement().get(output.access.tree(), &self.key)? else {
                 let message = format!("index \"{}\" has an entry without a row", index.index().name);
                 return Err(SqlError::new(SqlState::DATA_CORRUPTED, message));
             };

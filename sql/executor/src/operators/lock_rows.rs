@@ -49,14 +49,14 @@ impl LockRowsCode {
                 continue;
             }
             let (mut key, is_long) = target.access.locate(&row[target.key_at])?;
-            let locked = cx.transaction().follow_row(target.access.tree(), &mut key, target.mode, self.wait);
+            let locked = cx.statement().follow_row(target.access.tree(), &mut key, target.mode, self.wait);
             match locked.map_err(|error| self.name_relation(error, target))? {
                 LockedRow::Unchanged | LockedRow::WrittenByThisStatement => {}
                 LockedRow::Deleted | LockedRow::Skipped | LockedRow::WrittenByLaterStatement => return Ok(false),
                 LockedRow::Changed(bytes) => {
                     let mut latest = Row::with_capacity(target.columns.len());
                     let reader = target.access.codec().reader(&bytes)?;
-                    decode_columns(&reader, &target.decoders, cx.transaction(), &mut latest)?;
+                    decode_columns(&reader, &target.decoders, cx.statement(), &mut latest)?;
                     for (old, new) in row[target.columns_at..].iter_mut().zip(latest) {
                         *old = new;
                     }

@@ -95,7 +95,7 @@ impl MergeCode {
             TargetState::Updated(target) if passes(self.recheck.as_ref(), row, cx)? => {
                 let Some((action, mode)) = self.change(row, cx)? else { return Ok(Matched::Left) };
                 if mode == RowLockMode::Exclusive {
-                    cx.transaction().lock_row(writer.access().tree(), &target.key, mode, WaitPolicy::Block)?;
+                    cx.statement().lock_row(writer.access().tree(), &target.key, mode, WaitPolicy::Block)?;
                 }
                 Ok(Matched::Row(target, action))
             }

@@ -52,7 +52,7 @@ impl RowOutput {
         out.clear();
         out.reserve(self.width());
         let Some(filter) = &self.filter else {
-            decode_columns(&reader, &self.all, cx.transaction(), out)?;
+            decode_columns(&reader, &self.all, cx.statement(), out)?;
             if self.with_key {
                 out.push(self.access.locator(key, reader.has_long_fields()));
             }
@@ -60,7 +60,7 @@ impl RowOutput {
         };
         out.resize(self.width(), Datum::Null);
         for (at, decoder) in &self.early {
-            out[*at] = decoder.read(&reader, cx.transaction())?;
+            out[*at] = decoder.read(&reader, cx.statement())?;
         }
         if self.key_first {
             out[self.all.len()] = self.access.locator(key, reader.has_long_fields());
@@ -69,7 +69,7 @@ impl RowOutput {
             return Ok(false);
         }
         for (at, decoder) in &self.late {
-            out[*at] = decoder.read(&reader, cx.transaction())?;
+            out[*at] = decoder.read(&reader, cx.statement())?;
         }
         if self.with_key && !self.key_first {
             out[self.all.len()] = self.access.locator(key, reader.has_long_fields());
@@ -80,7 +80,7 @@ impl RowOutput {
     /// Appends the output columns to `out`; the filter is not applied.
     pub(crate) fn append(&self, key: &[u8], value: &[u8], cx: &Context, out: &mut Row) -> Result<()> {
         let reader = self.access.codec().reader(value)?;
-        decode_columns(&reader, &self.all, cx.transaction(), out)?;
+        decode_columns(&reader, &self.all, cx.statement(), out)?;
         if self.with_key {
             out.push(self.access.locator(key, reader.has_long_fields()));
         }
@@ -109,7 +109,7 @@ impl Operator for SeqScan {
         let output = &self.code.output;
         let cursor = match &mut self.cursor {
             Some(cursor) => cursor,
-            empty => empty.insert(cx.transaction().scan(output.access.tree(), KeyRange::ALL, Direction::Forward)?),
+            empty => empty.insert(cx.statement().scan(output.access.tree(), KeyRange::ALL, Direction::Forward)?),
         };
         while cursor.advance()? {
             cx.poll()?;

@@ -25,7 +25,7 @@ use crate::types::text::quote_identifier;
 #[derive(Clone, Copy)]
 pub struct WriteContext<'a> {
     /// The running transaction.
-    pub transaction: &'a Statement,
+    pub statement: &'a Statement,
     /// Its store.
     pub store: &'a dyn Store,
     /// Row ids of the store.
@@ -160,7 +160,7 @@ impl TableAccess {
             key.extend_from_slice(&id.to_be_bytes());
         }
         let key = Bytes::from(key);
-        context.transaction.put(self.table.tree, &key, self.stored(context, row, &LongValues::default())?)?;
+        context.statement.put(self.table.tree, &key, self.stored(context, row, &LongValues::default())?)?;
         for position in 0..self.indexes.len() {
             self.insert_entry(context, position, row, &key)?;
         }
@@ -179,7 +179,7 @@ impl TableAccess {
     ) -> Result<Bytes> {
         if !long.is_empty() {
             let gone = |column: usize| assigned(column) || self.table.columns[column].dropped;
-            long.release(self.table.long_values, context.transaction, gone)?;
+            long.release(self.table.long_values, context.statement, gone)?;
         }
         let mut new_key = Vec::with_capacity(key.len());
         if !self.primary_key(new, &mut new_key)? {
@@ -188,12 +188,12 @@ impl TableAccess {
         let moved = new_key != key;
         if moved {
             self.claim(context, UniqueKey::Primary, &new_key, new)?;
-            context.transaction.note_move(self.table.tree, key, &new_key);
-            context.transaction.delete(self.table.tree, key)?;
+            context.statement.note_move(self.table.tree, key, &new_key);
+            context.statement.delete(self.table.tree, key)?;
         } else if old.iter().zip(new).enumerate().all(|(column, (old, new))| !assigned(column) || old == new) {
-            context.transaction.note_move(self.table.tree, key, key);
+            context.statement.note_move(self.table.tree, key, key);
         }
-        context.transaction.put(self.table.tree, &new_key, self.stored(context, new, &long)?)?;
+        context.statement.put(self.table.tree, &new_key, self.stored(context, new, &long)?)?;
         let (mut old_entry, mut new_entry) = (Vec::new(), Vec::new());
         for (position, index) in self.indexes.iter().enumerate() {
             let unchanged =
@@ -213,7 +213,7 @@ impl TableAccess {
                 // Same entry of a unique index; its value names the row, which may have moved.
                 if moved && after == Entry::Exclusive {
                     self.lock(context, index.tree(), &new_entry)?;
-                    context.transaction.put(index.tree(), &new_entry, Bytes::copy_from_slice(&new_key))?;
+                    context.statement.put(index.tree(), &new_entry, Bytes::copy_from_slice(&new_key))?;
                 }
                 continue;
             }
@@ -225,8 +225,8 @@ impl TableAccess {
 
     /// Deletes the row at `key`, which the caller has locked and which is `row`.
     pub fn delete(&self, context: WriteContext<'_>, key: &[u8], (row, mut long): (&[Datum], LongValues)) -> Result<()> {
-        context.transaction.delete(self.table.tree, key)?;
-        long.release(self.table.long_values, context.transaction, |_| true)?;
+        context.statement.delete(self.table.tree, key)?;
+        long.release(self.table.long_values, context.statement, |_| true)?;
         let mut entry = Vec::new();
         for index in &self.indexes {
             index.for_each_entry(row, key, &mut entry, &mut |stands, entry| {
@@ -254,10 +254,10 @@ impl TableAccess {
         };
         let (old, new) = (entries(old)?, entries(new)?);
         for gone in old.iter().filter(|entry| new.binary_search(entry).is_err()) {
-            context.transaction.delete(index.tree(), gone)?;
+            context.statement.delete(index.tree(), gone)?;
         }
         for added in new.iter().filter(|entry| old.binary_search(entry).is_err()) {
-            context.transaction.put(index.tree(), added, Bytes::new())?;
+            context.statement.put(index.tree(), added, Bytes::new())?;
         }
         Ok(())
     }
@@ -268,7 +268,7 @@ impl TableAccess {
             Entry::Shared | Entry::SharedAbbreviated => {}
             Entry::Exclusive => self.lock(context, index.tree(), entry)?,
         }
-        context.transaction.delete(index.tree(), entry)
+        context.statement.delete(index.tree(), entry)
     }
 
     fn insert_entry(&self, context: WriteContext<'_>, position: usize, row: &[Datum], row_key: &[u8]) -> Result<()> {
@@ -276,7 +276,7 @@ impl TableAccess {
         let mut entry = Vec::with_capacity(32);
         if index.is_inverted() {
             return index.for_each_entry(row, row_key, &mut entry, &mut |_, entry| {
-                context.transaction.put(index.tree(), entry, Bytes::new())
+                context.statement.put(index.tree(), entry, Bytes::new())
             });
         }
         let value = match index.entry_key(row, row_key, &mut entry)? {
@@ -288,12 +288,12 @@ impl TableAccess {
                 Bytes::copy_from_slice(row_key)
             }
         };
-        context.transaction.put(index.tree(), &entry, value)
+        context.statement.put(index.tree(), &entry, value)
     }
 
     fn lock(&self, context: WriteContext<'_>, tree: TreeId, key: &[u8]) -> Result<()> {
-        if !context.transaction.is_own_tree(tree) {
-            context.transaction.lock_key(tree, key)?;
+        if !context.statement.is_own_tree(tree) {
+            context.statement.lock_key(tree, key)?;
         }
         Ok(())
     }
@@ -328,11 +328,11 @@ impl TableAccess {
     /// Locks a unique key and answers what stands there now: the row (primary key) or its key (index).
     pub(crate) fn holder(&self, context: WriteContext<'_>, unique: UniqueKey, key: &[u8]) -> Result<Option<Bytes>> {
         let tree = self.unique_tree(unique);
-        if context.transaction.is_own_tree(tree) {
-            return context.transaction.get_latest(tree, key);
+        if context.statement.is_own_tree(tree) {
+            return context.statement.get_latest(tree, key);
         }
-        context.transaction.lock_key(tree, key)?;
-        context.transaction.get_latest(tree, key)
+        context.statement.lock_key(tree, key)?;
+        context.statement.get_latest(tree, key)
     }
 
     /// Positions of the columns that are part of a key that others can refer to: partial indexes and those over expressions

@@ -141,14 +141,14 @@ impl RowBatch {
             let exclusive = order.iter().map(|row| &entries.entries[*row]).filter(|entry| entry.exclusive);
             let keys: Vec<&[u8]> = exclusive.map(|entry| &bytes[entry.key.clone()]).collect();
             let distinct = keys.is_sorted_by(|before, key| before < key);
-            if !distinct || !context.transaction.claim_absent(*tree, &keys)? {
+            if !distinct || !context.statement.claim_absent(*tree, &keys)? {
                 return Err(self.first_duplicate(context, &bytes));
             }
         }
         for ((entries, order), tree) in self.all_entries().zip(orders).zip(trees) {
             let rows = order.into_iter().map(|row| &entries.entries[row]).filter(|entry| !entry.key.is_empty());
             let rows = rows.map(|entry| (&bytes[entry.key.clone()], bytes.slice(entry.value.clone())));
-            context.transaction.put_all(tree, rows.collect())?;
+            context.statement.put_all(tree, rows.collect())?;
             entries.entries.clear();
         }
         self.flushed += count;
@@ -162,7 +162,7 @@ impl RowBatch {
         let mut row = Row::new();
         for (entry, number) in self.rows.entries.iter().zip(self.flushed + 1..) {
             row.clear();
-            let decoded = self.access.codec().decode_all(&bytes[entry.value.clone()], context.transaction, &mut row);
+            let decoded = self.access.codec().decode_all(&bytes[entry.value.clone()], context.statement, &mut row);
             if let Err(error) = decoded.and_then(|()| self.access.insert(context, &row).map(drop)) {
                 return LoadFailure { error, row: Some(number) };
             }

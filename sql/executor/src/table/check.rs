@@ -38,13 +38,13 @@ impl Tally {
 /// index and the problem; its error ends the check.
 pub fn check_table(
     table: &Arc<Table>,
-    transaction: &Statement,
+    statement: &Statement,
     found: &mut dyn FnMut(&str, String) -> Result<()>,
 ) -> Result<()> {
     let access = TableAccess::new(table);
     let mut expected = vec![Tally::default(); access.indexes().len()];
     let (mut entry, mut numbers) = (Vec::new(), Tally::default());
-    each_row(&access, transaction, found, &mut |row, key, stored| {
+    each_row(&access, statement, found, &mut |row, key, stored| {
         access.codec().long_values(stored)?.numbers().for_each(|number| numbers.add(&number.to_be_bytes(), &[]));
         for (index, tally) in access.indexes().iter().zip(&mut expected) {
             index.for_each_entry(row, key, &mut entry, &mut |stands, entry| {
@@ -56,7 +56,7 @@ pub fn check_table(
     })?;
     if let Some(tree) = table.long_values {
         let mut stored = Tally::default();
-        let mut cursor = transaction.scan(tree, KeyRange::ALL, Direction::Forward)?;
+        let mut cursor = statement.scan(tree, KeyRange::ALL, Direction::Forward)?;
         while cursor.advance()? {
             stored.add(cursor.key(), &[]);
         }
@@ -67,7 +67,7 @@ pub fn check_table(
     }
     for (position, (index, expected)) in access.indexes().iter().zip(&expected).enumerate() {
         let mut stored = Tally::default();
-        let mut cursor = transaction.scan(index.tree(), KeyRange::ALL, Direction::Forward)?;
+        let mut cursor = statement.scan(index.tree(), KeyRange::ALL, Direction::Forward)?;
         while cursor.advance()? {
             stored.add(cursor.key(), cursor.value());
         }
@@ -76,7 +76,7 @@ pub fn check_table(
             let text =
                 if stored.entries == expected.entries { "has other entries than its rows ask for" } else { &text };
             found(&index.index().name, text.to_owned())?;
-            name_differences(&access, position, transaction, found)?;
+            name_differences(&access, position, statement, found)?;
         }
     }
     Ok(())
@@ -88,16 +88,16 @@ type EachRow<'a> = &'a mut dyn FnMut(&Row, &[u8], &[u8]) -> Result<()>;
 /// Goes through the rows, telling of those that are wrong by themselves.
 fn each_row(
     access: &TableAccess,
-    transaction: &Statement,
+    statement: &Statement,
     found: &mut dyn FnMut(&str, String) -> Result<()>,
     each: EachRow<'_>,
 ) -> Result<()> {
     let table = access.table();
-    let mut cursor = transaction.scan(access.tree(), KeyRange::ALL, Direction::Forward)?;
+    let mut cursor = statement.scan(access.tree(), KeyRange::ALL, Direction::Forward)?;
     let (mut row, mut key) = (Row::new(), Vec::new());
     while cursor.advance()? {
         row.clear();
-        if let Err(error) = access.codec().decode_all(cursor.value(), transaction, &mut row) {
+        if let Err(error) = access.codec().decode_all(cursor.value(), statement, &mut row) {
             damage(&error)?;
             found(&table.name, format!("row {} does not decode: {error}", hex(cursor.key())))?;
             continue;
@@ -123,7 +123,7 @@ fn each_row(
 fn name_differences(
     access: &TableAccess,
     position: usize,
-    transaction: &Statement,
+    statement: &Statement,
     found: &mut dyn FnMut(&str, String) -> Result<()>,
 ) -> Result<()> {
     let index: &IndexAccess = &access.indexes()[position];
@@ -131,10 +131,10 @@ fn name_differences(
     let mut entry = Vec::new();
     let mut problems: Vec<String> = Vec::new();
     // Problems of the rows themselves have been told.
-    each_row(access, transaction, &mut |_, _| Ok(()), &mut |row, key, _| {
+    each_row(access, statement, &mut |_, _| Ok(()), &mut |row, key, _| {
         index.for_each_entry(row, key, &mut entry, &mut |stands, entry| {
             let expected: &[u8] = if stands.holds_row_key() { key } else { &[] };
-            match transaction.get(index.tree(), entry)? {
+            match statement.get(index.tree(), entry)? {
                 Some(value) if value == expected => {}
                 Some(_) => problems.push(format!("entry of row {} leads to another row", hex(key))),
                 None => problems.push(format!("row {} has no entry", hex(key))),
@@ -144,19 +144,19 @@ fn name_differences(
         if problems.len() < MAX_NAMED { Ok(()) } else { Err(enough()) }
     })
     .or_else(pass_enough)?;
-    let mut cursor = transaction.scan(index.tree(), KeyRange::ALL, Direction::Forward)?;
+    let mut cursor = statement.scan(index.tree(), KeyRange::ALL, Direction::Forward)?;
     let mut row = Row::new();
     while problems.len() < MAX_NAMED && cursor.advance()? {
         let Ok(row_key) = index.row_key(cursor.key(), cursor.value()) else {
             problems.push(format!("entry {} does not decode", hex(cursor.key())));
             continue;
         };
-        let Some(bytes) = transaction.get(access.tree(), row_key)? else {
+        let Some(bytes) = statement.get(access.tree(), row_key)? else {
             problems.push(format!("entry {} leads to no row", hex(cursor.key())));
             continue;
         };
         row.clear();
-        if access.codec().decode_all(&bytes, transaction, &mut row).is_err() {
+        if access.codec().decode_all(&bytes, statement, &mut row).is_err() {
             continue;
         }
         let mut belongs = false;

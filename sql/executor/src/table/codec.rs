@@ -128,23 +128,23 @@ impl RowCodec {
     }
 
     /// Appends the columns at `columns` to `out`.
-    pub fn decode(&self, bytes: &[u8], columns: &[usize], transaction: &Statement, out: &mut Row) -> Result<()> {
+    pub fn decode(&self, bytes: &[u8], columns: &[usize], statement: &Statement, out: &mut Row) -> Result<()> {
         let reader = self.reader(bytes)?;
         for column in columns {
-            out.push(self.columns[*column].read(&reader, transaction)?);
+            out.push(self.columns[*column].read(&reader, statement)?);
         }
         Ok(())
     }
 
     /// Appends all columns to `out`, by position.
-    pub fn decode_all(&self, bytes: &[u8], transaction: &Statement, out: &mut Row) -> Result<()> {
-        decode_columns(&self.reader(bytes)?, &self.columns, transaction, out)
+    pub fn decode_all(&self, bytes: &[u8], statement: &Statement, out: &mut Row) -> Result<()> {
+        decode_columns(&self.reader(bytes)?, &self.columns, statement, out)
     }
 
     /// Puts into `row` what [`UNREAD`] stands for there: the long values of the stored row.
-    pub(crate) fn read_long(&self, values: &LongValues, transaction: &Statement, row: &mut [Datum]) -> Result<()> {
+    pub(crate) fn read_long(&self, values: &LongValues, statement: &Statement, row: &mut [Datum]) -> Result<()> {
         for (column, stored) in values.iter() {
-            row[column] = self.columns[column].read_stored(stored, transaction)?;
+            row[column] = self.columns[column].read_stored(stored, statement)?;
         }
         Ok(())
     }
@@ -153,19 +153,19 @@ impl RowCodec {
 impl ColumnDecoder {
     /// The column's value in a row.
     #[inline]
-    pub fn read(&self, reader: &RowReader<'_>, transaction: &Statement) -> Result<Datum> {
+    pub fn read(&self, reader: &RowReader<'_>, statement: &Statement) -> Result<Datum> {
         match reader.field(self.column).map_err(damaged)? {
             Field::Value(bytes) => decode_value(self.data_type, bytes),
             Field::Null => Ok(Datum::Null),
             Field::Absent => Ok(self.missing.clone()),
             Field::Long(_) if self.unread => Ok(UNREAD),
-            Field::Long(stored) => self.read_stored(stored, transaction),
+            Field::Long(stored) => self.read_stored(stored, statement),
         }
     }
 
     #[cold]
-    fn read_stored(&self, stored: &[u8], transaction: &Statement) -> Result<Datum> {
-        decode_value(self.data_type, &long_value::read(self.long_values, stored, transaction)?)
+    fn read_stored(&self, stored: &[u8], statement: &Statement) -> Result<Datum> {
+        decode_value(self.data_type, &long_value::read(self.long_values, stored, statement)?)
     }
 }
 
@@ -174,12 +174,12 @@ impl ColumnDecoder {
 pub fn decode_columns(
     reader: &RowReader<'_>,
     decoders: &[ColumnDecoder],
-    transaction: &Statement,
+    statement: &Statement,
     out: &mut Row,
 ) -> Result<()> {
     out.reserve(decoders.len());
     for decoder in decoders {
-        out.push(decoder.read(reader, transaction)?);
+        out.push(decoder.read(reader, statement)?);
     }
     Ok(())
 }

@@ -150,7 +150,7 @@ impl ForeignKeyAccess {
         name.extend_from_slice(key);
         name.extend_from_slice(KEY_LOCK);
         let tree = self.parent.unique_tree(self.key);
-        Ok(context.transaction.lock_row(tree, &name, mode, wait)? != LockedRow::Skipped)
+        Ok(context.statement.lock_row(tree, &name, mode, wait)? != LockedRow::Skipped)
     }
 
     /// Whether a row of the referenced table has the key now. The key lock is held.

@@ -235,10 +235,10 @@ impl IndexAccess {
 
     /// The values that two entries in a range have in common although the index is of a UNIQUE constraint.
     pub fn find_duplicate(&self, context: &RunContext<'_>, range: KeyRange) -> Result<Option<Row>> {
-        let mut cursor = IndexCursor::open(context.transaction, self, range, Direction::Forward)?;
+        let mut cursor = IndexCursor::open(context.statement, self, range, Direction::Forward)?;
         let mut last = Vec::new();
         while let Some((key, value)) = cursor.next(self, context)? {
-            context.transaction.interrupt().check()?;
+            context.statement.interrupt().check()?;
             let own = &key[..key.len() - self.row_key(key, value)?.len()];
             if own != last {
                 last.clear();

@@ -84,16 +84,16 @@ impl TableLoader {
     /// `None`: the table is not new to this transaction, or has had rows.
     pub fn begin(
         access: &Arc<TableAccess>,
-        transaction: &Statement,
+        statement: &Statement,
         work_mem_bytes: usize,
         temporary_directory: &Arc<Path>,
     ) -> Option<Self> {
         let trees = std::iter::once(access.tree()).chain(access.indexes().iter().map(|index| index.tree()));
-        if !trees.into_iter().all(|tree| transaction.is_own_tree(tree)) {
+        if !trees.into_iter().all(|tree| statement.is_own_tree(tree)) {
             return None;
         }
         // The store refuses a tree that has been written to.
-        let loader = transaction.bulk_load(access.tree()).ok()?;
+        let loader = statement.bulk_load(access.tree()).ok()?;
         let share = work_mem_bytes / (1 + access.indexes().len());
         Some(Self {
             access: Arc::clone(access),
@@ -182,7 +182,7 @@ impl TableLoader {
         } else {
             let mut sorted = rows.sorted()?;
             while let Some((key, stored)) = sorted.next().map_err(spill_failed)? {
-                context.transaction.interrupt().check()?;
+                context.statement.interrupt().check()?;
                 if loader.push(key, split_number(stored).0)? == BulkPush::OutOfOrder {
                     let (key, stored) = (key.to_vec(), stored.to_vec());
                     let (value, number) = first_duplicate(sorted, key, stored)?;
@@ -194,9 +194,9 @@ impl TableLoader {
         }
         for (position, entries) in std::mem::take(&mut self.entries).into_iter().enumerate() {
             let index = &self.access.indexes()[position];
-            let mut target = EntryTarget::begin(context.transaction, index.tree());
+            let mut target = EntryTarget::begin(context.statement, index.tree());
             entries.finish(|key, value| {
-                context.transaction.interrupt().check()?;
+                context.statement.interrupt().check()?;
                 if target.push(key, value)? {
                     Ok(())
                 } else {
@@ -211,13 +211,13 @@ impl TableLoader {
     /// Rows whose keys came after greater ones.
     fn put_late_rows(&self, context: WriteContext<'_>, mut sorted: Sorted) -> Result<(), LoadFailure> {
         while let Some((key, stored)) = sorted.next().map_err(spill_failed)? {
-            context.transaction.interrupt().check()?;
+            context.statement.interrupt().check()?;
             let (value, number) = split_number(stored);
             if self.access.holder(context, UniqueKey::Primary, key)?.is_some() {
                 let error = self.duplicate_row(value, context)?;
                 return Err(LoadFailure { error, row: Some(number) });
             }
-            context.transaction.put(self.access.tree(), key, Bytes::copy_from_slice(value))?;
+            context.statement.put(self.access.tree(), key, Bytes::copy_from_slice(value))?;
         }
         Ok(())
     }
@@ -226,7 +226,7 @@ impl TableLoader {
     #[cold]
     fn duplicate_row(&self, value: &[u8], context: WriteContext<'_>) -> Result<SqlError> {
         let mut row = Row::new();
-        self.access.codec().decode_all(value, context.transaction, &mut row)?;
+        self.access.codec().decode_all(value, context.statement, &mut row)?;
         Ok(self.access.duplicate(UniqueKey::Primary, &row, context.eval))
     }
 
@@ -240,9 +240,9 @@ impl TableLoader {
     ) -> Result<SqlError> {
         let index = &self.access.indexes()[position];
         if is_abbreviated(key) {
-            let stored = context.transaction.get_latest(self.access.tree(), row_key)?;
+            let stored = context.statement.get_latest(self.access.tree(), row_key)?;
             let stored = stored.ok_or_else(|| SqlError::internal("a loaded row is missing"))?;
-            let row = indexed_columns(index, self.access.table(), &stored, context.transaction)?;
+            let row = indexed_columns(index, self.access.table(), &stored, context.statement)?;
             return Ok(self.access.duplicate(UniqueKey::Index(position), &row, context.eval));
         }
         let mut reader = KeyReader::new(key);
@@ -273,16 +273,16 @@ enum EntryTarget<'a> {
     Bulk(Box<dyn BulkLoader>),
     /// The tree has had entries before.
     Puts {
-        transaction: &'a Statement,
+        statement: &'a Statement,
         tree: TreeId,
     },
 }
 
 impl<'a> EntryTarget<'a> {
-    fn begin(transaction: &'a Statement, tree: TreeId) -> Self {
-        match transaction.bulk_load(tree) {
+    fn begin(statement: &'a Statement, tree: TreeId) -> Self {
+        match statement.bulk_load(tree) {
             Ok(loader) => EntryTarget::Bulk(loader),
-            Err(_) => EntryTarget::Puts { transaction, tree },
+            Err(_) => EntryTarget::Puts { statement, tree },
         }
     }
 
@@ -290,11 +290,11 @@ impl<'a> EntryTarget<'a> {
     fn push(&mut self, key: &[u8], value: &[u8]) -> Result<bool> {
         match self {
             EntryTarget::Bulk(loader) => Ok(loader.push(key, value)? == BulkPush::Added),
-            EntryTarget::Puts { transaction, tree } => {
-                if transaction.get_latest(*tree, key)?.is_some() {
+            EntryTarget::Puts { statement, tree } => {
+                if statement.get_latest(*tree, key)?.is_some() {
                     return Ok(false);
                 }
-                transaction.put(*tree, key, Bytes::copy_from_slice(value))?;
+                statement.put(*tree, key, Bytes::copy_from_slice(value))?;
                 Ok(true)
             }
         }

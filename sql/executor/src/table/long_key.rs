@@ -55,7 +55,7 @@ pub(super) fn is_abbreviated(stored: &[u8]) -> bool {
 
 /// The table of an index, and the resources for sorting a run.
 pub struct RunContext<'a> {
-    pub transaction: &'a Statement,
+    pub statement: &'a Statement,
     pub table: &'a Table,
     pub work_mem_bytes: usize,
     pub temporary_directory: &'a Path,
@@ -84,7 +84,7 @@ struct Run {
 impl IndexCursor {
     /// Opens a scan of a range of full keys.
     pub(crate) fn open(
-        transaction: &Statement,
+        statement: &Statement,
         index: &IndexAccess,
         mut range: KeyRange,
         direction: Direction,
@@ -98,7 +98,7 @@ impl IndexCursor {
             range.upper = run.upper;
         }
         let backward = matches!(direction, Direction::Backward);
-        Ok(Self { stored: transaction.scan(index.tree(), range, direction)?, exact, backward, run: None })
+        Ok(Self { stored: statement.scan(index.tree(), range, direction)?, exact, backward, run: None })
     }
 
     /// The next entry's full key and its value.
@@ -148,7 +148,7 @@ impl IndexCursor {
         let mut sorter = EntrySorter::new(context.work_mem_bytes, context.temporary_directory);
         let mut has_successor = true;
         while has_successor && self.stored.key().starts_with(&prefix) {
-            context.transaction.interrupt().check()?;
+            context.statement.interrupt().check()?;
             (context.on_entry)()?;
             let key = full_key(index, self.stored.key(), self.stored.value(), context)?;
             if self.exact.as_ref().is_none_or(|range| (range.lower.clone(), range.upper.clone()).contains(&key)) {
@@ -181,26 +181,21 @@ fn full_key(index: &IndexAccess, key: &[u8], value: &[u8], context: &RunContext<
         let message = format!("index \"{}\" has an entry without a matching row", index.index().name);
         SqlError::new(SqlState::DATA_CORRUPTED, message)
     };
-    let stored = context.transaction.get(context.table.tree, value)?.ok_or_else(damaged)?;
+    let stored = context.statement.get(context.table.tree, value)?.ok_or_else(damaged)?;
     let mut full = Vec::new();
-    index.full_key(&indexed_columns(index, context.table, &stored, context.transaction)?, value, &mut full)?;
+    index.full_key(&indexed_columns(index, context.table, &stored, context.statement)?, value, &mut full)?;
     if full.starts_with(&key[..PREFIX_BYTES]) { Ok(full.into()) } else { Err(damaged()) }
 }
 
 /// Decodes the columns of a stored row that an index reads. The others are NULL.
-pub(super) fn indexed_columns(
-    index: &IndexAccess,
-    table: &Table,
-    stored: &[u8],
-    transaction: &Statement,
-) -> Result<Row> {
+pub(super) fn indexed_columns(index: &IndexAccess, table: &Table, stored: &[u8], statement: &Statement) -> Result<Row> {
     let columns: Vec<usize> =
         (0..table.columns.len()).filter(|column| index_reads(index.index(), table, *column)).collect();
     let codec = RowCodec::new(table);
     let reader = codec.reader(stored)?;
     let mut row = vec![Datum::Null; table.columns.len()];
     for decoder in codec.decoders(&columns, &[]) {
-        row[decoder.column] = decoder.read(&reader, transaction)?;
+        row[decoder.column] = decoder.read(&reader, statement)?;
     }
     Ok(row)
 }

@@ -77,7 +77,7 @@ fn damaged(what: &str) -> SqlError {
 }
 
 /// The bytes of the value that `stored` stands for.
-pub(super) fn read(tree: Option<TreeId>, stored: &[u8], transaction: &Statement) -> Result<Vec<u8>> {
+pub(super) fn read(tree: Option<TreeId>, stored: &[u8], statement: &Statement) -> Result<Vec<u8>> {
     let stored = Stored::parse(stored)?;
     let found;
     let block = match stored.number()? {
@@ -86,9 +86,9 @@ pub(super) fn read(tree: Option<TreeId>, stored: &[u8], transaction: &Statement)
             let tree = tree.ok_or_else(|| damaged("belongs to a table that has none"))?;
             let key = number.to_be_bytes();
             // The statement's snapshot does not have the value of a row that was changed since, or by the statement.
-            found = match transaction.get(tree, &key)? {
+            found = match statement.get(tree, &key)? {
                 Some(value) => value,
-                None => transaction.get_latest(tree, &key)?.ok_or_else(|| damaged("is missing"))?,
+                None => statement.get_latest(tree, &key)?.ok_or_else(|| damaged("is missing"))?,
             };
             &found
         }
@@ -110,7 +110,7 @@ pub trait LongValueSink {
 impl LongValueSink for WriteContext<'_> {
     fn write(&mut self, tree: TreeId, value: Vec<u8>) -> Result<u64> {
         let number = self.row_ids.allocate(self.store, tree)?;
-        self.transaction.put(tree, &number.to_be_bytes(), value.into())?;
+        self.statement.put(tree, &number.to_be_bytes(), value.into())?;
         Ok(number)
     }
 }
@@ -140,7 +140,7 @@ impl LongValueSink for LoadingLongValues<'_> {
         if !self.loader.begun {
             self.loader.begun = true;
             // The store refuses a tree that has been written to.
-            self.loader.loader = self.context.transaction.bulk_load(tree).ok();
+            self.loader.loader = self.context.statement.bulk_load(tree).ok();
         }
         let Some(loader) = &mut self.loader.loader else { return self.context.write(tree, value) };
         let number = self.context.row_ids.allocate(self.context.store, tree)?;
@@ -215,12 +215,12 @@ impl LongValues {
     pub(super) fn release(
         &mut self,
         tree: Option<TreeId>,
-        transaction: &Statement,
+        statement: &Statement,
         gone: impl Fn(usize) -> bool,
     ) -> Result<()> {
         let (released, kept) = std::mem::take(&mut self.columns).into_iter().partition(|(column, _)| gone(*column));
         self.columns = kept;
         let Some(tree) = tree else { return Ok(()) };
-        Self { columns: released }.numbers().try_for_each(|number| transaction.delete(tree, &number.to_be_bytes()))
+        Self { columns: released }.numbers().try_for_each(|number| statement.delete(tree, &number.to_be_bytes()))
     }
 }

@@ -132,9 +132,9 @@ impl Bed {
         Arc::new(table)
     }
 
-    pub(crate) fn context(&self, transaction: Statement, params: &[Datum]) -> ExecContext {
+    pub(crate) fn context(&self, statement: Statement, params: &[Datum]) -> ExecContext {
         ExecContext {
-            transaction,
+            statement,
             runner: None,
             store: Arc::new(self.store.clone()),
             catalog: Arc::new(Catalog::default()),
