@@ -4,7 +4,6 @@
 //! A list is one row. It grows by who locks it, reads its newest value and puts that back with one more: as an UPDATE does.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use ::history::{History, Isolation, Operation, Outcome, Transaction as Told};
 use base::error::{Result, SqlError, SqlState};
