@@ -331,9 +331,11 @@ impl Planner<'_> {
     fn plan_map(&mut self, input: &Rel, exprs: &[(ColumnId, Scalar)], demand: &Demand<'_>) -> Result<Physical> {
         let defined = |id: ColumnId| exprs.iter().find(|(column, _)| *column == id);
         let mut wanted = pass_through(demand, |id| defined(id).is_none());
-        let volatile = |(_, expr): &(ColumnId, Scalar)| expr.is_volatile();
+        // A volatile expression is computed for its side effects even where nothing reads it.
+        let volatile = exprs.iter().filter(|(_, expr)| expr.is_volatile()).map(|(id, _)| *id);
+        let columns: Vec<ColumnId> = demand.columns.iter().copied().chain(volatile).collect();
         for (id, expr) in exprs {
-            if demand.columns.contains(id) || volatile(&(*id, expr.clone())) {
+            if columns.contains(id) {
                 want(expr, &mut wanted);
             }
         }
@@ -345,12 +347,12 @@ impl Planner<'_> {
         let inner = Demand { columns: &wanted, order: &order, limit: demand.limit, top: demand.top };
         let input = self.plan_rel(input, &inner)?;
         let sorted = input.is_sorted_by(&order);
-        if !demand.columns.iter().any(|id| defined(*id).is_some()) {
+        if !columns.iter().any(|id| defined(*id).is_some()) {
             return Ok(input.with_order(sorted, demand));
         }
-        let mut layout: Vec<ColumnId> = Vec::with_capacity(demand.columns.len());
-        let mut lowered = Vec::with_capacity(demand.columns.len());
-        for id in demand.columns {
+        let mut layout: Vec<ColumnId> = Vec::with_capacity(columns.len());
+        let mut lowered = Vec::with_capacity(columns.len());
+        for id in &columns {
             if layout.contains(id) {
                 continue;
             }
@@ -399,8 +401,13 @@ impl Planner<'_> {
         sets: Option<&[Vec<usize>]>,
         demand: &Demand<'_>,
     ) -> Result<Physical> {
+        let is_volatile = |aggregate: &Aggregate| {
+            let mut found = false;
+            aggregate.for_each_scalar(&mut |scalar| found = found || scalar.is_volatile());
+            found
+        };
         let needed: Vec<&(ColumnId, Aggregate)> =
-            aggregates.iter().filter(|(id, _)| demand.columns.contains(id)).collect();
+            aggregates.iter().filter(|(id, aggregate)| demand.columns.contains(id) || is_volatile(aggregate)).collect();
         let whole = input;
         let extremum = if keys.is_empty() && sets.is_none() { self.index_extremum(input, &needed) } else { None };
         let input = extremum.as_ref().unwrap_or(input);
