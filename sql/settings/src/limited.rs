@@ -40,10 +40,17 @@ pub const LIMITED: &[Definition] = &[
         "Errors are logged without their detail and hint.",
     )),
     superuser(limited("log_executor_stats", Kind::Bool, &["off"], NO_USAGE)),
+    superuser(limited("log_lock_waits", Kind::Bool, &["off"], "Lock waits are not logged; see pg_locks.")),
     superuser(limited("log_min_messages", LOG_LEVELS, &["warning"], "The server log is filtered by ALLUVIUM_LOG.")),
     superuser(limited("log_parser_stats", Kind::Bool, &["off"], NO_USAGE)),
     superuser(limited("log_planner_stats", Kind::Bool, &["off"], NO_USAGE)),
     superuser(limited("log_statement_stats", Kind::Bool, &["off"], NO_USAGE)),
+    superuser(limited(
+        "log_temp_files",
+        integer(-1, 2_147_483_647, Unit::Kilobytes),
+        &["-1"],
+        "Temporary files are not logged.",
+    )),
     limited(
         "password_encryption",
         Kind::Enum(&["md5", "scram-sha-256"]),
@@ -84,6 +91,7 @@ pub const LIMITED: &[Definition] = &[
         &["-1"],
         "Temporary files are not limited by session.",
     )),
+    limited("timezone_abbreviations", Kind::Text, &["Default"], "There is one set of time zone abbreviations."),
     superuser(limited("track_activities", Kind::Bool, &["on"], "Running statements are shown in pg_stat_activity.")),
     superuser(limited("track_counts", Kind::Bool, &["on"], "Transactions are counted in pg_stat_database.")),
     superuser(limited(
