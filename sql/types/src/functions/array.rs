@@ -189,7 +189,7 @@ fn cut_to_table(_: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
 /// Length and lower bound of the dimension that the second argument names.
 fn dimension(args: &[Datum]) -> Result<Option<(u32, i32)>> {
     let (from, wanted) = (array(&args[0])?, int4(&args[1])?);
-    Ok(usize::try_from(wanted - 1).ok().and_then(|wanted| from.dimensions.get(wanted).copied()))
+    Ok(usize::try_from(wanted).ok().and_then(|wanted| from.dimensions.get(wanted.checked_sub(1)?).copied()))
 }
 
 /// NULL is the same as NULL here.

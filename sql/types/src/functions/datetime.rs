@@ -260,6 +260,8 @@ fn overlaps(args: &[Datum]) -> Result<Datum> {
     }
     match earlier.1 {
         Datum::Null => Ok(Datum::Null),
-        end => Ok(Datum::Bool(later.0.compare(&end).is_lt())),
+        end if later.0.compare(&end).is_lt() => Ok(Datum::Bool(true)),
+        // The unknown bound of the later period may be its start.
+        _ => Ok(if later.1.is_null() { Datum::Null } else { Datum::Bool(false) }),
     }
 }

@@ -115,6 +115,10 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("-", &[T::INET, T::INT8], T::INET, |_, args| add(inet(&args[0])?, -i128::from(int8(&args[1])?))).infix(),
     scalar("-", &[T::INET, T::INET], T::INT8, |_, args| {
         let (left, right) = (inet(&args[0])?, inet(&args[1])?);
+        if left.width() != right.width() {
+            let message = "cannot subtract inet values of different sizes";
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+        }
         let out_of_range = || SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "result is out of range");
         let difference = left.number().wrapping_sub(right.number()) as i128;
         i64::try_from(difference).map(Datum::Int8).map_err(|_| out_of_range())

@@ -61,7 +61,7 @@ fn date(args: &[Datum]) -> Result<i64> {
 fn time(args: &[Datum]) -> Result<i64> {
     let (hour, minute, second) = (int4(&args[0])?, int4(&args[1])?, float8(&args[2])?);
     let seconds_us = (second * 1e6).round_ties_even();
-    let total = i64::from(hour) * HOUR_US + i64::from(minute) * MINUTE_US + seconds_us as i64;
+    let total = (i64::from(hour) * HOUR_US + i64::from(minute) * MINUTE_US).saturating_add(seconds_us as i64);
     let valid = (0..=24).contains(&hour)
         && (0..=59).contains(&minute)
         && (0.0..=60.0 * 1e6).contains(&seconds_us)
@@ -86,10 +86,11 @@ fn make_interval(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     }
     let months = field(0)? * 12 + field(1)?;
     let days = field(2)? * 7 + field(3)?;
-    let time = field(4)? * HOUR_US + field(5)? * MINUTE_US + (seconds * 1e6).round_ties_even() as i64;
+    let whole_us = i128::from(field(4)? * HOUR_US + field(5)? * MINUTE_US);
+    let time = whole_us.saturating_add((seconds * 1e6).round_ties_even() as i128);
     Ok(Datum::Interval(Arc::new(Interval {
         months: i32::try_from(months).map_err(|_| overflow())?,
         days: i32::try_from(days).map_err(|_| overflow())?,
-        microseconds: time,
+        microseconds: i64::try_from(time).map_err(|_| overflow())?,
     })))
 }
