@@ -80,6 +80,13 @@ async fn malformed_protocol_ends_at_worst_the_connection() {
     assert!(rows.is_empty(), "a pipeline without Sync was committed");
     client.execute("INSERT INTO t VALUES (1, 'whole')", &[]).await.expect("the key is free");
 
+    // A simple query has binary results only from a cursor that was declared so.
+    let mut raw = Raw::ready(&program);
+    raw.message(b'Q', b"BEGIN; DECLARE c BINARY CURSOR FOR SELECT 65; FETCH c; COMMIT\0");
+    assert!(raw.read_until(b'T').ends_with(&[0, 1]), "the column's format is binary");
+    assert_eq!(raw.read_until(b'D'), [0, 1, 0, 0, 0, 4, 0, 0, 0, 65]);
+    raw.read_until(b'Z');
+
     // Wrong counts and formats leave the session alive.
     let mut raw = Raw::ready(&program);
     raw.message(b'P', b"s\0SELECT $1::int\0\0\0");

@@ -401,7 +401,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         match self.hooks.run(Effort::Point, || session.run_repeated(text)) {
             Ok(Some(columns)) => {
                 if let Some(columns) = columns {
-                    backend::row_description(&mut self.output, &columns, &[], self.encoding);
+                    backend::row_description(&mut self.output, &columns, self.session.simple_formats(), self.encoding);
                 }
                 let done = self.run_scripted(None).await;
                 return self.after_statement(done);
@@ -469,7 +469,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 if let Some(statement) = statement
                     && let Some(columns) = session.run_statement(statement)?
                 {
-                    backend::row_description(output, &columns, &[], encoding);
+                    backend::row_description(output, &columns, session.simple_formats(), encoding);
                 }
                 match effort {
                     Effort::Point => session.fetch_simple_quickly(&mut Rows::new(output)),

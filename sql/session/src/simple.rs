@@ -3,13 +3,13 @@
 
 use std::sync::Arc;
 
-use syntax::ast::ParsedStatement;
+use syntax::ast::{ParsedStatement, Statement};
 use syntax::{Shape, ShapeValue};
 
 use super::plan_cache::{KeyRef, MAX_TEXT_BYTES};
 use super::portal::Portal;
 use super::prepared::takes_values;
-use super::{Effort, Fetched, Prepared, RowSink, Session};
+use super::{Effort, Fetched, Format, Prepared, RowSink, Session};
 use crate::error::{Result, SqlError, SqlState};
 use crate::plan::OutputColumn;
 use crate::types::{DataType, Datum};
@@ -91,7 +91,14 @@ impl Session {
     /// Makes the portal of a statement, its plan chosen and its tables locked. `None`: what it gives has changed while the
     /// locks were waited for.
     fn start_simple(&mut self, prepared: &Arc<Prepared>, values: Arc<[Datum]>) -> Result<Option<Columns>> {
-        let mut portal = Portal::new(prepared.clone(), values, Vec::new());
+        // A simple query cannot ask for formats, so FETCH uses those that the cursor was declared with.
+        let cursor = match prepared.parsed.as_ref().map(|parsed| &parsed.ast) {
+            Some(Statement::Fetch(fetch)) => self.portals.get(&fetch.cursor.name),
+            _ => None,
+        };
+        let is_binary = cursor.and_then(|cursor| cursor.declared.as_ref()).is_some_and(|declared| declared.binary);
+        let formats = if is_binary { vec![Format::Binary] } else { Vec::new() };
+        let mut portal = Portal::new(prepared.clone(), values, formats);
         if prepared.has_plan() {
             let Some(plan) = self.runner()?.locked_plan_if_same(prepared, &portal.parameters)? else { return Ok(None) };
             if !prepared.still_means(&self.context.surroundings(), &self.context.catalog()?) {
@@ -104,6 +111,11 @@ impl Session {
         self.portals.remove("");
         self.portals.insert(SIMPLE.to_owned(), portal);
         Ok(Some(columns))
+    }
+
+    /// Result formats of the simple query's running statement. Empty for text.
+    pub fn simple_formats(&self) -> &[Format] {
+        self.portals.get(SIMPLE).map_or(&[], |portal| portal.formats.as_slice())
     }
 
     /// Puts a statement into the plan cache if it comes again: point work without its values, anything else as it is.
