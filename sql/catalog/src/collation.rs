@@ -88,6 +88,11 @@ pub fn is_by_bytes(oid: Oid) -> bool {
     oid < FIRST_LOCALE
 }
 
+/// Whether PostgreSQL converts case and classifies characters only within ASCII under it.
+pub fn has_ascii_classes(oid: Oid) -> bool {
+    BY_BYTES.iter().any(|(own, .., locale)| *own == oid && matches!(locale, Some("C" | "POSIX")))
+}
+
 /// Whether values of a type are text, or arrays of it, and so have a collation.
 pub fn is_collatable(data_type: DataType) -> bool {
     matches!(data_type.base, BaseType::Text | BaseType::Varchar | BaseType::Bpchar | BaseType::Citext | BaseType::Name)

@@ -149,7 +149,7 @@ impl Work<'_> {
                 .with_detail(format!("Column \"{}\" is a generated column.", column.name)));
         }
         let collation = match collation {
-            Some(name) => self.declared_collation(name, target)?,
+            Some(name) => self.collation_of_column(name, target)?,
             None => None,
         };
         if let Some(view) = self.views_reading(old, at)?.first() {

@@ -187,7 +187,7 @@ impl Work<'_> {
         };
         let mut column = Column::new(&name, data_type);
         if let Some(collation) = &definition.qualifiers.collation {
-            column.collation = self.declared_collation(collation, data_type)?;
+            column.collation = self.collation_of_column(collation, data_type)?;
         }
         let (mut constraints, mut nullable, mut identity) = (Vec::new(), None, None);
         for constraint in &definition.qualifiers.constraints {
@@ -270,6 +270,17 @@ impl Work<'_> {
         let found = column_collation(name, data_type)?;
         if let Some(name) = found.filter(|oid| !collation::is_by_bytes(*oid)).and_then(collation::name) {
             self.warning(format!("collation \"{name}\" is recorded, but ordering by it is not supported"));
+        }
+        Ok(found)
+    }
+
+    /// COLLATE of a column, with a WARNING also for a collation that PostgreSQL would limit to the letters of ASCII.
+    pub fn collation_of_column(&self, name: &CollationName, data_type: DataType) -> Result<Option<Oid>> {
+        let found = self.declared_collation(name, data_type)?;
+        if let Some(name) = found.filter(|oid| collation::has_ascii_classes(*oid)).and_then(collation::name) {
+            self.warning(format!(
+                "collation \"{name}\" orders by bytes, but case and character classes follow Unicode"
+            ));
         }
         Ok(found)
     }

@@ -155,6 +155,12 @@ SELECT substring('abc' FROM 2), position('b' IN 'abc'), trim(both ' ' FROM ' a '
 = COLLATE
 SELECT 'a' COLLATE "C" < 'B';
 
+= Columns of the collation "C"
+CREATE TABLE bytewise (text text COLLATE "C");
+
+~ COLLATE "C" for case and character classes, which follow Unicode
+SELECT upper('é' COLLATE "C");
+
 = Columns of a language's collation
 CREATE TABLE word (text text COLLATE "sv-x-icu" PRIMARY KEY);
 SELECT text FROM word WHERE text = 'ö';
