@@ -40,7 +40,7 @@ pub(crate) struct Engine {
     pub(crate) backpressure: Backpressure,
     pub(crate) locks: LockTable,
     pub(crate) moved_rows: MovedRows,
-    /// Updates that left their row as it was, as moves to the same key. REPEATABLE READ cannot find these conflicts by value.
+    /// Writes that may have left their row as it was, as moves to the same key. REPEATABLE READ cannot find these conflicts by value.
     pub(crate) no_op_updates: MovedRows,
     pub(crate) spilling: Arc<Spilling>,
     pub(crate) reclaim: Arc<ReclaimQueue>,

@@ -84,6 +84,20 @@ impl EngineTransaction {
     }
 }
 
+impl State {
+    /// Records the keys that the transaction writes for a second time. The row may end as it began, which conflicts under
+    /// REPEATABLE READ but cannot be found by value.
+    #[inline]
+    fn note_rewrites<'k>(&mut self, tree: TreeId, keys: impl IntoIterator<Item = &'k [u8]>) {
+        if !self.overlay.has_written_to(tree) || self.trees.own(tree).is_some() {
+            return;
+        }
+        for key in keys.into_iter().filter(|key| self.overlay.has_in_memory(tree, key)) {
+            self.no_op_updates.push(tree, key, key);
+        }
+    }
+}
+
 impl Statements for EngineTransaction {
     fn open_statement(&self, mode: StatementMode) -> Result<StatementId> {
         // An enclosing statement must not get a later snapshot than this one.
@@ -215,6 +229,9 @@ impl Statements for EngineTransaction {
         if self.begin_write(state, id)? {
             state.overlay.note_nested_write(id, tree, key)?;
         }
+        if value.is_some() {
+            state.note_rewrites(tree, [key]);
+        }
         state.overlay.write(tree, key, value.map_or(Write::Delete, Write::Put))
     }
 
@@ -227,6 +244,7 @@ impl Statements for EngineTransaction {
         if self.begin_write(state, id)? {
             rows.iter().try_for_each(|(key, _)| state.overlay.note_nested_write(id, tree, key))?;
         }
+        state.note_rewrites(tree, rows.iter().map(|(key, _)| *key));
         state.overlay.write_all(tree, rows.into_iter().map(|(key, value)| (key, Write::Put(value))))
     }
 
