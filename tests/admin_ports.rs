@@ -151,7 +151,7 @@ async fn displayed_statements_hold_no_passwords() {
         ("ALTER ROLE r PASSWORD $$sesame$$", "ALTER ROLE r PASSWORD $1"),
         ("alter user r password /* it's */ $x$sesame$x$", "alter user r password /* it's */ $1"),
         ("DO $$ BEGIN ALTER ROLE r PASSWORD 'sesame'; END $$", "DO $1"),
-        ("SELECT U&'sesame', N'sesame', 1.5, x'ff' AS password", "SELECT $1, $2, $3, $4 AS password"),
+        ("SELECT U&'sesame', N'sesame', 1.5, x'ff' AS password", "SELECT $1, N$2, $3, $4 AS password"),
         ("SELECT 1 AS one; ALTER ROLE r PASSWORD 'sesame'", "SELECT $1 AS one"),
         (&long, "ALTER ROLE r PASSWORD …"),
     ] {
