@@ -297,6 +297,35 @@ fn one_version_of_what_crosses_crates() {
     report("one version each in Cargo.lock", &twice.map(|name| (*name).to_owned()).collect::<Vec<_>>());
 }
 
+#[test]
+fn one_version_number_everywhere() {
+    let workspace = read("Cargo.toml");
+    let version = workspace.lines().find_map(|line| line.strip_prefix("version = \"")?.strip_suffix('"'));
+    let version = version.expect("the workspace has a version");
+    let mut offenders = Vec::new();
+    for name in CRATES.iter().filter(|name| !read(&format!("{name}/Cargo.toml")).contains("\nversion.workspace = true"))
+    {
+        offenders.push(format!("{name}: does not take the workspace's version"));
+    }
+    let changelog = read("CHANGELOG.md");
+    let mut releases = changelog.lines().filter_map(|line| line.strip_prefix("## "));
+    if !releases.next().is_some_and(|newest| newest.starts_with(&format!("{version} ("))) {
+        offenders.push("CHANGELOG.md: begins with another version".to_owned());
+    }
+    offenders
+        .extend(releases.filter(|older| older.contains("unreleased")).map(|older| format!("CHANGELOG.md: {older}")));
+    let manifest = read("deploy/kubernetes/kustomization.yaml");
+    let tags: Vec<&str> = manifest.split("newTag: \"").skip(1).filter_map(|rest| rest.split('"').next()).collect();
+    if tags.is_empty() || tags.iter().any(|tag| *tag != version) {
+        offenders.push(format!("deploy/kubernetes/kustomization.yaml: images are tagged {tags:?}"));
+    }
+    // The OpenAPI document has its crate's version unless it names one.
+    if read("control/src/admin/openapi.rs").contains("version =") {
+        offenders.push("control/src/admin/openapi.rs: names a version".to_owned());
+    }
+    report(&format!("the version is {version} everywhere"), &offenders);
+}
+
 /// A failed fsync makes untrue what rests on one, and each of these has its test (FAULTS 6). Caches and temporary files sync
 /// nothing, because nothing rests on them.
 #[test]

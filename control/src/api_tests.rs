@@ -32,7 +32,7 @@ impl StatusSource for Fixed {
 
 fn state(reasons: &[&str]) -> ClusterStatus {
     ClusterStatus {
-        version: "0.1.0".to_owned(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
         healthy: reasons.is_empty(),
         reasons: reasons.iter().map(|&reason| reason.to_owned()).collect(),
         compute: Some(ComputeStatus {

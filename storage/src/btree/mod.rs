@@ -3,7 +3,7 @@
 //! A tree is named by its root page, which never moves: when the root is full its content is pushed down
 //! into a new page. Rows live in leaves; internal pages hold truncated separators. There are no sibling
 //! pointers and no latches: a reader works at one LSN, at which every page is immutable, and the one
-//! writer changes the latest versions (DESIGN §1).
+//! writer changes the latest versions.
 //!
 //! | to … | use |
 //! |---|---|
