@@ -15,6 +15,6 @@ pub fn may_be_long(data_type: DataType) -> bool {
         Text | Bytea | Json | Jsonb => true,
         // The modifier is the length in characters and four.
         Varchar | Bpchar => data_type.modifier < 0 || (data_type.modifier - 4) > LONG_BYTES as i32 / CHARACTER_BYTES,
-        _ => false,
+        base => base.extension().is_some_and(|of| of.info.length < 0),
     }
 }

@@ -160,7 +160,7 @@ fn take_u32(rest: &mut &[u8]) -> Result<u32> {
 }
 
 /// What each tag of a scalar stands for; arrays and records have tags of their own.
-const SCALARS: [DataType; 28] = [
+const SCALARS: [DataType; 26] = [
     DataType::BOOL,
     DataType::INT2,
     DataType::INT4,
@@ -183,11 +183,9 @@ const SCALARS: [DataType; 28] = [
     DataType::PG_LSN,
     DataType::TIMETZ,
     DataType::INET,
-    DataType::MACADDR,
     DataType::BIT,
     DataType::new(BaseType::Enum),
     DataType::CITEXT,
-    DataType::MACADDR8,
     DataType::MONEY,
 ];
 
@@ -216,16 +214,17 @@ fn scalar_tag(value: &Datum) -> u8 {
         Datum::PgLsn(_) => 19,
         Datum::Timetz(..) => 20,
         Datum::Inet(_) => 21,
-        Datum::Macaddr(_) => 22,
-        Datum::Bits(_) => 23,
-        Datum::Enum(_) => 24,
-        Datum::Citext(_) => 25,
-        Datum::Macaddr8(_) => 26,
-        Datum::Money(_) => 27,
-        Datum::Null | Datum::Range(_) | Datum::Array(_) | Datum::Record(_) => unreachable!("{value:?} is not a scalar"),
+        Datum::Bits(_) => 22,
+        Datum::Enum(_) => 23,
+        Datum::Citext(_) => 24,
+        Datum::Money(_) => 25,
+        Datum::Null | Datum::Extension(_) | Datum::Range(_) | Datum::Array(_) | Datum::Record(_) => {
+            unreachable!("{value:?} is not a scalar")
+        }
     }
 }
 
+const TAG_EXTENSION: u8 = 27;
 const TAG_RANGE: u8 = 28;
 const TAG_NULL: u8 = 29;
 const TAG_ARRAY: u8 = 30;
@@ -256,6 +255,12 @@ fn write_tagged(datum: &Datum, out: &mut Vec<u8>) {
             encode_value(datum, out);
             let length = (out.len() - at - 4) as u32;
             out[at..at + 4].copy_from_slice(&length.to_le_bytes());
+        }
+        Datum::Extension(value) => {
+            out.push(TAG_EXTENSION);
+            out.extend_from_slice(&(value.of.info.base as u32).to_le_bytes());
+            out.extend_from_slice(&(value.bytes.len() as u32).to_le_bytes());
+            out.extend_from_slice(&value.bytes);
         }
         Datum::Record(record) => {
             out.push(TAG_RECORD);
@@ -311,11 +316,14 @@ fn read_tagged(rest: &mut &[u8]) -> Result<Datum> {
             Ok(Datum::Array(Arc::new(Array { element, dimensions, elements })))
         }
         tag => {
-            let data_type = SCALARS.get(usize::from(tag)).ok_or_else(damaged)?;
+            let data_type = match tag {
+                TAG_EXTENSION => DataType::from_oid(take_u32(rest)?),
+                _ => SCALARS.get(usize::from(tag)).copied(),
+            };
             let length = take_u32(rest)? as usize;
             let (bytes, tail) = rest.split_at_checked(length).ok_or_else(damaged)?;
             *rest = tail;
-            decode_value(*data_type, bytes)
+            decode_value(data_type.ok_or_else(damaged)?, bytes)
         }
     }
 }

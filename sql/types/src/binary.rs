@@ -108,8 +108,6 @@ fn decode_bare(bytes: &[u8], data_type: DataType, context: &EvalContext) -> Resu
                 self::Inet::from_wire(bytes).filter(|value| data_type.base == Inet || value.network() == *value);
             Datum::Inet(Arc::new(value.ok_or_else(|| malformed(data_type))?))
         }
-        Macaddr => Datum::Macaddr(fixed(bytes, data_type)?),
-        Macaddr8 => Datum::Macaddr8(fixed(bytes, data_type)?),
         Money => Datum::Money(i64::from_be_bytes(fixed(bytes, data_type)?)),
         Bit | Varbit => {
             let (length, bits) = bytes.split_first_chunk::<4>().ok_or_else(|| malformed(data_type))?;
@@ -120,6 +118,7 @@ fn decode_bare(bytes: &[u8], data_type: DataType, context: &EvalContext) -> Resu
             Datum::Bits(Arc::new(BitString::new(length, bits.to_vec())))
         }
         Enum => super::custom::parse_label(utf8(bytes)?, data_type, context)?,
+        base if let Some(of) = base.extension() => of.datum((of.receive)(bytes).ok_or_else(|| malformed(data_type))?),
         base if base.range_subtype().is_some() => range::decode(bytes, data_type, context)?,
         _ => {
             let message = format!("no binary input function available for type {}", data_type.name());
@@ -213,8 +212,7 @@ pub fn encode(value: &Datum, data_type: DataType, context: &EvalContext, out: &m
             out.extend_from_slice(&west.to_be_bytes());
         }
         Datum::Inet(value) => out.extend(value.to_wire(data_type.base == BaseType::Cidr)),
-        Datum::Macaddr(value) => out.extend_from_slice(value),
-        Datum::Macaddr8(value) => out.extend_from_slice(value),
+        Datum::Extension(value) => (value.of.send)(&value.bytes, out),
         Datum::Money(cents) => out.extend_from_slice(&cents.to_be_bytes()),
         Datum::Bits(value) => {
             out.extend_from_slice(&value.len().to_be_bytes());

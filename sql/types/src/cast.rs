@@ -110,12 +110,11 @@ fn catalog_cast(from: BaseType, to: BaseType) -> Option<CastContext> {
         (Inet, Cidr) => Assignment,
         (Int4 | Int8, Bit) | (Bit, Int4 | Int8) => Explicit,
         (Interval, Time) => Assignment,
-        (Macaddr, Macaddr8) | (Macaddr8, Macaddr) => Implicit,
         (Int4 | Int8 | Numeric, Money) | (Money, Numeric) => Assignment,
         (Json, Jsonb) | (Jsonb, Json) => Assignment,
         (Jsonb, Bool | Numeric | Float4 | Float8 | Int2 | Int4 | Int8) => Explicit,
         (from, to) if to.range_of_multirange() == Some(from) => Explicit,
-        _ => return None,
+        _ => crate::extension::Cast::find(from, to)?.context,
     })
 }
 

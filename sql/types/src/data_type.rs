@@ -168,7 +168,7 @@ shorthands! {
     REGCLASS = Regclass, REGTYPE = Regtype, REGPROC = Regproc, RECORD = Record, PG_LSN = PgLsn,
     INTERNAL_CHAR = InternalChar, XID = Xid, REGNAMESPACE = Regnamespace, REGROLE = Regrole,
     REGPROCEDURE = Regprocedure, REGOPER = Regoper, REGOPERATOR = Regoperator,
-    TID = Tid, JSONPATH = Jsonpath, INET = Inet, CIDR = Cidr, MACADDR = Macaddr, MACADDR8 = Macaddr8, MONEY = Money, BIT = Bit, VARBIT = Varbit, TIMETZ = Timetz,
+    TID = Tid, JSONPATH = Jsonpath, INET = Inet, CIDR = Cidr, MONEY = Money, BIT = Bit, VARBIT = Varbit, TIMETZ = Timetz,
     CITEXT = Citext, HSTORE = Hstore, INT4RANGE = Int4Range, NUMRANGE = NumRange, TSRANGE = TsRange,
     TSTZRANGE = TstzRange, DATERANGE = DateRange, INT8RANGE = Int8Range, INT4MULTIRANGE = Int4Multirange,
     NUMMULTIRANGE = NumMultirange, TSMULTIRANGE = TsMultirange, TSTZMULTIRANGE = TstzMultirange,

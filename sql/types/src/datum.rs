@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::extension::Extension;
 use super::numeric::Numeric;
 use super::range::Ranges;
 use super::{BitString, DataType, Inet, Record};
@@ -60,18 +61,16 @@ pub enum Datum {
     Timetz(i64, i32),
     /// inet, cidr
     Inet(Arc<Inet>),
-    /// macaddr
-    Macaddr([u8; 6]),
-    /// macaddr8
-    Macaddr8([u8; 8]),
     /// money: cents
     Money(i64),
     /// bit, bit varying
     Bits(Arc<BitString>),
-    /// an enum's label: its place in the order of all labels, which never changes (`catalog/custom_type.rs`)
+    /// an enum's label: its place in the order of all labels, which never changes (`enum_label.rs`)
     Enum(u64),
     /// a range or multirange
     Range(Arc<Ranges>),
+    /// a type that is defined by a table of operations, such as macaddr
+    Extension(Extension),
     /// an array
     Array(Arc<Array>),
     /// a row

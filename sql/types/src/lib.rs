@@ -18,6 +18,7 @@ pub mod datetime;
 mod datum;
 pub mod encoding;
 mod enum_label;
+pub mod extension;
 pub mod functions;
 #[cfg(test)]
 pub(crate) mod golden;

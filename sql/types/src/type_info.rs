@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use super::extension::{self, ExtensionType};
 use super::{BaseType, DataType, IntervalFields, custom};
 use crate::error::{Result, SqlError, SqlState};
 
@@ -26,7 +27,7 @@ pub enum Category {
 }
 
 /// One row of `pg_type`.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub struct TypeInfo {
     /// The type.
     pub base: BaseType,
@@ -45,7 +46,10 @@ pub struct TypeInfo {
 }
 
 macro_rules! types {
-    ($($base:ident $name:literal $sql:literal $length:literal $category:ident $preferred:literal $array:literal)*) => {
+    (
+        { $($base:ident $name:literal $sql:literal $length:literal $category:ident $preferred:literal $array:literal)* }
+        extensions { $($extension:ident $table:path,)* }
+    ) => {
         /// Every base type.
         pub static TYPES: &[TypeInfo] = &[
             $(TypeInfo {
@@ -56,22 +60,35 @@ macro_rules! types {
                 category: Category::$category,
                 preferred: $preferred,
                 array_oid: $array,
-            }),*
+            },)*
+            $($table.info,)*
         ];
+
+        impl BaseType {
+            /// Its operations, if it is defined by a table of them.
+            #[inline]
+            pub fn extension(self) -> Option<&'static ExtensionType> {
+                match self {
+                    $(BaseType::$extension => Some(&$table),)*
+                    _ => None,
+                }
+            }
+        }
 
         /// Position in [`TYPES`].
         fn position(base: BaseType) -> usize {
             #[repr(usize)]
-            enum Position { $($base),* }
+            enum Position { $($base,)* $($extension,)* }
             match base {
                 $(BaseType::$base => Position::$base as usize,)*
+                $(BaseType::$extension => Position::$extension as usize,)*
                 BaseType::Enum => TYPES.len(),
             }
         }
     };
 }
 
-types! {
+types! {{
     Bool "bool" "boolean" 1 Boolean true 1000
     Bytea "bytea" "bytea" -1 UserDefined false 1001
     InternalChar "char" "\"char\"" 1 Internal false 1002
@@ -102,8 +119,6 @@ types! {
     Timetz "timetz" "time with time zone" 12 DateTime false 1270
     Inet "inet" "inet" -1 Network true 1041
     Cidr "cidr" "cidr" -1 Network false 651
-    Macaddr "macaddr" "macaddr" 6 UserDefined false 1040
-    Macaddr8 "macaddr8" "macaddr8" 8 UserDefined false 775
     Money "money" "money" 8 Numeric false 791
     Bit "bit" "bit" -1 BitString false 1561
     Varbit "varbit" "bit varying" -1 BitString true 1563
@@ -141,6 +156,10 @@ types! {
     AnyCompatible "anycompatible" "anycompatible" 4 Pseudo false 0
     AnyCompatibleArray "anycompatiblearray" "anycompatiblearray" -1 Pseudo false 0
 }
+extensions {
+    Macaddr extension::macaddr::MACADDR,
+    Macaddr8 extension::macaddr::MACADDR8,
+}}
 
 /// What all enums have in common; their names stand in the catalog.
 static ENUM: TypeInfo = TypeInfo {
@@ -286,6 +305,9 @@ impl DataType {
                 let (word, rest) = info.sql_name.split_once(' ').unwrap_or((info.sql_name, ""));
                 format!("{word}({modifier}) {rest}{brackets}")
             }
+            base if let Some(operations) = base.extension().and_then(|found| found.modifier.as_ref()) => {
+                format!("{}{}{brackets}", info.sql_name, (operations.output)(modifier))
+            }
             _ => format!("{}{brackets}", info.sql_name),
         }
     }
@@ -358,6 +380,9 @@ impl DataType {
         let name = self.base.info().name;
         match (self.base, arguments) {
             (_, []) => Ok(-1),
+            (base, _) if let Some(operations) = base.extension().and_then(|found| found.modifier.as_ref()) => {
+                (operations.input)(arguments)
+            }
             (BaseType::Varchar | BaseType::Bpchar, [length]) => {
                 let shown = if self.base == BaseType::Bpchar { "char" } else { name };
                 match length {

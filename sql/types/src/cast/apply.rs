@@ -41,6 +41,9 @@ fn convert(value: &Datum, from: DataType, to: DataType, explicit: bool, context:
     if from.array || to.array || from.base == B::Unknown {
         return through_text(value, from, to, context);
     }
+    if let Some(cast) = crate::extension::Cast::find(from.base, to.base) {
+        return (cast.convert)(value);
+    }
     match to.base {
         B::Int2 | B::Int4 | B::Int8 => to_integer(value, from, to, context),
         B::Float4 => match to_number(value, from) {
@@ -94,20 +97,6 @@ fn convert(value: &Datum, from: DataType, to: DataType, explicit: bool, context:
                 cents.as_i64().map(Datum::Money).ok_or_else(|| cannot_cast(from, to))
             }
             None => through_text(value, from, to, context),
-        },
-        B::Macaddr8 => match value {
-            Datum::Macaddr([a, b, c, d, e, f]) => Ok(Datum::Macaddr8([*a, *b, *c, 0xff, 0xfe, *d, *e, *f])),
-            _ => through_text(value, from, to, context),
-        },
-        B::Macaddr => match value {
-            Datum::Macaddr8([a, b, c, 0xff, 0xfe, d, e, f]) => Ok(Datum::Macaddr([*a, *b, *c, *d, *e, *f])),
-            Datum::Macaddr8(_) => {
-                let message = "macaddr8 data out of range to convert to macaddr";
-                let hint = "Only addresses with FF and FE in the 4th and 5th bytes from the left, as in \
-                            xx:xx:xx:ff:fe:xx:xx:xx, can be converted from macaddr8 to macaddr.";
-                Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message).with_hint(hint))
-            }
-            _ => through_text(value, from, to, context),
         },
         B::Inet | B::Cidr => match value {
             Datum::Inet(address) if to.base == B::Cidr => Ok(Datum::Inet(Arc::new(address.network()))),

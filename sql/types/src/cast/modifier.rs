@@ -32,6 +32,7 @@ pub fn apply_modifier(value: Datum, data_type: DataType, explicit: bool) -> Resu
             // A value of the column's scale that is small enough is the common case.
             value.apply_modifier(modifier).map(Datum::Numeric)
         }
+        (Datum::Extension(value), _) => value.fit(modifier, explicit),
         (Datum::Timetz(us, west), BaseType::Timetz) => Ok(Datum::Timetz(round_to_digits(us, modifier), west)),
         (Datum::Bits(bits), BaseType::Bit | BaseType::Varbit) => {
             let varying = data_type.base == BaseType::Varbit;

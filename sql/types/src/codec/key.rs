@@ -31,7 +31,7 @@ pub fn key_is_exact(data_type: DataType) -> bool {
     match data_type.base {
         Numeric | Float4 | Float8 | Interval | Jsonb | Citext | NumRange | NumMultirange => false,
         Bpchar => data_type.modifier >= 0,
-        _ => true,
+        base => base.extension().is_none_or(|of| of.order.key_is_exact),
     }
 }
 
@@ -91,8 +91,7 @@ fn put(value: &Datum, data_type: DataType, out: &mut Vec<u8>) -> Result<()> {
             key::put_u8(out, value.bits);
             key::put_fixed(out, &value.number().to_be_bytes());
         }
-        (B::Macaddr, Datum::Macaddr(value)) => key::put_fixed(out, value),
-        (B::Macaddr8, Datum::Macaddr8(value)) => key::put_fixed(out, value),
+        (base, Datum::Extension(value)) if base == value.of.info.base => (value.of.order.put_key)(&value.bytes, out),
         (B::Money, Datum::Money(cents)) => key::put_i64(out, *cents),
         (B::Bit | B::Varbit, Datum::Bits(value)) => {
             key::put_bytes(out, value.bytes());
@@ -261,8 +260,6 @@ fn take(reader: &mut KeyReader<'_>, data_type: DataType) -> Result<Datum> {
             let family = if width == 32 { IpAddr::from([0; 4]) } else { IpAddr::from([0; 16]) };
             Datum::Inet(Arc::new(Inet { address: family, bits }.with_number(number)))
         }
-        B::Macaddr => Datum::Macaddr(reader.take_array().map_err(malformed)?),
-        B::Macaddr8 => Datum::Macaddr8(reader.take_array().map_err(malformed)?),
         B::Money => Datum::Money(reader.take_i64().map_err(malformed)?),
         B::Bit | B::Varbit => {
             let mut bytes = Vec::new();
@@ -278,6 +275,7 @@ fn take(reader: &mut KeyReader<'_>, data_type: DataType) -> Result<Datum> {
         | B::Regtype
         | B::Regnamespace
         | B::Regrole => Datum::Oid(reader.take_u32().map_err(malformed)?),
+        base if let Some(of) = base.extension() => of.datum((of.order.take_key)(reader).map_err(malformed)?),
         base => match base.range_subtype() {
             Some(subtype) => return super::range::take_key(reader, subtype),
             None => return Err(corrupted(format_args!("a key of type {}", data_type.name()))),

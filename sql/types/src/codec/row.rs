@@ -43,11 +43,10 @@ pub fn column_width(data_type: DataType) -> ColumnWidth {
         Int2 => ColumnWidth::Fixed(2),
         Int4 | Float4 | Date | Oid | Xid | Regproc | Regprocedure | Regoper | Regoperator | Regclass | Regtype
         | Regnamespace | Regrole => ColumnWidth::Fixed(4),
-        Int8 | Float8 | Time | Timestamp | Timestamptz | PgLsn | Enum | Macaddr8 | Money => ColumnWidth::Fixed(8),
+        Int8 | Float8 | Time | Timestamp | Timestamptz | PgLsn | Enum | Money => ColumnWidth::Fixed(8),
         Interval | Uuid => ColumnWidth::Fixed(16),
         Timetz => ColumnWidth::Fixed(12),
-        Macaddr => ColumnWidth::Fixed(6),
-        _ => ColumnWidth::Variable,
+        base => base.extension().map_or(ColumnWidth::Variable, |of| of.column_width()),
     }
 }
 
@@ -82,8 +81,7 @@ pub fn encode_value(value: &Datum, out: &mut Vec<u8>) {
             out.extend_from_slice(&west.to_le_bytes());
         }
         Datum::Inet(value) => out.extend(value.to_wire(false)),
-        Datum::Macaddr(value) => out.extend_from_slice(value),
-        Datum::Macaddr8(value) => out.extend_from_slice(value),
+        Datum::Extension(value) => out.extend_from_slice(&value.bytes),
         Datum::Money(cents) => out.extend_from_slice(&cents.to_le_bytes()),
         Datum::Bits(value) => {
             out.extend_from_slice(&value.len().to_le_bytes());
@@ -234,13 +232,12 @@ pub fn decode_value(data_type: DataType, bytes: &[u8]) -> Result<Datum> {
         BaseType::Inet | BaseType::Cidr => {
             Inet::from_wire(bytes).map(|value| Datum::Inet(Arc::new(value))).ok_or_else(|| corrupted("inet"))
         }
-        BaseType::Macaddr => Ok(Datum::Macaddr(fixed(bytes)?)),
-        BaseType::Macaddr8 => Ok(Datum::Macaddr8(fixed(bytes)?)),
         BaseType::Money => Ok(Datum::Money(i64::from_le_bytes(fixed(bytes)?))),
         BaseType::Bit | BaseType::Varbit => {
             let (length, bits) = bytes.split_first_chunk::<4>().ok_or_else(|| corrupted("bit"))?;
             Ok(Datum::Bits(Arc::new(BitString::new(u32::from_le_bytes(*length), bits.to_vec()))))
         }
+        base if let Some(of) = base.extension() => of.decode(bytes).ok_or_else(|| corrupted(of.info.name)),
         base => match base.range_subtype() {
             Some(subtype) => super::range::decode_row(subtype, bytes),
             None => Err(SqlError::unsupported(format!("a column of type {}", data_type.name()))),

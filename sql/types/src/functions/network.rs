@@ -1,4 +1,4 @@
-//! Functions and operators of inet, cidr and macaddr.
+//! Functions and operators of inet and cidr.
 
 use std::sync::Arc;
 
@@ -70,28 +70,6 @@ fn merge(left: &Inet, right: &Inet) -> Result<Inet> {
     Ok(Inet { bits: common.unwrap_or(0), ..*left }.network())
 }
 
-/// Bytes of two MAC addresses put together.
-fn combine_macs(left: &Datum, right: &Datum, with: fn(u8, u8) -> u8) -> Result<Datum> {
-    match (left, right) {
-        (Datum::Macaddr(a), Datum::Macaddr(b)) => Ok(Datum::Macaddr(std::array::from_fn(|at| with(a[at], b[at])))),
-        (Datum::Macaddr8(a), Datum::Macaddr8(b)) => Ok(Datum::Macaddr8(std::array::from_fn(|at| with(a[at], b[at])))),
-        _ => Err(unexpected(left)),
-    }
-}
-
-macro_rules! mac_operators {
-    ($($name:ident)*) => {
-        /// Bit operations on MAC addresses.
-        pub static MAC_OPERATORS: &[ScalarFunction] = &[$(
-            scalar("~", &[T::$name], T::$name, |_, args| combine_macs(&args[0], &args[0], |a, _| !a)).infix(),
-            scalar("&", &[T::$name, T::$name], T::$name, |_, args| combine_macs(&args[0], &args[1], |a, b| a & b)).infix(),
-            scalar("|", &[T::$name, T::$name], T::$name, |_, args| combine_macs(&args[0], &args[1], |a, b| a | b)).infix(),
-        )*];
-    };
-}
-
-mac_operators! { MACADDR MACADDR8 }
-
 /// The signatures.
 pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("<<", &[T::INET, T::INET], T::BOOL, |_, args| within(&args[0], &args[1], true)).infix(),
@@ -161,19 +139,4 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
         Ok(Datum::Bool(inet(&args[0])?.width() == inet(&args[1])?.width()))
     }),
     scalar("inet_merge", &[T::INET, T::INET], T::CIDR, |_, args| datum(merge(inet(&args[0])?, inet(&args[1])?)?)),
-    scalar("trunc", &[T::MACADDR], T::MACADDR, |_, args| match &args[0] {
-        Datum::Macaddr([a, b, c, ..]) => Ok(Datum::Macaddr([*a, *b, *c, 0, 0, 0])),
-        other => Err(unexpected(other)),
-    }),
-    scalar("trunc", &[T::MACADDR8], T::MACADDR8, |_, args| match &args[0] {
-        Datum::Macaddr8([a, b, c, ..]) => Ok(Datum::Macaddr8([*a, *b, *c, 0, 0, 0, 0, 0])),
-        other => Err(unexpected(other)),
-    }),
-    scalar("macaddr8_set7bit", &[T::MACADDR8], T::MACADDR8, |_, args| match &args[0] {
-        Datum::Macaddr8([first, rest @ ..]) => {
-            let [b, c, d, e, f, g, h] = *rest;
-            Ok(Datum::Macaddr8([first | 2, b, c, d, e, f, g, h]))
-        }
-        other => Err(unexpected(other)),
-    }),
 ];

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use super::{AggregateFunction, Builtin, FunctionRef, ScalarFunction, TableFunction};
 
 /// Scalar functions and operators, topic by topic.
-static SCALARS: &[&[ScalarFunction]] = &[
+static TOPICS: &[&[ScalarFunction]] = &[
     super::operators::comparison::OPERATORS,
     super::operators::arithmetic::OPERATORS,
     super::operators::text::OPERATORS,
@@ -41,7 +41,6 @@ static SCALARS: &[&[ScalarFunction]] = &[
     super::trigram::FUNCTIONS,
     super::money::FUNCTIONS,
     super::network::FUNCTIONS,
-    super::network::MAC_OPERATORS,
     super::privileges::FUNCTIONS,
     super::privileges::MEMBERSHIP,
     super::range::INT4,
@@ -55,6 +54,12 @@ static SCALARS: &[&[ScalarFunction]] = &[
     super::string::FUNCTIONS,
     super::citext::FUNCTIONS,
 ];
+
+/// [`TOPICS`], then the functions of extension types.
+static SCALARS: LazyLock<Vec<&[ScalarFunction]>> = LazyLock::new(|| {
+    let extensions = crate::types::TYPES.iter().filter_map(|info| info.base.extension());
+    TOPICS.iter().chain(extensions.flat_map(|of| of.functions)).copied().collect()
+});
 
 static AGGREGATES: &[&[AggregateFunction]] = &[
     super::aggregates::basic::AGGREGATES,
@@ -91,7 +96,7 @@ fn by_name<T: Builtin>(groups: &'static [&'static [T]], name: impl Fn(&T) -> Opt
 }
 
 macro_rules! lookups {
-    ($($(#[$doc:meta])* $name:ident: $type:ty = $groups:ident, $key:expr;)*) => {
+    ($($(#[$doc:meta])* $name:ident: $type:ty = $groups:expr, $key:expr;)*) => {
         $($(#[$doc])*
         pub fn $name(name: &str) -> &'static [FunctionRef<$type>] {
             static NAMES: LazyLock<ByName<$type>> = LazyLock::new(|| by_name($groups, $key));
@@ -102,9 +107,9 @@ macro_rules! lookups {
 
 lookups! {
     /// Scalar functions of a name.
-    functions: ScalarFunction = SCALARS, |function| (!function.operator).then_some(function.name);
+    functions: ScalarFunction = &SCALARS, |function| (!function.operator).then_some(function.name);
     /// Operators of a symbol.
-    operators: ScalarFunction = SCALARS, |function| function.operator.then_some(function.name);
+    operators: ScalarFunction = &SCALARS, |function| function.operator.then_some(function.name);
     /// Aggregates of a name.
     aggregates: AggregateFunction = AGGREGATES, |function| Some(function.name);
     /// Set-returning functions of a name.

@@ -87,8 +87,6 @@ fn parse_bare(text: &str, data_type: DataType, context: &EvalContext) -> Result<
             Datum::Timetz(us, west)
         }
         Inet | Cidr => Datum::Inet(Arc::new(self::Inet::parse(text, data_type.base == Cidr)?)),
-        Macaddr => Datum::Macaddr(network::parse_macaddr(text)?),
-        Macaddr8 => Datum::Macaddr8(network::parse_macaddr8(text)?),
         Money => Datum::Money(money::parse(text)?),
         Bit | Varbit => Datum::Bits(Arc::new(BitString::parse(text)?)),
         Enum => custom::parse_label(text, data_type, context)?,
@@ -98,7 +96,9 @@ fn parse_bare(text: &str, data_type: DataType, context: &EvalContext) -> Result<
         }
         Void => Datum::Null,
         Record => return Err(SqlError::unsupported("input of anonymous composite types")),
-        Any | AnyArray | AnyElement | AnyEnum | AnyCompatible | AnyCompatibleArray => {
+        base if let Some(of) = base.extension() => of.datum((of.input)(text, context)?),
+        // Pseudo-types.
+        _ => {
             let message = format!("cannot accept a value of type {}", name());
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
@@ -202,8 +202,7 @@ pub fn format(value: &Datum, data_type: DataType, context: &EvalContext, out: &m
         }
         Datum::Timetz(us, west) => datetime::format_timetz(*us, *west, out),
         Datum::Inet(value) => value.format(data_type.base == BaseType::Cidr, out),
-        Datum::Macaddr(value) => network::format_macaddr(value, out),
-        Datum::Macaddr8(value) => network::format_macaddr(value, out),
+        Datum::Extension(value) => (value.of.output)(&value.bytes, context, out),
         Datum::Money(cents) => money::format(*cents, out),
         Datum::Bits(value) => value.format(out),
         Datum::Enum(position) => out.push_str(&custom::label(*position, data_type.custom, context)),

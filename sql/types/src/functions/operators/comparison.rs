@@ -41,6 +41,18 @@ mixed_evaluators! {
     mixed_greater_equal: is_ge;
 }
 
+/// The six comparison operators of two operands that [`Datum::compare`] orders.
+pub const fn comparisons(operands: &'static [DataType; 2]) -> [ScalarFunction; 6] {
+    [
+        operator("=", operands, DataType::BOOL, equal),
+        operator("<>", operands, DataType::BOOL, not_equal),
+        operator("<", operands, DataType::BOOL, less),
+        operator("<=", operands, DataType::BOOL, less_equal),
+        operator(">", operands, DataType::BOOL, greater),
+        operator(">=", operands, DataType::BOOL, greater_equal),
+    ]
+}
+
 const ANY_ARRAY: DataType = DataType::new(BaseType::AnyArray);
 const ANY_ENUM: DataType = DataType::new(BaseType::AnyEnum);
 
@@ -98,7 +110,7 @@ comparisons! {
         BYTEA BYTEA;
         DATE DATE; TIME TIME; TIMESTAMP TIMESTAMP; TIMESTAMPTZ TIMESTAMPTZ; INTERVAL INTERVAL;
         UUID UUID; JSONB JSONB; OID OID; TID TID; PG_LSN PG_LSN; RECORD RECORD;
-        TIMETZ TIMETZ; INET INET; MACADDR MACADDR; MACADDR8 MACADDR8; MONEY MONEY; BIT BIT; VARBIT VARBIT;
+        TIMETZ TIMETZ; INET INET; MONEY MONEY; BIT BIT; VARBIT VARBIT;
     }
     mixed {
         DATE TIMESTAMP; DATE TIMESTAMPTZ;

@@ -1,0 +1,168 @@
+//! Base types that are defined by a table of operations, an [`ExtensionType`], rather than by a variant of [`Datum`].
+//!
+//! A value is its stored bytes. Input and output, rows, keys, sorts, hash tables, arrays and casts reach the type only
+//! through its table, so a new type is one file in this directory. Its name goes into [`BaseType`] and into the list
+//! `extensions` in `type_info.rs`. `macaddr.rs` is an example.
+
+pub(crate) mod macaddr;
+#[cfg(test)]
+mod tests;
+
+use std::cmp::Ordering;
+use std::fmt;
+use std::hash::Hasher;
+use std::sync::Arc;
+
+use storage::key::{self, KeyReader, MalformedKey};
+use storage::row::ColumnWidth;
+
+use super::cast::CastContext;
+use super::{BaseType, Datum, TypeInfo};
+use crate::error::{Result, SqlError};
+use crate::functions::{EvalContext, ScalarFunction};
+
+/// The operations of a type. Each `&[u8]` is a value in its stored form, which must never change once it is released.
+pub struct ExtensionType {
+    /// The row of `pg_type`. A positive `length` is the number of bytes that every value has.
+    pub info: TypeInfo,
+    /// Text input: 22P02 for malformed text.
+    pub input: fn(&str, &EvalContext) -> Result<Vec<u8>>,
+    /// Text output.
+    pub output: fn(&[u8], &EvalContext, &mut String),
+    /// Binary input; `None` for a malformed message.
+    pub receive: fn(&[u8]) -> Option<Vec<u8>>,
+    /// Binary output.
+    pub send: fn(&[u8], &mut Vec<u8>),
+    /// Equality and order.
+    pub order: Order,
+    /// The numbers in parentheses after the type's name, if it takes any.
+    pub modifier: Option<Modifier>,
+    /// Casts from and to this type, other than those through text. A cast between two extension types is listed by one of them.
+    pub casts: &'static [Cast],
+    /// Its functions and operators, in groups. [`crate::functions::comparisons`] makes the group of `=`, `<` and the rest.
+    pub functions: &'static [&'static [ScalarFunction]],
+}
+
+/// The order of a type. Equal values must have equal hashes and keys, and keys must sort as the values do.
+#[derive(Clone, Copy)]
+pub struct Order {
+    /// Compares two values.
+    pub compare: fn(&[u8], &[u8]) -> Ordering,
+    /// Hashes a value.
+    pub hash: fn(&[u8], &mut dyn Hasher),
+    /// Appends a value to an index key. No key may be the beginning of another.
+    pub put_key: fn(&[u8], &mut Vec<u8>),
+    /// Reads what `put_key` has written.
+    pub take_key: fn(&mut KeyReader<'_>) -> Result<Vec<u8>, MalformedKey>,
+    /// Whether `take_key` returns the value itself, and not merely an equal one.
+    pub key_is_exact: bool,
+}
+
+impl Order {
+    /// The order of the stored bytes, for values of any length.
+    pub const BYTEWISE: Self = Self {
+        compare: |a, b| a.cmp(b),
+        hash: |value, state| state.write(value),
+        put_key: |value, out| key::put_bytes(out, value),
+        take_key: |reader| {
+            let mut value = Vec::new();
+            reader.take_bytes(&mut value)?;
+            Ok(value)
+        },
+        key_is_exact: true,
+    };
+
+    /// The order of the stored bytes, for values of `N` bytes.
+    pub const fn fixed<const N: usize>() -> Self {
+        Self {
+            put_key: |value, out| key::put_fixed(out, value),
+            take_key: |reader| reader.take_array::<N>().map(Vec::from),
+            ..Self::BYTEWISE
+        }
+    }
+}
+
+/// The operations on a type modifier, which is never negative.
+pub struct Modifier {
+    /// The modifier for the numbers after the type's name: 22023 if they are out of range.
+    pub input: fn(&[i32]) -> Result<i32>,
+    /// Those numbers as text, with their parentheses.
+    pub output: fn(i32) -> String,
+    /// Fits a value to a modifier. The flag is true in an explicit cast, which may truncate where an assignment must fail.
+    pub apply: fn(&[u8], i32, bool) -> Result<Vec<u8>>,
+}
+
+/// A row of `pg_cast`.
+pub struct Cast {
+    /// The source type.
+    pub from: BaseType,
+    /// The target type.
+    pub to: BaseType,
+    /// The weakest context in which it applies.
+    pub context: CastContext,
+    /// Converts a value that is not NULL.
+    pub convert: fn(&Datum) -> Result<Datum>,
+}
+
+impl Cast {
+    /// The cast between two types, if an extension type lists one.
+    pub(crate) fn find(from: BaseType, to: BaseType) -> Option<&'static Self> {
+        let mut listed = [from, to].into_iter().filter_map(BaseType::extension).flat_map(|found| found.casts);
+        listed.find(|cast| cast.from == from && cast.to == to)
+    }
+}
+
+impl ExtensionType {
+    /// The value with these stored bytes.
+    pub fn datum(&'static self, bytes: impl Into<Arc<[u8]>>) -> Datum {
+        Datum::Extension(Extension { of: self, bytes: bytes.into() })
+    }
+
+    /// The stored bytes of a function's argument, which the binder has coerced to this type.
+    pub fn bytes<'a>(&self, value: &'a Datum) -> Result<&'a [u8]> {
+        match value {
+            Datum::Extension(value) if value.of.info.base == self.info.base => Ok(&value.bytes),
+            other => Err(SqlError::internal(format!("value {other:?} is not of type {}", self.info.name))),
+        }
+    }
+
+    pub(crate) fn column_width(&self) -> ColumnWidth {
+        self.info.length.try_into().map_or(ColumnWidth::Variable, ColumnWidth::Fixed)
+    }
+
+    /// The value that a row holds; `None` if its length is wrong.
+    pub(crate) fn decode(&'static self, bytes: &[u8]) -> Option<Datum> {
+        let fits = usize::try_from(self.info.length).ok().is_none_or(|length| length == bytes.len());
+        fits.then(|| self.datum(bytes))
+    }
+}
+
+/// A value of an [`ExtensionType`].
+#[derive(Clone)]
+pub struct Extension {
+    /// Its type.
+    pub of: &'static ExtensionType,
+    /// Its stored form.
+    pub bytes: Arc<[u8]>,
+}
+
+impl Extension {
+    /// Values of different types compare by their types, which is stable but means nothing.
+    pub(crate) fn compare(&self, other: &Self) -> Ordering {
+        self.of.info.base.cmp(&other.of.info.base).then_with(|| (self.of.order.compare)(&self.bytes, &other.bytes))
+    }
+
+    /// The value fitted to a modifier that is not negative.
+    pub(crate) fn fit(self, modifier: i32, explicit: bool) -> Result<Datum> {
+        match &self.of.modifier {
+            Some(operations) => Ok(self.of.datum((operations.apply)(&self.bytes, modifier, explicit)?)),
+            None => Ok(Datum::Extension(self)),
+        }
+    }
+}
+
+impl fmt::Debug for Extension {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {:02x?}", self.of.info.name, self.bytes)
+    }
+}
