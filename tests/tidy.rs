@@ -76,6 +76,7 @@ const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str])] = &[
 const FORBIDDEN_TEXT: &[(&str, &[&str], &str)] = &[
     ("storage/src", &["tokio::net", "std::net", "TcpStream"], "storage opens no socket"),
     ("storage/src", &["Instant::now", "SystemTime::now"], "storage reads no clock"),
+    ("sql", &["thread_local!"], "a statement's context is passed, since its thread may change"),
     ("sql", &["tokio::", "std::net", "TcpStream"], "sql opens no socket and starts no task"),
     (
         "logstore/src",

@@ -145,7 +145,7 @@ impl Client {
             spread: EngineUse::Off,
         };
         let result = (|| {
-            let prepared = Arc::new(Prepared::new(Arc::clone(&planned.plan))?);
+            let prepared = Arc::new(Prepared::new(Arc::clone(&planned.plan), &Arc::new(EvalContext::detached()))?);
             let mut execution = Execution::open(prepared, context)?;
             let (mut lines, mut row) = (String::new(), Row::new());
             while execution.next(&mut row)? {

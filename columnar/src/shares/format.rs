@@ -165,7 +165,7 @@ impl Writer<'_> {
 
     fn data_type(&mut self, of: DataType) -> Result<()> {
         if of.custom != 0 || DataType::from_oid(of.oid()) != Some(DataType { modifier: -1, ..of }) {
-            return Err(refused(format!("type {} has another meaning elsewhere", of.name())));
+            return Err(refused(format!("type {} has another meaning elsewhere", of.declared_oid())));
         }
         self.number(u64::from(of.oid()));
         self.number(of.modifier as u64);

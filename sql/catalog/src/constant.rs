@@ -12,7 +12,7 @@ pub(super) fn definition(text: &str, column: DataType) -> Option<String> {
     if let Some(digits) = text.strip_prefix('-')
         && let Some(data_type) = number_type(digits)
     {
-        return Some(format!("'-{digits}'::{}", data_type.full_name()));
+        return Some(format!("'-{digits}'::{}", data_type.builtin_full_name()));
     }
     let end = literal_end(text)?;
     let (literal, cast) = text.split_at(end);
@@ -28,7 +28,7 @@ pub(super) fn definition(text: &str, column: DataType) -> Option<String> {
             BaseType::Bool => matches!(value, "true" | "false"),
             _ => false,
         };
-    Some(if bare { value.to_owned() } else { format!("{literal}::{}", data_type.full_name()) })
+    Some(if bare { value.to_owned() } else { format!("{literal}::{}", data_type.builtin_full_name()) })
 }
 
 /// The type that a constant is cast to. One that users have made stands there by OID: it is shown only if it is the column's.

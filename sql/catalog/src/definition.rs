@@ -67,7 +67,8 @@ impl Catalog {
         let table = &index.table;
         let column = |at: usize| {
             let class = index.class(at).map(|class| self.operator_class_name(class, search_path));
-            index_column(index, at, pretty) + &index_column_options(index, at, class)
+            index_column(index, at, pretty, &|oid| self.custom_type_name(oid, search_path))
+                + &index_column_options(index, at, class)
         };
         let columns: Vec<_> = (0..index.columns().len()).map(column).collect();
         let method = index.index.as_ref().map_or(IndexMethod::BTree, |index| index.method).name();
@@ -94,7 +95,7 @@ impl Catalog {
             _ = write!(text, " WITH ({})", options.join(", "));
         }
         if let Some(predicate) = &index.predicate {
-            let shown = with_type_names(predicate);
+            let shown = with_type_names(predicate, &|oid| self.custom_type_name(oid, search_path));
             _ = if pretty { write!(text, " WHERE {shown}") } else { write!(text, " WHERE ({shown})") };
         }
         text
@@ -113,11 +114,17 @@ impl Catalog {
     }
 
     /// One column of an index, from 1; empty when there is none.
-    pub fn index_column_definition(&self, index: &TableIndex, column: usize, pretty: bool) -> String {
+    pub fn index_column_definition(
+        &self,
+        index: &TableIndex,
+        column: usize,
+        pretty: bool,
+        search_path: &[String],
+    ) -> String {
         let Some(at) = column.checked_sub(1) else { return String::new() };
         let columns = index.columns().len();
         if at < columns {
-            return index_column(index, at, pretty);
+            return index_column(index, at, pretty, &|oid| self.custom_type_name(oid, search_path));
         }
         index.included().get(at - columns).map_or(String::new(), |at| quote_identifier(&index.table.columns[*at].name))
     }
@@ -142,10 +149,18 @@ impl Catalog {
             }
             Constraint::ForeignKey(table, key) => self.foreign_key_definition(table, key, search_path),
             Constraint::Check(check) if pretty => {
-                format!("CHECK ({}){}", with_type_names(&check.expression), not_valid(check.not_valid))
+                format!(
+                    "CHECK ({}){}",
+                    with_type_names(&check.expression, &|oid| self.custom_type_name(oid, search_path)),
+                    not_valid(check.not_valid)
+                )
             }
             Constraint::Check(check) => {
-                format!("CHECK (({})){}", with_type_names(&check.expression), not_valid(check.not_valid))
+                format!(
+                    "CHECK (({})){}",
+                    with_type_names(&check.expression, &|oid| self.custom_type_name(oid, search_path)),
+                    not_valid(check.not_valid)
+                )
             }
         }
     }
@@ -190,13 +205,15 @@ impl Catalog {
             };
         }
         shown.push_str(rest);
-        Some(with_type_names(&shown).into_owned())
+        Some(with_type_names(&shown, &|oid| self.custom_type_name(oid, search_path)).into_owned())
     }
 
     /// The query of a view or materialized view as `pg_get_viewdef` shows it.
-    pub fn view_definition(&self, relation: Oid) -> Option<String> {
+    pub fn view_definition(&self, relation: Oid, search_path: &[String]) -> Option<String> {
         let found = self.relation_by_oid(relation)?;
-        found.definition().map(|(query, _)| format!(" {};", with_type_names(query)))
+        found
+            .definition()
+            .map(|(query, _)| format!(" {};", with_type_names(query, &|oid| self.custom_type_name(oid, search_path))))
     }
 
     /// Privileges as `aclitem`s: `bob=r/postgres`; `None`: the defaults.
@@ -298,9 +315,13 @@ fn not_valid(not_valid: bool) -> &'static str {
 }
 
 /// A column of an index, counted from 0. An expression that is no call stands in parentheses.
-fn index_column(index: &TableIndex, at: usize, pretty: bool) -> String {
+fn index_column(index: &TableIndex, at: usize, pretty: bool, name_of: &dyn Fn(Oid) -> Option<String>) -> String {
     let (table, column) = (&index.table, index.columns()[at]);
-    match index.index.as_ref().map(|index| index.column_name(table, &column)).filter(|_| column.expression().is_some())
+    match index
+        .index
+        .as_ref()
+        .map(|index| index.column_name(table, &column, name_of))
+        .filter(|_| column.expression().is_some())
     {
         Some(key) if key.starts_with('(') && !pretty => format!("({key})"),
         Some(key) => key,

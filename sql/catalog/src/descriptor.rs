@@ -350,11 +350,12 @@ impl Index {
 
     /// One of its columns or expressions as messages and definitions show it: an expression that is no call stands in
     /// parentheses.
-    pub fn column_name(&self, table: &Table, column: &IndexColumn) -> String {
+    pub fn column_name(&self, table: &Table, column: &IndexColumn, name_of: &dyn Fn(Oid) -> Option<String>) -> String {
         match column.expression() {
-            Some(number) => crate::types::custom::with_type_names(&crate::stored_expression::as_index_key(
-                &self.expressions[number].text,
-            ))
+            Some(number) => crate::types::custom::with_type_names(
+                &crate::stored_expression::as_index_key(&self.expressions[number].text),
+                name_of,
+            )
             .into_owned(),
             None => crate::types::text::quote_identifier(&table.columns[column.column].name),
         }

@@ -36,7 +36,7 @@ pub fn call(
             let pretty = matches!(rest, [_, Datum::Bool(true)]);
             text(catalog.index_by_oid(*oid).map(|index| match column {
                 0 => catalog.index_definition(&index, pretty, search_path),
-                column => catalog.index_column_definition(&index, column, pretty),
+                column => catalog.index_column_definition(&index, column, pretty, search_path),
             }))
         }
         (F::PgGetConstraintdef, [Datum::Oid(oid), rest @ ..]) => {
@@ -204,7 +204,7 @@ impl Call<'_> {
     }
 
     fn view_definition(&self, oid: Oid) -> Option<String> {
-        self.catalog.view_definition(oid)
+        self.catalog.view_definition(oid, self.search_path)
     }
 
     fn serial_sequence(&self, table: &str, column: &str) -> Result<Option<String>> {

@@ -92,7 +92,7 @@ fn function(work: &Work<'_>, kind: &str, signature: &RoutineSignature) -> Result
         None => !matches!(function_by_name(&name), Err(error) if error.state() == SqlState::UNDEFINED_FUNCTION),
     };
     if is_built_in {
-        let shown: Vec<String> = types.iter().map(|found| found.name()).collect();
+        let shown: Vec<String> = types.iter().map(|found| found.name(work.context.eval)).collect();
         return Err(required(&format!("function {name}({})", shown.join(","))));
     }
     skip(work, &format!("{kind} {name}({})", shown.join(",")));

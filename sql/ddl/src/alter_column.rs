@@ -13,6 +13,7 @@ use super::sequence::{Clauses, SequenceSpec};
 use super::work::Work;
 use crate::catalog::{Column, Identity, Oid, Table};
 use crate::error::{Result, SqlError, SqlState};
+use crate::functions::EvalContext;
 use crate::store::TableLockMode;
 use crate::types::cast::{CastContext, can_cast};
 use crate::types::text::quote_identifier;
@@ -71,7 +72,7 @@ impl Work<'_> {
                 return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
             }
             ColumnAction::SetStatistics(_) => return Ok(()),
-            ColumnAction::SetStorage(mode) => return check_storage(column, &mode.name),
+            ColumnAction::SetStorage(mode) => return check_storage(column, &mode.name, self.context.eval),
             ColumnAction::Options { options, reset } => {
                 return options::change(OptionTarget::Column, &mut Vec::new(), options, *reset);
             }
@@ -185,7 +186,7 @@ impl Work<'_> {
                 let message = format!(
                     "default for column \"{}\" cannot be cast automatically to type {}",
                     column.name,
-                    target.name()
+                    target.name(self.context.eval)
                 );
                 SqlError::new(SqlState::DATATYPE_MISMATCH, message)
             })?;
@@ -210,12 +211,15 @@ impl Work<'_> {
             Some(expr) => expr.to_string(),
             None if can_cast(column.data_type, target, CastContext::Assignment) => quote_identifier(&column.name),
             None => {
-                let message =
-                    format!("column \"{}\" cannot be cast automatically to type {}", column.name, target.name());
+                let message = format!(
+                    "column \"{}\" cannot be cast automatically to type {}",
+                    column.name,
+                    target.name(self.context.eval)
+                );
                 let hint = format!(
                     "You might need to specify \"USING {}::{}\".",
                     quote_identifier(&column.name),
-                    target.name()
+                    target.name(self.context.eval)
                 );
                 return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).with_hint(hint));
             }
@@ -242,10 +246,10 @@ fn column_is(table: &Table, at: usize, what: &str) -> String {
     format!("column \"{}\" of relation \"{}\" is {what}", table.columns[at].name, table.name)
 }
 
-fn check_storage(column: &Column, mode: &str) -> Result<()> {
+fn check_storage(column: &Column, mode: &str, eval: &EvalContext) -> Result<()> {
     match mode.to_lowercase().as_str() {
         "external" | "extended" | "main" if column.data_type.length() > 0 => {
-            let message = format!("column data type {} can only have storage PLAIN", column.data_type.name());
+            let message = format!("column data type {} can only have storage PLAIN", column.data_type.name(eval));
             Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
         }
         "default" | "plain" | "external" | "extended" | "main" => Ok(()),

@@ -78,7 +78,7 @@ impl Work<'_> {
     pub fn build_index(&self, table: &Arc<Table>, index: &Arc<Index>) -> Result<()> {
         let mut builder = IndexBuilder::new(self, table, index);
         let columns: Vec<usize> =
-            (0..table.columns.len()).filter(|column| index_reads(index, table, *column)).collect();
+            (0..table.columns.len()).filter(|column| index_reads(index, table, *column, self.context.eval)).collect();
         self.for_each_row(table, &columns, |key, row| builder.add(key, row))?;
         builder.finish(self, table)
     }
@@ -92,7 +92,7 @@ impl Work<'_> {
     /// 55006 while a deferred UNIQUE or PRIMARY KEY constraint is violated: its pending checks name keys as they are stored now.
     pub fn refuse_pending_duplicates(&self, table: &Table) -> Result<()> {
         for index in table.indexes.iter().filter(|index| index.deferral.is_deferrable()) {
-            if IndexAccess::new(table, index)
+            if IndexAccess::new(table, index, self.context.eval)
                 .find_duplicate(&self.run_context(&self.statement(), table), KeyRange::ALL)?
                 .is_some()
             {
@@ -109,7 +109,7 @@ impl Work<'_> {
             return Ok(());
         }
         self.next_step_at_newest()?;
-        let access = IndexAccess::new(table, index);
+        let access = IndexAccess::new(table, index, self.context.eval);
         match access.find_duplicate(&self.run_context(&self.statement(), table), KeyRange::ALL)? {
             None => Ok(()),
             Some(values) => {
@@ -122,7 +122,7 @@ impl Work<'_> {
     /// `source` gives every row of `old`, with its old key and its new values, in the order of the old keys, and as it is
     /// stored if it may stay so: then long values need not be read. Gives up at the first duplicate key.
     pub fn rewrite(&self, old: &Table, new: &Arc<Table>, source: impl FnOnce(EachRow<'_>) -> Result<()>) -> Result<()> {
-        let access = TableAccess::new(new);
+        let access = TableAccess::new(new, self.context.eval);
         let mut indexes: Vec<_> = new.indexes.iter().map(|index| IndexBuilder::new(self, new, index)).collect();
         // Rows come by their old key. They go by row id, or by a primary key in whatever order that has.
         let sorted = old.primary_key.is_none() && new.primary_key.is_none();
@@ -218,7 +218,7 @@ struct IndexBuilder {
 
 impl IndexBuilder {
     fn new(work: &Work<'_>, table: &Table, index: &Arc<Index>) -> Self {
-        Self { access: IndexAccess::new(table, index), sorter: work.sorter(), entry: Vec::new() }
+        Self { access: IndexAccess::new(table, index, work.context.eval), sorter: work.sorter(), entry: Vec::new() }
     }
 
     fn add(&mut self, key: &[u8], row: &Row) -> Result<()> {

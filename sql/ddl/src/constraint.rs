@@ -10,6 +10,7 @@ use super::options::require_default_tablespace;
 use super::work::Work;
 use crate::catalog::{Check, Deferral, Index, IndexColumn, Oid, PrimaryKey, Table};
 use crate::error::{Result, SqlError, SqlState};
+use crate::functions::EvalContext;
 
 /// Most columns of a key, as Postgres' `INDEX_MAX_KEYS`.
 pub(super) const MAX_KEY_COLUMNS: usize = 32;
@@ -115,8 +116,8 @@ pub(super) fn refuse_unsupported_attributes(attributes: &ConstraintAttributes) -
 }
 
 /// Positions of a key's columns, and of those that it only includes.
-fn keys_and_included(table: &Table, key: &NewKey) -> Result<(Vec<usize>, Vec<usize>)> {
-    let columns = positions(table, &key.columns)?;
+fn keys_and_included(table: &Table, key: &NewKey, eval: &EvalContext) -> Result<(Vec<usize>, Vec<usize>)> {
+    let columns = positions(table, &key.columns, eval)?;
     let position = |name: &String| {
         let missing = || format!("column \"{name}\" named in key does not exist");
         table.column(name).ok_or_else(|| SqlError::new(SqlState::UNDEFINED_COLUMN, missing()))
@@ -125,7 +126,7 @@ fn keys_and_included(table: &Table, key: &NewKey) -> Result<(Vec<usize>, Vec<usi
 }
 
 /// Positions of a key's columns.
-fn positions(table: &Table, columns: &[String]) -> Result<Vec<usize>> {
+fn positions(table: &Table, columns: &[String], eval: &EvalContext) -> Result<Vec<usize>> {
     if columns.len() > MAX_KEY_COLUMNS {
         let message = format!("cannot use more than {MAX_KEY_COLUMNS} columns in an index");
         return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message));
@@ -140,7 +141,7 @@ fn positions(table: &Table, columns: &[String]) -> Result<Vec<usize>> {
             let message = format!("column \"{name}\" appears twice in key");
             return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
         }
-        super::index::require_indexable(table.columns[position].data_type)?;
+        super::index::require_indexable(table.columns[position].data_type, eval)?;
         found.push(position);
     }
     Ok(found)
@@ -175,7 +176,7 @@ impl Work<'_> {
                     let message = format!("multiple primary keys for table \"{}\" are not allowed", table.name);
                     return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
                 }
-                let (columns, include) = keys_and_included(table, &key)?;
+                let (columns, include) = keys_and_included(table, &key, self.context.eval)?;
                 let name = self.index_name(table, constraint.name, &[], "pkey")?;
                 columns.iter().for_each(|column| table.columns[*column].not_null = true);
                 if deferral.is_deferrable() {
@@ -189,7 +190,7 @@ impl Work<'_> {
                 table.primary_key = Some(PrimaryKey { oid, constraint_oid, name, columns, include });
             }
             ConstraintKind::Unique(key) => {
-                let (columns, include) = keys_and_included(table, &key)?;
+                let (columns, include) = keys_and_included(table, &key, self.context.eval)?;
                 let name = self.index_name(table, constraint.name, &[key.columns, key.include].concat(), "key")?;
                 let NewKey { deferral, nulls_not_distinct, .. } = key;
                 let index = self.constraint_index(table, name, &columns)?;

@@ -12,6 +12,7 @@ use super::sequence::{SequenceSpec, define};
 use super::work::{Work, duplicate_relation, qualified};
 use crate::catalog::{Column, Identity, Oid, Table, collation};
 use crate::error::{Result, SqlError, SqlState};
+use crate::functions::EvalContext;
 use crate::plan::Expr as BoundExpr;
 use crate::table::require_immutable;
 use crate::types::{BaseType, DataType};
@@ -101,7 +102,7 @@ pub(super) fn refuse_system_column(name: &str) -> Result<()> {
 pub(super) fn add_column(table: &mut Table, column: Column) -> Result<()> {
     refuse_system_column(&column.name)?;
     if column.data_type.base.is_polymorphic() || matches!(column.data_type.base, BaseType::Record | BaseType::Void) {
-        let message = format!("column \"{}\" has pseudo-type {}", column.name, column.data_type.name());
+        let message = format!("column \"{}\" has pseudo-type {}", column.name, column.data_type.builtin_name());
         return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
     }
     if table.column(&column.name).is_some() {
@@ -134,7 +135,7 @@ pub(super) fn column_type(work: &mut Work<'_>, name: &TypeName, column: &str) ->
     let data_type = work.data_type(name)?;
     match data_type.base {
         BaseType::Unknown | BaseType::Record | BaseType::Void | BaseType::AnyArray | BaseType::PgNodeTree => {
-            let message = format!("column \"{column}\" has pseudo-type {}", data_type.name());
+            let message = format!("column \"{column}\" has pseudo-type {}", data_type.builtin_name());
             Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message))
         }
         _ => Ok(data_type),
@@ -267,7 +268,7 @@ impl Work<'_> {
     /// COLLATE of a column or index, with a WARNING for a language's collation.
     pub fn declared_collation(&self, name: &CollationName, data_type: DataType) -> Result<Option<Oid>> {
         self.require_named_schema(&name.0)?;
-        let found = column_collation(name, data_type)?;
+        let found = column_collation(name, data_type, self.context.eval)?;
         if let Some(name) = found.filter(|oid| !collation::is_by_bytes(*oid)).and_then(collation::name) {
             self.warning(format!("collation \"{name}\" is recorded, but ordering by it is not supported"));
         }
@@ -365,9 +366,9 @@ fn multiple(what: &str, table: &Table, column: &str) -> SqlError {
 }
 
 /// What COLLATE says of a column of a type; `None`: the type's own collation.
-pub(super) fn column_collation(name: &CollationName, data_type: DataType) -> Result<Option<Oid>> {
+pub(super) fn column_collation(name: &CollationName, data_type: DataType, eval: &EvalContext) -> Result<Option<Oid>> {
     if !collation::is_collatable(data_type) {
-        let message = format!("collations are not supported by type {}", data_type.name());
+        let message = format!("collations are not supported by type {}", data_type.name(eval));
         return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
     }
     Ok(Some(collation::find(&name.0.name)?).filter(|oid| *oid != collation::DEFAULT))

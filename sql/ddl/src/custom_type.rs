@@ -60,7 +60,7 @@ impl Work<'_> {
     /// The error for a name that is a built-in type's, a relation's, or nobody's.
     fn no_custom_type(&self, name: &QualifiedName, kind: &str) -> Result<SqlError> {
         let shown = match DataType::from_name(&name.to_string()) {
-            Ok(built_in) => built_in.name(),
+            Ok(built_in) => built_in.builtin_name(),
             Err(_) => match self.find(name)? {
                 Some(Relation::Table(_) | Relation::View(_)) => name.to_string(),
                 _ => return Ok(undefined_type(name)),
@@ -147,7 +147,7 @@ pub(super) fn find_root(
             return Err(not_domain());
         }
         let reason = "because it is required by the database system";
-        return Err(required(format!("cannot drop type {} {reason}", built_in.name())));
+        return Err(required(format!("cannot drop type {} {reason}", built_in.builtin_name())));
     }
     match work.find(name)? {
         Some(Relation::Table(_) | Relation::View(_)) if domains => Err(not_domain()),

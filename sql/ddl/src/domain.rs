@@ -30,7 +30,8 @@ pub(super) fn create(work: &mut Work<'_>, statement: &CreateDomain) -> Result<()
     let mut domain =
         Domain { data_type, not_null: false, default: None, checks: Vec::new(), program: Default::default() };
     if let Some(collation) = &statement.qualifiers.collation
-        && column_collation(collation, data_type)?.is_some_and(|oid| !crate::catalog::collation::is_by_bytes(oid))
+        && column_collation(collation, data_type, work.context.eval)?
+            .is_some_and(|oid| !crate::catalog::collation::is_by_bytes(oid))
     {
         return Err(SqlError::unsupported("a language's collation of a domain"));
     }
@@ -115,7 +116,7 @@ fn require_condition(work: &Work<'_>, domain: &Domain, text: &str) -> Result<()>
     if found.same_type(DataType::BOOL) {
         return Ok(());
     }
-    let message = format!("argument of CHECK must be type boolean, not type {}", found.name());
+    let message = format!("argument of CHECK must be type boolean, not type {}", found.name(work.context.eval));
     Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message))
 }
 

@@ -10,6 +10,7 @@ use super::work::Work;
 use crate::catalog::object::Object;
 use crate::catalog::{CustomType, Index, Table, View};
 use crate::error::{Result, SqlError, SqlState};
+use crate::functions::EvalContext;
 use crate::store::TableLockMode;
 use crate::types::DataType;
 
@@ -46,12 +47,13 @@ fn renamed(
     (from, to): (&str, &str),
     change: impl Fn(&str, &mut Replace<'_>) -> Result<String>,
     bind: impl Fn(&str) -> Result<()>,
+    eval: &EvalContext,
 ) -> Result<String> {
     let mut text = text.to_owned();
     if !text.contains(&from.replace('\'', "''")) {
         return Ok(text);
     }
-    let refusal = format!("invalid input value for enum {}:", custom.data_type().name());
+    let refusal = format!("invalid input value for enum {}:", custom.data_type().name(eval));
     let is_label = |error: &SqlError| {
         error.state() == SqlState::INVALID_TEXT_REPRESENTATION && error.message().starts_with(&refusal)
     };
@@ -111,7 +113,7 @@ fn texts_with_label(work: &Work<'_>, custom: &CustomType, from: &str, to: &str) 
         let mut follow = |text: &mut String, table: Option<&Table>, target: Option<DataType>| -> Result<()> {
             let bind = |text: &str| work.bind(text, table, target).map(drop);
             let change = if table.is_none() { in_default } else { in_expression };
-            let new = renamed(text, custom, (from, to), change, bind)?;
+            let new = renamed(text, custom, (from, to), change, bind, work.context.eval)?;
             changes |= new != *text;
             *text = new;
             Ok(())
@@ -129,7 +131,7 @@ fn texts_with_label(work: &Work<'_>, custom: &CustomType, from: &str, to: &str) 
             *index = Arc::new(copy);
         }
         if let Some(view) = &mut new.materialized {
-            let query = renamed(&view.query, custom, (from, to), in_query, bind_query)?;
+            let query = renamed(&view.query, custom, (from, to), in_query, bind_query, work.context.eval)?;
             changes |= query != view.query;
             view.query = query;
         }
@@ -138,7 +140,7 @@ fn texts_with_label(work: &Work<'_>, custom: &CustomType, from: &str, to: &str) 
         }
     }
     for view in work.catalog.views() {
-        let query = renamed(&view.query, custom, (from, to), in_query, bind_query)?;
+        let query = renamed(&view.query, custom, (from, to), in_query, bind_query, work.context.eval)?;
         if query != view.query {
             changed.push(Object::View(View { query, ..View::clone(view) }));
         }

@@ -60,10 +60,12 @@ impl Work<'_> {
             if error.state() != SqlState::DATATYPE_MISMATCH {
                 return error;
             }
-            let found = self.bind(text, None, None).map_or_else(|_| "unknown".into(), |expr| expr.data_type().name());
+            let found = self
+                .bind(text, None, None)
+                .map_or_else(|_| "unknown".into(), |expr| expr.data_type().name(self.context.eval));
             let message = format!(
                 "column \"{column}\" is of type {} but default expression is of type {found}",
-                data_type.name()
+                data_type.name(self.context.eval)
             );
             SqlError::new(SqlState::DATATYPE_MISMATCH, message)
                 .with_hint("You will need to rewrite or cast the expression.")
@@ -82,7 +84,7 @@ impl Work<'_> {
         if found.same_type(DataType::BOOL) {
             return Ok(bound);
         }
-        let message = format!("argument of {clause} must be type boolean, not type {}", found.name());
+        let message = format!("argument of {clause} must be type boolean, not type {}", found.name(self.context.eval));
         Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message))
     }
 
@@ -123,7 +125,7 @@ impl Work<'_> {
             temporary_directory: Arc::clone(&self.context.temporary_directory),
             spread: EngineUse::Off,
         };
-        Execution::open(Arc::new(Prepared::new(plan)?), context)
+        Execution::open(Arc::new(Prepared::new(plan, self.context.eval)?), context)
     }
 
     /// The value of an expression that reads no row.
@@ -158,7 +160,7 @@ impl Work<'_> {
             Node::Project { input: Box::new(Arc::unwrap_or_clone(input)), exprs },
             types.into_iter(),
         ))?;
-        let access = TableAccess::new(table);
+        let access = TableAccess::new(table, self.context.eval);
         let mut row = Row::new();
         while execution.next(&mut row)? {
             match row.pop() {

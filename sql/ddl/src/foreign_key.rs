@@ -8,6 +8,7 @@ use super::constraint::{MAX_KEY_COLUMNS, names};
 use super::work::{Work, qualified, system_relation, undefined_relation};
 use crate::catalog::{Deferral, ForeignKey, ForeignKeyAction, Index, Oid, Privilege, Relation, Table, class, denied};
 use crate::error::{Result, SqlError, SqlState};
+use crate::functions::EvalContext;
 use crate::store::TableLockMode;
 use crate::table::{ForeignKeyAccess, Wanted};
 use crate::types::cast::{CastContext, can_cast};
@@ -116,7 +117,12 @@ fn comparable(child: DataType, parent: DataType) -> bool {
 }
 
 /// 42804 where columns of a foreign key and what they refer to are of types that do not compare.
-fn require_comparable(name: &str, child: (&Table, &[usize]), parent: (&Table, &[usize])) -> Result<()> {
+fn require_comparable(
+    name: &str,
+    child: (&Table, &[usize]),
+    parent: (&Table, &[usize]),
+    eval: &EvalContext,
+) -> Result<()> {
     for (child_at, parent_at) in child.1.iter().zip(parent.1) {
         let (child, parent) = (&child.0.columns[*child_at], &parent.0.columns[*parent_at]);
         if comparable(child.data_type, parent.data_type) {
@@ -126,8 +132,8 @@ fn require_comparable(name: &str, child: (&Table, &[usize]), parent: (&Table, &[
             "Key columns \"{}\" and \"{}\" are of incompatible types: {} and {}.",
             child.name,
             parent.name,
-            child.data_type.with_modifier(-1).name(),
-            parent.data_type.with_modifier(-1).name()
+            child.data_type.with_modifier(-1).name(eval),
+            parent.data_type.with_modifier(-1).name(eval)
         );
         let message = format!("foreign key constraint \"{name}\" cannot be implemented");
         return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).with_detail(detail));
@@ -143,7 +149,7 @@ impl Work<'_> {
         let Some(child) = now(child) else { return Ok(()) };
         let Some(key) = child.foreign_keys.iter().find(|known| known.oid == key) else { return Ok(()) };
         let Some(parent) = now(key.parent) else { return Ok(()) };
-        require_comparable(&key.name, (child, &key.columns), (parent, &key.parent_columns))
+        require_comparable(&key.name, (child, &key.columns), (parent, &key.parent_columns), self.context.eval)
     }
 
     /// Puts a FOREIGN KEY into the descriptor of a table, whose rows are not looked at.
@@ -203,7 +209,7 @@ impl Work<'_> {
                 self.free_name(table.schema, &parts.join("_"), "fkey", &taken)
             }
         };
-        require_comparable(&name, (table, &columns), (&parent, &parent_columns))?;
+        require_comparable(&name, (table, &columns), (&parent, &parent_columns), self.context.eval)?;
         table.foreign_keys.push(ForeignKey {
             oid: self.allocate_oid()?,
             name,
@@ -225,7 +231,7 @@ impl Work<'_> {
     pub fn validate_foreign_key(&self, table: &Arc<Table>, constraint: &ForeignKey) -> Result<()> {
         let parent = if constraint.parent == table.oid { Some(table) } else { self.catalog.table(constraint.parent) };
         let parent = parent.ok_or_else(|| SqlError::internal("a locked table is gone"))?;
-        let access = ForeignKeyAccess::new(constraint, table, parent)?;
+        let access = ForeignKeyAccess::new(constraint, table, parent, self.context.eval)?;
         // Neighbouring rows often refer to the same key.
         let mut last = Wanted::Nothing;
         self.for_each_row(table, &constraint.columns, |_, row| {

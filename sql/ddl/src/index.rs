@@ -9,16 +9,18 @@ use super::options::{self, OptionTarget};
 use super::work::{Work, duplicate_relation, qualified};
 use crate::catalog::{Index, IndexColumn, IndexExpression, IndexMethod, Privilege, Table};
 use crate::error::{Result, SqlError, SqlState};
+use crate::functions::EvalContext;
 use crate::store::TableLockMode;
 use crate::table::{TermClass, require_immutable};
 use crate::types::{BaseType, DataType};
 
 /// 42704 for types without an order.
-pub(super) fn require_indexable(data_type: DataType) -> Result<()> {
+pub(super) fn require_indexable(data_type: DataType, eval: &EvalContext) -> Result<()> {
     if !matches!(data_type.base, BaseType::Json | BaseType::Jsonpath | BaseType::Record) {
         return Ok(());
     }
-    let message = format!("data type {} has no default operator class for access method \"btree\"", data_type.name());
+    let message =
+        format!("data type {} has no default operator class for access method \"btree\"", data_type.name(eval));
     Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message).with_hint(NO_CLASS_HINT))
 }
 
@@ -138,19 +140,20 @@ fn position(table: &Table, column: &Ident) -> Result<usize> {
 }
 
 /// The operator class of a column of an inverted index; `None`: the default one of its type.
-fn term_class(class: Option<&str>, data_type: DataType) -> Result<Option<String>> {
+fn term_class(class: Option<&str>, data_type: DataType, eval: &EvalContext) -> Result<Option<String>> {
     let Some(class) = class else {
         if TermClass::find(None, data_type).is_some() {
             return Ok(None);
         }
-        let message = format!("data type {} has no default operator class for access method \"gin\"", data_type.name());
+        let message =
+            format!("data type {} has no default operator class for access method \"gin\"", data_type.name(eval));
         return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message).with_hint(NO_CLASS_HINT));
     };
     if TermClass::find(Some(class), data_type).is_some() {
         return Ok((!matches!(class, "array_ops" | "jsonb_ops")).then(|| class.to_owned()));
     }
     if matches!(class, "array_ops" | "jsonb_ops" | "jsonb_path_ops" | "gin_trgm_ops") {
-        let message = format!("operator class \"{class}\" does not accept data type {}", data_type.name());
+        let message = format!("operator class \"{class}\" does not accept data type {}", data_type.name(eval));
         return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
     }
     let message = format!("operator class \"{class}\" does not exist for access method \"gin\"");
@@ -158,8 +161,8 @@ fn term_class(class: Option<&str>, data_type: DataType) -> Result<Option<String>
 }
 
 /// Operator classes that order as the default ones do: text compares by bytes here.
-fn operator_class(class: &str, data_type: DataType) -> Result<Option<String>> {
-    let own = format!("{}_ops", data_type.internal_name());
+fn operator_class(class: &str, data_type: DataType, eval: &EvalContext) -> Result<Option<String>> {
+    let own = format!("{}_ops", data_type.internal_name(eval));
     let text = !data_type.array && matches!(data_type.base, BaseType::Text | BaseType::Varchar);
     match class {
         _ if class == own => Ok(None),
@@ -189,9 +192,9 @@ impl Work<'_> {
             let data_type = index.data_type(table, column);
             if index.method == IndexMethod::Gin {
                 let class = index.classes.iter().find(|(of, _)| *of == at);
-                term_class(class.map(|(_, class)| class.as_str()), data_type)?;
+                term_class(class.map(|(_, class)| class.as_str()), data_type, self.context.eval)?;
             } else {
-                require_indexable(data_type)?;
+                require_indexable(data_type, self.context.eval)?;
             }
         }
         Ok(index)
@@ -230,10 +233,10 @@ impl Work<'_> {
         key.class.iter().try_for_each(|class| self.require_named_schema(class))?;
         let class = key.class.as_ref().map(|class| class.name.as_str());
         let class = if index.method == IndexMethod::Gin {
-            term_class(class, data_type)?
+            term_class(class, data_type, self.context.eval)?
         } else {
-            require_indexable(data_type)?;
-            class.map(|class| operator_class(class, data_type)).transpose()?.flatten()
+            require_indexable(data_type, self.context.eval)?;
+            class.map(|class| operator_class(class, data_type, self.context.eval)).transpose()?.flatten()
         };
         index.classes.extend(class.map(|class| (index.columns.len(), class)));
         if let Some(name) = collation {

@@ -167,7 +167,7 @@ impl Work<'_> {
         }
         drop(execution);
         let statement = self.statement();
-        let (access, context) = (TableAccess::new(table), self.write_context(&statement));
+        let (access, context) = (TableAccess::new(table, self.context.eval), self.write_context(&statement));
         self.for_each_decoded(table, &decoders, &mut |key, row, stored| match old.get_mut(&digest(row)) {
             Some(left) if *left > 0 => {
                 *left -= 1;

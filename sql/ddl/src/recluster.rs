@@ -18,11 +18,12 @@ impl Work<'_> {
     /// tables differ in their primary key only. Writers are locked out, and the step is at the newest
     /// snapshot.
     pub fn recluster_rows(&self, old: &Table, new: &Arc<Table>) -> Result<()> {
-        let access = TableAccess::new(new);
+        let access = TableAccess::new(new, self.context.eval);
         if !new.indexes.is_empty() || !self.is_in_order(old, &access)? {
             // Rows stay as they are: only what belongs to a key is asked for.
             let long = new.columns.iter().enumerate().filter(|(_, column)| column.may_be_long());
-            let unread: Vec<usize> = long.map(|(at, _)| at).filter(|at| !needed_for_changes(new, *at)).collect();
+            let unread: Vec<usize> =
+                long.map(|(at, _)| at).filter(|at| !needed_for_changes(new, *at, self.context.eval)).collect();
             let decoders = access.codec().all_decoders(&unread);
             return self.rewrite(old, new, |visit| self.for_each_decoded(old, &decoders, visit));
         }

@@ -161,7 +161,7 @@ pub(super) fn describe(session: &Session, name: &str) -> String {
         let not_null = if column.not_null { " not null" } else { "" };
         let default = column.default.as_ref().map_or(String::new(), |text| format!(" default {text}"));
         let identity = column.identity.map_or("", |identity| if identity.always { " always" } else { " by default" });
-        parts.push(format!("{} {}{not_null}{default}{identity}", column.name, column.data_type.full_name()));
+        parts.push(format!("{} {}{not_null}{default}{identity}", column.name, column.data_type.builtin_full_name()));
     }
     parts.extend(table.primary_key.iter().map(|key| format!("{} pk({})", key.name, names(&key.columns))));
     for index in &table.indexes {

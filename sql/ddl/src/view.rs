@@ -17,6 +17,7 @@ use super::work::{Work, qualified, undefined_relation};
 use crate::catalog::object::Object;
 use crate::catalog::{Oid, Relation, Table, View, type_references};
 use crate::error::{Result, SqlError, SqlState};
+use crate::functions::EvalContext;
 use crate::plan::OutputColumn;
 use crate::store::TableLockMode;
 use crate::types::DataType;
@@ -62,7 +63,7 @@ pub(super) fn create(work: &mut Work<'_>, statement: &CreateView) -> Result<()> 
     let columns = name_columns(&outputs, &statement.columns)?;
     let query = named_query(&query, &outputs, columns.iter().map(|(name, _)| name.as_str()))?;
     if let Some(old) = &existing {
-        require_same_columns(old, &columns)?;
+        require_same_columns(old, &columns, work.context.eval)?;
         if reads(work, &dependencies, old.oid) {
             let message = format!("infinite recursion detected in rules for relation \"{}\"", old.name);
             return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
@@ -154,7 +155,7 @@ fn reads(work: &Work<'_>, relations: &[Oid], wanted: Oid) -> bool {
 }
 
 /// OR REPLACE may only add columns at the end.
-fn require_same_columns(old: &View, new: &[(String, DataType)]) -> Result<()> {
+fn require_same_columns(old: &View, new: &[(String, DataType)], eval: &EvalContext) -> Result<()> {
     let invalid = |message: String| Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
     if new.len() < old.columns.len() {
         return invalid("cannot drop columns from view".into());
@@ -164,7 +165,7 @@ fn require_same_columns(old: &View, new: &[(String, DataType)]) -> Result<()> {
             return invalid(format!("cannot change name of view column \"{old_name}\" to \"{new_name}\""));
         }
         if old_type != new_type {
-            let (from, to) = (old_type.full_name(), new_type.full_name());
+            let (from, to) = (old_type.full_name(eval), new_type.full_name(eval));
             return invalid(format!("cannot change data type of view column \"{old_name}\" from {from} to {to}"));
         }
     }

@@ -14,6 +14,7 @@ use super::expr::CompiledExpr;
 use super::operators::*;
 use crate::catalog::{Index, Table};
 use crate::error::{Result, SqlError};
+use crate::functions::EvalContext;
 use crate::plan::{
     self, AggregateCall, Expr, IndexRange, JoinKind, Plan, RangeEnd, ScanOutput, SortKey, WindowFunction,
 };
@@ -21,15 +22,15 @@ use crate::table::{ForeignKeyAccess, IndexAccess, TableAccess};
 use crate::types::DataType;
 
 /// Compiles a statement's plan.
-pub(super) fn compile(plan: &Plan) -> Result<(Node, Shape)> {
-    let mut compiler = Compiler::default();
+pub(super) fn compile(plan: &Plan, eval: &Arc<EvalContext>) -> Result<(Node, Shape)> {
+    let mut compiler = Compiler::new(eval);
     let root = compiler.node(plan, true)?;
     Ok((root, compiler.shape))
 }
 
 /// Compiles expressions over one row.
-pub(super) fn compile_exprs(exprs: &[Expr]) -> Result<(Vec<CompiledExpr>, Shape)> {
-    let mut compiler = Compiler::default();
+pub(super) fn compile_exprs(exprs: &[Expr], eval: &Arc<EvalContext>) -> Result<(Vec<CompiledExpr>, Shape)> {
+    let mut compiler = Compiler::new(eval);
     let codes = compiler.exprs(exprs)?;
     Ok((codes, compiler.shape))
 }
@@ -38,8 +39,9 @@ pub(super) fn compile_exprs(exprs: &[Expr]) -> Result<(Vec<CompiledExpr>, Shape)
 pub(super) fn compile_writer(
     relation: &plan::ResultRelation,
     values: &[Expr],
+    eval: &Arc<EvalContext>,
 ) -> Result<(RowWriter, Vec<CompiledExpr>, Shape)> {
-    let mut compiler = Compiler::default();
+    let mut compiler = Compiler::new(eval);
     Ok((compiler.writer(relation)?, compiler.exprs(values)?, compiler.shape))
 }
 
@@ -68,8 +70,9 @@ struct CteBinding {
     level: usize,
 }
 
-#[derive(Default)]
 struct Compiler {
+    /// Supplies the user-defined types of stored expressions.
+    eval: Arc<EvalContext>,
     shape: Shape,
     /// Number of enclosing rows where we are.
     level: usize,
@@ -83,11 +86,25 @@ struct Compiler {
 }
 
 impl Compiler {
+    fn new(eval: &Arc<EvalContext>) -> Self {
+        Self {
+            eval: Arc::clone(eval),
+            shape: Shape::default(),
+            level: 0,
+            recursive_terms: 0,
+            scopes: Vec::new(),
+            ctes: HashMap::new(),
+            accesses: HashMap::new(),
+            run_once: HashMap::new(),
+        }
+    }
+
     fn access(&mut self, table: &Arc<Table>) -> Arc<TableAccess> {
         if table.materialized.as_ref().is_some_and(|view| !view.populated) {
             self.shape.unpopulated = Some(table.name.clone());
         }
-        let access = self.accesses.entry(Arc::as_ptr(table)).or_insert_with(|| Arc::new(TableAccess::new(table)));
+        let access =
+            self.accesses.entry(Arc::as_ptr(table)).or_insert_with(|| Arc::new(TableAccess::new(table, &self.eval)));
         Arc::clone(access)
     }
 
@@ -144,7 +161,7 @@ impl Compiler {
         };
         Ok(Searched {
             point: complete && range.nulls.is_empty() && range.lower.is_none() && range.upper.is_none(),
-            index: index.map(|index| IndexAccess::new(table, index)),
+            index: index.map(|index| IndexAccess::new(table, index, &self.eval)),
             range: code,
             backward,
         })
@@ -209,7 +226,7 @@ impl Compiler {
             plan::Node::InvertedScan { table, index, column, class, operator, value, output, filter } => {
                 Arc::new(InvertedScanCode {
                     output: self.output(table, output, filter.as_ref())?,
-                    index: IndexAccess::new(table, index),
+                    index: IndexAccess::new(table, index, &self.eval),
                     column: *column,
                     class: *class,
                     operator: *operator,
@@ -465,7 +482,7 @@ impl Compiler {
             key_at: target.key_at,
             mode: target.mode,
             columns,
-            referenced: ForeignKeyAccess::of_links(&target.referenced)?,
+            referenced: ForeignKeyAccess::of_links(&target.referenced, &self.eval)?,
         })
     }
 }

@@ -120,9 +120,9 @@ pub struct Prepared {
 }
 
 impl Prepared {
-    /// Compiles a plan.
-    pub fn new(plan: Arc<Plan>) -> Result<Self> {
-        let (root, shape) = compile::compile(&plan)?;
+    /// Compiles a plan. `eval` supplies the user-defined types of index expressions and generated columns.
+    pub fn new(plan: Arc<Plan>, eval: &Arc<EvalContext>) -> Result<Self> {
+        let (root, shape) = compile::compile(&plan, eval)?;
         let modifies = modifies(&plan);
         let mut writes_rows = false;
         plan.for_each_node(&mut |node| writes_rows |= node.result_relation().is_some());
@@ -272,7 +272,7 @@ impl Finished {
 
 /// The value of a query of one column: NULL without a row; 21000 for several.
 pub fn scalar(plan: &Arc<Plan>, context: &ExecContext) -> Result<Datum> {
-    let mut execution = Execution::open(Arc::new(Prepared::new(plan.clone())?), context.clone())?;
+    let mut execution = Execution::open(Arc::new(Prepared::new(plan.clone(), &context.eval)?), context.clone())?;
     let (mut row, mut other) = (Row::new(), Row::new());
     if !execution.next(&mut row)? {
         return Ok(Datum::Null);
@@ -286,7 +286,7 @@ pub fn scalar(plan: &Arc<Plan>, context: &ExecContext) -> Result<Datum> {
 
 /// The value of an expression that reads no row.
 pub fn evaluate(expr: &crate::plan::Expr, context: &ExecContext) -> Result<Datum> {
-    let (codes, shape) = compile::compile_exprs(std::slice::from_ref(expr))?;
+    let (codes, shape) = compile::compile_exprs(std::slice::from_ref(expr), &context.eval)?;
     codes[0].eval(&[], &Context::new(context.clone(), &shape, false))
 }
 
@@ -296,7 +296,7 @@ pub(crate) fn compile_writer(
     values: &[crate::plan::Expr],
     context: ExecContext,
 ) -> Result<(RowWriter, Vec<CompiledExpr>, Context)> {
-    let (writer, codes, shape) = compile::compile_writer(relation, values)?;
+    let (writer, codes, shape) = compile::compile_writer(relation, values, &context.eval)?;
     Ok((writer, codes, Context::new(context, &shape, false)))
 }
 

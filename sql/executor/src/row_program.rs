@@ -25,8 +25,8 @@ impl RowProgram {
     }
 
     /// The same for expressions that depend on a session's settings, as texts of times do.
-    fn in_session(exprs: &[Expr], eval: Arc<EvalContext>) -> Result<Self> {
-        let (codes, shape) = compile::compile_exprs(exprs)?;
+    pub(crate) fn in_session(exprs: &[Expr], eval: Arc<EvalContext>) -> Result<Self> {
+        let (codes, shape) = compile::compile_exprs(exprs, &eval)?;
         Ok(Self { codes, shape, eval })
     }
 

@@ -16,6 +16,7 @@ use bytes::Bytes;
 
 use super::{CompiledExpr, Context};
 use crate::error::{Result, SqlError, SqlState};
+use crate::functions::EvalContext;
 use crate::plan::{ResultRelation, RowCheck};
 use crate::store::{LockedRow, RowLockMode, WaitPolicy};
 use crate::table::{
@@ -127,10 +128,11 @@ impl RowWriter {
         relation: &ResultRelation,
         access: Arc<TableAccess>,
         checks: Vec<(RowCheck, CompiledExpr)>,
+        eval: &EvalContext,
     ) -> Result<Self> {
         let (check_options, constraints) = checks.into_iter().partition(|(kind, _)| matches!(kind, RowCheck::View(_)));
-        let references = ForeignKeyAccess::of_links(&relation.references)?;
-        let referenced = ForeignKeyAccess::of_links(&relation.referenced)?;
+        let references = ForeignKeyAccess::of_links(&relation.references, eval)?;
+        let referenced = ForeignKeyAccess::of_links(&relation.referenced, eval)?;
         Ok(Self { access, constraints, check_options, references, referenced })
     }
 

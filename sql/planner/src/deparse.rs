@@ -12,6 +12,8 @@ pub(super) struct Names<'a> {
     pub outer: &'a [Vec<String>],
     /// Numbers given to subqueries so far.
     pub subplans: &'a dyn Fn(&Expr) -> String,
+    /// Names user-defined types and prints literals.
+    pub eval: &'a EvalContext,
 }
 
 /// Shows an expression.
@@ -19,7 +21,7 @@ pub(super) fn deparse(expr: &Expr, names: &Names<'_>) -> String {
     let show = |expr: &Expr| deparse(expr, names);
     let list = |exprs: &[Expr]| exprs.iter().map(show).collect::<Vec<_>>().join(", ");
     match expr {
-        Expr::Literal { value, data_type } => literal(value, *data_type),
+        Expr::Literal { value, data_type } => literal(value, *data_type, names.eval),
         Expr::Column { index, .. } => names.input.get(*index).cloned().unwrap_or_else(|| format!("column {index}")),
         Expr::Outer { depth, index, .. } => names
             .outer
@@ -35,7 +37,7 @@ pub(super) fn deparse(expr: &Expr, names: &Names<'_>) -> String {
             _ => format!("{}({})", function.name(), list(args)),
         },
         Expr::Call { function, args, .. } => format!("{}({})", function.name(), list(args)),
-        Expr::Cast { expr, to, .. } => format!("({})::{}", show(expr), to.full_name()),
+        Expr::Cast { expr, to, .. } => format!("({})::{}", show(expr), to.full_name(names.eval)),
         Expr::And(terms) => joined(terms, " AND ", names),
         Expr::Or(terms) => joined(terms, " OR ", names),
         Expr::Not(inner) => format!("(NOT {})", show(inner)),
@@ -62,7 +64,7 @@ pub(super) fn deparse(expr: &Expr, names: &Names<'_>) -> String {
         }
         Expr::InList { expr, list: values, negated } => {
             let (operator, quantifier) = if *negated { ("<>", "ALL") } else { ("=", "ANY") };
-            let array = match literal_array(values) {
+            let array = match literal_array(values, names.eval) {
                 Some(array) => array,
                 None => format!("ARRAY[{}]", list(values)),
             };
@@ -128,20 +130,20 @@ fn not(negated: bool) -> &'static str {
     if negated { "NOT " } else { "" }
 }
 
-fn literal(value: &Datum, data_type: DataType) -> String {
+fn literal(value: &Datum, data_type: DataType, eval: &EvalContext) -> String {
     if value.is_null() {
-        return format!("NULL::{}", data_type.full_name());
+        return format!("NULL::{}", data_type.full_name(eval));
     }
-    let shown = text::to_string(value, data_type, &EvalContext::detached()).unwrap_or_else(|_| "...".into());
+    let shown = text::to_string(value, data_type, &eval.without_session()).unwrap_or_else(|_| "...".into());
     match value {
         Datum::Bool(value) => value.to_string(),
         Datum::Int4(value) if *value >= 0 => shown,
         Datum::Numeric(_) if !shown.starts_with(['-', 'N', 'I']) => shown,
-        _ => format!("'{}'::{}", shown.replace('\'', "''"), data_type.full_name()),
+        _ => format!("'{}'::{}", shown.replace('\'', "''"), data_type.full_name(eval)),
     }
 }
 
-fn literal_array(values: &[Expr]) -> Option<String> {
+fn literal_array(values: &[Expr], eval: &EvalContext) -> Option<String> {
     let mut shown = Vec::with_capacity(values.len());
     let mut element = None;
     for value in values {
@@ -150,7 +152,7 @@ fn literal_array(values: &[Expr]) -> Option<String> {
         shown.push(if value.is_null() {
             "NULL".to_owned()
         } else {
-            let text = text::to_string(value, *data_type, &EvalContext::detached()).ok()?;
+            let text = text::to_string(value, *data_type, &eval.without_session()).ok()?;
             let plain = !text.is_empty()
                 && !text.eq_ignore_ascii_case("null")
                 && !text.contains(['"', '\\', '{', '}', ','])
@@ -158,5 +160,5 @@ fn literal_array(values: &[Expr]) -> Option<String> {
             if plain { text } else { format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\"")) }
         });
     }
-    Some(format!("'{{{}}}'::{}", shown.join(",").replace('\'', "''"), element?.bare().to_array().name()))
+    Some(format!("'{{{}}}'::{}", shown.join(",").replace('\'', "''"), element?.bare().to_array().name(eval)))
 }

@@ -11,6 +11,7 @@ use syntax::ast::UtilityOption;
 use super::deparse::{Names, aggregate, deparse, sort_key};
 use super::explain_format::ExplainFormat;
 use crate::error::{Result, SqlError, SqlState};
+use crate::functions::EvalContext;
 use crate::plan::Actuals;
 use crate::plan::{Expr, IndexRange, JoinKind, Node, Plan, ScanOutput, SetOperation};
 
@@ -85,6 +86,7 @@ pub fn explain(
     options: &ExplainOptions,
     actuals: Option<&Actuals>,
     execution_us: i64,
+    eval: &EvalContext,
 ) -> Vec<String> {
     let plan = &*planned.plan;
     let unused: Vec<_> =
@@ -92,6 +94,7 @@ pub fn explain(
     let tables = RefCell::new(Vec::new());
     collect_tables(plan, &mut tables.borrow_mut());
     let explainer = Explainer {
+        eval,
         options,
         actuals,
         tables: tables.into_inner(),
@@ -130,6 +133,7 @@ impl Shown {
 }
 
 struct Explainer<'a> {
+    eval: &'a EvalContext,
     options: &'a ExplainOptions,
     actuals: Option<&'a Actuals>,
     /// OIDs and names of the tables; more than one entry makes names qualified.
@@ -260,7 +264,7 @@ impl Explainer<'_> {
         let input = self.input_names(plan);
         let label = |expr: &Expr| self.label(expr);
         let around = outer.clone();
-        let names = Names { input: &input, outer: &around, subplans: &label };
+        let names = Names { input: &input, outer: &around, subplans: &label, eval: self.eval };
         let text = |expr: &Expr| deparse(expr, &names);
         let list = |exprs: &[Expr]| exprs.iter().map(text).collect::<Vec<_>>().join(", ");
         let mut properties: Vec<(&'static str, String)> = Vec::new();
@@ -308,7 +312,7 @@ impl Explainer<'_> {
                 format!("Index{only} Scan{direction} using {index} on {}", relation(table, output))
             }
             Node::InvertedScan { table, index, column, operator, value, filter, output, .. } => {
-                let column = index.column_name(table, &index.columns[*column]);
+                let column = index.column_name(table, &index.columns[*column], &|oid| self.eval.type_name(oid));
                 let operator = operator.symbol().expect("indexes are searched by operators");
                 properties.push(("Index Cond", format!("({column} {operator} {})", text(value))));
                 properties.extend(filter.iter().map(|filter| ("Filter", text(filter))));
@@ -339,7 +343,7 @@ impl Explainer<'_> {
             Node::IndexJoin { kind, left, table, index, range, filter, output } => {
                 children.push((None, self.show(left, outer)));
                 let left_names = self.names(left);
-                let left_names = Names { input: &left_names, outer: &around, subplans: &label };
+                let left_names = Names { input: &left_names, outer: &around, subplans: &label, eval: self.eval };
                 let mut lookup: Vec<(&'static str, String)> = Vec::new();
                 lookup.extend(self.index_condition(table, index.as_deref(), range, &left_names));
                 lookup.extend(filter.iter().map(|filter| ("Filter", text(filter))));
@@ -360,8 +364,8 @@ impl Explainer<'_> {
             }
             Node::HashJoin { kind, left, right, left_keys, right_keys, filter, .. } => {
                 let (left_row, right_row) = (self.names(left), self.names(right));
-                let left_names = Names { input: &left_row, outer: &around, subplans: &label };
-                let right_names = Names { input: &right_row, outer: &around, subplans: &label };
+                let left_names = Names { input: &left_row, outer: &around, subplans: &label, eval: self.eval };
+                let right_names = Names { input: &right_row, outer: &around, subplans: &label, eval: self.eval };
                 let keys = left_keys.iter().zip(right_keys);
                 let keys: Vec<String> = keys
                     .map(|(l, r)| format!("({} = {})", deparse(l, &left_names), deparse(r, &right_names)))
@@ -526,7 +530,11 @@ impl Explainer<'_> {
         names: &Names<'_>,
     ) -> Option<(&'static str, String)> {
         let columns: Vec<String> = match index {
-            Some(index) => index.columns.iter().map(|column| index.column_name(table, column)).collect(),
+            Some(index) => index
+                .columns
+                .iter()
+                .map(|column| index.column_name(table, column, &|oid| self.eval.type_name(oid)))
+                .collect(),
             None => {
                 let key = table.primary_key.iter().flat_map(|key| &key.columns);
                 key.map(|column| table.columns[*column].name.clone()).collect()

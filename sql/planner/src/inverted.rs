@@ -13,6 +13,7 @@ use crate::binder::scalar::Scalar;
 use crate::catalog::terms::TermClass;
 use crate::catalog::{Index, IndexMethod};
 use crate::error::Result;
+use crate::functions::EvalContext;
 use crate::functions::Intrinsic;
 use crate::plan::Node;
 use crate::types::{BaseType, DataType};
@@ -37,7 +38,7 @@ impl Planner<'_> {
         let usable = |index: &&Arc<Index>| index.valid && index.method == IndexMethod::Gin;
         let mut best: Option<InvertedSearch> = None;
         for index in scan.table.indexes.iter().filter(usable) {
-            let Some(keys) = indexed_values(scan, index, predicates) else { continue };
+            let Some(keys) = indexed_values(scan, index, predicates, &self.context.eval) else { continue };
             let Some(classes) = TermClass::of_index(index, &scan.table) else { continue };
             for predicate in predicates {
                 let Scalar::Call { function, args, .. } = predicate else { continue };
@@ -86,8 +87,9 @@ impl Planner<'_> {
 }
 
 /// What the columns of an index are over a scan; `None` where the index may lack rows that the predicates let through.
-fn indexed_values(scan: &Scan, index: &Index, predicates: &[Scalar]) -> Option<Vec<Scalar>> {
-    let bound = if index.is_plain() { None } else { Some(super::stored::BoundIndex::of(index, &scan.table).ok()?) };
+fn indexed_values(scan: &Scan, index: &Index, predicates: &[Scalar], eval: &EvalContext) -> Option<Vec<Scalar>> {
+    let bound =
+        if index.is_plain() { None } else { Some(super::stored::BoundIndex::of(index, &scan.table, eval).ok()?) };
     if let Some(condition) = bound.as_ref().and_then(|bound| bound.predicate.as_ref())
         && !implies(predicates, &over(scan, condition))
     {

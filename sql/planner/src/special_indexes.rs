@@ -34,7 +34,7 @@ impl Planner<'_> {
     fn special_index_path(&self, searching: Searching<'_>, index: &Arc<Index>) -> Option<IndexPath> {
         let Searching { scan, predicates, outside, .. } = searching;
         // An expression that no longer binds is not used here; the next write to the table reports the error.
-        let bound = super::stored::BoundIndex::of(index, &scan.table).ok()?;
+        let bound = super::stored::BoundIndex::of(index, &scan.table, &self.context.eval).ok()?;
         let mut share = 1.0;
         if let Some(condition) = &bound.predicate {
             let condition = over(scan, condition);

@@ -11,12 +11,12 @@ use crate::functions::EvalContext;
 use crate::plan::Expr;
 use crate::types::DataType;
 
-/// For binding what reads nothing but the row.
-pub fn detached_context() -> PlanContext<'static> {
+/// For binding what reads nothing but the row. `eval` supplies the user-defined types, and nothing else.
+pub fn detached_context(eval: &EvalContext) -> PlanContext<'static> {
     PlanContext {
         catalog: Arc::new(Catalog::default()),
         search_path: &[],
-        eval: Arc::new(EvalContext::detached()),
+        eval: Arc::new(eval.without_session()),
         parameter_hints: &[],
         source: "",
         row_estimate: None,
@@ -26,8 +26,8 @@ pub fn detached_context() -> PlanContext<'static> {
 }
 
 /// Binds an expression over a table's row: column *i* is [`Scalar::Column`] *i*.
-pub fn bind(text: &str, table: &Table, target: Option<DataType>) -> Result<(Scalar, Expr)> {
-    let context = detached_context();
+pub fn bind(text: &str, table: &Table, target: Option<DataType>, eval: &EvalContext) -> Result<(Scalar, Expr)> {
+    let context = detached_context(eval);
     let scalar = bind_over_row(text, table, target, &context)?;
     let layout: Vec<usize> = (0..table.columns.len()).collect();
     let expr = lower_over(&scalar, &layout, &context)?;
@@ -47,19 +47,20 @@ pub struct BoundIndex {
 
 impl BoundIndex {
     /// Binds an index once; the descriptor keeps the result.
-    pub fn of<'a>(index: &'a Index, table: &Table) -> Result<&'a Self> {
+    pub fn of<'a>(index: &'a Index, table: &Table, eval: &EvalContext) -> Result<&'a Self> {
         index.program.get_or_compute(|| {
             let texts =
                 index.expressions.iter().map(|expression| (expression.text.as_str(), Some(expression.data_type)));
             let texts = texts.chain(index.predicate.iter().map(|predicate| (predicate.as_str(), None)));
-            let bound: Result<Vec<_>> = texts.map(|(text, target)| bind(text, table, target)).collect();
+            let bound: Result<Vec<_>> = texts.map(|(text, target)| bind(text, table, target, eval)).collect();
             let (mut expressions, lowered): (Vec<Scalar>, Vec<Expr>) = bound?.into_iter().unzip();
             let predicate = index.predicate.as_ref().and_then(|_| expressions.pop());
             Ok(Self { expressions, predicate, lowered })
         })
     }
 
-    fn reads(&self, column: usize) -> bool {
+    /// Whether an expression or the condition reads a column.
+    pub fn reads(&self, column: usize) -> bool {
         let mut found = false;
         let scalars = self.expressions.iter().chain(&self.predicate);
         scalars.for_each(|scalar| scalar.for_each_column(&mut |id| found |= id == column));
@@ -68,16 +69,16 @@ impl BoundIndex {
 }
 
 /// Whether a row's index entry depends on a column.
-pub fn index_reads(index: &Index, table: &Table, column: usize) -> bool {
+pub fn index_reads(index: &Index, table: &Table, column: usize, eval: &EvalContext) -> bool {
     index.columns.iter().any(|indexed| indexed.column == column)
-        || !index.is_plain() && BoundIndex::of(index, table).map_or(true, |bound| bound.reads(column))
+        || !index.is_plain() && BoundIndex::of(index, table, eval).map_or(true, |bound| bound.reads(column))
 }
 
 /// Whether changing a row needs the value of a column that is not assigned: for keys, index entries, foreign keys and
 /// generated columns.
-pub fn needed_for_changes(table: &Table, column: usize) -> bool {
+pub fn needed_for_changes(table: &Table, column: usize, eval: &EvalContext) -> bool {
     table.primary_key.as_ref().is_some_and(|key| key.columns.contains(&column))
-        || table.indexes.iter().any(|index| index_reads(index, table, column))
+        || table.indexes.iter().any(|index| index_reads(index, table, column, eval))
         || table.foreign_keys.iter().any(|key| key.columns.contains(&column))
         || table.columns.iter().any(|column| column.generated.is_some())
 }

@@ -100,7 +100,8 @@ impl Planner<'_> {
         self.keep_available(&delete.input, &mut others);
         let table = delete.target.table.clone();
         let needed = |position: &usize| {
-            needed_for_changes(&table, *position) || others.contains(&(delete.target.first + position))
+            needed_for_changes(&table, *position, &self.context.eval)
+                || others.contains(&(delete.target.first + position))
         };
         let columns: Vec<usize> = (0..table.columns.len()).filter(needed).collect();
         let output = target_layout(&delete.target, columns.iter().copied(), others);
@@ -190,7 +191,7 @@ impl Planner<'_> {
             .live_columns()
             .filter(|(position, column)| column.may_be_long() && !read.contains(target.first + position))
             .map(|(position, _)| position)
-            .filter(|position| !needed_for_changes(table, *position))
+            .filter(|position| !needed_for_changes(table, *position, &self.context.eval))
             .collect();
         unread.iter().for_each(|position| self.unread.insert(target.first + position));
         unread

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
-use crate::catalog::{Catalog, Oid, RelationVersion};
+use crate::catalog::{Catalog, Oid, RelationVersion, Table};
 use crate::planner::PlannedStatement;
 
 /// What planning reads of a session beside the catalog. Sessions with equal surroundings share plans.
@@ -67,7 +67,14 @@ impl Basis {
     ) -> Self {
         let oids = planned.tables.iter().map(|(oid, _)| *oid).chain(planned.relations.iter().copied());
         let relations = oids.map(|oid| UsedRelation::observe(oid, catalog, &surroundings.search_path)).collect();
-        let types = reads.types.then(|| catalog.types_version());
+        // Compiled index expressions and generated columns keep the catalog in which they look up the types of columns.
+        let computes = |table: &Arc<Table>| {
+            table.columns.iter().any(|column| column.data_type.custom != 0)
+                && (table.indexes.iter().any(|index| !index.is_plain())
+                    || table.columns.iter().any(|column| column.generated.is_some()))
+        };
+        let keeps_types = planned.tables.iter().filter_map(|(oid, _)| catalog.table(*oid)).any(computes);
+        let types = (reads.types || keeps_types).then(|| catalog.types_version());
         Self { surroundings, relations, reads, types, equal_catalog: Mutex::new(Arc::downgrade(catalog)) }
     }
 

@@ -368,7 +368,6 @@ impl Session {
 
     /// Ends the implicit transaction, if there is one: commits. Call at Sync and at the end of a Query.
     pub fn end_statement_group(&mut self) -> Result<()> {
-        crate::types::custom::enter(&self.context);
         if matches!(self.block, Block::Implicit(_)) {
             self.before_commit()?;
         }

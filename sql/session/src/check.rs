@@ -7,8 +7,9 @@ use storage::TreeId;
 use super::SessionContext;
 use crate::catalog::{Catalog, Relation, Table};
 use crate::error::{Result, SqlError, SqlState};
+use crate::functions::EvalContext;
 use crate::store::{PageProblem, Statement};
-use crate::types::{Datum, Row, custom};
+use crate::types::{Datum, Row};
 
 /// Problems told by one call; a database with more needs a restore, not a longer list.
 const MAX_PROBLEMS: usize = 1_000;
@@ -63,7 +64,8 @@ impl SessionContext {
                 if let Some(index) = index {
                     trees.retain(|named| named.tree == index);
                 }
-                check(&statement, &database, &trees, false, &[table], &mut problems)?;
+                check_pages(&statement, &trees, false, &mut problems)?;
+                check_rows(&statement, &catalog, &database, &[table], &mut problems)?;
             }
             None => self.check_all(&statement, &catalog, &mut problems)?,
         }
@@ -84,13 +86,13 @@ impl SessionContext {
         }
         let counters = own.counters();
         trees.push(Named { tree: counters, database: String::new(), relation: "(sequences and counters)".to_owned() });
-        check(statement, "", &trees, true, &[], problems)?;
+        check_pages(statement, &trees, true, problems)?;
         for (database, catalog) in tables {
             if problems.is_full() {
                 break;
             }
             let tables: Vec<_> = catalog.tables().cloned().collect();
-            custom::with_catalog(catalog.clone(), || check_rows(statement, &database, &tables, problems))?;
+            check_rows(statement, &catalog, &database, &tables, problems)?;
         }
         Ok(())
     }
@@ -126,15 +128,7 @@ fn names<'t>(database: &str, catalog: &Catalog, tables: impl Iterator<Item = &'t
     named
 }
 
-/// Pages of the trees, then rows of the tables.
-fn check(
-    statement: &Statement,
-    database: &str,
-    trees: &[Named],
-    whole: bool,
-    tables: &[Arc<Table>],
-    problems: &mut Problems,
-) -> Result<()> {
+fn check_pages(statement: &Statement, trees: &[Named], whole: bool, problems: &mut Problems) -> Result<()> {
     let ids: Vec<TreeId> = trees.iter().map(|named| named.tree).collect();
     let outcome = statement.check_pages(&ids, whole, &mut |found: PageProblem| {
         let named = found.tree.and_then(|tree| trees.iter().find(|named| named.tree == tree));
@@ -146,13 +140,19 @@ fn check(
         let database = named.map_or("", |named| &named.database);
         problems.add(database, relation.as_deref(), Some(found.page.0), found.problem)
     });
-    pass_on(outcome, problems)?;
-    check_rows(statement, database, tables, problems)
+    pass_on(outcome, problems)
 }
 
-fn check_rows(statement: &Statement, database: &str, tables: &[Arc<Table>], problems: &mut Problems) -> Result<()> {
+fn check_rows(
+    statement: &Statement,
+    catalog: &Arc<Catalog>,
+    database: &str,
+    tables: &[Arc<Table>],
+    problems: &mut Problems,
+) -> Result<()> {
+    let eval = EvalContext::detached_with(Some(catalog.clone()));
     for table in tables {
-        let outcome = crate::table::check_table(table, statement, &mut |relation, problem| {
+        let outcome = crate::table::check_table(table, statement, &eval, &mut |relation, problem| {
             problems.add(database, Some(relation), None, problem)
         });
         match outcome {

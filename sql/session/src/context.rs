@@ -259,7 +259,6 @@ impl SessionContext {
 
     /// What functions of a statement that starts now may ask.
     pub fn eval_context(self: &Arc<Self>) -> Arc<EvalContext> {
-        crate::types::custom::enter(self);
         let now = (self.server.clock)();
         let started = match &*self.state.lock() {
             State { transaction: Some(_), transaction_started_us, .. } => *transaction_started_us,

@@ -16,7 +16,6 @@ use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
 use crate::plan::Node;
 use crate::store::{Direction, KeyRange, OpenStatement, TableLockMode, WaitPolicy};
-use crate::types::custom;
 
 /// A COPY that is going on.
 pub(super) enum CopyInProgress {
@@ -194,7 +193,6 @@ impl Session {
 
     /// CopyData from the client.
     pub fn copy_data(&mut self, bytes: &[u8]) -> Result<()> {
-        custom::enter(&self.context);
         match &mut self.copy_in {
             Some(CopyInProgress::In(copy, _)) => copy.push(bytes).map_err(|error| self.with_schema_name(error)),
             _ => Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, "there is no COPY that takes data")),
@@ -203,7 +201,6 @@ impl Session {
 
     /// CopyDone: the command tag.
     pub fn copy_done(&mut self) -> Result<String> {
-        custom::enter(&self.context);
         let Some(CopyInProgress::In(copy, statement)) = self.copy_in.take() else {
             return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, "there is no COPY that takes data"));
         };
@@ -220,7 +217,6 @@ impl Session {
     /// Gives COPY TO's data, piece by piece, until `take` asks for a pause (`None`) or it is at its end: then
     /// the command tag.
     pub fn copy_out(&mut self, take: &mut dyn FnMut(&[u8]) -> bool) -> Result<Option<String>> {
-        custom::enter(&self.context);
         let Some(CopyInProgress::Out(out)) = &mut self.copy_in else {
             return Err(SqlError::internal("there is no COPY that gives data"));
         };

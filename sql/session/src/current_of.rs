@@ -90,7 +90,8 @@ impl Session {
         values: Vec<Datum>,
         mode: RowLockMode,
     ) -> Result<Option<Expr>> {
-        let (transaction, access) = (self.transaction()?.clone(), TableAccess::new(table));
+        let (transaction, access) =
+            (self.transaction()?.clone(), TableAccess::new(table, &self.context.eval_context()));
         let (mut row, mut key) = (vec![Datum::Null; table.columns.len()], Vec::new());
         for (column, value) in scanned.key.iter().zip(values) {
             row[*column] = value;

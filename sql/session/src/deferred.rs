@@ -112,7 +112,7 @@ impl Runner {
                 None => statement.insert(transaction.begin_statement_at_newest()?),
             };
             if open.as_ref().is_none_or(|open: &IndexAccess| open.index().oid != index) {
-                open = Some(IndexAccess::new(&found.table, definition));
+                open = Some(IndexAccess::new(&found.table, definition, &self.context.eval_context()));
             }
             let access = open.as_ref().expect("made above");
             let work_mem_bytes = self.context.settings.lock().typed().work_mem_bytes;
@@ -167,7 +167,7 @@ impl Runner {
         let Some(child) = catalog.table(key.constraint.child().oid) else { return Ok(None) };
         let Some(constraint) = child.foreign_keys.iter().find(|found| found.oid == known.oid) else { return Ok(None) };
         let Some(parent) = catalog.table(constraint.parent) else { return Ok(None) };
-        let constraint = crate::table::ForeignKeyAccess::new(constraint, child, parent)?;
+        let constraint = crate::table::ForeignKeyAccess::new(constraint, child, parent, &self.context.eval_context())?;
         // ALTER TYPE has validated the constraint if it has converted the referenced values, and the key has the old type.
         let is_text =
             |data_type: DataType| data_type.same_type(DataType::TEXT) || data_type.same_type(DataType::VARCHAR);

@@ -156,7 +156,7 @@ fn cast_to_parent((child, parent): (DataType, DataType)) -> String {
     if child.same_type(parent) || related && !parent.array {
         return String::new();
     }
-    format!("::pg_catalog.{}", parent.beneath().internal_name())
+    format!("::pg_catalog.{}", parent.beneath().builtin_internal_name())
 }
 
 /// The statement of an action: `$1` … are the old key, then comes the new one.

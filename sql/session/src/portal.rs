@@ -331,8 +331,6 @@ impl Session {
     /// Execute message: runs the portal, giving at most `limit` rows to `sink`; `limit` is counted down.
     /// On an error the caller must call [`Session::statement_failed`].
     pub fn fetch(&mut self, name: &str, limit: &mut u64, sink: &mut dyn RowSink) -> Result<Fetched> {
-        // Another thread may go on with what one has started.
-        crate::types::custom::enter(&self.context);
         // COMMIT takes its portal with it.
         let prepared = self.portals.get(name).map(|portal| (portal.prepared.clone(), portal.spent_us));
         let begun_us = (self.context.server.clock)();

@@ -82,9 +82,9 @@ pub(super) struct CachedPlan {
 }
 
 impl CachedPlan {
-    fn new(planned: PlannedStatement, basis: Arc<Basis>) -> Result<Self> {
+    fn new(planned: PlannedStatement, basis: Arc<Basis>, eval: &Arc<EvalContext>) -> Result<Self> {
         Ok(Self {
-            compiled: Arc::new(executor::Prepared::new(planned.plan.clone())?),
+            compiled: Arc::new(executor::Prepared::new(planned.plan.clone(), eval)?),
             point: planned.plan.is_point(),
             bulk: planned.plan.is_bulk(),
             locks_rows: planned.plan.locks_rows(),

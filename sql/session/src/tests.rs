@@ -429,7 +429,7 @@ fn the_check_names_rows_and_entries_that_do_not_fit() {
     assert_eq!(query(&mut session, "REINDEX INDEX t_c"), "REINDEX");
     assert_eq!(problems(&mut session), "SELECT 0", "REINDEX repairs an index");
     // A row that is there and has no entries, and stands under a foreign key.
-    let access = crate::table::TableAccess::new(&table);
+    let access = crate::table::TableAccess::new(&table, &EvalContext::detached());
     let row = [Datum::Int4(1000), Datum::text("new"), Datum::Null];
     let (mut bytes, mut encoder) = (Vec::new(), storage::row::RowEncoder::new());
     access.codec().encode(&row, &LongValues::default(), &mut Short, &mut encoder, &mut bytes).expect("encodes");

@@ -217,7 +217,8 @@ impl Session {
                 None => {}
             }
             if !can_cast(column.data_type, *to, CastContext::Assignment) {
-                let (to, from) = (to.name(), column.data_type.name());
+                let (to, from) =
+                    (to.name(&self.context.eval_context()), column.data_type.name(&self.context.eval_context()));
                 let message =
                     format!("parameter ${} of type {from} cannot be coerced to the expected type {to}", position + 1);
                 return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message)
@@ -375,7 +376,13 @@ impl Session {
             None
         };
         let execution_us = (self.context.server.clock)() - started_us;
-        let lines = crate::planner::explain(&plan.planned, &options, actuals.as_ref(), execution_us);
+        let lines = crate::planner::explain(
+            &plan.planned,
+            &options,
+            actuals.as_ref(),
+            execution_us,
+            &self.context.eval_context(),
+        );
         let value = if options.format == ExplainFormat::Json { Datum::Json } else { Datum::Text };
         let rows = lines.into_iter().map(|line| vec![value(line.into())]).collect();
         Ok(Utility::Rows { rows, tag: "EXPLAIN".to_owned() })

@@ -112,7 +112,7 @@ impl Engine {
         }
         let (planned, catalog) = self.plan_statement(statement)?;
         let types: Vec<_> = planned.plan.columns.iter().map(|column| column.data_type).collect();
-        let prepared = Arc::new(Prepared::new(planned.plan)?);
+        let prepared = Arc::new(Prepared::new(planned.plan, &Arc::new(EvalContext::detached()))?);
         let statement = transaction.begin_statement()?;
         let context = ExecContext {
             statement: statement.handle(),

@@ -91,7 +91,7 @@ impl Database {
             format: ExplainFormat::Text,
         };
         match self.plan(text) {
-            Ok(planned) => explain(&planned, &options, None, 0).join("\n"),
+            Ok(planned) => explain(&planned, &options, None, 0, &EvalContext::detached()).join("\n"),
             Err(error) => {
                 let fields = error.fields();
                 let position = fields.position.map_or(String::new(), |position| format!(" @{position}"));

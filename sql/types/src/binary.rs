@@ -18,7 +18,7 @@ use crate::functions::EvalContext;
 /// 22P03, or 08P01 where PostgreSQL finds the message too short.
 #[cold]
 fn malformed(data_type: DataType) -> SqlError {
-    let message = format!("incorrect binary data format for type {}", data_type.name());
+    let message = format!("incorrect binary data format for type {}", data_type.builtin_name());
     SqlError::new(SqlState::INVALID_BINARY_REPRESENTATION, message)
 }
 
@@ -121,7 +121,7 @@ fn decode_bare(bytes: &[u8], data_type: DataType, context: &EvalContext) -> Resu
         base if let Some(of) = base.extension() => of.datum((of.receive)(bytes).ok_or_else(|| malformed(data_type))?),
         base if base.range_subtype().is_some() => range::decode(bytes, data_type, context)?,
         _ => {
-            let message = format!("no binary input function available for type {}", data_type.name());
+            let message = format!("no binary input function available for type {}", data_type.builtin_name());
             return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message));
         }
     })

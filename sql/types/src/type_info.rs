@@ -1,10 +1,9 @@
 //! What `pg_type` says of each type, and types by name.
 
-use std::borrow::Cow;
-
 use super::extension::{self, ExtensionType};
 use super::{BaseType, DataType, IntervalFields, custom};
 use crate::error::{Result, SqlError, SqlState};
+use crate::functions::EvalContext;
 
 /// Type categories as in `pg_type.typcategory`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -211,15 +210,6 @@ impl DataType {
         })
     }
 
-    /// `pg_type.typname`: `int4`, `_int4`.
-    pub fn internal_name(self) -> String {
-        let name = match self.custom {
-            0 => Cow::Borrowed(self.base.info().name),
-            custom => Cow::Owned(custom::plain_name(custom)),
-        };
-        if self.array && !self.is_domain() { format!("_{name}") } else { name.into() }
-    }
-
     /// `pg_type.typlen`
     pub fn length(self) -> i16 {
         if self.array { -1 } else { self.base.info().length }
@@ -271,20 +261,41 @@ impl DataType {
         Self { modifier: -1, ..self.beneath() }
     }
 
+    /// `pg_type.typname`: `int4`, `_int4`.
+    pub fn internal_name(self, context: &EvalContext) -> String {
+        if self.custom == 0 {
+            return self.builtin_internal_name();
+        }
+        let name = custom::plain_name(self.custom, context);
+        if self.array && !self.is_domain() { format!("_{name}") } else { name }
+    }
+
     /// The name as messages show it: `format_type` without modifier.
-    pub fn name(self) -> String {
-        let name = match self.custom {
-            0 => Cow::Borrowed(self.base.info().sql_name),
-            custom => Cow::Owned(custom::shown_name(custom)),
-        };
-        if self.array && !self.is_domain() { format!("{name}[]") } else { name.into() }
+    pub fn name(self, context: &EvalContext) -> String {
+        if self.custom == 0 {
+            return self.builtin_name();
+        }
+        let name = context.type_name(self.custom).unwrap_or_else(|| custom::UNKNOWN_TYPE.to_owned());
+        if self.array && !self.is_domain() { format!("{name}[]") } else { name }
     }
 
     /// The name with modifier, as `format_type(oid, typmod)` prints it.
-    pub fn full_name(self) -> String {
-        if self.custom != 0 {
-            return self.name();
-        }
+    pub fn full_name(self, context: &EvalContext) -> String {
+        if self.custom == 0 { self.builtin_full_name() } else { self.name(context) }
+    }
+
+    /// [`DataType::internal_name`] of the representation: a domain is named as the type beneath it.
+    pub fn builtin_internal_name(self) -> String {
+        format!("{}{}", if self.array { "_" } else { "" }, self.base.info().name)
+    }
+
+    /// [`DataType::name`] of the representation.
+    pub fn builtin_name(self) -> String {
+        format!("{}{}", self.base.info().sql_name, if self.array { "[]" } else { "" })
+    }
+
+    /// [`DataType::full_name`] of the representation.
+    pub fn builtin_full_name(self) -> String {
         let brackets = if self.array { "[]" } else { "" };
         let info = self.base.info();
         if self.modifier < 0 {

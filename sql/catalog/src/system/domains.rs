@@ -37,7 +37,7 @@ fn domains(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             character_octet_length: sizes.octets, numeric_precision: sizes.precision,
             numeric_precision_radix: sizes.radix, numeric_scale: sizes.scale, datetime_precision: sizes.digits,
             domain_default: domain.default.as_ref().map(|text| default_of_domain(context, domain, text)),
-            udt_catalog: database, udt_schema: "pg_catalog", udt_name: domain.data_type.internal_name(),
+            udt_catalog: database, udt_schema: "pg_catalog", udt_name: domain.data_type.internal_name(context.eval),
             dtd_identifier: "1");
     }
     Ok(())

@@ -216,7 +216,7 @@ pub(super) fn type_name(data_type: DataType) -> String {
         _ if data_type.is_domain() => type_name(data_type.beneath()),
         _ if data_type.array => "ARRAY".to_owned(),
         BaseType::Enum => "USER-DEFINED".to_owned(),
-        _ => data_type.name(),
+        _ => data_type.builtin_name(),
     }
 }
 
@@ -246,7 +246,7 @@ fn columns(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
                 collation_catalog: collation.is_some().then_some(database),
                 collation_schema: collation.is_some().then_some("pg_catalog"), collation_name: collation,
                 udt_catalog: database, udt_schema: type_schema(context, column.data_type),
-                udt_name: column.data_type.beneath().internal_name(), domain_catalog: domain.map(|_| database),
+                udt_name: column.data_type.beneath().internal_name(context.eval), domain_catalog: domain.map(|_| database),
                 domain_schema: domain.map(|found| schema(context, found.schema)),
                 domain_name: domain.map(|found| &found.name),
                 dtd_identifier: (at + 1).to_string(), is_self_referencing: "NO",
@@ -281,7 +281,7 @@ fn columns(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             character_maximum_length: sizes.characters, character_octet_length: sizes.octets,
             numeric_precision: sizes.precision, numeric_precision_radix: sizes.radix, numeric_scale: sizes.scale,
             datetime_precision: sizes.digits, udt_catalog: database, udt_schema: type_schema(context, data_type),
-            udt_name: data_type.internal_name(), dtd_identifier: (at + 1).to_string(), is_self_referencing: "NO",
+            udt_name: data_type.internal_name(context.eval), dtd_identifier: (at + 1).to_string(), is_self_referencing: "NO",
             is_identity: "NO", identity_cycle: "NO", is_generated: "NEVER", is_updatable: yes_or_no(is_updatable));
     }
     Ok(())
@@ -298,7 +298,7 @@ fn views(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         let is_updatable = yes_or_no(updatable_columns(context, view).contains(&true));
         row!(rows,
             table_catalog: context.database_name(), table_schema: schema(context, view.schema),
-            table_name: &view.name, view_definition: context.catalog.view_definition(view.oid).filter(|_| is_owner),
+            table_name: &view.name, view_definition: context.catalog.view_definition(view.oid, &context.search_path()).filter(|_| is_owner),
             check_option: check_option, is_updatable: is_updatable, is_insertable_into: is_updatable, is_trigger_updatable: "NO", is_trigger_deletable: "NO",
             is_trigger_insertable_into: "NO");
     }
@@ -440,7 +440,7 @@ fn sequences(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         let sizes = sizes(sequence.data_type);
         row!(rows,
             sequence_catalog: context.database_name(), sequence_schema: schema(context, sequence.schema),
-            sequence_name: &sequence.name, data_type: sequence.data_type.name(), numeric_precision: sizes.precision,
+            sequence_name: &sequence.name, data_type: sequence.data_type.builtin_name(), numeric_precision: sizes.precision,
             numeric_precision_radix: sizes.radix, numeric_scale: sizes.scale,
             start_value: sequence.start.to_string(), minimum_value: sequence.min.to_string(),
             maximum_value: sequence.max.to_string(), increment: sequence.increment.to_string(),

@@ -159,7 +159,7 @@ static ROUTINES: LazyLock<Vec<Routine>> = LazyLock::new(|| {
     all.extend(oids::all_type_functions().flat_map(|(name, functions)| functions_of_type(name, functions)));
     for (from, to) in types::casts() {
         if let Some(oid) = types::cast_function(from, to) {
-            all.push(Routine::new(oid, to.internal_name(), vec![from.oid()], to.oid()));
+            all.push(Routine::new(oid, to.builtin_internal_name(), vec![from.oid()], to.oid()));
         }
     }
     all.push(Routine::new(3, "heap_tableam_handler", vec![INTERNAL], TABLE_HANDLER));
@@ -298,7 +298,8 @@ pub(crate) fn function_arguments(oid: u32, with_output: bool) -> Option<String> 
         if routine.variadic && at == last { format!("VARIADIC {name}") } else { name }
     });
     let outputs = routine.columns.iter().filter(|_| with_output);
-    let outputs = outputs.map(|(name, data_type)| format!("OUT {} {}", quote_identifier(name), data_type.name()));
+    let outputs =
+        outputs.map(|(name, data_type)| format!("OUT {} {}", quote_identifier(name), data_type.builtin_name()));
     Some(inputs.chain(outputs).collect::<Vec<_>>().join(", "))
 }
 

@@ -67,7 +67,7 @@ fn element_types(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
                 object_catalog: database, object_schema: schema(context, table.schema), object_name: &table.name,
                 object_type: "TABLE", collection_type_identifier: (at + 1).to_string(),
                 data_type: type_name(element.bare()),
-                udt_catalog: database, udt_schema: type_schema(context, element), udt_name: element.internal_name(),
+                udt_catalog: database, udt_schema: type_schema(context, element), udt_name: element.internal_name(context.eval),
                 dtd_identifier: format!("a{}", at + 1));
         }
     }

@@ -55,8 +55,8 @@ fn specific_name(routine: &Routine) -> String {
 /// `data_type` and `udt_name` of a type.
 fn shown_type(oid: u32) -> (String, String) {
     match DataType::from_oid(oid) {
-        Some(data_type) if data_type.array => ("ARRAY".to_owned(), data_type.internal_name()),
-        Some(data_type) => (type_name(oid), data_type.internal_name()),
+        Some(data_type) if data_type.array => ("ARRAY".to_owned(), data_type.builtin_internal_name()),
+        Some(data_type) => (type_name(oid), data_type.builtin_internal_name()),
         None => (type_name(oid), type_name(oid)),
     }
 }

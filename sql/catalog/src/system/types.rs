@@ -69,7 +69,7 @@ pub(super) fn type_name(oid: u32) -> String {
     let pseudo = PSEUDO_TYPES.iter().find(|(known, ..)| *known == oid);
     match DataType::from_oid(oid) {
         Some(DataType { base: BaseType::Any, array: false, .. }) => "\"any\"".to_owned(),
-        Some(data_type) => data_type.name(),
+        Some(data_type) => data_type.builtin_name(),
         None if oid == CSTRING_ARRAY => "cstring[]".to_owned(),
         None => pseudo.map_or_else(|| "???".to_owned(), |(_, name, _)| (*name).to_owned()),
     }
@@ -155,7 +155,7 @@ fn add_custom_types(context: &SystemContext<'_>, rows: &mut Rows) {
             let mut functions = match kind {
                 "b" => type_functions("_enum"),
                 "e" => type_functions("enum"),
-                _ => type_functions(&beneath.internal_name()),
+                _ => type_functions(&beneath.internal_name(context.eval)),
             };
             if kind == "d" {
                 (functions.input, functions.receive) = (DOMAIN_INPUT, DOMAIN_RECEIVE);
@@ -163,7 +163,7 @@ fn add_custom_types(context: &SystemContext<'_>, rows: &mut Rows) {
             }
             let element = if is_array { found.oid } else { 0 };
             row!(rows,
-                oid: data_type.declared_oid(), typname: data_type.internal_name(), typnamespace: found.schema,
+                oid: data_type.declared_oid(), typname: data_type.internal_name(context.eval), typnamespace: found.schema,
                 typowner: found.owner, typlen: data_type.length(), typbyval: by_value(data_type), typtype: kind,
                 typcategory: char::from(data_type.category() as u8).to_string(), typisdefined: true, typdelim: ",",
                 typsubscript: if element == 0 { 0 } else { ARRAY_SUBSCRIPT_HANDLER }, typelem: element,
@@ -212,7 +212,7 @@ fn add_type(rows: &mut Rows, data_type: DataType, array: u32) {
         (false, _, Some(_)) => "m",
         (false, None, None) => "b",
     };
-    let (name, functions) = (data_type.internal_name(), type_functions(&data_type.internal_name()));
+    let (name, functions) = (data_type.builtin_internal_name(), type_functions(&data_type.builtin_internal_name()));
     let element = data_type.element().map_or(0, DataType::oid);
     let subscript = if element == 0 { 0 } else { ARRAY_SUBSCRIPT_HANDLER };
     row!(rows,
@@ -268,7 +268,7 @@ pub(super) fn casts() -> impl Iterator<Item = (DataType, DataType)> {
 
 /// The function of a cast, which bears the name of the type that it makes; without one the text is converted.
 pub(super) fn cast_function(from: DataType, to: DataType) -> Option<u32> {
-    let name = to.internal_name();
+    let name = to.builtin_internal_name();
     function_oid(&name, &[from]).or_else(|| function_oid(&name, &[from, DataType::INT4, DataType::BOOL]))
 }
 

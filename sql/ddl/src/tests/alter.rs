@@ -25,7 +25,7 @@ impl Data {
     }
 
     pub fn insert(&self, rows: Vec<Row>) {
-        let access = TableAccess::new(&self.table());
+        let access = TableAccess::new(&self.table(), &EvalContext::detached());
         let store = &*self.session.store;
         let transaction = store.begin(TransactionOptions::default(), Arc::new(Interrupt::default())).unwrap();
         let eval = EvalContext::detached();
@@ -39,7 +39,7 @@ impl Data {
     /// Rows in key order as text, after a check that every index has exactly an entry for each.
     pub fn rows(&self) -> Vec<String> {
         let table = self.table();
-        let access = TableAccess::new(&table);
+        let access = TableAccess::new(&table, &EvalContext::detached());
         let store = &*self.session.store;
         let transaction = store.begin(TransactionOptions::default(), Arc::new(Interrupt::default())).unwrap();
         let statement = transaction.begin_statement().unwrap();

@@ -70,7 +70,7 @@ fn views() {
         let catalog = session.catalog();
         let view = catalog.views().find(|view| view.name == name).cloned().unwrap();
         let columns: Vec<_> =
-            view.columns.iter().map(|(name, data_type)| format!("{name} {}", data_type.name())).collect();
+            view.columns.iter().map(|(name, data_type)| format!("{name} {}", data_type.builtin_name())).collect();
         format!("{} [{}]", view.query, columns.join(", "))
     };
     check(

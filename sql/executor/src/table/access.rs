@@ -56,13 +56,13 @@ pub enum UniqueKey {
 
 impl TableAccess {
     /// The access to a table as its descriptor describes it.
-    pub fn new(table: &Arc<Table>) -> Self {
+    pub fn new(table: &Arc<Table>, eval: &EvalContext) -> Self {
         let key = primary_key_columns(table);
         Self {
             codec: RowCodec::new(table),
             key,
-            indexes: table.indexes.iter().map(|index| IndexAccess::new(table, index)).collect(),
-            generated: GeneratedColumns::new(table),
+            indexes: table.indexes.iter().map(|index| IndexAccess::new(table, index, eval)).collect(),
+            generated: GeneratedColumns::new(table, eval),
             deferrable: (0..table.indexes.len()).filter(|at| table.indexes[*at].deferral.is_deferrable()).collect(),
             table: Arc::clone(table),
         }

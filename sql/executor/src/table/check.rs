@@ -10,6 +10,7 @@ use std::sync::Arc;
 use super::{IndexAccess, TableAccess};
 use crate::catalog::Table;
 use crate::error::{Result, SqlError, SqlState};
+use crate::functions::EvalContext;
 use crate::store::{Direction, KeyRange, Statement};
 use crate::types::Row;
 
@@ -39,9 +40,10 @@ impl Tally {
 pub fn check_table(
     table: &Arc<Table>,
     statement: &Statement,
+    eval: &EvalContext,
     found: &mut dyn FnMut(&str, String) -> Result<()>,
 ) -> Result<()> {
-    let access = TableAccess::new(table);
+    let access = TableAccess::new(table, eval);
     let mut expected = vec![Tally::default(); access.indexes().len()];
     let (mut entry, mut numbers) = (Vec::new(), Tally::default());
     each_row(&access, statement, found, &mut |row, key, stored| {

@@ -1,6 +1,8 @@
 //! What the catalog keeps as text and a table computes from its rows: expressions and conditions of indexes, and generated
 //! columns.
 
+use std::sync::Arc;
+
 use crate::catalog::{Index, Table};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::RowProgram;
@@ -14,6 +16,8 @@ pub(super) struct CompiledIndex {
     /// The expressions, then the condition.
     program: RowProgram,
     expressions: usize,
+    /// The columns that the program reads.
+    pub(super) reads: Vec<usize>,
 }
 
 impl std::fmt::Debug for CompiledIndex {
@@ -23,9 +27,13 @@ impl std::fmt::Debug for CompiledIndex {
 }
 
 impl CompiledIndex {
-    pub(super) fn new(index: &Index, table: &Table) -> Result<Self> {
-        let bound = BoundIndex::of(index, table)?;
-        Ok(Self { program: RowProgram::new(&bound.lowered)?, expressions: bound.expressions.len() })
+    pub(super) fn new(index: &Index, table: &Table, eval: &EvalContext) -> Result<Self> {
+        let bound = BoundIndex::of(index, table, eval)?;
+        Ok(Self {
+            program: RowProgram::in_session(&bound.lowered, Arc::new(eval.without_session()))?,
+            reads: (0..table.columns.len()).filter(|column| bound.reads(*column)).collect(),
+            expressions: bound.expressions.len(),
+        })
     }
 
     /// Values of the expressions for a row; `None`: the row is not in the index.
@@ -56,7 +64,7 @@ impl std::fmt::Debug for GeneratedColumns {
 
 impl GeneratedColumns {
     /// Those of a table; `None` where there are none.
-    pub(crate) fn new(table: &Table) -> Option<Result<Self>> {
+    pub(crate) fn new(table: &Table, eval: &EvalContext) -> Option<Result<Self>> {
         let generated = table.live_columns().filter_map(|(at, column)| Some((at, column, column.generated.as_ref()?)));
         let generated: Vec<_> = generated.collect();
         if generated.is_empty() {
@@ -64,8 +72,10 @@ impl GeneratedColumns {
         }
         let exprs = generated
             .iter()
-            .map(|(_, column, text)| bind(text, table, Some(column.data_type.beneath())).map(|(_, e)| e));
-        let program = exprs.collect::<Result<Vec<_>>>().and_then(|exprs| RowProgram::new(&exprs));
+            .map(|(_, column, text)| bind(text, table, Some(column.data_type.beneath()), eval).map(|(_, e)| e));
+        let program = exprs
+            .collect::<Result<Vec<_>>>()
+            .and_then(|exprs| RowProgram::in_session(&exprs, Arc::new(eval.without_session())));
         let columns = generated.iter().map(|(at, column, _)| (*at, column.data_type)).collect();
         Some(program.map(|program| Self { columns, program }))
     }

@@ -9,11 +9,11 @@ use crate::planner::stored::detached_context;
 use crate::types::{DataType, Datum};
 
 /// The conditions of a domain, compiled on first use.
-fn program(domain: &Domain) -> Result<&RowProgram> {
+fn program<'a>(domain: &'a Domain, eval: &EvalContext) -> Result<&'a RowProgram> {
     domain.program.get_or_compute(|| {
         let columns = [("value".to_owned(), domain.data_type)];
         let columns = ScalarColumns { relation: "", columns: &columns };
-        let context = detached_context();
+        let context = detached_context(eval);
         let bind = |text: &str| bind_scalar(text, columns, Some(DataType::BOOL), &context);
         let conditions: Result<Vec<_>> = domain.checks.iter().map(|check| bind(&check.expression)).collect();
         RowProgram::new(&conditions?)
@@ -36,7 +36,7 @@ pub fn check_domain_by_oid(value: &Datum, oid: Oid, eval: &EvalContext) -> Resul
 /// Tests a value of the type beneath a domain against the domain's rules: 23502, 23514. Other types have none.
 fn check_value(found: &CustomType, value: &Datum, eval: &EvalContext) -> Result<()> {
     let Some(domain) = found.domain() else { return Ok(()) };
-    let name = || found.data_type().name();
+    let name = || found.data_type().name(eval);
     if domain.not_null && value.is_null() {
         let message = format!("domain {} does not allow null values", name());
         return Err(SqlError::new(SqlState::NOT_NULL_VIOLATION, message));
@@ -45,7 +45,7 @@ fn check_value(found: &CustomType, value: &Datum, eval: &EvalContext) -> Result<
         return Ok(());
     }
     let row = std::slice::from_ref(value);
-    program(domain)?.run_with(eval, |codes, context| {
+    program(domain, eval)?.run_with(eval, |codes, context| {
         for (check, code) in domain.checks.iter().zip(codes) {
             // NULL obeys.
             if matches!(code.eval(row, context)?, Datum::Bool(false)) {

@@ -49,10 +49,10 @@ pub enum Wanted {
 
 impl ForeignKeyAccess {
     /// The access to a constraint of `child` that refers to `parent`.
-    pub fn new(constraint: &ForeignKey, child: &Arc<Table>, parent: &Arc<Table>) -> Result<Self> {
+    pub fn new(constraint: &ForeignKey, child: &Arc<Table>, parent: &Arc<Table>, eval: &EvalContext) -> Result<Self> {
         // Keys are locked and looked up in the newest trees, whatever the snapshot is.
         let parent = parent.adapted_from.as_ref().unwrap_or(parent);
-        let access = TableAccess::new(parent);
+        let access = TableAccess::new(parent, eval);
         let primary = parent.primary_key.as_ref().is_some_and(|key| key.oid == constraint.parent_index);
         let position = parent.indexes.iter().position(|index| index.oid == constraint.parent_index);
         let key = match position {
@@ -67,8 +67,8 @@ impl ForeignKeyAccess {
     }
 
     /// The accesses to the foreign keys that a plan names.
-    pub fn of_links(links: &[ForeignKeyLink]) -> Result<Vec<Arc<Self>>> {
-        links.iter().map(|link| Self::new(&link.constraint, &link.child, &link.parent).map(Arc::new)).collect()
+    pub fn of_links(links: &[ForeignKeyLink], eval: &EvalContext) -> Result<Vec<Arc<Self>>> {
+        links.iter().map(|link| Self::new(&link.constraint, &link.child, &link.parent, eval).map(Arc::new)).collect()
     }
 
     /// The constraint.

@@ -76,13 +76,13 @@ pub struct IndexAccess {
 
 impl IndexAccess {
     /// An index of the table.
-    pub fn new(table: &Table, index: &Arc<Index>) -> Self {
+    pub fn new(table: &Table, index: &Arc<Index>, eval: &EvalContext) -> Self {
         let columns = index.columns.iter().map(|column| KeyColumn {
             column: column.column,
             data_type: index.data_type(table, column),
             order: KeyOrder { descending: column.descending, nulls_first: column.nulls_first },
         });
-        let bound = (!index.is_plain()).then(|| CompiledIndex::new(index, table));
+        let bound = (!index.is_plain()).then(|| CompiledIndex::new(index, table, eval));
         let terms = TermClass::of_index(index, table);
         Self { index: Arc::clone(index), columns: columns.collect(), tree: index.tree(), bound, terms }
     }
@@ -104,6 +104,15 @@ impl IndexAccess {
     /// Whether a row's entry follows from the columns alone, so that it stays when they do.
     pub(super) fn is_plain(&self) -> bool {
         self.bound.is_none()
+    }
+
+    /// Whether a row's entry depends on a column.
+    pub(super) fn reads(&self, column: usize) -> bool {
+        self.index.columns.iter().any(|indexed| indexed.column == column)
+            || self
+                .bound
+                .as_ref()
+                .is_some_and(|bound| bound.as_ref().map_or(true, |bound| bound.reads.contains(&column)))
     }
 
     /// The indexed values of a row; `None`: it has no entry.
@@ -227,7 +236,8 @@ impl IndexAccess {
     /// 23505 for a row whose entry another row has.
     #[cold]
     pub fn violation(&self, table: &Table, values: &[Datum], eval: &EvalContext) -> SqlError {
-        let names = self.index.columns.iter().map(|column| self.index.column_name(table, column));
+        let names =
+            self.index.columns.iter().map(|column| self.index.column_name(table, column, &|oid| eval.type_name(oid)));
         let typed = values.iter().zip(self.columns.iter().map(|column| column.data_type));
         let positions = self.index.columns.iter().map(|column| column.column);
         unique_violation(table, &self.index.name, &names.collect::<Vec<_>>().join(", "), positions, typed, eval)

@@ -22,7 +22,6 @@ use super::{IndexAccess, MAX_KEY_BYTES, RowCodec};
 use crate::catalog::Table;
 use crate::entry_sorter::{EntrySorter, spill_failed};
 use crate::error::{Result, SqlError, SqlState};
-use crate::planner::stored::index_reads;
 use crate::store::{Cursor, Direction, KeyRange, Statement};
 use crate::types::{Datum, Row};
 
@@ -189,8 +188,7 @@ fn full_key(index: &IndexAccess, key: &[u8], value: &[u8], context: &RunContext<
 
 /// Decodes the columns of a stored row that an index reads. The others are NULL.
 pub(super) fn indexed_columns(index: &IndexAccess, table: &Table, stored: &[u8], statement: &Statement) -> Result<Row> {
-    let columns: Vec<usize> =
-        (0..table.columns.len()).filter(|column| index_reads(index.index(), table, *column)).collect();
+    let columns: Vec<usize> = (0..table.columns.len()).filter(|column| index.reads(*column)).collect();
     let codec = RowCodec::new(table);
     let reader = codec.reader(stored)?;
     let mut row = vec![Datum::Null; table.columns.len()];

@@ -11,6 +11,7 @@ use super::long_value::{LongValueSink, LongValues};
 use super::{MAX_KEY_BYTES, RowIds, TableAccess};
 use crate::catalog::{Column, PrimaryKey, Table};
 use crate::error::{Result, SqlError, SqlState};
+use crate::functions::EvalContext;
 use crate::store::{Interrupt, OpenStatement, Store, TransactionOptions};
 use crate::testing::MemoryStore;
 use crate::types::{DataType, Datum, Row};
@@ -53,12 +54,15 @@ fn table(columns: Vec<Column>) -> Arc<Table> {
 #[test]
 fn rows_outlive_changes_of_their_table() {
     let old = table(vec![Column::new("a", DataType::INT4), Column::new("b", DataType::TEXT)]);
-    let bytes = TableAccess::new(&old).encode(&[Datum::Int4(1), Datum::text("one")]).expect("encodes");
+    let bytes = TableAccess::new(&old, &EvalContext::detached())
+        .encode(&[Datum::Int4(1), Datum::text("one")])
+        .expect("encodes");
     let mut added = Column::new("c", DataType::INT8);
     added.missing = Datum::Int8(7);
     let mut dropped = Column::new("b", DataType::TEXT);
     dropped.dropped = true;
-    let new = TableAccess::new(&table(vec![Column::new("a", DataType::INT4), dropped, added]));
+    let new =
+        TableAccess::new(&table(vec![Column::new("a", DataType::INT4), dropped, added]), &EvalContext::detached());
     let mut row = Row::new();
     new.codec().decode(&bytes, &[2, 0], &statement(), &mut row).expect("decodes");
     assert_eq!(row, vec![Datum::Int8(7), Datum::Int4(1)]);
@@ -73,7 +77,7 @@ fn rows_outlive_changes_of_their_table() {
 
 #[test]
 fn keys_have_a_longest() {
-    let access = TableAccess::new(&table(vec![Column::new("a", DataType::TEXT)]));
+    let access = TableAccess::new(&table(vec![Column::new("a", DataType::TEXT)]), &EvalContext::detached());
     let mut key = Vec::new();
     access.primary_key(&[Datum::text("x".repeat(MAX_KEY_BYTES - 3))], &mut key).expect("fits");
     assert_eq!(key.len(), MAX_KEY_BYTES);
@@ -106,7 +110,7 @@ fn long_values_leave_their_rows() {
     let columns = ["id", "a", "b", "c", "d"].map(|name| Column::new(name, DataType::BYTEA));
     let mut table = Table::clone(&table(columns.into()));
     table.long_values = Some(TreeId(storage::PageNo(9)));
-    let access = TableAccess::new(&Arc::new(table));
+    let access = TableAccess::new(&Arc::new(table), &EvalContext::detached());
     // Nothing to compress, half of it, all of it; and one that is not long.
     let mut state = 1u32;
     let mut noise = |bytes: usize| -> Vec<u8> {

@@ -157,7 +157,8 @@ impl Bed {
     ) -> Result<(Vec<Row>, u64)> {
         let statement = transaction.begin_statement()?;
         let result = (|| {
-            let prepared = Arc::new(Prepared::new(Arc::new(plan))?);
+            let prepared =
+                Arc::new(Prepared::new(Arc::new(plan), &Arc::new(crate::functions::EvalContext::detached()))?);
             let mut execution = Execution::open(prepared, self.context(statement.handle(), params))?;
             let (mut rows, mut row) = (Vec::new(), Row::new());
             while execution.next(&mut row)? {

@@ -223,7 +223,10 @@ fn read_committed_rechecks_changed_rows() {
     bed.run(update(&table, Some(eq(col(0), int(2))), vec![(1, int(2))], None)).expect("update");
     bed.run(delete(&table, Some(eq(col(0), int(3))), None)).expect("delete");
     let changed = update(&table, Some(less(col(1), int(10))), vec![(1, add(col(1), int(100)))], None);
-    let prepared = Arc::new(crate::executor::Prepared::new(Arc::new(changed)).expect("compiles"));
+    let prepared = Arc::new(
+        crate::executor::Prepared::new(Arc::new(changed), &Arc::new(crate::functions::EvalContext::detached()))
+            .expect("compiles"),
+    );
     let mut execution =
         crate::executor::Execution::open(prepared, bed.context(statement.handle(), &[])).expect("opens");
     assert_eq!(execution.run().expect("runs"), 1);

@@ -373,7 +373,10 @@ fn instrumented_runs_count_rows_and_loops() {
         },
         2,
     );
-    let prepared = Arc::new(crate::executor::Prepared::new(Arc::new(join)).expect("compiles"));
+    let prepared = Arc::new(
+        crate::executor::Prepared::new(Arc::new(join), &Arc::new(crate::functions::EvalContext::detached()))
+            .expect("compiles"),
+    );
     let transaction = bed.begin(crate::store::IsolationLevel::ReadCommitted);
     let statement = transaction.begin_statement().expect("statement");
     let context = bed.context(statement.handle(), &[]);

@@ -159,7 +159,7 @@ impl Binder<'_> {
     /// A built-in function called by name on bound arguments (for syntax that stands for a call).
     pub(super) fn named(&mut self, name: &str, args: Vec<Scalar>) -> Result<Scalar> {
         let types: Vec<DataType> = args.iter().map(Scalar::data_type).collect();
-        let resolved = Overloads::builtin(name).function(&types)?;
+        let resolved = Overloads::builtin(name).naming(&self.context.eval).function(&types)?;
         self.call(resolved, args)
     }
 
@@ -215,7 +215,7 @@ impl Binder<'_> {
             let to = resolved.args.get(position).copied().unwrap_or(arg.data_type());
             let arg = self.coerce(arg, to, Context::Implicit)?;
             if call.distinct {
-                order::require_equality(arg.data_type())?;
+                order::require_equality(arg.data_type(), &self.context.eval)?;
             }
             coerced.push(self.settle(arg)?);
         }
@@ -233,7 +233,7 @@ impl Binder<'_> {
                     "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list",
                 ));
             }
-            order_by.push(order::key(scalar, item)?);
+            order_by.push(order::key(scalar, item, &self.context.eval)?);
         }
         Ok(Aggregate {
             function: resolved.function,

@@ -16,7 +16,7 @@ impl Binder<'_> {
             Some(scalar) => Ok(scalar),
             None => Err(SqlError::new(
                 SqlState::CANNOT_COERCE,
-                format!("cannot cast type {} to {}", from.name(), to.name()),
+                format!("cannot cast type {} to {}", from.name(&self.context.eval), to.name(&self.context.eval)),
             )),
         }
     }
@@ -110,7 +110,11 @@ impl Binder<'_> {
                             SqlState::AMBIGUOUS_PARAMETER,
                             format!("inconsistent types deduced for parameter ${}", index + 1),
                         )
-                        .with_detail(format!("{} versus {}", known.name(), to.name()))),
+                        .with_detail(format!(
+                            "{} versus {}",
+                            known.name(&self.context.eval),
+                            to.name(&self.context.eval)
+                        ))),
                     };
                 }
                 let parameter = Scalar::Parameter { index, data_type: to.bare() };
@@ -143,7 +147,7 @@ impl Binder<'_> {
             Some(scalar) => Ok(scalar),
             None => Err(SqlError::new(
                 SqlState::DATATYPE_MISMATCH,
-                format!("argument of {clause} must be type boolean, not type {}", from.name()),
+                format!("argument of {clause} must be type boolean, not type {}", from.name(&self.context.eval)),
             )),
         }
     }
@@ -151,7 +155,7 @@ impl Binder<'_> {
     /// The type that several expressions agree on.
     pub(super) fn common_type(&mut self, scalars: &[Scalar], clause: &str) -> Result<DataType> {
         let types: Vec<DataType> = scalars.iter().map(Scalar::data_type).collect();
-        crate::functions::common_type(&types, clause)
+        crate::functions::common_type(&types, clause, &self.context.eval)
     }
 
     /// Coerces all to their common type.
@@ -180,7 +184,11 @@ impl Binder<'_> {
             Some(scalar) => Ok(scalar),
             None => Err(SqlError::new(
                 SqlState::CANNOT_COERCE,
-                format!("{clause} could not convert type {} to {}", from.name(), common.name()),
+                format!(
+                    "{clause} could not convert type {} to {}",
+                    from.name(&self.context.eval),
+                    common.name(&self.context.eval)
+                ),
             )),
         }
     }

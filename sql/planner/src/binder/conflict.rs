@@ -140,7 +140,7 @@ impl Binder<'_> {
             return Ok(None);
         }
         for index in table.indexes.iter().filter(|index| index.unique && index.valid) {
-            let bound = crate::planner::stored::BoundIndex::of(index, table)?;
+            let bound = crate::planner::stored::BoundIndex::of(index, table, &self.context.eval)?;
             let keys = index.columns.iter().map(|key| match key.expression() {
                 Some(number) => bound.expressions[number].clone(),
                 None => column(key.column),
@@ -161,7 +161,7 @@ fn class_accepts(class: &str, data_type: DataType) -> bool {
         Some("array") => data_type.array,
         Some("enum") => data_type.is_enum(),
         Some("text" | "varchar") => !data_type.array && matches!(data_type.base, BaseType::Text | BaseType::Varchar),
-        name => name == Some(&data_type.beneath().internal_name()),
+        name => name == Some(&data_type.beneath().builtin_internal_name()),
     }
 }
 

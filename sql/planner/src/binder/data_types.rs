@@ -17,7 +17,9 @@ impl Binder<'_> {
         let found = data_type_of(name, &self.context.eval, self.context.search_path)
             .map_err(|error| self.place(error, name.name.pos))?;
         if found.base.is_polymorphic() && found.base != BaseType::AnyArray {
-            return Err(self.place(SqlError::unsupported(format!("a value of type {}", found.name())), name.name.pos));
+            return Err(
+                self.place(SqlError::unsupported(format!("a value of type {}", found.builtin_name())), name.name.pos)
+            );
         }
         if found.custom != 0
             && name.name.schema().is_some()

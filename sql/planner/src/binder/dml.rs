@@ -143,7 +143,8 @@ impl Binder<'_> {
         let error = match written.steps.iter().find(|step| !super::row::is_subscript(step)) {
             None => return Ok(position),
             Some(Step::Field(field)) => {
-                let (field, data_type) = (&field.name, target.table.columns[position].data_type.name());
+                let (field, data_type) =
+                    (&field.name, target.table.columns[position].data_type.name(&self.context.eval));
                 let message = format!(
                     "cannot assign to field \"{field}\" of column \"{name}\" because its type {data_type} is not a composite type"
                 );

@@ -351,7 +351,11 @@ impl Binder<'_> {
     ) -> Result<(Rel, Namespace)> {
         let (mut sets, mut columns) = (Vec::with_capacity(arrays.len()), Vec::with_capacity(arrays.len() + 1));
         for array in arrays {
-            let Some(resolved) = resolve::table_function(&Overloads::builtin("unnest"), &[array.data_type()])? else {
+            let Some(resolved) = resolve::table_function(
+                &Overloads::builtin("unnest").naming(&self.context.eval),
+                &[array.data_type()],
+            )?
+            else {
                 continue;
             };
             let args = vec![self.coerce(array, resolved.args[0], resolve::Context::Implicit)?];

@@ -165,7 +165,7 @@ impl Binder<'_> {
             None => self.expr(expr, &scope.in_clause(Clause::GroupBy))?,
         };
         let scalar = self.settle(scalar)?;
-        order::require_equality(scalar.data_type()).map_err(|error| place(self, error))?;
+        order::require_equality(scalar.data_type(), &self.context.eval).map_err(|error| place(self, error))?;
         // Two items with one expression are two keys: a grouping set may hold only one, and a volatile one has two values.
         let item = position.or_else(|| items.iter().position(|item| item.scalar.same_key(&scalar)));
         let alike: Vec<usize> = (0..groups.keys.len()).filter(|at| groups.keys[*at].1.same_key(&scalar)).collect();

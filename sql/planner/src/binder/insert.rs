@@ -281,8 +281,8 @@ impl Binder<'_> {
                 format!(
                     "column \"{}\" is of type {} but expression is of type {}",
                     column.name,
-                    column.data_type.name(),
-                    from.name()
+                    column.data_type.name(&self.context.eval),
+                    from.name(&self.context.eval)
                 ),
             )
             .with_hint("You will need to rewrite or cast the expression.")

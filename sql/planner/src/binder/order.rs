@@ -4,12 +4,13 @@ use syntax::ast::{Direction, Expr, Literal, OrderBy};
 
 use super::scalar::{Order, Scalar};
 use crate::error::{Result, SqlError, SqlState};
+use crate::functions::EvalContext;
 use crate::types::{BaseType, DataType};
 
 /// A sort key: NULLs come last ascending and first descending, unless told.
-pub(super) fn key(expr: Scalar, item: &OrderBy) -> Result<Order> {
+pub(super) fn key(expr: Scalar, item: &OrderBy, eval: &EvalContext) -> Result<Order> {
     if !is_comparable(expr.data_type()) {
-        let error = no_operator("ordering", expr.data_type());
+        let error = no_operator("ordering", expr.data_type(), eval);
         return Err(error.with_hint("Use an explicit ordering operator or modify the query."));
     }
     let descending = match &item.direction {
@@ -22,16 +23,16 @@ pub(super) fn key(expr: Scalar, item: &OrderBy) -> Result<Order> {
 }
 
 /// 42883 unless values of the type can be grouped, as GROUP BY, DISTINCT, PARTITION BY and set operations need.
-pub(super) fn require_equality(data_type: DataType) -> Result<()> {
-    if is_comparable(data_type) { Ok(()) } else { Err(no_operator("equality", data_type)) }
+pub(super) fn require_equality(data_type: DataType, eval: &EvalContext) -> Result<()> {
+    if is_comparable(data_type) { Ok(()) } else { Err(no_operator("equality", data_type, eval)) }
 }
 
 fn is_comparable(data_type: DataType) -> bool {
     !matches!(data_type.base, BaseType::Json | BaseType::Jsonpath)
 }
 
-fn no_operator(kind: &str, data_type: DataType) -> SqlError {
-    let message = format!("could not identify an {kind} operator for type {}", data_type.name());
+fn no_operator(kind: &str, data_type: DataType, eval: &EvalContext) -> SqlError {
+    let message = format!("could not identify an {kind} operator for type {}", data_type.name(eval));
     SqlError::new(SqlState::UNDEFINED_FUNCTION, message)
 }
 

@@ -35,10 +35,13 @@ impl<'a> From<&'a OperatorName> for Operator<'a> {
     }
 }
 
-impl Binder<'_> {
+impl<'c> Binder<'c> {
     /// The candidates for a call of a function.
-    pub(super) fn overloads<'n>(&self, schema: Option<&str>, name: &'n str) -> Overloads<'n> {
-        self.context.catalog.overloads(schema, name, self.context.search_path)
+    pub(super) fn overloads<'n>(&self, schema: Option<&str>, name: &'n str) -> Overloads<'n>
+    where
+        'c: 'n,
+    {
+        self.context.catalog.overloads(schema, name, self.context.search_path).naming(&self.context.eval)
     }
 
     /// Resolves an operator; `left` is `None` for a prefix operator. 42883, 42725.

@@ -78,7 +78,7 @@ impl Binder<'_> {
                         self.place(error, item.expr.start())
                     })?,
                 };
-                keys.push(super::order::key(self.columns.scalar(id), item)?);
+                keys.push(super::order::key(self.columns.scalar(id), item, &self.context.eval)?);
             }
             rel = Rel::Sort { input: Box::new(rel), keys };
         }
@@ -122,7 +122,7 @@ impl Binder<'_> {
             self.try_coerce(scalar, DataType::INT8, Context::Assignment)?.map(Some).ok_or_else(|| {
                 let error = SqlError::new(
                     SqlState::DATATYPE_MISMATCH,
-                    format!("argument of {name} must be type bigint, not type {}", from.name()),
+                    format!("argument of {name} must be type bigint, not type {}", from.name(&self.context.eval)),
                 );
                 self.place(error, expr.start())
             })

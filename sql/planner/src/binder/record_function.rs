@@ -54,7 +54,9 @@ impl Binder<'_> {
         let from = self.coerce(from, document, resolve::Context::Explicit)?;
         let item = self.columns.add(document, "item");
         let rel = if name.ends_with("set") {
-            let Some(resolved) = resolve::table_function(&Overloads::builtin(elements), &[document])? else {
+            let Some(resolved) =
+                resolve::table_function(&Overloads::builtin(elements).naming(&self.context.eval), &[document])?
+            else {
                 return Err(SqlError::internal(format!("{elements} is not registered")));
             };
             let (function, columns) = (resolved.function, vec![item]);

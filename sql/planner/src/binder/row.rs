@@ -15,6 +15,7 @@ use super::resolve::Context;
 use super::scalar::{ColumnId, Scalar};
 use super::{Binder, Columns};
 use crate::error::{Result, SqlError, SqlState};
+use crate::functions::EvalContext;
 use crate::plan::{JoinKind, RowNames};
 use crate::types::{BaseType, DataType, Datum, RowType};
 
@@ -144,8 +145,10 @@ impl Binder<'_> {
     fn field(&mut self, row: Scalar, name: &str) -> Result<Scalar> {
         let data_type = row.data_type();
         if !data_type.is_record() {
-            let message =
-                format!("column notation .{name} applied to type {}, which is not a composite type", data_type.name());
+            let message = format!(
+                "column notation .{name} applied to type {}, which is not a composite type",
+                data_type.name(&self.context.eval)
+            );
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
         }
         let row_type = self.columns.row_type(&row);
@@ -165,7 +168,7 @@ impl Binder<'_> {
             let message = if row.data_type().is_record() {
                 "record type has not been registered".to_owned()
             } else {
-                format!("type {} is not composite", row.data_type().name())
+                format!("type {} is not composite", row.data_type().name(&self.context.eval))
             };
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
         };
@@ -215,7 +218,7 @@ impl Binder<'_> {
             return Ok(Scalar::Call { function, args: vec![value, position], data_type: DataType::INTERNAL_CHAR });
         }
         let Some(element) = data_type.element() else {
-            let name = data_type.name();
+            let name = data_type.name(&self.context.eval);
             let message = format!("cannot subscript type {name} because it does not support subscripting");
             return Err(self.place(SqlError::new(SqlState::DATATYPE_MISMATCH, message), root.start()));
         };
@@ -255,7 +258,7 @@ impl Binder<'_> {
                     | BaseType::Varchar
                     | BaseType::Unknown
             ) {
-                let message = format!("subscript type {} is not supported", given.name());
+                let message = format!("subscript type {} is not supported", given.name(&self.context.eval));
                 let error = SqlError::new(SqlState::DATATYPE_MISMATCH, message)
                     .with_hint("jsonb subscript must be coercible to either integer or text.");
                 return Err(self.place(error, index.start()));
@@ -318,18 +321,22 @@ impl Binder<'_> {
             let path = self.json_path(chain, scope)?;
             let from = value.data_type();
             let to_jsonb = |binder: &mut Self, scalar| binder.try_coerce(scalar, DataType::JSONB, Context::Assignment);
-            let value = to_jsonb(self, value)?.ok_or_else(|| mistaken(DataType::JSONB, from))?;
+            let value = to_jsonb(self, value)?.ok_or_else(|| mistaken(DataType::JSONB, from, &self.context.eval))?;
             let function = crate::functions::assign::member_assignment();
             return Ok(Scalar::Call { function, args: vec![current, path, value], data_type });
         }
         if data_type.element().is_none() {
-            let message =
-                format!("cannot subscript type {} because it does not support subscripting", data_type.name());
+            let message = format!(
+                "cannot subscript type {} because it does not support subscripting",
+                data_type.name(&self.context.eval)
+            );
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
         }
         let (wanted, from) = (part_type(data_type, chain), value.data_type());
         let slice = is_slice(chain);
-        let bound = self.try_coerce(value, wanted, Context::Assignment)?.ok_or_else(|| mistaken(wanted, from))?;
+        let bound = self
+            .try_coerce(value, wanted, Context::Assignment)?
+            .ok_or_else(|| mistaken(wanted, from, &self.context.eval))?;
         let mut args = vec![current, bound];
         args.extend(self.bounds(chain, scope)?);
         Ok(Scalar::Call { function: crate::functions::assign::array_assignment(slice), args, data_type })
@@ -414,12 +421,12 @@ pub(super) fn part_type(column: DataType, chain: &[Step]) -> DataType {
     if is_slice(chain) { column } else { column.element().unwrap_or(column) }
 }
 
-fn mistaken(wanted: DataType, given: DataType) -> SqlError {
+fn mistaken(wanted: DataType, given: DataType, eval: &EvalContext) -> SqlError {
     let message = format!(
         "subscripted assignment to \"{}\" requires type {} but expression is of type {}",
-        wanted.name(),
-        wanted.name(),
-        given.name()
+        wanted.name(eval),
+        wanted.name(eval),
+        given.name(eval)
     );
     SqlError::new(SqlState::DATATYPE_MISMATCH, message).with_hint("You will need to rewrite or cast the expression.")
 }

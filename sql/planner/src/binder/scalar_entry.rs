@@ -84,7 +84,11 @@ fn bind_columns(
             binder.try_coerce(scalar, target, Context::Assignment)?.ok_or_else(|| {
                 SqlError::new(
                     SqlState::DATATYPE_MISMATCH,
-                    format!("expression is of type {} but {} is needed", from.name(), target.name()),
+                    format!(
+                        "expression is of type {} but {} is needed",
+                        from.name(&context.eval),
+                        target.name(&context.eval)
+                    ),
                 )
             })?
         }

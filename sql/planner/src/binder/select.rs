@@ -179,7 +179,7 @@ impl Binder<'_> {
                     Target::Item(position) => items[position].scalar.clone(),
                     Target::Scalar(scalar) => scalar,
                 };
-                order::key(scalar, item)
+                order::key(scalar, item, &self.context.eval)
             });
             let keys: Vec<Order> = keys.collect::<Result<_>>()?;
             if !keys.is_empty() {
@@ -208,14 +208,16 @@ impl Binder<'_> {
                 );
                 return Err(self.place(error, item.expr.start()));
             }
-            columns.iter().try_for_each(|id| order::require_equality(self.columns.infos[*id].data_type))?;
+            columns
+                .iter()
+                .try_for_each(|id| order::require_equality(self.columns.infos[*id].data_type, &self.context.eval))?;
             rel = Rel::Distinct { input: Box::new(rel), columns: columns.clone(), on: None };
         }
         let mut keys: Vec<Order> = Vec::with_capacity(sort.len());
         for (target, item) in sort {
             let scalar = resolve(self, target);
             let scalar = self.settle(scalar)?;
-            keys.push(order::key(scalar, item)?);
+            keys.push(order::key(scalar, item, &self.context.eval)?);
         }
         let on = distinct_on.map(|targets| targets.into_iter().map(|t| resolve(self, t)).collect::<Vec<_>>());
         if let Some(on) = &on {
@@ -227,7 +229,7 @@ impl Binder<'_> {
                 ));
             }
             for expr in on {
-                order::require_equality(expr.data_type())?;
+                order::require_equality(expr.data_type(), &self.context.eval)?;
                 if !keys.iter().any(|key| key.expr.same(expr)) {
                     keys.push(Order { expr: expr.clone(), descending: false, nulls_first: false });
                 }

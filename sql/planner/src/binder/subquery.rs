@@ -210,7 +210,11 @@ impl Binder<'_> {
                 other => {
                     let error = SqlError::new(
                         SqlState::UNDEFINED_FUNCTION,
-                        format!("operator does not exist: record {} {}", operator.symbol, other.data_type().name()),
+                        format!(
+                            "operator does not exist: record {} {}",
+                            operator.symbol,
+                            other.data_type().name(&self.context.eval)
+                        ),
                     );
                     Err(self.place(error, pos))
                 }

@@ -69,14 +69,14 @@ impl Binder<'_> {
         let mut partition_by = Vec::with_capacity(spec.partition_by.len());
         for expr in &spec.partition_by {
             let scalar = self.expr(expr, scope)?;
-            order::require_equality(scalar.data_type())?;
+            order::require_equality(scalar.data_type(), &self.context.eval)?;
             partition_by.push(self.settle(scalar)?);
         }
         let mut order_by: Vec<Order> = Vec::with_capacity(spec.order_by.len());
         for item in &spec.order_by {
             let scalar = self.expr(&item.expr, scope)?;
             let scalar = self.settle(scalar)?;
-            order_by.push(order::key(scalar, item)?);
+            order_by.push(order::key(scalar, item, &self.context.eval)?);
         }
         let frame = self.frame(spec, &order_by, scope)?;
         let window =
@@ -145,7 +145,7 @@ impl Binder<'_> {
             _ => 0..=0,
         };
         if !accepted.contains(&args.len()) {
-            let types: Vec<String> = args.iter().map(|arg| arg.data_type().name()).collect();
+            let types: Vec<String> = args.iter().map(|arg| arg.data_type().name(&self.context.eval)).collect();
             return Err(SqlError::new(
                 SqlState::UNDEFINED_FUNCTION,
                 format!("function {name}({}) does not exist", types.join(", ")),
@@ -275,7 +275,7 @@ impl Binder<'_> {
             let Some((key_type, offset)) = range_types(by.data_type()) else {
                 let message = format!(
                     "RANGE with offset PRECEDING/FOLLOWING is not supported for column type {}",
-                    by.data_type().name()
+                    by.data_type().name(&self.context.eval)
                 );
                 return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
             };

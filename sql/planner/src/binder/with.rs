@@ -164,8 +164,8 @@ impl Binder<'_> {
                     format!(
                         "recursive query \"{name}\" column {} has type {} in non-recursive term but type {} overall",
                         position + 1,
-                        base.name(),
-                        found.name()
+                        base.name(&self.context.eval),
+                        found.name(&self.context.eval)
                     ),
                 )
                 .with_hint("Cast the output of the non-recursive term to the correct type."));
@@ -175,7 +175,7 @@ impl Binder<'_> {
         self.ctes.truncate(outer);
         self.ctes.push(CteEntry { name: name.to_owned(), id, columns, output: output.clone(), working: false });
         if !all {
-            types.iter().copied().try_for_each(super::order::require_equality)?;
+            types.iter().copied().try_for_each(|of| super::order::require_equality(of, &self.context.eval))?;
         }
         Ok(Cte {
             id,

@@ -78,7 +78,7 @@ impl Runner {
         });
         let (planned, bound) = made?;
         let basis = Basis::new(&planned, reads, surroundings.clone(), &catalog);
-        let mut plan = CachedPlan::new(planned, Arc::new(basis))?;
+        let mut plan = CachedPlan::new(planned, Arc::new(basis), &context.eval)?;
         plan.bound = bound.filter(|_| !plan.point);
         plan.sizes = sizes.guesses();
         Ok(plan)
@@ -99,7 +99,7 @@ impl Runner {
             other_engine: self.other_engine(&engine),
             scans: self.scan_methods(),
         };
-        CachedPlan::new(planner::plan_for_values(bound, values, &context)?, generic.basis.clone())
+        CachedPlan::new(planner::plan_for_values(bound, values, &context)?, generic.basis.clone(), &context.eval)
     }
 
     /// The plan to run with these parameters, for the catalog as it is now. `None`: the statement does not give the columns
@@ -195,7 +195,9 @@ impl Runner {
             other_engine: self.other_engine(&server.engine),
             scans: self.scan_methods(),
         };
-        CachedPlan::new(planner::plan_adapted(dml_of(parsed)?, adapted, context)?, plan.basis.clone()).map(Arc::new)
+        let eval = context.eval.clone();
+        CachedPlan::new(planner::plan_adapted(dml_of(parsed)?, adapted, context)?, plan.basis.clone(), &eval)
+            .map(Arc::new)
     }
 }
 

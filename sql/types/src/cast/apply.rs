@@ -25,7 +25,7 @@ pub fn cast(value: &Datum, from: DataType, to: DataType, explicit: bool, context
 
 #[cold]
 fn out_of_range(to: DataType) -> SqlError {
-    SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, format!("{} out of range", to.name()))
+    SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, format!("{} out of range", to.builtin_name()))
 }
 
 fn convert(value: &Datum, from: DataType, to: DataType, explicit: bool, context: &EvalContext) -> Result<Datum> {
@@ -147,7 +147,7 @@ fn convert(value: &Datum, from: DataType, to: DataType, explicit: bool, context:
 
 /// 42846.
 pub(super) fn cannot_cast(from: DataType, to: DataType) -> SqlError {
-    SqlError::new(SqlState::CANNOT_COERCE, format!("cannot cast type {} to {}", from.name(), to.name()))
+    SqlError::new(SqlState::CANNOT_COERCE, format!("cannot cast type {} to {}", from.builtin_name(), to.builtin_name()))
 }
 
 fn through_text(value: &Datum, from: DataType, to: DataType, context: &EvalContext) -> Result<Datum> {
@@ -193,7 +193,7 @@ fn to_integer(value: &Datum, from: DataType, to: DataType, context: &EvalContext
         Datum::Numeric(value) => {
             if !value.is_finite() {
                 let what = if value.is_nan() { "NaN" } else { "infinity" };
-                let message = format!("cannot convert {what} to {}", to.name());
+                let message = format!("cannot convert {what} to {}", to.builtin_name());
                 return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
             }
             value.to_i64().ok_or_else(|| out_of_range(to))?
@@ -246,7 +246,7 @@ fn from_json_or_text(value: &Datum, from: DataType, to: DataType, context: &Eval
         (Value::Array(_), _) => "array",
         (Value::Object(_), _) => "object",
     };
-    let message = format!("cannot cast jsonb {kind} to type {}", to.name());
+    let message = format!("cannot cast jsonb {kind} to type {}", to.builtin_name());
     Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message))
 }
 

@@ -102,8 +102,10 @@ fn put(value: &Datum, data_type: DataType, out: &mut Vec<u8>) -> Result<()> {
             key::put_u32(out, *value);
         }
         (B::Json | B::Xid | B::PgNodeTree | B::Record, _) => {
-            let message =
-                format!("data type {} has no default operator class for access method \"btree\"", data_type.name());
+            let message = format!(
+                "data type {} has no default operator class for access method \"btree\"",
+                data_type.builtin_name()
+            );
             return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
         }
         _ => return check(value, data_type, false),
@@ -278,7 +280,7 @@ fn take(reader: &mut KeyReader<'_>, data_type: DataType) -> Result<Datum> {
         base if let Some(of) = base.extension() => of.datum((of.order.take_key)(reader).map_err(malformed)?),
         base => match base.range_subtype() {
             Some(subtype) => return super::range::take_key(reader, subtype),
-            None => return Err(corrupted(format_args!("a key of type {}", data_type.name()))),
+            None => return Err(corrupted(format_args!("a key of type {}", data_type.builtin_name()))),
         },
     })
 }

@@ -23,5 +23,5 @@ fn corrupted(what: impl std::fmt::Display) -> SqlError {
 
 #[cold]
 fn mismatch(value: &Datum, data_type: DataType) -> SqlError {
-    SqlError::internal(format!("value {value:?} is not of type {}", data_type.name()))
+    SqlError::internal(format!("value {value:?} is not of type {}", data_type.builtin_name()))
 }

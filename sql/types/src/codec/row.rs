@@ -240,7 +240,7 @@ pub fn decode_value(data_type: DataType, bytes: &[u8]) -> Result<Datum> {
         base if let Some(of) = base.extension() => of.decode(bytes).ok_or_else(|| corrupted(of.info.name)),
         base => match base.range_subtype() {
             Some(subtype) => super::range::decode_row(subtype, bytes),
-            None => Err(SqlError::unsupported(format!("a column of type {}", data_type.name()))),
+            None => Err(SqlError::unsupported(format!("a column of type {}", data_type.builtin_name()))),
         },
     }
 }

@@ -42,7 +42,7 @@ fn check_order(data_type: DataType, a: &Datum, b: &Datum) {
         let ascending = a.compare(b);
         let expected = if order.descending { ascending.reverse() } else { ascending };
         let values = (shown(a, data_type), shown(b, data_type));
-        assert_eq!(x.cmp(&y), expected, "{values:?} of type {} in {order:?}", data_type.name());
+        assert_eq!(x.cmp(&y), expected, "{values:?} of type {} in {order:?}", data_type.builtin_name());
         let null = key_of(&Datum::Null, data_type, order).expect("NULL has a key in every type");
         assert_eq!(null < x, order.nulls_first, "NULL and {} in {order:?}", values.0);
     }
@@ -54,9 +54,9 @@ fn rows_keep_values_exactly() {
         let mut bytes = Vec::new();
         encode_value(&value, &mut bytes);
         let back = decode_value(data_type, &bytes).expect("just encoded");
-        assert_eq!(shown(&back, data_type), shown(&value, data_type), "{}", data_type.name());
+        assert_eq!(shown(&back, data_type), shown(&value, data_type), "{}", data_type.builtin_name());
         if let storage::row::ColumnWidth::Fixed(width) = column_width(data_type) {
-            assert_eq!(bytes.len(), usize::from(width), "{}", data_type.name());
+            assert_eq!(bytes.len(), usize::from(width), "{}", data_type.builtin_name());
         }
     }
 }
@@ -79,8 +79,8 @@ fn keys_give_back_equal_values() {
             key.push(7);
             let mut reader = KeyReader::new(&key);
             let back = decode_key(&mut reader, data_type, order).expect("just encoded");
-            assert_eq!(reader.rest(), [7], "{}", data_type.name());
-            assert_eq!(back, value, "{} of type {}", shown(&value, data_type), data_type.name());
+            assert_eq!(reader.rest(), [7], "{}", data_type.builtin_name());
+            assert_eq!(back, value, "{} of type {}", shown(&value, data_type), data_type.builtin_name());
             if key_is_exact(data_type) {
                 assert_eq!(shown(&back, data_type), shown(&value, data_type));
             }

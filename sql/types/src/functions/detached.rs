@@ -8,7 +8,9 @@ use crate::types::datetime::{DateFormat, IntervalStyle};
 use crate::types::encoding::Encoding;
 use crate::types::{Datum, TypeLookup};
 
-struct NoSession;
+struct NoSession {
+    types: Option<Arc<dyn TypeLookup>>,
+}
 
 impl SessionFunctions for NoSession {
     fn call(&self, function: SessionFunction, _: &[Datum], _: &EvalContext) -> Result<Datum> {
@@ -19,26 +21,29 @@ impl SessionFunctions for NoSession {
         Ok(None)
     }
 
+    fn types_catalog(&self) -> Option<Arc<dyn TypeLookup>> {
+        self.types.clone()
+    }
+
     fn relation_name(&self, _: u32) -> Option<String> {
         None
-    }
-
-    /// What the catalog keeps as text is compiled without a session, but on the thread of one.
-    fn types_catalog(&self) -> Option<Arc<dyn TypeLookup>> {
-        crate::types::custom::catalog_in_force()
-    }
-
-    fn check_domain(&self, value: &Datum, domain: u32, context: &EvalContext) -> Result<()> {
-        let session = crate::types::custom::session();
-        session
-            .ok_or_else(|| SqlError::unsupported("checking a domain without a session"))?
-            .check_domain(value, domain, context)
     }
 }
 
 impl EvalContext {
     /// A context in UTC, at 2000-01-01, with default settings and no session.
     pub fn detached() -> Self {
+        Self::detached_with(None)
+    }
+
+    /// A detached context that knows the same user-defined types as this one. Stored expressions are bound and evaluated in
+    /// it, so that their results do not depend on a session.
+    pub fn without_session(&self) -> Self {
+        Self::detached_with(self.session.types_catalog())
+    }
+
+    /// A detached context with the user-defined types of a catalog.
+    pub fn detached_with(types: Option<Arc<dyn TypeLookup>>) -> Self {
         Self {
             transaction_timestamp_us: 0,
             statement_timestamp_us: 0,
@@ -51,7 +56,7 @@ impl EvalContext {
             extra_float_digits: 1,
             escapes_bytea: false,
             known_catalog: OnceLock::new(),
-            session: Arc::new(NoSession),
+            session: Arc::new(NoSession { types }),
         }
     }
 }

@@ -68,7 +68,7 @@ static OPERATORS: LazyLock<Signatures<OperatorOids>> = LazyLock::new(|| {
 });
 
 fn arguments(args: &[DataType]) -> String {
-    args.iter().map(|data_type| data_type.internal_name()).collect::<Vec<_>>().join(",")
+    args.iter().map(|data_type| data_type.builtin_internal_name()).collect::<Vec<_>>().join(",")
 }
 
 /// `pg_proc.oid` of a function.

@@ -4,7 +4,9 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use super::resolve::{self, Overload, Resolved};
-use super::{AggregateRef, Builtin, FunctionKind, FunctionRef, Routine, Signature, TableFunctionRef, registry};
+use super::{
+    AggregateRef, Builtin, EvalContext, FunctionKind, FunctionRef, Routine, Signature, TableFunctionRef, registry,
+};
 use crate::error::Result;
 use crate::types::DataType;
 
@@ -14,17 +16,25 @@ pub struct Overloads<'a> {
     routines: Vec<Arc<Routine>>,
     /// The number of routines that come before the built-in functions; `None` if those are not visible.
     builtins_at: Option<usize>,
+    /// Names user-defined types in errors.
+    names: Option<&'a EvalContext>,
 }
 
 impl<'a> Overloads<'a> {
     /// No candidates yet.
     pub fn new(name: &'a str) -> Self {
-        Self { name, routines: Vec::new(), builtins_at: None }
+        Self { name, routines: Vec::new(), builtins_at: None, names: None }
     }
 
     /// The built-in functions alone, for calls that the server makes up and that the search path must not redirect.
     pub fn builtin(name: &'a str) -> Self {
         Self { builtins_at: Some(0), ..Self::new(name) }
+    }
+
+    /// Makes errors name user-defined types. Needed wherever a client may see them.
+    #[must_use]
+    pub fn naming(self, context: &'a EvalContext) -> Self {
+        Self { names: Some(context), ..self }
     }
 
     /// Appends the built-in functions, unless they are there.
@@ -64,22 +74,22 @@ impl<'a> Overloads<'a> {
             .chain(registry::table_functions(self.name).iter().map(AnyKind::of))
             .chain(registry::functions(self.name).iter().map(AnyKind::of));
         let all = self.visible(builtins, |routine| Some(AnyKind(routine.kind(), routine.signature())));
-        Ok(resolve::function(&all, self.name, args)?.function.0)
+        Ok(resolve::function(&all, self.name, args, self.names)?.function.0)
     }
 
     /// Resolves a call of a scalar function. 42883, 42725.
     pub fn function(&self, args: &[DataType]) -> Result<Resolved<FunctionRef>> {
-        resolve::function(&self.candidates(registry::functions(self.name)), self.name, args)
+        resolve::function(&self.candidates(registry::functions(self.name)), self.name, args, self.names)
     }
 
     /// Resolves an operator; `left` is `None` for a prefix operator. 42883, 42725.
     pub fn operator(&self, left: Option<DataType>, right: DataType) -> Result<Resolved<FunctionRef>> {
-        resolve::operator(&self.candidates(registry::operators(self.name)), self.name, left, right)
+        resolve::operator(&self.candidates(registry::operators(self.name)), self.name, left, right, self.names)
     }
 
     /// Resolves a call of an aggregate. 42883, 42725.
     pub fn aggregate(&self, args: &[DataType]) -> Result<Resolved<AggregateRef>> {
-        resolve::function(&self.candidates(registry::aggregates(self.name)), self.name, args)
+        resolve::function(&self.candidates(registry::aggregates(self.name)), self.name, args, self.names)
     }
 
     /// Resolves a call of a set-returning function; `None` if the call means a function of another kind. 42883.
@@ -87,8 +97,9 @@ impl<'a> Overloads<'a> {
         if !self.has(FunctionKind::Table) || self.has_routines() && self.kind(args)? != FunctionKind::Table {
             return Ok(None);
         }
-        let resolved = resolve::function(&self.candidates(registry::table_functions(self.name)), self.name, args);
-        resolved.map(Some).map_err(|_| resolve::undefined_function(self.name, args))
+        let resolved =
+            resolve::function(&self.candidates(registry::table_functions(self.name)), self.name, args, self.names);
+        resolved.map(Some).map_err(|_| resolve::undefined_function(self.name, args, self.names))
     }
 
     /// The visible candidates of one kind.

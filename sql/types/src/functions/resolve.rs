@@ -3,6 +3,7 @@
 
 use super::{Builtin, FunctionRef, Signature};
 use crate::error::{Result, SqlError, SqlState};
+use crate::functions::EvalContext;
 use crate::types::cast::{CastContext, can_cast};
 use crate::types::{BaseType, Category, DataType};
 
@@ -33,13 +34,18 @@ impl<F: Builtin> Overload for FunctionRef<F> {
 }
 
 /// Selects the function that a call means. 42883, 42725.
-pub(super) fn function<F: Overload>(candidates: &[F], name: &str, args: &[DataType]) -> Result<Resolved<F>> {
+pub(super) fn function<F: Overload>(
+    candidates: &[F],
+    name: &str,
+    args: &[DataType],
+    names: Option<&EvalContext>,
+) -> Result<Resolved<F>> {
     match select(candidates, args) {
         Selection::One(resolved) => Ok(resolved),
-        Selection::None => Err(undefined_function(name, args)),
+        Selection::None => Err(undefined_function(name, args, names)),
         Selection::Ambiguous => Err(SqlError::new(
             SqlState::AMBIGUOUS_FUNCTION,
-            format!("function {} is not unique", call_text(name, args)),
+            format!("function {} is not unique", call_text(name, args, names)),
         )
         .with_hint("Could not choose a best candidate function. You might need to add explicit type casts.")),
     }
@@ -51,6 +57,7 @@ pub(super) fn operator(
     symbol: &str,
     left: Option<DataType>,
     right: DataType,
+    names: Option<&EvalContext>,
 ) -> Result<Resolved<FunctionRef>> {
     let given: Vec<DataType> = left.into_iter().chain([right]).collect();
     // An untyped operand is first taken to be of the other's type.
@@ -63,8 +70,8 @@ pub(super) fn operator(
         return Ok(resolved);
     }
     let shown = || match given.as_slice() {
-        [left, right] => format!("{} {symbol} {}", left.name(), right.name()),
-        [right] => format!("{symbol} {}", right.name()),
+        [left, right] => format!("{} {symbol} {}", type_name(left, names), type_name(right, names)),
+        [right] => format!("{symbol} {}", type_name(right, names)),
         _ => symbol.to_owned(),
     };
     // An untyped operand of || is text rather than an array, whatever stands beside it.
@@ -94,14 +101,18 @@ fn is_text_concatenation(symbol: &str, given: &[DataType]) -> bool {
         && !given.iter().any(|data_type| data_type.array)
 }
 
-pub(super) fn undefined_function(name: &str, args: &[DataType]) -> SqlError {
-    SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("function {} does not exist", call_text(name, args)))
+pub(super) fn undefined_function(name: &str, args: &[DataType], names: Option<&EvalContext>) -> SqlError {
+    SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("function {} does not exist", call_text(name, args, names)))
         .with_hint("No function matches the given name and argument types. You might need to add explicit type casts.")
 }
 
-fn call_text(name: &str, args: &[DataType]) -> String {
-    let args: Vec<_> = args.iter().map(|data_type| data_type.name()).collect();
+fn call_text(name: &str, args: &[DataType], names: Option<&EvalContext>) -> String {
+    let args: Vec<_> = args.iter().map(|data_type| type_name(data_type, names)).collect();
     format!("{name}({})", args.join(", "))
+}
+
+fn type_name(data_type: &DataType, names: Option<&EvalContext>) -> String {
+    names.map_or_else(|| data_type.builtin_name(), |context| data_type.name(context))
 }
 
 enum Selection<F> {
@@ -179,7 +190,7 @@ impl Polymorphic {
                 Some(known) if known.same_type(offered) => known,
                 // The "compatible" family takes the common type; the plain one wants the same.
                 Some(known) if matches!(want.base, BaseType::AnyCompatible | BaseType::AnyCompatibleArray) => {
-                    common_type(&[known, offered], "").ok()?
+                    unify(&[known, offered]).ok()?
                 }
                 Some(_) => return None,
             });
@@ -317,7 +328,15 @@ fn decide_unknowns<F: Overload>(candidates: &mut Vec<Candidate<'_, F>>, given: &
 
 /// The type that the branches of `construct` (CASE, UNION, VALUES, IN, COALESCE …) are brought to: Postgres'
 /// `select_common_type`. All untyped is text. 42804 when they do not match.
-pub fn common_type(types: &[DataType], construct: &str) -> Result<DataType> {
+pub fn common_type(types: &[DataType], construct: &str, context: &EvalContext) -> Result<DataType> {
+    unify(types).map_err(|(a, b)| {
+        let message = format!("{construct} types {} and {} cannot be matched", a.name(context), b.name(context));
+        SqlError::new(SqlState::DATATYPE_MISMATCH, message)
+    })
+}
+
+/// The common type, or the two types that do not match.
+fn unify(types: &[DataType]) -> Result<DataType, (DataType, DataType)> {
     let Some(first) = types.first() else { return Ok(DataType::TEXT) };
     if types.iter().all(|data_type| data_type == first) && !first.is_unknown() {
         return Ok(*first);
@@ -336,10 +355,7 @@ pub fn common_type(types: &[DataType], construct: &str) -> Result<DataType> {
             }
             Some(so_far) => {
                 if so_far.array || data_type.array || so_far.category() != data_type.category() {
-                    return Err(SqlError::new(
-                        SqlState::DATATYPE_MISMATCH,
-                        format!("{construct} types {} and {} cannot be matched", so_far.name(), data_type.name()),
-                    ));
+                    return Err((so_far, *data_type));
                 }
                 let other_wins = !so_far.is_preferred()
                     && can_cast(so_far, *data_type, CastContext::Implicit)

@@ -1,6 +1,7 @@
 //! Which function a call means. Expectations are PostgreSQL 15's (`pg_typeof`, and its error messages).
 
 use super::common_type;
+use crate::functions::EvalContext;
 use crate::functions::{FunctionKind, Overloads};
 use crate::types::{BaseType, DataType};
 
@@ -32,8 +33,8 @@ fn operators_resolve_to_the_result_type_of_postgres() {
     for (symbol, left, right, wanted) in cases {
         let resolved = Overloads::builtin(symbol)
             .operator(Some(left), right)
-            .unwrap_or_else(|error| panic!("{} {symbol} {}: {error}", left.name(), right.name()));
-        assert_eq!(resolved.result.name(), wanted, "{} {symbol} {}", left.name(), right.name());
+            .unwrap_or_else(|error| panic!("{} {symbol} {}: {error}", left.builtin_name(), right.builtin_name()));
+        assert_eq!(resolved.result.builtin_name(), wanted, "{} {symbol} {}", left.builtin_name(), right.builtin_name());
     }
 }
 
@@ -66,7 +67,7 @@ fn aggregates_have_the_result_types_of_postgres() {
     ];
     for (name, argument, wanted) in cases {
         let resolved = Overloads::builtin(name).aggregate(&[argument]).expect(name);
-        assert_eq!(resolved.result.name(), wanted, "{name}({})", argument.name());
+        assert_eq!(resolved.result.builtin_name(), wanted, "{name}({})", argument.builtin_name());
     }
     assert!(!Overloads::builtin("lower").has(FunctionKind::Aggregate));
 }
@@ -82,8 +83,13 @@ fn branches_come_to_a_common_type() {
         (vec![DataType::VARCHAR, DataType::TEXT], "character varying"),
     ];
     for (types, wanted) in cases {
-        assert_eq!(common_type(&types, "CASE").expect("they match").name(), wanted, "{types:?}");
+        assert_eq!(
+            common_type(&types, "CASE", &EvalContext::detached()).expect("they match").builtin_name(),
+            wanted,
+            "{types:?}"
+        );
     }
-    let error = common_type(&[DataType::INT4, DataType::TEXT], "CASE").expect_err("they do not match");
+    let error = common_type(&[DataType::INT4, DataType::TEXT], "CASE", &EvalContext::detached())
+        .expect_err("they do not match");
     assert_eq!(error.message(), "CASE types integer and text cannot be matched");
 }

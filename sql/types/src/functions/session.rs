@@ -124,7 +124,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
         Datum::Oid(oid) => {
             // Without a typmod at all the SQL name is meant.
             Ok(Datum::text(match (args[1].as_i64(), type_of_oid(*oid, context)) {
-                (None, Some(data_type)) => data_type.name(),
+                (None, Some(data_type)) => data_type.name(context),
                 (_, None) if row_type_name(*oid, context).is_some() => row_type_name(*oid, context).unwrap_or_default(),
                 (modifier, _) => format_type_oid(*oid, modifier.map_or(-1, |modifier| modifier as i32), context),
             }))

@@ -12,7 +12,7 @@ mod tests;
 use std::fmt::Write;
 use std::sync::Arc;
 
-use super::{BaseType, BitString, DataType, Datum, Inet, custom, datetime, json, money, network, numeric::Numeric};
+use super::{BaseType, BitString, DataType, Datum, Inet, custom, datetime, json, money, numeric::Numeric};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
 

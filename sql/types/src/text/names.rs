@@ -76,7 +76,9 @@ pub(super) fn format_object(oid: u32, base: BaseType, context: &EvalContext, out
     let name = match base {
         _ if oid == 0 && base != BaseType::Oid && base != BaseType::Xid => Some("-".into()),
         BaseType::Regclass => context.session.relation_name(oid),
-        BaseType::Regtype => type_of_oid(oid, context).map(DataType::name).or_else(|| row_type_name(oid, context)),
+        BaseType::Regtype => {
+            type_of_oid(oid, context).map(|found| found.name(context)).or_else(|| row_type_name(oid, context))
+        }
         BaseType::Regproc => context.types().and_then(|catalog| catalog.function_name(oid)),
         BaseType::Regprocedure => context.types().and_then(|catalog| catalog.function_signature(oid)),
         BaseType::Regnamespace | BaseType::Regrole => context.session.object_name(base, oid),
@@ -113,7 +115,7 @@ pub fn type_of_oid(oid: u32, context: &EvalContext) -> Option<DataType> {
 /// What `format_type(oid, typmod)` answers.
 pub fn format_type_oid(oid: u32, modifier: i32, context: &EvalContext) -> String {
     match type_of_oid(oid, context) {
-        Some(data_type) => data_type.with_modifier(modifier).full_name(),
+        Some(data_type) => data_type.with_modifier(modifier).full_name(context),
         None if oid == 0 => "-".into(),
         None => crate::types::custom::UNKNOWN_TYPE.into(),
     }
