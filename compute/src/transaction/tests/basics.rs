@@ -158,7 +158,8 @@ fn a_commit_is_seen_by_writers_before_it_is_durable_and_by_snapshots_after() {
 #[test]
 fn statements_after_a_lock_see_what_its_holder_before_committed() {
     type Lock = fn(&Sequential, storage::TreeId) -> base::error::Result<()>;
-    let row: Lock = |one, tree| one.lock_row(tree, b"lock", RowLockMode::Exclusive, WaitPolicy::Block).map(drop);
+    // Outside any statement, which would take the snapshot of REPEATABLE READ first.
+    let row: Lock = |one, tree| one.lock_key(tree, b"lock");
     let changed: Lock = |one, tree| one.lock_row(tree, b"a", RowLockMode::Exclusive, WaitPolicy::Block).map(drop);
     let table: Lock = |one, _| one.lock_table(7, TableLockMode::Exclusive, WaitPolicy::Block).map(drop);
     let writes: Lock = |one, _| one.lock_table(7, TableLockMode::RowExclusive, WaitPolicy::Block).map(drop);
