@@ -130,6 +130,6 @@ fn is_immutable_cast(from: DataType, to: DataType) -> bool {
         return true;
     }
     !(text(from) && (moment(to) || named(to))
-        || text(to) && (moment(from) || named(from))
+        || text(to) && (moment(from) || named(from) || from.base == BaseType::Record)
         || zoned(from) != zoned(to) && moment(from) && moment(to))
 }
