@@ -10,7 +10,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use sql::catalog::{Catalog, CatalogManager, POSTGRES_DATABASE_OID};
+use sql::catalog::object::Object;
+use sql::catalog::{Catalog, CatalogManager, CustomType, POSTGRES_DATABASE_OID, Table, View};
 use sql::error::Result;
 use sql::functions::EvalContext;
 use sql::plan::OutputColumn;
@@ -25,11 +26,11 @@ const VERIFIER: &str = "SCRAM-SHA-256$4096:W22ZaJ0SNY7soEsUEjb6gQ==$WG5d8oPm3Otc
                         wfPLwcE6nTWhTAmQ7tl2KeoiWGPlZqQxSrmfPwDl2dU=";
 
 /// What is written today.
-const NEWEST: &str = "database_3";
+const NEWEST: &str = "database_4";
 
 /// What was written once and must be read: before tables had foreign keys, and trees of long values; before schemas had
-/// privileges.
-const OLDER: &[&str] = &["database_1", "database_2"];
+/// privileges; before definitions were bound.
+const OLDER: &[&str] = &["database_1", "database_2", "database_3"];
 
 /// Every type, as primary key, indexed both ways, NULL and not; every kind of object.
 fn script() -> Vec<String> {
@@ -101,6 +102,10 @@ fn connect(server: &Arc<Server>) -> Session {
 }
 
 fn query(session: &mut Session, text: &str) -> Vec<String> {
+    try_query(session, text).unwrap_or_else(|error| panic!("{text}: {error}"))
+}
+
+fn try_query(session: &mut Session, text: &str) -> Result<Vec<String>> {
     let mut lines = Lines::default();
     let mut run = || -> Result<()> {
         for statement in session.parse_script(text)? {
@@ -110,8 +115,7 @@ fn query(session: &mut Session, text: &str) -> Vec<String> {
         }
         session.end_statement_group()
     };
-    run().unwrap_or_else(|error| panic!("{text}: {error}"));
-    lines.0
+    run().map(|()| lines.0)
 }
 
 /// All trees of a store: tree number, key and value on a line, hexadecimal.
@@ -243,4 +247,77 @@ fn catalog_rows_that_are_cut_or_newer_are_refused() {
     }
     assert!(refused > 15, "{refused} catalog rows were tried");
     drop(CatalogManager::open(Arc::new(store)).expect("the store itself is sound"));
+}
+
+/// The queries of `formats/definitions_1.sql` with the rows that the version which stored them gave.
+const FORMAT_1_ANSWERS: &[(&str, &str)] = &[
+    ("SELECT id, name, feels, kind FROM owners", "1|Ann|ok|cat"),
+    ("SELECT * FROM counted LIMIT 1", "Ann|1"),
+    ("TABLE kinds", "cat|ok"),
+];
+
+fn state(session: &mut Session, text: &str) -> &'static str {
+    let error = try_query(session, text).expect_err(text);
+    session.statement_failed();
+    error.state().0
+}
+
+/// `definitions_1.txt` is what the last version with catalog format 1 wrote for `definitions_1.sql`.
+#[test]
+fn definitions_of_format_1_are_bound_once() {
+    let store = store_of(&rows(&stored("definitions_1")));
+    let session = &mut connect(&open(&store));
+    let upgraded = dump(&store);
+    drop(open(&store));
+    assert!(upgraded == dump(&store), "a second start has changed the catalog");
+    let catalog = CatalogManager::open(Arc::new(store)).and_then(|manager| manager.committed(POSTGRES_DATABASE_OID));
+    let catalog = catalog.expect("the catalog opens");
+    let objects = catalog.tables().map(|table| (&table.name, Object::Table(Table::clone(table))));
+    let objects = objects.chain(catalog.views().map(|view| (&view.name, Object::View(View::clone(view)))));
+    let objects =
+        objects.chain(catalog.custom_types().map(|custom| (&custom.name, Object::Type(CustomType::clone(custom)))));
+    let unbound: Vec<_> = objects.filter(|(_, object)| object.has_unbound_definition()).map(|(name, _)| name).collect();
+    assert_eq!(unbound, ["broken"]);
+
+    // Under format 1 each of these rewrote a definition, or changed its meaning.
+    query(session, "ALTER TYPE mood RENAME VALUE 'sad' TO 'blue'; ALTER TABLE app.person RENAME name TO called");
+    query(session, "ALTER TABLE animal ADD feels mood; ALTER SCHEMA app RENAME TO people");
+    for (question, answer) in FORMAT_1_ANSWERS {
+        assert_eq!(query(session, question), [*answer], "{question}");
+    }
+    assert_eq!(state(session, "ALTER TABLE people.person DROP CONSTRAINT person_pkey"), "2BP01");
+    assert_eq!(state(session, "ALTER TABLE animal DROP species"), "2BP01");
+
+    // The index has the entries that its condition selected in UTC. The default is still read in the session's style.
+    query(session, "SET timezone = 'Asia/Tokyo'; SET datestyle = 'ISO, DMY'");
+    assert_eq!(state(session, "INSERT INTO people.person (called, at) VALUES ('ANN', '2025-01-01')"), "23505");
+    let insert =
+        "INSERT INTO people.person (called, at) VALUES ('aNN', '2023-12-31 23:00+00') RETURNING moods, born, loud";
+    assert_eq!(query(session, insert), ["{ok,blue}|2000-01-31|ANN"]);
+    assert_eq!(state(session, "INSERT INTO people.person (called) VALUES ('')"), "23514");
+    assert_eq!(state(session, "SELECT '2019-01-01'::recent"), "23514");
+    assert_eq!(query(session, "SELECT * FROM alluvium_check()"), Vec::<String>::new());
+
+    // The view that was ambiguous before the upgrade still is. It can be shown, protects its tables, and can be mended.
+    assert_eq!(state(session, "TABLE broken"), "42702");
+    assert!(query(session, "SELECT pg_get_viewdef('broken')")[0].contains("public.other"));
+    assert_eq!(state(session, "DROP TABLE other"), "2BP01");
+    query(session, "CREATE OR REPLACE VIEW broken AS SELECT animal.species FROM animal");
+    assert_eq!(query(session, "TABLE broken"), ["cat"]);
+}
+
+#[test]
+fn a_replica_reads_format_1_as_it_is() {
+    let store = store_of(&rows(&stored("definitions_1")));
+    let before = dump(&store);
+    let session = &mut connect(&open(&store.as_standby()));
+    for (question, answer) in FORMAT_1_ANSWERS {
+        assert_eq!(query(session, question), [*answer], "{question}");
+    }
+    let defaults =
+        "SELECT column_default FROM information_schema.columns WHERE table_name = 'person' AND column_name = 'id'";
+    assert_eq!(query(session, defaults), ["nextval('app.person_id_seq'::regclass)"]);
+    let edges = "SELECT refobjid::regclass FROM pg_depend WHERE classid = 'pg_attrdef'::regclass AND deptype = 'n' AND refobjsubid = 0";
+    assert_eq!(query(session, edges), ["app.person_id_seq"]);
+    assert!(before == dump(&store), "a replica has written");
 }

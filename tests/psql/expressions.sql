@@ -1,3 +1,3 @@
--- Differs from PostgreSQL: expressions and views are shown as they were written, not as they were analysed.
+-- Differs from PostgreSQL: definitions do not show implicit casts, such as that of 5 to numeric.
 \d expressions
 \d+ big_customers

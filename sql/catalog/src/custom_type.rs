@@ -1,17 +1,15 @@
 //! Types that users have made, and how they are found by name.
-//!
-//! **Texts that the catalog keeps** (defaults, conditions, queries of views) name such a type by its OID: `"#16400"`. So they mean
-//! the same in every search path, and follow when the type gets another name.
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use syntax::ast::{QualifiedName, TypeName};
+use syntax::ast::TypeName;
 
 use super::object::ObjectKind;
+use super::stored::Definition;
 use super::{Catalog, Check, Grant, Oid, PG_CATALOG_OID, split_qualified_name};
 pub use crate::types::EnumLabel;
-pub use crate::types::custom::type_references;
+
 use crate::types::text::quote_identifier;
 use crate::types::{DataType, custom};
 
@@ -48,9 +46,9 @@ pub struct Domain {
     pub data_type: DataType,
     /// NOT NULL.
     pub not_null: bool,
-    /// DEFAULT as SQL text, for columns without one of their own.
-    pub default: Option<String>,
-    /// Conditions as SQL text, in which the value is called VALUE.
+    /// DEFAULT, for columns without one of their own.
+    pub default: Option<Definition>,
+    /// Conditions, in which the value is called VALUE.
     pub checks: Vec<Check>,
     /// The conditions, compiled when they are first needed.
     #[serde(skip)]
@@ -159,24 +157,6 @@ impl Catalog {
     }
 }
 
-/// The name by which a text of the catalog refers to a type.
-pub fn reference(data_type: DataType) -> TypeName {
-    let element = TypeName::new(QualifiedName::new(None, format!("#{}", data_type.custom)));
-    TypeName { array_bounds: if data_type.array { vec![None] } else { Vec::new() }, ..element }
-}
-
-/// The types that a table's columns have, and that its texts name.
-pub(super) fn types_of_table(table: &super::Table) -> Vec<Oid> {
-    let columns = table.live_columns().map(|(_, column)| column.data_type.custom).filter(|custom| *custom != 0);
-    let mut found: Vec<Oid> = columns.collect();
-    let texts = table.columns.iter().flat_map(|column| column.default.iter().chain(&column.generated));
-    let texts = texts.chain(table.checks.iter().map(|check| &check.expression));
-    found.extend(texts.flat_map(|text| type_references(text)).map(|(_, oid)| oid));
-    found.sort_unstable();
-    found.dedup();
-    found
-}
-
 impl Catalog {
     /// A type of a schema by name.
     pub fn custom_type_in(&self, schema: Oid, name: &str) -> Option<&Arc<CustomType>> {
@@ -194,18 +174,16 @@ mod tests {
         let mood = r#"{"oid":16400,"schema":2200,"name":"mood","owner":10,"kind":{"Enum":[{"oid":16401,"position":4611687117939015680,"name":"sad"}]},"privileges":[]}"#;
         let positive = r##"{"oid":16402,"schema":2200,"name":"positive","owner":10,"kind":{"Domain":{"data_type":{"base":"Int4","array":false,"modifier":-1},"not_null":true,"default":"1","checks":[{"oid":16403,"name":"above","expression":"VALUE > 0"}]}},"privileges":[]}"##;
         for stored in [mood, positive] {
-            let read: CustomType = serde_json::from_str(stored).expect("it is readable");
-            assert_eq!(serde_json::to_string(&read).expect("it can be written"), stored);
+            let converted = crate::stored::format_1::convert(ObjectKind::Type, stored.as_bytes()).expect("it converts");
+            let read: CustomType = serde_json::from_slice(&converted).expect("it is readable");
+            let expected = ["1", "VALUE > 0"].iter().fold(stored.to_owned(), |row, text| {
+                row.replace(&format!(r#":"{text}""#), &format!(r#":{{"text":"{text}","unbound":true}}"#))
+            });
+            assert_eq!(serde_json::to_string(&read).expect("it can be written"), expected);
         }
         let column = r#"{"base":"Enum","array":true,"modifier":-1,"custom":16400}"#;
         let read: DataType = serde_json::from_str(column).expect("it is readable");
         assert_eq!(read, DataType::enumeration(16400).to_array());
         assert_eq!(serde_json::to_string(&read).expect("it can be written"), column);
-    }
-
-    #[test]
-    fn references_to_types_are_found_in_texts() {
-        let found: Vec<_> = type_references("'a'::\"#16400\" || \"#x\" || b::\"#7\"[]").collect();
-        assert_eq!(found, [("\"#16400\"", 16400), ("\"#7\"", 7)]);
     }
 }

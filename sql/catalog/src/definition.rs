@@ -3,12 +3,14 @@
 use std::fmt::Write;
 
 use super::acl::{Acl, AclEntry, Privileges, Securable};
+use super::stored::Deparser;
 use super::{
     Catalog, Column, Deferral, ForeignKey, ForeignKeyAction, Grant, IndexMethod, Oid, Privilege, Relation, Table,
     TableIndex,
 };
+use crate::error::Result;
 use crate::functions::extensions::EXTENSIONS;
-use crate::types::custom::with_type_names;
+
 use crate::types::text::quote_identifier;
 
 /// What a constraint OID names.
@@ -17,7 +19,8 @@ use crate::types::text::quote_identifier;
 pub enum Constraint<'a> {
     PrimaryKey(&'a Table),
     Unique(&'a Table, &'a super::Index),
-    Check(&'a super::Check),
+    /// Of a table, or else of a domain.
+    Check(Option<&'a Table>, &'a super::Check),
     ForeignKey(&'a Table, &'a super::ForeignKey),
 }
 
@@ -31,7 +34,10 @@ impl Catalog {
     pub fn constraint(&self, oid: Oid) -> Option<Constraint<'_>> {
         let Some(table) = self.constraint_table(oid) else {
             let domains = self.custom_types().filter_map(|custom| custom.domain());
-            return domains.flat_map(|domain| &domain.checks).find(|check| check.oid == oid).map(Constraint::Check);
+            return domains
+                .flat_map(|domain| &domain.checks)
+                .find(|check| check.oid == oid)
+                .map(|check| Constraint::Check(None, check));
         };
         if table.primary_key.as_ref().is_some_and(|key| key.constraint_oid == oid) {
             return Some(Constraint::PrimaryKey(table));
@@ -42,7 +48,7 @@ impl Catalog {
         if let Some(key) = table.foreign_keys.iter().find(|key| key.oid == oid) {
             return Some(Constraint::ForeignKey(table, key));
         }
-        table.checks.iter().find(|check| check.oid == oid).map(Constraint::Check)
+        table.checks.iter().find(|check| check.oid == oid).map(|check| Constraint::Check(Some(table), check))
     }
 
     /// Constraints of a name, in a schema or in the first one of the path that has any.
@@ -61,26 +67,27 @@ impl Catalog {
             }
         }
     }
+}
 
+impl Deparser<'_> {
     /// `CREATE INDEX …`
-    pub fn index_definition(&self, index: &TableIndex, pretty: bool, search_path: &[String]) -> String {
+    pub fn index_definition(&self, index: &TableIndex, pretty: bool) -> Result<String> {
         let table = &index.table;
         let column = |at: usize| {
-            let class = index.class(at).map(|class| self.operator_class_name(class, search_path));
-            index_column(index, at, pretty, &|oid| self.custom_type_name(oid, search_path))
-                + &index_column_options(index, at, class)
+            let class = index.class(at).map(|class| self.operator_class_name(class));
+            Ok(self.index_column(index, at, pretty)? + &index_column_options(index, at, class))
         };
-        let columns: Vec<_> = (0..index.columns().len()).map(column).collect();
+        let columns: Vec<_> = (0..index.columns().len()).map(column).collect::<Result<_>>()?;
         let method = index.index.as_ref().map_or(IndexMethod::BTree, |index| index.method).name();
         let mut text = format!(
             "CREATE {}INDEX {} ON {} USING {method} ({})",
             if index.unique() { "UNIQUE " } else { "" },
             quote_identifier(index.name()),
-            self.qualified_name(table.schema, &table.name),
+            self.catalog.qualified_name(table.schema, &table.name),
             columns.join(", ")
         );
         text.push_str(&included(table, index.included()));
-        let Some(index) = &index.index else { return text };
+        let Some(index) = &index.index else { return Ok(text) };
         if index.nulls_not_distinct {
             text.push_str(" NULLS NOT DISTINCT");
         }
@@ -95,43 +102,45 @@ impl Catalog {
             _ = write!(text, " WITH ({})", options.join(", "));
         }
         if let Some(predicate) = &index.predicate {
-            let shown = with_type_names(predicate, &|oid| self.custom_type_name(oid, search_path));
-            _ = if pretty { write!(text, " WHERE {shown}") } else { write!(text, " WHERE ({shown})") };
+            _ = write!(text, " WHERE {}", self.expression(predicate, Some(table), pretty)?);
         }
-        text
+        Ok(text)
     }
 
     /// The name of an operator class, with the schema of its extension if that is not in the search path.
-    fn operator_class_name(&self, class: &str, search_path: &[String]) -> String {
+    fn operator_class_name(&self, class: &str) -> String {
         let owner = EXTENSIONS.iter().find(|available| available.has_operator_class(class));
-        let extension = owner.and_then(|owner| self.extensions().find(|extension| extension.name == owner.name));
-        match extension.and_then(|extension| self.schema_name(extension.schema)) {
-            Some(schema) if schema != "pg_catalog" && !search_path.iter().any(|searched| searched == schema) => {
-                format!("{}.{class}", quote_identifier(schema))
-            }
-            _ => class.to_owned(),
+        match owner.and_then(|owner| self.extension_schema(owner.name)) {
+            Some(schema) => format!("{}.{class}", quote_identifier(schema)),
+            None => class.to_owned(),
+        }
+    }
+
+    /// A column of an index, counted from 0.
+    fn index_column(&self, index: &TableIndex, at: usize, pretty: bool) -> Result<String> {
+        let (table, column) = (&index.table, index.columns()[at]);
+        match index.index.as_ref().zip(column.expression()) {
+            Some((index, number)) => self.index_key(&index.expressions[number].definition, table, pretty),
+            None => Ok(quote_identifier(&table.columns[column.column].name)),
         }
     }
 
     /// One column of an index, from 1; empty when there is none.
-    pub fn index_column_definition(
-        &self,
-        index: &TableIndex,
-        column: usize,
-        pretty: bool,
-        search_path: &[String],
-    ) -> String {
-        let Some(at) = column.checked_sub(1) else { return String::new() };
+    pub fn index_column_definition(&self, index: &TableIndex, column: usize, pretty: bool) -> Result<String> {
+        let Some(at) = column.checked_sub(1) else { return Ok(String::new()) };
         let columns = index.columns().len();
         if at < columns {
-            return index_column(index, at, pretty, &|oid| self.custom_type_name(oid, search_path));
+            return self.index_column(index, at, pretty);
         }
-        index.included().get(at - columns).map_or(String::new(), |at| quote_identifier(&index.table.columns[*at].name))
+        Ok(index
+            .included()
+            .get(at - columns)
+            .map_or(String::new(), |at| quote_identifier(&index.table.columns[*at].name)))
     }
 
     /// `PRIMARY KEY (a)`, `UNIQUE (b)`, `CHECK ((c > 0))`, `FOREIGN KEY (d) REFERENCES t(a)`.
-    pub fn constraint_definition(&self, constraint: &Constraint<'_>, pretty: bool, search_path: &[String]) -> String {
-        match constraint {
+    pub fn constraint_definition(&self, constraint: &Constraint<'_>, pretty: bool) -> Result<String> {
+        Ok(match constraint {
             Constraint::PrimaryKey(table) => {
                 let (columns, include) =
                     table.primary_key.as_ref().map_or((&[][..], &[][..]), |key| (&key.columns, &key.include));
@@ -147,28 +156,17 @@ impl Catalog {
                 let columns = column_list(table, index.columns.iter().map(|column| column.column));
                 format!("{kind} ({columns}){}{}", included(table, &index.include), index.deferral.sql())
             }
-            Constraint::ForeignKey(table, key) => self.foreign_key_definition(table, key, search_path),
-            Constraint::Check(check) if pretty => {
-                format!(
-                    "CHECK ({}){}",
-                    with_type_names(&check.expression, &|oid| self.custom_type_name(oid, search_path)),
-                    not_valid(check.not_valid)
-                )
+            Constraint::ForeignKey(table, key) => self.foreign_key_definition(table, key),
+            Constraint::Check(table, check) => {
+                format!("CHECK ({}){}", self.expression(&check.expression, *table, pretty)?, not_valid(check.not_valid))
             }
-            Constraint::Check(check) => {
-                format!(
-                    "CHECK (({})){}",
-                    with_type_names(&check.expression, &|oid| self.custom_type_name(oid, search_path)),
-                    not_valid(check.not_valid)
-                )
-            }
-        }
+        })
     }
 
     /// The referenced table is qualified where the search path would not find it.
-    fn foreign_key_definition(&self, table: &Table, key: &ForeignKey, search_path: &[String]) -> String {
-        let parent = self.table(key.parent);
-        let name = self.relation_name(key.parent, search_path).unwrap_or_default();
+    fn foreign_key_definition(&self, table: &Table, key: &ForeignKey) -> String {
+        let parent = self.catalog.table(key.parent);
+        let name = self.catalog.relation_name(key.parent, self.search_path).unwrap_or_default();
         let columns = column_list(table, key.columns.iter().copied());
         let referenced = parent.map_or(String::new(), |parent| column_list(parent, key.parent_columns.iter().copied()));
         let mut text = format!("FOREIGN KEY ({columns}) REFERENCES {name}({referenced})");
@@ -183,39 +181,25 @@ impl Catalog {
         text + key.deferral.sql() + not_valid(key.not_valid)
     }
 
-    /// A default, or the expression of a generated column, as shown: sequences, which are kept by OID, by name.
-    pub fn default_definition(&self, column: &Column, search_path: &[String]) -> Option<String> {
-        let text = column.default.as_ref().or(column.generated.as_ref())?;
-        if let Some(constant) = super::constant::definition(text, column.data_type) {
-            return Some(constant);
-        }
-        let mut shown = String::with_capacity(text.len());
-        let mut rest = text.as_str();
-        while let Some((before, after)) = rest.split_once('\'') {
-            let Some((literal, behind)) = after.split_once('\'') else { break };
-            let oid = behind.to_lowercase().starts_with("::regclass").then(|| literal.parse().ok()).flatten();
-            let name = oid.and_then(|oid| self.relation_name(oid, search_path));
-            _ = write!(shown, "{before}'{}'", name.as_deref().unwrap_or(literal));
-            rest = match behind.get(.."::regclass".len()) {
-                Some(cast) if cast.eq_ignore_ascii_case("::regclass") => {
-                    shown.push_str("::regclass");
-                    &behind["::regclass".len()..]
-                }
-                _ => behind,
-            };
-        }
-        shown.push_str(rest);
-        Some(with_type_names(&shown, &|oid| self.custom_type_name(oid, search_path)).into_owned())
+    /// The default of a column, or its expression if it is generated.
+    pub fn default_definition(&self, table: &Table, column: &Column) -> Result<Option<String>> {
+        let definition = column.default.as_ref().or(column.generated.as_ref());
+        definition.map(|definition| self.expression(definition, Some(table), false)).transpose()
     }
 
     /// The query of a view or materialized view as `pg_get_viewdef` shows it.
-    pub fn view_definition(&self, relation: Oid, search_path: &[String]) -> Option<String> {
-        let found = self.relation_by_oid(relation)?;
-        found
-            .definition()
-            .map(|(query, _)| format!(" {};", with_type_names(query, &|oid| self.custom_type_name(oid, search_path))))
+    pub fn view_definition(&self, relation: Oid, pretty: bool) -> Result<Option<String>> {
+        let Some(found) = self.catalog.relation_by_oid(relation) else { return Ok(None) };
+        let columns: Vec<&str> = match &found {
+            Relation::View(view) => view.columns.iter().map(|(name, _)| name.as_str()).collect(),
+            Relation::Table(table) => table.live_columns().map(|(_, column)| column.name.as_str()).collect(),
+            _ => Vec::new(),
+        };
+        found.definition().map(|query| self.query(query, &columns, pretty)).transpose()
     }
+}
 
+impl Catalog {
     /// Privileges as `aclitem`s: `bob=r/postgres`; `None`: the defaults.
     pub fn acl(&self, relation: &Relation) -> Option<Vec<String>> {
         self.acl_items(relation.securable(), relation.owner(), relation.privileges(), None)
@@ -312,21 +296,6 @@ fn constraints_of(table: &Table) -> impl Iterator<Item = (&str, (Oid, Deferral))
 
 fn not_valid(not_valid: bool) -> &'static str {
     if not_valid { " NOT VALID" } else { "" }
-}
-
-/// A column of an index, counted from 0. An expression that is no call stands in parentheses.
-fn index_column(index: &TableIndex, at: usize, pretty: bool, name_of: &dyn Fn(Oid) -> Option<String>) -> String {
-    let (table, column) = (&index.table, index.columns()[at]);
-    match index
-        .index
-        .as_ref()
-        .map(|index| index.column_name(table, &column, name_of))
-        .filter(|_| column.expression().is_some())
-    {
-        Some(key) if key.starts_with('(') && !pretty => format!("({key})"),
-        Some(key) => key,
-        None => quote_identifier(&table.columns[column.column].name),
-    }
 }
 
 /// The collation, operator class and order that follow a column of an index.

@@ -1,14 +1,42 @@
-//! What depends on an object, found from the object: views by what they read, sequences by the table that owns them,
-//! tables by the sequences that their defaults draw from and by their types. DROP and renames use it instead of searching all
-//! objects.
+//! The dependency graph. Each catalog row stores its outgoing edges, in its definitions and column types. The catalog indexes them
+//! by the referenced object, so that DROP and ALTER find the dependents without a search. `pg_depend` lists the same edges.
 
 use std::sync::Arc;
 
-use super::stored_expression::sequences_of;
-use super::{Catalog, Oid, Relation, Sequence, Table};
+use super::stored::{Definition, Dependency};
+use super::{Catalog, CustomType, Oid, Relation, Sequence, Table, View};
+use crate::functions::extensions::EXTENSIONS;
 use crate::shared_map::SharedMap;
+use crate::types::DataType;
 
-/// Pairs of an object and what depends on it.
+/// An object, or a part of one, that depends on another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Dependent {
+    /// The query of a view or materialized view.
+    Query(Oid),
+    /// The type of a column, by table and position.
+    Column(Oid, usize),
+    /// The default of a column.
+    Default(Oid, usize),
+    /// The expression of a generated column.
+    Generated(Oid, usize),
+    /// A CHECK constraint, by table and constraint.
+    Check(Oid, Oid),
+    /// An index, by table and index.
+    Index(Oid, Oid),
+    /// The base type or the default of a domain.
+    Domain(Oid),
+    /// A CHECK constraint, by domain and constraint.
+    DomainCheck(Oid, Oid),
+}
+
+/// An edge of the graph.
+pub type Edge = (Dependent, Dependency);
+
+/// The key of all extensions in the index. They are referred to by name, because they need not have been created.
+const EXTENSIONS_KEY: Oid = 0;
+
+/// Pairs of a referenced object and the OID of a row with an edge to it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Dependents(SharedMap<(Oid, Oid), ()>);
 
@@ -26,32 +54,123 @@ impl Dependents {
     }
 }
 
-/// The sequences that a table's defaults draw from, and what the query of a materialized view reads.
-pub(super) fn used_objects(table: &Table) -> Vec<Oid> {
-    // nextval, currval, setval: all others need not be parsed.
-    let defaults = table.columns.iter().filter_map(|column| column.default.as_deref());
-    let sequences = defaults.filter(|default| default.contains("val")).flat_map(sequences_of);
-    sequences.chain(table.materialized.iter().flat_map(|view| view.dependencies.iter().copied())).collect()
+fn key(dependency: &Dependency) -> Option<Oid> {
+    if matches!(dependency, Dependency::Extension(_)) { Some(EXTENSIONS_KEY) } else { dependency.object() }
+}
+
+/// The keys under which a row with these edges is indexed.
+pub(super) fn referenced(edges: Vec<Edge>) -> impl Iterator<Item = Oid> {
+    edges.into_iter().filter_map(|(_, dependency)| key(&dependency))
+}
+
+fn add<'a>(edges: &mut Vec<Edge>, dependent: Dependent, definitions: impl IntoIterator<Item = &'a Definition>) {
+    let dependencies = definitions.into_iter().flat_map(Definition::dependencies);
+    edges.extend(dependencies.map(|dependency| (dependent, dependency.clone())));
+}
+
+fn of_type(data_type: DataType) -> Option<Dependency> {
+    match data_type.custom {
+        0 => Dependency::of_type_name(data_type.base.info().name),
+        custom => Some(Dependency::Type(custom)),
+    }
+}
+
+impl Table {
+    /// The dependencies of its columns, checks, indexes and query.
+    pub fn edges(&self) -> Vec<Edge> {
+        let mut edges = Vec::new();
+        for (at, column) in self.live_columns() {
+            // The columns of a materialized view follow from its query.
+            let typed =
+                if self.materialized.is_some() { Dependent::Query(self.oid) } else { Dependent::Column(self.oid, at) };
+            edges.extend(of_type(column.data_type).map(|dependency| (typed, dependency)));
+            add(&mut edges, Dependent::Default(self.oid, at), &column.default);
+            add(&mut edges, Dependent::Generated(self.oid, at), &column.generated);
+        }
+        for check in &self.checks {
+            add(&mut edges, Dependent::Check(self.oid, check.oid), [&check.expression]);
+        }
+        for index in &self.indexes {
+            let dependent = Dependent::Index(self.oid, index.oid);
+            add(&mut edges, dependent, index.definitions());
+            for (_, class) in &index.classes {
+                let owner = EXTENSIONS.iter().find(|extension| extension.has_operator_class(class));
+                edges.extend(owner.map(|owner| (dependent, Dependency::Extension(owner.name.to_owned()))));
+            }
+        }
+        add(&mut edges, Dependent::Query(self.oid), self.materialized.iter().map(|view| &view.query));
+        edges
+    }
+}
+
+impl View {
+    /// The dependencies of its query.
+    pub fn edges(&self) -> Vec<Edge> {
+        let mut edges = Vec::new();
+        add(&mut edges, Dependent::Query(self.oid), [&self.query]);
+        edges
+    }
+}
+
+impl CustomType {
+    /// The dependencies of a domain's base type, default and checks.
+    pub fn edges(&self) -> Vec<Edge> {
+        let Some(domain) = self.domain() else { return Vec::new() };
+        let mut edges = Vec::from_iter(of_type(domain.data_type).map(|base| (Dependent::Domain(self.oid), base)));
+        add(&mut edges, Dependent::Domain(self.oid), &domain.default);
+        for check in &domain.checks {
+            add(&mut edges, Dependent::DomainCheck(self.oid, check.oid), [&check.expression]);
+        }
+        edges
+    }
 }
 
 impl Catalog {
-    /// The views and materialized views that read a relation themselves.
-    pub fn views_over(&self, relation: Oid) -> impl Iterator<Item = Relation> + '_ {
-        self.dependents.of(relation).filter_map(move |oid| {
-            let materialized = self.table(oid).filter(|table| table.materialized.is_some());
-            let view = || self.view(oid).cloned().map(Relation::View);
-            materialized.cloned().map(Relation::Table).or_else(view)
-        })
+    /// All edges.
+    pub fn edges(&self) -> impl Iterator<Item = Edge> + '_ {
+        let views = self.views().flat_map(|view| view.edges());
+        self.tables()
+            .flat_map(|table| table.edges())
+            .chain(views)
+            .chain(self.custom_types().flat_map(|custom| custom.edges()))
+    }
+
+    /// The dependents on a relation or a type, or on a part of it, each once and in the order of their rows' OIDs.
+    pub fn dependents_on_object(&self, object: Oid) -> Vec<Dependent> {
+        self.dependents_where(object, |dependency| dependency.object() == Some(object))
+    }
+
+    /// The dependents that have exactly this dependency.
+    pub fn dependents_on(&self, wanted: &Dependency) -> Vec<Dependent> {
+        key(wanted).map_or_else(Vec::new, |key| self.dependents_where(key, |dependency| dependency == wanted))
+    }
+
+    fn dependents_where(&self, key: Oid, matches: impl Fn(&Dependency) -> bool) -> Vec<Dependent> {
+        let edges = self.dependents.of(key).flat_map(|row| {
+            let edges = self.table(row).map(|table| table.edges()).or_else(|| self.view(row).map(|view| view.edges()));
+            edges.or_else(|| self.custom_type(row).map(|custom| custom.edges())).unwrap_or_default()
+        });
+        let mut found = Vec::new();
+        for (dependent, _) in edges.filter(|(_, dependency)| matches(dependency)) {
+            if !found.contains(&dependent) {
+                found.push(dependent);
+            }
+        }
+        found
+    }
+
+    /// The views and materialized views that have this dependency.
+    pub fn views_depending_on(&self, wanted: &Dependency) -> Vec<Relation> {
+        let view = |dependent| match dependent {
+            Dependent::Query(oid) => self.relation_by_oid(oid),
+            _ => None,
+        };
+        self.dependents_on(wanted).into_iter().filter_map(view).collect()
     }
 
     /// The sequences that a table owns.
     pub fn owned_sequences(&self, table: Oid) -> impl Iterator<Item = &Arc<Sequence>> {
         self.dependents.of(table).filter_map(move |oid| self.sequence(oid))
-    }
-
-    /// The tables whose defaults draw from a sequence.
-    pub fn tables_drawing_from(&self, sequence: Oid) -> impl Iterator<Item = &Arc<Table>> {
-        self.dependents.of(sequence).filter_map(move |oid| self.table(oid))
     }
 
     /// The tables that have columns of a type, or name it.

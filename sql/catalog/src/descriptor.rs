@@ -5,6 +5,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use storage::TreeId;
 
+use super::stored::{Definition, Deparser};
+
 pub use crate::functions::information::BOOTSTRAP_ROLE_OID;
 use crate::types::{DataType, Datum};
 
@@ -62,9 +64,7 @@ pub struct Table {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Materialized {
     /// As [`View::query`].
-    pub query: String,
-    /// As [`View::dependencies`].
-    pub dependencies: Vec<Oid>,
+    pub query: Definition,
     /// False: it cannot be read before it is refreshed.
     pub populated: bool,
 }
@@ -189,10 +189,10 @@ pub struct Column {
     pub data_type: DataType,
     /// NOT NULL.
     pub not_null: bool,
-    /// DEFAULT as SQL text, bound when a statement needs it.
-    pub default: Option<String>,
-    /// GENERATED ALWAYS AS … STORED: the expression over the other columns as SQL text.
-    pub generated: Option<String>,
+    /// DEFAULT.
+    pub default: Option<Definition>,
+    /// GENERATED ALWAYS AS … STORED: the expression over the other columns.
+    pub generated: Option<Definition>,
     /// GENERATED … AS IDENTITY.
     pub identity: Option<Identity>,
     /// COLLATE, where it is not the type's own collation: `pg_collation.oid`.
@@ -261,9 +261,9 @@ pub struct Index {
     /// Expressions that stand among the columns, see [`IndexColumn::expression`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub expressions: Vec<IndexExpression>,
-    /// WHERE of a partial index as SQL text: only rows that meet it have entries.
+    /// WHERE of a partial index: only rows that meet it have entries.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub predicate: Option<String>,
+    pub predicate: Option<Definition>,
     /// INCLUDE: positions in [`Table::columns`]. They are shown and not stored: every search reads its rows.
     #[serde(default, skip_serializing_if = "is_default")]
     pub include: Vec<usize>,
@@ -293,8 +293,9 @@ pub struct Index {
 /// An indexed expression.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IndexExpression {
-    /// As SQL text.
-    pub text: String,
+    /// The expression.
+    #[serde(rename = "text")]
+    pub definition: Definition,
     /// Type of its values.
     pub data_type: DataType,
 }
@@ -348,23 +349,31 @@ impl Index {
         }
     }
 
-    /// One of its columns or expressions as messages and definitions show it: an expression that is no call stands in
-    /// parentheses.
-    pub fn column_name(&self, table: &Table, column: &IndexColumn, name_of: &dyn Fn(Oid) -> Option<String>) -> String {
-        match column.expression() {
-            Some(number) => crate::types::custom::with_type_names(
-                &crate::stored_expression::as_index_key(&self.expressions[number].text),
-                name_of,
-            )
-            .into_owned(),
-            None => crate::types::text::quote_identifier(&table.columns[column.column].name),
-        }
+    /// Its expressions and its condition.
+    pub fn definitions(&self) -> impl Iterator<Item = &Definition> {
+        self.expressions.iter().map(|expression| &expression.definition).chain(&self.predicate)
+    }
+
+    /// One of its columns or expressions as messages show it: an expression that is no call stands in parentheses.
+    pub fn column_name(&self, table: &Table, column: &IndexColumn, eval: &crate::functions::EvalContext) -> String {
+        let Some(number) = column.expression() else {
+            return crate::types::text::quote_identifier(&table.columns[column.column].name);
+        };
+        let empty = super::Catalog::default();
+        let (catalog, search_path) =
+            (super::Catalog::of_types(eval).unwrap_or(&empty), eval.session.system_information().search_path());
+        let shown = Deparser { catalog, search_path: &search_path, eval }.index_key(
+            &self.expressions[number].definition,
+            table,
+            true,
+        );
+        shown.unwrap_or_else(|_| self.attribute_name(table, column))
     }
 
     /// Name of one of its columns as `pg_attribute` has it: an expression is called after its function.
     pub fn attribute_name(&self, table: &Table, column: &IndexColumn) -> String {
         let Some(number) = column.expression() else { return table.columns[column.column].name.clone() };
-        crate::stored_expression::called_function(&self.expressions[number].text).unwrap_or_else(|| "expr".to_owned())
+        self.expressions[number].definition.called_function().unwrap_or_else(|| "expr".to_owned())
     }
 
     /// Whether no two rows of the table have the same values in its columns, which are all columns of the table.
@@ -411,8 +420,8 @@ pub struct Check {
     pub oid: Oid,
     /// Constraint name.
     pub name: String,
-    /// The condition as SQL text.
-    pub expression: String,
+    /// The condition.
+    pub expression: Definition,
     /// NOT VALID: rows that were there before have not been checked.
     #[serde(default, skip_serializing_if = "is_default")]
     pub not_valid: bool,
@@ -579,10 +588,8 @@ pub struct View {
     pub owner: Oid,
     /// Output columns.
     pub columns: Vec<(String, DataType)>,
-    /// The defining query, as SQL text: relations qualified, `*` expanded.
-    pub query: String,
-    /// Tables, views and sequences that it reads.
-    pub dependencies: Vec<Oid>,
+    /// The defining query.
+    pub query: Definition,
     pub privileges: Vec<Grant>,
     /// As `pg_class.reloptions` shows them: `check_option=local`, `security_invoker=true`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

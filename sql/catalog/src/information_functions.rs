@@ -5,6 +5,7 @@ use crate::error::{Result, SqlError, SqlState};
 use crate::functions::{EvalContext, SessionFunction as F};
 use crate::types::{Datum, encoding};
 
+use super::stored::Deparser;
 use super::{Catalog, Oid, Privilege, TEMPORARY_SCHEMA_PREFIX, class};
 
 /// Calls such a function with arguments of its signature; 0A000 when it is none of them.
@@ -20,11 +21,15 @@ pub fn call(
     }
     let caller = context.session.system_information().current_role();
     let call = Call { catalog, search_path, caller };
+    let deparser = Deparser { catalog, search_path, eval: context };
     let text = |text: Option<String>| Ok(text.map_or(Datum::Null, Datum::text));
     match (function, args) {
         (F::PgGetUserbyid, [Datum::Oid(oid)]) => {
             let name = catalog.role(*oid).map(|role| role.name.clone());
             text(Some(name.unwrap_or_else(|| format!("unknown (OID={oid})"))))
+        }
+        (F::PgGetExpr, [Datum::Text(expression), Datum::Oid(_), Datum::Bool(true)]) => {
+            text(Some(without_parentheses(expression)))
         }
         (F::PgGetExpr, [expression, Datum::Oid(_), ..]) => Ok(expression.clone()),
         (F::PgGetExpr, _) => Ok(Datum::Null),
@@ -34,17 +39,25 @@ pub fn call(
                 _ => 0,
             };
             let pretty = matches!(rest, [_, Datum::Bool(true)]);
-            text(catalog.index_by_oid(*oid).map(|index| match column {
-                0 => catalog.index_definition(&index, pretty, search_path),
-                column => catalog.index_column_definition(&index, column, pretty, search_path),
-            }))
+            let shown = catalog.index_by_oid(*oid).map(|index| match column {
+                0 => deparser.index_definition(&index, pretty),
+                column => deparser.index_column_definition(&index, column, pretty),
+            });
+            text(shown.transpose()?)
         }
         (F::PgGetConstraintdef, [Datum::Oid(oid), rest @ ..]) => {
             let pretty = matches!(rest, [Datum::Bool(true)]);
-            text(catalog.constraint(*oid).map(|found| catalog.constraint_definition(&found, pretty, call.search_path)))
+            text(catalog.constraint(*oid).map(|found| deparser.constraint_definition(&found, pretty)).transpose()?)
         }
-        (F::PgGetViewdef, [Datum::Oid(oid), ..]) => text(call.view_definition(*oid)),
-        (F::PgGetViewdef, [Datum::Text(name), ..]) => text(call.view_definition(call.relation(name)?)),
+        (F::PgGetViewdef, [view, rest @ ..]) => {
+            let oid = match view {
+                Datum::Text(name) => call.relation(name)?,
+                Datum::Oid(oid) => *oid,
+                _ => return Ok(Datum::Null),
+            };
+            // A width to wrap lines at implies the pretty form.
+            text(deparser.view_definition(oid, matches!(rest, [Datum::Bool(true) | Datum::Int4(_)]))?)
+        }
         (F::PgGetSerialSequence, [Datum::Text(table), Datum::Text(column)]) => {
             text(call.serial_sequence(table, column)?)
         }
@@ -162,6 +175,14 @@ pub fn call(
     }
 }
 
+/// The pretty form of what a column of type `pg_node_tree` holds: a list of deparsed expressions.
+fn without_parentheses(expressions: &str) -> String {
+    match syntax::parse_expression(&format!("ARRAY[{expressions}]")).map(|list| list.kind) {
+        Ok(syntax::ast::ExprKind::Array(list)) => list.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "),
+        _ => expressions.to_owned(),
+    }
+}
+
 /// The catalog that `obj_description`'s second argument names.
 fn comment_class(name: &str) -> Option<Oid> {
     match name {
@@ -201,10 +222,6 @@ impl Call<'_> {
     fn updatable_columns(&self, relation: Oid) -> Option<Vec<bool>> {
         let relation = self.catalog.relation_by_oid(relation)?;
         crate::catalog::updatable::updatable_columns(self.catalog, self.search_path, &relation)
-    }
-
-    fn view_definition(&self, oid: Oid) -> Option<String> {
-        self.catalog.view_definition(oid, self.search_path)
     }
 
     fn serial_sequence(&self, table: &str, column: &str) -> Result<Option<String>> {

@@ -18,7 +18,7 @@ use types::functions;
 pub mod acl;
 mod administration;
 pub mod collation;
-mod constant;
+
 mod counter;
 pub mod custom_type;
 mod datum_codec;
@@ -41,7 +41,7 @@ mod routine;
 pub mod sequence;
 mod shared_map;
 mod snapshot;
-pub mod stored_expression;
+pub mod stored;
 pub mod system;
 mod temporary;
 pub mod terms;
@@ -49,8 +49,9 @@ pub mod updatable;
 mod version;
 
 pub use crate::types::{relation_of_type, row_array_oid, row_type_oid};
-pub use custom_type::{CustomType, CustomTypeKind, Domain, EnumLabel, type_references};
+pub use custom_type::{CustomType, CustomTypeKind, Domain, EnumLabel};
 pub use definition::Constraint;
+pub use dependents::{Dependent, Edge};
 pub use derived::Derived;
 pub use descriptor::{
     BOOTSTRAP_ROLE_OID, Check, Column, ColumnStatistics, Database, DefaultPrivileges, Deferral, Extension,

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::stored::Definition;
 use super::{Deferral, Index, IndexColumn, Oid, Sequence, SystemView, Table, View};
 use crate::types::DataType;
 
@@ -156,13 +157,11 @@ impl Relation {
         }
     }
 
-    /// The query that defines a view or a materialized view, and what it reads.
-    pub fn definition(&self) -> Option<(&str, &[Oid])> {
+    /// The query that defines a view or a materialized view.
+    pub fn definition(&self) -> Option<&Definition> {
         match self {
-            Relation::View(view) => Some((&view.query, &view.dependencies)),
-            Relation::Table(table) => {
-                table.materialized.as_ref().map(|view| (view.query.as_str(), view.dependencies.as_slice()))
-            }
+            Relation::View(view) => Some(&view.query),
+            Relation::Table(table) => table.materialized.as_ref().map(|view| &view.query),
             _ => None,
         }
     }

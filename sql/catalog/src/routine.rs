@@ -45,7 +45,7 @@ impl Catalog {
     /// was created, and a few are in `information_schema`.
     fn has_builtin_function(&self, schema: &str, name: &str) -> bool {
         match schema {
-            "pg_catalog" => true,
+            "pg_catalog" | super::stored::identity::EXTENSION_SCHEMA => true,
             "information_schema" => name.starts_with("_pg_"),
             schema => {
                 let schema = self.schema_oid(schema);

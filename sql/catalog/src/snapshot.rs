@@ -8,8 +8,7 @@ use std::sync::Arc;
 
 use storage::TreeId;
 
-use super::custom_type::types_of_table;
-use super::dependents::{Dependents, used_objects};
+use super::dependents::{Dependents, referenced};
 use super::object::{Object, ObjectKey, ObjectKind, decode_row};
 use super::system;
 use super::version::{self, RowVersion};
@@ -149,7 +148,7 @@ impl Catalog {
             }
             Object::View(view) => {
                 self.add_name(view.schema, &view.name, view.oid);
-                self.dependents.add(view.oid, view.dependencies.iter().copied());
+                self.dependents.add(view.oid, referenced(view.edges()));
                 self.views.insert(view.oid, Arc::new(view));
             }
             Object::Sequence(sequence) => {
@@ -167,8 +166,7 @@ impl Catalog {
                 for oid in constraints(&table) {
                     self.constraint_tables.insert(oid, table.oid);
                 }
-                self.dependents.add(table.oid, used_objects(&table));
-                self.dependents.add(table.oid, types_of_table(&table));
+                self.dependents.add(table.oid, referenced(table.edges()));
                 for key in &table.foreign_keys {
                     let mut referencing = self.referencing.get(&key.parent).cloned().unwrap_or_default();
                     if !referencing.contains(&table.oid) {
@@ -180,6 +178,7 @@ impl Catalog {
             }
             Object::Type(custom) => {
                 self.type_names.insert((custom.schema, Arc::from(&*custom.name)), custom.oid);
+                self.dependents.add(custom.oid, referenced(custom.edges()));
                 self.custom_types.insert(custom.oid, Arc::new(custom));
             }
             Object::Extension(extension) => _ = self.extensions.insert(extension.oid, Arc::new(extension)),
@@ -212,7 +211,7 @@ impl Catalog {
             ObjectKind::View => {
                 if let Some(view) = self.views.remove(&oid) {
                     self.remove_name(view.schema, &view.name, oid);
-                    self.dependents.remove(oid, view.dependencies.iter().copied());
+                    self.dependents.remove(oid, referenced(view.edges()));
                 }
             }
             ObjectKind::Sequence => {
@@ -231,8 +230,7 @@ impl Catalog {
                     for constraint in constraints(&table) {
                         self.constraint_tables.remove(&constraint);
                     }
-                    self.dependents.remove(oid, used_objects(&table));
-                    self.dependents.remove(oid, types_of_table(&table));
+                    self.dependents.remove(oid, referenced(table.edges()));
                     for key in &table.foreign_keys {
                         if let Some(referencing) = self.referencing.get_mut(&key.parent) {
                             Arc::make_mut(referencing).retain(|child| *child != oid);
@@ -242,10 +240,11 @@ impl Catalog {
             }
             ObjectKind::Extension => _ = self.extensions.remove(&oid),
             ObjectKind::Type => {
-                if let Some(custom) = self.custom_types.remove(&oid)
-                    && self.type_oid_in(custom.schema, &custom.name) == Some(oid)
-                {
-                    self.type_names.remove(&(custom.schema, Arc::from(&*custom.name)));
+                if let Some(custom) = self.custom_types.remove(&oid) {
+                    self.dependents.remove(oid, referenced(custom.edges()));
+                    if self.type_oid_in(custom.schema, &custom.name) == Some(oid) {
+                        self.type_names.remove(&(custom.schema, Arc::from(&*custom.name)));
+                    }
                 }
             }
             ObjectKind::Comment => _ = self.comments.remove(&(oid, key.object, key.sub)),

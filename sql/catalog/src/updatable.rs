@@ -103,7 +103,7 @@ pub fn descend(
             (_, Some(layer)) => return Err(write.not_updatable(&layer.view.name, NOT_SINGLE)),
             (other, None) => return Err(write.not_updatable(other.name(), NOT_SINGLE)),
         };
-        let select = updatable(*syntax::parse_query(&view.query)?);
+        let select = updatable(*view.query.query(catalog)?);
         let select = select.map_err(|reason| write.not_updatable(&view.name, reason))?;
         let (name, _) = source(&select)?;
         found = catalog.require_relation(name.schema(), &name.name, search_path)?;

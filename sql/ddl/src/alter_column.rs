@@ -5,9 +5,9 @@ use std::sync::Arc;
 use syntax::ast::{self, CollationName, ColumnAction, SequenceOption, TypeName};
 
 use super::alter_table::{generated_from, reads_column, table_of};
-use super::create_table::{column_type, default_of};
+use super::create_table::column_type;
 use super::drop::Target;
-use super::expression::mentions_column;
+
 use super::options::{self, OptionTarget};
 use super::sequence::{Clauses, SequenceSpec};
 use super::work::Work;
@@ -42,11 +42,9 @@ impl Work<'_> {
             }
             ColumnAction::SetDefault(value) => {
                 refuse_identity(old, at)?;
-                let default = value.as_ref().map_or(Ok(None), |value| default_of(self, value, column.data_type))?;
-                if let Some(text) = &default {
-                    self.check_default(text, &column.name, column.data_type)?;
-                }
-                table.columns[at].default = default;
+                table.columns[at].default = value
+                    .as_ref()
+                    .map_or(Ok(None), |value| self.define_default(value, &column.name, column.data_type))?;
             }
             ColumnAction::DropExpression { if_exists } => {
                 if table.columns[at].generated.take().is_none() {
@@ -153,15 +151,15 @@ impl Work<'_> {
             Some(name) => self.collation_of_column(name, target)?,
             None => None,
         };
-        if let Some(view) = self.views_reading(old, at)?.first() {
+        if let Some(view) = self.views_reading(old, at).first() {
             let message = "cannot alter type of a column used by a view or rule";
             let detail = format!("rule _RETURN on {} depends on column \"{}\"", self.describe(*view), column.name);
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail));
         }
-        if let Some(generated) = generated_from(old, at)?.first() {
+        if let Some(generated) = generated_from(old, at).first() {
             let message = "cannot alter type of a column used by a generated column";
             let (used, by) = (&column.name, &old.columns[*generated].name);
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message)
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
                 .with_detail(format!("Column \"{used}\" is used by generated column \"{by}\".")));
         }
         if column.identity.is_some() && !matches!(target, DataType::INT2 | DataType::INT4 | DataType::INT8) {
@@ -177,12 +175,12 @@ impl Work<'_> {
         let mut table = Table::clone(old);
         (table.columns[at].data_type, table.columns[at].collation) = (target, collation);
         for position in 0..table.indexes.len() {
-            if reads_column(&table.indexes[position], at, column)? {
+            if reads_column(&table.indexes[position], at) {
                 table.indexes[position] = Arc::new(self.retyped_index(&table, &table.indexes[position])?);
             }
         }
-        if let Some(text) = &column.default {
-            self.check_default(text, &column.name, target).map_err(|_| {
+        if let Some(default) = &column.default {
+            self.check_default(default, &column.name, target).map_err(|_| {
                 let message = format!(
                     "default for column \"{}\" cannot be cast automatically to type {}",
                     column.name,
@@ -207,9 +205,11 @@ impl Work<'_> {
             self.lock(*child, TableLockMode::AccessExclusive)?;
             self.require_comparable(&table, *child, *key)?;
         }
-        let text = match using {
-            Some(expr) => expr.to_string(),
-            None if can_cast(column.data_type, target, CastContext::Assignment) => quote_identifier(&column.name),
+        let value = match using {
+            Some(expr) => expr.clone(),
+            None if can_cast(column.data_type, target, CastContext::Assignment) => {
+                ast::Expr::column(ast::Ident::new(&column.name))
+            }
             None => {
                 let message = format!(
                     "column \"{}\" cannot be cast automatically to type {}",
@@ -224,12 +224,12 @@ impl Work<'_> {
                 return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).with_hint(hint));
             }
         };
-        let computed = self.bind(&text, Some(old), Some(target))?;
+        let computed = self.bind(&value, Some(old), Some(target))?;
         table.columns[at].missing = Datum::Null;
         self.rewrite_computed(old, table, vec![(at, computed)])?;
         let table = table_of(self, old.oid)?;
         for check in table.checks.iter().filter(|check| !check.not_valid) {
-            if mentions_column(&check.expression, column)? {
+            if check.expression.reads(at) {
                 self.validate_check(&table, &check.name, &check.expression)?;
             }
         }

@@ -19,39 +19,6 @@ fn locked(work: &mut Work<'_>, name: &QualifiedName) -> Result<Relation> {
     }
 }
 
-/// The views over a relation follow its new name.
-fn follow(work: &mut Work<'_>, relation: &Relation, schema: &str, name: &str) -> Result<()> {
-    let old_schema = work.catalog.schema_name(relation.schema()).unwrap_or_default().to_owned();
-    let reading: Vec<_> = work.catalog.views_over(relation.oid()).collect();
-    for view in reading {
-        let Some((query, _)) = view.definition() else { continue };
-        let query = super::view::rename_relation(query, (&old_schema, relation.name()), (schema, name))?;
-        put_definition(work, &view, query)?;
-    }
-    Ok(())
-}
-
-/// The views over a schema's relations follow its new name.
-pub(super) fn follow_schema(work: &mut Work<'_>, schema: Oid, name: &str) -> Result<()> {
-    let tables = work.catalog.tables().cloned().map(Relation::Table);
-    let views = work.catalog.views().cloned().map(Relation::View);
-    let inside: Vec<Relation> = tables.chain(views).filter(|relation| relation.schema() == schema).collect();
-    inside.iter().try_for_each(|relation| follow(work, relation, name, relation.name()))
-}
-
-/// Writes a view or materialized view with its query in other words.
-pub(super) fn put_definition(work: &mut Work<'_>, view: &Relation, query: String) -> Result<()> {
-    match view {
-        Relation::View(view) => work.put(Object::View(View { query, ..View::clone(view) })),
-        Relation::Table(table) => {
-            let mut table = Table::clone(table);
-            table.materialized.iter_mut().for_each(|view| view.query.clone_from(&query));
-            work.put_table(table)
-        }
-        _ => Err(SqlError::internal("only views have a query")),
-    }
-}
-
 /// RENAME TO.
 pub(super) fn rename(work: &mut Work<'_>, name: &QualifiedName, to: String) -> Result<()> {
     let found = locked(work, name)?;
@@ -66,8 +33,7 @@ pub(super) fn rename(work: &mut Work<'_>, name: &QualifiedName, to: String) -> R
         rename_index(&mut table, index.name(), &to);
         return work.put_table(table);
     }
-    let schema_name = work.catalog.schema_name(schema).unwrap_or_default().to_owned();
-    follow(work, &found, &schema_name, &to)?;
+
     put_relation(work, found, |_, _, name| name.clone_from(&to))
 }
 
@@ -122,27 +88,16 @@ pub(super) fn set_schema(work: &mut Work<'_>, name: &QualifiedName, schema: &str
         }
     }
     for relation in owned.into_iter().chain([found]) {
-        let name = relation.name().to_owned();
-        follow(work, &relation, schema, &name)?;
         put_relation(work, relation, |current, _, _| *current = to)?;
     }
     Ok(())
 }
 
-/// ALTER [ MATERIALIZED ] VIEW … RENAME COLUMN. Its query gives the column the new name.
+/// ALTER [ MATERIALIZED ] VIEW … RENAME COLUMN.
 pub(super) fn rename_view_column(work: &mut Work<'_>, name: &QualifiedName, from: &str, to: String) -> Result<()> {
     let view = match locked(work, name)? {
         Relation::View(view) => view,
-        Relation::Table(old) if old.materialized.is_some() => {
-            work.rename_column(&old, from, to)?;
-            let Some(table) = work.catalog.table(old.oid).cloned() else { return Err(undefined_relation(name)) };
-            let names = |table: &Table| table.live_columns().map(|(_, column)| column.name.clone()).collect::<Vec<_>>();
-            let (old, new) = (names(&old), names(&table));
-            let view = Relation::Table(table);
-            let query = view.definition().map_or("", |(query, _)| query);
-            let query = super::view::name_outputs(query, &old, &new)?;
-            return put_definition(work, &view, query);
-        }
+        Relation::Table(old) if old.materialized.is_some() => return work.rename_column(&old, from, to),
         _ => return Err(undefined_relation(name)),
     };
     if view.columns.iter().any(|(column, _)| *column == to) {
@@ -154,11 +109,9 @@ pub(super) fn rename_view_column(work: &mut Work<'_>, name: &QualifiedName, from
         .iter()
         .position(|(column, _)| column == from)
         .ok_or_else(|| SqlError::new(SqlState::UNDEFINED_COLUMN, format!("column \"{from}\" does not exist")))?;
-    work.keep_column_name(&Relation::View(view.clone()), from)?;
-    let names = |view: &View| view.columns.iter().map(|(name, _)| name.clone()).collect::<Vec<_>>();
-    let (old, mut view) = (names(&view), View::clone(&view));
+    let mut view = View::clone(&view);
     view.columns[at].0 = to;
-    view.query = super::view::name_outputs(&view.query, &old, &names(&view))?;
+
     work.put(Object::View(view))
 }
 

@@ -12,10 +12,11 @@ use super::constraint::{FoundConstraint, NewConstraint, deferral, find_constrain
 use super::create_table::{add_column, refuse_system_column};
 use super::drop::{Target, missing};
 use super::evaluate::is_volatile;
-use super::expression::{mentions_column, rename_column};
+
 use super::options::require_heap;
 use super::work::{QualifiedName, Work, duplicate_relation, qualified};
-use crate::catalog::{Check, Column, Index, Oid, PrimaryKey, Relation, Table, class};
+use crate::catalog::stored::{Definition, Dependency};
+use crate::catalog::{Check, Index, Oid, PrimaryKey, Relation, Table, class};
 use crate::error::{Result, SqlError, SqlState};
 use crate::plan::Expr;
 use crate::store::TableLockMode;
@@ -185,14 +186,13 @@ impl Work<'_> {
             }
             return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
         }
-        self.add_column_name(&Relation::Table(old.clone()), &name)?;
+
         let new = self.new_column(old, definition)?;
         let (mut column, at) = (new.column, old.columns.len());
         let default = match (&column.default, column.identity) {
-            (Some(text), _) => Some(self.check_default(text, &name, column.data_type)?),
+            (Some(default), _) => Some(self.check_default(default, &name, column.data_type)?),
             (None, Some(identity)) => {
-                let text = format!("nextval('{}'::regclass)", identity.sequence);
-                Some(self.check_default(&text, &name, column.data_type)?)
+                Some(self.check_default(&Definition::next_value(identity.sequence), &name, column.data_type)?)
             }
             (None, None) => None,
         };
@@ -205,7 +205,7 @@ impl Work<'_> {
         let mut table = Table::clone(old);
         if column.generated.is_some() {
             add_column(&mut table, column)?;
-            let computed = self.check_generated(&table, at)?.expect("it is generated");
+            let computed = self.define_generated(&mut table, at)?.expect("it is generated");
             self.rewrite_computed(old, table, vec![(at, computed)])?;
             return new.constraints.into_iter().try_for_each(|constraint| {
                 let table = table_of(self, old.oid)?;
@@ -241,8 +241,10 @@ impl Work<'_> {
     /// What rows that are there get in a new column of a domain: its default, or NULL where it allows that.
     fn default_of_domain(&self, data_type: DataType, name: &str) -> Result<Expr> {
         let domain = self.catalog.custom_type(data_type.custom).and_then(|found| found.domain());
-        let text = domain.and_then(|domain| domain.default.as_deref()).unwrap_or("NULL");
-        self.check_default(text, name, data_type)
+        match domain.and_then(|domain| domain.default.as_ref()) {
+            Some(default) => self.check_default(default, name, data_type),
+            None => self.bind(&ast::Literal::Null.into(), None, Some(data_type)),
+        }
     }
 
     /// Writes a table anew under a changed descriptor, with some columns computed from the old row.
@@ -406,9 +408,8 @@ impl Work<'_> {
     }
 
     /// Views and materialized views that read a column of a table.
-    pub(super) fn views_reading(&self, table: &Arc<Table>, column: usize) -> Result<Vec<Target>> {
-        let views = self.views_naming(&Relation::Table(table.clone()), &table.columns[column].name)?;
-        Ok(views.iter().filter_map(Target::of).collect())
+    pub(super) fn views_reading(&self, table: &Arc<Table>, column: usize) -> Vec<Target> {
+        self.catalog.views_depending_on(&Dependency::Column(table.oid, column)).iter().filter_map(Target::of).collect()
     }
 
     pub(super) fn drop_column(&mut self, old: &Arc<Table>, name: &str, if_exists: bool, cascade: bool) -> Result<()> {
@@ -420,9 +421,9 @@ impl Work<'_> {
             }
             return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message));
         };
-        let views = self.views_reading(old, at)?;
+        let views = self.views_reading(old, at);
         let keys = self.references_to_column(old, at);
-        let generated = generated_from(old, at)?;
+        let generated = generated_from(old, at);
         let mut dependents: Vec<(Oid, String)> = views.iter().map(|view| (view.oid(), self.describe(*view))).collect();
         let shown = |column: &usize| (0, format!("column {} of table {}", old.columns[*column].name, old.name));
         dependents.extend(generated.iter().map(shown));
@@ -447,7 +448,7 @@ impl Work<'_> {
         }
         let old = &table_of(self, old.oid)?;
         self.drop_targets(views, true)?;
-        self.drop_column_name(&Relation::Table(old.clone()), name)?;
+
         let owned: Vec<_> = self
             .catalog
             .owned_sequences(old.oid)
@@ -458,17 +459,7 @@ impl Work<'_> {
         let column = &mut table.columns[at];
         (column.dropped, column.not_null, column.default, column.identity) = (true, false, None, None);
         column.generated = None;
-        let (gone, kept): (Vec<_>, Vec<Check>) = table.checks.into_iter().try_fold(
-            (Vec::new(), Vec::new()),
-            |(mut gone, mut kept), check| -> Result<_> {
-                if mentions_column(&check.expression, &old.columns[at])? {
-                    gone.push(check)
-                } else {
-                    kept.push(check)
-                }
-                Ok((gone, kept))
-            },
-        )?;
+        let (gone, kept): (Vec<_>, Vec<Check>) = table.checks.into_iter().partition(|check| check.expression.reads(at));
         table.checks = kept;
         let gone_keys: Vec<Oid> = table
             .foreign_keys
@@ -479,12 +470,8 @@ impl Work<'_> {
         table.foreign_keys.retain(|key| !gone_keys.contains(&key.oid));
         gone_keys.iter().try_for_each(|key| self.delete_comments(class::CONSTRAINT, *key))?;
         gone.iter().try_for_each(|check| self.delete_comments(class::CONSTRAINT, check.oid))?;
-        let mut over: Vec<Oid> = Vec::new();
-        for index in &table.indexes {
-            if reads_column(index, at, &old.columns[at])? {
-                over.push(index.oid);
-            }
-        }
+        let over: Vec<Oid> =
+            table.indexes.iter().filter(|index| reads_column(index, at)).map(|index| index.oid).collect();
         over.into_iter().try_for_each(|index| self.remove_index(&mut table, index))?;
         self.delete_key(crate::catalog::object::comment_key(
             self.context.database,
@@ -509,22 +496,7 @@ impl Work<'_> {
             let message = format!("column \"{to}\" of relation \"{}\" already exists", old.name);
             return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
         }
-        self.keep_column_name(&Relation::Table(old.clone()), from)?;
         let mut table = Table::clone(old);
-        for check in &mut table.checks {
-            check.expression = rename_column(&check.expression, from, &to)?;
-        }
-        for text in table.columns.iter_mut().filter_map(|column| column.generated.as_mut()) {
-            *text = rename_column(text, from, &to)?;
-        }
-        for index in table.indexes.iter_mut().filter(|index| !index.is_plain()) {
-            let mut renamed = Index::clone(index);
-            let expressions = renamed.expressions.iter_mut().map(|expression| &mut expression.text);
-            for text in expressions.chain(&mut renamed.predicate) {
-                *text = rename_column(text, from, &to)?;
-            }
-            *index = Arc::new(renamed);
-        }
         table.columns[at].name = to;
         self.put_table(table)
     }
@@ -560,27 +532,16 @@ impl Work<'_> {
 }
 
 /// Positions of the generated columns that follow from a column.
-pub(super) fn generated_from(table: &Table, at: usize) -> Result<Vec<usize>> {
-    let mut found = Vec::new();
-    for (position, column) in table.live_columns() {
-        if let Some(text) = &column.generated
-            && mentions_column(text, &table.columns[at])?
-        {
-            found.push(position);
-        }
-    }
-    Ok(found)
+pub(super) fn generated_from(table: &Table, at: usize) -> Vec<usize> {
+    let readers = table
+        .live_columns()
+        .filter(|(_, column)| column.generated.as_ref().is_some_and(|generated| generated.reads(at)));
+    readers.map(|(position, _)| position).collect()
 }
 
 /// Whether an index has to go with a column.
-pub(super) fn reads_column(index: &Index, at: usize, column: &Column) -> Result<bool> {
-    if index.columns.iter().any(|indexed| indexed.column == at) || index.include.contains(&at) {
-        return Ok(true);
-    }
-    for text in index.expressions.iter().map(|expression| &expression.text).chain(&index.predicate) {
-        if mentions_column(text, column)? {
-            return Ok(true);
-        }
-    }
-    Ok(false)
+pub(super) fn reads_column(index: &Index, at: usize) -> bool {
+    index.columns.iter().any(|indexed| indexed.column == at)
+        || index.include.contains(&at)
+        || index.definitions().any(|definition| definition.reads(at))
 }

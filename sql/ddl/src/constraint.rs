@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{self, ColumnRef, ConstraintAttributes, Expr, Ident};
-use syntax::{Visitor, Walk};
+use syntax::ast::{self, ConstraintAttributes, Expr, Ident};
 
 use super::foreign_key::NewForeignKey;
 use super::options::require_default_tablespace;
@@ -147,25 +146,6 @@ fn positions(table: &Table, columns: &[String], eval: &EvalContext) -> Result<Ve
     Ok(found)
 }
 
-/// The column that an expression reads, when it reads exactly one: Postgres names the CHECK after it.
-fn only_column(expr: &Expr, table: &Table) -> Result<Option<String>> {
-    struct Columns<'a>(&'a Table, Vec<String>);
-    impl Visitor for Columns<'_> {
-        fn column(&mut self, column: &ColumnRef) -> Result<()> {
-            if let Some(Ident { name, .. }) = column.parts.last()
-                && self.0.column(name).is_some()
-                && !self.1.contains(name)
-            {
-                self.1.push(name.clone());
-            }
-            Ok(())
-        }
-    }
-    let mut columns = Columns(table, Vec::new());
-    expr.walk(&mut columns)?;
-    Ok(if columns.1.len() == 1 { columns.1.pop() } else { None })
-}
-
 impl Work<'_> {
     /// Puts a constraint into the descriptor of a table whose rows obey it, with new trees for its index.
     pub fn attach_constraint(&mut self, table: &mut Table, constraint: NewConstraint) -> Result<()> {
@@ -198,8 +178,12 @@ impl Work<'_> {
                 table.indexes.push(Arc::new(Index { unique, deferral, nulls_not_distinct, include, ..index }));
             }
             ConstraintKind::Check(expr) => {
-                let column = only_column(&expr, table)?;
-                let expression = self.text_to_keep(&expr)?;
+                let expression = self.define_over(&expr, table, None)?;
+                // A condition that reads exactly one column is named after it.
+                let column = match expression.columns().collect::<Vec<_>>()[..] {
+                    [only] => Some(table.columns[only].name.clone()),
+                    _ => None,
+                };
                 self.check_condition(&expression, table)?;
                 let name = self.check_name(table, constraint.name, column)?;
                 table.checks.push(Check { oid: self.allocate_oid()?, name, expression, not_valid: false });

@@ -1,15 +1,16 @@
 //! CREATE TABLE.
 
 use syntax::ast::{
-    self, CollationName, ColumnDefinition, CreateTable, Expr, Literal, Persistence, TableElement, TableOrigin, TypeName,
+    self, CollationName, ColumnDefinition, CreateTable, Persistence, TableElement, TableOrigin, TypeName,
 };
 
 use super::constraint::{ConstraintKind, NewConstraint, refuse_unsupported_attributes};
-use super::expression::{default_text, mentions_column};
+
 use super::like::Likenesses;
 use super::options::table_options;
 use super::sequence::{SequenceSpec, define};
 use super::work::{Work, duplicate_relation, qualified};
+use crate::catalog::stored::Definition;
 use crate::catalog::{Column, Identity, Oid, Table, collation};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
@@ -60,7 +61,7 @@ pub(super) fn create(work: &mut Work<'_>, statement: &CreateTable) -> Result<()>
             }
         }
     }
-    (0..table.columns.len()).try_for_each(|at| work.check_generated(&table, at).map(drop))?;
+    (0..table.columns.len()).try_for_each(|at| work.define_generated(&mut table, at).map(drop))?;
     constraints.extend(of_table);
     // Keys first, so that a generated CHECK name never takes a key's.
     constraints.sort_by_key(|constraint| match constraint.kind {
@@ -200,7 +201,7 @@ impl Work<'_> {
                     if column.default.is_some() {
                         return Err(multiple("default values", table, &name));
                     }
-                    column.default = default_of(self, expr, data_type)?;
+                    column.default = self.define_default(expr, &name, data_type)?;
                 }
                 ast::ConstraintKind::Identity { always, options } => {
                     if identity.is_some() {
@@ -215,7 +216,7 @@ impl Work<'_> {
                     if column.generated.is_some() {
                         return Err(multiple("generation clauses", table, &name));
                     }
-                    column.generated = Some(self.text_to_keep(expr)?);
+                    column.generated = Some(Definition::pending(expr));
                 }
                 kind => {
                     if matches!(kind, ast::ConstraintKind::Key(key) if key.primary) {
@@ -235,7 +236,7 @@ impl Work<'_> {
             }
             let spec = SequenceSpec { data_type: Some(data_type), ..SequenceSpec::default() };
             let sequence = self.column_sequence(table, (&name, position), &spec, false)?;
-            column.default = Some(format!("nextval('{sequence}'::regclass)"));
+            column.default = Some(Definition::next_value(sequence));
         }
         if let Some((always, spec)) = identity {
             if column.default.is_some() {
@@ -258,9 +259,7 @@ impl Work<'_> {
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
             }
         }
-        if let Some(text) = column.default.as_ref().filter(|_| serial.is_none()) {
-            self.check_default(text, &name, data_type)?;
-        }
+
         column.not_null = nullable == Some(false) || serial.is_some() || column.identity.is_some();
         Ok(NewColumn { column, constraints })
     }
@@ -287,25 +286,28 @@ impl Work<'_> {
     }
 
     /// Binds the expression of a column if it is generated: it may read all columns but generated ones.
-    pub fn check_generated(&self, table: &Table, at: usize) -> Result<Option<BoundExpr>> {
-        let column = &table.columns[at];
-        let Some(text) = &column.generated else { return Ok(None) };
-        for (_, other) in table.live_columns().filter(|(_, other)| other.generated.is_some()) {
-            if mentions_column(text, other)? {
+    pub fn define_generated(&mut self, table: &mut Table, at: usize) -> Result<Option<BoundExpr>> {
+        let data_type = table.columns[at].data_type;
+        let Some(written) = &table.columns[at].generated else { return Ok(None) };
+        let definition = self.define_over(&written.expression(None)?, table, Some(data_type.beneath()))?;
+        for other in definition.columns().map(|at| &table.columns[at]) {
+            if other.generated.is_some() {
                 let message = format!("cannot use generated column \"{}\" in column generation expression", other.name);
                 return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message)
                     .with_detail("A generated column cannot reference another generated column."));
             }
         }
         // The rules of a domain need not be immutable.
-        let bound = self.bind(text, Some(table), Some(column.data_type.beneath()))?;
+        let bound = self.bind_stored(&definition, table, Some(data_type.beneath()))?;
         require_immutable(&bound, "").map_err(|error| match error.state() {
             SqlState::INVALID_OBJECT_DEFINITION => {
                 SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, "generation expression is not immutable")
             }
             _ => SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot use subquery in column generation expression"),
         })?;
-        self.bind(text, Some(table), Some(column.data_type)).map(Some)
+        let computed = self.bind_stored(&definition, table, Some(data_type))?;
+        table.columns[at].generated = Some(definition);
+        Ok(Some(computed))
     }
 
     /// Creates the sequence of an identity column.
@@ -336,14 +338,6 @@ impl Work<'_> {
     ) -> Result<Oid> {
         let sequence = define(None, spec)?;
         self.create_column_sequence(table.schema, (&table.name, table.oid), column, sequence, identity)
-    }
-}
-
-/// DEFAULT NULL is no default, but for a domain: there it stands before the domain's own.
-pub(super) fn default_of(work: &Work<'_>, expr: &Expr, data_type: DataType) -> Result<Option<String>> {
-    match expr.as_literal() {
-        Some(Literal::Null) if !data_type.is_domain() => Ok(None),
-        _ => default_text(work, expr).map(Some),
     }
 }
 

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use syntax::ast::{AlterDomain, Constraint, ConstraintKind, CreateDomain, DomainAction, Ident};
 
 use super::constraint::refuse_unsupported_attributes;
-use super::create_table::{column_collation, column_type, default_of};
-use super::expression::rename_column;
+use super::create_table::{column_collation, column_type};
+use super::expression::domain_scope;
 use super::work::{Work, qualified};
 use crate::binder::{ScalarColumns, bind_scalar};
 use crate::catalog::object::Object;
+use crate::catalog::stored::Definition;
 use crate::catalog::{Check, CustomType, CustomTypeKind, Domain, Table, class};
 use crate::error::{Result, SqlError, SqlState};
 use crate::plan::Expr;
@@ -44,7 +45,7 @@ pub(super) fn create(work: &mut Work<'_>, statement: &CreateDomain) -> Result<()
 }
 
 /// Adds DEFAULT, NOT NULL and CHECK.
-fn add_constraints(work: &Work<'_>, domain: &mut Domain, name: &str, constraints: &[Constraint]) -> Result<()> {
+fn add_constraints(work: &mut Work<'_>, domain: &mut Domain, name: &str, constraints: &[Constraint]) -> Result<()> {
     let mut nullable = None;
     let invalid = |message: &str| Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
     for constraint in constraints {
@@ -61,11 +62,10 @@ fn add_constraints(work: &Work<'_>, domain: &mut Domain, name: &str, constraints
                 if domain.default.is_some() {
                     return invalid("multiple default expressions");
                 }
-                domain.default = default_of(work, expr, domain.data_type)?;
-                check_default(work, domain, name)?;
+                domain.default = work.define_default(expr, name, domain.data_type)?;
             }
             ConstraintKind::Check(condition) => {
-                let expression = work.print_to_keep(condition, syntax::Printer::of_domain())?;
+                let expression = work.define_domain_check(condition, domain.data_type)?;
                 require_condition(work, domain, &expression)?;
                 let given = constraint.name.as_ref().map(|given| given.name.clone());
                 if let Some(given) = given.as_ref().filter(|given| domain.checks.iter().any(|c| c.name == **given)) {
@@ -104,15 +104,11 @@ fn free_name(domain: &Domain, name: &str) -> String {
     names.into_iter().find(|name| !taken(name)).expect("the numbers do not end")
 }
 
-fn check_default(work: &Work<'_>, domain: &Domain, name: &str) -> Result<()> {
-    domain.default.iter().try_for_each(|text| work.check_default(text, name, domain.data_type).map(drop))
-}
-
 /// Refuses a condition over VALUE that is not boolean.
-fn require_condition(work: &Work<'_>, domain: &Domain, text: &str) -> Result<()> {
-    let columns = [("value".to_owned(), domain.data_type)];
+fn require_condition(work: &Work<'_>, domain: &Domain, condition: &Definition) -> Result<()> {
+    let columns = domain_scope(domain.data_type);
     let columns = ScalarColumns { relation: "", columns: &columns };
-    let found = bind_scalar(text, columns, None, &work.plan_context())?.data_type();
+    let found = bind_scalar(&condition.expression(None)?, columns, None, &work.plan_context())?.data_type();
     if found.same_type(DataType::BOOL) {
         return Ok(());
     }
@@ -133,8 +129,8 @@ pub(super) fn alter(work: &mut Work<'_>, statement: &AlterDomain) -> Result<()> 
     };
     match &statement.action {
         DomainAction::SetDefault(value) => {
-            domain.default = value.as_ref().map_or(Ok(None), |value| default_of(work, value, domain.data_type))?;
-            check_default(work, domain, &old.name)?;
+            domain.default =
+                value.as_ref().map_or(Ok(None), |value| work.define_default(value, &old.name, domain.data_type))?;
         }
         DomainAction::SetNotNull(not_null) => {
             domain.not_null = *not_null;
@@ -172,7 +168,7 @@ pub(super) fn alter(work: &mut Work<'_>, statement: &AlterDomain) -> Result<()> 
 
 impl Work<'_> {
     /// Looks at what columns of a domain hold before it gets another rule: a condition over VALUE, or NOT NULL.
-    fn validate_domain(&mut self, domain: &CustomType, condition: Option<&str>) -> Result<()> {
+    fn validate_domain(&mut self, domain: &CustomType, condition: Option<&Definition>) -> Result<()> {
         let tables: Vec<Arc<Table>> = self.catalog.tables_using_type(domain.oid).cloned().collect();
         for table in &tables {
             self.lock(table.oid, TableLockMode::Share)?;
@@ -187,8 +183,12 @@ impl Work<'_> {
                     self.validate_not_null(table, at)?;
                     continue;
                 };
-                let text = rename_column(condition, "value", &column.name)?;
-                if self.has_row(table, Expr::Not(Box::new(self.bind(&text, Some(table), None)?)))? {
+                // The table's row, in which only this column has a name.
+                let mut row: Vec<_> = table.columns.iter().map(|column| (String::new(), column.data_type)).collect();
+                row[at].0 = "value".to_owned();
+                let columns = ScalarColumns { relation: "", columns: &row };
+                let obeys = bind_scalar(&condition.expression(None)?, columns, None, &self.plan_context())?;
+                if self.has_row(table, Expr::Not(Box::new(obeys)))? {
                     let message = format!(
                         "column \"{}\" of table \"{}\" contains values that violate the new constraint",
                         column.name, table.name

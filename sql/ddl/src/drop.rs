@@ -5,9 +5,11 @@
 
 use syntax::ast::{DropObjects, ObjectKind as Kind};
 
+use super::alter_table::reads_column;
 use super::work::{QualifiedName, Work, qualified, system_relation};
-use crate::catalog::object::{ObjectKind, comment_key};
-use crate::catalog::{Column, Oid, Relation, Table, class, type_references};
+use crate::catalog::object::{Object, ObjectKind, comment_key};
+use crate::catalog::stored::Dependency;
+use crate::catalog::{Column, CustomType, CustomTypeKind, Dependent, Oid, Relation, Table, class};
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
 
@@ -27,6 +29,8 @@ pub(super) enum Target {
     Column(Oid, usize),
     /// A CHECK constraint, by table and constraint.
     Check(Oid, Oid),
+    /// A CHECK constraint, by domain and constraint.
+    DomainCheck(Oid, Oid),
     /// The default of a column.
     Default(Oid, usize),
     /// A foreign key, by table and constraint.
@@ -49,9 +53,11 @@ impl Target {
         match self {
             Target::Schema(oid) | Target::Table(oid) | Target::View(oid) | Target::Sequence(oid) => oid,
             Target::Type(oid) | Target::Extension(oid) | Target::Index(_, oid) => oid,
-            Target::ForeignKey(_, oid) | Target::Check(_, oid) | Target::Default(oid, _) | Target::Column(oid, _) => {
-                oid
-            }
+            Target::ForeignKey(_, oid)
+            | Target::Check(_, oid)
+            | Target::DomainCheck(_, oid)
+            | Target::Default(oid, _)
+            | Target::Column(oid, _) => oid,
         }
     }
 
@@ -279,6 +285,7 @@ impl Work<'_> {
                         | Target::Column(oid, _)
                         | Target::Index(oid, _)
                         | Target::Check(oid, _)
+                        | Target::DomainCheck(oid, _)
                         | Target::Default(oid, _)
                         | Target::ForeignKey(oid, _) = next
                         {
@@ -299,8 +306,7 @@ impl Work<'_> {
     fn dependents(&self, target: Target) -> Vec<(Target, bool)> {
         let catalog = &self.catalog;
         let mut found = Vec::new();
-        let views_over =
-            |oid: Oid| catalog.views_over(oid).filter_map(|view| Target::of(&view)).map(|view| (view, false));
+        let users = |oid: Oid| self.targets_of(catalog.dependents_on_object(oid));
         match target {
             Target::Schema(schema) => {
                 let inside = |oid: Oid| oid == schema;
@@ -314,62 +320,72 @@ impl Work<'_> {
                 found.extend(extensions.map(|extension| (Target::Extension(extension.oid), false)));
             }
             Target::Extension(oid) => {
-                found.extend(super::extension::dependents(catalog, oid).into_iter().map(|user| (user, false)));
+                if let Some(extension) = catalog.extension(oid) {
+                    found
+                        .extend(self.targets_of(catalog.dependents_on(&Dependency::Extension(extension.name.clone()))));
+                }
             }
             Target::Table(oid) => {
                 found.extend(catalog.owned_sequences(oid).map(|sequence| (Target::Sequence(sequence.oid), true)));
                 let keys = catalog.references_to(oid).into_iter().filter(|(child, _)| child.oid != oid);
                 let mut others: Vec<_> =
                     keys.map(|(child, key)| (Target::ForeignKey(child.oid, key.oid), false)).collect();
-                others.extend(views_over(oid));
+                others.extend(users(oid));
                 others.sort_by_key(|(target, _)| target.oid());
                 found.extend(others);
             }
-            Target::View(oid) => found.extend(views_over(oid)),
-            Target::Sequence(oid) => {
-                found.extend(views_over(oid));
-                for table in catalog.tables_drawing_from(oid) {
-                    for (position, column) in table.live_columns() {
-                        let default = column.default.as_deref().unwrap_or_default();
-                        if super::expression::sequences_of(default).contains(&oid) {
-                            found.push((Target::Default(table.oid, position), false));
-                        }
-                    }
-                }
-            }
+            Target::View(oid) | Target::Sequence(oid) => found.extend(users(oid)),
             Target::Type(oid) => {
                 let used = |column: &Column, array| column.data_type.custom == oid && column.data_type.array == array;
                 for array in [true, false] {
-                    for table in catalog.tables_using_type(oid) {
+                    for table in catalog.tables_using_type(oid).filter(|table| table.materialized.is_none()) {
                         let columns = table.live_columns().filter(|(_, column)| used(column, array));
                         let columns: Vec<_> = columns.map(|(at, _)| (Target::Column(table.oid, at), false)).collect();
                         found.extend(columns.into_iter().rev());
                     }
                 }
-                for table in catalog.tables_using_type(oid) {
-                    let names = |text: &String| type_references(text).any(|(_, named)| named == oid);
-                    let defaults = table.live_columns().filter(|(_, column)| column.data_type.custom != oid);
-                    let defaults = defaults.filter(|(_, column)| column.default.as_ref().is_some_and(names));
-                    found.extend(defaults.map(|(at, _)| (Target::Default(table.oid, at), false)));
-                    // A constraint on a column that goes is taken with it.
-                    let goes = |text: &str| {
-                        let mut columns = table.live_columns().filter(|(_, column)| column.data_type.custom == oid);
-                        columns.any(|(_, column)| super::expression::mentions_column(text, column).unwrap_or(true))
-                    };
-                    let checks = table.checks.iter().filter(|check| names(&check.expression));
-                    let checks = checks.filter(|check| !goes(&check.expression));
-                    found.extend(checks.map(|check| (Target::Check(table.oid, check.oid), false)));
-                }
-                found.extend(views_over(oid));
+                found.extend(users(oid));
             }
             Target::Column(table, at) => {
                 let Some(table) = catalog.table(table) else { return found };
-                let views = self.views_reading(table, at).unwrap_or_default();
-                found.extend(views.into_iter().map(|view| (view, false)));
+                found.extend(self.views_reading(table, at).into_iter().map(|view| (view, false)));
             }
-            Target::Default(..) | Target::ForeignKey(..) | Target::Check(..) | Target::Index(..) => {}
+            Target::Default(..)
+            | Target::ForeignKey(..)
+            | Target::Check(..)
+            | Target::DomainCheck(..)
+            | Target::Index(..) => {}
         }
         found
+    }
+
+    /// The targets for the dependents on one object. A part of a table is left out if it goes with a column among them.
+    fn targets_of(&self, dependents: Vec<Dependent>) -> Vec<(Target, bool)> {
+        let goes = |table: Oid, at: usize| {
+            dependents.contains(&Dependent::Column(table, at)) || dependents.contains(&Dependent::Generated(table, at))
+        };
+        let target = |dependent: &Dependent| {
+            Some(match *dependent {
+                Dependent::Query(oid) => Target::of(&self.catalog.relation_by_oid(oid)?)?,
+                Dependent::Column(table, at) | Dependent::Generated(table, at) => Target::Column(table, at),
+                Dependent::Default(table, at) => (!goes(table, at)).then_some(Target::Default(table, at))?,
+                Dependent::Check(table, oid) => {
+                    let check = self.catalog.table(table)?.checks.iter().find(|check| check.oid == oid)?;
+                    (!check.expression.columns().any(|at| goes(table, at))).then_some(Target::Check(table, oid))?
+                }
+                Dependent::Index(table, oid) => {
+                    let found = self.catalog.table(table)?;
+                    let index = found.index(oid)?;
+                    let loses_column = (0..found.columns.len()).any(|at| reads_column(index, at) && goes(table, at));
+                    (!loses_column).then_some(Target::Index(table, oid))?
+                }
+                Dependent::Domain(oid) => Target::Type(oid),
+                Dependent::DomainCheck(domain, oid) => {
+                    (!dependents.contains(&Dependent::Domain(domain))).then_some(Target::DomainCheck(domain, oid))?
+                }
+            })
+        };
+        dependents.iter().filter_map(target).map(|target| (target, false)).collect()
     }
 
     /// The error without CASCADE, the notice with it.
@@ -447,6 +463,12 @@ impl Work<'_> {
                 let name = found.map_or("", |check| &check.name);
                 format!("constraint {name} on table {}", self.shown_name(table))
             }
+            Target::DomainCheck(domain, check) => {
+                let checks =
+                    self.catalog.custom_type(domain).and_then(|found| found.domain()).map(|domain| &domain.checks);
+                let found = checks.into_iter().flatten().find(|known| known.oid == check);
+                format!("constraint {}", found.map_or("", |check| &check.name))
+            }
             Target::Extension(oid) => {
                 let found = self.catalog.extensions().find(|extension| extension.oid == oid);
                 format!("extension {}", found.map_or("", |extension| &extension.name))
@@ -521,6 +543,16 @@ impl Work<'_> {
                 table.checks.retain(|known| known.oid != check);
                 self.delete_comments(class::CONSTRAINT, check)?;
                 self.put_table(table)
+            }
+            Target::DomainCheck(domain, check) => {
+                let Some(mut custom) = self.catalog.custom_type(domain).map(|found| CustomType::clone(found)) else {
+                    return Ok(());
+                };
+                if let CustomTypeKind::Domain(domain) = &mut custom.kind {
+                    domain.checks.retain(|known| known.oid != check);
+                }
+                self.delete_comments(class::CONSTRAINT, check)?;
+                self.put(Object::Type(custom))
             }
             Target::Type(oid) => {
                 self.delete_comments(class::TYPE, oid)?;

@@ -97,10 +97,8 @@ pub(super) fn alter(work: &mut Work<'_>, statement: &AlterType) -> Result<()> {
             if labels.iter().any(|label| label.name == to) {
                 return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, existing_label(&to)));
             }
-            let kept = super::enum_label::lock_texts_with_label(work, &old, from, &to)?;
             labels[at].name = to;
-            work.put(Object::Type(new))?;
-            kept.into_iter().try_for_each(|object| work.put(object))
+            work.put(Object::Type(new))
         }
         TypeAction::RenameAttribute { .. } | TypeAction::Attributes(_) => {
             Err(SqlError::unsupported("a composite type"))

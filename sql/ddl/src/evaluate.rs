@@ -1,13 +1,14 @@
-//! Evaluating what the catalog keeps as text: defaults of new columns, checks over existing rows, USING.
+//! Evaluation of stored definitions: defaults of new columns, checks over existing rows, USING.
 
 use std::sync::Arc;
 
-use syntax::ast::Dml;
+use syntax::ast::{self, Dml};
 
 use super::build::EachRow;
 use super::work::Work;
 use crate::binder::{Binder, ScalarColumns, bind_scalar};
 use crate::catalog::Table;
+use crate::catalog::stored::Definition;
 use crate::engine::EngineUse;
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::{ExecContext, Execution, Prepared};
@@ -18,7 +19,7 @@ use crate::table::{TableAccess, check_violation};
 use crate::types::{DataType, Datum, Row};
 
 /// Columns of a table as an expression over its rows may name them; dropped ones have no name.
-fn scope(table: &Table) -> Vec<(String, DataType)> {
+pub(super) fn scope(table: &Table) -> Vec<(String, DataType)> {
     let name = |column: &crate::catalog::Column| if column.dropped { String::new() } else { column.name.clone() };
     table.columns.iter().map(|column| (name(column), column.data_type)).collect()
 }
@@ -39,47 +40,56 @@ fn scan(table: &Arc<Table>, filter: Option<Expr>) -> Arc<Plan> {
 
 impl Work<'_> {
     /// Binds an expression over a table's rows, or over none.
-    pub fn bind(&self, text: &str, table: Option<&Table>, target: Option<DataType>) -> Result<Expr> {
+    pub fn bind(&self, written: &ast::Expr, table: Option<&Table>, target: Option<DataType>) -> Result<Expr> {
         let columns = table.map(scope).unwrap_or_default();
         let relation = table.map_or("", |table| &table.name);
         let context = self.plan_context();
-        let expr = bind_scalar(text, ScalarColumns { relation, columns: &columns }, target, &context)?;
+        let expr = bind_scalar(written, ScalarColumns { relation, columns: &columns }, target, &context)?;
         if let Some(table) = table {
-            Binder::new(&context).refuse_language_order_in(text, table)?;
+            Binder::new(&context).refuse_language_order_in(written, table)?;
         }
         Ok(expr)
     }
 
     /// Refuses a default that does not fit its column: 42804.
-    pub fn check_default(&self, text: &str, column: &str, data_type: DataType) -> Result<Expr> {
-        self.bind(text, None, Some(data_type)).map_err(|error| {
-            if error.state() == SqlState::UNDEFINED_COLUMN {
-                let message = "cannot use column reference in DEFAULT expression";
-                return SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message);
-            }
-            if error.state() != SqlState::DATATYPE_MISMATCH {
-                return error;
-            }
-            let found = self
-                .bind(text, None, None)
-                .map_or_else(|_| "unknown".into(), |expr| expr.data_type().name(self.context.eval));
-            let message = format!(
-                "column \"{column}\" is of type {} but default expression is of type {found}",
-                data_type.name(self.context.eval)
-            );
-            SqlError::new(SqlState::DATATYPE_MISMATCH, message)
-                .with_hint("You will need to rewrite or cast the expression.")
-        })
+    pub fn check_default(&self, default: &Definition, column: &str, data_type: DataType) -> Result<Expr> {
+        let expr = default.expression(None)?;
+        self.bind(&expr, None, Some(data_type)).map_err(|error| self.default_error(error, &expr, column, data_type))
+    }
+
+    /// The error of a default that does not bind, in PostgreSQL's words.
+    pub fn default_error(&self, error: SqlError, expr: &ast::Expr, column: &str, data_type: DataType) -> SqlError {
+        if error.state() == SqlState::UNDEFINED_COLUMN {
+            let message = "cannot use column reference in DEFAULT expression";
+            return SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message);
+        }
+        if error.state() != SqlState::DATATYPE_MISMATCH {
+            return error;
+        }
+        let found = self
+            .bind(expr, None, None)
+            .map_or_else(|_| "unknown".into(), |expr| expr.data_type().name(self.context.eval));
+        let message = format!(
+            "column \"{column}\" is of type {} but default expression is of type {found}",
+            data_type.name(self.context.eval)
+        );
+        SqlError::new(SqlState::DATATYPE_MISMATCH, message)
+            .with_hint("You will need to rewrite or cast the expression.")
+    }
+
+    /// Binds a stored expression over a table's rows.
+    pub fn bind_stored(&self, definition: &Definition, table: &Table, target: Option<DataType>) -> Result<Expr> {
+        self.bind(&definition.expression(Some(table))?, Some(table), target)
     }
 
     /// Refuses a CHECK condition that is not boolean.
-    pub fn check_condition(&self, text: &str, table: &Table) -> Result<()> {
-        self.bind_condition(text, table, "CHECK").map(drop)
+    pub fn check_condition(&self, condition: &Definition, table: &Table) -> Result<()> {
+        self.bind_condition(condition, table, "CHECK").map(drop)
     }
 
     /// Binds a condition over a table's rows; 42804 when it is not boolean. `clause` is what messages call it.
-    pub fn bind_condition(&self, text: &str, table: &Table, clause: &str) -> Result<Expr> {
-        let bound = self.bind(text, Some(table), None)?;
+    pub fn bind_condition(&self, condition: &Definition, table: &Table, clause: &str) -> Result<Expr> {
+        let bound = self.bind_stored(condition, table, None)?;
         let found = bound.data_type();
         if found.same_type(DataType::BOOL) {
             return Ok(bound);
@@ -172,9 +182,9 @@ impl Work<'_> {
     }
 
     /// 23514 when a row does not obey a condition. The step must be at the newest snapshot.
-    pub fn validate_check(&self, table: &Arc<Table>, name: &str, text: &str) -> Result<()> {
+    pub fn validate_check(&self, table: &Arc<Table>, name: &str, condition: &Definition) -> Result<()> {
         // NULL obeys: only a false condition is found.
-        let filter = Expr::Not(Box::new(self.bind(text, Some(table), None)?));
+        let filter = Expr::Not(Box::new(self.bind_stored(condition, table, None)?));
         let mut execution = self.execute(scan(table, Some(filter)))?;
         let mut row = Row::new();
         if !execution.next(&mut row)? {

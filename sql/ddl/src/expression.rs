@@ -1,106 +1,70 @@
-//! Expressions that the catalog keeps as text: defaults and check conditions.
+//! Binding of the definitions that a statement stores: defaults, checks, generated columns, index expressions and queries.
 
-use syntax::ast::{self, ColumnRef, Expr, ExprKind, Literal, TypeName};
-use syntax::{Printer, VisitorMut, Walk};
+use syntax::ast::{Expr, Literal, Query};
 
-use super::work::{QualifiedName, Work};
-use crate::catalog::custom_type::reference;
-use crate::catalog::stored_expression::{literal_text, sequence_argument};
-pub(super) use crate::catalog::stored_expression::{mentions_column, sequences_of};
-use crate::catalog::{Oid, Relation};
-use crate::error::{Result, SqlError, SqlState};
+use super::evaluate::scope;
+use super::work::Work;
+use crate::binder::{Definer, ScalarColumns};
+use crate::catalog::stored::{Definition, Dependency};
+use crate::catalog::{Oid, Table};
+use crate::error::Result;
+use crate::planner::PlanContext;
+use crate::store::TableLockMode;
+use crate::types::DataType;
 
-/// DEFAULT as the catalog keeps it. Sequences named by text are kept by OID, so that renaming one does not
-/// break the default.
-pub(super) fn default_text(work: &Work<'_>, expr: &Expr) -> Result<String> {
-    let mut expr = expr.clone();
-    expr.walk_mut(&mut SequenceNames { work })?;
-    expr.walk_mut(&mut TypesByOid { work })?;
-    Ok(print_default(&expr))
-}
-
-/// An expression with the parentheses that it needs after DEFAULT, where a dump puts it.
-pub(super) fn print_default(expr: &Expr) -> String {
-    let mut out = Printer::default();
-    out.restricted_expr(expr);
-    out.finish()
+/// The row over which the checks of a domain are bound.
+pub(super) fn domain_scope(data_type: DataType) -> [(String, DataType); 1] {
+    [("value".to_owned(), data_type)]
 }
 
 impl Work<'_> {
-    /// An expression as the catalog keeps it: types that users have made stand there by OID.
-    pub fn text_to_keep(&self, expr: &Expr) -> Result<String> {
-        self.print_to_keep(expr, Printer::default())
-    }
-
-    /// The same in the style of a given printer.
-    pub fn print_to_keep(&self, expr: &Expr, mut out: Printer) -> Result<String> {
-        let mut expr = expr.clone();
-        expr.walk_mut(&mut TypesByOid { work: self })?;
-        out.node(&expr);
-        Ok(out.finish())
-    }
-}
-
-/// Names types that users have made by their OIDs.
-pub(super) struct TypesByOid<'a, 'b> {
-    pub work: &'a Work<'b>,
-}
-
-impl VisitorMut for TypesByOid<'_, '_> {
-    fn type_name(&mut self, name: &mut TypeName) -> Result<()> {
-        if let Some(found) = self.work.custom_type_of(name) {
-            *name = reference(found);
-        }
-        Ok(())
-    }
-}
-
-/// The same expression with a column renamed.
-pub(super) fn rename_column(text: &str, from: &str, to: &str) -> Result<String> {
-    let mut expr = syntax::parse_expression(text)?;
-    expr.walk_mut(&mut Rename { from, to })?;
-    Ok(expr.to_string())
-}
-
-struct SequenceNames<'a> {
-    work: &'a Work<'a>,
-}
-
-impl VisitorMut for SequenceNames<'_> {
-    fn expr(&mut self, expr: &mut Expr) -> Result<()> {
-        let Some(argument) = sequence_argument(expr) else { return Ok(()) };
-        let Some(text) = literal_text(argument).map(str::to_owned) else { return Ok(()) };
-        let found = match text.parse::<Oid>() {
-            Ok(oid) => self.work.catalog.relation_by_oid(oid),
-            Err(_) => self.work.catalog.relation_by_text(&text, self.work.context.search_path),
-        };
-        match found {
-            Some(Relation::Sequence(sequence)) => {
-                *argument = regclass(sequence.oid);
-                Ok(())
+    /// Binds a definition and locks what it refers to. It is bound again after new locks, because a name may have come to mean
+    /// another object while one was awaited.
+    fn define(&mut self, bind: impl Fn(Definer, &PlanContext<'_>) -> Result<Definition>) -> Result<Definition> {
+        let mut locked: Vec<Oid> = Vec::new();
+        loop {
+            let definition = bind(Definer { role: self.context.role, keeps_times: false }, &self.plan_context())?;
+            let known = locked.len();
+            for oid in definition.dependencies().iter().filter_map(Dependency::object) {
+                if !locked.contains(&oid) {
+                    self.lock(oid, TableLockMode::AccessShare)?;
+                    locked.push(oid);
+                }
             }
-            Some(_) => Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{text}\" is not a sequence"))),
-            None => Err(super::work::undefined_relation(&QualifiedName { schema: None, name: text })),
+            if locked.len() == known {
+                return Ok(definition);
+            }
+            self.refresh()?;
         }
     }
-}
 
-/// `'<oid>'::regclass`
-fn regclass(oid: Oid) -> Expr {
-    let to = Box::new(TypeName::new(ast::QualifiedName::new(None, "regclass")));
-    ExprKind::Cast { operand: Box::new(Literal::String(oid.to_string()).into()), to }.into()
-}
+    /// Binds the query of a view.
+    pub fn define_query(&mut self, query: &Query) -> Result<Definition> {
+        self.define(|definer, context| definer.query(query, context))
+    }
 
-struct Rename<'a> {
-    from: &'a str,
-    to: &'a str,
-}
+    /// Binds an expression over the rows of a table.
+    pub fn define_over(&mut self, expr: &Expr, table: &Table, target: Option<DataType>) -> Result<Definition> {
+        let columns = ScalarColumns { relation: &table.name, columns: &scope(table) };
+        self.define(|definer, context| definer.expression(expr, columns, target, context))
+    }
 
-impl VisitorMut for Rename<'_> {
-    fn column(&mut self, column: &mut ColumnRef) -> Result<()> {
-        if let Some(last) = column.parts.last_mut().filter(|last| !column.star && last.name == self.from) {
-            self.to.clone_into(&mut last.name);
+    /// Binds a check of a domain over this type.
+    pub fn define_domain_check(&mut self, expr: &Expr, data_type: DataType) -> Result<Definition> {
+        let columns = ScalarColumns { relation: "", columns: &domain_scope(data_type) };
+        self.define(|definer, context| definer.expression(expr, columns, None, context))
+    }
+
+    /// Binds the default of a column or domain. DEFAULT NULL is no default, except for a column of a domain, where it overrides
+    /// the domain's.
+    pub fn define_default(&mut self, expr: &Expr, name: &str, data_type: DataType) -> Result<Option<Definition>> {
+        if expr.as_literal() == Some(&Literal::Null) && !data_type.is_domain() {
+            return Ok(None);
         }
-        Ok(())
+        let columns = ScalarColumns { relation: "", columns: &[] };
+        let defined = self.define(|definer, context| definer.expression(expr, columns, Some(data_type), context));
+        let definition = defined.map_err(|error| self.default_error(error, expr, name, data_type))?;
+        self.check_default(&definition, name, data_type)?;
+        Ok(Some(definition))
     }
 }

@@ -7,6 +7,7 @@ use syntax::ast::{CreateIndex, ExprKind, Ident, IndexElement};
 use super::constraint::MAX_KEY_COLUMNS;
 use super::options::{self, OptionTarget};
 use super::work::{Work, duplicate_relation, qualified};
+use crate::catalog::stored::Definition;
 use crate::catalog::{Index, IndexColumn, IndexExpression, IndexMethod, Privilege, Table};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
@@ -61,9 +62,9 @@ pub(super) fn create(work: &mut Work<'_>, statement: &CreateIndex) -> Result<()>
         return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message));
     }
     if let Some(predicate) = &statement.predicate {
-        let text = work.text_to_keep(predicate)?;
-        require_immutable(&work.bind_condition(&text, &table, "WHERE")?, "index predicate")?;
-        index.predicate = Some(text);
+        let condition = work.define_over(predicate, &table, None)?;
+        require_immutable(&work.bind_condition(&condition, &table, "WHERE")?, "index predicate")?;
+        index.predicate = Some(condition);
     }
     let name = match &statement.name {
         Some(name) => {
@@ -183,7 +184,7 @@ impl Work<'_> {
     pub fn retyped_index(&self, table: &Table, index: &Index) -> Result<Index> {
         let mut index = index.clone();
         for expression in &mut index.expressions {
-            expression.data_type = self.indexed_type(&expression.text, table)?;
+            expression.data_type = self.indexed_type(&expression.definition, table)?;
         }
         if let Some(predicate) = &index.predicate {
             require_immutable(&self.bind_condition(predicate, table, "WHERE")?, "index predicate")?;
@@ -201,14 +202,14 @@ impl Work<'_> {
     }
 
     /// The type of an index expression, which must be immutable.
-    fn indexed_type(&self, text: &str, table: &Table) -> Result<DataType> {
-        let bound = self.bind(text, Some(table), None)?;
+    fn indexed_type(&self, definition: &Definition, table: &Table) -> Result<DataType> {
+        let bound = self.bind_stored(definition, table, None)?;
         require_immutable(&bound, "index expression")?;
         Ok(if bound.data_type().is_unknown() { DataType::TEXT } else { bound.data_type() })
     }
 
     /// Adds a column or an expression. NULLs stand last, or first in a descending column, unless said otherwise.
-    fn add_index_column(&self, table: &Table, key: &IndexElement, index: &mut Index) -> Result<()> {
+    fn add_index_column(&mut self, table: &Table, key: &IndexElement, index: &mut Index) -> Result<()> {
         if !key.class_options.is_empty() {
             return Err(SqlError::unsupported("an option of an operator class"));
         }
@@ -221,9 +222,9 @@ impl Work<'_> {
         let added = match expr.as_name() {
             Some(name) => IndexColumn { column: position(table, name)?, descending, nulls_first },
             None => {
-                let text = self.text_to_keep(expr)?;
-                let data_type = self.indexed_type(&text, table)?;
-                index.expressions.push(IndexExpression { text, data_type });
+                let definition = self.define_over(expr, table, None)?;
+                let data_type = self.indexed_type(&definition, table)?;
+                index.expressions.push(IndexExpression { definition, data_type });
                 IndexColumn::of_expression(index.expressions.len() - 1, descending, nulls_first)
             }
         };

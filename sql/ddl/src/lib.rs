@@ -37,7 +37,7 @@ mod database;
 mod default_privileges;
 mod domain;
 mod drop;
-mod enum_label;
+
 mod enum_type;
 mod evaluate;
 mod expression;
@@ -60,9 +60,10 @@ mod temporary;
 #[cfg(test)]
 mod tests;
 mod truncate;
+mod upgrade;
 mod using_index;
 mod view;
-mod view_columns;
+
 mod work;
 
 use std::path::Path;
@@ -73,6 +74,7 @@ use parking_lot::Mutex;
 pub use self::maintenance::forbidden_in_block;
 pub use self::temporary::{drop_temporary_schema, run_on_commit};
 pub use self::truncate::refill;
+pub use self::upgrade::bind_stored_definitions;
 
 use syntax::ast::{self, AlterObject, Ddl, ObjectAddress, ObjectKind};
 

@@ -9,6 +9,7 @@ use super::create_table::add_column;
 use super::sequence::SequenceSpec;
 use super::work::{Work, qualified, undefined_relation};
 use crate::catalog::object::Object;
+use crate::catalog::stored::Definition;
 use crate::catalog::{Column, Index, IndexColumn, Oid, Privilege, Relation, Table, class};
 use crate::error::{Result, SqlError, SqlState};
 
@@ -36,10 +37,12 @@ impl Likenesses {
             }
         };
         for (_, column) in source.live_columns() {
+            let generated = column.generated.as_ref().filter(|_| like.includes(LikeOption::Generated));
+            let generated = generated.map(|generated| generated.expression(Some(&source))).transpose()?;
             let mut copy = Column {
                 not_null: column.not_null,
                 default: column.default.clone().filter(|_| like.includes(LikeOption::Defaults)),
-                generated: column.generated.clone().filter(|_| like.includes(LikeOption::Generated)),
+                generated: generated.as_ref().map(Definition::pending),
                 collation: column.collation,
                 ..Column::new(&column.name, column.data_type)
             };
@@ -70,7 +73,7 @@ impl Likenesses {
             let comments = like.includes(LikeOption::Comments);
             if like.includes(LikeOption::Constraints) {
                 for check in &source.checks {
-                    let expr = Box::new(syntax::parse_expression(&check.expression)?);
+                    let expr = Box::new(check.expression.expression(Some(&source))?);
                     let kind = ConstraintKind::Check(expr);
                     work.attach_constraint(table, NewConstraint { name: Some(check.name.clone()), kind })?;
                     let copied = table.checks.last().map_or(0, |check| check.oid);
@@ -114,7 +117,7 @@ impl Work<'_> {
             let include = index.include.iter().map(|at| position(*at)).collect();
             let names: Vec<String> = columns.iter().map(|column| index.attribute_name(table, column)).collect();
             let suffix = if index.constraint { "key" } else { "idx" };
-            let copied = Index {
+            let mut copied = Index {
                 name: self.index_name(table, None, if index.primary { &[] } else { &names }, suffix)?,
                 oid: self.allocate_oid()?,
                 constraint_oid: if index.constraint { self.allocate_oid()? } else { 0 },
@@ -124,6 +127,10 @@ impl Work<'_> {
                 tree: self.context.transaction.create_tree()?.0.0,
                 ..Index::clone(index)
             };
+            for definition in copied.expressions.iter_mut().map(|key| &mut key.definition).chain(&mut copied.predicate)
+            {
+                *definition = self.define_over(&definition.expression(Some(source))?, table, None)?;
+            }
             self.copy_comment(comments, (class::RELATION, index.oid, 0), (copied.oid, 0))?;
             table.indexes.push(Arc::new(copied));
         }

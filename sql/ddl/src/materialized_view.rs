@@ -9,9 +9,9 @@ use syntax::ast::{CreateTableAs, Persistence, Refresh};
 
 use super::create_table::add_column;
 use super::create_table_as::{check_column_count, source_query};
-use super::view::{name_columns, named_query, settle};
+use super::view::{define, name_columns};
 use super::work::{Work, qualified, undefined_relation};
-use crate::catalog::{Column, Materialized, Oid, Relation, Table};
+use crate::catalog::{Column, Materialized, Relation, Table};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::{Reservation, row_bytes};
 use crate::plan::Plan;
@@ -35,21 +35,20 @@ pub(super) fn create(work: &mut Work<'_>, statement: &CreateTableAs) -> Result<O
     else {
         return Ok(None);
     };
-    let (query, dependencies) = settle(work, source_query(statement)?, "materialized view")?;
-    let is_temporary =
-        |oid: &Oid| work.catalog.relation_by_oid(*oid).is_some_and(|relation| work.is_temporary(relation.schema()));
-    if dependencies.iter().any(is_temporary) {
+    let definition = define(work, source_query(statement)?, "materialized view")?;
+    let query = definition.query(&work.catalog)?;
+    if work.uses_temporary(&definition) {
         return Err(unsupported("materialized views must not use temporary tables or views"));
     }
     let outputs = work.query_columns(&query)?;
     check_column_count(statement, outputs.len())?;
     let columns = name_columns(&outputs, &statement.columns)?;
-    let text = named_query(&query, &outputs, columns.iter().map(|(name, _)| name.as_str()))?;
+
     let populated = statement.with_data;
     let plan = if populated { Some(work.snapshot_plan(&query, work.context.role)?) } else { None };
     let mut table = Table::new(work.allocate_oid()?, schema, name, Vec::new(), work.context.transaction.create_tree()?);
     (table.owner, table.options) = (work.context.role, options);
-    table.materialized = Some(Materialized { query: text, dependencies, populated });
+    table.materialized = Some(Materialized { query: definition, populated });
     for (name, data_type) in columns {
         add_column(&mut table, Column::new(name, data_type))?;
     }
@@ -110,7 +109,13 @@ fn replace_rows(
     work.require_unused(table, "REFRESH MATERIALIZED VIEW")?;
     let plan = match no_data {
         true => None,
-        false => Some(work.snapshot_plan(&*syntax::parse_query(&view.query)?, table.owner)?),
+        false => {
+            // The names in the query must not change before it is planned.
+            view.query.relations().try_for_each(|oid| work.lock(oid, TableLockMode::AccessShare))?;
+            work.refresh()?;
+            let query = view.query.query(&work.catalog)?;
+            Some(work.snapshot_plan(&query, table.owner)?)
+        }
     };
     match plan {
         Some(plan) if concurrently => work.change_rows(table, plan)?,

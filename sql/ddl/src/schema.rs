@@ -91,7 +91,7 @@ pub(super) fn alter(work: &mut Work<'_>, name: &str, action: &ObjectAction) -> R
             if work.catalog.schema_oid(&to.name).is_some() {
                 return Err(duplicate(&to.name));
             }
-            super::alter_relation::follow_schema(work, oid, &to.name)?;
+
             work.put(Object::Schema(Schema { name: to.name.clone(), ..schema }))
         }
         ObjectAction::Owner(role) => {

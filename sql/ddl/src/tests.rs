@@ -157,9 +157,12 @@ pub(super) fn describe(session: &Session, name: &str) -> String {
     };
     let names = |columns: &[usize]| columns.iter().map(|at| &*table.columns[*at].name).collect::<Vec<_>>().join(",");
     let mut parts = Vec::new();
+    let deparser =
+        stored::Deparser { catalog: &catalog, search_path: &session.search_path, eval: &EvalContext::detached() };
+    let show = |definition| deparser.expression(definition, Some(&table), true).unwrap();
     for (_, column) in table.live_columns() {
         let not_null = if column.not_null { " not null" } else { "" };
-        let default = column.default.as_ref().map_or(String::new(), |text| format!(" default {text}"));
+        let default = column.default.as_ref().map_or(String::new(), |default| format!(" default {}", show(default)));
         let identity = column.identity.map_or("", |identity| if identity.always { " always" } else { " by default" });
         parts.push(format!("{} {}{not_null}{default}{identity}", column.name, column.data_type.builtin_full_name()));
     }
@@ -175,7 +178,7 @@ pub(super) fn describe(session: &Session, name: &str) -> String {
         let columns: Vec<_> = index.columns.iter().map(|column| column.column).collect();
         parts.push(format!("{} {kind}({})", index.name, names(&columns)));
     }
-    parts.extend(table.checks.iter().map(|check| format!("{} check({})", check.name, check.expression)));
+    parts.extend(table.checks.iter().map(|check| format!("{} check({})", check.name, show(&check.expression))));
     parts.join("; ")
 }
 

@@ -312,7 +312,7 @@ impl Explainer<'_> {
                 format!("Index{only} Scan{direction} using {index} on {}", relation(table, output))
             }
             Node::InvertedScan { table, index, column, operator, value, filter, output, .. } => {
-                let column = index.column_name(table, &index.columns[*column], &|oid| self.eval.type_name(oid));
+                let column = index.column_name(table, &index.columns[*column], self.eval);
                 let operator = operator.symbol().expect("indexes are searched by operators");
                 properties.push(("Index Cond", format!("({column} {operator} {})", text(value))));
                 properties.extend(filter.iter().map(|filter| ("Filter", text(filter))));
@@ -530,11 +530,7 @@ impl Explainer<'_> {
         names: &Names<'_>,
     ) -> Option<(&'static str, String)> {
         let columns: Vec<String> = match index {
-            Some(index) => index
-                .columns
-                .iter()
-                .map(|column| index.column_name(table, column, &|oid| self.eval.type_name(oid)))
-                .collect(),
+            Some(index) => index.columns.iter().map(|column| index.column_name(table, column, self.eval)).collect(),
             None => {
                 let key = table.primary_key.iter().flat_map(|key| &key.columns);
                 key.map(|column| table.columns[*column].name.clone()).collect()

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::{PlanContext, lower_over};
 use crate::binder::bind_over_row;
 use crate::binder::scalar::Scalar;
+use crate::catalog::stored::Definition;
 use crate::catalog::{Catalog, Index, Table};
 use crate::error::Result;
 use crate::functions::EvalContext;
@@ -26,9 +27,14 @@ pub fn detached_context(eval: &EvalContext) -> PlanContext<'static> {
 }
 
 /// Binds an expression over a table's row: column *i* is [`Scalar::Column`] *i*.
-pub fn bind(text: &str, table: &Table, target: Option<DataType>, eval: &EvalContext) -> Result<(Scalar, Expr)> {
+pub fn bind(
+    definition: &Definition,
+    table: &Table,
+    target: Option<DataType>,
+    eval: &EvalContext,
+) -> Result<(Scalar, Expr)> {
     let context = detached_context(eval);
-    let scalar = bind_over_row(text, table, target, &context)?;
+    let scalar = bind_over_row(&definition.expression(Some(table))?, table, target, &context)?;
     let layout: Vec<usize> = (0..table.columns.len()).collect();
     let expr = lower_over(&scalar, &layout, &context)?;
     Ok((scalar, expr))
@@ -49,9 +55,8 @@ impl BoundIndex {
     /// Binds an index once; the descriptor keeps the result.
     pub fn of<'a>(index: &'a Index, table: &Table, eval: &EvalContext) -> Result<&'a Self> {
         index.program.get_or_compute(|| {
-            let texts =
-                index.expressions.iter().map(|expression| (expression.text.as_str(), Some(expression.data_type)));
-            let texts = texts.chain(index.predicate.iter().map(|predicate| (predicate.as_str(), None)));
+            let texts = index.expressions.iter().map(|expression| (&expression.definition, Some(expression.data_type)));
+            let texts = texts.chain(index.predicate.iter().map(|predicate| (predicate, None)));
             let bound: Result<Vec<_>> = texts.map(|(text, target)| bind(text, table, target, eval)).collect();
             let (mut expressions, lowered): (Vec<Scalar>, Vec<Expr>) = bound?.into_iter().unzip();
             let predicate = index.predicate.as_ref().and_then(|_| expressions.pop());

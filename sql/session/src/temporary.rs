@@ -69,6 +69,21 @@ impl Server {
     }
 
     fn drop_temporary_schema(&self, database: Oid, schema: &str) -> Result<()> {
+        self.in_own_transaction(database, |context| ddl::drop_temporary_schema(context, schema))
+    }
+
+    /// Binds the definitions that catalog format 1 has stored, in one transaction for each database.
+    pub(super) fn upgrade_catalog(&self) -> Result<()> {
+        for database in self.catalogs.databases_to_upgrade()? {
+            for failure in self.in_own_transaction(database, ddl::bind_stored_definitions)? {
+                tracing::warn!(database, "a definition stays unbound, and should be created again: {failure}");
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs DDL without a session, and commits it.
+    fn in_own_transaction<T>(&self, database: Oid, run: impl FnOnce(&DdlContext<'_>) -> Result<T>) -> Result<T> {
         let transaction = self.store.begin(TransactionOptions::default(), Arc::new(Interrupt::default()))?;
         let changes = Mutex::new(CatalogChanges::default());
         let context = DdlContext {
@@ -90,7 +105,8 @@ impl Server {
             notices: &Mutex::default(),
             random: &|_| {},
         };
-        ddl::drop_temporary_schema(&context, schema)?;
-        transaction.commit().map(drop)
+        let result = run(&context)?;
+        transaction.commit()?;
+        Ok(result)
     }
 }

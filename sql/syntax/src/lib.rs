@@ -30,7 +30,7 @@ mod visit;
 pub use grammar::{parse, parse_expression, parse_plpgsql, parse_query, parse_type_name};
 pub use keyword::{Category, Kw};
 pub use parser::MAX_STATEMENT_BYTES;
-pub use print::{Print, Printer};
+pub use print::{Print, Printer, Style};
 pub use redact::{without_literals, without_passwords};
 pub use shape::{Shape, ShapeValue, shape, takes_values, without_semicolon};
 pub use visit::{Visitor, VisitorMut, Walk};

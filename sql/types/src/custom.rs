@@ -58,19 +58,3 @@ pub(super) fn label(position: u64, custom: u32, context: &EvalContext) -> Cow<'_
         ),
     }
 }
-
-/// References to types in a text of the catalog, as they are written, with their OIDs.
-pub fn type_references(text: &str) -> impl Iterator<Item = (&str, u32)> {
-    text.match_indices("\"#").filter_map(|(at, _)| {
-        let digits = &text[at + 2..];
-        let end = digits.find('"')?;
-        Some((&text[at..at + end + 3], digits[..end].parse().ok()?))
-    })
-}
-
-/// A stored text in which references to types by OID are replaced by their names.
-pub fn with_type_names<'a>(text: &'a str, name_of: &dyn Fn(u32) -> Option<String>) -> Cow<'a, str> {
-    type_references(text).fold(Cow::Borrowed(text), |shown, (reference, oid)| {
-        Cow::Owned(shown.replace(reference, name_of(oid).as_deref().unwrap_or(UNKNOWN_TYPE)))
-    })
-}

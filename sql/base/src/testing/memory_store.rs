@@ -96,6 +96,7 @@ impl Shared {
 #[derive(Clone)]
 pub struct MemoryStore {
     shared: Arc<Shared>,
+    is_standby: bool,
 }
 
 impl Default for MemoryStore {
@@ -120,7 +121,12 @@ impl MemoryStore {
             catalog_version: AtomicU64::new(1),
             rows_written: AtomicU64::new(0),
         };
-        Self { shared: Arc::new(shared) }
+        Self { shared: Arc::new(shared), is_standby: false }
+    }
+
+    /// The same trees as a read replica shows them.
+    pub fn as_standby(&self) -> Self {
+        Self { is_standby: true, ..self.clone() }
     }
 
     /// Rows (of tables, indexes and catalog; deletions too) that commits have written so far.
@@ -143,6 +149,10 @@ fn session_owner(session: &Interrupt) -> Owner {
 }
 
 impl Store for MemoryStore {
+    fn is_standby(&self) -> bool {
+        self.is_standby
+    }
+
     fn begin(&self, options: TransactionOptions, interrupt: Arc<Interrupt>) -> Result<Arc<dyn Transaction>> {
         if options.isolation == IsolationLevel::Serializable {
             return Err(SqlError::unsupported("isolation level SERIALIZABLE"));

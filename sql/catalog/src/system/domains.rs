@@ -36,7 +36,7 @@ fn domains(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             data_type: type_name(domain.data_type), character_maximum_length: sizes.characters,
             character_octet_length: sizes.octets, numeric_precision: sizes.precision,
             numeric_precision_radix: sizes.radix, numeric_scale: sizes.scale, datetime_precision: sizes.digits,
-            domain_default: domain.default.as_ref().map(|text| default_of_domain(context, domain, text)),
+            domain_default: default_of_domain(context, domain)?,
             udt_catalog: database, udt_schema: "pg_catalog", udt_name: domain.data_type.internal_name(context.eval),
             dtd_identifier: "1");
     }

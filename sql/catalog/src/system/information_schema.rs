@@ -227,13 +227,13 @@ pub(super) fn type_schema<'a>(context: &SystemContext<'a>, data_type: DataType) 
 }
 
 fn columns(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    let (database, search_path) = (context.database_name(), context.search_path());
+    let database = context.database_name();
     for table in visible_tables(context) {
         for (at, column) in table.live_columns() {
             let sizes = sizes(column.data_type);
             let domain = context.catalog.custom_type(column.data_type.custom).filter(|found| found.domain().is_some());
-            let default = context.catalog.default_definition(column, &search_path);
-            let default = default.filter(|_| column.generated.is_none());
+            let shown = context.deparse(|shown| shown.default_definition(table, column))?;
+            let (default, generated) = if column.generated.is_some() { (None, shown) } else { (shown, None) };
             let sequence = column.identity.and_then(|identity| context.catalog.sequence(identity.sequence));
             let collation = column.collation.and_then(crate::catalog::collation::name);
             row!(rows,
@@ -260,7 +260,7 @@ fn columns(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
                 identity_minimum: sequence.map(|sequence| sequence.min.to_string()),
                 identity_cycle: sequence.map_or("NO", |sequence| yes_or_no(sequence.cycle)),
                 is_generated: if column.generated.is_some() { "ALWAYS" } else { "NEVER" },
-                generation_expression: column.generated.as_ref(), is_updatable: "YES");
+                generation_expression: generated, is_updatable: "YES");
         }
     }
     let own = visible_views(context).flat_map(|view| {
@@ -298,7 +298,8 @@ fn views(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         let is_updatable = yes_or_no(updatable_columns(context, view).contains(&true));
         row!(rows,
             table_catalog: context.database_name(), table_schema: schema(context, view.schema),
-            table_name: &view.name, view_definition: context.catalog.view_definition(view.oid, &context.search_path()).filter(|_| is_owner),
+            table_name: &view.name, 
+            view_definition: context.deparse(|shown| shown.view_definition(view.oid, false))?.filter(|_| is_owner),
             check_option: check_option, is_updatable: is_updatable, is_insertable_into: is_updatable, is_trigger_updatable: "NO", is_trigger_deletable: "NO",
             is_trigger_insertable_into: "NO");
     }
@@ -307,7 +308,7 @@ fn views(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 
 fn view_table_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for view in visible_views(context) {
-        for relation in view.dependencies.iter().filter_map(|oid| context.catalog.relation_by_oid(*oid)) {
+        for relation in view.query.relations().filter_map(|oid| context.catalog.relation_by_oid(oid)) {
             row!(rows,
                 view_catalog: context.database_name(), view_schema: schema(context, view.schema),
                 view_name: &view.name, table_catalog: context.database_name(),
@@ -389,11 +390,7 @@ fn constraint_column_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Resu
             index.columns().iter().for_each(|column| add(index.name(), &table.columns[column.column].name));
         }
         for check in &table.checks {
-            for (_, column) in table.live_columns() {
-                if crate::catalog::stored_expression::mentions_column(&check.expression, column)? {
-                    add(&check.name, &column.name);
-                }
-            }
+            check.expression.columns().for_each(|at| add(&check.name, &table.columns[at].name));
         }
     }
     Ok(())
@@ -418,12 +415,16 @@ fn referential_constraints(context: &SystemContext<'_>, rows: &mut Rows) -> Resu
 
 fn check_constraints(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for table in visible_tables(context) {
-        let checks = table.checks.iter().map(|check| (check.name.clone(), format!("({})", check.expression)));
+        let mut checks = Vec::new();
+        for check in &table.checks {
+            let condition = context.deparse(|shown| shown.expression(&check.expression, Some(table), false))?;
+            checks.push((check.name.clone(), format!("({condition})")));
+        }
         let not_null = table.live_columns().filter(|(_, column)| column.not_null).map(|(at, column)| {
             let name = format!("{}_{}_{}_not_null", table.schema, table.oid, at + 1);
             (name, format!("{} IS NOT NULL", column.name))
         });
-        for (name, clause) in checks.chain(not_null) {
+        for (name, clause) in checks.into_iter().chain(not_null) {
             row!(rows,
                 constraint_catalog: context.database_name(), constraint_schema: schema(context, table.schema),
                 constraint_name: name, check_clause: clause);

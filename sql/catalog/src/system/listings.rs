@@ -58,7 +58,7 @@ fn pg_views(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for view in context.catalog.views() {
         row!(rows,
             schemaname: schema(context, view.schema), viewname: &view.name, viewowner: context.role_name(view.owner),
-            definition: context.catalog.view_definition(view.oid, &context.search_path()));
+            definition: context.deparse(|shown| shown.view_definition(view.oid, false))?);
     }
     for view in views().filter(|view| !view.is_table()) {
         row!(rows, schemaname: view.schema, viewname: view.name, viewowner: context.role_name(10));
@@ -72,7 +72,7 @@ fn pg_matviews(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         row!(rows,
             schemaname: schema(context, table.schema), matviewname: &table.name,
             matviewowner: context.role_name(table.owner), hasindexes: !table.indexes.is_empty(),
-            ispopulated: view.populated, definition: context.catalog.view_definition(table.oid, &context.search_path()));
+            ispopulated: view.populated, definition: context.deparse(|shown| shown.view_definition(table.oid, false))?);
     }
     Ok(())
 }
@@ -82,7 +82,7 @@ fn pg_indexes(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         for index in indexes_of(table) {
             row!(rows,
                 schemaname: schema(context, table.schema), tablename: &table.name, indexname: index.name(),
-                indexdef: context.catalog.index_definition(&index, false, &context.search_path()));
+                indexdef: context.deparse(|shown| shown.index_definition(&index, false))?);
         }
     }
     Ok(())

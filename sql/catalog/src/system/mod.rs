@@ -4,6 +4,7 @@
 //! types, and a function from a [`SystemContext`] to rows.
 
 mod cluster;
+mod depend;
 mod domains;
 mod empty;
 mod extensions;
@@ -90,6 +91,11 @@ pub struct SystemContext<'a> {
 }
 
 impl SystemContext<'_> {
+    /// Shows definitions with the session's search path and settings.
+    fn deparse<T>(&self, show: impl FnOnce(super::stored::Deparser<'_>) -> Result<T>) -> Result<T> {
+        show(super::stored::Deparser { catalog: self.catalog, search_path: &self.search_path(), eval: self.eval })
+    }
+
     /// Settings and identity of the session.
     pub fn information(&self) -> &dyn SystemInformation {
         self.eval.session.system_information()

@@ -1,6 +1,7 @@
 //! Relations and what belongs to them: `pg_class`, `pg_attribute`, `pg_index`, `pg_constraint` and more.
 
 use super::SystemContext;
+use super::depend::pg_depend;
 use super::operator_classes::{operator_class, term_class};
 use super::rows::{
     Rows, ToDatum, acl_items, int2_array, int2_vector, oid_vector, row, system_views, text_array_or_null,
@@ -297,10 +298,9 @@ fn pg_attribute(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 }
 
 fn pg_attrdef(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    let search_path = context.search_path();
     for table in context.tables() {
         for (at, column) in table.live_columns() {
-            if let Some(text) = context.catalog.default_definition(column, &search_path) {
+            if let Some(text) = context.deparse(|shown| shown.default_definition(table, column))? {
                 let number = at as i16 + 1;
                 row!(rows, oid: derived_oid(table.oid, at as u32), adrelid: table.oid, adnum: number, adbin: text);
             }
@@ -322,10 +322,11 @@ fn pg_index(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             };
             let included = index.included().iter().map(|at| *at as i16 + 1);
             let definition = index.index.as_ref();
-            let expressions = definition.filter(|index| !index.expressions.is_empty()).map(|index| {
-                let texts = index.expressions.iter().map(|expression| expression.text.as_str());
-                texts.collect::<Vec<_>>().join(", ")
-            });
+            let show = |definition| context.deparse(|shown| shown.expression(definition, Some(table), false));
+            let keys = definition.iter().flat_map(|index| &index.expressions).map(|key| show(&key.definition));
+            let keys = keys.collect::<Result<Vec<_>>>()?;
+            let expressions = (!keys.is_empty()).then(|| keys.join(", "));
+            let predicate = definition.and_then(|index| index.predicate.as_ref()).map(show).transpose()?;
             let option = |column: &crate::catalog::IndexColumn| {
                 i16::from(column.descending) | i16::from(column.nulls_first) << 1
             };
@@ -342,7 +343,7 @@ fn pg_index(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
                     None => operator_class(data_type(&columns[at]), index.class(at)),
                 })),
                 indoption: int2_vector(columns.iter().map(option)), indexprs: expressions,
-                indpred: definition.and_then(|index| index.predicate.clone()));
+                indpred: predicate);
         }
     }
     Ok(())
@@ -351,10 +352,11 @@ fn pg_index(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 fn pg_constraint(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for custom in context.catalog.custom_types() {
         for check in custom.domain().into_iter().flat_map(|domain| &domain.checks) {
+            let condition = context.deparse(|shown| shown.expression(&check.expression, None, false))?;
             row!(rows,
                 oid: check.oid, conname: &check.name, connamespace: custom.schema, contype: "c", convalidated: !check.not_valid,
                 contypid: custom.oid, confupdtype: " ", confdeltype: " ", confmatchtype: " ", conislocal: true,
-                conbin: &check.expression);
+                conbin: condition);
         }
     }
     for table in context.tables() {
@@ -368,14 +370,12 @@ fn pg_constraint(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
                 connoinherit: true, conkey: int2_array(index.columns().iter().map(|column| column.column as i16 + 1)));
         }
         for check in &table.checks {
-            let mentioned = table.live_columns().filter(|(_, column)| {
-                crate::catalog::stored_expression::mentions_column(&check.expression, column).unwrap_or(false)
-            });
-            let columns: Vec<i16> = mentioned.map(|(at, _)| at as i16 + 1).collect();
+            let columns: Vec<i16> = check.expression.columns().map(|at| at as i16 + 1).collect();
+            let condition = context.deparse(|shown| shown.expression(&check.expression, Some(table), false))?;
             row!(rows,
                 oid: check.oid, conname: &check.name, connamespace: table.schema, contype: "c", convalidated: !check.not_valid,
                 conrelid: table.oid, confupdtype: " ", confdeltype: " ", confmatchtype: " ", conislocal: true,
-                conkey: int2_array(columns), conbin: &check.expression);
+                conkey: int2_array(columns), conbin: condition);
         }
         for key in &table.foreign_keys {
             row!(rows,
@@ -403,7 +403,7 @@ fn pg_sequence(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 
 fn pg_rewrite(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for view in defined_relations(context.catalog) {
-        let Some((query, _)) = view.definition() else { continue };
+        let query = context.deparse(|shown| shown.view_definition(view.oid(), false))?;
         row!(rows,
             oid: derived_oid(view.oid(), 0), rulename: "_RETURN", ev_class: view.oid(), ev_type: "1", ev_enabled: "O",
             is_instead: true, ev_qual: "<>", ev_action: query);
@@ -412,82 +412,9 @@ fn pg_rewrite(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 }
 
 /// Views and materialized views.
-fn defined_relations(catalog: &Catalog) -> impl Iterator<Item = Relation> + '_ {
+pub(super) fn defined_relations(catalog: &Catalog) -> impl Iterator<Item = Relation> + '_ {
     let materialized = catalog.tables().filter(|table| table.materialized.is_some()).cloned().map(Relation::Table);
     catalog.views().cloned().map(Relation::View).chain(materialized)
-}
-
-fn pg_depend(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    const REWRITE: Oid = 2618;
-    const DEFAULT: Oid = 2604;
-    let mut add = |(classid, objid, objsubid): (Oid, Oid, i32),
-                   (refclassid, refobjid, refobjsubid): (Oid, Oid, i32),
-                   deptype: &str| {
-        row!(rows,
-            classid: classid, objid: objid, objsubid: objsubid, refclassid: refclassid, refobjid: refobjid,
-            refobjsubid: refobjsubid, deptype: deptype);
-    };
-    let catalog = context.catalog;
-    for sequence in catalog.sequences() {
-        if let Some((table, column)) = sequence.owned_by {
-            let kind = if sequence.identity { "i" } else { "a" };
-            add((class::RELATION, sequence.oid, 0), (class::RELATION, table, column as i32 + 1), kind);
-        }
-    }
-    for view in defined_relations(catalog) {
-        let rule = (REWRITE, derived_oid(view.oid(), 0), 0);
-        add(rule, (class::RELATION, view.oid(), 0), "i");
-        for dependency in view.definition().map_or(&[][..], |(_, dependencies)| dependencies) {
-            let is_type = catalog.custom_type(*dependency).is_some();
-            add(rule, (if is_type { class::TYPE } else { class::RELATION }, *dependency, 0), "n");
-        }
-    }
-    for custom in catalog.custom_types() {
-        add((class::TYPE, custom.oid, 0), (class::SCHEMA, custom.schema, 0), "n");
-        if let Some(array) = custom.array_type() {
-            add((class::TYPE, array.oid(), 0), (class::TYPE, custom.oid, 0), "i");
-        }
-        for check in custom.domain().into_iter().flat_map(|domain| &domain.checks) {
-            add((class::CONSTRAINT, check.oid, 0), (class::TYPE, custom.oid, 0), "a");
-        }
-    }
-    for table in catalog.tables() {
-        add((class::RELATION, table.oid, 0), (class::SCHEMA, table.schema, 0), "n");
-        for index in indexes_of(table) {
-            let referenced = match index.constraint_oid() {
-                Some(constraint) => (class::CONSTRAINT, constraint, 0),
-                None => (class::RELATION, table.oid, 0),
-            };
-            let kind = if index.constraint_oid().is_some() { "i" } else { "a" };
-            add((class::RELATION, index.oid(), 0), referenced, kind);
-        }
-        for key in &table.foreign_keys {
-            let own = (class::CONSTRAINT, key.oid, 0);
-            for column in &key.columns {
-                add(own, (class::RELATION, table.oid, *column as i32 + 1), "a");
-            }
-            for column in &key.parent_columns {
-                add(own, (class::RELATION, key.parent, *column as i32 + 1), "n");
-            }
-            add(own, (class::RELATION, key.parent_index, 0), "n");
-        }
-        for (at, column) in table.live_columns() {
-            if column.data_type.custom != 0 {
-                add(
-                    (class::RELATION, table.oid, at as i32 + 1),
-                    (class::TYPE, column.data_type.declared_oid(), 0),
-                    "n",
-                );
-            }
-            let Some(default) = &column.default else { continue };
-            let own = (DEFAULT, derived_oid(table.oid, at as u32), 0);
-            add(own, (class::RELATION, table.oid, at as i32 + 1), "a");
-            for sequence in crate::catalog::stored_expression::sequences_of(default) {
-                add(own, (class::RELATION, sequence, 0), "n");
-            }
-        }
-    }
-    Ok(())
 }
 
 fn is_shared(class: Oid) -> bool {

@@ -4,7 +4,7 @@ use super::SystemContext;
 use super::operator_classes::operator_class;
 use super::relations::{by_value, type_layout};
 use super::rows::{Rows, ToDatum, row, system_views};
-use crate::catalog::{Column, Domain, Oid, PG_CATALOG_OID, collation, row_array_oid, row_type_oid};
+use crate::catalog::{Domain, Oid, PG_CATALOG_OID, collation, row_array_oid, row_type_oid};
 use crate::error::Result;
 use crate::functions::oids::{TypeFunctions, function_oid, type_functions};
 use crate::types::cast::{CastContext, cast_context};
@@ -119,7 +119,7 @@ fn pg_type(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         let found = TypeRow { oid, name, schema, owner, kind, category, length, relation: 0, element, array };
         add_row(rows, &found, type_functions(name));
     }
-    add_custom_types(context, rows);
+    add_custom_types(context, rows)?;
     let catalog = context.catalog;
     let tables = catalog.tables().map(|table| (table.oid, table.name.as_str(), table.schema, table.owner));
     let views = catalog.views().map(|view| (view.oid, view.name.as_str(), view.schema, view.owner));
@@ -138,7 +138,7 @@ fn pg_type(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 }
 
 /// Types that users have made, and the arrays of them.
-fn add_custom_types(context: &SystemContext<'_>, rows: &mut Rows) {
+fn add_custom_types(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for found in context.catalog.custom_types() {
         let array = found.array_type();
         for data_type in std::iter::once(found.data_type()).chain(array) {
@@ -171,7 +171,7 @@ fn add_custom_types(context: &SystemContext<'_>, rows: &mut Rows) {
                 typoutput: functions.output, typreceive: functions.receive, typsend: functions.send,
                 typalign: align, typstorage: storage, typtypmod: -1i32, typcollation: collation);
             let Some(domain) = found.domain() else { continue };
-            let default = domain.default.as_ref().map(|text| default_of_domain(context, domain, text));
+            let default = default_of_domain(context, domain)?;
             rows.amend("typnotnull", Datum::Bool(domain.not_null));
             rows.amend("typbasetype", Datum::Oid(beneath.oid()));
             rows.amend("typtypmod", Datum::Int4(beneath.modifier));
@@ -179,6 +179,7 @@ fn add_custom_types(context: &SystemContext<'_>, rows: &mut Rows) {
             rows.amend("typdefault", default.to_datum());
         }
     }
+    Ok(())
 }
 
 /// `domain_in` and `domain_recv`
@@ -186,9 +187,8 @@ const DOMAIN_INPUT: u32 = 2597;
 const DOMAIN_RECEIVE: u32 = 2598;
 
 /// A domain's default as `pg_get_expr` shows it.
-pub(super) fn default_of_domain(context: &SystemContext<'_>, domain: &Domain, text: &str) -> String {
-    let column = Column { default: Some(text.to_owned()), ..Column::new("value", domain.data_type) };
-    context.catalog.default_definition(&column, &context.search_path()).unwrap_or_default()
+pub(super) fn default_of_domain(context: &SystemContext<'_>, domain: &Domain) -> Result<Option<String>> {
+    context.deparse(|shown| domain.default.as_ref().map(|default| shown.expression(default, None, false)).transpose())
 }
 
 fn pg_enum(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {

@@ -71,7 +71,7 @@ fn views() {
         let view = catalog.views().find(|view| view.name == name).cloned().unwrap();
         let columns: Vec<_> =
             view.columns.iter().map(|(name, data_type)| format!("{name} {}", data_type.builtin_name())).collect();
-        format!("{} [{}]", view.query, columns.join(", "))
+        format!("{} [{}]", view.query.query(&catalog).unwrap(), columns.join(", "))
     };
     check(
         &mut session,
@@ -105,10 +105,13 @@ fn views() {
             ),
         ],
     );
-    assert_eq!(query(&session, "v"), "SELECT a, b, a + 1 AS c FROM public.r AS t [a integer, b text, c integer]");
+    assert_eq!(
+        query(&session, "v"),
+        "SELECT r.a AS a, r.b AS b, r.a + 1 AS c FROM public.r [a integer, b text, c integer]"
+    );
     assert_eq!(
         query(&session, "w"),
-        "SELECT v.a AS x, v.b AS y, 1 FROM public.v WHERE a > 0 [x integer, y text, ?column? integer]"
+        "SELECT v.a AS a, v.b AS b, 1 AS \"?column?\" FROM public.v WHERE v.a > 0 [x integer, y text, ?column? integer]"
     );
     check(
         &mut session,

@@ -32,7 +32,9 @@ fn every_kind_comes_back() {
     let mut column = Column::new("b", DataType::INT4);
     column.missing = Datum::Int4(-7);
     let mut table = Table::new(20_000, 2200, "t", vec![Column::new("a", DataType::TEXT), column], tree);
-    table.checks.push(Check { oid: 20_001, name: "c".into(), expression: "a > 'x'".into(), not_valid: false });
+    let condition = syntax::parse_expression(r##""#0.1" > 'x'::text"##).unwrap();
+    let expression = crate::catalog::stored::Definition::bound(&condition, Vec::new()).unwrap();
+    table.checks.push(Check { oid: 20_001, name: "c".into(), expression, not_valid: false });
     table.privileges.push(Grant { grantee: 0, grantor: 10, privileges: vec![(Privilege::Select, true)], column: None });
     check_round_trip(Object::Table(table));
     let text = ColumnStatistics {

@@ -210,8 +210,10 @@ fn definitions() {
     assert_eq!(call(F::PgGetSerialSequence, &[Datum::text("t"), Datum::text("id")]), "public.t_id_seq");
     assert_eq!(call(F::ToRegclass, &[Datum::text("public.nope")]), "null");
     assert_eq!(call(F::HasTablePrivilege, &[Datum::text("t"), Datum::text("select, insert")]), "Bool(true)");
+    let deparser =
+        stored::Deparser { catalog: &catalog, search_path: &session.search_path, eval: &EvalContext::detached() };
     assert_eq!(
-        catalog.default_definition(&table.columns[0], &session.search_path).unwrap(),
+        deparser.default_definition(&table, &table.columns[0]).unwrap().unwrap(),
         "nextval('t_id_seq'::regclass)"
     );
 }

@@ -5,20 +5,19 @@ use super::{Session, check, describe, run};
 fn describes(statement: &str, expected: &str) {
     let mut session = Session::new();
     run(&mut session, &[statement]);
-    let expected = expected.replace("SEQ", &session.catalog().sequences().next().map_or(0, |s| s.oid).to_string());
     assert_eq!(describe(&session, "t"), expected, "for {statement}");
 }
 
 #[test]
 fn columns_and_constraints() {
-    describes("create table t(a int, b text not null default 'x')", "a integer; b text not null default 'x'");
+    describes("create table t(a int, b text not null default 'x')", "a integer; b text not null default 'x'::text");
     describes(
         "create table t(id serial primary key, v numeric(10,2), unique(v, id))",
-        "id integer not null default nextval('SEQ'::regclass); v numeric(10,2); t_pkey pk(id); t_v_id_key unique(v,id)",
+        "id integer not null default nextval('t_id_seq'::regclass); v numeric(10,2); t_pkey pk(id); t_v_id_key unique(v,id)",
     );
     describes(
         "create table t(id bigint generated always as identity (start with 10), c char(3) check (c > 'a'), check (c <> 'b'))",
-        "id bigint not null always; c character(3); t_c_check check(c > 'a'); t_c_check1 check(c <> 'b')",
+        "id bigint not null always; c character(3); t_c_check check(c > 'a'::bpchar); t_c_check1 check(c <> 'b'::bpchar)",
     );
     describes(
         "create table t(a int constraint positive check (a > 0), constraint k primary key (a)) with (fillfactor=70)",

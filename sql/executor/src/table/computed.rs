@@ -1,4 +1,4 @@
-//! What the catalog keeps as text and a table computes from its rows: expressions and conditions of indexes, and generated
+//! Values that a table computes from its rows: expressions and conditions of indexes, and generated
 //! columns.
 
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! The rules that values of domains obey: NOT NULL, and CHECK conditions over VALUE.
 
 use crate::binder::{ScalarColumns, bind_scalar};
-use crate::catalog::{Catalog, CustomType, Domain, Oid};
+use crate::catalog::{Catalog, Check, CustomType, Domain, Oid};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::RowProgram;
 use crate::functions::EvalContext;
@@ -14,8 +14,9 @@ fn program<'a>(domain: &'a Domain, eval: &EvalContext) -> Result<&'a RowProgram>
         let columns = [("value".to_owned(), domain.data_type)];
         let columns = ScalarColumns { relation: "", columns: &columns };
         let context = detached_context(eval);
-        let bind = |text: &str| bind_scalar(text, columns, Some(DataType::BOOL), &context);
-        let conditions: Result<Vec<_>> = domain.checks.iter().map(|check| bind(&check.expression)).collect();
+        let bind =
+            |check: &Check| bind_scalar(&check.expression.expression(None)?, columns, Some(DataType::BOOL), &context);
+        let conditions: Result<Vec<_>> = domain.checks.iter().map(bind).collect();
         RowProgram::new(&conditions?)
     })
 }

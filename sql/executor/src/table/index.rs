@@ -236,8 +236,7 @@ impl IndexAccess {
     /// 23505 for a row whose entry another row has.
     #[cold]
     pub fn violation(&self, table: &Table, values: &[Datum], eval: &EvalContext) -> SqlError {
-        let names =
-            self.index.columns.iter().map(|column| self.index.column_name(table, column, &|oid| eval.type_name(oid)));
+        let names = self.index.columns.iter().map(|column| self.index.column_name(table, column, eval));
         let typed = values.iter().zip(self.columns.iter().map(|column| column.data_type));
         let positions = self.index.columns.iter().map(|column| column.column);
         unique_violation(table, &self.index.name, &names.collect::<Vec<_>>().join(", "), positions, typed, eval)

@@ -71,6 +71,9 @@ impl Binder<'_> {
     /// The value of a string literal. Plans are shared between roles, so USAGE on the schema of a regclass literal is checked
     /// when the plan runs. Stored definitions need none: their names were resolved for the role that created them.
     fn literal_value(&mut self, text: &str, data_type: DataType) -> Result<Datum> {
+        if let Some(value) = self.record_constant(text, data_type)? {
+            return Ok(value);
+        }
         if data_type == DataType::REGCLASS
             && let Some(schema) = self.context.catalog.schema_of_name(text.trim())
             && let Some(relation) = self.context.eval.session.relation_oid(text.trim())?

@@ -64,7 +64,7 @@ impl Binder<'_> {
     }
 
     /// 0A000 where an expression in a table's definition orders text of a language.
-    pub fn refuse_language_order_in(mut self, text: &str, table: &Table) -> Result<()> {
+    pub fn refuse_language_order_in(mut self, expr: &Expr, table: &Table) -> Result<()> {
         if table.columns.iter().all(|column| column.collation.is_none()) {
             return Ok(());
         }
@@ -73,7 +73,7 @@ impl Binder<'_> {
         let namespace = Namespace { items: vec![Item::new(alias, None, ItemColumns::Table(scan), None)], merged: None };
         let level = Level::default();
         let scope = Scope { namespace: &namespace, parent: None, level: &level, clause: Clause::Check };
-        let scalar = self.expr(&syntax::parse_expression(text)?, &scope)?;
+        let scalar = self.expr(expr, &scope)?;
         self.refuse_language_order(&Query { rel: Rel::unit().filtered(vec![scalar]), output: Vec::new() }).map(drop)
     }
 }

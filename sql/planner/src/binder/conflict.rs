@@ -119,7 +119,7 @@ impl Binder<'_> {
     /// The unique index that has the described columns and expressions, in any order, and whose condition follows from the
     /// described one.
     fn inferred(&self, keys: &[ConflictKey], predicate: Option<&Expr>, table: &Table) -> Result<Option<Arc<Index>>> {
-        let bind = |expr: &Expr| bind_over_row(&expr.to_string(), table, None, self.context);
+        let bind = |expr: &Expr| bind_over_row(expr, table, None, self.context);
         let wanted: Vec<Scalar> = keys.iter().map(|key| bind(&key.expr)).collect::<Result<_>>()?;
         let condition: Vec<Scalar> = predicate.into_iter().map(bind).collect::<Result<_>>()?;
         // All collations, and all operator classes that accept a key's type, agree on which values are equal.

@@ -10,6 +10,7 @@ use super::resolve::{self, Context};
 use super::row::{is_constructor, settled_row};
 use super::scalar::Scalar;
 use super::{Binder, constant};
+use crate::catalog::stored::identity;
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::Intrinsic;
 use crate::types::{DataType, Datum};
@@ -37,9 +38,11 @@ impl Binder<'_> {
     fn expr_inner(&mut self, expr: &Expr, scope: &Scope<'_>) -> Result<Scalar> {
         let pos = expr.pos;
         let bound = match &expr.kind {
-            ExprKind::Literal(literal) => self.literal(literal),
+            ExprKind::Literal(literal) => self.literal(literal).inspect(|scalar| self.record_string(pos, scalar)),
             ExprKind::Parameter(number) => self.parameter(*number as usize),
-            ExprKind::Column(column) => self.column_ref(column, scope),
+            ExprKind::Column(column) => self
+                .column_ref(column, scope)
+                .and_then(|scalar| self.record_column(pos, column, &scalar, scope).map(|()| scalar)),
             ExprKind::Unary { op, operand } => self.unary(op.into(), operand, scope),
             ExprKind::Default => Err(SqlError::new(SqlState::SYNTAX_ERROR, "DEFAULT is not allowed in this context")),
             ExprKind::CurrentOf(_) => Err(SqlError::unsupported("WHERE CURRENT OF in this statement")),
@@ -232,6 +235,11 @@ impl Binder<'_> {
 
     fn cast_expr(&mut self, operand: &Expr, to: &TypeName, pos: Pos, scope: &Scope<'_>) -> Result<Scalar> {
         let to = self.data_type(to)?;
+        if let Some(oids) = identity::label_oids(operand).filter(|_| to.custom != 0) {
+            let labels = self.context.eval.types().map_or(&[][..], |types| types.enum_labels(to.custom));
+            let value = resolve::parse_text(&identity::label_names(oids, to.array, labels)?, to, &self.context.eval)?;
+            return Ok(Scalar::Literal { value, data_type: to });
+        }
         self.explicit_cast(operand, to, pos, scope)
     }
 

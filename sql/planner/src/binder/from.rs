@@ -77,7 +77,7 @@ impl Binder<'_> {
         let (mut rel, mut names) = loop {
             match first {
                 FromItem::Join(join) => {
-                    spine.push(join);
+                    spine.push((first, join));
                     first = &join.left;
                 }
                 FromItem::Relation { relation, alias, sample } => {
@@ -96,7 +96,8 @@ impl Binder<'_> {
                 FromItem::Unsupported(item) => return Err(self.place(item.error(), item.pos)),
             }
         };
-        for join in spine.into_iter().rev() {
+        rel = self.record_entry(first, rel, &mut names)?;
+        for (written, join) in spine.into_iter().rev() {
             let kind = match join.kind {
                 ast::JoinKind::Inner => JoinKind::Inner,
                 ast::JoinKind::Left => JoinKind::Left,
@@ -117,6 +118,7 @@ impl Binder<'_> {
                 rel = self.mark_absent(rel, &mut names);
             }
             let (on, joined) = self.join_condition(kind, &join.condition, names, right_names, parent)?;
+            self.record_join(written);
             names = joined;
             rel = Rel::Join { kind, left: Box::new(rel), right: Box::new(right), on };
             if let Some(alias) = &join.alias {
@@ -156,6 +158,7 @@ impl Binder<'_> {
             let from_right = right.column(name)?.ok_or_else(|| missing("right"))?;
             self.accesses.read(&from_left);
             self.accesses.read(&from_right);
+            self.record_equality(&from_left, &from_right)?;
             on.push(self.operator("=", from_left.clone(), from_right.clone())?);
             let (mut pair, data_type) = self.unify(vec![from_left, from_right], "JOIN/USING")?;
             let from_right = pair.pop().expect("two columns");
@@ -321,7 +324,8 @@ impl Binder<'_> {
             ));
         }
         self.depends_on(view.oid);
-        let parsed = syntax::parse_query(&view.query)?;
+        let parsed = view.query.query(&self.context.catalog)?;
+        let recorder = self.recorder.take();
         let outside = std::mem::take(&mut self.ctes);
         let has_source = std::mem::replace(&mut self.has_source, false);
         self.views.push(view.oid);
@@ -331,6 +335,7 @@ impl Binder<'_> {
         self.views.pop();
         self.has_source = has_source;
         self.ctes = outside;
+        self.recorder = recorder;
         let query = query?;
         let ids = query.output.iter().map(|output| output.id).collect();
         self.accesses.open(view.oid, ids, &[Privilege::Select]);

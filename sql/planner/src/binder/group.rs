@@ -142,6 +142,7 @@ impl Binder<'_> {
         };
         let scalar = match position {
             Some(position) => {
+                self.record_output(expr, position);
                 let scalar = items[position].scalar.clone();
                 let windows = scope.level.windows.borrow();
                 if scalar.any(&|s| matches!(s, Scalar::Column { id, .. } if windows.iter().any(|(w, _)| w == id))) {
@@ -206,6 +207,7 @@ impl Binder<'_> {
             for (id, in_subquery) in columns {
                 if namespace.owns(id) && !groups.keys.iter().any(|(key, _)| *key == id) {
                     if groups.sets.is_none() && depends_on_key(id, namespace, &groups.keys) {
+                        binder.record_key_of(id);
                         groups.keys.push((id, binder.columns.scalar(id)));
                         continue;
                     }

@@ -315,7 +315,7 @@ impl Binder<'_> {
                 false => Ok(Scalar::null(column.data_type)),
             };
         };
-        let parsed = syntax::parse_expression(&default)?;
+        let parsed = default.expression(None)?;
         let (namespace, level) = (Namespace::default(), Level::default());
         let scope = Scope { namespace: &namespace, parent: None, level: &level, clause: Clause::Default };
         let has_source = std::mem::replace(&mut self.has_source, false);
@@ -324,7 +324,7 @@ impl Binder<'_> {
         self.assign(bound?, table, position)
     }
 
-    fn default_of_domain(&self, data_type: DataType) -> Option<String> {
+    fn default_of_domain(&self, data_type: DataType) -> Option<crate::catalog::stored::Definition> {
         crate::catalog::Catalog::of_types(&self.context.eval)?.custom_type(data_type.custom)?.domain()?.default.clone()
     }
 
@@ -335,7 +335,7 @@ impl Binder<'_> {
         // Only the row itself is in scope, whatever else the statement reads.
         let own = Namespace { items: vec![item], merged: None };
         for check in &row.table.checks {
-            let parsed = syntax::parse_expression(&check.expression)?;
+            let parsed = check.expression.expression(Some(&row.table))?;
             let level = Level::default();
             let scope = Scope { namespace: &own, parent: None, level: &level, clause: Clause::Check };
             let has_source = std::mem::replace(&mut self.has_source, false);

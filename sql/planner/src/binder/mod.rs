@@ -14,6 +14,7 @@ mod comparison;
 mod conflict;
 pub(crate) mod constant;
 mod data_types;
+mod definition;
 mod derived_locks;
 mod dml;
 mod expr;
@@ -56,6 +57,7 @@ use crate::catalog::updatable;
 pub(crate) use coerce::fold_cast;
 pub(crate) use comparison::same_type_operator;
 pub use data_types::{built_in_type, data_type_of};
+pub use definition::Definer;
 pub(crate) use resolve::{add_int8, equal_operator, unnest};
 pub(crate) use scalar_entry::bind_over_row;
 pub use scalar_entry::{ScalarColumns, bind_scalar};
@@ -223,6 +225,8 @@ pub struct Binder<'c> {
     has_source: bool,
     /// Whether the next WITH is the statement's own, which alone may modify data.
     at_top_level: bool,
+    /// Present while a definition is bound for the catalog.
+    recorder: Option<Box<definition::Recorder>>,
 }
 
 impl<'c> Binder<'c> {
@@ -244,6 +248,7 @@ impl<'c> Binder<'c> {
             markers: Vec::new(),
             has_source: !context.source.is_empty(),
             at_top_level: false,
+            recorder: None,
         }
     }
 

@@ -33,6 +33,8 @@ pub(super) struct Item {
     pub renamed: Option<Scan>,
     /// The tables that a view or subquery reads, for locking clauses.
     pub tables_below: Vec<Scan>,
+    /// Its mark while a definition is bound.
+    pub entry: Option<super::definition::EntryId>,
 }
 
 #[derive(Clone, Debug)]
@@ -134,7 +136,17 @@ impl<'a> Scope<'a> {
 
 impl Item {
     pub fn new(alias: String, schema: Option<String>, columns: ItemColumns, oid: Option<u32>) -> Self {
-        Self { alias, schema, columns, oid, marker: None, is_value: false, renamed: None, tables_below: Vec::new() }
+        Self {
+            alias,
+            schema,
+            columns,
+            oid,
+            marker: None,
+            is_value: false,
+            renamed: None,
+            tables_below: Vec::new(),
+            entry: None,
+        }
     }
 
     pub fn for_each_column(&self, visit: &mut dyn FnMut(&str, Scalar)) {
@@ -170,7 +182,7 @@ impl Item {
     }
 
     /// `tableoid` and `ctid`; the other system columns of Postgres tell of things that are not here.
-    fn system_column(&self, name: &str) -> Result<Option<Scalar>> {
+    pub fn system_column(&self, name: &str) -> Result<Option<Scalar>> {
         match (self.oid, name) {
             (Some(oid), "tableoid") => Ok(Some(Scalar::Literal { value: Datum::Oid(oid), data_type: DataType::OID })),
             (Some(_), "ctid") if let ItemColumns::Table(scan) = &self.columns => {

@@ -78,6 +78,9 @@ impl Binder<'_> {
                         self.place(error, item.expr.start())
                     })?,
                 };
+                if let Some(position) = output.iter().position(|column| column.id == id) {
+                    self.record_output(&item.expr, position);
+                }
                 keys.push(super::order::key(self.columns.scalar(id), item, &self.context.eval)?);
             }
             rel = Rel::Sort { input: Box::new(rel), keys };

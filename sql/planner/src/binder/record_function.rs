@@ -10,7 +10,7 @@ use super::logical::Rel;
 use super::names::{Namespace, Scope};
 use super::resolve;
 use super::scalar::Scalar;
-use crate::catalog::Relation;
+use crate::catalog::{Oid, Relation};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::Overloads;
 use crate::types::{DataType, Datum};
@@ -33,9 +33,9 @@ impl Binder<'_> {
         alias: Option<&Alias>,
         scope: &Scope<'_>,
     ) -> Result<(Rel, Namespace)> {
-        let (wanted, from) = match (name.contains("populate"), exprs) {
+        let ((wanted, relation), from) = match (name.contains("populate"), exprs) {
             (true, [base, from]) => (self.columns_of_base(base, scope)?, from),
-            (false, [from]) => (self.defined_columns(definitions)?, from),
+            (false, [from]) => ((self.defined_columns(definitions)?, None), from),
             _ => {
                 let message = format!("function {name} does not exist with {} arguments", exprs.len());
                 return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message));
@@ -78,11 +78,12 @@ impl Binder<'_> {
         }
         let visible = alias.map_or_else(|| name.to_owned(), |alias| alias.name.name.clone());
         let names = self.listed(visible, None, columns, alias)?;
+        self.record_populated(relation);
         Ok((rel.mapped(computed), names))
     }
 
-    /// The columns of `NULL::table`, or of a row.
-    fn columns_of_base(&mut self, base: &Expr, scope: &Scope<'_>) -> Result<Wanted> {
+    /// The columns of `NULL::table`, or of a row, with the relation that they are of.
+    fn columns_of_base(&mut self, base: &Expr, scope: &Scope<'_>) -> Result<(Wanted, Option<Oid>)> {
         if let ExprKind::Cast { to, .. } = &base.kind
             && to.array_bounds.is_empty()
             && let Err(error) = self.data_type(to)
@@ -93,11 +94,11 @@ impl Binder<'_> {
                 Some(Relation::Table(table)) => {
                     self.depends_on(table.oid);
                     let columns = table.live_columns().map(|(_, column)| (column.name.clone(), column.data_type));
-                    Ok(columns.map(plain).collect())
+                    Ok((columns.map(plain).collect(), Some(table.oid)))
                 }
                 Some(Relation::View(view)) => {
                     self.depends_on(view.oid);
-                    Ok(view.columns.iter().cloned().map(plain).collect())
+                    Ok((view.columns.iter().cloned().map(plain).collect(), Some(view.oid)))
                 }
                 _ => Err(error),
             };
@@ -105,8 +106,12 @@ impl Binder<'_> {
         let row = self.expr(base, scope)?;
         let types = self.columns.row_type(&row);
         let fields = self.all_fields(row).map_err(|error| self.place(error, base.start()))?;
+        let relation = types.as_ref().and_then(|row_type| row_type.relation);
         let types = types.map(|row_type| row_type.columns.clone()).unwrap_or_default();
-        Ok(fields.into_iter().zip(types).map(|((name, value), (_, data_type))| (name, data_type, value)).collect())
+        Ok((
+            fields.into_iter().zip(types).map(|((name, value), (_, data_type))| (name, data_type, value)).collect(),
+            relation,
+        ))
     }
 
     /// `AS t (a int, b text)`

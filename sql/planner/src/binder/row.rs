@@ -35,7 +35,7 @@ pub(super) fn row_of(item: &Item) -> Scalar {
     }
     let relation = match &item.columns {
         ItemColumns::Table(scan) => Some(scan.table.oid),
-        ItemColumns::Listed(_) => None,
+        ItemColumns::Listed(_) => item.entry.and_then(|entry| entry.relation),
     };
     let row = Scalar::Record { fields, names: Some(Arc::new(RowNames { relation, columns: names })) };
     let Some(id) = item.marker else { return row };
@@ -182,9 +182,11 @@ impl Binder<'_> {
         while let Some(next) = steps.first() {
             let subscripts = steps.iter().take_while(|step| is_subscript(step)).count();
             value = match next {
-                Step::Field(name) => self
-                    .field(value, &name.name)
-                    .map_err(|error| self.place(named_row(error, root, name), root.start()))?,
+                Step::Field(name) => {
+                    self.record_fields(name.pos, &value, Some(&name.name))?;
+                    self.field(value, &name.name)
+                        .map_err(|error| self.place(named_row(error, root, name), root.start()))?
+                }
                 Step::Star => return Err(self.place(misplaced_star(), root.start())),
                 _ => self.subscripts(value, root, &steps[..subscripts], scope)?,
             };

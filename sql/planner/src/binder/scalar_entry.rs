@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use syntax::ast;
+
 use super::Binder;
 use super::names::{Clause, Item, ItemColumns, Level, Namespace, Scope};
 use super::resolve::Context;
@@ -25,76 +27,88 @@ pub struct ScalarColumns<'a> {
 /// `target`, the result is coerced to it as in an assignment (42804 when it cannot be). Subqueries,
 /// aggregates and parameters are refused, as in defaults and CHECK.
 pub fn bind_scalar(
-    text: &str,
+    expr: &ast::Expr,
     columns: ScalarColumns<'_>,
     target: Option<DataType>,
     context: &PlanContext<'_>,
 ) -> Result<Expr> {
-    let scalar = bind_columns(text, columns, target, context)?;
+    let scalar = bind_columns(expr, columns, target, context)?;
     let ids: Vec<usize> = (0..columns.columns.len()).collect();
     lower_over(&scalar, &ids, context)
 }
 
 /// Binds an expression over the rows of a table; column *i* becomes [`Scalar::Column`] *i*.
 pub(crate) fn bind_over_row(
-    text: &str,
+    expr: &ast::Expr,
     table: &Table,
     target: Option<DataType>,
     context: &PlanContext<'_>,
 ) -> Result<Scalar> {
     let name = |column: &Column| if column.dropped { String::new() } else { column.name.clone() };
     let columns: Vec<_> = table.columns.iter().map(|column| (name(column), column.data_type)).collect();
-    bind_columns(text, ScalarColumns { relation: &table.name, columns: &columns }, target, context)
+    bind_columns(expr, ScalarColumns { relation: &table.name, columns: &columns }, target, context)
 }
 
 fn bind_columns(
-    text: &str,
+    expr: &ast::Expr,
     columns: ScalarColumns<'_>,
     target: Option<DataType>,
     context: &PlanContext<'_>,
 ) -> Result<Scalar> {
-    let parsed = syntax::parse_expression(text)?;
     let mut binder = Binder::new(context);
     binder.has_source = false;
-    let listed: Vec<(String, Scalar)> = columns
-        .columns
-        .iter()
-        .map(|(name, data_type)| {
-            let id = binder.columns.add(*data_type, name);
-            (name.clone(), Scalar::Column { id, data_type: *data_type })
-        })
-        .collect();
-    let listed: Vec<_> = listed.into_iter().filter(|(name, _)| !name.is_empty()).collect();
-    let item = Item::new(columns.relation.to_owned(), None, ItemColumns::Listed(Arc::from(listed)), None);
-    let namespace = Namespace { items: vec![item], merged: None };
-    let level = Level::default();
-    let clause = if columns.columns.is_empty() { Clause::Default } else { Clause::Check };
-    let scope = Scope { namespace: &namespace, parent: None, level: &level, clause };
-    let scalar = binder.expr(&parsed, &scope)?;
-    if scalar.has_subquery() {
-        return Err(SqlError::new(
-            SqlState::FEATURE_NOT_SUPPORTED,
-            format!("cannot use subquery in {}", clause.name().trim_end_matches('s')),
-        ));
-    }
-    let scalar = match target {
-        None => binder.settle(scalar)?,
-        Some(target) => {
-            let from = scalar.data_type();
-            binder.try_coerce(scalar, target, Context::Assignment)?.ok_or_else(|| {
-                SqlError::new(
-                    SqlState::DATATYPE_MISMATCH,
-                    format!(
-                        "expression is of type {} but {} is needed",
-                        from.name(&context.eval),
-                        target.name(&context.eval)
-                    ),
-                )
-            })?
+    binder.over_columns(expr, columns, target)
+}
+
+impl Binder<'_> {
+    /// Binds an expression over a row, as the first thing that this binder binds.
+    pub(super) fn over_columns(
+        &mut self,
+        expr: &ast::Expr,
+        columns: ScalarColumns<'_>,
+        target: Option<DataType>,
+    ) -> Result<Scalar> {
+        let listed: Vec<(String, Scalar)> = columns
+            .columns
+            .iter()
+            .map(|(name, data_type)| {
+                let id = self.columns.add(*data_type, name);
+                (name.clone(), Scalar::Column { id, data_type: *data_type })
+            })
+            .collect();
+        let listed: Vec<_> = listed.into_iter().filter(|(name, _)| !name.is_empty()).collect();
+        let mut item = Item::new(columns.relation.to_owned(), None, ItemColumns::Listed(Arc::from(listed)), None);
+        self.record_own_row(&mut item, columns.columns);
+        let namespace = Namespace { items: vec![item], merged: None };
+        let level = Level::default();
+        let clause = if columns.columns.is_empty() { Clause::Default } else { Clause::Check };
+        let scope = Scope { namespace: &namespace, parent: None, level: &level, clause };
+        let scalar = self.expr(expr, &scope)?;
+        if scalar.has_subquery() {
+            return Err(SqlError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                format!("cannot use subquery in {}", clause.name().trim_end_matches('s')),
+            ));
         }
-    };
-    if !binder.parameters.is_empty() {
-        return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, "there is no parameter $1"));
+        let scalar = match target {
+            None => self.settle(scalar)?,
+            Some(target) => {
+                let from = scalar.data_type();
+                self.try_coerce(scalar, target, Context::Assignment)?.ok_or_else(|| {
+                    SqlError::new(
+                        SqlState::DATATYPE_MISMATCH,
+                        format!(
+                            "expression is of type {} but {} is needed",
+                            from.name(&self.context.eval),
+                            target.name(&self.context.eval)
+                        ),
+                    )
+                })?
+            }
+        };
+        if !self.parameters.is_empty() {
+            return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, "there is no parameter $1"));
+        }
+        Ok(scalar)
     }
-    Ok(scalar)
 }

@@ -44,6 +44,7 @@ impl Binder<'_> {
         let scope = Scope { namespace: &namespace, parent, level: &level, clause: Clause::Select };
 
         let mut items = self.select_list(&select.targets, &scope)?;
+        self.record_windows(&select.windows, &scope)?;
         let conditions = match &select.filter {
             Some(condition) => self.conjuncts(condition, &scope.in_clause(Clause::Where), "WHERE")?,
             None => Vec::new(),
@@ -265,6 +266,7 @@ impl Binder<'_> {
     pub(super) fn expand_star(&mut self, expr: &ast::Expr, scope: &Scope<'_>, items: &mut Vec<Item>) -> Result<bool> {
         match &expr.kind {
             ExprKind::Column(ColumnRef { parts, star: true }) => {
+                let first = items.len();
                 let mut add = |name: &str, scalar| {
                     self.accesses.read(&scalar);
                     items.push(Item { name: name.to_owned(), scalar });
@@ -279,9 +281,11 @@ impl Binder<'_> {
                 } else {
                     scope.namespace.for_each_visible(&mut add);
                 }
+                self.record_star(expr.pos, &items[first..])?;
             }
             ExprKind::Indirection { base, steps } if let [steps @ .., Step::Star] = steps.as_slice() => {
                 let row = self.access(base, steps, scope)?;
+                self.record_fields(expr.pos, &row, None)?;
                 items.extend(self.all_fields(row)?.into_iter().map(|(name, scalar)| Item { name, scalar }));
             }
             _ => return Ok(false),
@@ -340,6 +344,7 @@ impl Binder<'_> {
                     let error = SqlError::new(SqlState::AMBIGUOUS_COLUMN, format!("{clause} \"{name}\" is ambiguous"));
                     return Err(place(self, error));
                 }
+                self.record_output(expr, position);
                 return Ok(Target::Item(position));
             }
         }

@@ -115,7 +115,7 @@ impl Runner {
                 }
                 if let Relation::View(view) = &relation {
                     let role = if view.has_option("security_invoker") { role } else { view.owner };
-                    let read = view.dependencies.iter().filter_map(|oid| catalog.relation_by_oid(*oid));
+                    let read = view.query.relations().filter_map(|oid| catalog.relation_by_oid(oid));
                     found.extend(read.filter(is_lockable).map(|relation| (relation, role)));
                 }
             }

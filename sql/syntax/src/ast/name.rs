@@ -14,7 +14,8 @@ impl Pos {
     /// The position of a node that was not read from text.
     pub const NONE: Pos = Pos(u32::MAX);
 
-    pub(crate) fn new(offset: u32) -> Self {
+    /// The position at a byte offset.
+    pub fn new(offset: u32) -> Self {
         Self(offset)
     }
 

@@ -60,10 +60,18 @@ impl Printer {
             }
             kind => matches!(kind, ExprKind::Special { .. }),
         };
-        self.enclosed(!is_call && expr.as_name().is_none(), expr)
+        let is_bare = is_call || expr.as_name().is_some();
+        self.text_if(!is_bare, "(").node(expr).text_if(!is_bare, ")")
+    }
+
+    /// Whether the style puts the expression in parentheses wherever it stands.
+    fn always_encloses(&self, expr: &Expr) -> bool {
+        self.style.parenthesizes
+            && (level(expr) < Level::Cast && expr.as_literal().is_none() || matches!(expr.kind, ExprKind::Exists(_)))
     }
 
     fn enclosed(&mut self, needs_parentheses: bool, expr: &Expr) -> &mut Self {
+        let needs_parentheses = needs_parentheses && !self.always_encloses(expr);
         self.text_if(needs_parentheses, "(").node(expr).text_if(needs_parentheses, ")")
     }
 
@@ -90,7 +98,8 @@ impl Printer {
 impl Print for Expr {
     fn print(&self, out: &mut Printer) {
         use ExprKind::*;
-        let own = level(self);
+        let (own, is_enclosed) = (level(self), out.always_encloses(self));
+        out.text_if(is_enclosed, "(");
         match &self.kind {
             Literal(literal) => out.node(literal),
             Parameter(number) => out.text("$").number(number),
@@ -145,6 +154,12 @@ impl Print for Expr {
             }
             QuantifiedArray { left, op, all, array } => out.quantifier(left, op, *all).node(array).text(")"),
             QuantifiedQuery { left, op, all, query } => out.quantifier(left, op, *all).node(query).text(")"),
+            Cast { operand, to }
+                if out.style.parenthesizes
+                    && !matches!(operand.as_literal(), Some(self::Literal::String(_) | self::Literal::Null)) =>
+            {
+                out.text("(").node(operand).text(")::").node(to)
+            }
             Cast { operand, to } => out.left_operand(operand, own).text("::").node(to),
             Collate { operand, collation } => out.left_operand(operand, own).text(" COLLATE ").node(collation),
             Case { operand, branches, otherwise } => {
@@ -172,6 +187,7 @@ impl Print for Expr {
             CurrentOf(cursor) => out.text("CURRENT OF ").node(cursor),
             Unsupported(form) => out.node(form),
         };
+        out.text_if(is_enclosed, ")");
     }
 }
 

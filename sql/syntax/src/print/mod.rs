@@ -35,18 +35,40 @@ impl<T: Print + ?Sized> Print for Box<T> {
     }
 }
 
+/// The ways in which the display of a definition differs from plain SQL. All give text of the same meaning.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Style {
+    /// Whether every operator stands in parentheses with its operands.
+    pub parenthesizes: bool,
+    /// Whether the outputs and clauses of a query begin lines of their own.
+    pub indents: bool,
+    /// Whether the column `value` is written in upper case, as in the condition of a domain.
+    pub of_domain: bool,
+}
+
 /// SQL text under construction. Methods add no spaces of their own, and can be chained.
 #[derive(Debug, Default)]
 pub struct Printer {
     text: String,
-    /// Whether the column `value` is written in upper case.
-    of_domain: bool,
+    style: Style,
+    /// Number of queries around the current place.
+    depth: usize,
 }
 
 impl Printer {
-    /// A printer for the condition of a domain, where PostgreSQL shows `VALUE` like a keyword.
-    pub fn of_domain() -> Self {
-        Self { of_domain: true, ..Self::default() }
+    /// A printer with a style.
+    pub fn new(style: Style) -> Self {
+        Self { style, ..Self::default() }
+    }
+
+    /// A space or, in the indented style, a new line that is indented by so much more than its query.
+    fn line(&mut self, indent: usize) -> &mut Self {
+        if !self.style.indents {
+            return self.text(" ");
+        }
+        // The indentation is bounded, so that the text does not grow with the square of the depth.
+        let width = 8 * self.depth.saturating_sub(1).min(5) + indent;
+        self.text("\n").text(&" ".repeat(width))
     }
 
     /// The text.

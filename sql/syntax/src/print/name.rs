@@ -75,7 +75,7 @@ impl Print for CollationName {
 
 impl Print for ColumnRef {
     fn print(&self, out: &mut Printer) {
-        if out.of_domain && !self.star && matches!(self.parts.as_slice(), [only] if only.name == "value") {
+        if out.style.of_domain && !self.star && matches!(self.parts.as_slice(), [only] if only.name == "value") {
             out.text("VALUE");
             return;
         }

@@ -8,25 +8,32 @@ use crate::ast::{
 
 impl Print for Query {
     fn print(&self, out: &mut Printer) {
+        out.depth += 1;
         out.with_clause(&self.with);
         match &self.body {
             QueryBody::Select(select) => out.node(select),
             QueryBody::Values(rows) => out.text("VALUES ").separated(", ", rows, |out, row| _ = out.parenthesized(row)),
             QueryBody::SetOperation { op, all, left, right } => {
-                out.set_operand(left, tightness(*op)).text(" ").text(op.name()).text_if(*all, " ALL");
-                out.text(" ").set_operand(right, tightness(*op) + 1)
+                out.depth -= 1;
+                out.set_operand(left, tightness(*op)).depth += 1;
+                out.line(0).text(op.name()).text_if(*all, " ALL").line(1).depth -= 1;
+                out.set_operand(right, tightness(*op) + 1).depth += 1;
+                &mut *out
             }
         };
-        out.clause(" ORDER BY ", &self.order_by);
+        if !self.order_by.is_empty() {
+            out.line(2).clause("ORDER BY ", &self.order_by);
+        }
         match &self.limit {
             Some(limit) if self.with_ties => {
                 out.optional(" OFFSET ", &self.offset).text(" FETCH FIRST (").node(limit).text(") ROWS WITH TIES")
             }
-            limit => out.optional(" LIMIT ", limit).optional(" OFFSET ", &self.offset),
+            limit => out.on_line(1, "LIMIT ", limit).on_line(1, "OFFSET ", &self.offset),
         };
         for lock in &self.locking {
-            out.text(" ").node(lock);
+            out.line(1).node(lock);
         }
+        out.depth -= 1;
     }
 }
 
@@ -35,6 +42,25 @@ fn tightness(op: SetOperator) -> u8 {
 }
 
 impl Printer {
+    /// A clause on a line of its own, if there is one.
+    fn on_line(&mut self, indent: usize, keyword: &str, node: &Option<impl Print>) -> &mut Self {
+        match node {
+            Some(node) => self.line(indent).text(keyword).node(node),
+            None => self,
+        }
+    }
+
+    /// `a, b`, each after the first on a line of its own.
+    fn lines(&mut self, nodes: &[impl Print]) -> &mut Self {
+        for (index, node) in nodes.iter().enumerate() {
+            if index > 0 {
+                self.text(",").line(4);
+            }
+            self.node(node);
+        }
+        self
+    }
+
     /// A side of a set operation, in parentheses if it has clauses or its own operator is less tight.
     fn set_operand(&mut self, query: &Query, least: u8) -> &mut Self {
         let is_enclosed =
@@ -76,14 +102,19 @@ impl Print for Select {
         if let Some(keys) = &self.distinct {
             out.text(" DISTINCT").parenthesized_clause(" ON ", keys);
         }
-        out.clause(" ", &self.targets);
+        out.text_if(!self.targets.is_empty(), " ").lines(&self.targets);
         if let Some(into) = &self.into {
             out.text(" INTO ").text_if(into.persistence == Persistence::Temporary, "TEMPORARY ");
             out.text_if(into.persistence == Persistence::Unlogged, "UNLOGGED ").text("TABLE ").node(&into.name);
         }
-        out.clause(" FROM ", &self.from).optional(" WHERE ", &self.filter);
-        out.clause(if self.group_distinct { " GROUP BY DISTINCT " } else { " GROUP BY " }, &self.group_by);
-        out.optional(" HAVING ", &self.having).text_if(!self.windows.is_empty(), " WINDOW ");
+        if !self.from.is_empty() {
+            out.line(3).text("FROM ").lines(&self.from);
+        }
+        out.on_line(2, "WHERE ", &self.filter);
+        if !self.group_by.is_empty() {
+            out.line(2).text("GROUP BY ").text_if(self.group_distinct, "DISTINCT ").list(&self.group_by);
+        }
+        out.on_line(1, "HAVING ", &self.having).text_if(!self.windows.is_empty(), " WINDOW ");
         out.separated(", ", &self.windows, |out, (name, window)| _ = out.node(name).text(" AS ").node(window));
     }
 }
@@ -134,14 +165,16 @@ impl Print for FromItem {
     fn print(&self, out: &mut Printer) {
         match self {
             Self::Relation { relation, alias, sample } => {
-                out.node(relation).optional(" AS ", alias);
+                let before = if out.style.indents { " " } else { " AS " };
+                out.node(relation).optional(before, alias);
                 if let Some(sample) = sample {
                     out.text(" TABLESAMPLE ").node(&sample.method).text(" ").parenthesized(&sample.args);
                     out.optional(" REPEATABLE (", &sample.seed).text_if(sample.seed.is_some(), ")");
                 }
             }
             Self::Subquery { lateral, query, alias, .. } => {
-                out.text_if(*lateral, "LATERAL ").text("(").node(query).text(")").optional(" AS ", alias);
+                let (open, before) = if out.style.indents { ("( ", " ") } else { ("(", " AS ") };
+                out.text_if(*lateral, "LATERAL ").text(open).node(query).text(")").optional(before, alias);
             }
             Self::Functions(functions) => functions.print(out),
             Self::Join(join) => join.print(out),
@@ -169,23 +202,25 @@ impl Print for FromFunctions {
 
 impl Print for Join {
     fn print(&self, out: &mut Printer) {
-        out.text_if(self.alias.is_some(), "(").node(&self.left);
-        out.text_if(matches!(self.condition, JoinCondition::Cross), " CROSS");
-        out.text_if(matches!(self.condition, JoinCondition::Natural), " NATURAL").text(match self.kind {
-            JoinKind::Inner => " JOIN ",
-            JoinKind::Left => " LEFT JOIN ",
-            JoinKind::Right => " RIGHT JOIN ",
-            JoinKind::Full => " FULL JOIN ",
+        let is_enclosed = self.alias.is_none() && out.style.parenthesizes;
+        out.text_if(self.alias.is_some() || is_enclosed, "(").node(&self.left).line(5);
+        out.text_if(matches!(self.condition, JoinCondition::Cross), "CROSS ");
+        out.text_if(matches!(self.condition, JoinCondition::Natural), "NATURAL ").text(match self.kind {
+            JoinKind::Inner => "JOIN ",
+            JoinKind::Left => "LEFT JOIN ",
+            JoinKind::Right => "RIGHT JOIN ",
+            JoinKind::Full => "FULL JOIN ",
         });
-        let is_nested = matches!(&self.right, FromItem::Join(join) if join.alias.is_none());
+        let is_nested = !out.style.parenthesizes && matches!(&self.right, FromItem::Join(join) if join.alias.is_none());
         out.text_if(is_nested, "(").node(&self.right).text_if(is_nested, ")");
         match &self.condition {
             JoinCondition::Cross | JoinCondition::Natural => {}
+            JoinCondition::On(condition) if out.style.parenthesizes => _ = out.text(" ON (").node(condition).text(")"),
             JoinCondition::On(condition) => _ = out.text(" ON ").node(condition),
             JoinCondition::Using { columns, alias } => {
                 _ = out.text(" USING ").parenthesized(columns).optional(" AS ", alias)
             }
         }
-        out.optional(") AS ", &self.alias);
+        out.optional(") AS ", &self.alias).text_if(is_enclosed, ")");
     }
 }

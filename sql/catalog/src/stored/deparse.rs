@@ -1,0 +1,252 @@
+//! Stored definitions as `pg_get_viewdef` and `pg_get_expr` show them. The text means the same as the definition when it is read
+//! with the session's search path and settings, here and in PostgreSQL.
+
+use syntax::ast::{
+    self, Alias, Expr, ExprKind, FromItem, FunctionName, Ident, LikeKind, Literal, OperatorName, Pos, QualifiedName,
+    Query, QueryBody, Select, Target, TypeName,
+};
+use syntax::{Print, Printer, Style, VisitorMut, Walk};
+
+use super::{Definition, Dependency, identity, names};
+use crate::catalog::{Catalog, Table};
+use crate::error::Result;
+use crate::functions::EvalContext;
+use crate::types::{DataType, text};
+
+/// The session for which definitions are shown.
+#[derive(Clone, Copy)]
+pub struct Deparser<'a> {
+    /// The source of the names.
+    pub catalog: &'a Catalog,
+    /// Objects that it finds are shown without their schemas.
+    pub search_path: &'a [String],
+    /// The settings in which constants are shown.
+    pub eval: &'a EvalContext,
+}
+
+impl Deparser<'_> {
+    /// An expression over the rows of a table, or over none. `pretty` omits the parentheses that precedence does not need.
+    pub fn expression(&self, definition: &Definition, table: Option<&Table>, pretty: bool) -> Result<String> {
+        let mut out = Printer::new(Style { parenthesizes: !pretty, of_domain: table.is_none(), indents: false });
+        out.node(&self.tree(definition, table)?);
+        Ok(out.finish())
+    }
+
+    /// An expression as a key of an index: in parentheses of its own unless it is a call.
+    pub fn index_key(&self, definition: &Definition, table: &Table, pretty: bool) -> Result<String> {
+        let mut out = Printer::new(Style { parenthesizes: !pretty, ..Style::default() });
+        out.index_key(&self.tree(definition, Some(table))?);
+        Ok(out.finish())
+    }
+
+    /// The query of a view whose columns have these names.
+    pub fn query(&self, definition: &Definition, columns: &[&str], pretty: bool) -> Result<String> {
+        let mut query = syntax::parse_query(&definition.text)?;
+        if definition.is_bound() {
+            names::of_query(&mut query, self.catalog, Some(self.search_path))?;
+        }
+        name_outputs(&mut query, columns, definition.is_bound());
+        query.walk_mut(&mut Shown { deparser: *self, is_bound: definition.is_bound(), in_query: true })?;
+        let mut out = Printer::new(Style { parenthesizes: !pretty, of_domain: false, indents: true });
+        out.text(" ").node(&query).text(";");
+        Ok(out.finish())
+    }
+
+    fn tree(&self, definition: &Definition, table: Option<&Table>) -> Result<Expr> {
+        let mut expr = definition.expression(table)?;
+        expr.walk_mut(&mut Shown { deparser: *self, is_bound: definition.is_bound(), in_query: false })?;
+        Ok(expr)
+    }
+
+    /// The schema of an extension, if it exists and the search path does not have it.
+    pub(crate) fn extension_schema(&self, name: &str) -> Option<&str> {
+        let extension = self.catalog.extensions().find(|extension| extension.name == name)?;
+        let schema = self.catalog.schema_name(extension.schema)?;
+        (schema != "pg_catalog" && !self.search_path.iter().any(|searched| searched == schema)).then_some(schema)
+    }
+
+    /// A constant in the session's settings. `None` if the text is not in stored form: format 1 left it as it was written.
+    fn constant(&self, stored: &str, data_type: DataType) -> Option<String> {
+        if data_type == DataType::REGCLASS {
+            return self.catalog.relation_name(stored.parse().ok()?, self.search_path);
+        }
+        let plain = EvalContext::detached();
+        let stored_as = identity::stored_type(data_type);
+        let value = text::parse(stored, stored_as, &plain).ok()?;
+        if text::to_string(&value, stored_as, &plain).ok()? != stored {
+            return None;
+        }
+        text::to_string(&value, data_type, self.eval).ok()
+    }
+}
+
+/// Makes a query give its columns the names that the view has now.
+fn name_outputs(query: &mut Query, columns: &[&str], is_bound: bool) {
+    let mut first = &mut *query;
+    let is_named = loop {
+        match &mut first.body {
+            QueryBody::SetOperation { left, .. } => first = left,
+            // A bound query refers to its outputs by position, so that they can be renamed in place.
+            QueryBody::Select(select) if is_bound => {
+                let targets = select.targets.iter_mut().zip(columns);
+                targets.for_each(|(target, name)| target.alias = Some(Ident::new(*name)));
+                break true;
+            }
+            QueryBody::Select(_) => break true,
+            QueryBody::Values(_) => break (1..).zip(columns).all(|(at, name)| **name == format!("column{at}")),
+        }
+    };
+    if !is_named {
+        let names: Vec<Ident> = columns.iter().map(|name| Ident::new(*name)).collect();
+        let targets = names.iter().map(|name| Target { expr: Expr::column(name.clone()), alias: None }).collect();
+        let alias = Some(Alias { name: Ident::new("query"), columns: names });
+        let from = vec![FromItem::Subquery { lateral: false, query: Box::new(query.clone()), alias, pos: Pos::NONE }];
+        *query = Query::new(QueryBody::Select(Box::new(Select { targets, from, ..Select::default() })), Pos::NONE);
+    }
+}
+
+/// Replaces the remaining identities, and chooses the forms that PostgreSQL shows.
+struct Shown<'a> {
+    deparser: Deparser<'a>,
+    is_bound: bool,
+    /// In a query a bare integer may be taken for the position of an output.
+    in_query: bool,
+}
+
+fn operator(symbol: &str) -> OperatorName {
+    OperatorName(QualifiedName::new(None, symbol))
+}
+
+fn binary(left: &Expr, symbol: &str, right: &Expr) -> Expr {
+    ExprKind::Binary { left: Box::new(left.clone()), op: operator(symbol), right: Box::new(right.clone()) }.into()
+}
+
+/// Whether all are integers, or all are constants with a cast to the same type that has arrays.
+fn are_uniform_constants(list: &[Expr]) -> bool {
+    let type_of = |item: &Expr| match &item.kind {
+        ExprKind::Cast { operand, to } if operand.as_literal().is_some() || identity::label_oids(operand).is_some() => {
+            to.array_bounds.is_empty().then(|| to.to_sql())
+        }
+        ExprKind::Literal(Literal::Integer(_)) => Some(String::new()),
+        _ => None,
+    };
+    let first = list.first().and_then(type_of);
+    first.is_some() && list.iter().all(|item| type_of(item) == first)
+}
+
+impl Shown<'_> {
+    /// The constant under a cast, with the names and settings of the session.
+    fn constant(&self, operand: &Expr, to: &TypeName) -> Result<Option<String>> {
+        if let (Some(oids), Some(oid)) = (identity::label_oids(operand), identity::type_of(&to.name)) {
+            let labels = self.deparser.catalog.custom_type(oid).map_or(&[][..], |found| found.labels());
+            return identity::label_names(oids, !to.array_bounds.is_empty(), labels).map(Some);
+        }
+        let Some(Literal::String(stored)) = operand.as_literal() else { return Ok(None) };
+        Ok(DataType::from_name(&to.to_sql()).ok().and_then(|found| self.deparser.constant(stored, found.bare())))
+    }
+
+    /// The form that PostgreSQL keeps in the place of this one.
+    fn equivalent(&self, expr: &Expr) -> Option<Expr> {
+        let quoted = |text: String, data_type| {
+            let to = Box::new(identity::type_name(data_type));
+            Expr::from(ExprKind::Cast { operand: Box::new(Literal::String(text).into()), to })
+        };
+        Some(match &expr.kind {
+            ExprKind::Like { operand, kind, pattern, escape: None, negated } if *kind != LikeKind::SimilarTo => {
+                let symbol =
+                    [["~~", "!~~"], ["~~*", "!~~*"]][usize::from(*kind == LikeKind::ILike)][usize::from(*negated)];
+                binary(operand, symbol, pattern)
+            }
+            ExprKind::Between { operand, low, high, negated, symmetric: false }
+                if matches!(operand.kind, ExprKind::Column(_)) =>
+            {
+                match negated {
+                    false => ExprKind::And(vec![binary(operand, ">=", low), binary(operand, "<=", high)]).into(),
+                    true => ExprKind::Or(vec![binary(operand, "<", low), binary(operand, ">", high)]).into(),
+                }
+            }
+            ExprKind::InList { operand, list, negated } if list.len() > 1 && are_uniform_constants(list) => {
+                let (op, array) = (operator(if *negated { "<>" } else { "=" }), ExprKind::Array(list.clone()).into());
+                ExprKind::QuantifiedArray { left: operand.clone(), op, all: *negated, array: Box::new(array) }.into()
+            }
+            ExprKind::Literal(Literal::Integer(value @ ..0)) => {
+                quoted(value.to_string(), if i32::try_from(*value).is_ok() { DataType::INT4 } else { DataType::INT8 })
+            }
+            ExprKind::Literal(Literal::Numeric(digits)) if digits.starts_with('-') => {
+                quoted(digits.clone(), DataType::NUMERIC)
+            }
+            ExprKind::Cast { operand, to }
+                if !self.in_query && to.modifiers.is_empty() && to.array_bounds.is_empty() =>
+            {
+                let Some(Literal::String(text)) = operand.as_literal() else { return None };
+                let is_digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+                Expr::from(match (to.name.name.as_str(), text.as_str()) {
+                    ("bool", "t" | "f") => Literal::Boolean(text == "t"),
+                    ("int4", _) if is_digits(text) => Literal::Integer(text.parse().ok()?),
+                    ("numeric", _) if text.split_once('.').is_some_and(|(whole, _)| is_digits(whole)) => {
+                        Literal::Numeric(text.clone())
+                    }
+                    _ => return None,
+                })
+            }
+            _ => return None,
+        })
+    }
+
+    /// Gives a built-in function or type its schema if it belongs to an extension that the search path does not find.
+    fn qualify(&self, name: &mut QualifiedName, extension: Option<Dependency>) {
+        if let Some(Dependency::Extension(extension)) = extension {
+            name.qualifiers = self.deparser.extension_schema(&extension).map(str::to_owned).into_iter().collect();
+        }
+    }
+}
+
+impl VisitorMut for Shown<'_> {
+    fn select(&mut self, select: &mut Select) -> Result<()> {
+        for Target { expr, alias } in &mut select.targets {
+            let own_name = match &expr.kind {
+                ExprKind::Column(ast::ColumnRef { parts, star: false }) => parts.last(),
+                _ => None,
+            };
+            alias.take_if(|alias| own_name == Some(&*alias));
+        }
+        Ok(())
+    }
+
+    fn expr(&mut self, expr: &mut Expr) -> Result<()> {
+        if let Some(equivalent) = self.equivalent(expr).filter(|_| self.is_bound) {
+            *expr = equivalent;
+        }
+        if let ExprKind::Cast { operand, to } = &mut expr.kind
+            && let Some(constant) = self.constant(operand, to)?
+        {
+            **operand = Literal::String(constant).into();
+        }
+        Ok(())
+    }
+
+    fn function(&mut self, FunctionName(name): &mut FunctionName) -> Result<()> {
+        let extension = Dependency::of_function(name);
+        if name.is_system() {
+            name.qualifiers.clear();
+        }
+        self.qualify(name, extension);
+        Ok(())
+    }
+
+    fn type_name(&mut self, TypeName { name, .. }: &mut TypeName) -> Result<()> {
+        let Deparser { catalog, search_path, .. } = self.deparser;
+        match identity::type_of(name).and_then(|oid| catalog.custom_type(oid)) {
+            Some(found) => {
+                let schema =
+                    catalog.schema_name(found.schema).filter(|_| !catalog.is_type_visible(found.oid, search_path));
+                *name = QualifiedName::new(schema, &found.name);
+            }
+            None => {
+                let extension = Dependency::of_type_name(&name.name);
+                self.qualify(name, extension);
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,243 @@
+//! Stored definitions: the queries of views, and defaults, checks, generated columns and index expressions.
+//!
+//! The binder turns what a statement wrote into SQL text in which nothing depends on a name that can change, or on a setting:
+//!
+//! | written | stored |
+//! |---|---|
+//! | relation | `"#"."16400"`; a system view by schema and name |
+//! | entry of FROM | an alias that is unique in the query; `"#7"` for a relation that had none |
+//! | column of a relation | `alias."#16400.3"`: OID and attribute number |
+//! | column of the definition's own table | `"#0.3"` |
+//! | `*`, USING, NATURAL | the columns and conditions that they stood for |
+//! | output name in ORDER BY and GROUP BY | the position or the column |
+//! | enum, domain | `"#16400"` |
+//! | function | `pg_catalog.name`; its typed arguments select the signature |
+//! | string constant | a cast of its value's text in UTC and ISO style; OIDs for `regclass` and the like |
+//! | label of an enum | `"#label"('16401')::"#16400"` |
+//!
+//! [`Definition::query`] and [`Definition::expression`] put the current names back, which gives a tree that binds in only one
+//! way. [`Deparser`] does the same for display. The dependencies are read off the identities and stored beside the text.
+
+mod deparse;
+pub(crate) mod format_1;
+pub mod identity;
+mod names;
+
+use serde::{Deserialize, Serialize};
+use syntax::ast::{self, ColumnRef, Expr, ExprKind, FunctionName, Literal, Query, RelationRef, Step, TypeName};
+use syntax::{Print, Visitor, Walk};
+
+pub use deparse::Deparser;
+pub use names::{UniqueNames, entries};
+
+use super::{Catalog, FIRST_USER_OID, Oid, Table};
+use crate::error::Result;
+use crate::functions::extensions::EXTENSIONS;
+use crate::types::custom::element_of_array;
+
+/// A query or an expression as the catalog stores it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Definition {
+    text: String,
+    /// Sorted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    dependencies: Vec<Dependency>,
+    /// The text has names as they were written, which are resolved at each use.
+    #[serde(default, skip_serializing_if = "super::descriptor::is_default")]
+    unbound: bool,
+}
+
+/// An object that a definition refers to.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Dependency {
+    /// A relation that is read.
+    Relation(Oid),
+    /// A column of such a relation, by position.
+    Column(Oid, usize),
+    /// A column of the table that the definition belongs to, by position.
+    OwnColumn(usize),
+    /// A relation that a `regclass` constant names.
+    Regclass(Oid),
+    /// An enum or a domain.
+    Type(Oid),
+    /// The primary key of a table, which lets a grouped query select columns that it does not group by.
+    PrimaryKey(Oid),
+    /// A function, type or operator class of the extension of this name.
+    Extension(String),
+}
+
+impl Dependency {
+    /// OID of the relation or type.
+    pub fn object(&self) -> Option<Oid> {
+        match *self {
+            Self::Relation(oid) | Self::Column(oid, _) | Self::Regclass(oid) => Some(oid),
+            Self::Type(oid) | Self::PrimaryKey(oid) => Some(oid),
+            Self::OwnColumn(_) | Self::Extension(_) => None,
+        }
+    }
+
+    /// The extension that has a built-in type of this name. Each type of an extension has the extension's name.
+    pub fn of_type_name(name: &str) -> Option<Self> {
+        let name = name.strip_prefix('_').unwrap_or(name);
+        matches!(name, "citext" | "hstore").then(|| Self::Extension(name.to_owned()))
+    }
+
+    /// The extension that has a function of this name.
+    fn of_function(name: &ast::QualifiedName) -> Option<Self> {
+        // pg_catalog has a function of this name too, which comes first.
+        if name.name == "gen_random_uuid" && name.schema().is_none_or(|schema| schema == "pg_catalog") {
+            return None;
+        }
+        let extension = EXTENSIONS.iter().find(|extension| extension.functions.contains(&name.name.as_str()))?;
+        Some(Self::Extension(extension.name.to_owned()))
+    }
+}
+
+impl Definition {
+    /// The definition of a tree in stored form. `implied` are dependencies that the tree does not show.
+    pub fn bound(tree: &(impl Walk + Print), implied: Vec<Dependency>) -> Result<Self> {
+        Ok(Self { text: tree.to_sql(), dependencies: dependencies(tree, implied)?, unbound: false })
+    }
+
+    /// An expression that cannot be bound yet, because its table is incomplete.
+    pub fn pending(expr: &Expr) -> Self {
+        Self { text: expr.to_sql(), dependencies: Vec::new(), unbound: true }
+    }
+
+    /// The default of a serial column.
+    pub fn next_value(sequence: Oid) -> Self {
+        let text = format!("pg_catalog.nextval('{sequence}'::regclass)");
+        Self { text, dependencies: vec![Dependency::Regclass(sequence)], unbound: false }
+    }
+
+    /// Whether it has identities. It has not if it stems from catalog format 1 and has not been upgraded.
+    pub fn is_bound(&self) -> bool {
+        !self.unbound
+    }
+
+    /// The objects that it refers to.
+    pub fn dependencies(&self) -> &[Dependency] {
+        &self.dependencies
+    }
+
+    /// The relations that a query reads.
+    pub fn relations(&self) -> impl Iterator<Item = Oid> + '_ {
+        self.dependencies.iter().filter_map(|dependency| match dependency {
+            Dependency::Relation(oid) => Some(*oid),
+            _ => None,
+        })
+    }
+
+    /// Positions of the columns of its own table that an expression reads, ascending.
+    pub fn columns(&self) -> impl Iterator<Item = usize> + '_ {
+        self.dependencies.iter().filter_map(|dependency| match dependency {
+            Dependency::OwnColumn(position) => Some(*position),
+            _ => None,
+        })
+    }
+
+    /// Whether an expression reads a column of its own table.
+    pub fn reads(&self, column: usize) -> bool {
+        self.dependencies.contains(&Dependency::OwnColumn(column))
+    }
+
+    /// The expression, with the current names of the columns of its table. Defaults and the checks of domains need none.
+    pub fn expression(&self, table: Option<&Table>) -> Result<Expr> {
+        let mut expr = syntax::parse_expression(&self.text)?;
+        if let Some(table) = table.filter(|_| self.is_bound()) {
+            names::of_expression(&mut expr, table)?;
+        }
+        Ok(expr)
+    }
+
+    /// The query, with current names. Every relation has its schema.
+    pub fn query(&self, catalog: &Catalog) -> Result<Box<Query>> {
+        let mut query = syntax::parse_query(&self.text)?;
+        if self.is_bound() {
+            names::of_query(&mut query, catalog, None)?;
+        }
+        Ok(query)
+    }
+
+    /// The name of the function, if an expression is a call.
+    pub(crate) fn called_function(&self) -> Option<String> {
+        match syntax::parse_expression(&self.text).ok()?.kind {
+            ExprKind::Call(call) => Some(call.name.0.name),
+            ExprKind::Special { form, .. } => Some(form.name().to_owned()),
+            _ => None,
+        }
+    }
+}
+
+/// The dependencies that the identities in a tree show, added to others.
+fn dependencies(tree: &dyn Walk, others: Vec<Dependency>) -> Result<Vec<Dependency>> {
+    let mut found = Identities(others);
+    tree.walk(&mut found)?;
+    found.0.sort_unstable();
+    found.0.dedup();
+    Ok(found.0)
+}
+
+struct Identities(Vec<Dependency>);
+
+impl Identities {
+    fn add_column(&mut self, name: &ast::Ident) {
+        self.0.extend(identity::column_of(&name.name).map(|column| match column {
+            (identity::OWN_TABLE, position) => Dependency::OwnColumn(position),
+            (relation, position) => Dependency::Column(relation, position),
+        }));
+    }
+
+    /// The OIDs in a constant of an object identifier type, or of an array of such.
+    fn add_objects(&mut self, text: &str, type_name: &str) {
+        let oids = text.split(['{', '}', ',']).filter_map(|digits| digits.parse::<Oid>().ok());
+        self.0.extend(oids.filter(|oid| *oid >= FIRST_USER_OID).filter_map(|oid| match type_name {
+            "regclass" => Some(Dependency::Regclass(oid)),
+            "regtype" => Some(Dependency::Type(element_of_array(oid).unwrap_or(oid))),
+            _ => None,
+        }));
+    }
+}
+
+impl Visitor for Identities {
+    fn relation(&mut self, relation: &RelationRef) -> Result<()> {
+        self.0.extend(identity::relation_of(&relation.name).map(Dependency::Relation));
+        Ok(())
+    }
+
+    fn column(&mut self, column: &ColumnRef) -> Result<()> {
+        column.parts.iter().for_each(|part| self.add_column(part));
+        Ok(())
+    }
+
+    fn function(&mut self, name: &FunctionName) -> Result<()> {
+        self.0.extend(Dependency::of_function(&name.0));
+        Ok(())
+    }
+
+    fn type_name(&mut self, TypeName { name, .. }: &TypeName) -> Result<()> {
+        let of_rows = || identity::relation_of(name).map(Dependency::Relation);
+        let custom = identity::type_of(name).map(Dependency::Type);
+        self.0.extend(custom.or_else(of_rows).or_else(|| Dependency::of_type_name(&name.name)));
+        Ok(())
+    }
+
+    fn expr(&mut self, expr: &Expr) -> Result<()> {
+        match &expr.kind {
+            ExprKind::Indirection { steps, .. } => {
+                for step in steps {
+                    if let Step::Field(name) = step {
+                        self.add_column(name);
+                    }
+                }
+            }
+            ExprKind::Cast { operand, to } if to.name.name.starts_with("reg") => {
+                if let Some(Literal::String(text)) = operand.as_literal() {
+                    self.add_objects(text, &to.name.name);
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,193 @@
+//! Replacement of the identities of relations, FROM entries and columns by their current names.
+
+use hashbrown::{HashMap, HashSet};
+use syntax::ast::{ColumnRef, Expr, ExprKind, FromItem, Ident, QualifiedName, Query, Select, Step, TypeName};
+use syntax::{Visitor, VisitorMut, Walk};
+
+use super::identity;
+use crate::catalog::{Catalog, Oid, Table};
+use crate::error::{Result, SqlError};
+use crate::types::text::MAX_NAME_BYTES;
+
+/// A set of names that makes each new one unique by a numeric suffix.
+#[derive(Debug, Default)]
+pub struct UniqueNames {
+    /// Each name with the last suffix that was tried for it.
+    taken: HashMap<String, usize>,
+}
+
+impl UniqueNames {
+    /// Takes the name, or else `name_1`, `name_2` and so on.
+    pub fn take(&mut self, name: &str) -> String {
+        let mut unique = name.to_owned();
+        while self.taken.contains_key(&unique) {
+            let last = self.taken.entry_ref(name).or_default();
+            *last += 1;
+            let suffix = format!("_{last}");
+            unique = name[..name.floor_char_boundary(MAX_NAME_BYTES - suffix.len())].to_owned() + &suffix;
+        }
+        self.taken.insert(unique.clone(), 0);
+        unique
+    }
+}
+
+/// The entries of a FROM list other than joins, from left to right.
+pub fn entries(from: &[FromItem]) -> Vec<&FromItem> {
+    let (mut open, mut found): (Vec<&FromItem>, _) = (from.iter().rev().collect(), Vec::new());
+    while let Some(item) = open.pop() {
+        match item {
+            FromItem::Join(join) => open.extend([&join.right, &join.left]),
+            entry => found.push(entry),
+        }
+    }
+    found
+}
+
+/// Names the columns in an expression over a table's row.
+pub(super) fn of_expression(expr: &mut Expr, table: &Table) -> Result<()> {
+    let aliases = HashMap::from_iter([(identity::entry(0), table.name.clone())]);
+    expr.walk_mut(&mut Names { source: Source::Row(table), aliases })
+}
+
+/// Names everything in a query. A relation keeps its schema unless there is a search path that finds it.
+pub(super) fn of_query(query: &mut Query, catalog: &Catalog, search_path: Option<&[String]>) -> Result<()> {
+    let mut found = Aliases::default();
+    query.walk(&mut found)?;
+    let source = Source::Query { catalog, search_path, ctes: found.ctes };
+    let mut aliases = HashMap::new();
+    for (alias, relation) in found.unnamed {
+        aliases.insert(alias, found.written.take(&source.relation(&relation)?.name));
+    }
+    query.walk_mut(&mut Names { source, aliases })
+}
+
+/// The aliases of a query, outer levels first.
+#[derive(Default)]
+struct Aliases {
+    written: UniqueNames,
+    /// Entries that are called after their relations.
+    unnamed: Vec<(String, QualifiedName)>,
+    ctes: HashSet<String>,
+}
+
+impl Visitor for Aliases {
+    fn query(&mut self, query: &Query) -> Result<()> {
+        self.ctes.extend(query.with.iter().flat_map(|with| &with.ctes).map(|cte| cte.name.name.clone()));
+        Ok(())
+    }
+
+    fn select(&mut self, select: &Select) -> Result<()> {
+        for entry in entries(&select.from) {
+            let alias = match entry {
+                FromItem::Relation { relation, alias: Some(alias), .. } if identity::is_entry(&alias.name.name) => {
+                    self.unnamed.push((alias.name.name.clone(), relation.name.clone()));
+                    None
+                }
+                FromItem::Relation { alias, .. } | FromItem::Subquery { alias, .. } => alias.as_ref(),
+                FromItem::Functions(functions) => functions.alias.as_ref(),
+                FromItem::Join(_) | FromItem::Unsupported(_) => None,
+            };
+            if let Some(alias) = alias {
+                self.written.take(&alias.name.name);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The origin of the names.
+enum Source<'a> {
+    Row(&'a Table),
+    Query { catalog: &'a Catalog, search_path: Option<&'a [String]>, ctes: HashSet<String> },
+}
+
+fn missing(oid: Oid) -> SqlError {
+    SqlError::internal(format!("a stored definition refers to relation {oid} or a column of it, which does not exist"))
+}
+
+impl Source<'_> {
+    fn relation(&self, stored: &QualifiedName) -> Result<QualifiedName> {
+        let Self::Query { catalog, search_path, ctes } = self else { return Ok(stored.clone()) };
+        let found = match (identity::relation_of(stored), stored.schema()) {
+            (Some(oid), _) => catalog.relation_by_oid(oid).ok_or_else(|| missing(oid))?,
+            (None, None) => return Ok(stored.clone()),
+            (None, schema) => catalog.require_relation(schema, &stored.name, &[])?,
+        };
+        let is_found = search_path.is_some_and(|path| catalog.is_visible(found.oid(), path));
+        let schema = catalog.schema_name(found.schema()).filter(|_| !is_found || ctes.contains(found.name()));
+        Ok(QualifiedName::new(schema, found.name()))
+    }
+
+    fn name_column(&self, column: &mut Ident) -> Result<()> {
+        let Some((oid, position)) = identity::column_of(&column.name) else { return Ok(()) };
+        let of_table =
+            |table: &Table| table.columns.get(position).filter(|found| !found.dropped).map(|found| found.name.clone());
+        let name = match self {
+            Self::Row(table) => of_table(table),
+            Self::Query { catalog, .. } => match catalog.table(oid) {
+                Some(table) => of_table(table),
+                None => catalog.view(oid).and_then(|view| view.columns.get(position)).map(|(name, _)| name.clone()),
+            },
+        };
+        column.name = name.ok_or_else(|| missing(oid))?;
+        Ok(())
+    }
+}
+
+struct Names<'a> {
+    source: Source<'a>,
+    /// The names of the entries that are called after their relations.
+    aliases: HashMap<String, String>,
+}
+
+impl Names<'_> {
+    fn name_entry(&self, alias: &mut String) {
+        if let Some(name) = self.aliases.get(alias.as_str()) {
+            alias.clone_from(name);
+        }
+    }
+}
+
+impl VisitorMut for Names<'_> {
+    fn query(&mut self, query: &mut Query) -> Result<()> {
+        query.locking.iter_mut().flat_map(|lock| &mut lock.of).for_each(|entry| self.name_entry(&mut entry.name));
+        Ok(())
+    }
+
+    fn from_item(&mut self, item: &mut FromItem) -> Result<()> {
+        if let FromItem::Relation { relation, alias, .. } = item {
+            relation.name = self.source.relation(&relation.name)?;
+            alias.iter_mut().for_each(|alias| self.name_entry(&mut alias.name.name));
+            alias.take_if(|alias| alias.name.name == relation.name.name && alias.columns.is_empty());
+        }
+        Ok(())
+    }
+
+    fn column(&mut self, column: &mut ColumnRef) -> Result<()> {
+        match column.parts.as_mut_slice() {
+            [entry] if column.star => self.name_entry(&mut entry.name),
+            [name] => self.source.name_column(name)?,
+            [entry, name] => {
+                self.name_entry(&mut entry.name);
+                self.source.name_column(name)?;
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn expr(&mut self, expr: &mut Expr) -> Result<()> {
+        let ExprKind::Indirection { steps, .. } = &mut expr.kind else { return Ok(()) };
+        steps.iter_mut().try_for_each(|step| match step {
+            Step::Field(name) => self.source.name_column(name),
+            _ => Ok(()),
+        })
+    }
+
+    fn type_name(&mut self, name: &mut TypeName) -> Result<()> {
+        if identity::relation_of(&name.name).is_some() {
+            name.name = self.source.relation(&name.name)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,131 @@
+//! The rows of `pg_depend`: the edges of the dependency graph, and those that follow from the structure of the descriptors.
+
+use std::sync::Arc;
+
+use super::SystemContext;
+use super::relations::{defined_relations, derived_oid, indexes_of};
+use super::rows::{Rows, row};
+use crate::catalog::stored::Dependency;
+use crate::catalog::{Catalog, Dependent, Oid, Table, class};
+use crate::error::Result;
+
+/// `pg_rewrite`
+const REWRITE: Oid = 2618;
+/// `pg_attrdef`
+const DEFAULT: Oid = 2604;
+
+/// Catalog, object and sub-object.
+type Address = (Oid, Oid, i32);
+
+fn relation(oid: Oid) -> Address {
+    (class::RELATION, oid, 0)
+}
+
+fn column(table: Oid, position: usize) -> Address {
+    (class::RELATION, table, position as i32 + 1)
+}
+
+fn address(dependent: Dependent) -> Address {
+    match dependent {
+        Dependent::Query(view) => (REWRITE, derived_oid(view, 0), 0),
+        Dependent::Column(table, at) => column(table, at),
+        Dependent::Default(table, at) | Dependent::Generated(table, at) => (DEFAULT, derived_oid(table, at as u32), 0),
+        Dependent::Check(_, check) | Dependent::DomainCheck(_, check) => (class::CONSTRAINT, check, 0),
+        Dependent::Index(_, index) => relation(index),
+        Dependent::Domain(domain) => (class::TYPE, domain, 0),
+    }
+}
+
+/// The referenced object of an edge, and the type of the dependency.
+fn referenced(catalog: &Catalog, dependent: Dependent, dependency: &Dependency) -> Option<(Address, &'static str)> {
+    let address = match (dependency, dependent) {
+        (&Dependency::OwnColumn(at), Dependent::Check(table, _) | Dependent::Index(table, _)) => {
+            return Some((column(table, at), "a"));
+        }
+        (&Dependency::OwnColumn(at), Dependent::Generated(table, _)) => column(table, at),
+        (Dependency::OwnColumn(_), _) => return None,
+        (&Dependency::Relation(oid), Dependent::Query(view)) => {
+            // A dependency on a column stands for that on its relation.
+            let view = catalog.relation_by_oid(view)?;
+            let is_column = |other: &Dependency| matches!(other, Dependency::Column(of, _) if *of == oid);
+            (!view.definition()?.dependencies().iter().any(is_column)).then(|| relation(oid))?
+        }
+        (&(Dependency::Relation(oid) | Dependency::Regclass(oid)), _) => relation(catalog.relation_by_oid(oid)?.oid()),
+        (&Dependency::Column(oid, at), _) => column(oid, at),
+        (Dependency::Type(_), Dependent::Column(table, at)) => {
+            (class::TYPE, catalog.table(table)?.columns[at].data_type.declared_oid(), 0)
+        }
+        (&Dependency::Type(oid), _) => (class::TYPE, oid, 0),
+        (&Dependency::PrimaryKey(table), _) => {
+            (class::CONSTRAINT, catalog.table(table)?.primary_key.as_ref()?.constraint_oid, 0)
+        }
+        (Dependency::Extension(name), _) => {
+            (class::EXTENSION, catalog.extensions().find(|extension| extension.name == *name)?.oid, 0)
+        }
+    };
+    Some((address, "n"))
+}
+
+pub(super) fn pg_depend(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    let (catalog, mut seen) = (context.catalog, hashbrown::HashSet::new());
+    let mut add = |from: Address, to: Address, deptype: &'static str| {
+        if seen.insert((from, to, deptype)) {
+            row!(rows, classid: from.0, objid: from.1, objsubid: from.2, refclassid: to.0, refobjid: to.1, refobjsubid: to.2,
+                deptype: deptype);
+        }
+    };
+    for sequence in catalog.sequences() {
+        if let Some((table, at)) = sequence.owned_by {
+            add(relation(sequence.oid), column(table, at), if sequence.identity { "i" } else { "a" });
+        }
+    }
+    for view in defined_relations(catalog) {
+        add(address(Dependent::Query(view.oid())), relation(view.oid()), "i");
+    }
+    for custom in catalog.custom_types() {
+        let own = (class::TYPE, custom.oid, 0);
+        add(own, (class::SCHEMA, custom.schema, 0), "n");
+        if let Some(array) = custom.array_type() {
+            add((class::TYPE, array.oid(), 0), own, "i");
+        }
+        for check in custom.domain().into_iter().flat_map(|domain| &domain.checks) {
+            add((class::CONSTRAINT, check.oid, 0), own, "a");
+        }
+    }
+    catalog.tables().for_each(|table| add_parts(table, &mut add));
+    for (dependent, dependency) in catalog.edges() {
+        if let Some((to, deptype)) = referenced(catalog, dependent, &dependency) {
+            add(address(dependent), to, deptype);
+        }
+    }
+    Ok(())
+}
+
+/// The dependencies of a table's indexes, keys and defaults on the table.
+fn add_parts(table: &Arc<Table>, add: &mut dyn FnMut(Address, Address, &'static str)) {
+    add(relation(table.oid), (class::SCHEMA, table.schema, 0), "n");
+    for index in indexes_of(table) {
+        match index.constraint_oid() {
+            Some(constraint) => {
+                add(relation(index.oid()), (class::CONSTRAINT, constraint, 0), "i");
+                index
+                    .columns()
+                    .iter()
+                    .for_each(|key| add((class::CONSTRAINT, constraint, 0), column(table.oid, key.column), "a"));
+            }
+            None => add(relation(index.oid()), relation(table.oid), "a"),
+        }
+    }
+    for key in &table.foreign_keys {
+        let own = (class::CONSTRAINT, key.oid, 0);
+        key.columns.iter().for_each(|at| add(own, column(table.oid, *at), "a"));
+        key.parent_columns.iter().for_each(|at| add(own, column(key.parent, *at), "n"));
+        add(own, relation(key.parent_index), "n");
+    }
+    for (at, found) in table.live_columns() {
+        let own = address(Dependent::Default(table.oid, at));
+        if found.default.is_some() || found.generated.is_some() {
+            add(own, column(table.oid, at), if found.default.is_some() { "a" } else { "i" });
+        }
+    }
+}

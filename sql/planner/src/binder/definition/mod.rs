@@ -1,0 +1,122 @@
+//! Binding of definitions for the catalog (see [`crate::catalog::stored`]).
+//!
+//! The nodes of the tree are numbered, and the tree is bound like any other while a [`Recorder`] notes what each node was
+//! resolved to. Then the nodes are replaced by their identities. So names are resolved in one place only, the binder.
+
+mod recorder;
+mod rewrite;
+
+use syntax::ast::{self, Expr, ExprKind, FromItem, Pos, Step};
+use syntax::{Print, VisitorMut, Walk};
+
+pub(super) use recorder::{EntryId, Recorder};
+
+use super::{Binder, ScalarColumns};
+use crate::catalog::Oid;
+use crate::catalog::stored::Definition;
+use crate::error::{Result, SqlError, SqlState};
+use crate::planner::PlanContext;
+use crate::types::DataType;
+
+/// The circumstances in which a definition is bound.
+#[derive(Clone, Copy, Debug)]
+pub struct Definer {
+    /// The role that needs USAGE on the schemas that are named.
+    pub role: Oid,
+    /// Whether dates, times and intervals keep their text. For an upgrade: the settings that they were written in are unknown.
+    pub keeps_times: bool,
+}
+
+impl Definer {
+    /// Binds the query of a view.
+    pub fn query(self, query: &ast::Query, context: &PlanContext<'_>) -> Result<Definition> {
+        self.define(query.clone(), context, |binder, query| binder.query(query, None, true).map(drop))
+    }
+
+    /// Binds an expression, as [`super::bind_scalar`] does. Columns of an unnamed relation are stored by name.
+    pub fn expression(
+        self,
+        expr: &Expr,
+        columns: ScalarColumns<'_>,
+        target: Option<DataType>,
+        context: &PlanContext<'_>,
+    ) -> Result<Definition> {
+        self.define(expr.clone(), context, |binder, expr| binder.over_columns(expr, columns, target).map(drop))
+    }
+
+    fn define<T: Walk + Print>(
+        self,
+        mut tree: T,
+        context: &PlanContext<'_>,
+        bind: impl FnOnce(&mut Binder<'_>, &T) -> Result<()>,
+    ) -> Result<Definition> {
+        tree.walk_mut(&mut Numbering(0))?;
+        let mut binder = Binder::new(context);
+        binder.has_source = false;
+        binder.recorder = Some(Box::new(Recorder::new(self, &tree)?));
+        bind(&mut binder, &tree)?;
+        if !binder.parameters.is_empty() {
+            return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, "there is no parameter $1"));
+        }
+        let recorder = binder.recorder.ok_or_else(|| SqlError::internal("the binder has lost its recorder"))?;
+        tree.walk_mut(&mut rewrite::Rewrite { recorder: &recorder, context })?;
+        Definition::bound(&tree, recorder.implied)
+    }
+}
+
+/// The number of a node of the written tree. Nodes that were put in have none.
+fn number(pos: Pos) -> Option<usize> {
+    pos.offset()
+}
+
+/// The number of an entry of FROM. A join is known by the first entry of its right side.
+fn entry_number(mut item: &FromItem) -> Option<usize> {
+    if let FromItem::Join(join) = item {
+        item = &join.right;
+    }
+    loop {
+        return number(match item {
+            FromItem::Join(join) => {
+                item = &join.left;
+                continue;
+            }
+            FromItem::Relation { relation, .. } => relation.name.pos,
+            FromItem::Subquery { pos, .. } => *pos,
+            FromItem::Functions(functions) => functions.functions.first()?.0.pos,
+            FromItem::Unsupported(_) => return None,
+        });
+    }
+}
+
+/// Replaces positions by unique numbers from 1, which survive the copies that the binder makes of nodes.
+struct Numbering(u32);
+
+impl Numbering {
+    fn next(&mut self) -> Pos {
+        self.0 += 1;
+        Pos::new(self.0)
+    }
+}
+
+impl VisitorMut for Numbering {
+    fn from_item(&mut self, item: &mut FromItem) -> Result<()> {
+        match item {
+            FromItem::Relation { relation, .. } => relation.name.pos = self.next(),
+            FromItem::Subquery { pos, .. } => *pos = self.next(),
+            FromItem::Functions(_) | FromItem::Join(_) | FromItem::Unsupported(_) => {}
+        }
+        Ok(())
+    }
+
+    fn expr(&mut self, expr: &mut Expr) -> Result<()> {
+        expr.pos = self.next();
+        if let ExprKind::Indirection { steps, .. } = &mut expr.kind {
+            for step in steps {
+                if let Step::Field(name) = step {
+                    name.pos = self.next();
+                }
+            }
+        }
+        Ok(())
+    }
+}

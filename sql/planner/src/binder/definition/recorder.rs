@@ -1,0 +1,430 @@
+//! [`Recorder`]: the binder's notes on the nodes of a definition. Each `record_` method does nothing in an ordinary statement.
+//!
+//! While it records, every entry of FROM has column ids of its own. A resolved reference can therefore be turned back into
+//! syntax, whether it went through USING, the alias of a join or a list of column aliases.
+
+use std::sync::Arc;
+
+use hashbrown::{HashMap, HashSet};
+use syntax::ast::{
+    self, ColumnRef, Expr, ExprKind, FromItem, Ident, OperatorName, Pos, QualifiedName, Select, SpecialForm, Window,
+};
+use syntax::{Visitor, Walk};
+
+use super::{Definer, entry_number, number};
+use crate::binder::Binder;
+use crate::binder::logical::Rel;
+use crate::binder::names::{Found, Item, ItemColumns, Namespace, Scope};
+use crate::binder::output_names::output_name;
+use crate::binder::scalar::{ColumnId, Scalar};
+use crate::binder::select;
+use crate::catalog::stored::{Dependency, UniqueNames, entries, identity};
+use crate::catalog::{Oid, Privilege, Relation};
+use crate::error::{Result, SqlError};
+use crate::types::{DataType, Datum};
+
+/// The mark of an entry of FROM in a definition.
+#[derive(Clone, Copy, Debug)]
+pub struct EntryId {
+    number: usize,
+    /// The table or view whose columns it has.
+    pub relation: Option<Oid>,
+}
+
+/// An entry of FROM.
+#[derive(Default)]
+pub(super) struct Entry {
+    /// Its alias in the stored text.
+    pub alias: String,
+    /// The relation that it reads, in stored form.
+    pub source: Option<QualifiedName>,
+    /// Whether its columns are those of a table or view, which have identities.
+    pub has_identities: bool,
+    /// Unique names for its other columns.
+    pub columns: Vec<Ident>,
+    /// Whether a column is read whose written name is not unique.
+    pub needs_column_list: bool,
+}
+
+/// The origin of a column id.
+struct Origin {
+    entry: usize,
+    reference: Expr,
+    is_renamed: bool,
+}
+
+/// The meaning of `*`.
+pub(super) enum Star {
+    /// Names and references of columns.
+    Columns(Vec<(String, Expr)>),
+    /// Names and stored names of the fields of a row.
+    Fields(Vec<(String, Ident)>),
+}
+
+/// See the module's header. The maps are keyed by the numbers of nodes.
+pub struct Recorder {
+    pub(super) definer: Definer,
+    pub(super) entries: HashMap<usize, Entry>,
+    origins: HashMap<ColumnId, Origin>,
+    /// The names of the own table's columns, by position.
+    own_columns: Vec<String>,
+    /// Replacements of column references.
+    pub(super) columns: HashMap<usize, Expr>,
+    /// Output positions, from 0, that names in ORDER BY, GROUP BY and DISTINCT ON mean.
+    pub(super) positions: HashMap<usize, usize>,
+    pub(super) stars: HashMap<usize, Star>,
+    pub(super) fields: HashMap<usize, Ident>,
+    /// The equalities of USING and NATURAL.
+    pub(super) joins: HashMap<usize, Vec<Expr>>,
+    /// Those of the join that is being bound.
+    equalities: Vec<Expr>,
+    /// The relation whose columns the function that is being bound returns.
+    populated: Option<Oid>,
+    /// String constants by the address of their text, which the copies of a scalar share. The text is held so that the address
+    /// stays unique.
+    strings: HashMap<usize, (usize, Arc<str>)>,
+    /// The types that string constants were read as, with their values.
+    pub(super) constants: HashMap<usize, Vec<(DataType, Datum)>>,
+    pub(super) implied: Vec<Dependency>,
+}
+
+/// Chooses the stored aliases, outer levels first.
+#[derive(Default)]
+struct Aliases(UniqueNames, HashMap<usize, Entry>);
+
+impl Visitor for Aliases {
+    fn select(&mut self, select: &Select) -> Result<()> {
+        for item in entries(&select.from) {
+            let Some(number) = entry_number(item) else { continue };
+            let alias = match (item, written_name(item)) {
+                (FromItem::Relation { alias: None, .. }, _) => identity::entry(number),
+                (_, name) if name.starts_with('#') => self.0.take("entry"),
+                (_, name) => self.0.take(&name),
+            };
+            self.1.insert(number, Entry { alias, ..Entry::default() });
+        }
+        Ok(())
+    }
+}
+
+/// The name by which the written query refers to an entry of FROM.
+pub(super) fn written_name(item: &FromItem) -> String {
+    match item {
+        FromItem::Relation { alias: Some(alias), .. } | FromItem::Subquery { alias: Some(alias), .. } => {
+            alias.name.name.clone()
+        }
+        FromItem::Relation { relation, .. } => relation.name.name.clone(),
+        FromItem::Functions(item) => match (&item.alias, item.functions.first()) {
+            (Some(alias), _) => alias.name.name.clone(),
+            (None, call) => call.map(|(call, _)| output_name(call)).unwrap_or_default(),
+        },
+        _ => String::new(),
+    }
+}
+
+fn reference(parts: Vec<Ident>, star: bool) -> Expr {
+    ExprKind::Column(ColumnRef { parts, star }).into()
+}
+
+/// 0A000 for what the stored form cannot express.
+pub(super) fn unstorable(what: &str) -> SqlError {
+    SqlError::unsupported(format!("{what} in a stored definition"))
+}
+
+/// A name that is stored as it is.
+fn plain_name(name: &str) -> Result<Ident> {
+    match identity::column_of(name) {
+        Some(_) => Err(unstorable(&format!("the column name \"{name}\""))),
+        None => Ok(Ident::new(name)),
+    }
+}
+
+impl Recorder {
+    pub(super) fn new(definer: Definer, tree: &dyn Walk) -> Result<Self> {
+        let mut aliases = Aliases::default();
+        tree.walk(&mut aliases)?;
+        Ok(Self {
+            definer,
+            entries: aliases.1,
+            origins: HashMap::new(),
+            own_columns: Vec::new(),
+            columns: HashMap::new(),
+            positions: HashMap::new(),
+            stars: HashMap::new(),
+            fields: HashMap::new(),
+            joins: HashMap::new(),
+            equalities: Vec::new(),
+            populated: None,
+            strings: HashMap::new(),
+            constants: HashMap::new(),
+            implied: Vec::new(),
+        })
+    }
+
+    /// The syntax of a column of FROM, or of what USING makes of two.
+    fn syntax_of(&mut self, scalar: &Scalar) -> Option<Expr> {
+        Some(match scalar {
+            Scalar::Column { id, .. } => {
+                let origin = self.origins.get(id)?;
+                self.entries.get_mut(&origin.entry)?.needs_column_list |= origin.is_renamed;
+                origin.reference.clone()
+            }
+            Scalar::Cast { expr, to, .. } => {
+                let to = Box::new(identity::type_name(*to));
+                ExprKind::Cast { operand: Box::new(self.syntax_of(expr)?), to }.into()
+            }
+            Scalar::Coalesce { args, .. } => {
+                let args = args.iter().map(|arg| self.syntax_of(arg)).collect::<Option<_>>()?;
+                ExprKind::Special { form: SpecialForm::Coalesce, args }.into()
+            }
+            _ => return None,
+        })
+    }
+
+    fn column(&mut self, scalar: &Scalar) -> Result<Expr> {
+        self.syntax_of(scalar).ok_or_else(|| unstorable("this column of a join"))
+    }
+
+    fn alias_of(&self, item: Option<&Item>) -> Result<Ident> {
+        let entry = item.and_then(|item| self.entries.get(&item.entry?.number));
+        entry.map(|entry| Ident::new(&entry.alias)).ok_or_else(|| unstorable("a whole-row reference to a join"))
+    }
+}
+
+impl Binder<'_> {
+    /// Notes the row that an expression outside a query reads. Column *i* has the id *i*.
+    pub(in crate::binder) fn record_own_row(&mut self, item: &mut Item, columns: &[(String, DataType)]) {
+        let Some(recorder) = &mut self.recorder else { return };
+        let is_table = !item.alias.is_empty();
+        item.entry = Some(EntryId { number: 0, relation: is_table.then_some(identity::OWN_TABLE) });
+        recorder.entries.insert(0, Entry { alias: identity::entry(0), ..Entry::default() });
+        for (id, (name, _)) in columns.iter().enumerate() {
+            let stored = if is_table { identity::column(identity::OWN_TABLE, id) } else { Ident::new(name) };
+            recorder.origins.insert(id, Origin { entry: 0, reference: Expr::column(stored), is_renamed: false });
+            recorder.own_columns.push(name.clone());
+        }
+    }
+
+    /// Notes an entry of FROM other than a join, and gives it column ids of its own.
+    pub(in crate::binder) fn record_entry(
+        &mut self,
+        written: &FromItem,
+        rel: Rel,
+        names: &mut Namespace,
+    ) -> Result<Rel> {
+        let (Some(recorder), Some(number), [item]) =
+            (&mut self.recorder, entry_number(written), names.items.as_mut_slice())
+        else {
+            return Ok(rel);
+        };
+        let catalog = &self.context.catalog;
+        let entry = recorder.entries.entry(number).or_default();
+        let mut relation = recorder.populated.take().and_then(|oid| catalog.relation_by_oid(oid));
+        if let FromItem::Relation { relation: ast::RelationRef { name, .. }, .. } = written
+            && !matches!(rel, Rel::Cte { .. })
+        {
+            let found = catalog.require_relation(name.schema(), &name.name, self.context.search_path)?;
+            if name.schema().is_some() {
+                catalog.require_schema_privilege(recorder.definer.role, found.schema(), Privilege::Usage)?;
+            }
+            entry.source = Some(match &found {
+                Relation::System(view) => QualifiedName::new(Some(view.schema), view.name),
+                other => identity::relation(other.oid()),
+            });
+            relation = Some(found);
+        }
+        let identities: Option<(Oid, Vec<usize>)> = match &relation {
+            Some(Relation::Table(table)) => Some((table.oid, table.live_columns().map(|(at, _)| at).collect())),
+            Some(Relation::View(view)) => Some((view.oid, (0..view.columns.len()).collect())),
+            _ => None,
+        };
+        entry.has_identities = identities.is_some();
+        item.entry = Some(EntryId { number, relation: identities.as_ref().map(|(oid, _)| *oid) });
+
+        let mut columns = Vec::new();
+        item.for_each_column(&mut |name, scalar| columns.push((name.to_owned(), scalar)));
+        let (mut unique, mut copies) = (UniqueNames::default(), Vec::new());
+        let mut seen = HashSet::new();
+        let repeated: HashSet<String> =
+            columns.iter().map(|(name, _)| name.clone()).filter(|name| !seen.insert(name.clone())).collect();
+        entry.columns.clear();
+        let is_scan = entry.source.is_some() && matches!(relation, Some(Relation::Table(_)));
+        for (at, (name, scalar)) in columns.iter_mut().enumerate() {
+            let id = match &*scalar {
+                Scalar::Column { id, .. } if is_scan => *id,
+                _ => {
+                    let id = self.columns.add(scalar.data_type(), name);
+                    self.columns.describe_row(id, scalar);
+                    copies.push((id, std::mem::replace(scalar, self.columns.scalar(id))));
+                    id
+                }
+            };
+            let (stored, is_renamed) = match &identities {
+                Some((oid, positions)) => (identity::column(*oid, positions[at]), false),
+                None => {
+                    let stored = plain_name(&unique.take(name))?;
+                    entry.columns.push(stored.clone());
+                    let is_renamed = stored.name != *name || repeated.contains(name.as_str());
+                    (stored, is_renamed)
+                }
+            };
+            let reference = reference(vec![Ident::new(&entry.alias), stored], false);
+            recorder.origins.insert(id, Origin { entry: number, reference, is_renamed });
+        }
+        if !copies.is_empty() {
+            item.columns = ItemColumns::Listed(Arc::from(columns));
+        }
+        Ok(rel.mapped(copies))
+    }
+
+    /// Notes that the function in FROM that is being bound returns the columns of a relation.
+    pub(in crate::binder) fn record_populated(&mut self, relation: Option<Oid>) {
+        if let Some(recorder) = &mut self.recorder {
+            recorder.populated = relation;
+        }
+    }
+
+    /// Notes a pair of columns that USING or NATURAL compares.
+    pub(in crate::binder) fn record_equality(&mut self, left: &Scalar, right: &Scalar) -> Result<()> {
+        let Some(recorder) = &mut self.recorder else { return Ok(()) };
+        let (left, right) = (Box::new(recorder.column(left)?), Box::new(recorder.column(right)?));
+        let op = OperatorName(QualifiedName::new(None, "="));
+        recorder.equalities.push(ExprKind::Binary { left, op, right }.into());
+        Ok(())
+    }
+
+    /// Notes that the condition of a join has been bound.
+    pub(in crate::binder) fn record_join(&mut self, join: &FromItem) {
+        if let Some(recorder) = &mut self.recorder
+            && let Some(number) = entry_number(join)
+        {
+            recorder.joins.insert(number, std::mem::take(&mut recorder.equalities));
+        }
+    }
+
+    /// Notes the meaning of a reference to a column, a system column or a whole row.
+    pub(in crate::binder) fn record_column(
+        &mut self,
+        pos: Pos,
+        written: &ColumnRef,
+        scalar: &Scalar,
+        scope: &Scope<'_>,
+    ) -> Result<()> {
+        let (Some(recorder), Some(number)) = (&mut self.recorder, number(pos)) else { return Ok(()) };
+        let entry = |parts: &[Ident]| crate::binder::row::starred_item(parts, scope).ok();
+        let stored = match (recorder.syntax_of(scalar), written.parts.as_slice()) {
+            (Some(stored), _) => stored,
+            (None, parts) if written.star => reference(vec![recorder.alias_of(entry(parts))?], true),
+            (None, parts @ [name]) if matches!(scope.unqualified(&name.name)?, Some(Found::Row(_))) => {
+                reference(vec![recorder.alias_of(entry(parts))?], true)
+            }
+            (None, [parts @ .., name]) if matches!(name.name.as_str(), "tableoid" | "ctid" | "xmin") => {
+                let first =
+                    || scope.namespace.items.iter().find(|item| matches!(item.system_column(&name.name), Ok(Some(_))));
+                reference(vec![recorder.alias_of(entry(parts).or_else(first))?, Ident::new(&name.name)], false)
+            }
+            (None, _) => recorder.column(scalar)?,
+        };
+        recorder.columns.insert(number, stored);
+        Ok(())
+    }
+
+    /// Notes that a name in ORDER BY, GROUP BY or DISTINCT ON means an output.
+    pub(in crate::binder) fn record_output(&mut self, expr: &Expr, position: usize) {
+        if let Some(recorder) = &mut self.recorder
+            && expr.as_name().is_some()
+        {
+            recorder.positions.extend(number(expr.pos).map(|number| (number, position)));
+        }
+    }
+
+    /// Notes the columns of `*` or `relation.*`.
+    pub(in crate::binder) fn record_star(&mut self, pos: Pos, items: &[select::Item]) -> Result<()> {
+        let (Some(recorder), Some(number)) = (&mut self.recorder, number(pos)) else { return Ok(()) };
+        let columns = items.iter().map(|item| Ok((item.name.clone(), recorder.column(&item.scalar)?)));
+        let columns = columns.collect::<Result<_>>()?;
+        recorder.stars.insert(number, Star::Columns(columns));
+        Ok(())
+    }
+
+    /// Notes the fields of `(row).*`, or with `only` the one of `(row).field`.
+    pub(in crate::binder) fn record_fields(&mut self, pos: Pos, row: &Scalar, only: Option<&str>) -> Result<()> {
+        let (Some(recorder), Some(number)) = (&mut self.recorder, number(pos)) else { return Ok(()) };
+        let Some(row_type) = self.columns.row_type(row) else { return Ok(()) };
+        let catalog = &self.context.catalog;
+        // The position among the row's fields, which omit dropped columns, gives that in the relation.
+        let stored = |at: usize, name: &str| {
+            let position = match row_type.relation {
+                Some(identity::OWN_TABLE) => recorder.own_columns.iter().position(|own| own == name),
+                Some(oid) => {
+                    catalog.table(oid).map_or(Some(at), |table| table.live_columns().nth(at).map(|(at, _)| at))
+                }
+                None => None,
+            };
+            row_type.relation.zip(position).map_or_else(|| plain_name(name), |(oid, at)| Ok(identity::column(oid, at)))
+        };
+        let mut fields: Vec<(String, Ident)> = Vec::new();
+        for (at, (name, _)) in
+            row_type.columns.iter().enumerate().filter(|(_, (name, _))| only.is_none_or(|only| only == name))
+        {
+            if only.is_none() && fields.iter().any(|(earlier, _)| earlier == name) {
+                return Err(unstorable("expanding a row with repeated field names"));
+            }
+            fields.push((name.clone(), stored(at, name)?));
+        }
+        match only {
+            Some(_) => recorder.fields.extend(fields.into_iter().next().map(|(_, stored)| (number, stored))),
+            None => _ = recorder.stars.insert(number, Star::Fields(fields)),
+        }
+        Ok(())
+    }
+
+    /// Binds the keys of a WINDOW clause, which are otherwise bound only where a call uses them.
+    pub(in crate::binder) fn record_windows(&mut self, windows: &[(Ident, Window)], scope: &Scope<'_>) -> Result<()> {
+        if self.recorder.is_none() {
+            return Ok(());
+        }
+        for (_, window) in windows {
+            for key in window.partition_by.iter().chain(window.order_by.iter().map(|key| &key.expr)) {
+                self.expr(key, scope)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Notes that a column may be read above GROUP BY because of its table's primary key.
+    pub(in crate::binder) fn record_key_of(&mut self, column: ColumnId) {
+        if let Some(recorder) = &mut self.recorder
+            && let Some((table, _)) = self.columns.infos[column].origin
+        {
+            recorder.implied.push(Dependency::PrimaryKey(self.columns.tables[table].0.oid));
+        }
+    }
+
+    /// Notes the scalar of a constant whose type is still open.
+    pub(in crate::binder) fn record_string(&mut self, pos: Pos, scalar: &Scalar) {
+        if let (Some(recorder), Some(number), Scalar::Literal { value: Datum::Text(text), .. }) =
+            (&mut self.recorder, number(pos), scalar)
+        {
+            recorder.strings.insert(text.as_ptr().addr(), (number, Arc::clone(text)));
+        }
+    }
+
+    /// Reads a string constant of a definition, and notes its type and value. `None` for any other string.
+    pub(in crate::binder) fn record_constant(&mut self, text: &str, data_type: DataType) -> Result<Option<Datum>> {
+        let Some(recorder) = &mut self.recorder else { return Ok(None) };
+        let Some(&(number, _)) = recorder.strings.get(&text.as_ptr().addr()) else { return Ok(None) };
+        let (catalog, name) = (&self.context.catalog, text.trim());
+        let is_name = data_type == DataType::REGCLASS && name.parse::<Oid>().is_err();
+        let value = match is_name.then(|| catalog.relation_by_text(name, self.context.search_path)).flatten() {
+            Some(relation) => {
+                catalog.require_usage_of_name(recorder.definer.role, name)?;
+                Datum::Oid(relation.oid())
+            }
+            None if recorder.definer.keeps_times && super::rewrite::is_time(data_type) => Datum::Null,
+            None => crate::types::text::parse(text, data_type, &self.context.eval)?,
+        };
+        recorder.constants.entry(number).or_default().push((data_type.bare(), value.clone()));
+        Ok(Some(value))
+    }
+}

@@ -1,0 +1,268 @@
+//! Replacement of the nodes of a bound definition by their stored forms.
+
+use syntax::VisitorMut;
+use syntax::ast::{
+    Alias, ColumnRef, Expr, ExprKind, FromItem, FunctionName, Grouping, Ident, JoinCondition, JoinKind, Literal, Query,
+    QueryBody, Select, SpecialForm, Step, Target, TypeName,
+};
+
+use super::recorder::{Recorder, Star, unstorable, written_name};
+use super::{entry_number, number};
+use crate::binder::output_names::output_name;
+use crate::binder::{built_in_type, data_type_of};
+use crate::catalog::stored::{entries, identity};
+use crate::error::{Result, SqlError};
+use crate::functions::EvalContext;
+use crate::planner::PlanContext;
+use crate::types::{BaseType, DataType, text};
+
+/// Whether the meaning of a type's text depends on the time zone, a style setting or the clock.
+pub(super) fn is_time(data_type: DataType) -> bool {
+    use BaseType::*;
+    matches!(
+        data_type.base,
+        Date | Time
+            | Timetz
+            | Timestamp
+            | Timestamptz
+            | Interval
+            | DateRange
+            | TsRange
+            | TstzRange
+            | DateMultirange
+            | TsMultirange
+            | TstzMultirange
+    )
+}
+
+pub(super) struct Rewrite<'a> {
+    pub recorder: &'a Recorder,
+    pub context: &'a PlanContext<'a>,
+}
+
+impl Rewrite<'_> {
+    /// The names and values that a `*` stands for.
+    fn expansion(&self, expr: &Expr) -> Option<Vec<(String, Expr)>> {
+        Some(match (self.recorder.stars.get(&number(expr.pos)?)?, &expr.kind) {
+            (Star::Columns(columns), _) => columns.clone(),
+            (Star::Fields(fields), ExprKind::Indirection { base, steps }) => {
+                let field = |(name, stored): &(String, Ident)| {
+                    let steps = [&steps[..steps.len() - 1], &[Step::Field(stored.clone())]].concat();
+                    (name.clone(), ExprKind::Indirection { base: base.clone(), steps }.into())
+                };
+                fields.iter().map(field).collect()
+            }
+            (Star::Fields(_), _) => return None,
+        })
+    }
+
+    /// An item of a list in which `relation.*` would be expanded. COALESCE keeps a whole row one value there.
+    fn single(&self, expr: Expr) -> Expr {
+        let stored = number(expr.pos).and_then(|number| self.recorder.columns.get(&number));
+        match stored.map(|stored| &stored.kind) {
+            Some(ExprKind::Column(ColumnRef { star: true, .. })) => {
+                ExprKind::Special { form: SpecialForm::Coalesce, args: vec![expr] }.into()
+            }
+            _ => expr,
+        }
+    }
+
+    fn expand(&self, list: &mut Vec<Expr>) {
+        for expr in std::mem::take(list) {
+            match self.expansion(&expr) {
+                Some(columns) => list.extend(columns.into_iter().map(|(_, column)| column)),
+                None => list.push(self.single(expr)),
+            }
+        }
+    }
+
+    /// Writes out the stars of a select list, and gives each output its name.
+    fn expand_targets(&self, select: &mut Select) {
+        for Target { expr, alias } in std::mem::take(&mut select.targets) {
+            let outputs = self.expansion(&expr).unwrap_or_else(|| {
+                vec![(alias.map_or_else(|| output_name(&expr), |alias| alias.name), self.single(expr))]
+            });
+            select
+                .targets
+                .extend(outputs.into_iter().map(|(name, expr)| Target { expr, alias: Some(Ident::new(name)) }));
+        }
+    }
+
+    /// The stored form of a string constant, if the binder gave it a type.
+    fn constant(&self, expr: &Expr) -> Result<Option<Expr>> {
+        let readings = number(expr.pos).and_then(|number| self.recorder.constants.get(&number));
+        let (Some(Literal::String(written)), Some([(data_type, value), others @ ..])) =
+            (expr.as_literal(), readings.map(Vec::as_slice))
+        else {
+            return Ok(None);
+        };
+        let (data_type, to) = (*data_type, identity::type_name(*data_type));
+        if others.iter().any(|(other, _)| *other != data_type) {
+            let varies = |of: DataType| is_time(of) || of.custom != 0 || identity::stored_type(of) != of;
+            let is_fixed =
+                self.recorder.definer.keeps_times || !varies(data_type) && !others.iter().any(|(of, _)| varies(*of));
+            return if is_fixed { Ok(None) } else { Err(unstorable("a constant that is read as several types")) };
+        }
+        let operand = if data_type.custom != 0 {
+            let labels = self.context.eval.types().map_or(&[][..], |types| types.enum_labels(data_type.custom));
+            identity::labels(written, data_type.array, labels)?
+        } else if built_in_type(&to).is_err() {
+            return Ok(None);
+        } else if value.is_null() {
+            Literal::String(written.clone()).into()
+        } else {
+            Literal::String(text::to_string(value, identity::stored_type(data_type), &EvalContext::detached())?).into()
+        };
+        Ok(Some(ExprKind::Cast { operand: Box::new(operand), to: Box::new(to) }.into()))
+    }
+}
+
+impl VisitorMut for Rewrite<'_> {
+    fn query(&mut self, query: &mut Query) -> Result<()> {
+        let select = match &mut query.body {
+            QueryBody::Select(select) => select,
+            QueryBody::Values(rows) => {
+                rows.iter_mut().for_each(|row| self.expand(row));
+                return Ok(());
+            }
+            QueryBody::SetOperation { .. } => return Ok(()),
+        };
+        self.expand_targets(select);
+        for locked in query.locking.iter_mut().flat_map(|lock| &mut lock.of) {
+            let item = entries(&select.from).into_iter().find(|item| written_name(item) == locked.name);
+            let entry = item.and_then(entry_number).and_then(|number| self.recorder.entries.get(&number));
+            locked.name.clone_from(&entry.ok_or_else(|| unstorable("locking the rows of a join by its alias"))?.alias);
+            locked.qualifiers.clear();
+        }
+        // A key that names a plain column is shown as that column. Under grouping sets two such outputs can differ.
+        if select.group_by.iter().all(|key| matches!(key, Grouping::Expr(_))) {
+            for key in query.order_by.iter_mut().map(|key| &mut key.expr).chain(select.distinct.iter_mut().flatten()) {
+                let position = number(key.pos).and_then(|number| self.recorder.positions.get(&number));
+                let target = position.and_then(|at| select.targets.get(*at));
+                if let Some(target) = target.filter(|target| matches!(target.expr.kind, ExprKind::Column(_))) {
+                    key.clone_from(&target.expr);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn from_item(&mut self, item: &mut FromItem) -> Result<()> {
+        let number = entry_number(item).ok_or_else(|| SqlError::internal("an entry of FROM has no number"))?;
+        let entry =
+            self.recorder.entries.get(&number).ok_or_else(|| SqlError::internal("an entry of FROM was not bound"))?;
+        let (alias, lists_columns) = match item {
+            FromItem::Join(join) => {
+                join.alias = None;
+                if matches!(join.condition, JoinCondition::Natural | JoinCondition::Using { .. }) {
+                    let mut equalities = self.recorder.joins.get(&number).cloned().unwrap_or_default();
+                    join.condition = match equalities.len() {
+                        0 if join.kind == JoinKind::Inner => JoinCondition::Cross,
+                        0 => JoinCondition::On(Literal::Boolean(true).into()),
+                        1 => JoinCondition::On(equalities.remove(0)),
+                        _ => JoinCondition::On(ExprKind::And(equalities).into()),
+                    };
+                }
+                return Ok(());
+            }
+            FromItem::Relation { relation, alias, .. } => {
+                entry.source.iter().for_each(|source| relation.name.clone_from(source));
+                (alias, false)
+            }
+            FromItem::Subquery { alias, .. } => (alias, false),
+            // A function's only column is called after the alias, which may have changed.
+            FromItem::Functions(functions) => (&mut functions.alias, functions.definitions.is_empty()),
+            FromItem::Unsupported(item) => return Err(item.error()),
+        };
+        let columns = match alias.take() {
+            _ if entry.has_identities => Vec::new(),
+            _ if entry.needs_column_list || lists_columns => entry.columns.clone(),
+            written => written.map(|alias| alias.columns).unwrap_or_default(),
+        };
+        *alias = Some(Alias { name: Ident::new(&entry.alias), columns });
+        Ok(())
+    }
+
+    fn expr(&mut self, expr: &mut Expr) -> Result<()> {
+        let Some(own) = number(expr.pos) else { return Ok(()) };
+        match &mut expr.kind {
+            ExprKind::Column(_) => {
+                let position = self.recorder.positions.get(&own).map(|at| Literal::Integer(*at as i64 + 1).into());
+                let stored = position.or_else(|| self.recorder.columns.get(&own).cloned());
+                *expr = stored.ok_or_else(|| unstorable("a column reference that is never evaluated"))?;
+            }
+            ExprKind::Row { fields, explicit } => {
+                self.expand(fields);
+                *explicit |= fields.len() < 2;
+            }
+            // These arguments are keywords in the call's syntax.
+            ExprKind::Call(call) if call.sql_syntax => {
+                let keyword = match call.name.0.name.as_str() {
+                    "extract" => call.args.first_mut(),
+                    "normalize" | "is_normalized" => call.args.get_mut(1),
+                    _ => None,
+                };
+                keyword.into_iter().for_each(|keyword| keyword.value.pos = syntax::ast::Pos::NONE);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn after_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        if let Some(constant) = self.constant(expr)? {
+            *expr = constant;
+            return Ok(());
+        }
+        match &mut expr.kind {
+            ExprKind::Indirection { steps, .. } => {
+                for step in steps {
+                    if let Step::Field(name) = step
+                        && let Some(stored) = number(name.pos).and_then(|number| self.recorder.fields.get(&number))
+                    {
+                        name.clone_from(stored);
+                    }
+                }
+            }
+            // A constant with a written cast needs no second one, except to the base type of a domain.
+            ExprKind::Cast { operand, to } if number(operand.pos).is_none() => {
+                if let ExprKind::Cast { operand: constant, to: read_as } = &operand.kind
+                    && (constant.as_literal().is_some() || identity::label_oids(constant).is_some())
+                    && identity::type_of(&to.name) == identity::type_of(&read_as.name)
+                {
+                    *operand = constant.clone();
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn function(&mut self, FunctionName(name): &mut FunctionName) -> Result<()> {
+        // This function is in pg_catalog and in an extension: the schema tells which of them is meant.
+        let is_of_extension =
+            name.name == "gen_random_uuid" && name.schema().is_some_and(|schema| schema != "pg_catalog");
+        if is_of_extension {
+            name.qualifiers = vec![identity::EXTENSION_SCHEMA.to_owned()];
+        } else if !name.name.starts_with('#') && name.schema() != Some("information_schema") {
+            name.qualifiers = vec!["pg_catalog".to_owned()];
+        }
+        Ok(())
+    }
+
+    fn type_name(&mut self, name: &mut TypeName) -> Result<()> {
+        let PlanContext { catalog, eval, search_path, .. } = self.context;
+        match data_type_of(name, eval, search_path) {
+            Ok(found) if found.custom != 0 => *name = identity::type_name(found),
+            Ok(_) => {
+                name.name.qualifiers = vec!["pg_catalog".to_owned()];
+                identity::unqualify(name);
+            }
+            Err(error) => {
+                let relation = catalog.relation(name.name.schema(), &name.name.name, search_path).ok_or(error)?;
+                name.name = identity::relation(relation.oid());
+            }
+        }
+        Ok(())
+    }
+}
