@@ -1,4 +1,4 @@
-//! Messages of the server, protocol 3.0, appended to an output buffer.
+//! Backend messages of protocol 3.0, appended to an output buffer.
 
 use bytes::BufMut;
 use sql::error::{ErrorFields, SqlError};

@@ -1,9 +1,9 @@
-//! Noticing that a client has gone while a statement of it runs.
+//! Detection of a client that disconnects while its statement runs.
 //!
-//! A running statement does not read its socket, so the end of the stream would be found only when it has ended:
-//! until then it would burn a processor and hold its locks for nobody. One task looks at the sockets of those
-//! sessions that are running something, four times a second. It asks the runtime's event queue, not the
-//! socket: no system call, and unread input before the end of the stream does not hide it.
+//! A running statement does not read its socket, so the end of the stream would be found only when it has ended: until
+//! then it would use a processor and hold its locks to no purpose. One task looks at the sockets of those sessions that
+//! are running something, four times a second. It asks the runtime's event queue, not the socket: no system call, and
+//! unread input before the end of the stream does not hide it.
 //!
 //! A client that closes only its sending side while it awaits an answer counts as gone, as with Postgres'
 //! `client_connection_check_interval`.

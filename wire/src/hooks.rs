@@ -1,4 +1,4 @@
-//! What surrounds a statement while it runs: interrupts, the watch on its client, and the end of a panic.
+//! The wrapper around a running statement: interrupts, detection of disconnects, and recovery from panics.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Bounds of the front end, in bytes and counts. Each is checked before anything is allocated for it.
+//! Limits of the protocol, in bytes and counts. Each is checked before anything is allocated for it.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! The PROXY protocol, version 2: a proxy says first whose connection it hands on.
-//! Format: <https://www.haproxy.org/download/2.9/doc/proxy-protocol.txt>, section 2.2.
+//! The PROXY protocol, version 2: a header in which a proxy names the original client. Format:
+//! <https://www.haproxy.org/download/2.9/doc/proxy-protocol.txt>, section 2.2.
 //!
 //! The header may also name the branch that the connection is meant for. Health checks alone cannot keep branches apart: a load
 //! balancer takes every server for healthy until its first check, and a compute can change its branch between two checks.

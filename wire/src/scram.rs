@@ -1,5 +1,5 @@
-//! The server's side of SCRAM-SHA-256 (RFC 5802 and RFC 7677). Over TLS the client may bind its proof to the server's certificate
-//! (`SCRAM-SHA-256-PLUS`), so that nobody in between can use it.
+//! The server's side of SCRAM-SHA-256 (RFC 5802 and RFC 7677). Over TLS the client may bind its proof to the server's
+//! certificate (`SCRAM-SHA-256-PLUS`), which defeats a man in the middle.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

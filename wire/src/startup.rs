@@ -1,4 +1,4 @@
-//! The beginning of a connection: negotiation, start-up packet, authentication.
+//! Connection start-up: negotiation, start-up packet, authentication.
 
 use std::sync::OnceLock;
 

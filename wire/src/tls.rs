@@ -1,4 +1,4 @@
-//! TLS of the Postgres port: a certificate that can be replaced, and what binds a password's proof to it (RFC 5929, section 4).
+//! TLS for the PostgreSQL port: a replaceable certificate, and its channel binding data (RFC 5929, section 4).
 
 use std::io;
 use std::pin::Pin;

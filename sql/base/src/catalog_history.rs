@@ -1,5 +1,5 @@
-//! [`CatalogHistory`]: which rows of the catalog tree the newest commits have written, so that a catalog at hand is
-//! brought up to date without reading the whole tree.
+//! [`CatalogHistory`]: the catalog rows written by recent commits. A cached catalog is updated from them, without
+//! reading the whole tree.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,5 @@
-//! Cancel and timeouts, as seen by running code: one flag to poll, one way to be woken.
+//! Interrupts: query cancellation and timeouts. Running code polls one flag, and waiting code is woken by one
+//! mechanism.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};

@@ -1,4 +1,4 @@
-//! The priority of threads: transactions go first.
+//! Thread priority. Bulk work lowers its own, so that transactions run first.
 
 /// Gives this thread a low priority: it runs while threads of transactions wait, and gives way when one of them wakes up.
 #[cfg(target_os = "linux")]

@@ -1,9 +1,9 @@
-//! How deep statements may nest: as deep as the thread's stack has room for, and 54001 beyond.
+//! Stack depth guard. Statements nest as deep as the thread's stack allows, and get 54001 beyond that.
 //!
-//! Syntax trees, plans and expressions are built, walked, copied and dropped by recursion. What builds them asks [`check`] at each
-//! level. Walks, copies and drops take less stack for a level than building took, so that whatever could be built can
-//! be walked and dropped by a thread with a stack of the same size. A loop can build a tree that is deeper than the stack
-//! ever was: it asks [`room_for`] the depth that it has reached.
+//! Syntax trees, plans and expressions are built, walked, copied and dropped by recursion. Code that builds them calls
+//! [`check`] at each level. Walks, copies and drops take less stack for a level than building took, so that whatever
+//! could be built can be walked and dropped by a thread with a stack of the same size. A loop can build a tree that is
+//! deeper than the stack ever was: it calls [`room_for`] with the depth that it has reached.
 
 use crate::error::{Result, SqlError, SqlState};
 

@@ -1,4 +1,4 @@
-//! What SQL asks of the engine below it: ordered trees of bytes, snapshots, locks, transactions.
+//! The storage interface of the SQL engine: ordered trees of bytes, snapshots, locks, transactions.
 //!
 //! `compute` implements these traits over the page cache, the sequencer and the log; the tests here
 //! run on an in-memory implementation (`testing::MemoryStore`). Everything is synchronous: a call may

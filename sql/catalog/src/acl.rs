@@ -1,4 +1,4 @@
-//! Access control lists: who may do what with one object, as GRANT and REVOKE change it.
+//! Access control lists: the privileges of roles on one object, as GRANT and REVOKE change them.
 //!
 //! Descriptors keep a list of [`Grant`]s. An empty one means the defaults of the object's kind; [`Acl`] writes them out,
 //! so that the rules below need no exceptions:

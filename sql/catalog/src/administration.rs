@@ -1,4 +1,4 @@
-//! What pg_dump and administration tools ask of the catalog: default access control lists, sizes of relations.
+//! Catalog functions for pg_dump and administration tools: default access control lists, sizes of relations.
 
 use super::privilege_functions::{listed_oid, named_database};
 use super::system::{DEFAULT_TABLESPACE, TABLESPACES};

@@ -1,4 +1,4 @@
-//! OIDs and numbers of transactions: handed out from blocks that are reserved in the counters tree before any of them is used.
+//! Allocation of OIDs and transaction numbers. They come from blocks that are reserved in the counters tree before use.
 
 use bytes::Bytes;
 use parking_lot::Mutex;

@@ -1,4 +1,4 @@
-//! Objects as SQL text, as `pg_get_indexdef` and similar functions return them.
+//! Object definitions as SQL text, as `pg_get_indexdef` and similar functions return them.
 
 use std::fmt::Write;
 

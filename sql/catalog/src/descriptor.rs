@@ -1,4 +1,4 @@
-//! What the catalog knows of each object. Descriptors are immutable; a change makes a new one.
+//! Descriptors of catalog objects. They are immutable; a change makes a new one.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The catalog: which databases, roles, schemas, tables, indexes, sequences and views there are.
+//! The catalog: databases, roles, schemas, tables, indexes, sequences and views.
 //!
 //! - [`Catalog`] is an immutable view of one database's objects; [`CatalogManager`] keeps the newest one and
 //!   [`CatalogChanges`] what a transaction has changed on top.

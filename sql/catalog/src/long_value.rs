@@ -1,4 +1,4 @@
-//! The size from which values are stored apart from their rows, and the types that can reach it.
+//! The size threshold for out-of-line storage of values, and the types that can reach it.
 
 use crate::types::{BaseType, DataType};
 

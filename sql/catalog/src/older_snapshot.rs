@@ -1,4 +1,4 @@
-//! Tables as a snapshot that is older than their definition can read them.
+//! Table descriptors adapted to a snapshot that is older than their definition.
 //!
 //! Statements are planned with the newest catalog, but REPEATABLE READ reads at one LSN, and a tree that was built later holds
 //! nothing there. So a table's descriptor is compared with the one at the snapshot, and if necessary the statement is planned again

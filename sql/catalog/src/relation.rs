@@ -1,4 +1,4 @@
-//! [`Relation`]: what a name in FROM, `regclass` or DROP can mean.
+//! [`Relation`]: any object that a name in FROM, `regclass` or DROP can refer to.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! Rights: membership in roles, what a role may do with an object, and what a statement needs ([`Access`]).
+//! Privilege checks: role membership, the privileges of a role on an object, and those that a statement requires
+//! ([`Access`]).
 
 use super::acl::{Acl, PUBLIC_ROLE, Privileges, Securable};
 use super::predefined::{DATABASE_OWNER_OID, READ_ALL_DATA_OID, WRITE_ALL_DATA_OID};

@@ -1,7 +1,7 @@
-//! [`SharedMap`]: an ordered map whose copies share what has not changed.
+//! [`SharedMap`]: a copy-on-write ordered map.
 //!
-//! Entries lie in chunks of at most [`CHUNK`], each behind an `Arc`. A copy costs one reference; changing an entry
-//! of a copy costs the list of chunks and one chunk. For maps that are read by all and changed now and then.
+//! Entries lie in chunks of at most [`CHUNK`], each behind an `Arc`. A copy costs one reference; changing an entry of a
+//! copy costs the list of chunks and one chunk. It suits maps that are read often and changed rarely.
 
 use std::cmp::Ordering;
 use std::sync::Arc;

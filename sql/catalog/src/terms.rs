@@ -1,5 +1,5 @@
-//! Terms: what an inverted (GIN) index finds rows by. A value has many: the elements of an array, the keys and values of
-//! a jsonb document, the trigrams of a text.
+//! Terms: the keys of an inverted (GIN) index. A value has many: the elements of an array, the keys and values of a
+//! jsonb document, the trigrams of a text.
 //!
 //! A search by terms may find too many rows, because a term does not say where in the document it stands and long ones
 //! are hashed. So the condition is tested again on every row that is found. It never finds too few.

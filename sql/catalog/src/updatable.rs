@@ -1,4 +1,4 @@
-//! Which views can be written to, and what their columns are in the table below them.
+//! Automatically updatable views: the conditions, and the mapping of their columns to the base table.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Versions of relations: how a plan that is kept finds out whether what it was made from has changed.
+//! Relation versions, by which a cached plan detects that a definition has changed.
 
 use foldhash::quality::FixedState;
 use std::hash::BuildHasher;

@@ -1,4 +1,4 @@
-//! What ALTER can do to any relation: RENAME TO, OWNER TO, SET SCHEMA.
+//! The forms of ALTER common to all relations: RENAME TO, OWNER TO, SET SCHEMA.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Filling trees from a table's rows: indexes, and whole tables that are written anew.
+//! Index builds and table rewrites: filling new trees from a table's rows.
 
 use std::sync::Arc;
 

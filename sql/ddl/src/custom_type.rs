@@ -1,4 +1,4 @@
-//! What all types that users have made share: how they are found, ALTER … RENAME, SET SCHEMA, OWNER, and DROP.
+//! DDL common to all user-defined types: lookup, ALTER … RENAME, SET SCHEMA, OWNER, and DROP.
 
 use std::sync::Arc;
 

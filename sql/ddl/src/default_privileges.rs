@@ -1,4 +1,4 @@
-//! ALTER DEFAULT PRIVILEGES, and what new objects begin with because of it.
+//! ALTER DEFAULT PRIVILEGES, and the initial privileges of new objects.
 
 use std::sync::Arc;
 

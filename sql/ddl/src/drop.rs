@@ -1,4 +1,4 @@
-//! DROP, with what depends on the dropped.
+//! DROP, and the handling of dependent objects.
 //!
 //! Indexes, constraints and owned sequences go with their table silently. Views over a relation and defaults
 //! that draw from a sequence, and foreign keys that refer to a table, stop the DROP (2BP01) or, with CASCADE, go too.

@@ -1,5 +1,5 @@
-//! CREATE EXTENSION and DROP EXTENSION. What an extension would bring is built in or not there at all, so that only a record is
-//! kept, by which tools see it and dumps name it.
+//! CREATE EXTENSION and DROP EXTENSION. The functions of an extension are built in, so only a record is stored, for
+//! tools and dumps.
 
 use std::sync::Arc;
 

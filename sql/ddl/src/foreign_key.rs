@@ -1,4 +1,4 @@
-//! FOREIGN KEY: from syntax to descriptors, existing rows, and what depends on a referenced key.
+//! FOREIGN KEY: building its descriptor, validating existing rows, and the dependents of a referenced key.
 
 use std::sync::Arc;
 

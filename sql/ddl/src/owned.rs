@@ -1,4 +1,4 @@
-//! What belongs to a role: changes of owner, REASSIGN OWNED, DROP OWNED, and why a role cannot be dropped.
+//! Ownership: changes of owner, REASSIGN OWNED, DROP OWNED, and the dependencies that prevent DROP ROLE.
 
 use std::sync::Arc;
 

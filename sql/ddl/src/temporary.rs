@@ -1,4 +1,4 @@
-//! Temporary objects: their schema, ON COMMIT, and their end.
+//! Temporary objects: their schema, ON COMMIT actions, and their removal.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Catalog and DDL on the in-memory engine: what statements answer, and what the catalog holds afterwards.
+//! Tests of the catalog and DDL on the in-memory engine: results of statements, and the catalog afterwards.
 
 use std::sync::Arc;
 

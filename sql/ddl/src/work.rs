@@ -1,4 +1,4 @@
-//! [`Work`]: one running DDL statement. Locks, names, and the catalog as changed so far.
+//! [`Work`]: the state of one running DDL statement: locking, name resolution, and the catalog as changed so far.
 
 use std::cell::RefCell;
 use std::sync::Arc;

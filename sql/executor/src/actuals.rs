@@ -1,4 +1,4 @@
-//! What operators really did, for EXPLAIN ANALYZE.
+//! Instrumentation of operators, for EXPLAIN ANALYZE.
 
 use super::context::Context;
 use super::operators::Operator;

@@ -1,4 +1,4 @@
-//! From [`Plan`] to compiled operators and expressions.
+//! Compilation of a [`Plan`] to operators and expressions.
 
 mod expression;
 mod wanted;

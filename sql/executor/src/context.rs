@@ -1,4 +1,4 @@
-//! [`Context`]: what is alive during one execution, beside the operators.
+//! [`Context`]: the state of one execution that its operators share.
 
 use hashbrown::HashMap;
 use std::cell::{Cell, OnceCell, RefCell};

@@ -1,5 +1,5 @@
-//! The seam for a second engine: it takes over parts of plans that read much, from copies of the tables in another form. The row
-//! engine can run every plan, and does so whenever the other one cannot answer.
+//! The interface to a second engine, which runs the subplans that read many rows, from its own copies of the tables.
+//! The row engine can run every plan, and is the fallback.
 
 use std::any::Any;
 use std::sync::Arc;

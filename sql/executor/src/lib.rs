@@ -12,9 +12,9 @@
 //! - An operator fills a row of its caller's: no allocation per row on its own account.
 //! - Expressions read the operator's input row. Rows of enclosing queries lie on a stack in `Context`: a
 //!   subquery or the right side of a lateral join runs with the row pushed.
-//! - Sorts and materialised results spill to temporary files beyond `work_mem`. Hash tables (joins,
-//!   aggregates, DISTINCT, set operations, IN) cannot; beyond what the server has for all of them
-//!   ([`HashMemory`]) they end their statement with 53200.
+//! - Sorts and materialised results spill to temporary files beyond `work_mem`. Hash tables share one limit
+//!   ([`HashMemory`]). Beyond it, joins, GROUP BY, DISTINCT and UNION spill to partitions, and the others end their
+//!   statement with 53200.
 //! - Every loop over rows polls the interrupt flag, through the cursor loops of the scans and in each loop
 //!   that runs over rows in memory.
 

@@ -1,4 +1,4 @@
-//! [`HashMemory`]: what the hash tables of all statements of a server may take together.
+//! [`HashMemory`]: the server-wide memory limit for the hash tables of all statements.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

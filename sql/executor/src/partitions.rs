@@ -1,4 +1,4 @@
-//! Rows set aside by the hash of their keys, when a hash table may not grow any more.
+//! Grace-hash partitioning for joins and aggregates that exceed their memory.
 //!
 //! Rows with equal keys come to the same partition, so that each partition can be worked on by itself, with a
 //! fraction of the memory; one that is still too much is partitioned again by other bits of the hash. (Grace hash

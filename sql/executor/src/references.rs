@@ -1,9 +1,9 @@
-//! What one execution knows of foreign keys: references still to be found, and referenced keys that it took away.
+//! Foreign key state of one execution: references not yet found, and referenced keys that it deleted or changed.
 //!
-//! A new reference is looked up at once. One that is not found is kept and looked up again when the statement has done all
-//! its work, since a later row of the same statement may be what it refers to. A key taken away is locked and kept: what is
-//! done about rows that refer to it is left to the [`StatementRunner`](super::StatementRunner). So is the
-//! key that a reference of a deferrable constraint did not find: it may still come before the commit.
+//! A new reference is looked up at once. One that is not found is kept and looked up again when the statement has done
+//! all its work, since a later row of the same statement may be what it refers to. A deleted key is locked and
+//! recorded, and the rows that refer to it are left to the [`StatementRunner`](super::StatementRunner). So is the key
+//! that a reference of a deferrable constraint did not find: it may still come before the commit.
 
 use std::cell::RefCell;
 use std::collections::{HashMap, HashSet};

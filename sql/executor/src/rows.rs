@@ -1,4 +1,4 @@
-//! Rows set aside: in memory up to a limit, in a temporary file beyond.
+//! Row storage that spills: in memory up to a limit, in a temporary file beyond it.
 //!
 //! A temporary file has no name once it is open, so nothing is left behind however the process ends. Each row
 //! is written as the number of its values, then per value a tag byte, a length and the bytes of

@@ -1,4 +1,4 @@
-//! [`StatementRunner`]: the executor's way to statements other than its own.
+//! [`StatementRunner`]: the interface through which the executor runs nested statements.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! [`Scroll`]: rows of a cursor, which may be asked for in any order.
+//! [`Scroll`]: the rows of a scrollable cursor.
 
 use super::hash::row_bytes;
 use super::rows::RowBuffer;

@@ -1,5 +1,5 @@
-//! Deferrable UNIQUE and PRIMARY KEY constraints. Their indexes let several rows have one key; whether more than one is left
-//! is looked at when the statement or the transaction ends (`session::deferred`).
+//! Deferrable UNIQUE and PRIMARY KEY constraints. Their indexes accept duplicates, which are checked when the statement
+//! or the transaction ends (`session::deferred`).
 
 use super::Context;
 use crate::error::Result;

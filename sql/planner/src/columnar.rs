@@ -1,4 +1,4 @@
-//! The choice between the row engine and the columnar engine, for each subtree of a query that reads much.
+//! Engine selection: the row engine or the columnar engine, for each subtree of a query that reads many rows.
 //!
 //! From the top down, a subtree is planned twice: for rows, and without indexes and key orders. It becomes a columnar part if the engine
 //! accepts the second plan and is estimated to run it faster. Otherwise its top operator stays with the row engine, and the choice is made

@@ -1,4 +1,4 @@
-//! What planning needs from its surroundings, and what it hands back.
+//! The planner's inputs and its result.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! CTEs that are read once, have no effects and were not asked to be materialized are merged into the
-//! query that reads them, as Postgres does since version 12: predicates can then reach into them.
+//! CTE inlining. A CTE that is read once, has no side effects and is not declared MATERIALIZED is merged into the query
+//! that reads it, as in PostgreSQL since version 12, so that predicates can be pushed into it.
 
 use crate::binder::logical::Rel;
 use crate::binder::scalar::{ColumnId, Scalar};

@@ -1,4 +1,4 @@
-//! Subqueries in WHERE → joins.
+//! Decorrelation: turns subqueries in WHERE into joins.
 //!
 //! - `[NOT] EXISTS (q)` becomes a semi or anti join on the predicates of `q` that read outer columns.
 //! - `x IN (q)` becomes a semi join; `x NOT IN (q)` an anti join, but only where neither side can be NULL

@@ -1,4 +1,4 @@
-//! EXPLAIN: a plan in Postgres' shape.
+//! EXPLAIN: shows a plan with PostgreSQL's node names and layout.
 //!
 //! Filters and projections are shown as part of the operator below them, and an index join as a nested
 //! loop over an index scan: that is how Postgres runs the same thing.

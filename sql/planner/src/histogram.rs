@@ -1,4 +1,4 @@
-//! Where a value lies between two bounds of a histogram.
+//! Interpolation of a value within a histogram bucket.
 
 use crate::types::Datum;
 

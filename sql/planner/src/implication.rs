@@ -1,6 +1,6 @@
-//! Whether predicates imply another one: what a partial index may be used for.
+//! Predicate implication, which decides whether a partial index can be used.
 //!
-//! The answer is a safe guess: what is not recognised is not implied.
+//! The test is conservative: an unrecognised form counts as not implied.
 
 use super::column_set::ColumnSet;
 use super::simplify::{comparison, rejects_null};

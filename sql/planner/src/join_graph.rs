@@ -1,4 +1,4 @@
-//! A tree of joins as a graph: leaves, what joins them, and what must come before what.
+//! The join graph: leaves, join conditions, and constraints on the join order.
 //!
 //! Inner joins reorder freely. The right side of a left, semi or anti join is a leaf too, which may be
 //! joined at any time after the leaves that its condition reads: those joins commute with inner joins on

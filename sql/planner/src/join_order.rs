@@ -1,5 +1,5 @@
-//! Which joins, in which order: dynamic programming over sets of leaves while they are few, greedy beyond.
-//! Only numbers are handled here; the plan of the order chosen is built by [`super::join`].
+//! Join ordering: dynamic programming over sets of leaves while they are few, greedy beyond. Only numbers are handled
+//! here; the plan of the order chosen is built by [`super::join`].
 
 use hashbrown::HashMap;
 

@@ -1,4 +1,4 @@
-//! Bound statement → [`Plan`].
+//! The planner: turns a bound statement into a [`Plan`].
 //!
 //! 1. CTEs that are read once are merged into their reader (`ctes`).
 //! 2. Predicates move down, outer joins become inner ones, subqueries become joins (`pushdown`,

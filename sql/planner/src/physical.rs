@@ -1,4 +1,4 @@
-//! [`Rel`] → [`Plan`]: picks the operators and wires their columns.
+//! Physical planning, from [`Rel`] to [`Plan`]: chooses the operators and maps their columns.
 
 use super::Planner;
 use super::column_set::ColumnSet;

@@ -1,5 +1,5 @@
-//! Moves predicates to where they can first be decided, turns outer joins whose NULL rows are rejected
-//! into inner ones, and subqueries in predicates into joins ([`super::decorrelate`]).
+//! Predicate pushdown. Moves predicates to the lowest operator that can evaluate them, turns outer joins whose NULL
+//! rows are rejected into inner ones, and subqueries in predicates into joins ([`super::decorrelate`]).
 
 use super::Planner;
 use super::column_set::ColumnSet;

@@ -1,4 +1,4 @@
-//! Index searches: which predicates an index can answer by equality on its leading columns and a range on what follows.
+//! Index conditions: matches predicates to an index, by equality on its leading columns and a range on the next.
 //!
 //! The other side of a comparison may be of another type of the column's family ([`crate::types::search_fit`]), and any
 //! value that stays the same during the search: a parameter, a stable function, a subquery that is run once.

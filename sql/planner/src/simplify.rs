@@ -1,4 +1,4 @@
-//! Predicates: substitution, OR factoring, and which of them reject NULLs.
+//! Predicate simplification: substitution, OR factoring, and the test for NULL rejection.
 
 use super::column_set::ColumnSet;
 use crate::binder::constant;

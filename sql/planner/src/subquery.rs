@@ -1,4 +1,4 @@
-//! Subqueries that stay in expressions.
+//! Subplans: subqueries that remain in expressions after decorrelation.
 //!
 //! An uncorrelated subquery is planned and run once, even if its predicate was copied: an UPDATE tests its WHERE again on a
 //! row that has changed, and must not take another job from a queue then. EXISTS gets a second plan, a hash set of all keys

@@ -1,4 +1,4 @@
-//! Sessions and what they run: the source of `pg_stat_activity`, and the target of cancel and terminate.
+//! Session activity: the source of `pg_stat_activity`, and the target of cancel and terminate.
 
 use hashbrown::HashMap;
 use std::sync::Arc;

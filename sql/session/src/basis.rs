@@ -1,5 +1,5 @@
-//! What a plan depends on: settings of its session, and the catalog objects that planning read. While both are unchanged,
-//! the plan is valid.
+//! Plan dependencies: the settings of its session, and the catalog objects that planning read. While both are
+//! unchanged, the plan is valid.
 
 use std::sync::{Arc, Weak};
 

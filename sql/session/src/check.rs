@@ -1,4 +1,4 @@
-//! `alluvium_check`: what it goes through, and the rows that it answers.
+//! `alluvium_check`: the consistency check of tables, and its result rows.
 
 use std::sync::Arc;
 

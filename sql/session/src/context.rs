@@ -1,4 +1,4 @@
-//! [`SessionContext`]: what statements, functions and system views of one session share.
+//! [`SessionContext`]: the session state shared by statements, functions and system views.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};

@@ -1,4 +1,4 @@
-//! Deferred constraints: what has to hold at commit, or when SET CONSTRAINTS … IMMEDIATE asks for it.
+//! Deferred constraints, checked at commit or by SET CONSTRAINTS … IMMEDIATE.
 //!
 //! A check is kept as the key that it is about, not as the row that raised it, and looks at the tables as they are when it is
 //! made. So nothing has to be taken back on ROLLBACK TO SAVEPOINT: a check whose reason is gone holds.

@@ -1,4 +1,5 @@
-//! The first password of the superuser `postgres`, without which nobody could log in to a new database that asks for one.
+//! The initial password of the superuser `postgres`. A new database that requires passwords needs it for the first
+//! login.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Referential actions: what happens to rows that refer to keys which a statement has deleted or changed.
+//! Referential actions: the effect of a deleted or changed key on the rows that refer to it.
 //!
 //! As in Postgres, each action is a statement of its own. It sees every commit so far, and privileges are not checked.
 //! Actions run after the statement that removed the keys, in the order in which the keys were removed; the actions that

@@ -1,5 +1,5 @@
-//! The roles of a session: the one that logged in, SET SESSION AUTHORIZATION, SET ROLE, and the schemas that its role may look
-//! into.
+//! Session identity: the login role, SET SESSION AUTHORIZATION, SET ROLE, and the schemas that the current role may
+//! search.
 
 use syntax::ast::{OptionValue, SettingValue};
 

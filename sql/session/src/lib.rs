@@ -1,5 +1,5 @@
-//! Sessions: what happens between two messages of a client. Statements, transaction blocks, prepared
-//! statements, portals, cursors, settings; no sockets. The crate `wire` drives it:
+//! Sessions: the state of a connection between client messages. Statements, transaction blocks, prepared statements,
+//! portals, cursors, settings; no sockets. The crate `wire` drives it:
 //!
 //! ```text
 //! Query:    parse_script → for each: run_statement → fetch … → end_statement_group

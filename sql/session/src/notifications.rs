@@ -7,8 +7,9 @@
 //! NOTIFY → Announcements ─ commit → Channels::queue ─ durable → Inbox of each listener ─ between transactions → client
 //! ```
 //!
-//! While a commit's place is not known yet, later ones wait for it: it cannot lie before the end of the durable log as it was
-//! when the commit began. Whoever ends such a commit passes on what has waited for it.
+//! While a commit's place is not known yet, later ones wait for it: it cannot lie before the end of the durable log as
+//! it was when the commit began. The session that completes such a commit delivers the notifications that waited for
+//! it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;

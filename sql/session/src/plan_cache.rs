@@ -1,18 +1,19 @@
 //! The plan cache: one for all sessions of a server.
 //!
-//! **What identifies a statement:** its text, the types that its client gave for the parameters, and the surroundings of
-//! the session ([`Surroundings`]: database, search path, settings that planning reads).
+//! **Key:** the statement's text, the types that its client gave for the parameters, and the environment of the session
+//! ([`Surroundings`]: database, search path, settings that planning reads).
 //!
 //! **Plain statements** (simple protocol) are looked up as they are written, literals included. Only where literals are
 //! mere values of point work (`… WHERE id = 5`, `INSERT … VALUES (1, 'a')`) may the next statement differ in them: they
 //! become parameters, with the types that the literals have (`syntax::shape`).
 //!
-//! **When an entry dies:** it remembers every relation that it was planned with, by OID and version ([`Basis`]). It is used
-//! only if all of them are the same in the catalog of the session that asks; another table's DDL does not touch it.
+//! **Invalidation:** an entry records every relation that it was planned with, by OID and version ([`Basis`]). It is
+//! used only if all of them are the same in the catalog of the session that asks; another table's DDL does not touch
+//! it.
 //!
-//! **When it is made:** when the statement comes a second time. Those that never come again take no room.
+//! **Admission:** an entry is made when its statement is seen a second time, so one-off statements take no room.
 //!
-//! **Which plan runs:** see [`Prepared::choose`](super::prepared::Prepared).
+//! **Choice of plan:** see [`Prepared::choose`](super::prepared::Prepared).
 
 use std::hash::{BuildHasher, Hash, Hasher};
 use std::sync::Arc;

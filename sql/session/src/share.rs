@@ -1,4 +1,4 @@
-//! Shares of queries that run on other computes: read at their snapshot, without a session.
+//! Query fragments received from other computes. They run at the sender's snapshot, without a session.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Plain statements, as the simple protocol sends them. One that is in the plan cache runs without being parsed or
-//! planned; its columns are told only once its tables are locked, so that they are those of the rows.
+//! The simple query protocol. A statement in the plan cache runs without being parsed or planned. Its columns are
+//! described only after its tables are locked, so that the description matches the rows.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What statements have cost, by their shape: the source of `pg_stat_statements`.
+//! Execution statistics by normalised statement: the source of `pg_stat_statements`.
 
 use std::hash::BuildHasher;
 use std::sync::Arc;

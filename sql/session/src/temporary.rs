@@ -1,4 +1,4 @@
-//! The end of temporary objects: at commit, with DISCARD, with the session, and after a crash.
+//! Cleanup of temporary objects: at commit, on DISCARD, at the end of the session, and after a crash.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Settings: values, scopes, what the client is told. Expected texts are PostgreSQL 15's.
+//! Settings: values, scopes, reports to the client. Expected texts are PostgreSQL 15's.
 
 use super::{Scope, Settings};
 

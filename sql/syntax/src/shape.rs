@@ -1,4 +1,4 @@
-//! Plain statements that differ only in their values: their text with `$1`, `$2` … in place of literals.
+//! Auto-parameterisation of simple-protocol statements: their text with `$1`, `$2` … in place of literals.
 //!
 //! [`shape`] reads the tokens and says nothing of what a literal means; [`takes_values`] looks at the syntax tree and tells
 //! whether each parameter stands where a value is compared with or assigned to something, so that a parameter of the

@@ -1,5 +1,4 @@
-//! Conversions between types: which there are (`pg_cast` and the conversions through text), in which contexts,
-//! and what they do.
+//! Casts: the available conversions (`pg_cast` and those through text), their contexts, and their implementations.
 
 mod apply;
 mod modifier;

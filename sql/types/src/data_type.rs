@@ -1,4 +1,4 @@
-//! [`DataType`]: which type a value has, with its modifier.
+//! [`DataType`]: the type of a value, with its modifier.
 
 /// The base types. Discriminants are PostgreSQL's type OIDs (`pg_type.oid`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]

@@ -1,5 +1,5 @@
-//! Encodings of clients. Everything here is UTF-8; what a client sends and gets in a single-byte encoding is converted where
-//! it enters and leaves. `encodings.txt` says which characters the upper half of each has, where it differs from Latin 1.
+//! Client encodings. The server uses UTF-8 only, and converts single-byte encodings on input and output.
+//! `encodings.txt` lists the characters in the upper half of each encoding that differ from Latin 1.
 
 use std::borrow::Cow;
 use std::sync::LazyLock;

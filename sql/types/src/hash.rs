@@ -1,4 +1,4 @@
-//! Values as keys of hash tables: equality and hashes that agree with each other and with `=`.
+//! Hash keys: equality and hashes that agree with each other and with `=`.
 
 use std::hash::{BuildHasher, Hash, Hasher};
 

@@ -1,4 +1,4 @@
-//! The modifier of interval: which fields it has, and digits of its seconds. As PostgreSQL keeps it in `atttypmod`.
+//! The type modifier of interval: its fields and the precision of its seconds, encoded as in PostgreSQL's `atttypmod`.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! Rows as values: a [`Record`] knows the names and types of its columns, as PostgreSQL's composite values do. JSON
+//! Row types: a [`Record`] knows the names and types of its columns, as PostgreSQL's composite values do. JSON
 //! functions, output and `(row).column` read them there.
 
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! A search by a value's place finds what comparing each value finds.
+//! Tests of cross-type search keys: a search finds the same values as a comparison with each.
 
 use super::{Place, SearchEnd, SearchFit, place, search_fit};
 use crate::functions::{EvalContext, Overloads};

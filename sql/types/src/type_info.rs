@@ -1,4 +1,4 @@
-//! What `pg_type` says of each type, and types by name.
+//! Type metadata, as in `pg_type`, and the lookup of types by name.
 
 use super::extension::{self, ExtensionType};
 use super::{BaseType, DataType, IntervalFields, custom};

@@ -1,4 +1,4 @@
-//! An engine in memory, for tests of everything above [`crate::store`]: the same contract as `compute`'s,
+//! An in-memory storage engine, for tests of everything above [`crate::store`]: the same contract as `compute`'s,
 //! without pages and log, and the oracle that `compute` is compared with.
 
 mod cursor;

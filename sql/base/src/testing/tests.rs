@@ -1,4 +1,4 @@
-//! The contract of [`crate::store`] as the in-memory engine keeps it.
+//! Tests of the in-memory engine against the contract of [`crate::store`].
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What belongs to the whole cluster or to the session: databases, roles, settings, activity, locks.
+//! System views of the cluster and the session: databases, roles, settings, activity, locks.
 
 use std::sync::Arc;
 

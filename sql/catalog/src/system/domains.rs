@@ -1,4 +1,4 @@
-//! What `information_schema` says of domains.
+//! Views of `information_schema` about domains.
 
 use super::SystemContext;
 use super::information_schema::{schema, sizes, type_name, visible_tables};

@@ -1,4 +1,4 @@
-//! Extensions: those created, and those that could be.
+//! System views of installed and available extensions.
 
 use super::SystemContext;
 use super::rows::{Rows, row, system_views};

@@ -1,4 +1,4 @@
-//! How values are indexed: `pg_am`, `pg_opclass`, `pg_opfamily`, `pg_amop`.
+//! Access methods and operator classes: `pg_am`, `pg_opclass`, `pg_opfamily`, `pg_amop`.
 
 use super::SystemContext;
 use super::routines::operators;

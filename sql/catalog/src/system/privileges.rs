@@ -1,4 +1,4 @@
-//! `pg_default_acl`: what ALTER DEFAULT PRIVILEGES has set.
+//! `pg_default_acl`: the privileges set by ALTER DEFAULT PRIVILEGES.
 
 use super::SystemContext;
 use super::rows::{Rows, acl_items, row, system_views};

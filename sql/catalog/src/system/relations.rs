@@ -1,4 +1,4 @@
-//! Relations and what belongs to them: `pg_class`, `pg_attribute`, `pg_index`, `pg_constraint` and more.
+//! System catalogs of relations: `pg_class`, `pg_attribute`, `pg_index`, `pg_constraint` and more.
 
 use super::SystemContext;
 use super::depend::pg_depend;

@@ -1,4 +1,4 @@
-//! Building the rows of system views by column name, and declaring the views.
+//! Declaration of system views, and construction of their rows by column name.
 
 use std::sync::Arc;
 

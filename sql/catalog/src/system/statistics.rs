@@ -1,4 +1,4 @@
-//! What has happened to tables and indexes: `pg_stat_…_tables`, `pg_statio_…` and the like.
+//! Statistics views of tables and indexes: `pg_stat_…_tables`, `pg_statio_…` and the like.
 //!
 //! Reads and writes are not counted for each table, so those columns are NULL; numbers of rows are estimated from the tree.
 

@@ -1,4 +1,4 @@
-//! Types and what hangs on them: `pg_type`, `pg_cast`, `pg_collation`, `pg_language`.
+//! System catalogs of types: `pg_type`, `pg_cast`, `pg_collation`, `pg_language`.
 
 use super::SystemContext;
 use super::operator_classes::operator_class;

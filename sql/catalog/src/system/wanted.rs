@@ -1,7 +1,7 @@
-//! Which relations a reader of a system view asks for.
+//! Filter pushdown into system views: restricts a scan to the relations that its filter names.
 //!
 //! Drivers describe one table at a time, by its OID or name. Then only that table's rows are computed, not those of all
-//! tables. What is computed may still be more than was asked for: the reader's filter decides.
+//! tables. The scan may still return extra rows, which the filter removes.
 
 use std::sync::Arc;
 

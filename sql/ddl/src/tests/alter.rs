@@ -1,4 +1,4 @@
-//! ALTER TABLE and CREATE INDEX over rows: what they check, and that every tree agrees with the rows after.
+//! ALTER TABLE and CREATE INDEX on tables with rows: validation, and consistency of all trees afterwards.
 
 use super::*;
 use crate::store::{Direction, KeyRange};

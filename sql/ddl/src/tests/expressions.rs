@@ -1,4 +1,4 @@
-//! What needs the binder: views, defaults and checks over rows, changes of type, CREATE TABLE AS.
+//! DDL that uses the binder: views, defaults and checks over rows, changes of type, CREATE TABLE AS.
 
 use super::alter::{Data, pairs};
 use super::*;

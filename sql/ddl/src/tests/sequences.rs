@@ -1,4 +1,4 @@
-//! Sequences: values, limits, caches, and what a crash may cost.
+//! Sequences: values, limits, caches, and values lost in a crash.
 
 use std::sync::Arc;
 

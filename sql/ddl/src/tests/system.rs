@@ -1,4 +1,4 @@
-//! System views: every row fits its declaration, and what psql asks about is there.
+//! System views: every row fits its declaration, and the rows that psql reads exist.
 
 use super::*;
 use crate::functions::SessionFunction as F;

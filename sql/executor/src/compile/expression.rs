@@ -1,4 +1,4 @@
-//! From [`Expr`] to [`CompiledExpr`].
+//! Compilation of [`Expr`] to [`CompiledExpr`].
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Which relations a filter over a system view asks for.
+//! Filter pushdown into system views: finds the relation OIDs or names that a filter compares with.
 
 use super::expression::columns_read;
 use crate::catalog::SystemView;

@@ -1,4 +1,4 @@
-//! COPY FROM: bytes become rows of a table.
+//! COPY FROM: parses input and writes the rows to a table.
 
 use std::borrow::Cow;
 

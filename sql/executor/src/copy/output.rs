@@ -1,4 +1,4 @@
-//! COPY TO: rows become bytes.
+//! COPY TO: formats rows as bytes.
 
 use super::binary::{write_end, write_header, write_tuple};
 use super::{CopyFormat, CopyOptions, Header};

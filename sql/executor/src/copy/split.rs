@@ -1,4 +1,4 @@
-//! Lines out of a byte stream, and fields out of a line.
+//! Splitting of COPY input into lines and fields.
 
 use std::borrow::Cow;
 

@@ -1,4 +1,4 @@
-//! COPY FROM and TO: formats, cut anywhere, and errors with their places.
+//! Tests of COPY FROM and TO: formats, input split at any byte, and the positions of errors.
 
 use std::sync::Arc;
 

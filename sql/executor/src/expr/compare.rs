@@ -1,4 +1,4 @@
-//! Order of values, with the common representations first.
+//! Comparison of values, with fast paths for the common representations.
 
 use std::cmp::Ordering;
 

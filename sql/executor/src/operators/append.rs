@@ -1,4 +1,4 @@
-//! Inputs one after the other.
+//! Append: the rows of several inputs, one input after the other.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Parts of plans that another engine runs, and the way back from it.
+//! Subplans that the columnar engine runs, and their fallback to the row engine.
 
 use std::sync::Arc;
 

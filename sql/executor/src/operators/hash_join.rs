@@ -1,5 +1,5 @@
-//! Hash joins: the right side is the table, the left side probes it. When the table would take too much memory,
-//! both sides are set aside in partitions, and these are joined one after another.
+//! Hash joins: the right side is the build side, the left side probes. When the hash table would exceed its memory,
+//! both sides spill to partitions, which are joined one after another.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! For each left row, rows of a table by index.
+//! Index nested-loop joins: an index lookup for each left row.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Scans of an index that holds every column that is asked for: the rows themselves are not read.
+//! Index-only scans: the index holds every requested column, so the table is not read.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Scans by the terms of an inverted index: the entries of each term are the keys of its rows in order, so that lists are
-//! intersected or merged as they are read, and rows come in the order of their keys.
+//! Scans of inverted (GIN) indexes. The entries of a term are the keys of its rows in order, so lists are intersected
+//! or merged as they are read, and rows come in key order.
 
 use std::ops::Bound;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The operators. Each file holds one: its compiled form (`…CompiledExpr`, shared by executions) and its running one.
+//! The operators. Each file holds one: its compiled form (`…Code`, shared by executions) and its running one.
 
 mod aggregate;
 mod append;

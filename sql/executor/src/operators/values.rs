@@ -1,4 +1,4 @@
-//! Rows that need no table: VALUES, constants, system views.
+//! Row sources other than tables: VALUES, constants, system views.
 
 use std::sync::Arc;
 use std::vec::IntoIter;

@@ -1,4 +1,4 @@
-//! [`TableAccess`]: everything that one version of a table needs to be written to.
+//! [`TableAccess`]: the state needed to write to one version of a table.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Rows of a table as bytes, and single columns of them back as values.
+//! Row codec: encodes the rows of a table, and decodes single columns.
 
 use storage::row::{Field, MalformedRow, RowEncoder, RowLayout, RowReader};
 

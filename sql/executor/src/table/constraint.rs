@@ -1,4 +1,4 @@
-//! Violations of constraints, worded as Postgres words them. Their details show only values that the current role may read.
+//! Constraint violation errors, in PostgreSQL's wording. Their details show only values that the current role may read.
 
 use crate::catalog::Table;
 use crate::error::{Result, SqlError, SqlState};

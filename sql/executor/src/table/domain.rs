@@ -1,4 +1,4 @@
-//! The rules that values of domains obey: NOT NULL, and CHECK conditions over VALUE.
+//! Domain constraints: NOT NULL, and CHECK conditions over VALUE.
 
 use crate::binder::{ScalarColumns, bind_scalar};
 use crate::catalog::{Catalog, Check, CustomType, Domain, Oid};

@@ -1,4 +1,4 @@
-//! [`ForeignKeyAccess`]: one FOREIGN KEY with what it takes to look a reference up and to lock what it refers to.
+//! [`ForeignKeyAccess`]: lookup and locking of the referenced keys of one FOREIGN KEY.
 //!
 //! **Locks.** A reference holds a *key lock*: a row lock, shared, on the referenced key with [`KEY_LOCK`] behind it. A
 //! statement that removes the key (DELETE, an UPDATE of its columns, FOR UPDATE) holds it exclusively, beside the row's own lock. An

@@ -1,4 +1,4 @@
-//! Long values, apart from their rows.
+//! Out-of-line storage of long values, the counterpart of PostgreSQL's TOAST.
 //!
 //! A value of more than [`LONG_BYTES`] makes its row long, and every change of the row would write it again. So the row
 //! keeps the value compressed, if it is short then; otherwise the value goes to the table's *tree of long values* under

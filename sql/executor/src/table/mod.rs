@@ -1,5 +1,5 @@
-//! Tables over trees: how a row and its index entries become keys and values, and what it takes to insert,
-//! change or delete a row with everything that hangs on it.
+//! Table storage: the encoding of rows and index entries as keys and values of trees, and their insertion, update and
+//! deletion.
 //!
 //! ```text
 //! table tree   key   = primary key columns (ASC NULLS LAST), or the row id, 8 bytes big endian

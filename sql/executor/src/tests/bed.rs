@@ -1,4 +1,4 @@
-//! What the tests stand on: a store, tables, shorthand for plans and expressions.
+//! Test fixtures: a store, tables, shorthand for plans and expressions.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Hash tables that may not grow: what is set aside gives the same rows.
+//! Spilling: hash operators return the same rows when they exceed their memory.
 
 use std::sync::Arc;
 

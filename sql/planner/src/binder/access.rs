@@ -1,7 +1,7 @@
-//! [`Accesses`]: what a statement needs rights for, noted while its names are resolved.
+//! [`Accesses`]: the privileges that a statement requires, collected during name resolution.
 //!
-//! Each occurrence of a relation is opened with the ids of its columns; references to columns note their ids. What stands
-//! in a view is noted apart, since the view's owner must be allowed to do it, not its reader.
+//! Each occurrence of a relation is opened with the ids of its columns; references to columns note their ids. Accesses
+//! inside a view are kept separately, because they are checked against the view's owner.
 
 use super::scalar::{ColumnId, Scalar};
 use crate::catalog::acl::Privileges;

@@ -1,4 +1,4 @@
-//! COLLATE, and orders by a language, which are refused: text is ordered by its bytes.
+//! COLLATE. Ordering by a linguistic collation is refused, because text is ordered by its bytes.
 //!
 //! Equality does not depend on a collation here (see [`crate::catalog::collation`]), so a statement is only looked through when
 //! it reads a table that has a column of a language: for sorts, comparisons by `<` and the like, and smallest and largest values

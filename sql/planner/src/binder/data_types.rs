@@ -1,4 +1,4 @@
-//! Type names → [`DataType`].
+//! Resolution of type names to [`DataType`].
 
 use std::num::{IntErrorKind, ParseIntError};
 

@@ -1,4 +1,4 @@
-//! GROUP BY: keys, grouping sets, and the rule that nothing else may be read above.
+//! GROUP BY: keys, grouping sets, and the check for ungrouped columns.
 
 use syntax::ast::{Expr, ExprKind, Grouping, Select};
 

@@ -1,5 +1,4 @@
-//! Names and types: syntax tree → `Rel` and `Scalar`, every name resolved and every coercion
-//! explicit, by Postgres' rules.
+//! The binder: syntax tree → `Rel` and `Scalar`, every name resolved and every coercion explicit, by Postgres' rules.
 //!
 //! One `Binder` binds one statement. A query level is a `names::Scope` (its FROM's names, the level
 //! around it) and a `names::Level` (aggregates, window calls and set-returning calls met so far, which

@@ -1,5 +1,5 @@
-//! Named arguments, `make_interval(days => 10)`: brought into the order of the signature. Known are the functions that
-//! Postgres' documentation calls this way.
+//! Named arguments, as in `make_interval(days => 10)`: reordered to match the signature. They are supported for the
+//! functions that PostgreSQL's documentation calls this way.
 
 use syntax::ast::{Argument, Expr, ExprKind, Literal, Pos};
 

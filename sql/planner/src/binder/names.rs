@@ -1,4 +1,4 @@
-//! Namespaces and scopes: what a name in an expression can mean.
+//! Namespaces and scopes, for the resolution of names in expressions.
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Functions in FROM whose columns the query names: `json_to_recordset(…) AS t (a int, b text)` and
+//! Record-returning functions in FROM: `json_to_recordset(…) AS t (a int, b text)` and
 //! `json_populate_recordset(NULL::table, …)`.
 //!
 //! Each gives JSON objects; their members become columns by [`crate::functions::member_function`].

@@ -1,5 +1,5 @@
-//! The places where a recursive term may refer to its own query. Elsewhere, iterating over the working table need not reach a
-//! fixed point.
+//! Validation of recursive queries: the places where a self-reference is allowed. Elsewhere, iterating over the working
+//! table need not reach a fixed point.
 
 use super::logical::Rel;
 use super::scalar::Scalar;

@@ -1,4 +1,4 @@
-//! What the binder asks of [`crate::functions`] and [`crate::types`].
+//! Helpers for function and type resolution, over [`crate::functions`] and [`crate::types`].
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Rows as values: a relation's name as an expression, `(row).column`, subscripts.
+//! Composite values: a relation's name as an expression, `(row).column`, subscripts.
 //!
 //! A row of FROM becomes a [`Scalar::Record`] that knows its columns' names. On the side of an outer join that may have
 //! no row it is NULL there: this is seen from a column that is never NULL in a row (a table's key, else a computed marker).

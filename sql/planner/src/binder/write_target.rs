@@ -1,4 +1,4 @@
-//! What INSERT, UPDATE, DELETE and MERGE write to: a table, maybe seen through views.
+//! The target relation of INSERT, UPDATE, DELETE and MERGE: a table, directly or through updatable views.
 //!
 //! A view can be written to when each of its rows is one row of one table: it selects from one relation, with nothing but
 //! conditions. The statement is bound over the table itself; the view gives names to its columns, conditions that rows must meet

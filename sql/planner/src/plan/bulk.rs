@@ -1,4 +1,4 @@
-//! Whether a plan reads much and does nothing else.
+//! Classification of bulk plans: read-only, and above a cost threshold.
 
 use super::{Node, Plan};
 

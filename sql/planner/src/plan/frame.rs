@@ -1,4 +1,4 @@
-//! Window frames: which rows of its partition a window function reads, for each row.
+//! Window frames: the rows of its partition that a window function reads for each row.
 
 pub use syntax::ast::FrameExclusion;
 

@@ -1,5 +1,5 @@
-//! Plans: what the planner hands to the row engine (and, later, to the vectorised one), and what EXPLAIN
-//! prints. A plan is immutable and shared; everything that changes lives in the executor.
+//! Physical plans: the planner's output, which the engines run and EXPLAIN prints. A plan is immutable and shared;
+//! everything that changes lives in the executor.
 
 mod actuals;
 mod bulk;

@@ -1,5 +1,6 @@
-//! Whether a plan is point work: a handful of rows, either by its shape or by what the planner expects. Only such plans may begin on a
-//! thread that others wait for. There they may read so many rows and no more (`Session::fetch_quickly`): estimates can be wrong.
+//! Classification of point plans: those that touch a handful of rows, by their shape or by the planner's estimate. Only
+//! these may start on a socket thread. Estimates can be wrong, so the rows read there are limited
+//! (`Session::fetch_quickly`).
 
 use super::{Expr, IndexRange, Node, Plan, SubqueryKind};
 use crate::catalog::{Index, Table};

@@ -1,4 +1,4 @@
-//! Spellings that are no SQL, and occur in the definitions that catalog format 1 stored. Only stored text may have them.
+//! Legacy spellings in the definitions of catalog format 1. They are not SQL. Only stored text may have them.
 
 use base::error::Result;
 

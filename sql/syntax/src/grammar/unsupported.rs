@@ -1,4 +1,4 @@
-//! Statements that have no tree. They are known by their first keywords, and the rest is passed over.
+//! Unsupported statements. They are recognised by their first keywords, and the rest is skipped.
 
 use base::error::Result;
 

@@ -1,4 +1,4 @@
-//! Doing a conversion.
+//! Execution of casts.
 
 use std::sync::Arc;
 

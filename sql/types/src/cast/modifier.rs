@@ -1,4 +1,4 @@
-//! Fitting values to `varchar(n)`, `char(n)`, `numeric(p, s)` and the precision of times.
+//! Type modifiers: coercion of values to `varchar(n)`, `char(n)`, `numeric(p, s)` and the precision of times.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Adding intervals to moments. Infinite moments stay what they are.
+//! Interval arithmetic on timestamps. Infinite values are unchanged.
 
 use jiff::tz::TimeZone;
 

@@ -1,4 +1,4 @@
-//! The calendar.
+//! Calendar arithmetic.
 
 /// Microseconds of a second.
 pub const SECOND_US: i64 = 1_000_000;

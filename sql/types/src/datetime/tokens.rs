@@ -1,4 +1,4 @@
-//! Date and time input cut into tokens.
+//! Tokenizer for date and time input.
 
 /// A token of a date, time or timestamp.
 #[derive(Clone, Debug, PartialEq, Eq)]

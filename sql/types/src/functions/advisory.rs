@@ -1,4 +1,4 @@
-//! Signatures of advisory locks. The session takes them (`session::advisory`).
+//! Signatures of the advisory lock functions. The session implements them (`session::advisory`).
 
 use super::define::session;
 use super::{ScalarFunction, SessionFunction as F};

@@ -1,4 +1,5 @@
-//! Writing signatures: a call of [`scalar`] for each, and what differs from an immutable strict function.
+//! Builders of function signatures: [`scalar`] defines an immutable strict function, and modifiers change those
+//! properties.
 
 use super::{Body, EvalContext, ScalarFunction, SessionFunction, Volatility};
 use crate::error::{Result, SqlError};

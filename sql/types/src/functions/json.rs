@@ -1,4 +1,4 @@
-//! Taking documents apart: types, lengths, elements, members.
+//! JSON inspection functions: types, lengths, elements, members.
 
 use std::sync::Arc;
 

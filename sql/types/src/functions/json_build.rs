@@ -1,4 +1,4 @@
-//! Making documents: `to_json`, `json_build_object` and their kin.
+//! JSON constructors: `to_json`, `json_build_object` and similar functions.
 
 use std::sync::Arc;
 

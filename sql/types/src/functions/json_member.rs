@@ -1,4 +1,4 @@
-//! Members of JSON objects as SQL values: what `json_to_record` and `json_populate_record` make of a column.
+//! Conversion of JSON object members to column values, for `json_to_record` and `json_populate_record`.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Reaching into documents: `->`, `->>`, `#>`, `#>>`, `@>`, `?`, `-`, `#-`, `||`, and `jsonb_set`.
+//! JSON access and modification: `->`, `->>`, `#>`, `#>>`, `@>`, `?`, `-`, `#-`, `||`, and `jsonb_set`.
 //!
 //! json values are read as they were written: their text is cut, not printed anew.
 

@@ -1,4 +1,4 @@
-//! Running SQL/JSON paths: `jsonb_path_query` and its kin, `@?`, `@@`.
+//! SQL/JSON path functions: `jsonb_path_query` and its variants, `@?`, `@@`.
 
 mod run;
 

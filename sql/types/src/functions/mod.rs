@@ -1,4 +1,4 @@
-//! Functions, operators and aggregates: their signatures, how calls are resolved, and what they do.
+//! Functions, operators and aggregates: signatures, resolution of calls, and implementations.
 //!
 //! Built-in functions are entries of static tables, one for each topic ([`registry`]). Others are [`Routine`]s. A call is resolved
 //! among the [`Overloads`] that the catalog finds for its name, and bound trees and plans hold the result as a [`FunctionRef`].

@@ -1,5 +1,4 @@
-//! `to_date` and `to_timestamp` with a template: reading a text along the template's pieces. What its fields make
-//! together is the business of `fields`.
+//! `to_date` and `to_timestamp`: parsing of text by a template. `fields` combines the parsed fields into a value.
 
 mod fields;
 

@@ -2,8 +2,9 @@
 //! first.
 //!
 //! The `regex` crate finds where a match begins, in linear time. It takes the first alternative, though: where that may
-//! not be the longest, `fancy-regex` looks for the end from there. Back references and look-ahead are its business alone.
-//! A pattern that mixes greedy and lazy parts takes its longest or shortest match as a whole (`greediness`), found by a Pike VM.
+//! not be the longest, `fancy-regex` looks for the end from there. It alone handles back references and look-ahead. A
+//! pattern that mixes greedy and lazy parts takes its longest or shortest match as a whole (`greediness`), found by a
+//! Pike VM.
 
 mod greediness;
 mod translate;

@@ -1,4 +1,4 @@
-//! Signatures of `has_table_privilege` and its kin, with and without the role, by name and by OID.
+//! Signatures of `has_table_privilege` and similar functions, with and without the role, by name and by OID.
 
 use super::define::session;
 use super::{ScalarFunction, SessionFunction as F};

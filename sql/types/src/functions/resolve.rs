@@ -1,5 +1,5 @@
-//! Which function a call means: candidate selection as in PostgreSQL's manual, "Type Conversion", chapters
-//! 10.2 (operators), 10.3 (functions) and 10.5 (UNION, CASE and related constructs).
+//! Overload resolution: candidate selection as in PostgreSQL's manual, "Type Conversion", chapters 10.2 (operators),
+//! 10.3 (functions) and 10.5 (UNION, CASE and related constructs).
 
 use super::{Builtin, FunctionRef, Signature};
 use crate::error::{Result, SqlError, SqlState};

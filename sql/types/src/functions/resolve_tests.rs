@@ -1,4 +1,4 @@
-//! Which function a call means. Expectations are PostgreSQL 15's (`pg_typeof`, and its error messages).
+//! Tests of overload resolution. Expectations are PostgreSQL 15's (`pg_typeof`, and its error messages).
 
 use super::common_type;
 use crate::functions::EvalContext;

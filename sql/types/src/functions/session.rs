@@ -1,4 +1,4 @@
-//! Signatures of what the session answers: sequences, settings, identity, and the catalog's description of itself.
+//! Signatures of session functions: sequences, settings, identity, and catalog information.
 
 use super::define::{array, scalar, session};
 use super::{ScalarFunction, SessionFunction as F, TableFunction};

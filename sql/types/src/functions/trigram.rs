@@ -1,5 +1,4 @@
-//! Trigrams of words, as the extension `pg_trgm` defines them: how similar texts are, and what an inverted index finds
-//! `LIKE '%…%'` by.
+//! Trigrams of words, as the extension `pg_trgm` defines them: text similarity, and the index terms for `LIKE '%…%'`.
 //!
 //! A word is a run of letters and digits in lower case, with two blanks before it and one behind: "cat" has the trigrams
 //! "  c", " ca", "cat" and "at ".

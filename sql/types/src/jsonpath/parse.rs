@@ -1,4 +1,4 @@
-//! Reading a path.
+//! Parser of SQL/JSON paths.
 
 use serde_json::Number;
 

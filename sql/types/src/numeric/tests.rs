@@ -1,4 +1,4 @@
-//! What the golden files of functions do not reach: sizes around 128 bits, hashes, limits.
+//! Tests of numerics beyond the golden files: sizes around 128 bits, hashes, limits.
 
 use proptest::prelude::*;
 

@@ -1,4 +1,4 @@
-//! count, sum, avg, min, max, and the logical and bitwise ones.
+//! Basic aggregates: count, sum, avg, min, max, and the logical and bitwise ones.
 
 use std::cmp::Ordering;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Aggregates that keep what they see: string_agg, array_agg.
+//! Collecting aggregates: string_agg, array_agg.
 
 use std::sync::Arc;
 

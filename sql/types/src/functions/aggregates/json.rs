@@ -1,4 +1,4 @@
-//! Aggregates that make documents: json_agg, json_object_agg and their jsonb forms.
+//! JSON aggregates: json_agg, json_object_agg and their jsonb forms.
 
 #[cfg(test)]
 #[path = "json_tests.rs"]

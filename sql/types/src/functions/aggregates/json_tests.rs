@@ -1,4 +1,4 @@
-//! What the aggregates print, verified with PostgreSQL 15.
+//! Output of the JSON aggregates, verified with PostgreSQL 15.
 
 use super::*;
 use crate::types::text;

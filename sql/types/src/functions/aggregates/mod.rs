@@ -1,4 +1,4 @@
-//! Aggregates. DISTINCT, FILTER and ORDER BY are the executor's; states see only rows that count.
+//! Aggregate functions. The executor applies DISTINCT, FILTER and ORDER BY before rows reach an aggregate's state.
 
 pub(super) mod basic;
 pub(super) mod collect;

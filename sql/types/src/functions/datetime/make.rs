@@ -1,4 +1,4 @@
-//! `make_date` and its kin.
+//! Date and time constructors: `make_date` and similar functions.
 
 use std::sync::Arc;
 

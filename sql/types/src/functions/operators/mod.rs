@@ -1,4 +1,4 @@
-//! Operators, by what they work on. Each table has one entry per signature, as `pg_operator` has.
+//! Operators, grouped by operand type. Each table has one entry per signature, as `pg_operator` has.
 
 pub(super) mod arithmetic;
 pub(super) mod comparison;

@@ -1,4 +1,4 @@
-//! The fields that a text gave for its template, and the moment that they make.
+//! Date and time fields parsed by a template, and their combination into one value.
 
 use super::{invalid, out_of_range};
 use crate::error::{Result, SqlError, SqlState};
