@@ -13,7 +13,7 @@ use crate::harness::s3::S3Server;
 use crate::harness::tools::setting;
 use crate::harness::writers::{self, Writers};
 
-/// From a tier's restart until writes are acknowledged again. The design asks for 10 s; a program that was not optimised, on a
+/// From a tier's restart until writes are acknowledged again. The target is 10 s; a program that was not optimised, on a
 /// busy machine, gets three times as long.
 const RECOVERS_WITHIN: Duration = Duration::from_secs(if cfg!(debug_assertions) { 30 } else { 10 });
 

@@ -8,7 +8,7 @@ use crate::harness::log_nodes::LogNodes;
 use crate::harness::namespaces::Network;
 use crate::harness::writers::{self, Writers};
 
-/// From a partition until the majority acknowledges. The design asks for 10 s.
+/// From a partition until the majority acknowledges. The target is 10 s.
 const MAJORITY_WITHIN: Duration = Duration::from_secs(if cfg!(debug_assertions) { 25 } else { 10 });
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

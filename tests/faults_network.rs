@@ -14,7 +14,7 @@ use crate::harness::writers::{self, Writers};
 use logstore::client::LogClient;
 use storage::BranchId;
 
-/// From a partition until the majority acknowledges. The design asks for 10 s.
+/// From a partition until the majority acknowledges. The target is 10 s.
 const MAJORITY_WITHIN: Duration = Duration::from_secs(if cfg!(debug_assertions) { 25 } else { 10 });
 
 fn pause() -> Duration {

@@ -12,7 +12,7 @@ use crate::harness::tier::Tier;
 use crate::harness::tools::{peak_bytes, setting};
 
 const MIB: u64 = 1 << 20;
-/// The design asks for less than a second; starting a program that was not optimised, on a busy machine, takes that already.
+/// The target is less than a second; starting a program that was not optimised, on a busy machine, takes that already.
 const BRANCHES_WITHIN: Duration = Duration::from_millis(if cfg!(debug_assertions) { 6_000 } else { 1_000 });
 
 fn digest(address: SocketAddr) -> String {
