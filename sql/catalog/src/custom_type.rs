@@ -1,4 +1,4 @@
-//! Types that users have made, and how they are found by name.
+//! User-defined types, and their lookup by name.
 
 use std::sync::Arc;
 
