@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use sql::error::{Result, SqlError, SqlState};
-use sql::session::{ActivityState, Effort, Fetched, Request, Session, Severity, TransactionStatus};
+use sql::session::{ActivityState, Fetched, Request, SchedulingClass, Session, Severity, TransactionStatus};
 use sql::store::InterruptReason;
 use sql::syntax::ast::ParsedStatement;
 use sql::table::MAX_ROW_BYTES;
@@ -305,17 +305,19 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 self.begin_activity(query);
                 self.session.begin_request(Request::Parse(query));
                 let session = &mut self.session;
-                if !self.hooks.run(Effort::Point, || session.prepare_known(statement, query, &parameter_types))? {
-                    self.hooks.run(Effort::Normal, || session.prepare(statement, query, &parameter_types))?;
+                if !self
+                    .hooks
+                    .run(SchedulingClass::Point, || session.prepare_known(statement, query, &parameter_types))?
+                {
+                    self.hooks.run(SchedulingClass::Normal, || session.prepare(statement, query, &parameter_types))?;
                 }
                 backend::parse_complete(&mut self.output);
             }
             Frontend::Bind(Bind { portal, statement, parameter_formats, parameters, result_formats }) => {
                 self.session.begin_request(Request::Bind(statement));
-                let (effort, session) = (Effort::of(Session::is_quick_to_bind(&parameters)), &mut self.session);
-                self.hooks.run(effort, || {
-                    session.bind(portal, statement, &parameter_formats, &parameters, &result_formats)
-                })?;
+                let (class, session) = (SchedulingClass::of(Session::is_quick_to_bind(&parameters)), &mut self.session);
+                self.hooks
+                    .run(class, || session.bind(portal, statement, &parameter_formats, &parameters, &result_formats))?;
                 backend::bind_complete(&mut self.output);
             }
             Frontend::Describe { target: Target::Statement, name } => {
@@ -346,11 +348,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 let mut limit = u64::try_from(max_rows).ok().filter(|rows| *rows > 0).unwrap_or(u64::MAX);
                 let timer = self.statement_timer();
                 loop {
-                    let effort = self.session.effort(portal);
+                    let class = self.session.scheduling_class(portal);
                     let before = self.output.len();
                     let (session, output) = (&mut self.session, &mut self.output);
-                    let fetched = self.hooks.run(effort, || match effort {
-                        Effort::Point => session.fetch_quickly(portal, &mut limit, &mut Rows::new(output)),
+                    let fetched = self.hooks.run(class, || match class {
+                        SchedulingClass::Point => session.fetch_quickly(portal, &mut limit, &mut Rows::new(output)),
                         _ => session.fetch(portal, &mut limit, &mut Rows::new(output)).map(Some),
                     })?;
                     let Some(fetched) = fetched else {
@@ -398,7 +400,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         // Its locks may have to be waited for.
         let timer = self.statement_timer();
         let session = &mut self.session;
-        match self.hooks.run(Effort::Point, || session.run_repeated(text)) {
+        match self.hooks.run(SchedulingClass::Point, || session.run_repeated(text)) {
             Ok(Some(columns)) => {
                 if let Some(columns) = columns {
                     backend::row_description(&mut self.output, &columns, self.session.simple_formats(), self.encoding);
@@ -410,8 +412,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             Err(error) => return self.after_statement(Err(error)),
         }
         drop(timer);
-        let (effort, session) = (Effort::of(text.len() <= limits::QUICK_TEXT_BYTES), &mut self.session);
-        match self.hooks.run(effort, move || session.parse_script(text)) {
+        let (class, session) = (SchedulingClass::of(text.len() <= limits::QUICK_TEXT_BYTES), &mut self.session);
+        match self.hooks.run(class, move || session.parse_script(text)) {
             Ok(statements) if statements.is_empty() => {
                 backend::empty_query(&mut self.output);
                 self.ready();
@@ -461,18 +463,19 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     async fn run_scripted(&mut self, mut statement: Option<ParsedStatement>) -> Result<bool> {
         let timer = self.statement_timer();
         loop {
-            let effort = if statement.is_some() { Effort::Normal } else { self.session.simple_effort() };
+            let class =
+                if statement.is_some() { SchedulingClass::Normal } else { self.session.simple_scheduling_class() };
             let before = self.output.len();
             let (session, output, encoding) = (&mut self.session, &mut self.output, self.encoding);
             let statement = statement.take();
-            let fetched = self.hooks.run(effort, || {
+            let fetched = self.hooks.run(class, || {
                 if let Some(statement) = statement
                     && let Some(columns) = session.run_statement(statement)?
                 {
                     backend::row_description(output, &columns, session.simple_formats(), encoding);
                 }
-                match effort {
-                    Effort::Point => session.fetch_simple_quickly(&mut Rows::new(output)),
+                match class {
+                    SchedulingClass::Point => session.fetch_simple_quickly(&mut Rows::new(output)),
                     _ => session.fetch_simple(&mut Rows::new(output)).map(Some),
                 }
             })?;
@@ -517,9 +520,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     /// Commits an implicit transaction and awaits it.
     async fn end_group(&mut self) -> Result<()> {
-        let effort = Effort::of(self.session.commit_is_quick());
+        let class = SchedulingClass::of(self.session.commit_is_quick());
         let session = &mut self.session;
-        self.hooks.run(effort, || session.end_statement_group())?;
+        self.hooks.run(class, || session.end_statement_group())?;
         self.await_commit().await
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use sql::error::{Result, SqlError, SqlState};
 use sql::priority::lower_priority;
-use sql::session::Effort;
+use sql::session::SchedulingClass;
 use sql::stack::STACK_BYTES;
 use sql::store::Interrupt;
 
@@ -20,16 +20,16 @@ pub struct Hooks {
 impl Hooks {
     /// Runs on this thread, telling the runtime first when it may take long; or on one of low priority while this one waits. Until it is
     /// done, interrupts end its waits, and the client is watched.
-    pub fn run<T: Send>(&self, effort: Effort, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
+    pub fn run<T: Send>(&self, class: SchedulingClass, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
         let _running = client_gone::running(self.watched.as_ref());
         let work = || {
             let _scope = interruptible(&self.interrupt);
             guarded(work)
         };
-        match effort {
-            Effort::Point => work(),
-            Effort::Normal => tokio::task::block_in_place(work),
-            Effort::Bulk => tokio::task::block_in_place(|| behind_transactions(work)),
+        match class {
+            SchedulingClass::Point => work(),
+            SchedulingClass::Normal => tokio::task::block_in_place(work),
+            SchedulingClass::Bulk => tokio::task::block_in_place(|| behind_transactions(work)),
         }
     }
 }

@@ -2,14 +2,14 @@
 
 use syntax::ast::{DropObjects, ObjectAddress, ObjectKind, ParameterMode, RoutineSignature, TypeName};
 
-use super::work::{Work, qualified};
+use super::transaction::{DdlTransaction, qualified};
 use crate::binder::built_in_type;
 use crate::catalog::system::function_by_name;
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::oids::function_oid;
 
 /// DROP of any other kind, or without IF EXISTS, is 0A000.
-pub(super) fn drop(work: &mut Work<'_>, statement: &DropObjects) -> Result<()> {
+pub(super) fn drop(work: &mut DdlTransaction<'_>, statement: &DropObjects) -> Result<()> {
     use ObjectKind::*;
     let kinds = [
         Aggregate,
@@ -57,7 +57,7 @@ pub(super) fn drop(work: &mut Work<'_>, statement: &DropObjects) -> Result<()> {
     Ok(())
 }
 
-fn skip(work: &Work<'_>, missing: &str) {
+fn skip(work: &DdlTransaction<'_>, missing: &str) {
     work.notice(SqlState::SUCCESSFUL_COMPLETION, format!("{missing} does not exist, skipping"));
 }
 
@@ -71,7 +71,7 @@ fn as_written(name: &TypeName) -> String {
     name.name.dotted() + if name.array_bounds.is_empty() { "" } else { "[]" }
 }
 
-fn function(work: &Work<'_>, kind: &str, signature: &RoutineSignature) -> Result<()> {
+fn function(work: &DdlTransaction<'_>, kind: &str, signature: &RoutineSignature) -> Result<()> {
     let name = qualified(&signature.name.0, work)?.to_string();
     let (mut types, mut shown) = (Vec::new(), Vec::new());
     let parameters = signature.parameters.iter().flatten().chain(&signature.ordered);

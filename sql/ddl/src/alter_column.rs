@@ -10,7 +10,7 @@ use super::drop::Target;
 
 use super::options::{self, OptionTarget};
 use super::sequence::{Clauses, SequenceSpec};
-use super::work::Work;
+use super::transaction::DdlTransaction;
 use crate::catalog::{Column, Identity, Oid, Table};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
@@ -19,7 +19,7 @@ use crate::types::cast::{CastContext, can_cast};
 use crate::types::text::quote_identifier;
 use crate::types::{BaseType, DataType, Datum};
 
-impl Work<'_> {
+impl DdlTransaction<'_> {
     /// Changes a column of a locked table. Statistics targets, storage modes and options are checked and have no effect:
     /// every column is sampled alike, and long values are always stored out of line.
     pub(super) fn alter_column(&mut self, old: &Arc<Table>, at: usize, action: &ColumnAction) -> Result<()> {

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use syntax::ast::Definition;
 
 use super::options::{self, OptionTarget};
-use super::work::{QualifiedName, Work, duplicate_relation, system_relation, undefined_relation};
+use super::transaction::{DdlTransaction, QualifiedName, duplicate_relation, system_relation, undefined_relation};
 use crate::catalog::object::Object;
 use crate::catalog::{Index, Oid, Privilege, Relation, Sequence, Table, View};
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
 
-fn locked(work: &mut Work<'_>, name: &QualifiedName) -> Result<Relation> {
+fn locked(work: &mut DdlTransaction<'_>, name: &QualifiedName) -> Result<Relation> {
     match work.lock_own_relation(name, TableLockMode::AccessExclusive)? {
         Some(Relation::System(view)) => Err(system_relation(view.name)),
         Some(found) => Ok(found),
@@ -20,7 +20,7 @@ fn locked(work: &mut Work<'_>, name: &QualifiedName) -> Result<Relation> {
 }
 
 /// RENAME TO.
-pub(super) fn rename(work: &mut Work<'_>, name: &QualifiedName, to: String) -> Result<()> {
+pub(super) fn rename(work: &mut DdlTransaction<'_>, name: &QualifiedName, to: String) -> Result<()> {
     let found = locked(work, name)?;
     let schema = found.schema();
     work.catalog.require_schema_privilege(work.context.role, schema, Privilege::Create)?;
@@ -38,7 +38,7 @@ pub(super) fn rename(work: &mut Work<'_>, name: &QualifiedName, to: String) -> R
 }
 
 /// OWNER TO. Owned sequences go along.
-pub(super) fn set_owner(work: &mut Work<'_>, name: &QualifiedName, owner: Oid) -> Result<()> {
+pub(super) fn set_owner(work: &mut DdlTransaction<'_>, name: &QualifiedName, owner: Oid) -> Result<()> {
     let found = locked(work, name)?;
     if matches!(found, Relation::Index(_)) {
         let message = format!("cannot change owner of index \"{}\"", found.name());
@@ -53,12 +53,12 @@ pub(super) fn set_owner(work: &mut Work<'_>, name: &QualifiedName, owner: Oid) -
     owned.into_iter().try_for_each(|sequence| work.give_relation(sequence, owner))
 }
 
-fn owned_sequences(work: &Work<'_>, table: Oid) -> Vec<Relation> {
+fn owned_sequences(work: &DdlTransaction<'_>, table: Oid) -> Vec<Relation> {
     work.catalog.owned_sequences(table).cloned().map(Relation::Sequence).collect()
 }
 
 /// SET SCHEMA. Indexes and owned sequences go along.
-pub(super) fn set_schema(work: &mut Work<'_>, name: &QualifiedName, schema: &str) -> Result<()> {
+pub(super) fn set_schema(work: &mut DdlTransaction<'_>, name: &QualifiedName, schema: &str) -> Result<()> {
     let found = locked(work, name)?;
     if let Relation::Index(index) = &found {
         let message = format!("\"{}\" is not a table, view, or sequence", index.name());
@@ -94,7 +94,12 @@ pub(super) fn set_schema(work: &mut Work<'_>, name: &QualifiedName, schema: &str
 }
 
 /// ALTER [ MATERIALIZED ] VIEW … RENAME COLUMN.
-pub(super) fn rename_view_column(work: &mut Work<'_>, name: &QualifiedName, from: &str, to: String) -> Result<()> {
+pub(super) fn rename_view_column(
+    work: &mut DdlTransaction<'_>,
+    name: &QualifiedName,
+    from: &str,
+    to: String,
+) -> Result<()> {
     let view = match locked(work, name)? {
         Relation::View(view) => view,
         Relation::Table(old) if old.materialized.is_some() => return work.rename_column(&old, from, to),
@@ -129,7 +134,7 @@ pub(super) fn rename_index(table: &mut Table, from: &str, to: &str) {
 
 /// Writes a relation under another schema, owner or name.
 fn put_relation(
-    work: &mut Work<'_>,
+    work: &mut DdlTransaction<'_>,
     relation: Relation,
     change: impl Fn(&mut Oid, &mut Oid, &mut String),
 ) -> Result<()> {
@@ -163,7 +168,12 @@ pub(super) fn require_kind(found: &Relation, kind: &str) -> Result<()> {
 }
 
 /// SET and RESET of a view's options or of storage parameters.
-pub(super) fn set_options(work: &mut Work<'_>, name: &QualifiedName, given: &[Definition], reset: bool) -> Result<()> {
+pub(super) fn set_options(
+    work: &mut DdlTransaction<'_>,
+    name: &QualifiedName,
+    given: &[Definition],
+    reset: bool,
+) -> Result<()> {
     match locked(work, name)? {
         Relation::View(view) => {
             let mut view = View::clone(&view);
@@ -189,7 +199,7 @@ pub(super) fn set_options(work: &mut Work<'_>, name: &QualifiedName, given: &[De
 }
 
 /// SET LOGGED and SET UNLOGGED. Every relation is logged, and stays so.
-pub(super) fn set_persistence(work: &mut Work<'_>, name: &QualifiedName, unlogged: bool) -> Result<()> {
+pub(super) fn set_persistence(work: &mut DdlTransaction<'_>, name: &QualifiedName, unlogged: bool) -> Result<()> {
     let found = locked(work, name)?;
     if !matches!(found, Relation::Sequence(_)) {
         require_kind(&found, "table")?;

@@ -14,7 +14,7 @@ use super::drop::{Target, missing};
 use super::evaluate::is_volatile;
 
 use super::options::require_heap;
-use super::work::{QualifiedName, Work, duplicate_relation, qualified};
+use super::transaction::{DdlTransaction, QualifiedName, duplicate_relation, qualified};
 use crate::catalog::stored::{Definition, Dependency};
 use crate::catalog::{Check, Index, Oid, PrimaryKey, Relation, Table, class};
 use crate::error::{Result, SqlError, SqlState};
@@ -23,7 +23,7 @@ use crate::store::TableLockMode;
 use crate::types::{DataType, Datum};
 
 /// ALTER TABLE, which takes any relation, and ALTER of the other kinds of relations, which take their own kind only.
-pub(super) fn alter(work: &mut Work<'_>, statement: &AlterTable) -> Result<()> {
+pub(super) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterTable) -> Result<()> {
     if statement.kind == ObjectKind::ForeignTable {
         return Err(SqlError::unsupported("ALTER FOREIGN TABLE"));
     }
@@ -84,7 +84,7 @@ fn refuse_unless_table(found: &Relation, action: &TableAction) -> Result<()> {
 }
 
 /// A table that the statement has locked, as changed so far.
-pub(super) fn table_of(work: &Work<'_>, oid: Oid) -> Result<Arc<Table>> {
+pub(super) fn table_of(work: &DdlTransaction<'_>, oid: Oid) -> Result<Arc<Table>> {
     work.catalog.table(oid).cloned().ok_or_else(|| SqlError::internal("a locked table is gone"))
 }
 
@@ -96,9 +96,9 @@ pub(super) fn position(table: &Table, name: &str) -> Result<usize> {
     })
 }
 
-fn apply(work: &mut Work<'_>, relation: &QualifiedName, action: &TableAction) -> Result<()> {
+fn apply(work: &mut DdlTransaction<'_>, relation: &QualifiedName, action: &TableAction) -> Result<()> {
     use TableAction::*;
-    let lock = |work: &mut Work<'_>| work.lock_stored(relation, TableLockMode::AccessExclusive);
+    let lock = |work: &mut DdlTransaction<'_>| work.lock_stored(relation, TableLockMode::AccessExclusive);
     let unsupported = |feature: &str| Err(SqlError::unsupported(feature));
     match action {
         Rename(to) => alter_relation::rename(work, relation, to.name.clone()),
@@ -175,7 +175,7 @@ fn undefined_constraint(table: &Table, name: &str) -> SqlError {
     SqlError::new(SqlState::UNDEFINED_OBJECT, message)
 }
 
-impl Work<'_> {
+impl DdlTransaction<'_> {
     fn add_table_column(&mut self, old: &Arc<Table>, definition: &ColumnDefinition, if_not_exists: bool) -> Result<()> {
         let name = definition.name.name.clone();
         if old.column(&name).is_some() {

@@ -5,7 +5,7 @@ use std::hash::BuildHasher;
 use foldhash::quality::FixedState;
 use hashbrown::HashMap;
 
-use super::work::Work;
+use super::transaction::DdlTransaction;
 use crate::catalog::object::Object;
 use crate::catalog::{ColumnStatistics, Oid, Table, TableStatistics};
 use crate::error::{Result, SqlState};
@@ -21,7 +21,7 @@ const TARGET: usize = 100;
 const MAX_KEPT_BYTES: usize = 1024;
 
 /// Analyzes a table, or skips it with a WARNING if the role may not or `wait` does not get the lock.
-pub(super) fn analyze(work: &mut Work<'_>, table: &Table, wait: WaitPolicy) -> Result<()> {
+pub(super) fn analyze(work: &mut DdlTransaction<'_>, table: &Table, wait: WaitPolicy) -> Result<()> {
     let database_owner = work.catalog.database(work.context.database).map(|database| database.owner);
     let may = |owner: Oid| work.catalog.acts_as(work.context.role, owner);
     if !may(table.owner) && !database_owner.is_some_and(may) {
@@ -42,7 +42,7 @@ pub(super) fn analyze(work: &mut Work<'_>, table: &Table, wait: WaitPolicy) -> R
 
 /// Reads the table once, keeping every row while they are few and one in n when they are many. A hash of the row's number chooses, so the
 /// sample is the same for the same rows. Taking every n-th would miss values that repeat in neighbouring rows or with a period.
-fn sample(work: &Work<'_>, table: &Table) -> Result<TableStatistics> {
+fn sample(work: &DdlTransaction<'_>, table: &Table) -> Result<TableStatistics> {
     let statement = work.statement();
     let codec = RowCodec::new(table);
     let long: Vec<usize> = (0..table.columns.len()).filter(|at| table.columns[*at].may_be_long()).collect();

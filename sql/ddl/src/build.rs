@@ -5,7 +5,7 @@ use std::sync::Arc;
 use storage::TreeId;
 use storage::row::RowEncoder;
 
-use super::work::Work;
+use super::transaction::DdlTransaction;
 use crate::catalog::{Index, Table};
 use crate::entry_sorter::EntrySorter;
 use crate::error::{Result, SqlError, SqlState};
@@ -20,7 +20,7 @@ use crate::types::{Datum, Row};
 /// Takes a row's key, its columns and, where it is to stay so, how it is stored.
 pub type EachRow<'a> = &'a mut dyn FnMut(&[u8], &Row, Option<&[u8]>) -> Result<()>;
 
-impl Work<'_> {
+impl DdlTransaction<'_> {
     /// What writing to tables needs.
     pub fn write_context<'a>(&'a self, statement: &'a Statement) -> WriteContext<'a> {
         WriteContext {
@@ -83,7 +83,7 @@ impl Work<'_> {
         builder.finish(self, table)
     }
 
-    /// [`Work::build_index`] for a constraint. That of a deferrable one takes any rows: they are looked at afterwards.
+    /// [`DdlTransaction::build_index`] for a constraint. That of a deferrable one takes any rows: they are looked at afterwards.
     pub fn build_constraint_index(&self, table: &Arc<Table>, index: &Arc<Index>) -> Result<()> {
         self.build_index(table, index)?;
         self.validate_deferrable(table, index)
@@ -217,7 +217,7 @@ struct IndexBuilder {
 }
 
 impl IndexBuilder {
-    fn new(work: &Work<'_>, table: &Table, index: &Arc<Index>) -> Self {
+    fn new(work: &DdlTransaction<'_>, table: &Table, index: &Arc<Index>) -> Self {
         Self { access: IndexAccess::new(table, index, work.context.eval), sorter: work.sorter(), entry: Vec::new() }
     }
 
@@ -229,7 +229,7 @@ impl IndexBuilder {
     }
 
     /// Of a table whose rows are where the snapshot has them.
-    fn finish(self, work: &Work<'_>, table: &Arc<Table>) -> Result<()> {
+    fn finish(self, work: &DdlTransaction<'_>, table: &Arc<Table>) -> Result<()> {
         let (access, codec) = (self.access, RowCodec::new(table));
         work.load(access.tree(), self.sorter, |_, row_key| {
             let mut row = Row::new();
@@ -243,7 +243,7 @@ impl IndexBuilder {
     }
 
     /// Of a table just rewritten, whose rows this statement cannot read back: the message goes without values.
-    fn finish_from_rows(self, work: &Work<'_>, table: &Arc<Table>) -> Result<()> {
+    fn finish_from_rows(self, work: &DdlTransaction<'_>, table: &Arc<Table>) -> Result<()> {
         let name = self.access.index().name.clone();
         work.load(self.access.tree(), self.sorter, |_, _| {
             Ok(SqlError::new(SqlState::UNIQUE_VIOLATION, format!("could not create unique index \"{name}\""))

@@ -4,14 +4,14 @@ use syntax::ast::{Comment, ObjectAddress, ObjectKind};
 
 use super::constraint::{FoundConstraint, find_constraint};
 use super::name_of;
-use super::work::{QualifiedName, Work, qualified, relation_of_column, undefined_relation};
+use super::transaction::{DdlTransaction, QualifiedName, qualified, relation_of_column, undefined_relation};
 use crate::catalog::object::{Object, comment_key};
 use crate::catalog::{Oid, Relation, class};
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
 
 /// COMMENT ON.
-pub(super) fn comment(work: &mut Work<'_>, Comment { kind, object, text }: &Comment) -> Result<()> {
+pub(super) fn comment(work: &mut DdlTransaction<'_>, Comment { kind, object, text }: &Comment) -> Result<()> {
     let (class, object, sub) = match kind {
         _ if kind.is_relation() => {
             let name = qualified(name_of(object)?, work)?;
@@ -83,7 +83,7 @@ pub(super) fn comment(work: &mut Work<'_>, Comment { kind, object, text }: &Comm
 }
 
 /// The OID of a constraint, with its table locked.
-fn constraint(work: &mut Work<'_>, table: &QualifiedName, name: &str) -> Result<Oid> {
+fn constraint(work: &mut DdlTransaction<'_>, table: &QualifiedName, name: &str) -> Result<Oid> {
     let table = work.lock_table(table, TableLockMode::ShareUpdateExclusive)?;
     let oid = match find_constraint(&table, name) {
         Some(FoundConstraint::PrimaryKey) => table.primary_key.as_ref().map(|key| key.constraint_oid),
@@ -98,7 +98,7 @@ fn constraint(work: &mut Work<'_>, table: &QualifiedName, name: &str) -> Result<
     })
 }
 
-fn lock(work: &mut Work<'_>, name: &QualifiedName) -> Result<Relation> {
+fn lock(work: &mut DdlTransaction<'_>, name: &QualifiedName) -> Result<Relation> {
     let found = work.lock_relation(name, TableLockMode::ShareUpdateExclusive)?;
     let found = found.ok_or_else(|| undefined_relation(name))?;
     work.require_owner(found.owner(), found.kind_name(), found.name())?;

@@ -6,7 +6,7 @@ use syntax::ast::{self, ConstraintAttributes, Expr, Ident};
 
 use super::foreign_key::NewForeignKey;
 use super::options::require_default_tablespace;
-use super::work::Work;
+use super::transaction::DdlTransaction;
 use crate::catalog::{Check, Deferral, Index, IndexColumn, Oid, PrimaryKey, Table};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
@@ -146,7 +146,7 @@ fn positions(table: &Table, columns: &[String], eval: &EvalContext) -> Result<Ve
     Ok(found)
 }
 
-impl Work<'_> {
+impl DdlTransaction<'_> {
     /// Puts a constraint into the descriptor of a table whose rows obey it, with new trees for its index.
     pub fn attach_constraint(&mut self, table: &mut Table, constraint: NewConstraint) -> Result<()> {
         match constraint.kind {
@@ -228,7 +228,7 @@ impl Work<'_> {
         };
         self.lock_name(table.schema, &name)?;
         if own.contains(&name) || self.catalog.relation_in(table.schema, &name).is_some() {
-            return Err(super::work::duplicate_relation(&name));
+            return Err(super::transaction::duplicate_relation(&name));
         }
         self.require_free_constraint(table, &name)?;
         Ok(name)

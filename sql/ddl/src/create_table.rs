@@ -9,7 +9,7 @@ use super::constraint::{ConstraintKind, NewConstraint, refuse_unsupported_attrib
 use super::like::Likenesses;
 use super::options::table_options;
 use super::sequence::{SequenceSpec, define};
-use super::work::{Work, duplicate_relation, qualified};
+use super::transaction::{DdlTransaction, duplicate_relation, qualified};
 use crate::catalog::stored::Definition;
 use crate::catalog::{Column, Identity, Oid, Table, collation};
 use crate::error::{Result, SqlError, SqlState};
@@ -28,7 +28,7 @@ pub(super) struct NewColumn {
 }
 
 /// CREATE TABLE.
-pub(super) fn create(work: &mut Work<'_>, statement: &CreateTable) -> Result<()> {
+pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTable) -> Result<()> {
     refuse_unsupported(statement)?;
     let of_table = statement.elements.iter().filter_map(|element| match element {
         TableElement::Constraint(constraint) => Some(NewConstraint::new(constraint, None)),
@@ -132,7 +132,7 @@ fn serial_type(name: &TypeName) -> Option<DataType> {
 }
 
 /// A type that a column may have.
-pub(super) fn column_type(work: &mut Work<'_>, name: &TypeName, column: &str) -> Result<DataType> {
+pub(super) fn column_type(work: &mut DdlTransaction<'_>, name: &TypeName, column: &str) -> Result<DataType> {
     let data_type = work.data_type(name)?;
     match data_type.base {
         BaseType::Unknown | BaseType::Record | BaseType::Void | BaseType::AnyArray | BaseType::PgNodeTree => {
@@ -143,7 +143,7 @@ pub(super) fn column_type(work: &mut Work<'_>, name: &TypeName, column: &str) ->
     }
 }
 
-impl Work<'_> {
+impl DdlTransaction<'_> {
     /// Locks the name of a new table or materialized view, and returns it with its schema. `None`: it is taken, and the
     /// statement has IF NOT EXISTS.
     pub fn claim_table_name(

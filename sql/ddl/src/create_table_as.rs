@@ -6,7 +6,7 @@ use syntax::ast::{CreateTableAs, Dml, Query, RowSource};
 
 use super::create_table::add_column;
 use super::options::table_options;
-use super::work::Work;
+use super::transaction::DdlTransaction;
 use crate::catalog::{Column, Oid, Table};
 use crate::error::{Result, SqlError, SqlState};
 use crate::plan::Plan;
@@ -30,7 +30,7 @@ pub(super) fn check_column_count(statement: &CreateTableAs, outputs: usize) -> R
 }
 
 /// CREATE TABLE AS. Returns the number of rows, if the query was run.
-pub(super) fn create(work: &mut Work<'_>, statement: &CreateTableAs) -> Result<Option<u64>> {
+pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTableAs) -> Result<Option<u64>> {
     let query = source_query(statement)?;
     let Some((schema, name)) =
         work.claim_table_name(&statement.name, statement.persistence, statement.if_not_exists)?
@@ -57,7 +57,7 @@ pub(super) fn create(work: &mut Work<'_>, statement: &CreateTableAs) -> Result<O
     Ok(rows)
 }
 
-impl Work<'_> {
+impl DdlTransaction<'_> {
     /// The plan of a query that runs with a role's rights. What it reads is locked until the transaction ends, and the
     /// step is at the newest snapshot.
     fn locked_plan(&mut self, query: &Query, role: Oid) -> Result<Arc<Plan>> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use syntax::ast::{self, ObjectAction, ObjectKind};
 
 use super::drop::{Target, missing};
-use super::work::{QualifiedName, Work, duplicate_type, qualified};
+use super::transaction::{DdlTransaction, QualifiedName, duplicate_type, qualified};
 use crate::catalog::object::Object;
 use crate::catalog::{CustomType, Oid, Relation};
 use crate::error::{Result, SqlError, SqlState};
@@ -17,7 +17,7 @@ fn undefined_type(name: &QualifiedName) -> SqlError {
     SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type \"{name}\" does not exist"))
 }
 
-impl Work<'_> {
+impl DdlTransaction<'_> {
     /// 42710 when a schema has a type of this name, be it that of a relation's rows.
     pub fn require_new_type_name(&self, schema: Oid, name: &str) -> Result<()> {
         let rows = matches!(self.catalog.relation_in(schema, name), Some(Relation::Table(_) | Relation::View(_)));
@@ -77,7 +77,7 @@ impl Work<'_> {
 
 /// RENAME TO, SET SCHEMA and OWNER TO.
 pub(super) fn alter(
-    work: &mut Work<'_>,
+    work: &mut DdlTransaction<'_>,
     kind: ObjectKind,
     name: &ast::QualifiedName,
     action: &ObjectAction,
@@ -117,7 +117,7 @@ pub(super) fn alter(
 
 /// The type that DROP TYPE or DROP DOMAIN names, locked.
 pub(super) fn find_root(
-    work: &mut Work<'_>,
+    work: &mut DdlTransaction<'_>,
     name: &QualifiedName,
     domains: bool,
     if_exists: bool,

@@ -4,14 +4,14 @@ use syntax::ast::{AlterDatabase, CreateDatabase, DatabaseAction, DatabaseOption,
 
 use super::drop::missing;
 use super::role::{connection_limit, note_option};
-use super::work::Work;
+use super::transaction::DdlTransaction;
 use crate::catalog::object::{Object, ObjectKey, ObjectKind};
 use crate::catalog::{Database, Extension, FIRST_USER_OID, Oid, Schema, TEMPLATE_DATABASE_OID, class};
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
 
 /// Applies the options of CREATE or ALTER DATABASE. Returns whether the template is `template0`.
-fn options(work: &Work<'_>, options: &[DatabaseOption], database: &mut Database) -> Result<bool> {
+fn options(work: &DdlTransaction<'_>, options: &[DatabaseOption], database: &mut Database) -> Result<bool> {
     const ALTERABLE: &[&str] = &["allow_connections", "connection_limit", "is_template"];
     const AT_CREATION: &[&str] = &[
         "owner",
@@ -90,7 +90,7 @@ fn options(work: &Work<'_>, options: &[DatabaseOption], database: &mut Database)
 }
 
 /// Copies the schemas of `template1`, with their privileges, and its extensions. 0A000 if it holds anything else.
-fn copy_template(work: &mut Work<'_>, database: Oid) -> Result<()> {
+fn copy_template(work: &mut DdlTransaction<'_>, database: Oid) -> Result<()> {
     let template = work.context.manager.committed(TEMPLATE_DATABASE_OID)?;
     let relations = template.tables().map(|table| table.schema).chain(template.views().map(|view| view.schema));
     let relations = relations.chain(template.sequences().map(|sequence| sequence.schema));
@@ -112,7 +112,7 @@ fn copy_template(work: &mut Work<'_>, database: Oid) -> Result<()> {
 }
 
 /// 55006 unless the sessions in a database end within a few seconds. `force` terminates them.
-fn require_unused(work: &Work<'_>, database: &Database, force: bool) -> Result<()> {
+fn require_unused(work: &DdlTransaction<'_>, database: &Database, force: bool) -> Result<()> {
     let sessions = match work.context.eval.session.vacate_database(database.oid, force)? {
         0 => return Ok(()),
         1 => "is 1 other session".to_owned(),
@@ -123,7 +123,7 @@ fn require_unused(work: &Work<'_>, database: &Database, force: bool) -> Result<(
 }
 
 /// CREATE DATABASE.
-pub(super) fn create(work: &mut Work<'_>, statement: &CreateDatabase) -> Result<()> {
+pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateDatabase) -> Result<()> {
     let name = statement.name.name.clone();
     work.require_superuser_or(|role| role.create_db, "permission denied to create database")?;
     work.lock_name(0, &format!("database {name}"))?;
@@ -147,7 +147,7 @@ fn duplicate(name: &str) -> SqlError {
     SqlError::new(SqlState::DUPLICATE_DATABASE, format!("database \"{name}\" already exists"))
 }
 
-fn lock(work: &mut Work<'_>, name: &str) -> Result<Option<Database>> {
+fn lock(work: &mut DdlTransaction<'_>, name: &str) -> Result<Option<Database>> {
     let Some(oid) = work.catalog.database_by_name(name).map(|database| database.oid) else { return Ok(None) };
     work.lock(oid, TableLockMode::AccessExclusive)?;
     work.refresh()?;
@@ -163,7 +163,7 @@ fn undefined(name: &str) -> SqlError {
 }
 
 /// ALTER DATABASE … RENAME TO and OWNER TO.
-pub(super) fn alter_object(work: &mut Work<'_>, name: &str, action: &ObjectAction) -> Result<()> {
+pub(super) fn alter_object(work: &mut DdlTransaction<'_>, name: &str, action: &ObjectAction) -> Result<()> {
     let database = lock(work, name)?.ok_or_else(|| undefined(name))?;
     match action {
         ObjectAction::Rename(to) => {
@@ -189,7 +189,7 @@ pub(super) fn alter_object(work: &mut Work<'_>, name: &str, action: &ObjectActio
 }
 
 /// The other forms of ALTER DATABASE.
-pub(super) fn alter(work: &mut Work<'_>, statement: &AlterDatabase) -> Result<()> {
+pub(super) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterDatabase) -> Result<()> {
     let name = &statement.name.name;
     let mut database = lock(work, name)?.ok_or_else(|| undefined(name))?;
     match &statement.action {
@@ -210,7 +210,7 @@ pub(super) fn alter(work: &mut Work<'_>, statement: &AlterDatabase) -> Result<()
 }
 
 /// DROP DATABASE with everything in it.
-pub(super) fn drop(work: &mut Work<'_>, statement: &DropDatabase) -> Result<()> {
+pub(super) fn drop(work: &mut DdlTransaction<'_>, statement: &DropDatabase) -> Result<()> {
     let name = &statement.name.name;
     let Some(database) = lock(work, name)? else {
         return missing(work, statement.if_exists, SqlState::INVALID_CATALOG_NAME, "database", name);

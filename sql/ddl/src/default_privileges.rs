@@ -5,7 +5,7 @@ use std::sync::Arc;
 use syntax::ast::AlterDefaultPrivileges;
 
 use super::privilege::Change;
-use super::work::Work;
+use super::transaction::DdlTransaction;
 use crate::catalog::acl::{Acl, AclChange, Securable};
 use crate::catalog::object::Object;
 use crate::catalog::{DefaultPrivileges, Grant, Oid, Role};
@@ -13,7 +13,7 @@ use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
 
 /// `ALTER DEFAULT PRIVILEGES [FOR ROLE …] [IN SCHEMA …] GRANT … | REVOKE …`.
-pub(super) fn alter(work: &mut Work<'_>, statement: &AlterDefaultPrivileges) -> Result<()> {
+pub(super) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterDefaultPrivileges) -> Result<()> {
     let roles: Vec<Oid> = match statement.roles.as_slice() {
         [] => vec![work.context.role],
         roles => roles.iter().map(|role| Ok(work.role(role)?.oid)).collect::<Result<_>>()?,
@@ -42,7 +42,7 @@ pub(super) fn alter(work: &mut Work<'_>, statement: &AlterDefaultPrivileges) -> 
     Ok(())
 }
 
-fn alter_one(work: &mut Work<'_>, role: Oid, schema: Oid, kind: Securable, change: &Change) -> Result<()> {
+fn alter_one(work: &mut DdlTransaction<'_>, role: Oid, schema: Oid, kind: Securable, change: &Change) -> Result<()> {
     let found = work.catalog.role(role).ok_or_else(|| SqlError::internal("a locked role is gone"))?;
     let mut changed = Role::clone(found);
     let database = work.context.database;
@@ -69,7 +69,7 @@ pub(super) fn forget_defaults(role: &mut Role) {
     });
 }
 
-impl Work<'_> {
+impl DdlTransaction<'_> {
     /// What was set for the objects of a schema goes with it.
     pub fn forget_defaults_in(&mut self, schema: Oid) -> Result<()> {
         let database = self.context.database;

@@ -7,7 +7,7 @@ use syntax::ast::{AlterDomain, Constraint, ConstraintKind, CreateDomain, DomainA
 use super::constraint::refuse_unsupported_attributes;
 use super::create_table::{column_collation, column_type};
 use super::expression::domain_scope;
-use super::work::{Work, qualified};
+use super::transaction::{DdlTransaction, qualified};
 use crate::binder::{ScalarColumns, bind_scalar};
 use crate::catalog::object::Object;
 use crate::catalog::stored::Definition;
@@ -18,7 +18,7 @@ use crate::store::TableLockMode;
 use crate::types::DataType;
 
 /// `CREATE DOMAIN name [ AS ] type [ DEFAULT … ] [ NOT NULL ] [ CHECK (…) ] …`
-pub(super) fn create(work: &mut Work<'_>, statement: &CreateDomain) -> Result<()> {
+pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateDomain) -> Result<()> {
     let name = qualified(&statement.name, work)?;
     let schema = work.creation_schema(&name)?;
     work.lock_name(schema, &name.name)?;
@@ -45,7 +45,12 @@ pub(super) fn create(work: &mut Work<'_>, statement: &CreateDomain) -> Result<()
 }
 
 /// Adds DEFAULT, NOT NULL and CHECK.
-fn add_constraints(work: &mut Work<'_>, domain: &mut Domain, name: &str, constraints: &[Constraint]) -> Result<()> {
+fn add_constraints(
+    work: &mut DdlTransaction<'_>,
+    domain: &mut Domain,
+    name: &str,
+    constraints: &[Constraint],
+) -> Result<()> {
     let mut nullable = None;
     let invalid = |message: &str| Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
     for constraint in constraints {
@@ -105,7 +110,7 @@ fn free_name(domain: &Domain, name: &str) -> String {
 }
 
 /// Refuses a condition over VALUE that is not boolean.
-fn require_condition(work: &Work<'_>, domain: &Domain, condition: &Definition) -> Result<()> {
+fn require_condition(work: &DdlTransaction<'_>, domain: &Domain, condition: &Definition) -> Result<()> {
     let columns = domain_scope(domain.data_type);
     let columns = ScalarColumns { relation: "", columns: &columns };
     let found = bind_scalar(&condition.expression(None)?, columns, None, &work.plan_context())?.data_type();
@@ -117,7 +122,7 @@ fn require_condition(work: &Work<'_>, domain: &Domain, condition: &Definition) -
 }
 
 /// ALTER DOMAIN.
-pub(super) fn alter(work: &mut Work<'_>, statement: &AlterDomain) -> Result<()> {
+pub(super) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterDomain) -> Result<()> {
     let name = qualified(&statement.name, work)?;
     let old = work.lock_own_domain(&name)?;
     let mut new = CustomType::clone(&old);
@@ -166,7 +171,7 @@ pub(super) fn alter(work: &mut Work<'_>, statement: &AlterDomain) -> Result<()> 
     Ok(())
 }
 
-impl Work<'_> {
+impl DdlTransaction<'_> {
     /// Looks at what columns of a domain hold before it gets another rule: a condition over VALUE, or NOT NULL.
     fn validate_domain(&mut self, domain: &CustomType, condition: Option<&Definition>) -> Result<()> {
         let tables: Vec<Arc<Table>> = self.catalog.tables_using_type(domain.oid).cloned().collect();

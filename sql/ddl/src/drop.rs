@@ -6,7 +6,7 @@
 use syntax::ast::{DropObjects, ObjectKind as Kind};
 
 use super::alter_table::reads_column;
-use super::work::{QualifiedName, Work, qualified, system_relation};
+use super::transaction::{DdlTransaction, QualifiedName, qualified, system_relation};
 use crate::catalog::object::{Object, ObjectKind, comment_key};
 use crate::catalog::stored::Dependency;
 use crate::catalog::{Column, CustomType, CustomTypeKind, Dependent, Oid, Relation, Table, class};
@@ -86,7 +86,7 @@ enum Reason {
 }
 
 /// DROP of anything but a role or a database.
-pub(super) fn drop(work: &mut Work<'_>, statement: &DropObjects) -> Result<()> {
+pub(super) fn drop(work: &mut DdlTransaction<'_>, statement: &DropObjects) -> Result<()> {
     let &DropObjects { kind, if_exists, cascade, .. } = statement;
     if statement.concurrently {
         check_concurrent(work, statement)?;
@@ -110,7 +110,7 @@ pub(super) fn drop(work: &mut Work<'_>, statement: &DropObjects) -> Result<()> {
     work.drop_targets(roots, cascade)
 }
 
-fn find_schema(work: &mut Work<'_>, name: &str, if_exists: bool) -> Result<Option<Target>> {
+fn find_schema(work: &mut DdlTransaction<'_>, name: &str, if_exists: bool) -> Result<Option<Target>> {
     let Some(oid) = work.catalog.schema_oid(name) else {
         return missing(work, if_exists, SqlState::INVALID_SCHEMA_NAME, "schema", name).map(|()| None);
     };
@@ -126,7 +126,13 @@ fn find_schema(work: &mut Work<'_>, name: &str, if_exists: bool) -> Result<Optio
 }
 
 /// A missing object: an error, or with IF EXISTS a notice.
-pub(super) fn missing(work: &Work<'_>, if_exists: bool, state: SqlState, kind: &str, name: &str) -> Result<()> {
+pub(super) fn missing(
+    work: &DdlTransaction<'_>,
+    if_exists: bool,
+    state: SqlState,
+    kind: &str,
+    name: &str,
+) -> Result<()> {
     if !if_exists {
         return Err(SqlError::new(state, format!("{kind} \"{name}\" does not exist")));
     }
@@ -134,7 +140,12 @@ pub(super) fn missing(work: &Work<'_>, if_exists: bool, state: SqlState, kind: &
     Ok(())
 }
 
-fn find_root(work: &mut Work<'_>, name: &QualifiedName, kind: Kind, if_exists: bool) -> Result<Option<Target>> {
+fn find_root(
+    work: &mut DdlTransaction<'_>,
+    name: &QualifiedName,
+    kind: Kind,
+    if_exists: bool,
+) -> Result<Option<Target>> {
     let word = kind.noun();
     if let Some(schema) = &name.schema
         && work.catalog.schema_oid(schema).is_none()
@@ -143,7 +154,7 @@ fn find_root(work: &mut Work<'_>, name: &QualifiedName, kind: Kind, if_exists: b
         return Ok(None);
     }
     // The owner of the schema may drop what others have put there.
-    let may_drop = |work: &Work<'_>, found: &Relation| {
+    let may_drop = |work: &DdlTransaction<'_>, found: &Relation| {
         let schema_owner = work.catalog.schema(found.schema()).map(|schema| schema.owner);
         match schema_owner.is_some_and(|owner| work.catalog.acts_as(work.context.role, owner)) {
             true => Ok(()),
@@ -191,7 +202,7 @@ fn wrong_kind(found: &Relation, expected: &str) -> SqlError {
 }
 
 /// The restrictions and the warning of DROP INDEX CONCURRENTLY.
-fn check_concurrent(work: &Work<'_>, statement: &DropObjects) -> Result<()> {
+fn check_concurrent(work: &DdlTransaction<'_>, statement: &DropObjects) -> Result<()> {
     if statement.objects.len() > 1 || statement.cascade {
         let refused = if statement.objects.len() > 1 { "dropping multiple objects" } else { "CASCADE" };
         let message = format!("DROP INDEX CONCURRENTLY does not support {refused}");
@@ -202,7 +213,7 @@ fn check_concurrent(work: &Work<'_>, statement: &DropObjects) -> Result<()> {
 }
 
 /// DROP INDEX.
-fn drop_index(work: &mut Work<'_>, name: &QualifiedName, if_exists: bool, cascade: bool) -> Result<()> {
+fn drop_index(work: &mut DdlTransaction<'_>, name: &QualifiedName, if_exists: bool, cascade: bool) -> Result<()> {
     let found = match work.lock_own_relation(name, TableLockMode::AccessExclusive)? {
         None => return missing(work, if_exists, SqlState::UNDEFINED_OBJECT, "index", &name.to_string()),
         Some(Relation::Index(index)) => index,
@@ -249,7 +260,7 @@ fn depth_first(targets: &[(Target, Reason)]) -> Vec<usize> {
     order
 }
 
-impl Work<'_> {
+impl DdlTransaction<'_> {
     /// Drops targets with everything that depends on them.
     pub fn drop_targets(&mut self, roots: Vec<Target>, cascade: bool) -> Result<()> {
         let targets = self.closure(roots)?;

@@ -2,14 +2,14 @@
 
 use syntax::ast::{AlterType, CreateType, Side, TypeAction, TypeDefinition};
 
-use super::work::{MAX_NAME_BYTES, Work, qualified};
+use super::transaction::{DdlTransaction, MAX_NAME_BYTES, qualified};
 use crate::catalog::object::Object;
 use crate::catalog::{CustomType, CustomTypeKind, EnumLabel};
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
 
 /// `CREATE TYPE name AS ENUM ('label', …)`
-pub(super) fn create(work: &mut Work<'_>, statement: &CreateType) -> Result<()> {
+pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateType) -> Result<()> {
     let name = qualified(&statement.name, work)?;
     let written = match &statement.definition {
         TypeDefinition::Enum(labels) => labels,
@@ -57,7 +57,7 @@ fn missing_label(label: &str) -> SqlError {
 }
 
 /// ALTER TYPE.
-pub(super) fn alter(work: &mut Work<'_>, statement: &AlterType) -> Result<()> {
+pub(super) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterType) -> Result<()> {
     let name = qualified(&statement.name, work)?;
     let old = work.lock_own_type(&name, "an enum", TableLockMode::AccessExclusive)?;
     let mut new = CustomType::clone(&old);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use syntax::ast::{self, Dml};
 
 use super::build::EachRow;
-use super::work::Work;
+use super::transaction::DdlTransaction;
 use crate::binder::{Binder, ScalarColumns, bind_scalar};
 use crate::catalog::Table;
 use crate::catalog::stored::Definition;
@@ -38,7 +38,7 @@ fn scan(table: &Arc<Table>, filter: Option<Expr>) -> Arc<Plan> {
     node_plan(Node::SeqScan { table: Arc::clone(table), output, filter }, types)
 }
 
-impl Work<'_> {
+impl DdlTransaction<'_> {
     /// Binds an expression over a table's rows, or over none.
     pub fn bind(&self, written: &ast::Expr, table: Option<&Table>, target: Option<DataType>) -> Result<Expr> {
         let columns = table.map(scope).unwrap_or_default();

@@ -3,7 +3,7 @@
 use syntax::ast::{Expr, Literal, Query};
 
 use super::evaluate::scope;
-use super::work::Work;
+use super::transaction::DdlTransaction;
 use crate::binder::{Definer, ScalarColumns};
 use crate::catalog::stored::{Definition, Dependency};
 use crate::catalog::{Oid, Table};
@@ -17,7 +17,7 @@ pub(super) fn domain_scope(data_type: DataType) -> [(String, DataType); 1] {
     [("value".to_owned(), data_type)]
 }
 
-impl Work<'_> {
+impl DdlTransaction<'_> {
     /// Binds a definition and locks what it refers to. It is bound again after new locks, because a name may have come to mean
     /// another object while one was awaited.
     fn define(&mut self, bind: impl Fn(Definer, &PlanContext<'_>) -> Result<Definition>) -> Result<Definition> {

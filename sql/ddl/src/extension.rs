@@ -6,7 +6,7 @@ use std::sync::Arc;
 use syntax::ast::CreateExtension;
 
 use super::drop::Target;
-use super::work::{QualifiedName, Work};
+use super::transaction::{DdlTransaction, QualifiedName};
 
 use crate::catalog::object::Object;
 use crate::catalog::{Extension, Oid, PG_CATALOG_OID, Privilege};
@@ -17,13 +17,13 @@ use crate::functions::extensions::EXTENSIONS;
 const EXTENSION_SPACE: Oid = 2;
 
 /// An extension by name, or 42704.
-pub(super) fn find(work: &Work<'_>, name: &str) -> Result<Arc<Extension>> {
+pub(super) fn find(work: &DdlTransaction<'_>, name: &str) -> Result<Arc<Extension>> {
     let found = work.catalog.extensions().find(|extension| extension.name == name).cloned();
     found.ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, format!("extension \"{name}\" does not exist")))
 }
 
 /// CREATE EXTENSION. No extension requires another, so CASCADE has nothing to add.
-pub(super) fn create(work: &mut Work<'_>, statement: &CreateExtension) -> Result<()> {
+pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateExtension) -> Result<()> {
     let name = statement.name.name.clone();
     work.lock_name(EXTENSION_SPACE, &name)?;
     if find(work, &name).is_ok() {
@@ -61,7 +61,7 @@ pub(super) fn create(work: &mut Work<'_>, statement: &CreateExtension) -> Result
 }
 
 /// The extension that DROP EXTENSION names, locked.
-pub(super) fn find_root(work: &mut Work<'_>, name: &str, if_exists: bool) -> Result<Option<Target>> {
+pub(super) fn find_root(work: &mut DdlTransaction<'_>, name: &str, if_exists: bool) -> Result<Option<Target>> {
     work.lock_name(EXTENSION_SPACE, name)?;
     let Ok(found) = find(work, name) else {
         return super::drop::missing(work, if_exists, SqlState::UNDEFINED_OBJECT, "extension", name).map(|()| None);

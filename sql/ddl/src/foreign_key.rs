@@ -5,7 +5,7 @@ use std::sync::Arc;
 use syntax::ast::{self, ReferentialAction};
 
 use super::constraint::{MAX_KEY_COLUMNS, names};
-use super::work::{Work, qualified, system_relation, undefined_relation};
+use super::transaction::{DdlTransaction, qualified, system_relation, undefined_relation};
 use crate::catalog::{Deferral, ForeignKey, ForeignKeyAction, Index, Oid, Privilege, Relation, Table, class, denied};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
@@ -141,7 +141,7 @@ fn require_comparable(
     Ok(())
 }
 
-impl Work<'_> {
+impl DdlTransaction<'_> {
     /// Whether a foreign key can be kept once `changed` is what it will be: 42804 if not.
     pub fn require_comparable(&self, changed: &Table, child: Oid, key: Oid) -> Result<()> {
         let now =

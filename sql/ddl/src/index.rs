@@ -6,7 +6,7 @@ use syntax::ast::{CreateIndex, ExprKind, Ident, IndexElement};
 
 use super::constraint::MAX_KEY_COLUMNS;
 use super::options::{self, OptionTarget};
-use super::work::{Work, duplicate_relation, qualified};
+use super::transaction::{DdlTransaction, duplicate_relation, qualified};
 use crate::catalog::stored::Definition;
 use crate::catalog::{Index, IndexColumn, IndexExpression, IndexMethod, Privilege, Table};
 use crate::error::{Result, SqlError, SqlState};
@@ -29,7 +29,7 @@ const NO_CLASS_HINT: &str =
     "You must specify an operator class for the index or define a default operator class for the data type.";
 
 /// CREATE INDEX. Readers go on; writers wait until the transaction ends.
-pub(super) fn create(work: &mut Work<'_>, statement: &CreateIndex) -> Result<()> {
+pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateIndex) -> Result<()> {
     let method = index_method(statement.method.as_ref())?;
     require_btree(method, statement.unique, "unique indexes")?;
     require_btree(method, !statement.include.is_empty(), "included columns")?;
@@ -179,7 +179,7 @@ fn operator_class(class: &str, data_type: DataType, eval: &EvalContext) -> Resul
     }
 }
 
-impl Work<'_> {
+impl DdlTransaction<'_> {
     /// An index after a change of a column's type: its expressions have new types, which its operator classes must accept.
     pub fn retyped_index(&self, table: &Table, index: &Index) -> Result<Index> {
         let mut index = index.clone();

@@ -64,7 +64,7 @@ mod upgrade;
 mod using_index;
 mod view;
 
-mod work;
+mod transaction;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -78,7 +78,7 @@ pub use self::upgrade::bind_stored_definitions;
 
 use syntax::ast::{self, AlterObject, Ddl, ObjectAddress, ObjectKind};
 
-use self::work::Work;
+use self::transaction::DdlTransaction;
 use crate::catalog::{CatalogChanges, CatalogManager, Oid, TemporaryObjects};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::{HashMemory, StatementRunner};
@@ -149,13 +149,13 @@ pub fn execute(statement: &Ddl, context: &DdlContext<'_>) -> Result<CommandTag> 
 }
 
 /// Runs DDL as one statement: on an error, transaction and changes are as they were before.
-fn in_statement<T>(context: &DdlContext<'_>, run: impl FnOnce(&mut Work<'_>) -> Result<T>) -> Result<T> {
+fn in_statement<T>(context: &DdlContext<'_>, run: impl FnOnce(&mut DdlTransaction<'_>) -> Result<T>) -> Result<T> {
     let transaction = context.transaction;
     let mark = context.changes.lock().mark();
     let savepoint = transaction.savepoint();
     let result = transaction.begin_statement().and_then(|statement| {
-        let step = work::Step::new(Some(statement));
-        let result = run(&mut Work::new(context, &step)?)?;
+        let step = transaction::Step::new(Some(statement));
+        let result = run(&mut DdlTransaction::new(context, &step)?)?;
         step.into_inner().expect("every step has begun").finish();
         Ok(result)
     });
@@ -167,7 +167,7 @@ fn in_statement<T>(context: &DdlContext<'_>, run: impl FnOnce(&mut Work<'_>) -> 
     result
 }
 
-fn dispatch(statement: &Ddl, work: &mut Work<'_>) -> Result<CommandTag> {
+fn dispatch(statement: &Ddl, work: &mut DdlTransaction<'_>) -> Result<CommandTag> {
     match statement {
         Ddl::CreateTableAs(create) => {
             let run = if create.materialized { materialized_view::create } else { create_table_as::create };
@@ -211,7 +211,7 @@ fn dispatch(statement: &Ddl, work: &mut Work<'_>) -> Result<CommandTag> {
 }
 
 /// RENAME TO, OWNER TO and SET SCHEMA of anything but a relation.
-fn alter_object(work: &mut Work<'_>, AlterObject { kind, object, action, .. }: &AlterObject) -> Result<()> {
+fn alter_object(work: &mut DdlTransaction<'_>, AlterObject { kind, object, action, .. }: &AlterObject) -> Result<()> {
     match (kind, action) {
         (ObjectKind::Schema, _) => schema::alter(work, &name_of(object)?.name, action),
         (ObjectKind::Database, _) => database::alter_object(work, &name_of(object)?.name, action),

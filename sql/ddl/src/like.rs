@@ -7,7 +7,7 @@ use syntax::ast::{LikeOption, TableLike};
 use super::constraint::{ConstraintKind, NewConstraint, NewKey};
 use super::create_table::add_column;
 use super::sequence::SequenceSpec;
-use super::work::{Work, qualified, undefined_relation};
+use super::transaction::{DdlTransaction, qualified, undefined_relation};
 use crate::catalog::object::Object;
 use crate::catalog::stored::Definition;
 use crate::catalog::{Column, Index, IndexColumn, Oid, Privilege, Relation, Table, class};
@@ -19,7 +19,7 @@ pub(super) struct Likenesses(Vec<(TableLike, Arc<Table>)>);
 
 impl Likenesses {
     /// Adds the columns of a source: always with NOT NULL, the rest where it is asked for.
-    pub fn add_columns(&mut self, work: &mut Work<'_>, table: &mut Table, like: TableLike) -> Result<()> {
+    pub fn add_columns(&mut self, work: &mut DdlTransaction<'_>, table: &mut Table, like: TableLike) -> Result<()> {
         let name = qualified(&like.source, work)?;
         let found = work.find(&name)?.ok_or_else(|| undefined_relation(&name))?;
         work.catalog.require_privilege(work.context.role, found.oid(), Privilege::Select)?;
@@ -68,7 +68,7 @@ impl Likenesses {
     }
 
     /// Adds CHECK constraints, indexes and comments.
-    pub fn finish(self, work: &mut Work<'_>, table: &mut Table) -> Result<()> {
+    pub fn finish(self, work: &mut DdlTransaction<'_>, table: &mut Table) -> Result<()> {
         for (like, source) in self.0 {
             let comments = like.includes(LikeOption::Comments);
             if like.includes(LikeOption::Constraints) {
@@ -93,7 +93,7 @@ impl Likenesses {
     }
 }
 
-impl Work<'_> {
+impl DdlTransaction<'_> {
     fn copy_comment(&mut self, wanted: bool, from: (Oid, Oid, i32), (object, sub): (Oid, i32)) -> Result<()> {
         let text = self.catalog.comment(from.0, from.1, from.2).filter(|_| wanted).map(str::to_owned);
         text.map_or(Ok(()), |text| self.put(Object::Comment { class: from.0, object, sub, text }))

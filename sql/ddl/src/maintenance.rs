@@ -5,7 +5,7 @@ use std::sync::Arc;
 use syntax::ast::{Ddl, Ident, Reindex, ReindexScope, RelationRef, UtilityOption, Vacuum};
 
 use super::Notice;
-use super::work::{QualifiedName, Work, qualified, undefined_relation};
+use super::transaction::{DdlTransaction, QualifiedName, qualified, undefined_relation};
 use crate::catalog::{Index, IndexMethod, Oid, Relation, Table};
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::{TableLockMode, WaitPolicy};
@@ -93,7 +93,7 @@ pub(super) fn is_plain_vacuum(statement: &Ddl) -> bool {
 }
 
 /// VACUUM and ANALYZE. Only the latter has work to do.
-pub(super) fn vacuum(work: &mut Work<'_>, statement: &Vacuum) -> Result<()> {
+pub(super) fn vacuum(work: &mut DdlTransaction<'_>, statement: &Vacuum) -> Result<()> {
     let options = Options::of_vacuum(statement)?;
     let analyzes = statement.analyze_only || options.has("analyze");
     let relations = listed_relations(work, &statement.relations, analyzes)?;
@@ -107,7 +107,7 @@ pub(super) fn vacuum(work: &mut Work<'_>, statement: &Vacuum) -> Result<()> {
 }
 
 /// The tables of the database, without the temporary ones of other sessions.
-fn all_tables(work: &Work<'_>) -> Vec<Arc<Table>> {
+fn all_tables(work: &DdlTransaction<'_>) -> Vec<Arc<Table>> {
     let own = work.catalog.schema_oid(work.context.temporary.schema());
     work.catalog
         .tables()
@@ -118,7 +118,7 @@ fn all_tables(work: &Work<'_>) -> Vec<Arc<Table>> {
 
 /// The relations that are listed; an empty list means all tables. The columns are only checked: one pass samples all.
 fn listed_relations(
-    work: &Work<'_>,
+    work: &DdlTransaction<'_>,
     listed: &[(RelationRef, Vec<Ident>)],
     takes_columns: bool,
 ) -> Result<Vec<Relation>> {
@@ -140,7 +140,7 @@ fn listed_relations(
     listed.iter().map(find).collect()
 }
 
-fn analyze_relations(work: &mut Work<'_>, relations: &[Relation], options: &Options) -> Result<()> {
+fn analyze_relations(work: &mut DdlTransaction<'_>, relations: &[Relation], options: &Options) -> Result<()> {
     let wait = if options.has("skip_locked") { WaitPolicy::Skip } else { WaitPolicy::Block };
     for relation in relations {
         match relation {
@@ -156,7 +156,7 @@ fn analyze_relations(work: &mut Work<'_>, relations: &[Relation], options: &Opti
 }
 
 /// REINDEX: builds secondary indexes again from the rows, without reading their old trees.
-pub(super) fn reindex(work: &mut Work<'_>, statement: &Reindex) -> Result<()> {
+pub(super) fn reindex(work: &mut DdlTransaction<'_>, statement: &Reindex) -> Result<()> {
     if Options::of_reindex(statement)?.has("concurrently") {
         work.warn_not_concurrent("REINDEX", "reads and writes");
     }
@@ -178,7 +178,7 @@ pub(super) fn reindex(work: &mut Work<'_>, statement: &Reindex) -> Result<()> {
     Ok(())
 }
 
-fn reindex_relation(work: &mut Work<'_>, name: &QualifiedName, kind: ReindexScope) -> Result<()> {
+fn reindex_relation(work: &mut DdlTransaction<'_>, name: &QualifiedName, kind: ReindexScope) -> Result<()> {
     let found = work.lock_own_relation(name, TableLockMode::AccessExclusive)?;
     match (found.ok_or_else(|| undefined_relation(name))?, kind) {
         (Relation::Table(table), ReindexScope::Table) => {
@@ -200,7 +200,7 @@ fn reindex_relation(work: &mut Work<'_>, name: &QualifiedName, kind: ReindexScop
 }
 
 /// Tells the client that REINDEX skips a table's primary key, which has no other source to be rebuilt from.
-fn notice_primary_key(work: &Work<'_>, table: &Table) {
+fn notice_primary_key(work: &DdlTransaction<'_>, table: &Table) {
     if let Some(key) = &table.primary_key {
         let message = format!("index \"{}\" is not rebuilt: a primary key is the table's own storage", key.name);
         work.notice(SqlState::SUCCESSFUL_COMPLETION, message);
@@ -208,7 +208,7 @@ fn notice_primary_key(work: &Work<'_>, table: &Table) {
 }
 
 /// The tables of REINDEX SCHEMA, DATABASE or SYSTEM. The role must own the schema or database.
-fn tables_within(work: &Work<'_>, name: Option<&str>, kind: ReindexScope) -> Result<Vec<Arc<Table>>> {
+fn tables_within(work: &DdlTransaction<'_>, name: Option<&str>, kind: ReindexScope) -> Result<Vec<Arc<Table>>> {
     if let (ReindexScope::Schema, Some(name)) = (kind, name) {
         let oid = work.schema(name)?;
         if let Some(schema) = work.catalog.schema(oid) {
@@ -226,7 +226,7 @@ fn tables_within(work: &Work<'_>, name: Option<&str>, kind: ReindexScope) -> Res
 }
 
 /// Gives all secondary indexes of a locked table, or `only` one, a new tree.
-fn rebuild(work: &mut Work<'_>, table: Oid, only: Option<Oid>) -> Result<()> {
+fn rebuild(work: &mut DdlTransaction<'_>, table: Oid, only: Option<Oid>) -> Result<()> {
     let Some(old) = work.catalog.table(table).cloned() else { return Ok(()) };
     work.require_unused(&old, "REINDEX TABLE")?;
     let (transaction, mut table) = (work.context.transaction, Table::clone(&old));
@@ -240,7 +240,7 @@ fn rebuild(work: &mut Work<'_>, table: Oid, only: Option<Oid>) -> Result<()> {
     work.put_table(table)
 }
 
-impl Work<'_> {
+impl DdlTransaction<'_> {
     /// The WARNING of a command that takes its ordinary lock in spite of CONCURRENTLY.
     pub fn warn_not_concurrent(&self, command: &str, blocked: &str) {
         let message = format!("{command} CONCURRENTLY runs as plain {command}: it blocks {blocked} on the table");

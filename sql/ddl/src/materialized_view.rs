@@ -9,8 +9,8 @@ use syntax::ast::{CreateTableAs, Persistence, Refresh};
 
 use super::create_table::add_column;
 use super::create_table_as::{check_column_count, source_query};
+use super::transaction::{DdlTransaction, qualified, undefined_relation};
 use super::view::{define, name_columns};
-use super::work::{Work, qualified, undefined_relation};
 use crate::catalog::{Column, Materialized, Relation, Table};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::{Reservation, row_bytes};
@@ -25,7 +25,7 @@ fn unsupported(message: &str) -> SqlError {
 }
 
 /// CREATE MATERIALIZED VIEW. Returns the number of rows, if the query was run.
-pub(super) fn create(work: &mut Work<'_>, statement: &CreateTableAs) -> Result<Option<u64>> {
+pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTableAs) -> Result<Option<u64>> {
     if statement.persistence == Persistence::Unlogged {
         return Err(unsupported("materialized views cannot be unlogged"));
     }
@@ -62,7 +62,7 @@ pub(super) fn create(work: &mut Work<'_>, statement: &CreateTableAs) -> Result<O
 }
 
 /// `REFRESH MATERIALIZED VIEW [CONCURRENTLY] name [WITH [NO] DATA]`
-pub(super) fn refresh(work: &mut Work<'_>, statement: &Refresh) -> Result<()> {
+pub(super) fn refresh(work: &mut DdlTransaction<'_>, statement: &Refresh) -> Result<()> {
     let name = qualified(&statement.name, work)?;
     let (concurrently, no_data) = (statement.concurrently, !statement.with_data);
     // Readers of the old rows go on while others are put in their place one by one.
@@ -100,7 +100,7 @@ pub(super) fn refresh(work: &mut Work<'_>, statement: &Refresh) -> Result<()> {
 }
 
 fn replace_rows(
-    work: &mut Work<'_>,
+    work: &mut DdlTransaction<'_>,
     table: &Arc<Table>,
     view: &Materialized,
     no_data: bool,
@@ -148,7 +148,7 @@ fn digest(row: &[Datum]) -> [u64; 2] {
     [1, 2].map(|seed| FixedState::with_seed(seed).hash_one(&bytes))
 }
 
-impl Work<'_> {
+impl DdlTransaction<'_> {
     /// Makes the rows of a table those of a plan: deletes what it does not give and inserts what is not there.
     fn change_rows(&self, table: &Arc<Table>, plan: Arc<Plan>) -> Result<()> {
         self.context.manager.require_same_rows(table, &**self.context.transaction)?;

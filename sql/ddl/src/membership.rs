@@ -2,7 +2,7 @@
 
 use syntax::ast::GrantRole;
 
-use super::work::Work;
+use super::transaction::DdlTransaction;
 use crate::catalog::object::Object;
 use crate::catalog::{DATABASE_OWNER_OID, Membership, Oid, Role};
 use crate::error::{Result, SqlError, SqlState};
@@ -10,7 +10,7 @@ use crate::store::TableLockMode;
 
 /// `GRANT role TO role` and `REVOKE role FROM role`. As in PostgreSQL 15, no membership depends on another, so CASCADE and
 /// RESTRICT mean the same.
-pub(super) fn execute(work: &mut Work<'_>, statement: &GrantRole) -> Result<()> {
+pub(super) fn execute(work: &mut DdlTransaction<'_>, statement: &GrantRole) -> Result<()> {
     let grant = !statement.revoke;
     for (option, value) in &statement.options {
         match option.name.as_str() {
@@ -44,7 +44,7 @@ pub(super) fn execute(work: &mut Work<'_>, statement: &GrantRole) -> Result<()> 
     Ok(())
 }
 
-impl Work<'_> {
+impl DdlTransaction<'_> {
     /// 42501 unless the current role may grant membership in `role`: for a superuser another superuser, for others also
     /// roles with CREATEROLE or the admin option.
     pub fn require_admin_of(&self, role: &Role) -> Result<()> {

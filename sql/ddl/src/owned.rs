@@ -5,7 +5,7 @@ use std::sync::Arc;
 use syntax::ast::{DropOwned, ReassignOwned, RoleSpec};
 
 use super::drop::Target;
-use super::work::Work;
+use super::transaction::DdlTransaction;
 use crate::catalog::acl::{Privileges, Securable, grants_of_new_owner};
 use crate::catalog::object::Object;
 use crate::catalog::{
@@ -16,7 +16,7 @@ use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
 
 /// `REASSIGN OWNED BY role, … TO role`: everything of theirs in this database, and their databases.
-pub(super) fn reassign(work: &mut Work<'_>, statement: &ReassignOwned) -> Result<()> {
+pub(super) fn reassign(work: &mut DdlTransaction<'_>, statement: &ReassignOwned) -> Result<()> {
     let from = roles(work, &statement.roles, "reassign")?;
     let to = work.role(&statement.to)?;
     if !work.catalog.acts_as(work.context.role, to.oid) {
@@ -50,7 +50,7 @@ pub(super) fn reassign(work: &mut Work<'_>, statement: &ReassignOwned) -> Result
 }
 
 /// `DROP OWNED BY role, …`: their objects in this database, and what they have been granted there and on databases.
-pub(super) fn drop(work: &mut Work<'_>, statement: &DropOwned) -> Result<()> {
+pub(super) fn drop(work: &mut DdlTransaction<'_>, statement: &DropOwned) -> Result<()> {
     let roles = roles(work, &statement.roles, "drop")?;
     let owned = |owner: Oid| roles.contains(&owner);
     let mut targets: Vec<Target> =
@@ -94,7 +94,7 @@ pub(super) fn drop(work: &mut Work<'_>, statement: &DropOwned) -> Result<()> {
 }
 
 /// The roles after BY, all of whose rights the current role must have.
-fn roles(work: &Work<'_>, names: &[RoleSpec], verb: &str) -> Result<Vec<Oid>> {
+fn roles(work: &DdlTransaction<'_>, names: &[RoleSpec], verb: &str) -> Result<Vec<Oid>> {
     let role = |name: &RoleSpec| {
         let role = work.role(name)?.oid;
         if work.catalog.acts_as(work.context.role, role) {
@@ -113,7 +113,7 @@ fn relations(catalog: &Catalog) -> impl Iterator<Item = Relation> + '_ {
     tables.chain(views).chain(catalog.sequences().cloned().map(Relation::Sequence))
 }
 
-impl Work<'_> {
+impl DdlTransaction<'_> {
     /// 42501 unless the current role may make `owner` the owner of what stands in `schema` (0: of no schema).
     pub fn require_new_owner(&self, owner: Oid, schema: Oid) -> Result<()> {
         let role = self.context.role;

@@ -5,7 +5,7 @@ use syntax::ast::{self, GrantTarget, Ident, ObjectAddress, ObjectClass, ObjectKi
 
 use super::constraint::names;
 use super::name_of;
-use super::work::{QualifiedName, Work, qualified, undefined_relation};
+use super::transaction::{DdlTransaction, QualifiedName, qualified, undefined_relation};
 use crate::catalog::acl::{Acl, AclChange, PUBLIC_ROLE, Privileges, Securable};
 use crate::catalog::object::Object;
 use crate::catalog::{Catalog, Database, Grant, Oid, Privilege, Relation, Schema, denied};
@@ -13,7 +13,7 @@ use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
 
 /// GRANT and REVOKE.
-pub(super) fn execute(work: &mut Work<'_>, statement: &ast::Grant) -> Result<()> {
+pub(super) fn execute(work: &mut DdlTransaction<'_>, statement: &ast::Grant) -> Result<()> {
     let targets = match &statement.target {
         GrantTarget::Objects(kind, objects) => objects.iter().map(|object| target(work, *kind, object)).collect(),
         GrantTarget::AllInSchemas(class, schemas) => all_in_schemas(work, *class, schemas, !statement.revoke),
@@ -30,7 +30,7 @@ enum Target {
     Database(String),
 }
 
-fn target(work: &Work<'_>, kind: ObjectKind, object: &ObjectAddress) -> Result<Target> {
+fn target(work: &DdlTransaction<'_>, kind: ObjectKind, object: &ObjectAddress) -> Result<Target> {
     Ok(match kind {
         ObjectKind::Table => Target::Relation(qualified(name_of(object)?, work)?, Securable::Relation),
         ObjectKind::Sequence => Target::Relation(qualified(name_of(object)?, work)?, Securable::Sequence),
@@ -41,7 +41,12 @@ fn target(work: &Work<'_>, kind: ObjectKind, object: &ObjectAddress) -> Result<T
 }
 
 /// ON ALL TABLES IN SCHEMA and its kin. There are no functions of users that it could mean.
-fn all_in_schemas(work: &Work<'_>, class: ObjectClass, schemas: &[Ident], grant: bool) -> Result<Vec<Target>> {
+fn all_in_schemas(
+    work: &DdlTransaction<'_>,
+    class: ObjectClass,
+    schemas: &[Ident],
+    grant: bool,
+) -> Result<Vec<Target>> {
     let mut found = Vec::new();
     for Ident { name: schema, .. } in schemas {
         let oid = work.schema(schema)?;
@@ -71,7 +76,7 @@ fn all_in_schemas(work: &Work<'_>, class: ObjectClass, schemas: &[Ident], grant:
 }
 
 /// Reports the built-in objects among ALL … IN SCHEMA: their privileges cannot be changed.
-fn check_built_in(work: &Work<'_>, schema: Oid, kind: &str, grant: bool) -> Result<()> {
+fn check_built_in(work: &DdlTransaction<'_>, schema: Oid, kind: &str, grant: bool) -> Result<()> {
     let is_system = work.catalog.schema(schema).is_none();
     match (kind, grant) {
         ("tables" | "functions" | "routines", false) if is_system => {
@@ -110,7 +115,7 @@ struct Subject<'a> {
 }
 
 impl Change {
-    fn new(work: &Work<'_>, statement: &ast::Grant) -> Result<Self> {
+    fn new(work: &DdlTransaction<'_>, statement: &ast::Grant) -> Result<Self> {
         let role = |role: &RoleSpec| if *role == RoleSpec::Public { Ok(PUBLIC_ROLE) } else { Ok(work.role(role)?.oid) };
         let grantees = statement.grantees.iter().map(role).collect::<Result<Vec<_>>>()?;
         if let Some(grantor) = &statement.grantor
@@ -159,7 +164,7 @@ impl Change {
         Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, message))
     }
 
-    fn apply(&self, work: &mut Work<'_>, target: Target) -> Result<()> {
+    fn apply(&self, work: &mut DdlTransaction<'_>, target: Target) -> Result<()> {
         match target {
             Target::Relation(name, kind) => self.on_relation(work, &name, kind),
             Target::Schema(name) => {
@@ -167,7 +172,7 @@ impl Change {
                 work.lock(oid, TableLockMode::ShareUpdateExclusive)?;
                 work.refresh()?;
                 let Some(schema) = work.catalog.schema(oid).cloned() else {
-                    return Err(super::work::system_relation(&name));
+                    return Err(super::transaction::system_relation(&name));
                 };
                 let subject = Subject { kind: Securable::Schema, owner: schema.owner, word: "schema", name: &name };
                 let (wanted, all) = self.wanted(Securable::Schema)?;
@@ -193,12 +198,12 @@ impl Change {
         }
     }
 
-    fn on_relation(&self, work: &mut Work<'_>, name: &QualifiedName, asked: Securable) -> Result<()> {
+    fn on_relation(&self, work: &mut DdlTransaction<'_>, name: &QualifiedName, asked: Securable) -> Result<()> {
         let found =
             work.lock_relation(name, TableLockMode::ShareUpdateExclusive)?.ok_or_else(|| undefined_relation(name))?;
         let kind = found.securable();
         match &found {
-            Relation::System(view) => return Err(super::work::system_relation(view.name)),
+            Relation::System(view) => return Err(super::transaction::system_relation(view.name)),
             Relation::Index(index) => {
                 let message = format!("\"{}\" is an index", index.name());
                 return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
@@ -253,7 +258,7 @@ impl Change {
     /// Changes the list of an object or of one of its columns.
     fn change(
         &self,
-        work: &Work<'_>,
+        work: &DdlTransaction<'_>,
         subject: &Subject<'_>,
         stored: &mut Vec<Grant>,
         column: Option<usize>,
@@ -290,7 +295,7 @@ impl Change {
         Ok(())
     }
 
-    fn warn(&self, work: &Work<'_>, name: &str, none: bool) {
+    fn warn(&self, work: &DdlTransaction<'_>, name: &str, none: bool) {
         let (state, done) = match self.grant {
             true => (SqlState::PRIVILEGE_NOT_GRANTED, "were granted"),
             false => (SqlState::PRIVILEGE_NOT_REVOKED, "could be revoked"),
@@ -300,7 +305,13 @@ impl Change {
     }
 
     /// Changes what new objects of a kind begin with. `options` are those of the role that they will belong to.
-    pub(super) fn change_defaults(&self, work: &Work<'_>, kind: Securable, owner: Oid, acl: &mut Acl) -> Result<()> {
+    pub(super) fn change_defaults(
+        &self,
+        work: &DdlTransaction<'_>,
+        kind: Securable,
+        owner: Oid,
+        acl: &mut Acl,
+    ) -> Result<()> {
         let (wanted, _) = self.wanted(kind)?;
         let acts_as = &|role, other| work.catalog.acts_as(role, other);
         for grantee in self.grantees.iter().copied() {
@@ -316,7 +327,7 @@ impl Change {
     }
 
     /// The GRANT or REVOKE within ALTER DEFAULT PRIVILEGES, and the kind of object that it names.
-    pub(super) fn of_defaults(work: &Work<'_>, statement: &ast::Grant) -> Result<(Self, Securable)> {
+    pub(super) fn of_defaults(work: &DdlTransaction<'_>, statement: &ast::Grant) -> Result<(Self, Securable)> {
         if statement.privileges.iter().any(|privilege| !privilege.columns.is_empty()) {
             let message = "default privileges cannot be set for columns";
             return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, message));

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use super::work::Work;
+use super::transaction::DdlTransaction;
 use crate::catalog::Table;
 use crate::error::{Result, SqlError};
 use crate::planner::stored::needed_for_changes;
@@ -13,7 +13,7 @@ use crate::store::{BulkPush, Direction, KeyRange};
 use crate::table::TableAccess;
 use crate::types::{Datum, Row};
 
-impl Work<'_> {
+impl DdlTransaction<'_> {
     /// Writes the rows of `old` into the trees of `new`, which this transaction has made and which are empty. The
     /// tables differ in their primary key only. Writers are locked out, and the step is at the newest
     /// snapshot.

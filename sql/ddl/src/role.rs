@@ -5,7 +5,7 @@ use syntax::ast::{
 };
 
 use super::drop::missing;
-use super::work::Work;
+use super::transaction::DdlTransaction;
 use crate::catalog::object::{Object, ObjectKind};
 use crate::catalog::{BOOTSTRAP_ROLE_OID, Oid, Role, class, is_predefined};
 use crate::error::{Result, SqlError, SqlState};
@@ -13,7 +13,7 @@ use crate::scram;
 use crate::types::{DataType, Datum};
 
 /// CREATE ROLE, USER or GROUP.
-pub(super) fn create(work: &mut Work<'_>, statement: &CreateRole) -> Result<()> {
+pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateRole) -> Result<()> {
     let name = statement.name.name.clone();
     work.require_superuser_or(|role| role.create_role, "permission denied to create role")?;
     refuse_reserved(&name)?;
@@ -70,7 +70,7 @@ struct Memberships {
 }
 
 /// Applies role options.
-fn options(work: &Work<'_>, options: &[RoleOption], mut role: Role) -> Result<(Role, Memberships)> {
+fn options(work: &DdlTransaction<'_>, options: &[RoleOption], mut role: Role) -> Result<(Role, Memberships)> {
     let (mut memberships, mut given) = (Memberships::default(), Vec::new());
     let oids = |roles: &[RoleSpec]| roles.iter().map(|role| Ok(work.role(role)?.oid)).collect::<Result<Vec<_>>>();
     for option in options {
@@ -119,7 +119,7 @@ fn options(work: &Work<'_>, options: &[RoleOption], mut role: Role) -> Result<(R
     Ok((role, memberships))
 }
 
-impl Work<'_> {
+impl DdlTransaction<'_> {
     /// Makes the memberships of a new or altered role.
     fn join(&mut self, role: Oid, memberships: &Memberships) -> Result<()> {
         for of in memberships.of.iter().copied() {
@@ -135,7 +135,7 @@ impl Work<'_> {
 }
 
 /// The verifier of a password; the empty one has none.
-fn password(work: &Work<'_>, text: &str) -> Result<Option<String>> {
+fn password(work: &DdlTransaction<'_>, text: &str) -> Result<Option<String>> {
     if text.is_empty() {
         work.notice(SqlState::SUCCESSFUL_COMPLETION, "empty string is not a valid password, clearing password");
         return Ok(None);
@@ -157,7 +157,7 @@ fn password(work: &Work<'_>, text: &str) -> Result<Option<String>> {
 }
 
 /// ALTER ROLE … RENAME TO.
-pub(super) fn rename(work: &mut Work<'_>, name: &str, to: &str) -> Result<()> {
+pub(super) fn rename(work: &mut DdlTransaction<'_>, name: &str, to: &str) -> Result<()> {
     let role = lock(work, &RoleSpec::Name(Ident::new(name)))?;
     refuse_predefined(&role, "Cannot rename")?;
     if role.superuser {
@@ -179,7 +179,7 @@ pub(super) fn rename(work: &mut Work<'_>, name: &str, to: &str) -> Result<()> {
 }
 
 /// The other forms of ALTER ROLE, USER or GROUP.
-pub(super) fn alter(work: &mut Work<'_>, statement: &AlterRole) -> Result<()> {
+pub(super) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterRole) -> Result<()> {
     let Some(role) = &statement.role else { return Err(SqlError::unsupported("ALTER ROLE ALL")) };
     let mut role = lock(work, role)?;
     match &statement.action {
@@ -205,7 +205,7 @@ pub(super) fn alter(work: &mut Work<'_>, statement: &AlterRole) -> Result<()> {
     }
 }
 
-fn alter_options(work: &mut Work<'_>, role: &Role, given: &[RoleOption]) -> Result<()> {
+fn alter_options(work: &mut DdlTransaction<'_>, role: &Role, given: &[RoleOption]) -> Result<()> {
     refuse_predefined(role, "Cannot alter")?;
     let own = role.oid == work.context.role;
     let (changed, memberships) = options(work, given, role.clone())?;
@@ -242,7 +242,7 @@ fn refuse_predefined(role: &Role, what: &str) -> Result<()> {
         .with_detail(format!("{what} reserved roles.")))
 }
 
-fn lock(work: &mut Work<'_>, role: &RoleSpec) -> Result<Role> {
+fn lock(work: &mut DdlTransaction<'_>, role: &RoleSpec) -> Result<Role> {
     let oid = work.role(role)?.oid;
     work.lock(oid, crate::store::TableLockMode::AccessExclusive)?;
     work.refresh()?;
@@ -250,7 +250,7 @@ fn lock(work: &mut Work<'_>, role: &RoleSpec) -> Result<Role> {
 }
 
 /// DROP ROLE, USER or GROUP.
-pub(super) fn drop(work: &mut Work<'_>, statement: &DropRole) -> Result<()> {
+pub(super) fn drop(work: &mut DdlTransaction<'_>, statement: &DropRole) -> Result<()> {
     work.require_superuser_or(|role| role.create_role, "permission denied to drop role")?;
     for role in &statement.roles {
         let RoleSpec::Name(Ident { name, .. }) = role else {

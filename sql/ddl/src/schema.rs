@@ -3,14 +3,14 @@
 use syntax::ast::{CreateSchema, Ddl, ObjectAction};
 
 use super::DdlContext;
-use super::work::Work;
+use super::transaction::DdlTransaction;
 use crate::catalog::object::Object;
 use crate::catalog::{Oid, Privilege, Schema, denied};
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
 
 /// CREATE SCHEMA.
-pub(super) fn create(work: &mut Work<'_>, statement: &CreateSchema) -> Result<()> {
+pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateSchema) -> Result<()> {
     let role = statement.owner.as_ref().map_or_else(|| work.current_role().cloned(), |owner| work.role(owner))?;
     let (name, owner) = (statement.name.as_ref().map_or(&role.name, |name| &name.name).clone(), role.oid);
     let database = work.catalog.database(work.context.database).cloned();
@@ -34,7 +34,7 @@ pub(super) fn create(work: &mut Work<'_>, statement: &CreateSchema) -> Result<()
 }
 
 /// Runs the statements within CREATE SCHEMA as the schema's owner, with the schema first in the search path.
-fn create_elements(work: &mut Work<'_>, name: &str, owner: Oid, elements: &[Ddl]) -> Result<()> {
+fn create_elements(work: &mut DdlTransaction<'_>, name: &str, owner: Oid, elements: &[Ddl]) -> Result<()> {
     let search_path = [&[name.to_owned()][..], work.context.search_path].concat();
     let temporary_directory = work.context.temporary_directory.clone();
     let context = DdlContext { search_path: &search_path, role: owner, temporary_directory, ..*work.context };
@@ -55,7 +55,7 @@ fn create_elements(work: &mut Work<'_>, name: &str, owner: Oid, elements: &[Ddl]
         ranked.push((rank, element));
     }
     ranked.sort_by_key(|(rank, _)| *rank);
-    let mut inner = Work::new(&context, work.step)?;
+    let mut inner = DdlTransaction::new(&context, work.step)?;
     ranked.into_iter().try_for_each(|(_, element)| super::dispatch(element, &mut inner).map(drop))?;
     work.refresh()
 }
@@ -76,12 +76,12 @@ fn duplicate(name: &str) -> SqlError {
 }
 
 /// ALTER SCHEMA.
-pub(super) fn alter(work: &mut Work<'_>, name: &str, action: &ObjectAction) -> Result<()> {
+pub(super) fn alter(work: &mut DdlTransaction<'_>, name: &str, action: &ObjectAction) -> Result<()> {
     let oid = work.schema(name)?;
     work.lock(oid, TableLockMode::AccessExclusive)?;
     work.refresh()?;
     let Some(schema) = work.catalog.schema(oid).map(|schema| Schema::clone(schema)) else {
-        return Err(super::work::system_relation(name));
+        return Err(super::transaction::system_relation(name));
     };
     work.require_owner(schema.owner, "schema", name)?;
     match action {
@@ -103,7 +103,7 @@ pub(super) fn alter(work: &mut Work<'_>, name: &str, action: &ObjectAction) -> R
     }
 }
 
-impl Work<'_> {
+impl DdlTransaction<'_> {
     /// 42501 unless the role is a superuser or has an attribute.
     pub fn require_superuser_or(&self, attribute: impl Fn(&crate::catalog::Role) -> bool, message: &str) -> Result<()> {
         let role = self.current_role()?;

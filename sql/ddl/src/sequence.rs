@@ -2,7 +2,7 @@
 
 use syntax::ast::{self, CreateSequence, Literal, Persistence, SequenceOption, SequenceOptionKind};
 
-use super::work::{QualifiedName, Work, duplicate_relation, qualified, relation_of_column};
+use super::transaction::{DdlTransaction, QualifiedName, duplicate_relation, qualified, relation_of_column};
 use crate::binder::built_in_type;
 use crate::catalog::object::Object;
 use crate::catalog::{Oid, Relation, Sequence, SequencePosition};
@@ -27,7 +27,7 @@ pub(super) struct SequenceSpec {
 
 impl SequenceSpec {
     /// The options of a new identity column, which decides the type and the owner itself.
-    pub fn of_identity(work: &Work<'_>, options: &[SequenceOption]) -> Result<Self> {
+    pub fn of_identity(work: &DdlTransaction<'_>, options: &[SequenceOption]) -> Result<Self> {
         let clauses = Clauses::new(options)?;
         if clauses.spec.data_type.is_some() || clauses.owned_by.is_some() {
             return Err(conflicting());
@@ -141,7 +141,7 @@ pub(super) fn define(base: Option<&Sequence>, spec: &SequenceSpec) -> Result<Seq
     })
 }
 
-impl Work<'_> {
+impl DdlTransaction<'_> {
     /// Creates a sequence; its name has been locked and found free.
     pub fn create_sequence(&mut self, schema: Oid, name: String, sequence: Sequence) -> Result<Oid> {
         let oid = self.allocate_oid()?;
@@ -198,7 +198,7 @@ impl Work<'_> {
                 SqlState::WRONG_OBJECT_TYPE,
                 format!("sequence cannot be owned by relation \"{name}\""),
             )),
-            None => Err(super::work::undefined_relation(&name)),
+            None => Err(super::transaction::undefined_relation(&name)),
         }
     }
 }
@@ -263,7 +263,7 @@ impl Clauses {
 }
 
 /// CREATE SEQUENCE.
-pub(super) fn create(work: &mut Work<'_>, statement: &CreateSequence) -> Result<()> {
+pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateSequence) -> Result<()> {
     let name = qualified(&statement.name, work)?;
     let clauses = Clauses::of_sequence(&statement.options)?;
     clauses.refuse_restart()?;
@@ -285,7 +285,7 @@ pub(super) fn create(work: &mut Work<'_>, statement: &CreateSequence) -> Result<
 }
 
 /// ALTER SEQUENCE; RENAME, OWNER TO and SET SCHEMA are every relation's.
-pub(super) fn alter(work: &mut Work<'_>, name: &QualifiedName, options: &[SequenceOption]) -> Result<()> {
+pub(super) fn alter(work: &mut DdlTransaction<'_>, name: &QualifiedName, options: &[SequenceOption]) -> Result<()> {
     let sequence = work.lock_sequence(name)?;
     let clauses = Clauses::of_sequence(options)?;
     if let Some((oid, at)) = sequence.owned_by
@@ -306,7 +306,7 @@ pub(super) fn alter(work: &mut Work<'_>, name: &QualifiedName, options: &[Sequen
     Ok(())
 }
 
-impl Work<'_> {
+impl DdlTransaction<'_> {
     fn lock_sequence(&mut self, name: &QualifiedName) -> Result<std::sync::Arc<Sequence>> {
         match self.lock_relation(name, TableLockMode::ShareRowExclusive)? {
             Some(Relation::Sequence(sequence)) => {
@@ -317,7 +317,7 @@ impl Work<'_> {
                 let message = format!("\"{}\" is not a sequence", other.name());
                 Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
             }
-            None => Err(super::work::undefined_relation(name)),
+            None => Err(super::transaction::undefined_relation(name)),
         }
     }
 

@@ -3,11 +3,15 @@
 use settings::{Definition, Scope, Settings, assignment};
 use syntax::ast::{OptionValue, SettingClause, SettingValue};
 
-use super::work::Work;
+use super::transaction::DdlTransaction;
 use crate::error::Result;
 
 /// Applies the clause to a stored list. Names, values and privileges are checked as SET checks them.
-pub(super) fn change(work: &Work<'_>, stored: &mut Vec<(String, String)>, clause: &SettingClause) -> Result<()> {
+pub(super) fn change(
+    work: &DdlTransaction<'_>,
+    stored: &mut Vec<(String, String)>,
+    clause: &SettingClause,
+) -> Result<()> {
     let is_superuser = work.current_role()?.superuser;
     let (name, value) = match clause.clone() {
         SettingClause::ResetAll => {

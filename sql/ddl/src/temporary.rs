@@ -5,7 +5,7 @@ use std::sync::Arc;
 use syntax::ast::OnCommit as Written;
 
 use super::drop::Target;
-use super::work::{QualifiedName, Work};
+use super::transaction::{DdlTransaction, QualifiedName};
 use super::{DdlContext, in_statement};
 use crate::catalog::object::Object;
 use crate::catalog::{Oid, OnCommit, Privilege, Schema, TEMPORARY_SCHEMA_PREFIX, Table};
@@ -50,7 +50,7 @@ fn invalid(message: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message)
 }
 
-impl Work<'_> {
+impl DdlTransaction<'_> {
     /// Whether a schema is a session's temporary one.
     pub fn is_temporary(&self, schema: Oid) -> bool {
         self.catalog.is_temporary(schema)

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use syntax::ast::{self, RelationRef, Truncate};
 
-use super::work::{Work, qualified, system_relation, undefined_relation};
+use super::transaction::{DdlTransaction, qualified, system_relation, undefined_relation};
 use super::{DdlContext, in_statement};
 use crate::catalog::object::Object;
 use crate::catalog::{Column, Index, Oid, Privilege, Relation, Sequence, SequencePosition, Table};
@@ -12,7 +12,7 @@ use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
 
 /// TRUNCATE.
-pub(super) fn truncate(work: &mut Work<'_>, statement: &Truncate) -> Result<()> {
+pub(super) fn truncate(work: &mut DdlTransaction<'_>, statement: &Truncate) -> Result<()> {
     empty(work, statement, false)
 }
 
@@ -22,11 +22,11 @@ pub fn refill(name: &ast::QualifiedName, context: &DdlContext<'_>) -> Result<()>
     in_statement(context, |work| empty(work, &Truncate { tables, restart_identity: false, cascade: false }, true))
 }
 
-fn empty(work: &mut Work<'_>, statement: &Truncate, is_refill: bool) -> Result<()> {
+fn empty(work: &mut DdlTransaction<'_>, statement: &Truncate, is_refill: bool) -> Result<()> {
     let mut tables = Vec::new();
     for target in &statement.tables {
         let name = qualified(&target.name, work)?;
-        let may_truncate = |work: &Work<'_>, found: &Relation| match found {
+        let may_truncate = |work: &DdlTransaction<'_>, found: &Relation| match found {
             Relation::Table(table) => work.catalog.require_privilege(work.context.role, table.oid, Privilege::Truncate),
             _ => Ok(()),
         };
@@ -62,7 +62,7 @@ fn empty(work: &mut Work<'_>, statement: &Truncate, is_refill: bool) -> Result<(
 }
 
 /// Tables that refer to those truncated must be truncated with them.
-fn add_referencing(work: &mut Work<'_>, tables: &mut Vec<Oid>, cascade: bool) -> Result<()> {
+fn add_referencing(work: &mut DdlTransaction<'_>, tables: &mut Vec<Oid>, cascade: bool) -> Result<()> {
     let mut at = 0;
     while let Some(table) = tables.get(at).copied() {
         at += 1;
@@ -90,7 +90,7 @@ fn add_referencing(work: &mut Work<'_>, tables: &mut Vec<Oid>, cascade: bool) ->
     Ok(())
 }
 
-impl Work<'_> {
+impl DdlTransaction<'_> {
     /// The table over new empty trees; the old ones are dropped when the transaction commits.
     pub fn with_new_trees(&self, table: &Table) -> Result<Table> {
         let mut table = self.with_new_row_trees(table)?;
@@ -109,7 +109,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// As [`Work::with_new_trees`], but long values stay where they are: the rows will be the same.
+    /// As [`DdlTransaction::with_new_trees`], but long values stay where they are: the rows will be the same.
     pub fn with_new_row_trees(&self, table: &Table) -> Result<Table> {
         let transaction = self.context.transaction;
         let mut table = table.clone();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::evaluate::scope;
 use super::expression::domain_scope;
-use super::work::Work;
+use super::transaction::DdlTransaction;
 use super::{DdlContext, in_statement};
 use crate::binder::{Definer, ScalarColumns};
 use crate::catalog::object::Object;
@@ -48,7 +48,7 @@ pub fn bind_stored_definitions(context: &DdlContext<'_>) -> Result<Vec<String>> 
 type Owner<'a> = (Oid, &'a str);
 
 struct Upgrade<'a, 'w> {
-    work: &'a Work<'w>,
+    work: &'a DdlTransaction<'w>,
     failures: &'a mut Vec<String>,
 }
 

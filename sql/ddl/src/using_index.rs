@@ -5,13 +5,13 @@ use std::sync::Arc;
 use syntax::ast::Constraint;
 
 use super::constraint::{ConstraintKind, NewConstraint, NewKey, deferral};
-use super::work::{QualifiedName, Work};
+use super::transaction::{DdlTransaction, QualifiedName};
 use crate::catalog::{Index, Relation, Table, class};
 use crate::error::{Result, SqlError, SqlState};
 
 /// `ADD [ CONSTRAINT name ] { UNIQUE | PRIMARY KEY } USING INDEX index`, on a locked table.
 pub(super) fn add(
-    work: &mut Work<'_>,
+    work: &mut DdlTransaction<'_>,
     old: Arc<Table>,
     written: &Constraint,
     primary: bool,

@@ -6,7 +6,7 @@ use syntax::ast::{self, CreateView, Delete, Dml, Ident, Persistence, Query, Rela
 
 use super::drop::Target;
 use super::options::{self, OptionTarget};
-use super::work::{Work, qualified};
+use super::transaction::{DdlTransaction, qualified};
 use crate::catalog::object::Object;
 use crate::catalog::stored::{Definition, Dependency};
 use crate::catalog::{Oid, Relation, Table, View};
@@ -17,7 +17,7 @@ use crate::store::TableLockMode;
 use crate::types::DataType;
 
 /// CREATE VIEW.
-pub(super) fn create(work: &mut Work<'_>, statement: &CreateView) -> Result<()> {
+pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateView) -> Result<()> {
     if statement.persistence == Persistence::Unlogged {
         return Err(SqlError::new(SqlState::SYNTAX_ERROR, "views cannot be unlogged because they do not have storage"));
     }
@@ -44,7 +44,7 @@ pub(super) fn create(work: &mut Work<'_>, statement: &CreateView) -> Result<()> 
             let message = format!("\"{}\" is not a view", other.name());
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
         }
-        Some(_) => return Err(super::work::duplicate_relation(&name.name)),
+        Some(_) => return Err(super::transaction::duplicate_relation(&name.name)),
     };
     work.require_free_type_name(schema, &name.name)?;
     let outputs = work.query_columns(&*query.query(&work.catalog)?)?;
@@ -94,7 +94,7 @@ pub(super) fn name_columns(outputs: &[OutputColumn], given: &[Ident]) -> Result<
 }
 
 /// Whether a query reads a relation, directly or through views.
-fn reads(work: &Work<'_>, query: &Definition, wanted: Oid) -> bool {
+fn reads(work: &DdlTransaction<'_>, query: &Definition, wanted: Oid) -> bool {
     let (mut open, mut seen) = (query.relations().collect::<Vec<_>>(), HashSet::new());
     while let Some(oid) = open.pop() {
         if oid == wanted {
@@ -127,7 +127,7 @@ fn require_same_columns(old: &View, new: &[(String, DataType)], eval: &EvalConte
     Ok(())
 }
 
-impl Work<'_> {
+impl DdlTransaction<'_> {
     /// Writes a view. One WITH CHECK OPTION must be updatable.
     pub fn put_view(&mut self, view: View) -> Result<()> {
         let name = ast::QualifiedName::new(self.catalog.schema_name(view.schema), &view.name);
@@ -180,7 +180,7 @@ impl Work<'_> {
 }
 
 /// Binds the query of a view or materialized view, and locks what it reads.
-pub(super) fn define(work: &mut Work<'_>, query: &Query, kind: &str) -> Result<Definition> {
+pub(super) fn define(work: &mut DdlTransaction<'_>, query: &Query, kind: &str) -> Result<Definition> {
     if query.modifies_data() {
         let message = format!(
             "{kind}s must not {} data-modifying statements in WITH",

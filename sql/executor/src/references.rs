@@ -244,7 +244,12 @@ impl Context {
     }
 
     /// A row that others may refer to is deleted (`new` is `None`) or changed.
-    pub(super) fn take_away(&self, by: &[Arc<ForeignKeyAccess>], old: &[Datum], new: Option<&[Datum]>) -> Result<()> {
+    pub(super) fn record_deleted_keys(
+        &self,
+        by: &[Arc<ForeignKeyAccess>],
+        old: &[Datum],
+        new: Option<&[Datum]>,
+    ) -> Result<()> {
         for constraint in by {
             let Some(key) = constraint.key_of_parent(old)? else { continue };
             if let Some(new) = new

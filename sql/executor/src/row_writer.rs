@@ -245,7 +245,7 @@ impl RowWriter {
             // A change of a key conflicts with FOR KEY SHARE.
             cx.statement().lock_key(access.tree(), &target.key)?;
         }
-        cx.take_away(&self.referenced, old, Some(new))?;
+        cx.record_deleted_keys(&self.referenced, old, Some(new))?;
         let changes = |column| assignments.changes(access, column);
         access.update(cx.write_context(), &target.key, (old, target.long_values), new, changes)?;
         self.record_keys(Some(old), new, cx)?;
@@ -254,7 +254,7 @@ impl RowWriter {
 
     /// Deletes a row. `old` needs only the columns that keys and indexes read.
     pub(super) fn delete(&self, target: TargetRow, old: &[Datum], cx: &Context) -> Result<()> {
-        cx.take_away(&self.referenced, old, None)?;
+        cx.record_deleted_keys(&self.referenced, old, None)?;
         self.access.delete(cx.write_context(), &target.key, (old, target.long_values))
     }
 

@@ -6,9 +6,9 @@ use std::sync::{Arc, OnceLock, Weak};
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 
 use super::advisory::AdvisoryLocks;
-use super::basis::{PlanningReads, Surroundings};
 use super::deferred::Deferred;
 use super::notifications::{Announcements, Inbox};
+use super::plan_dependencies::{PlanEnvironment, PlanningReads};
 use super::settings::SettingRole;
 use super::{Notice, Server, SessionActivity, Settings, Severity};
 use crate::catalog::{
@@ -48,8 +48,8 @@ pub struct SessionContext {
     notices: Mutex<Vec<Notice>>,
     /// What `pg_prepared_statements` and `pg_cursors` show, noted when a statement that reads them starts.
     pub(super) listed: Mutex<(Vec<PreparedStatementEntry>, Vec<CursorEntry>)>,
-    /// The surroundings that statements are planned in.
-    surroundings: Mutex<KnownSurroundings>,
+    /// The environment that statements are planned in.
+    environment: Mutex<KnownEnvironment>,
     /// What the statement that is being planned has asked for.
     planning: Mutex<Option<PlanningReads>>,
     pub(super) advisory: Mutex<AdvisoryLocks>,
@@ -66,15 +66,15 @@ pub struct SessionContext {
     pub(super) tables_in_use: Mutex<Vec<Weak<[Oid]>>>,
 }
 
-/// Surroundings, and what they were worked out from.
-struct KnownSurroundings {
+/// A plan environment, and the inputs that it was computed from.
+struct KnownEnvironment {
     /// Changes to the settings by then.
     changes: u64,
     /// Whether the session had temporary objects.
     has_temporary: bool,
     /// Where the role's rights stood; none for a superuser, who may look into every schema.
     rights: Option<Arc<Catalog>>,
-    now: Arc<Surroundings>,
+    now: Arc<PlanEnvironment>,
 }
 
 #[derive(Default)]
@@ -94,10 +94,10 @@ impl SessionContext {
         login_role: SettingRole,
         database: Oid,
     ) -> Self {
-        let now = Arc::new(Surroundings { database, search_path: Vec::new(), settings: String::new() });
-        let surroundings = KnownSurroundings { changes: u64::MAX, has_temporary: false, rights: None, now };
+        let now = Arc::new(PlanEnvironment { database, search_path: Vec::new(), settings: String::new() });
+        let environment = KnownEnvironment { changes: u64::MAX, has_temporary: false, rights: None, now };
         Self {
-            surroundings: Mutex::new(surroundings),
+            environment: Mutex::new(environment),
             planning: Mutex::default(),
             listed: Mutex::default(),
             has_exported: AtomicBool::new(false),
@@ -208,14 +208,14 @@ impl SessionContext {
     }
 
     /// What planning reads of this session beside the catalog. The same `Arc` comes back as long as it is the same.
-    pub(super) fn surroundings(&self) -> Arc<Surroundings> {
+    pub(super) fn environment(&self) -> Arc<PlanEnvironment> {
         let (changes, is_superuser) = {
             let settings = self.settings.lock();
             (settings.changes(), settings.typed().role.superuser)
         };
         let has_temporary = self.temporary.is_used();
         let at_hand = if is_superuser { None } else { self.catalog_at_hand() };
-        let mut known = self.surroundings.lock();
+        let mut known = self.environment.lock();
         // While the newest catalog has not been read yet, the rights known so far count: planning reads the catalog first.
         let has_same_rights = is_superuser == known.rights.is_none()
             && at_hand.as_ref().zip(known.rights.as_ref()).is_none_or(|(now, known)| Arc::ptr_eq(now, known));
@@ -223,7 +223,7 @@ impl SessionContext {
             let rights = if is_superuser { None } else { at_hand.or_else(|| self.catalog().ok()) };
             let settings = self.settings.lock().read_by_planning();
             let search_path = self.effective_search_path(rights.as_deref());
-            let now = Surroundings { database: self.database, search_path, settings };
+            let now = PlanEnvironment { database: self.database, search_path, settings };
             if *known.now != now {
                 known.now = Arc::new(now);
             }

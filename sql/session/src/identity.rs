@@ -108,7 +108,7 @@ impl SessionContext {
     /// Schemas that unqualified names are looked up in: that of the session's temporary objects, and those of `search_path`
     /// that the role may look into, `$user` being its name.
     pub fn search_path(&self) -> Vec<String> {
-        self.surroundings().search_path.clone()
+        self.environment().search_path.clone()
     }
 
     /// Works the search path out. `rights`: the catalog that says what the role may look into; none: everything.

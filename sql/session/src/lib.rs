@@ -12,7 +12,7 @@
 //!
 //! Statements are planned and run by the runner (`runner`), which statements can call again.
 //!
-//! Calls block (locks, page misses, long statements): see [`Session::effort`].
+//! Calls block (locks, page misses, long statements): see [`Session::scheduling_class`].
 
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
@@ -34,7 +34,6 @@ use types::functions;
 
 mod activity;
 mod advisory;
-mod basis;
 mod block;
 mod check;
 mod connect;
@@ -53,6 +52,7 @@ mod identity;
 mod maintenance;
 mod notifications;
 mod plan_cache;
+mod plan_dependencies;
 mod portal;
 mod prepared;
 mod recovery;
@@ -82,7 +82,7 @@ pub use connect::ConnectionRequest;
 pub use context::SessionContext;
 pub use format::{Format, Severity, TransactionStatus};
 pub use notifications::Notification;
-pub use portal::{Effort, Fetched, RowSink};
+pub use portal::{Fetched, RowSink, SchedulingClass};
 pub use prepared::{Described, Prepared};
 pub use settings::{
     Context as SettingContext, DEFINITIONS, Definition, Effect, Kind, Scope, Settings, TcpSettings, Unit,

@@ -1,13 +1,13 @@
 //! The plan cache: one for all sessions of a server.
 //!
 //! **Key:** the statement's text, the types that its client gave for the parameters, and the environment of the session
-//! ([`Surroundings`]: database, search path, settings that planning reads).
+//! ([`PlanEnvironment`]: database, search path, settings that planning reads).
 //!
 //! **Plain statements** (simple protocol) are looked up as they are written, literals included. Only where literals are
 //! mere values of point work (`… WHERE id = 5`, `INSERT … VALUES (1, 'a')`) may the next statement differ in them: they
 //! become parameters, with the types that the literals have (`syntax::shape`).
 //!
-//! **Invalidation:** an entry records every relation that it was planned with, by OID and version ([`Basis`]). It is
+//! **Invalidation:** an entry records every relation that it was planned with, by OID and version ([`PlanDependencies`]). It is
 //! used only if all of them are the same in the catalog of the session that asks; another table's DDL does not touch
 //! it.
 //!
@@ -22,7 +22,7 @@ use hashbrown::{Equivalent, HashMap};
 use parking_lot::Mutex;
 
 use super::Prepared;
-use super::basis::Surroundings;
+use super::plan_dependencies::PlanEnvironment;
 
 /// Parts with locks of their own, so that sessions rarely wait for each other.
 const SHARDS: usize = 16;
@@ -40,7 +40,7 @@ pub(super) struct Key {
     types: Box<[u32]>,
     /// The system's own statement: no privileges are asked for.
     internal: bool,
-    surroundings: Arc<Surroundings>,
+    environment: Arc<PlanEnvironment>,
 }
 
 /// [`Key`], borrowed.
@@ -49,19 +49,19 @@ pub(super) struct KeyRef<'a> {
     pub text: &'a str,
     pub types: &'a [u32],
     pub internal: bool,
-    pub surroundings: &'a Arc<Surroundings>,
+    pub environment: &'a Arc<PlanEnvironment>,
 }
 
 impl Key {
     fn as_ref(&self) -> KeyRef<'_> {
-        KeyRef { text: &self.text, types: &self.types, internal: self.internal, surroundings: &self.surroundings }
+        KeyRef { text: &self.text, types: &self.types, internal: self.internal, environment: &self.environment }
     }
 }
 
 impl Hash for KeyRef<'_> {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        // Surroundings differ rarely: they are compared, not hashed.
-        (self.text, self.types, self.surroundings.database).hash(state);
+        // Environments differ rarely: they are compared, not hashed.
+        (self.text, self.types, self.environment.database).hash(state);
     }
 }
 
@@ -84,7 +84,7 @@ impl Equivalent<Key> for KeyRef<'_> {
         *self.text == *key.text
             && *self.types == *key.types
             && self.internal == key.internal
-            && (Arc::ptr_eq(self.surroundings, &key.surroundings) || **self.surroundings == *key.surroundings)
+            && (Arc::ptr_eq(self.environment, &key.environment) || **self.environment == *key.environment)
     }
 }
 
@@ -134,9 +134,9 @@ impl PlanCache {
     pub fn insert(&self, key: KeyRef<'_>, prepared: Arc<Prepared>) {
         let mut shard = self.shard(self.hasher.hash_one(key));
         shard.old.remove(&key);
-        let KeyRef { text, types, internal, surroundings } = key;
+        let KeyRef { text, types, internal, environment } = key;
         shard.insert(
-            Key { text: text.into(), types: types.into(), internal, surroundings: surroundings.clone() },
+            Key { text: text.into(), types: types.into(), internal, environment: environment.clone() },
             prepared,
         );
     }

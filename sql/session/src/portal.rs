@@ -135,7 +135,7 @@ pub enum Fetched {
 
 /// Which thread a statement belongs on, by how much it does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Effort {
+pub enum SchedulingClass {
     /// Microseconds: point work with small values, its plan at hand, or a statement that touches no rows. Any thread.
     Point,
     /// It may block, so nothing else may wait for its thread.
@@ -144,16 +144,16 @@ pub enum Effort {
     Bulk,
 }
 
-impl Effort {
+impl SchedulingClass {
     /// That of work which takes microseconds, or does not.
-    pub fn of(is_quick: bool) -> Effort {
-        if is_quick { Effort::Point } else { Effort::Normal }
+    pub fn of(is_quick: bool) -> SchedulingClass {
+        if is_quick { SchedulingClass::Point } else { SchedulingClass::Normal }
     }
 }
 
 /// Takes result rows.
 pub trait RowSink {
-    /// Whether a statement that turns out to be [`Effort::Bulk`] pauses before its first row, so that it can go on elsewhere.
+    /// Whether a statement that turns out to be [`SchedulingClass::Bulk`] pauses before its first row, so that it can go on elsewhere.
     fn pauses_before_bulk(&self) -> bool {
         false
     }
@@ -258,17 +258,17 @@ impl Session {
     }
 
     /// Where the portal's next rows are to be made. What its plan will read is known once it has begun.
-    pub fn effort(&self, name: &str) -> Effort {
+    pub fn scheduling_class(&self, name: &str) -> SchedulingClass {
         match self.portals.get(name) {
-            Some(portal) if portal.is_bulk => self.bulk_effort(),
-            Some(portal) => Effort::of(self.is_quick(portal)),
-            None => Effort::Point,
+            Some(portal) if portal.is_bulk => self.bulk_scheduling_class(),
+            Some(portal) => SchedulingClass::of(self.is_quick(portal)),
+            None => SchedulingClass::Point,
         }
     }
 
     /// Where much is read: behind transactions, unless others may wait for the end of this one.
-    pub fn bulk_effort(&self) -> Effort {
-        if self.context.holds_locks.load(Ordering::Relaxed) { Effort::Normal } else { Effort::Bulk }
+    pub fn bulk_scheduling_class(&self) -> SchedulingClass {
+        if self.context.holds_locks.load(Ordering::Relaxed) { SchedulingClass::Normal } else { SchedulingClass::Bulk }
     }
 
     fn is_quick(&self, portal: &Portal) -> bool {
@@ -293,7 +293,7 @@ impl Session {
             return plan.point;
         }
         let Some(catalog) = self.context.catalog_at_hand() else { return false };
-        portal.prepared.generic_plan(&self.context.surroundings(), &catalog).is_some_and(|plan| plan.point)
+        portal.prepared.generic_plan(&self.context.environment(), &catalog).is_some_and(|plan| plan.point)
     }
 
     /// Whether ending the statement group takes microseconds.
@@ -301,7 +301,7 @@ impl Session {
         !self.context.is_heavy()
     }
 
-    /// [`Session::fetch`] for [`Effort::Point`], on a thread that others wait for. `None`: it reads more than
+    /// [`Session::fetch`] for [`SchedulingClass::Point`], on a thread that others wait for. `None`: it reads more than
     /// was thought. Forget what it gave, and fetch again where it may take its time.
     pub fn fetch_quickly(&mut self, name: &str, limit: &mut u64, sink: &mut dyn RowSink) -> Result<Option<Fetched>> {
         let before = *limit;

@@ -9,9 +9,9 @@ use parking_lot::Mutex;
 use storage::TreeId;
 use syntax::ast::{Dml, ParsedStatement, Statement, TransactionControl};
 
-use super::basis::{Basis, Surroundings};
 use super::current_of::{current_of, with_filter};
 use super::plan_cache::{KeyRef, MAX_TEXT_BYTES};
+use super::plan_dependencies::{PlanDependencies, PlanEnvironment};
 use super::settings::PlanCacheMode;
 use super::statement_statistics::Shaped;
 use super::table_sizes;
@@ -46,7 +46,7 @@ pub struct Prepared {
     /// The system's own statement: no privileges are asked for.
     pub(super) unchecked: bool,
     /// What types and columns follow from; `None` for a statement without a plan.
-    basis: Option<Arc<Basis>>,
+    dependencies: Option<Arc<PlanDependencies>>,
     plans: Mutex<Plans>,
     takes_values: OnceLock<bool>,
     shaped: OnceLock<Shaped>,
@@ -73,7 +73,7 @@ pub(super) struct CachedPlan {
     custom: bool,
     /// Whether it reads the session's statements and cursors.
     pub lists_session: bool,
-    basis: Arc<Basis>,
+    dependencies: Arc<PlanDependencies>,
     /// What custom plans begin with; only of a plan that values may change.
     bound: Option<Bound>,
     /// Rows that its tables were thought to have.
@@ -82,7 +82,7 @@ pub(super) struct CachedPlan {
 }
 
 impl CachedPlan {
-    fn new(planned: PlannedStatement, basis: Arc<Basis>, eval: &Arc<EvalContext>) -> Result<Self> {
+    fn new(planned: PlannedStatement, dependencies: Arc<PlanDependencies>, eval: &Arc<EvalContext>) -> Result<Self> {
         Ok(Self {
             compiled: Arc::new(executor::Prepared::new(planned.plan.clone(), eval)?),
             point: planned.plan.is_point(),
@@ -90,7 +90,7 @@ impl CachedPlan {
             locks_rows: planned.plan.locks_rows(),
             lists_session: planned.relations.iter().any(|view| crate::catalog::SESSION_VIEWS.contains(view)),
             planned: Arc::new(planned),
-            basis,
+            dependencies,
             custom: false,
             bound: None,
             sizes: Vec::new(),
@@ -207,7 +207,7 @@ impl Prepared {
             parameters: Vec::new(),
             columns: None,
             unchecked: false,
-            basis: None,
+            dependencies: None,
             plans: Mutex::default(),
             takes_values: OnceLock::new(),
             shaped: OnceLock::new(),
@@ -241,11 +241,11 @@ impl Prepared {
     /// The generic plan, if one is there that still holds.
     pub(super) fn generic_plan(
         &self,
-        surroundings: &Arc<Surroundings>,
+        environment: &Arc<PlanEnvironment>,
         catalog: &Arc<Catalog>,
     ) -> Option<Arc<CachedPlan>> {
         let plans = self.plans.lock();
-        plans.generic.iter().find(|plan| plan.basis.holds(surroundings, catalog)).cloned()
+        plans.generic.iter().find(|plan| plan.dependencies.holds(environment, catalog)).cloned()
     }
 
     /// Its command tag without the number of rows, if it has a plan.
@@ -255,17 +255,17 @@ impl Prepared {
 
     /// Whether it is a query or a data change.
     pub(super) fn has_plan(&self) -> bool {
-        self.basis.is_some()
+        self.dependencies.is_some()
     }
 
     /// Whether other statements of the same text may use it.
     pub(super) fn may_be_shared(&self) -> bool {
-        self.basis.as_ref().is_none_or(|basis| basis.may_be_shared())
+        self.dependencies.as_ref().is_none_or(|dependencies| dependencies.may_be_shared())
     }
 
     /// Whether preparing the statement anew would give the same types and columns.
-    pub(super) fn still_means(&self, surroundings: &Arc<Surroundings>, catalog: &Arc<Catalog>) -> bool {
-        self.basis.as_ref().is_none_or(|basis| basis.holds(surroundings, catalog))
+    pub(super) fn still_means(&self, environment: &Arc<PlanEnvironment>, catalog: &Arc<Catalog>) -> bool {
+        self.dependencies.as_ref().is_none_or(|dependencies| dependencies.holds(environment, catalog))
     }
 
     /// Whether literals in the places of its parameters would mean the same, and the plan for them is this one.
@@ -278,7 +278,7 @@ impl Prepared {
 
     fn keep_plan(&self, plan: Arc<CachedPlan>) {
         let mut plans = self.plans.lock();
-        plans.generic.retain(|kept| kept.basis.surroundings != plan.basis.surroundings);
+        plans.generic.retain(|kept| kept.dependencies.environment != plan.dependencies.environment);
         plans.generic.truncate(MAX_GENERIC_PLANS - 1);
         plans.generic.insert(0, plan);
         (plans.custom_plans, plans.custom_cost) = (0, 0.0);
@@ -320,8 +320,8 @@ fn hinted_types(hints: &[u32], eval: &EvalContext) -> Result<Vec<Option<DataType
 impl SessionContext {
     /// Puts a statement that has come before into the plan cache.
     pub(super) fn keep_known(&self, text: &str, types: &[u32], internal: bool, prepared: &Arc<Prepared>) {
-        let always_the_same = match (&prepared.basis, &prepared.parsed) {
-            (Some(basis), _) => basis.may_be_shared() && !self.has_changed_catalog(),
+        let always_the_same = match (&prepared.dependencies, &prepared.parsed) {
+            (Some(dependencies), _) => dependencies.may_be_shared() && !self.has_changed_catalog(),
             (None, Some(parsed)) => matches!(
                 parsed.ast,
                 Statement::Transaction(
@@ -332,8 +332,8 @@ impl SessionContext {
             ),
             (None, None) => false,
         };
-        let surroundings = self.surroundings();
-        let key = KeyRef { text, types, internal, surroundings: &surroundings };
+        let environment = self.environment();
+        let key = KeyRef { text, types, internal, environment: &environment };
         let plans = &self.server.plans;
         if always_the_same && plans.comes_again(key) {
             plans.insert(key, prepared.clone());
@@ -370,14 +370,14 @@ impl Session {
         if text.len() > MAX_TEXT_BYTES {
             return Ok(None);
         }
-        let surroundings = self.context.surroundings();
-        let key = KeyRef { text, types, internal, surroundings: &surroundings };
+        let environment = self.context.environment();
+        let key = KeyRef { text, types, internal, environment: &environment };
         let Some(prepared) = self.context.server.plans.get(key) else { return Ok(None) };
         self.check_acceptable(prepared.parsed.as_ref().map(|parsed| &parsed.ast))?;
-        if prepared.basis.is_some() {
+        if prepared.dependencies.is_some() {
             // As in planning: the catalog is read in a transaction.
             self.transaction()?;
-            if !prepared.still_means(&surroundings, &self.context.catalog()?) {
+            if !prepared.still_means(&environment, &self.context.catalog()?) {
                 return Ok(None);
             }
         }

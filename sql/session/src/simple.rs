@@ -9,7 +9,7 @@ use syntax::{Shape, ShapeValue};
 use super::plan_cache::{KeyRef, MAX_TEXT_BYTES};
 use super::portal::Portal;
 use super::prepared::takes_values;
-use super::{Effort, Fetched, Format, Prepared, RowSink, Session};
+use super::{Fetched, Format, Prepared, RowSink, SchedulingClass, Session};
 use crate::error::{Result, SqlError, SqlState};
 use crate::plan::OutputColumn;
 use crate::types::{DataType, Datum};
@@ -101,7 +101,7 @@ impl Session {
         let mut portal = Portal::new(prepared.clone(), values, formats);
         if prepared.has_plan() {
             let Some(plan) = self.runner()?.locked_plan_if_same(prepared, &portal.parameters)? else { return Ok(None) };
-            if !prepared.still_means(&self.context.surroundings(), &self.context.catalog()?) {
+            if !prepared.still_means(&self.context.environment(), &self.context.catalog()?) {
                 return Ok(None);
             }
             portal.plan = Some(plan);
@@ -140,8 +140,8 @@ impl Session {
 
     fn keep_shape(&mut self, shape: &Shape) -> Result<()> {
         let types = types(shape);
-        let surroundings = self.context.surroundings();
-        let key = KeyRef { text: &shape.text, types: &types, internal: false, surroundings: &surroundings };
+        let environment = self.context.environment();
+        let key = KeyRef { text: &shape.text, types: &types, internal: false, environment: &environment };
         if self.context.has_changed_catalog()
             || !self.context.server.plans.comes_again(key)
             || self.known(&shape.text, &types, false)?.is_some()
@@ -162,7 +162,7 @@ impl Session {
 
     fn is_point(&self, prepared: &Prepared) -> bool {
         let Ok(catalog) = self.context.catalog() else { return false };
-        prepared.generic_plan(&self.context.surroundings(), &catalog).is_some_and(|plan| plan.point)
+        prepared.generic_plan(&self.context.environment(), &catalog).is_some_and(|plan| plan.point)
     }
 
     /// Rows of the simple query's current statement.
@@ -188,9 +188,9 @@ impl Session {
         self.portals.remove(SIMPLE);
     }
 
-    /// [`Session::effort`] of the simple query's statement.
-    pub fn simple_effort(&self) -> Effort {
-        self.effort(SIMPLE)
+    /// [`Session::scheduling_class`] of the simple query's statement.
+    pub fn simple_scheduling_class(&self) -> SchedulingClass {
+        self.scheduling_class(SIMPLE)
     }
 }
 

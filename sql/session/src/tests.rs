@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{ConnectionRequest, Effort, Fetched, Format, RowSink, Server, Session, TransactionStatus};
+use super::{ConnectionRequest, Fetched, Format, RowSink, SchedulingClass, Server, Session, TransactionStatus};
 use crate::error::Result;
 use crate::functions::EvalContext;
 use crate::plan::OutputColumn;
@@ -624,7 +624,7 @@ fn a_quick_statement_that_reads_much_begins_anew() {
         session.bind("", statement, &[], &[Some(value)], &[]).expect("a number");
         let (mut lines, mut limit, mut again) = (Lines::default(), u64::MAX, 0);
         loop {
-            let is_quick = session.effort("") == Effort::Point;
+            let is_quick = session.scheduling_class("") == SchedulingClass::Point;
             let fetched = match is_quick {
                 true => session.fetch_quickly("", &mut limit, &mut lines).expect("it runs"),
                 false => Some(session.fetch("", &mut limit, &mut lines).expect("it runs")),
@@ -667,23 +667,23 @@ fn what_reads_much_pauses_before_its_first_row() {
     let mut session = connect(&server);
     query(&mut session, "CREATE TABLE t (a int PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 1000)");
     for (text, expected) in [
-        ("SELECT count(*) FROM t a, t b, t c", Effort::Bulk),
-        ("SELECT count(*) FROM t", Effort::Normal),
-        ("SELECT a.a FROM t a, t b, t c WHERE a.a + b.a + c.a < 0 LIMIT 0 FOR UPDATE OF a", Effort::Normal),
+        ("SELECT count(*) FROM t a, t b, t c", SchedulingClass::Bulk),
+        ("SELECT count(*) FROM t", SchedulingClass::Normal),
+        ("SELECT a.a FROM t a, t b, t c WHERE a.a + b.a + c.a < 0 LIMIT 0 FOR UPDATE OF a", SchedulingClass::Normal),
     ] {
         session.prepare("", text, &[]).expect("it is sound");
         session.bind("", "", &[], &[], &[]).expect("no parameters");
-        assert_ne!(session.effort(""), Effort::Bulk, "nothing is known yet");
+        assert_ne!(session.scheduling_class(""), SchedulingClass::Bulk, "nothing is known yet");
         let fetched = session.fetch("", &mut u64::MAX.clone(), &mut Elsewhere).expect("it begins");
-        let is_bulk = matches!(fetched, Fetched::Paused) && session.effort("") == Effort::Bulk;
-        assert_eq!(is_bulk, expected == Effort::Bulk, "{text}");
+        let is_bulk = matches!(fetched, Fetched::Paused) && session.scheduling_class("") == SchedulingClass::Bulk;
+        assert_eq!(is_bulk, expected == SchedulingClass::Bulk, "{text}");
         session.end_statement_group().expect("it ends");
     }
     query(&mut session, "BEGIN; UPDATE t SET a = a WHERE a = 1");
     session.prepare("", "SELECT count(*) FROM t a, t b, t c", &[]).expect("it is sound");
     session.bind("", "", &[], &[], &[]).expect("no parameters");
     session.fetch("", &mut u64::MAX.clone(), &mut Elsewhere).expect("it begins");
-    assert_eq!(session.effort(""), Effort::Normal, "others may wait for the transaction's locks");
+    assert_eq!(session.scheduling_class(""), SchedulingClass::Normal, "others may wait for the transaction's locks");
 }
 
 /// What depends on the TimeZone setting has no place in an index; what does not, has.

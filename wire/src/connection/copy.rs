@@ -2,7 +2,7 @@
 
 use bytes::{Buf, BytesMut};
 use sql::error::{Result, SqlError};
-use sql::session::Effort;
+use sql::session::SchedulingClass;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::{Arrived, Connection, End, Mode, arrived, violation};
@@ -17,7 +17,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             Frontend::CopyData(_) => unreachable!("taken by `take_copy_data`"),
             Frontend::CopyDone => self
                 .hooks
-                .run(Effort::Normal, || self.hooks.interrupt.check().and_then(|()| session.copy_done()))
+                .run(SchedulingClass::Normal, || self.hooks.interrupt.check().and_then(|()| session.copy_done()))
                 .map(Some),
             Frontend::CopyFail(reason) => Err(session.copy_fail(reason)),
             // Ignored during COPY, as in Postgres: drivers pipeline them behind Execute.
@@ -61,7 +61,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// All CopyData messages that have arrived, in one blocking section: clients may send a message a row.
     pub(super) async fn take_copy_data(&mut self, simple: bool) -> Result<(), End> {
         let (session, input) = (&mut self.session, &mut self.input);
-        let taken = self.hooks.run(Effort::Normal, || {
+        let taken = self.hooks.run(SchedulingClass::Normal, || {
             // Another message, one that is still arriving, or a bad one: the next round looks at it.
             while let Ok(Arrived::Whole(b'd', body_bytes)) = arrived(input) {
                 self.hooks.interrupt.check()?;
@@ -82,9 +82,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Streams COPY TO STDOUT; the command tag.
     pub(super) async fn copy_out(&mut self) -> Result<String> {
         loop {
-            let effort = self.session.bulk_effort();
+            let class = self.session.bulk_scheduling_class();
             let (session, output) = (&mut self.session, &mut self.output);
-            let tag = self.hooks.run(effort, || {
+            let tag = self.hooks.run(class, || {
                 session.copy_out(&mut |line: &[u8]| {
                     backend::message(output, b'd', |out| out.extend_from_slice(line));
                     output.len() < limits::OUTPUT_FLUSH_BYTES

@@ -9,12 +9,12 @@ use std::sync::Arc;
 use syntax::ast::ParsedStatement;
 
 use super::{CachedPlan, Prepared, dml_of, hinted_types, oids};
-use crate::basis::Basis;
 use crate::catalog::Catalog;
 use crate::engine::{Engine, EngineUse};
 use crate::error::{Result, SqlError, SqlState};
 use crate::plan::OutputColumn;
 use crate::plan_cache::KeyRef;
+use crate::plan_dependencies::PlanDependencies;
 use crate::planner::{self, OtherEngine, PlanContext, ScanMethods};
 use crate::runner::Runner;
 use crate::table_sizes::TableSizes;
@@ -24,18 +24,19 @@ impl Runner {
     /// Plans a query or a data change. `hints` are the known types of its parameters.
     pub fn prepare(&self, parsed: ParsedStatement, hints: &[Option<DataType>]) -> Result<Prepared> {
         let plan = self.make_plan(&parsed, hints)?;
-        let (parameters, columns, basis) = (plan.planned.parameters.clone(), plan.columns(), Some(plan.basis.clone()));
-        let prepared = Prepared { parameters, columns, basis, ..Prepared::new(Some(parsed)) };
+        let (parameters, columns, dependencies) =
+            (plan.planned.parameters.clone(), plan.columns(), Some(plan.dependencies.clone()));
+        let prepared = Prepared { parameters, columns, dependencies, ..Prepared::new(Some(parsed)) };
         prepared.keep_plan(Arc::new(plan));
         Ok(prepared)
     }
 
     /// A statement of the system's own, which needs no privileges. The plan cache keeps it.
     pub fn prepare_unchecked(&self, text: &str, types: &[DataType]) -> Result<Arc<Prepared>> {
-        let (types, surroundings) = (oids(types), self.context.surroundings());
-        let key = KeyRef { text, types: &types, internal: true, surroundings: &surroundings };
+        let (types, environment) = (oids(types), self.context.environment());
+        let key = KeyRef { text, types: &types, internal: true, environment: &environment };
         if let Some(prepared) = self.context.server.plans.get(key)
-            && prepared.still_means(&surroundings, &self.context.catalog()?)
+            && prepared.still_means(&environment, &self.context.catalog()?)
         {
             return Ok(prepared);
         }
@@ -58,12 +59,12 @@ impl Runner {
 
     /// Binds and plans a statement without regard to its parameters' values.
     pub(super) fn make_plan(&self, parsed: &ParsedStatement, hints: &[Option<DataType>]) -> Result<CachedPlan> {
-        let (catalog, surroundings) = (self.context.catalog()?, self.context.surroundings());
+        let (catalog, environment) = (self.context.catalog()?, self.context.environment());
         let sizes = TableSizes::new(self.transaction.clone());
         let engine = self.context.server.engine.clone();
         let context = PlanContext {
             catalog: catalog.clone(),
-            search_path: &surroundings.search_path,
+            search_path: &environment.search_path,
             eval: self.context.eval_context(),
             parameter_hints: hints,
             source: &parsed.source,
@@ -77,8 +78,8 @@ impl Runner {
             Ok((planner::plan_bound(bound, &context)?, again))
         });
         let (planned, bound) = made?;
-        let basis = Basis::new(&planned, reads, surroundings.clone(), &catalog);
-        let mut plan = CachedPlan::new(planned, Arc::new(basis), &context.eval)?;
+        let dependencies = PlanDependencies::new(&planned, reads, environment.clone(), &catalog);
+        let mut plan = CachedPlan::new(planned, Arc::new(dependencies), &context.eval)?;
         plan.bound = bound.filter(|_| !plan.point);
         plan.sizes = sizes.guesses();
         Ok(plan)
@@ -91,7 +92,7 @@ impl Runner {
         let engine = self.context.server.engine.clone();
         let context = PlanContext {
             catalog: self.context.catalog()?,
-            search_path: &generic.basis.surroundings.search_path,
+            search_path: &generic.dependencies.environment.search_path,
             eval: self.context.eval_context(),
             parameter_hints: &[],
             source: &parsed.source,
@@ -99,7 +100,7 @@ impl Runner {
             other_engine: self.other_engine(&engine),
             scans: self.scan_methods(),
         };
-        CachedPlan::new(planner::plan_for_values(bound, values, &context)?, generic.basis.clone(), &context.eval)
+        CachedPlan::new(planner::plan_for_values(bound, values, &context)?, generic.dependencies.clone(), &context.eval)
     }
 
     /// The plan to run with these parameters, for the catalog as it is now. `None`: the statement does not give the columns
@@ -112,7 +113,7 @@ impl Runner {
     ) -> Result<Option<Arc<CachedPlan>>> {
         let parsed = prepared.parsed.as_ref().expect("an empty query has no plan");
         let transaction = &self.transaction;
-        let usable = prepared.generic_plan(&self.context.surroundings(), catalog);
+        let usable = prepared.generic_plan(&self.context.environment(), catalog);
         let generic = match usable.filter(|plan| plan.still_fits_sizes(&**transaction)) {
             Some(plan) => plan,
             None => {
@@ -187,7 +188,7 @@ impl Runner {
         let sizes = TableSizes::new(self.transaction.clone());
         let context = PlanContext {
             catalog: catalog.clone(),
-            search_path: &plan.basis.surroundings.search_path,
+            search_path: &plan.dependencies.environment.search_path,
             eval: self.context.eval_context(),
             parameter_hints: &hints,
             source: &parsed.source,
@@ -196,7 +197,7 @@ impl Runner {
             scans: self.scan_methods(),
         };
         let eval = context.eval.clone();
-        CachedPlan::new(planner::plan_adapted(dml_of(parsed)?, adapted, context)?, plan.basis.clone(), &eval)
+        CachedPlan::new(planner::plan_adapted(dml_of(parsed)?, adapted, context)?, plan.dependencies.clone(), &eval)
             .map(Arc::new)
     }
 }

@@ -8,9 +8,9 @@ use parking_lot::Mutex;
 use crate::catalog::{Catalog, Oid, RelationVersion, Table};
 use crate::planner::PlannedStatement;
 
-/// What planning reads of a session beside the catalog. Sessions with equal surroundings share plans.
+/// What planning reads of a session beside the catalog. Sessions with equal environments share plans.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Surroundings {
+pub(super) struct PlanEnvironment {
     pub database: Oid,
     /// With `$user` filled in.
     pub search_path: Vec<String>,
@@ -32,8 +32,8 @@ pub(super) struct PlanningReads {
 }
 
 /// What a plan depends on.
-pub(super) struct Basis {
-    pub surroundings: Arc<Surroundings>,
+pub(super) struct PlanDependencies {
+    pub environment: Arc<PlanEnvironment>,
     relations: Vec<UsedRelation>,
     reads: PlanningReads,
     /// The version of the types that users have made, if any was read.
@@ -58,15 +58,15 @@ impl UsedRelation {
     }
 }
 
-impl Basis {
+impl PlanDependencies {
     pub fn new(
         planned: &PlannedStatement,
         reads: PlanningReads,
-        surroundings: Arc<Surroundings>,
+        environment: Arc<PlanEnvironment>,
         catalog: &Arc<Catalog>,
     ) -> Self {
         let oids = planned.tables.iter().map(|(oid, _)| *oid).chain(planned.relations.iter().copied());
-        let relations = oids.map(|oid| UsedRelation::observe(oid, catalog, &surroundings.search_path)).collect();
+        let relations = oids.map(|oid| UsedRelation::observe(oid, catalog, &environment.search_path)).collect();
         // Compiled index expressions and generated columns keep the catalog in which they look up the types of columns.
         let computes = |table: &Arc<Table>| {
             table.columns.iter().any(|column| column.data_type.custom != 0)
@@ -75,19 +75,19 @@ impl Basis {
         };
         let keeps_types = planned.tables.iter().filter_map(|(oid, _)| catalog.table(*oid)).any(computes);
         let types = (reads.types || keeps_types).then(|| catalog.types_version());
-        Self { surroundings, relations, reads, types, equal_catalog: Mutex::new(Arc::downgrade(catalog)) }
+        Self { environment, relations, reads, types, equal_catalog: Mutex::new(Arc::downgrade(catalog)) }
     }
 
-    /// Whether planning with this catalog, in these surroundings, would read the same as it did.
-    pub fn holds(&self, surroundings: &Arc<Surroundings>, catalog: &Arc<Catalog>) -> bool {
-        let same_surroundings = Arc::ptr_eq(&self.surroundings, surroundings) || self.surroundings == *surroundings;
-        if !same_surroundings {
+    /// Whether planning with this catalog, in this environment, would read the same as it did.
+    pub fn holds(&self, environment: &Arc<PlanEnvironment>, catalog: &Arc<Catalog>) -> bool {
+        let same_environment = Arc::ptr_eq(&self.environment, environment) || self.environment == *environment;
+        if !same_environment {
             return false;
         }
         if std::ptr::eq(self.equal_catalog.lock().as_ptr(), Arc::as_ptr(catalog)) {
             return true;
         }
-        let path = &surroundings.search_path;
+        let path = &environment.search_path;
         let same = !self.reads.catalog
             && self.types.is_none_or(|version| version == catalog.types_version())
             && self.relations.iter().all(|used| UsedRelation::observe(used.oid, catalog, path) == *used)

@@ -1,4 +1,4 @@
-//! [`Work`]: the state of one running DDL statement: locking, name resolution, and the catalog as changed so far.
+//! [`DdlTransaction`]: the state of one running DDL statement: locking, name resolution, and the catalog as changed so far.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::types::DataType;
 pub(super) use crate::types::text::MAX_NAME_BYTES;
 
 /// A running DDL statement.
-pub(super) struct Work<'a> {
+pub(super) struct DdlTransaction<'a> {
     pub context: &'a DdlContext<'a>,
     /// The newest catalog with this transaction's changes.
     pub catalog: Arc<Catalog>,
@@ -43,7 +43,7 @@ impl std::fmt::Display for QualifiedName {
 }
 
 /// `name`, `schema.name` or, of the current database, `database.schema.name`.
-pub(super) fn qualified(name: &ast::QualifiedName, work: &Work<'_>) -> Result<QualifiedName> {
+pub(super) fn qualified(name: &ast::QualifiedName, work: &DdlTransaction<'_>) -> Result<QualifiedName> {
     if name.qualifiers.len() > 2 {
         let message = format!("improper qualified name (too many dotted names): {}", name.dotted());
         return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
@@ -57,13 +57,16 @@ pub(super) fn qualified(name: &ast::QualifiedName, work: &Work<'_>) -> Result<Qu
 }
 
 /// The relation of `relation.column`; `None` if the name has one part.
-pub(super) fn relation_of_column(column: &ast::QualifiedName, work: &Work<'_>) -> Result<Option<QualifiedName>> {
+pub(super) fn relation_of_column(
+    column: &ast::QualifiedName,
+    work: &DdlTransaction<'_>,
+) -> Result<Option<QualifiedName>> {
     let Some((name, qualifiers)) = column.qualifiers.split_last() else { return Ok(None) };
     qualified(&ast::QualifiedName { qualifiers: qualifiers.to_vec(), name: name.clone(), pos: column.pos }, work)
         .map(Some)
 }
 
-impl<'a> Work<'a> {
+impl<'a> DdlTransaction<'a> {
     pub fn new(context: &'a DdlContext<'a>, step: &'a Step) -> Result<Self> {
         let catalog = context.manager.catalog(context.database, &mut context.changes.lock())?;
         Ok(Self { context, catalog, step })
@@ -398,7 +401,7 @@ impl<'a> Work<'a> {
     }
 }
 
-impl Work<'_> {
+impl DdlTransaction<'_> {
     /// Sends a WARNING.
     pub fn warning(&self, message: String) {
         self.warning_of(SqlState::WARNING, message);
