@@ -190,11 +190,12 @@ impl<'a, H: Host> RoleMachine<'a, H> {
         compute::check_log(&*log, &*pages, branch.id).await?;
         let follows = match role.kind {
             RoleKind::Primary => false,
-            // A client waits to write.
-            _ if role.is_suspended => {
-                self.elected(branch).await;
-                false
-            }
+            // A client waits to write. Another node may have had a client too, and have become the primary first.
+            _ if role.is_suspended => tokio::select! {
+                biased;
+                () = self.elected(branch) => false,
+                () = self.resumed() => true,
+            },
             RoleKind::Replica => true,
             // An empty log cannot be followed: one of the standbys becomes the first primary.
             RoleKind::Standby => tokio::select! {

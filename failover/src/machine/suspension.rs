@@ -38,10 +38,16 @@ impl<H: Host> RoleMachine<'_, H> {
     }
 
     /// Ends the suspension of the instance, which then gets all its nodes again. Returns when this node's role shows it.
-    pub(super) async fn resume(&mut self, role: &Role) {
+    pub(super) async fn resume(&self, role: &Role) {
         self.set_suspended(role, false).await;
+        let _ = timeout(RESUME_TIMEOUT, self.resumed()).await;
+    }
+
+    /// Resolves when the node's role is no longer a suspended one.
+    pub(super) async fn resumed(&self) {
+        let mut roles = self.roles.clone();
         let is_resumed = |next: &Option<Role>| next.as_ref().is_none_or(|next| !next.is_suspended);
-        let _ = timeout(RESUME_TIMEOUT, self.roles.wait_for(is_resumed)).await;
+        let _ = roles.wait_for(is_resumed).await;
     }
 
     /// Stores whether the instance is suspended. After a failure the event that led here occurs again.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster::agent::PRIMARY;
+use cluster::agent::{Agent, PRIMARY};
 use cluster::{Instance, InstanceType, NodeState, Request, RoleKind, Verb};
 use compute::Compute;
 use pageserver::cluster::agent::{MAIN_BRANCH, MAIN_NAME};
@@ -117,6 +117,23 @@ async fn a_local_pool_runs_as_many_replicas_as_its_size() {
     assert_eq!(serving(), 2);
     pool.stop().await;
     assert_eq!((serving(), LocalPool::stored_size(&cluster.computes).await), (0, Some(2)));
+}
+
+/// Its election never comes, because the other node's primary is alive.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_woken_node_becomes_a_standby_when_another_ends_the_suspension() {
+    let cluster = Cluster::new().await;
+    let primary = cluster.start_fixed("a", RoleKind::Primary);
+    primary.reaches(NodeState::Primary).await;
+    cluster.has_client.send_replace(false);
+    let node = cluster.start_in_pool("b");
+    node.reaches(NodeState::Standby).await;
+    Agent::set_suspended(&*cluster.clients.metadata, PRIMARY, true).await.expect("it is stored");
+    node.reaches(NodeState::Suspended).await;
+    cluster.has_client.send_replace(true);
+    node.reaches(NodeState::Starting).await;
+    Agent::set_suspended(&*cluster.clients.metadata, PRIMARY, false).await.expect("it is stored");
+    node.reaches(NodeState::Standby).await;
 }
 
 /// The branch has an epoch and an empty log, so there is nothing to follow.
