@@ -75,7 +75,9 @@ impl Step {
     pub fn verdict(&self, alluvium: &Outcome, postgres: &Outcome) -> Verdict {
         use Outcome::{Blocked, Done, Failed, Lost};
         let raises = |outcome: &Outcome, states: &[String]| states.iter().any(|state| outcome.state() == Some(state));
-        let reached_no_row = matches!(alluvium, Done { count: 0, .. })
+        // Of two constants that do not fit, either may be reported.
+        let stored_no_row = matches!(alluvium, Done { count: 0, .. })
+            || matches!(alluvium.state(), Some("22001" | "22003"))
             || alluvium.state() == Some("42501") && CONNECTIONS[self.connection] != "postgres";
         match (alluvium, postgres) {
             (Blocked | Lost(_), _) | (_, Blocked | Lost(_)) => Verdict::Different,
@@ -86,7 +88,7 @@ impl Step {
             {
                 Verdict::Same
             }
-            (_, Failed { state, .. }) if self.has_unchecked_constants && reached_no_row && state.starts_with("22") => {
+            (_, Failed { state, .. }) if self.has_unchecked_constants && stored_no_row && state.starts_with("22") => {
                 Verdict::Tolerated
             }
             _ if raises(alluvium, &self.alluvium_may_raise) || raises(postgres, &self.postgres_may_raise) => {
@@ -140,6 +142,8 @@ fn a_missing_privilege_is_not_the_same_as_another_error() {
         (2, "42501", "42501", Verdict::Same),
         (2, "42501", "22001", Verdict::Tolerated),
         (0, "42501", "22001", Verdict::Different),
+        (0, "22001", "22003", Verdict::Tolerated),
+        (0, "22001", "23505", Verdict::Different),
         (2, "42501", "23505", Verdict::Different),
         (2, "23505", "42501", Verdict::Different),
         (2, "22P02", "42501", Verdict::Different),
