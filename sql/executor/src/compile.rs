@@ -420,7 +420,9 @@ impl Compiler {
                 WindowFunction::FirstValue => WindowFunctionCode::FirstValue,
                 WindowFunction::LastValue => WindowFunctionCode::LastValue,
                 WindowFunction::NthValue => WindowFunctionCode::NthValue,
-                WindowFunction::Aggregate(aggregate) => WindowFunctionCode::Aggregate(self.aggregate(aggregate)?),
+                WindowFunction::Aggregate(aggregate) => {
+                    WindowFunctionCode::Aggregate(Box::new(self.aggregate(aggregate)?))
+                }
             },
             args: self.exprs(&call.args)?,
             partition: self.order(&partition, width)?,

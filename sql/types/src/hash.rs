@@ -45,6 +45,11 @@ impl RowSet {
         self.rows.len()
     }
 
+    /// Whether it has no row.
+    pub fn is_empty(&self) -> bool {
+        self.rows.is_empty()
+    }
+
     /// The number of an equal row.
     #[inline]
     pub fn find(&self, row: &[Datum]) -> Option<usize> {

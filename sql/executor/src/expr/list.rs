@@ -48,7 +48,7 @@ impl ConstantList {
 
     /// Whether a value is in the list; `None` when NULL keeps that open.
     pub(crate) fn contains(&self, value: Datum) -> Option<bool> {
-        if self.values.len() == 0 && !self.has_null {
+        if self.values.is_empty() && !self.has_null {
             return Some(false);
         }
         if value.is_null() {

@@ -74,7 +74,7 @@ struct InSet {
 
 impl InSet {
     fn contains(&self, key: &[Datum]) -> Option<bool> {
-        if self.rows.len() == 0 && self.with_null.is_empty() {
+        if self.rows.is_empty() && self.with_null.is_empty() {
             return Some(false);
         }
         if !key.iter().any(Datum::is_null) {

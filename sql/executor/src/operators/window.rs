@@ -26,7 +26,7 @@ pub(crate) enum WindowFunctionCode {
     FirstValue,
     LastValue,
     NthValue,
-    Aggregate(AggregateFunctionCode),
+    Aggregate(Box<AggregateFunctionCode>),
 }
 
 pub(crate) struct WindowCallCode {
