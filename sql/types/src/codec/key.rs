@@ -318,10 +318,16 @@ fn take_numeric(reader: &mut KeyReader<'_>) -> Result<Numeric> {
 
 fn interval_of_span(span_us: i128) -> Result<Interval> {
     const DAY_US: i128 = 86_400_000_000;
-    let (days, microseconds) = (span_us / DAY_US, span_us % DAY_US);
-    let narrow = |value: i128| i32::try_from(value).map_err(|_| corrupted("interval out of range"));
-    let (months, days) = (narrow(days / 30)?, narrow(days % 30)?);
-    Ok(Interval { months, days, microseconds: microseconds as i64 })
+    // The span may exceed the range of months. The smaller fields then take the rest.
+    let mut rest_us = span_us;
+    let mut take = |unit_us: i128| {
+        let count = (rest_us / unit_us).clamp(i32::MIN.into(), i32::MAX.into());
+        rest_us -= count * unit_us;
+        count as i32
+    };
+    let (months, days) = (take(30 * DAY_US), take(DAY_US));
+    let microseconds = i64::try_from(rest_us).map_err(|_| corrupted("interval out of range"))?;
+    Ok(Interval { months, days, microseconds })
 }
 
 fn take_array(reader: &mut KeyReader<'_>, element: DataType) -> Result<Datum> {
