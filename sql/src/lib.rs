@@ -1,6 +1,6 @@
 //! The SQL engine under one name, for the crates above it and for the tests in `sql/tests`.
 //!
-//! Data flows one way: text → [`syntax`] → [`binder`] → [`planner`] → [`plan`] → [`executor`] → [`store`].
+//! Data flows one way: text → [`syntax`] → [`binder`] → [`planner`] → [`plan`](mod@plan) → [`executor`] → [`store`].
 //! Each layer is a crate in this directory. None opens a socket or knows of logs and page servers.
 
 pub use base::{error, interrupt, priority, scram, stack, store, testing};

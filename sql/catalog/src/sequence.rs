@@ -1,7 +1,7 @@
 //! Sequences: current values, shared by all sessions, never given out twice.
 //!
 //! A value is given out only from a block that has been written to the counters tree and is durable. Blocks
-//! begin at [`FIRST_BLOCK`] values and double while the sequence stays busy, so that a bulk insert does not
+//! begin at `FIRST_BLOCK` values and double while the sequence stays busy, so that a bulk insert does not
 //! wait for the log every 32 rows; a crash loses what was left of the block, as in Postgres.
 
 use hashbrown::HashMap;

@@ -137,7 +137,7 @@ impl TableAccess {
         Datum::Bytea(locator.into())
     }
 
-    /// The key in a [`TableAccess::locator`], and whether the row has long values.
+    /// The key in a locator, and whether the row has long values.
     #[inline]
     pub fn locate(&self, locator: &Datum) -> Result<(Bytes, bool)> {
         match locator {

@@ -102,7 +102,7 @@ impl RowCodec {
         Ok(())
     }
 
-    /// Decoders of the columns at these positions. Those also in `unread` give [`UNREAD`] for long values.
+    /// Decoders of the columns at these positions. Those also in `unread` give `UNREAD` for long values.
     pub fn decoders(&self, columns: &[usize], unread: &[usize]) -> Vec<ColumnDecoder> {
         let decoder = |column: &usize| {
             let decoder = self.columns[*column].clone();
@@ -111,7 +111,7 @@ impl RowCodec {
         columns.iter().map(decoder).collect()
     }
 
-    /// Decoders of all columns. Those in `unread` give [`UNREAD`] for long values.
+    /// Decoders of all columns. Those in `unread` give `UNREAD` for long values.
     pub fn all_decoders(&self, unread: &[usize]) -> Vec<ColumnDecoder> {
         self.decoders(&(0..self.columns.len()).collect::<Vec<_>>(), unread)
     }

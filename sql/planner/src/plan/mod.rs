@@ -262,7 +262,7 @@ pub enum Node {
         recheck: Option<Expr>,
         wait: WaitPolicy,
     },
-    /// A part that another engine runs, see [`crate::engine`]. `fallback` gives the same rows when that engine cannot.
+    /// A part that another engine runs, see `executor::engine`. `fallback` gives the same rows when that engine cannot.
     Columnar {
         part: Arc<dyn PlannedPart>,
         fallback: Box<Plan>,
