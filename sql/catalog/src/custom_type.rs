@@ -24,13 +24,13 @@ pub struct CustomType {
     pub name: String,
     /// Owning role's OID.
     pub owner: Oid,
-    /// What it is.
+    /// Its kind and definition.
     pub kind: CustomTypeKind,
     /// Privileges granted.
     pub privileges: Vec<Grant>,
 }
 
-/// What kind of type.
+/// Kinds of user-defined types.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum CustomTypeKind {
     /// An enum with its labels, in order.
@@ -39,7 +39,7 @@ pub enum CustomTypeKind {
     Domain(Domain),
 }
 
-/// What a domain is.
+/// Definition of a domain.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Domain {
     /// The type beneath, with its modifier.
@@ -64,7 +64,7 @@ impl CustomType {
         }
     }
 
-    /// What it is, if it is a domain.
+    /// Its definition, if it is a domain.
     pub fn domain(&self) -> Option<&Domain> {
         match &self.kind {
             CustomTypeKind::Domain(domain) => Some(domain),
@@ -121,7 +121,7 @@ impl Catalog {
         if is_array { self.custom_type(found.custom)?.array_type() } else { Some(found) }
     }
 
-    /// A type by OID, whoever made it.
+    /// A built-in or user-defined type by OID.
     pub fn type_of_oid(&self, oid: Oid) -> Option<DataType> {
         let array = || self.custom_type(custom::element_of_array(oid)?)?.array_type();
         DataType::from_oid(oid).or_else(|| self.custom_type(oid).map(|found| found.data_type())).or_else(array)
@@ -168,7 +168,7 @@ impl Catalog {
 mod tests {
     use super::*;
 
-    /// What stands in databases that exist must be read for ever.
+    /// The format stored in existing databases must stay readable.
     #[test]
     fn rows_of_types_keep_their_format() {
         let mood = r#"{"oid":16400,"schema":2200,"name":"mood","owner":10,"kind":{"Enum":[{"oid":16401,"position":4611687117939015680,"name":"sad"}]},"privileges":[]}"#;

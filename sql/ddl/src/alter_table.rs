@@ -238,7 +238,7 @@ impl DdlTransaction<'_> {
         })
     }
 
-    /// What rows that are there get in a new column of a domain: its default, or NULL where it allows that.
+    /// Value of a new domain column in existing rows: the domain's default, or NULL where it allows that.
     fn default_of_domain(&self, data_type: DataType, name: &str) -> Result<Expr> {
         let domain = self.catalog.custom_type(data_type.custom).and_then(|found| found.domain());
         match domain.and_then(|domain| domain.default.as_ref()) {

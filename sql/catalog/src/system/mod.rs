@@ -77,7 +77,7 @@ impl SystemView {
     }
 }
 
-/// What the rows of a system view are computed from.
+/// Inputs for computing the rows of a system view.
 pub struct SystemContext<'a> {
     /// The catalog as the statement sees it.
     pub catalog: &'a Catalog,
