@@ -1,4 +1,4 @@
-//! Checker E against the whole program: clients append to lists and read them, at both isolation levels, while all is well and
+//! Checker E against the whole program: clients append to lists and read them, at all isolation levels, while all is well and
 //! while processes are killed, stopped and parted; their history is free of what the levels forbid.
 //!
 //! `ALLUVIUM_FAULT_SECONDS` sets how long each test lasts (20), `ALLUVIUM_SEED` the seed.
@@ -34,9 +34,16 @@ async fn histories_of_a_healthy_program_are_right() {
     let (history, seen) = appenders.stop(program.address).await;
     println!("{seen:?}");
     lists::check(&history);
-    assert!(seen.committed[0] > 20 && seen.committed[1] > 20, "both levels did something: {seen:?}");
+    assert!(seen.committed.iter().all(|commits| *commits > 20), "every level did something: {seen:?}");
     // What tells the levels apart is in there: what READ COMMITTED shows is not what REPEATABLE READ promises.
     let mut as_if = history;
+    for transaction in as_if.transactions.iter_mut().filter(|told| told.isolation == Isolation::RepeatableRead) {
+        transaction.isolation = Isolation::Serializable;
+    }
+    assert!(
+        as_if.check().iter().any(|finding| finding.anomaly == Anomaly::WriteSkew),
+        "the checker sees no write skew"
+    );
     for transaction in &mut as_if.transactions {
         transaction.isolation = Isolation::RepeatableRead;
     }

@@ -137,6 +137,7 @@ impl Tables {
         (context, waits): (&ExecContext, bool),
     ) -> Result<Arc<TableCopy>> {
         let statement = &context.statement;
+        statement.note_read_of_copy(table.tree);
         let source = TableSource::new(table, context)?;
         let too_much = || refused(format!("this transaction's writes to table {} do not fit in memory", table.name));
         let written = ranges_of(statement.written_keys(table.tree)?.ok_or_else(too_much)?);

@@ -32,6 +32,7 @@ mod metrics;
 mod page_gc;
 mod positions;
 mod sequencer;
+mod serializable;
 mod shipper;
 mod snapshot;
 mod standby;

@@ -102,13 +102,7 @@ pub async fn isolation_levels(servers: &Servers) {
     set(&writer, 101).await.expect("updated");
     assert_eq!(balance(&read_committed).await, 101);
     read_committed.commit().await.expect("committed");
-    let mut levels =
-        vec![(IsolationLevel::RepeatableRead, "repeatable read"), (IsolationLevel::Serializable, "serializable")];
-    if servers.is_alluvium {
-        levels.pop();
-        assert_eq!(state(reader.simple_query("BEGIN ISOLATION LEVEL SERIALIZABLE").await), "0A000");
-        run(&reader, "ROLLBACK").await;
-    }
+    let levels = [(IsolationLevel::RepeatableRead, "repeatable read"), (IsolationLevel::Serializable, "serializable")];
     for (level, name) in levels {
         let transaction = reader.build_transaction().isolation_level(level).start().await.expect("it begins");
         assert_eq!(text(transaction.client(), "SHOW transaction_isolation").await.as_deref(), Some(name));

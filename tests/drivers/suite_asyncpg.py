@@ -286,11 +286,7 @@ async def isolation_levels():
             check(await reader.fetchval(BALANCE), 100)
             await writer.execute("UPDATE asyncpg_accounts SET balance = 101 WHERE id = 1")
             check(await reader.fetchval(BALANCE), 101)
-        levels = ["repeatable_read", "serializable"]
-        if ARGUMENTS.server == "alluvium":
-            async with Connection() as other:
-                await fails("0A000", other.transaction(isolation=levels.pop()).start(), "serializable")
-        for level in levels:
+        for level in ["repeatable_read", "serializable"]:
             transaction = reader.transaction(isolation=level)
             await transaction.start()
             check(await reader.fetchval("SHOW transaction_isolation"), level.replace("_", " "))

@@ -290,14 +290,8 @@ def isolation_levels():
         check(one(reader, BALANCE), 101)
         reader.commit()
         levels = psycopg.IsolationLevel
-        if ARGUMENTS.server == "alluvium":
-            reader.isolation_level = levels.SERIALIZABLE
-            fails("0A000", reader.execute, BALANCE)
-            reader.rollback()
         for level, name in [(levels.REPEATABLE_READ, "repeatable read"), (levels.SERIALIZABLE, "serializable")]:
             reader.isolation_level = level
-            if name == "serializable" and ARGUMENTS.server == "alluvium":
-                continue
             check(one(reader, "SHOW transaction_isolation"), name)
             before = one(reader, BALANCE)
             writer.execute("UPDATE psycopg_accounts SET balance = balance + 1 WHERE id = 1")

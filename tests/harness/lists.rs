@@ -57,7 +57,7 @@ struct Shared {
     history: Mutex<History>,
     now: AtomicU64,
     values: AtomicU64,
-    committed: [AtomicU64; 2],
+    committed: [AtomicU64; 3],
     address: Mutex<Option<SocketAddr>>,
     stop: AtomicBool,
 }
@@ -74,7 +74,7 @@ pub struct Appenders {
 #[expect(dead_code, reason = "tests print what they do not look at")]
 pub struct Seen {
     /// At READ COMMITTED and at REPEATABLE READ.
-    pub committed: [u64; 2],
+    pub committed: [u64; 3],
     pub aborted: usize,
     pub unknown: usize,
     pub reads: usize,
@@ -169,7 +169,7 @@ impl Appenders {
         let ended = |outcome| history.transactions.iter().filter(|one| one.outcome == outcome).count();
         let appends = operations().filter(|one| matches!(one, Operation::Append { .. })).count();
         let seen = Seen {
-            committed: [0, 1].map(|level: usize| self.shared.committed[level].load(Ordering::Relaxed)),
+            committed: [0, 1, 2].map(|level: usize| self.shared.committed[level].load(Ordering::Relaxed)),
             aborted: ended(Outcome::Aborted),
             unknown: ended(Outcome::Unknown),
             reads: operations().count() - appends,
@@ -295,7 +295,7 @@ impl Session {
                 }
             }
             // Read, and written back: at REPEATABLE READ nobody can have come between.
-            6 if self.isolation == Isolation::RepeatableRead => {
+            6 if self.isolation != Isolation::ReadCommitted => {
                 let row = client.query_one("SELECT items FROM lists WHERE list = $1", &[&list]).await?;
                 let found = items(row.get(0));
                 self.add(begun, vec![Operation::Read { key, list: found.clone() }]);
@@ -321,14 +321,22 @@ impl Session {
     }
 }
 
-/// One transaction from begin to end. False: the session is of no use any more.
-async fn once(shared: &Arc<Shared>, client: &Client, primary: u64, random: &mut Random) -> bool {
-    let isolation = [Isolation::ReadCommitted, Isolation::RepeatableRead][random.below(2) as usize];
-    let begin = match isolation {
+fn random_level(random: &mut Random) -> Isolation {
+    [Isolation::ReadCommitted, Isolation::RepeatableRead, Isolation::Serializable][random.below(3) as usize]
+}
+
+fn begin(isolation: Isolation) -> &'static str {
+    match isolation {
         Isolation::ReadCommitted => "BEGIN ISOLATION LEVEL READ COMMITTED",
         Isolation::RepeatableRead => "BEGIN ISOLATION LEVEL REPEATABLE READ",
-    };
-    if client.batch_execute(begin).await.is_err() {
+        Isolation::Serializable => "BEGIN ISOLATION LEVEL SERIALIZABLE",
+    }
+}
+
+/// One transaction from begin to end. False: the session is of no use any more.
+async fn once(shared: &Arc<Shared>, client: &Client, primary: u64, random: &mut Random) -> bool {
+    let isolation = random_level(random);
+    if client.batch_execute(begin(isolation)).await.is_err() {
         return false;
     }
     let mut session = Session::begun(shared, primary, isolation);
@@ -340,7 +348,7 @@ async fn once(shared: &Arc<Shared>, client: &Client, primary: u64, random: &mut 
     match client.batch_execute("COMMIT").await {
         Ok(()) => {
             session.told(Outcome::Committed(shared.tick()));
-            shared.committed[usize::from(isolation == Isolation::RepeatableRead)].fetch_add(1, Ordering::Relaxed);
+            shared.committed[isolation as usize].fetch_add(1, Ordering::Relaxed);
             true
         }
         Err(error) => {
@@ -390,15 +398,14 @@ async fn look(
     after: Option<(u64, String)>,
     random: &mut Random,
 ) -> Result<(), Error> {
-    let mut isolation = [Isolation::ReadCommitted, Isolation::RepeatableRead][random.below(2) as usize];
+    let mut isolation = random_level(random);
     let mut begun = shared.tick();
     if let Some((before, lsn)) = after {
         replica.batch_execute(&format!("SET alluvium.read_after = '{lsn}'")).await?;
         // Later snapshots of READ COMMITTED would be held to what has been committed since.
         (begun, isolation) = (before, Isolation::RepeatableRead);
     }
-    let level = if isolation == Isolation::ReadCommitted { "READ COMMITTED" } else { "REPEATABLE READ" };
-    replica.batch_execute(&format!("BEGIN ISOLATION LEVEL {level}")).await?;
+    replica.batch_execute(begin(isolation)).await?;
     let mut session = Session::begun(shared, primary, isolation);
     for _ in 0..1 + random.below(4) {
         session.select(begun, replica, random).await?;

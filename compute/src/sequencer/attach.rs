@@ -42,8 +42,8 @@ impl Sequencer {
         let mut replaced = Vec::new();
         let outcome = {
             let mut inner = self.enter()?;
-            inner.writes_catalog = self.writes_catalog(batch.commit);
-            let outcome = self.check_dropped(&inner, batch.commit).and_then(|()| {
+            let outcome = self.validate(&inner, batch.commit).and_then(|()| {
+                inner.writes_catalog = self.writes_catalog(batch.commit);
                 let lsn = self.batch(&mut inner, &mut [], |writer| {
                     // Leaves that are freed go there.
                     writer.latest(storage::meta::META_PAGE)?;

@@ -15,6 +15,7 @@ use super::writer::{BatchWriter, NewestReader};
 use super::{Inner, Sequencer, SequencerError};
 use crate::blocking::{INTERRUPT_POLL, blocking, check_interrupt};
 use crate::cache::{CacheError, CopiedPage, GuardedReader, PinnedPage, SnapshotReader};
+use crate::serializable::Validation;
 use crate::threads;
 use crate::transaction::{TreeWrites, Writes};
 
@@ -65,6 +66,8 @@ pub(crate) struct Commit {
     pub(crate) dropped: Vec<TreeId>,
     /// Trees that this commit makes visible; older snapshots must not see them.
     pub(crate) attached: Vec<TreeId>,
+    /// The reads of a serializable transaction.
+    pub(crate) validation: Option<Box<Validation>>,
 }
 
 /// What a commit has at hand when it enters.
@@ -194,7 +197,7 @@ impl Sequencer {
         commit: &Commit,
         supplies: &mut Supplies,
     ) -> Result<Lsn, SequencerError> {
-        self.check_dropped(inner, commit)?;
+        self.validate(inner, commit)?;
         inner.writes_catalog = self.writes_catalog(commit);
         let lsn = self.batch(inner, &mut supplies.copies, |writer| {
             let mut prepared: SmallVec<[Prepared; 8]> = SmallVec::new();
@@ -217,13 +220,14 @@ impl Sequencer {
         commit.trees.iter().any(|tree| tree.tree == self.catalog_tree)
     }
 
-    /// A late writer must not revive a tree.
-    pub(super) fn check_dropped(&self, inner: &Inner, commit: &Commit) -> Result<(), SequencerError> {
+    /// Refuses a commit that would revive a dropped tree, or that is serializable and has read what has changed since.
+    pub(super) fn validate(&self, inner: &Inner, commit: &Commit) -> Result<(), SequencerError> {
         if !inner.dropped.is_empty() && commit.trees.iter().any(|tree| inner.dropped.contains(&tree.tree)) {
             let text = "could not serialize access due to concurrent drop";
             return Err(SequencerError::Refused(SqlError::new(SqlState::SERIALIZATION_FAILURE, text)));
         }
-        Ok(())
+        let validation = commit.validation.as_ref();
+        validation.map_or(Ok(()), |reads| reads.run(&self.serializable_writes).map_err(SequencerError::Refused))
     }
 
     /// What a commit changes besides pages. By the sequencer's holder.
@@ -231,6 +235,9 @@ impl Sequencer {
         inner.dropped.extend(&commit.dropped);
         self.attach(&commit.attached, lsn);
         self.changed_keys.note(commit, lsn);
+        if commit.validation.is_some() {
+            self.serializable_writes.record(commit, lsn);
+        }
         if let Some(catalog) = commit.trees.iter().find(|tree| tree.tree == self.catalog_tree) {
             let keys = |writes: &TreeWrites| writes.keys().map(|key| Bytes::copy_from_slice(key)).collect();
             inner.catalog_history.record(lsn, catalog.writes.in_memory().map(keys));

@@ -42,6 +42,7 @@ pub(crate) use trees::PageRun;
 use crate::cache::{CacheError, Change, PageCache, ReplacedVersion};
 use crate::changed_keys::ChangedKeys;
 use crate::positions::Positions;
+use crate::serializable::WriteHistory;
 use crate::shipper::{CANNOT_WRITE, Group, Shipper};
 
 /// Log bytes between two appends' cuts. The log takes twice as much in one append.
@@ -79,6 +80,7 @@ pub(crate) struct Sequencer {
     last_attached: AtomicU64,
     /// What commits write to trees of which there are copies.
     pub(crate) changed_keys: ChangedKeys,
+    pub(crate) serializable_writes: WriteHistory,
 }
 
 /// What only the sequencer's holder touches.
@@ -199,6 +201,7 @@ impl Sequencer {
             attached: Mutex::new(HashMap::new()),
             last_attached: AtomicU64::new(end.0),
             changed_keys: ChangedKeys::default(),
+            serializable_writes: WriteHistory::new(end),
         }
     }
 

@@ -2,6 +2,7 @@
 
 mod cursor_rows;
 mod row_locks;
+mod serializable;
 mod statement;
 
 use std::sync::Arc;
@@ -30,6 +31,7 @@ use crate::engine::Engine;
 use crate::group_commit::LastWrite;
 use crate::lock::{Acquired, LockModes, LockName, OwnerId};
 use crate::sequencer::{Commit, CommitTree, PageRun};
+use crate::serializable::ReadSet;
 use crate::snapshot::Snapshot;
 use crate::standby::GatePass;
 
@@ -47,6 +49,8 @@ pub(crate) struct EngineTransaction {
     builds_on: AtomicU64,
     /// The LSN that must be durable before the newest statement reads its snapshot, which is taken then; 0: it has been taken.
     unsettled: AtomicU64,
+    /// Present under SERIALIZABLE, unless the transaction began read-only.
+    reads: Option<Arc<Mutex<ReadSet>>>,
     shared: Arc<Shared>,
 }
 
@@ -123,9 +127,6 @@ impl State {
 
 impl EngineTransaction {
     pub(crate) fn begin(engine: Arc<Engine>, options: TransactionOptions, interrupt: Arc<Interrupt>) -> Result<Self> {
-        if options.isolation == IsolationLevel::Serializable {
-            return Err(SqlError::unsupported("isolation level SERIALIZABLE"));
-        }
         let lsn = engine.positions.durable();
         let owner = engine.owner_of(&interrupt);
         let state = State {
@@ -152,6 +153,7 @@ impl EngineTransaction {
             snapshot: engine.snapshots.register(lsn),
             builds_on: AtomicU64::new(0),
             unsettled: AtomicU64::new(0),
+            reads: (options.isolation == IsolationLevel::Serializable && !options.read_only).then(Arc::default),
             shared: Arc::new(Shared { interrupt, state: Mutex::new(state) }),
             engine,
         })
@@ -270,7 +272,7 @@ impl EngineTransaction {
             trees.push(CommitTree::new(Writes::of_memory(tree, rows)));
             trees.sort_unstable_by_key(|writes| writes.tree);
         }
-        (Commit { trees, dropped: gone, attached }, reclaim)
+        (Commit { trees, dropped: gone, attached, validation: self.validation(state) }, reclaim)
     }
 }
 
@@ -287,6 +289,9 @@ impl EngineTransaction {
 
     /// In one go within the sequencer, or, if there is much of it, mostly outside.
     fn commit_assembled(&self, commit: &Commit) -> Result<Lsn> {
+        if let Some(validation) = &commit.validation {
+            validation.run(&self.engine.sequencer.serializable_writes)?;
+        }
         if !large::is_large(&self.engine, commit)?
             && let Some(lsn) = self.engine.sequencer.commit(commit)?
         {
@@ -376,7 +381,13 @@ impl Transaction for EngineTransaction {
         match own {
             Some(None) => Ok(None),
             Some(Some(at)) => read::get_at(&self.engine.cache, tree, key, at),
-            None => read::get_newest(&self.engine.sequencer, tree, key),
+            None => {
+                let found = read::get_newest(&self.engine.sequencer, tree, key)?;
+                if let Some(reads) = self.reads.as_ref().filter(|_| found.is_some()) {
+                    self.note_existing(reads, tree, key)?;
+                }
+                Ok(found)
+            }
         }
     }
 
@@ -566,6 +577,9 @@ impl Transaction for EngineTransaction {
         drop(state);
         // All locks are released: only its own client waits.
         self.engine.backpressure.pay_commit();
+        if self.reads.is_some() {
+            self.end_serializable(&outcome);
+        }
         match outcome {
             Ok(lsn) => {
                 self.engine.reclaim_later(reclaim);

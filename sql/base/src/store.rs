@@ -33,7 +33,7 @@ pub enum IsolationLevel {
     ReadUncommitted,
     /// One snapshot for the transaction; 40001 on a row changed since.
     RepeatableRead,
-    /// Validated at commit. Not in this version: `begin` answers 0A000.
+    /// REPEATABLE READ, and 40001 at the commit of a writer when another serializable transaction has changed what it read.
     Serializable,
 }
 

@@ -347,7 +347,7 @@ const OWN: &[Definition] = &[
         "transaction_deferrable",
         Kind::Bool,
         "off",
-        "Whether the current transaction is deferrable. As in PostgreSQL, this matters only under SERIALIZABLE.",
+        "Whether the current transaction is deferrable. It never has to wait: every snapshot is safe for a read-only transaction.",
     ),
     user("transaction_isolation", ISOLATION, "read committed", "Isolation level of the current transaction."),
     user("transaction_read_only", Kind::Bool, "off", "Whether the current transaction is read-only."),

@@ -21,6 +21,8 @@ pub enum Anomaly {
     ReadSkew,
     /// The same with several transactions whose snapshots do not fit together.
     NonadjacentCycle,
+    /// G2-item: a serializable transaction committed its writes although another had changed what it read.
+    WriteSkew,
     /// What was acknowledged is nowhere.
     LostAppend,
     /// A value stands in a list twice.
@@ -50,6 +52,7 @@ impl Anomaly {
             Anomaly::NonRepeatableRead => "non-repeatable read",
             Anomaly::ReadSkew => "G-single (read skew)",
             Anomaly::NonadjacentCycle => "G-nonadjacent",
+            Anomaly::WriteSkew => "G2-item (write skew)",
             Anomaly::LostAppend => "lost append",
             Anomaly::DuplicateAppend => "duplicate append",
             Anomaly::UnknownValue => "unknown value",

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, HashMap, HashSet};
 
 use crate::lists::{Lists, Read, finding};
-use crate::{Anomaly, Finding, History, Isolation, Operation, Outcome, Transaction};
+use crate::{Anomaly, Finding, History, Isolation, Outcome, Transaction};
 
 /// From how many points of a component the shortest circle is looked for, at most.
 const MOST_STARTS: usize = 64;
@@ -17,6 +17,8 @@ enum Why {
     Wr(u64),
     /// A key was read before the version.
     Rw(u64),
+    /// The same between the commits of two serializable writers.
+    SerialRw(u64),
     /// The order within a transaction.
     Order,
     /// By the clock.
@@ -120,7 +122,7 @@ impl Graph {
         reads: impl Fn(usize) -> bool,
     ) {
         let (mut points, mut last) = (Vec::new(), None::<usize>);
-        let repeatable = transaction.isolation == Isolation::RepeatableRead;
+        let repeatable = transaction.isolation != Isolation::ReadCommitted;
         for (place, statement) in transaction.statements.iter().enumerate() {
             if repeatable && last.is_some() {
                 points.push(last);
@@ -168,7 +170,7 @@ impl Graph {
             return;
         }
         self.arrow(before, after, Why::Ww(key));
-        if history.transactions[next.0].isolation == Isolation::RepeatableRead
+        if history.transactions[next.0].isolation != Isolation::ReadCommitted
             && let Some(snapshot) = self.snapshots[next.0][next.1]
         {
             self.arrow(before, snapshot, Why::Ww(key));
@@ -243,6 +245,15 @@ impl Graph {
         if !read.of_snapshot && history.transactions[transaction].statements[statement].undone_at.is_some() {
             return;
         }
+        let is_serializable =
+            |transaction: usize| history.transactions[transaction].isolation == Isolation::Serializable;
+        let validated =
+            commit.filter(|_| is_serializable(transaction) && history.transactions[transaction].has_written());
+        let mut later = rest.iter().filter_map(|value| commit_of(self, value)).filter(|after| Some(*after) != before);
+        let serializable = later.find(|after| self.points[*after].transaction().is_some_and(is_serializable));
+        if let Some((commit, after)) = validated.zip(serializable) {
+            self.arrow(commit, after, Why::SerialRw(key));
+        }
         match rest.iter().find_map(|value| commit_of(self, value)) {
             // A part of what a transaction appended: that is told by itself.
             Some(after) if Some(after) == before => {}
@@ -279,12 +290,8 @@ impl Graph {
             by_primary.entry(primary(*point)).or_default().push((*point, *span));
         }
         // Who has written nothing reads and no more, also when it commits.
-        let writes = |transaction: &Transaction| {
-            let kept = transaction.statements.iter().filter(|statement| statement.undone_at.is_none());
-            kept.flat_map(|statement| &statement.operations).any(|done| matches!(done, Operation::Append { .. }))
-        };
         let is_in_log = |point: Point| match point {
-            Point::Commit { transaction } => writes(&history.transactions[transaction]),
+            Point::Commit { transaction } => history.transactions[transaction].has_written(),
             _ => false,
         };
         for (point, span) in &spans {
@@ -388,7 +395,7 @@ impl Graph {
         allowed: fn(Why) -> bool,
     ) -> Option<(u64, Vec<(usize, Why)>)> {
         let cost = |why: Why| match why {
-            Why::Rw(_) => 1_000_000,
+            Why::Rw(_) | Why::SerialRw(_) => 1_000_000,
             Why::Time => 1_000,
             Why::Ww(_) | Why::Wr(_) | Why::Order => 1,
         };
@@ -453,6 +460,8 @@ impl Graph {
         };
         let anomaly = if (0..arrows.len()).any(to_unseen) {
             Anomaly::LostAppend
+        } else if has(|why| matches!(why, Why::SerialRw(_))) {
+            Anomaly::WriteSkew
         } else if has(|why| matches!(why, Why::Time)) {
             match reads.first() {
                 Some(_) => Anomaly::StaleRead,
@@ -473,8 +482,8 @@ impl Graph {
                         [Why::Ww(key), Why::Wr(key), Why::Rw(key), Why::Order].contains(why)
                     };
                     let on_one_key = transactions.len() == 2 && arrows.iter().all(of_key);
-                    let repeatable = reader
-                        .is_some_and(|reader| history.transactions[reader].isolation == Isolation::RepeatableRead);
+                    let repeatable =
+                        reader.is_some_and(|reader| history.transactions[reader].isolation != Isolation::ReadCommitted);
                     if arrows.iter().any(came) || on_one_key && !repeatable {
                         Anomaly::NonRepeatableRead
                     } else if on_one_key {
@@ -500,7 +509,7 @@ impl Graph {
             Some(match why {
                 Why::Ww(key) => format!("{at} -ww {key}->"),
                 Why::Wr(key) => format!("{at} -wr {key}->"),
-                Why::Rw(key) => format!("{at} -rw {key}->"),
+                Why::Rw(key) | Why::SerialRw(key) => format!("{at} -rw {key}->"),
                 Why::Order => format!("{at} ->"),
                 Why::Time => format!("{at} -told before->"),
             })

@@ -6,7 +6,7 @@
 //! whom. The anomalies are those of Atul Adya's thesis ("Weak Consistency", 1999); that lists make them visible from outside is the
 //! idea of Elle (Kyle Kingsbury and Peter Alvaro, 2020).
 //!
-//! Both levels here are made of snapshots, so what they promise can be said of points in time. A transaction that commits does
+//! All levels here are made of snapshots, so what they promise can be said of points in time. A transaction that commits does
 //! so at one point, *c*. Under REPEATABLE READ it reads as of one point, *s*; under READ COMMITTED each statement has its
 //! own, one after the other; all before *c*. What was read and told says which point lies before which:
 //!
@@ -18,7 +18,8 @@
 //! ```
 //!
 //! The history is possible if nothing lies before itself. A circle is an anomaly, and its arrows give it its name ([`Anomaly`]). Two
-//! transactions that each read before the other wrote (write skew) make no circle: snapshots allow it.
+//! transactions that each read before the other wrote (write skew) make no circle: snapshots allow it. Under SERIALIZABLE, which is
+//! REPEATABLE READ otherwise, the order of commits is a serial order: where both are at that level and A writes, rw gives c(A) → c(B), too.
 //!
 //! READ COMMITTED is held to what Postgres shows, which is a little more than Adya's PL-2: a statement sees one snapshot, snapshots do
 //! not go back within a transaction, and what a statement found under a lock the statements after it see too.
@@ -60,6 +61,7 @@ pub struct Transaction {
 pub enum Isolation {
     ReadCommitted,
     RepeatableRead,
+    Serializable,
 }
 
 /// What the client was told.
@@ -118,6 +120,12 @@ impl Transaction {
     /// One that has just begun.
     pub fn begun(primary: u64, isolation: Isolation) -> Transaction {
         Transaction { primary, isolation, statements: Vec::new(), asked: None, outcome: Outcome::Aborted }
+    }
+
+    /// Whether it has appended anything that it did not take back.
+    fn has_written(&self) -> bool {
+        let kept = self.statements.iter().filter(|statement| statement.undone_at.is_none());
+        kept.flat_map(|statement| &statement.operations).any(|done| matches!(done, Operation::Append { .. }))
     }
 
     /// Adds a statement that did this between two times.

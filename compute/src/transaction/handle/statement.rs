@@ -12,6 +12,7 @@ use storage::{Lsn, TreeId};
 
 use super::{EngineTransaction, State, over};
 use crate::cache::tree_error;
+use crate::serializable::RecordingCursor;
 use crate::transaction::check::check_pages;
 use crate::transaction::cursor::MergeCursor;
 use crate::transaction::own_trees::TreesMark;
@@ -134,7 +135,7 @@ impl Statements for EngineTransaction {
         }
         let (id, mark) = (state.overlay.begin_statement(), state.mark());
         let (writes, is_nested) = (mode != StatementMode::Query, state.statements.writer().is_some());
-        state.statements.push(Open { id, snapshot, registration, writes, is_nested, mark });
+        state.statements.push(Open { id, snapshot, registration, writes, is_at_newest: at_newest, is_nested, mark });
         Ok(id)
     }
 
@@ -166,6 +167,9 @@ impl Statements for EngineTransaction {
             if let Some(write) = state.overlay.visible(id, tree, key)? {
                 return Ok(write.value().cloned());
             }
+            if let Some(reads) = self.read_set(&state, id, tree) {
+                reads.lock().add_key(tree, key);
+            }
             at
         };
         at.map_or(Ok(None), |at| read::get_at(&self.engine.cache, tree, key, at))
@@ -173,9 +177,9 @@ impl Statements for EngineTransaction {
 
     fn scan(&self, id: StatementId, tree: TreeId, range: KeyRange, direction: Direction) -> Result<Box<dyn Cursor>> {
         self.settle()?;
-        let (at, overlay) = {
+        let (at, overlay, reads) = {
             let state = self.shared.state.lock();
-            (self.base_of(&state, id, tree)?, state.overlay.tree(id, tree))
+            (self.base_of(&state, id, tree)?, state.overlay.tree(id, tree), self.read_set(&state, id, tree))
         };
         let overlay = overlay.map(|writes| {
             let (lower, upper) = (range.lower.as_ref().map(|key| &key[..]), range.upper.as_ref().map(|key| &key[..]));
@@ -183,7 +187,17 @@ impl Statements for EngineTransaction {
         });
         let overlay = overlay.transpose()?;
         let interrupt = self.shared.interrupt.clone();
-        Ok(Box::new(MergeCursor::new(&self.engine.cache, tree, at, overlay, range, direction, interrupt)))
+        let open = |range| MergeCursor::new(&self.engine.cache, tree, at, overlay, range, direction, interrupt);
+        Ok(match reads {
+            None => Box::new(open(range)),
+            Some(reads) => Box::new(RecordingCursor::new(reads.clone(), tree, range, direction, open)),
+        })
+    }
+
+    fn note_read_of_copy(&self, id: StatementId, tree: TreeId) {
+        if let Some(reads) = self.read_set(&self.shared.state.lock(), id, tree) {
+            reads.lock().add_tree(tree);
+        }
     }
 
     fn lock_row(

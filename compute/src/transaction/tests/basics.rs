@@ -486,11 +486,6 @@ fn a_discarded_load_leaves_the_tree_empty() {
 fn limits_and_options() {
     let world = World::on(MemoryLog::default(), 256);
     let tree = world.tree();
-    let interrupt = Arc::default();
-    let options = TransactionOptions { isolation: IsolationLevel::Serializable, read_only: false };
-    let error = world.compute.begin(options, interrupt).err().expect("unsupported");
-    assert_eq!(error.state(), SqlState::FEATURE_NOT_SUPPORTED);
-
     let options = TransactionOptions { isolation: IsolationLevel::ReadCommitted, read_only: true };
     let reader = Sequential::new(world.compute.begin(options, Arc::default()).expect("begin"));
     let error = reader.put(tree, b"a", Bytes::new()).expect_err("read only");

@@ -8,6 +8,7 @@ mod interrupts;
 mod large;
 mod model;
 mod record;
+mod serializable;
 
 use std::sync::Arc;
 

@@ -58,6 +58,7 @@ pub trait Statements {
     fn snapshot_lsn(&self, id: StatementId) -> Result<Lsn>;
     fn get(&self, id: StatementId, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>>;
     fn scan(&self, id: StatementId, tree: TreeId, range: KeyRange, direction: Direction) -> Result<Box<dyn Cursor>>;
+    fn note_read_of_copy(&self, id: StatementId, tree: TreeId);
     fn lock_row(
         &self,
         id: StatementId,
@@ -204,6 +205,11 @@ impl Statement {
     #[inline]
     pub fn scan(&self, tree: TreeId, range: KeyRange, direction: Direction) -> Result<Box<dyn Cursor>> {
         self.transaction.scan(self.id, tree, range, direction)
+    }
+
+    /// Records for SERIALIZABLE that the statement reads a tree's rows from a copy, such as its columns. All rows count as read.
+    pub fn note_read_of_copy(&self, tree: TreeId) {
+        self.transaction.note_read_of_copy(self.id, tree);
     }
 
     /// Locks a key (of an existing row or of one to be inserted) until the transaction ends and returns what became of the row since

@@ -8,12 +8,13 @@ use bytes::Bytes;
 use parking_lot::{RwLock, RwLockReadGuard};
 use storage::{Lsn, PageNo, TreeId};
 
+use super::cursor::{as_slice, is_empty};
 use super::locks::{LockMode, LockName, LockTable, Owner};
 use super::transaction::MemoryTransaction;
 use crate::catalog_history::{CatalogDelta, CatalogHistory};
 use crate::error::{Result, SqlError, SqlState};
 use crate::interrupt::Interrupt;
-use crate::store::{AdvisoryKey, IsolationLevel, LockStatus, Store, Transaction, TransactionOptions, WaitPolicy};
+use crate::store::{AdvisoryKey, KeyRange, LockStatus, Store, Transaction, TransactionOptions, WaitPolicy};
 
 /// Versions of one key, oldest first; `None` is a deletion.
 pub(super) type Versions = Vec<(Lsn, Option<Bytes>)>;
@@ -26,7 +27,7 @@ pub(super) type Writes = HashMap<TreeId, BTreeMap<Bytes, Option<Bytes>>>;
 /// Bytes of log that a commit claims: any positive number keeps the order.
 const COMMIT_BYTES: u64 = 16;
 /// Where the catalog lives.
-const CATALOG_TREE: TreeId = TreeId(PageNo(1));
+pub(super) const CATALOG_TREE: TreeId = TreeId(PageNo(1));
 
 /// Everything committed.
 pub(super) struct Committed {
@@ -39,6 +40,13 @@ impl Committed {
     /// The newest version of a key at or below `at`.
     pub(super) fn get(&self, tree: TreeId, key: &[u8], at: Lsn) -> Option<&Bytes> {
         Self::visible(self.trees.get(&tree)?.get(key)?, at)
+    }
+
+    /// Whether a commit after `at` has written to a range.
+    pub(super) fn has_changed(&self, tree: TreeId, range: &KeyRange, at: Lsn) -> bool {
+        let Some(rows) = self.trees.get(&tree).filter(|_| !is_empty(range)) else { return false };
+        let mut rows = rows.range::<[u8], _>((as_slice(&range.lower), as_slice(&range.upper)));
+        rows.any(|(_, versions)| versions.last().is_some_and(|(lsn, _)| *lsn > at))
     }
 
     /// The newest of `versions` at or below `at`.
@@ -66,9 +74,19 @@ impl Shared {
         TreeId(PageNo(self.next_tree.fetch_add(1, Ordering::Relaxed)))
     }
 
-    /// Makes `writes` visible as one step.
-    pub(super) fn apply(&self, writes: Writes, created: Vec<TreeId>, dropped: &[TreeId]) -> Lsn {
+    /// Makes `writes` visible as one step. 40001 if any commit after `snapshot` has written to `reads`.
+    pub(super) fn apply(
+        &self,
+        writes: Writes,
+        created: Vec<TreeId>,
+        dropped: &[TreeId],
+        (reads, snapshot): (&[(TreeId, KeyRange)], Lsn),
+    ) -> Result<Lsn> {
         let mut committed = self.committed.write();
+        if reads.iter().any(|(tree, range)| committed.has_changed(*tree, range, snapshot)) {
+            let message = "could not serialize access due to read/write dependencies among transactions";
+            return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, message));
+        }
         let lsn = committed.lsn.advance(COMMIT_BYTES);
         for tree in created {
             committed.trees.entry(tree).or_default();
@@ -88,7 +106,7 @@ impl Shared {
             committed.trees.remove(tree);
         }
         committed.lsn = lsn;
-        lsn
+        Ok(lsn)
     }
 }
 
@@ -154,9 +172,6 @@ impl Store for MemoryStore {
     }
 
     fn begin(&self, options: TransactionOptions, interrupt: Arc<Interrupt>) -> Result<Arc<dyn Transaction>> {
-        if options.isolation == IsolationLevel::Serializable {
-            return Err(SqlError::unsupported("isolation level SERIALIZABLE"));
-        }
         let id = self.shared.next_transaction.fetch_add(1, Ordering::Relaxed);
         Ok(Arc::new(MemoryTransaction::new(id, Arc::clone(&self.shared), options, interrupt)))
     }
@@ -177,7 +192,7 @@ impl Store for MemoryStore {
 
     fn put_immediate(&self, tree: TreeId, key: &[u8], value: Bytes) -> Result<Lsn> {
         let row = BTreeMap::from([(Bytes::copy_from_slice(key), Some(value))]);
-        Ok(self.shared.apply(HashMap::from([(tree, row)]), Vec::new(), &[]))
+        self.shared.apply(HashMap::from([(tree, row)]), Vec::new(), &[], (&[], Lsn::MAX))
     }
 
     fn get_newest(&self, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>> {

@@ -1,6 +1,7 @@
 //! Transactions of the [`MemoryStore`](super::MemoryStore): every write is kept with its position in the transaction.
 
 use std::collections::{BTreeMap, HashMap};
+use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -10,13 +11,13 @@ use storage::{Lsn, TreeId};
 
 use super::cursor::{MemoryCursor, as_slice, is_empty};
 use super::locks::{LockMode, LockName, Owner};
-use super::memory_store::{Shared, Writes};
+use super::memory_store::{CATALOG_TREE, Shared, Writes};
 use crate::error::{Result, SqlError, SqlState};
 use crate::interrupt::Interrupt;
 use crate::store::{
-    AdvisoryKey, BulkLoader, BulkPush, Cursor, CursorMark, Direction, KeyRange, LockedRow, RowLockMode, SavepointId,
-    StatementId, StatementMode, StatementOutcome, Statements, TableLockMode, Transaction, TransactionOptions,
-    WaitPolicy,
+    AdvisoryKey, BulkLoader, BulkPush, Cursor, CursorMark, Direction, IsolationLevel, KeyRange, LockedRow, RowLockMode,
+    SavepointId, StatementId, StatementMode, StatementOutcome, Statements, TableLockMode, Transaction,
+    TransactionOptions, WaitPolicy,
 };
 
 /// One write to a key.
@@ -46,6 +47,8 @@ struct State {
     statements: Vec<Open>,
     /// Savepoints with the number of locks taken before.
     savepoints: Vec<(SavepointId, usize)>,
+    /// The ranges that a serializable transaction has read at its snapshot.
+    reads: Vec<(TreeId, KeyRange)>,
     ended: bool,
 }
 
@@ -120,6 +123,14 @@ impl MemoryTransaction {
         }
     }
 
+    fn note_read(&self, id: StatementId, tree: TreeId, range: impl FnOnce() -> KeyRange) {
+        let mut state = self.state.lock();
+        let at_snapshot = state.snapshot(id).is_ok_and(|lsn| lsn == state.first_snapshot);
+        if self.options.isolation == IsolationLevel::Serializable && at_snapshot && tree != CATALOG_TREE {
+            state.reads.push((tree, range()));
+        }
+    }
+
     fn writable(&self) -> Result<()> {
         if self.options().read_only && !self.temporary_writes.load(Ordering::Acquire) {
             let message = "cannot write in a read-only transaction";
@@ -160,6 +171,8 @@ impl Statements for MemoryTransaction {
     }
 
     fn get(&self, id: StatementId, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>> {
+        let end = || Bound::Included(Bytes::copy_from_slice(key));
+        self.note_read(id, tree, || KeyRange { lower: end(), upper: end() });
         let state = self.state.lock();
         let snapshot = state.snapshot(id)?;
         if let Some(own) = visible(state.versions(tree, key), id) {
@@ -169,6 +182,7 @@ impl Statements for MemoryTransaction {
     }
 
     fn scan(&self, id: StatementId, tree: TreeId, range: KeyRange, direction: Direction) -> Result<Box<dyn Cursor>> {
+        self.note_read(id, tree, || range.clone());
         let state = self.state.lock();
         let mut own = BTreeMap::new();
         if let Some(keys) = state.writes.get(&tree).filter(|_| !is_empty(&range)) {
@@ -176,6 +190,10 @@ impl Statements for MemoryTransaction {
             own.extend(keys.filter_map(|(key, versions)| Some((key.clone(), visible(versions, id)?.clone()))));
         }
         Ok(Box::new(MemoryCursor::new(Arc::clone(&self.shared), tree, state.snapshot(id)?, range, direction, own)))
+    }
+
+    fn note_read_of_copy(&self, id: StatementId, tree: TreeId) {
+        self.note_read(id, tree, || KeyRange::ALL);
     }
 
     fn lock_row(
@@ -376,9 +394,10 @@ impl Transaction for MemoryTransaction {
         let trees = |list: Vec<(u64, TreeId)>| list.into_iter().map(|(_, tree)| tree).collect::<Vec<_>>();
         let (created, dropped) = (trees(state.created), trees(state.dropped));
         let nothing = writes.is_empty() && created.is_empty() && dropped.is_empty();
-        let lsn = (!nothing).then(|| self.shared.apply(writes, created, &dropped));
+        let lsn =
+            (!nothing).then(|| self.shared.apply(writes, created, &dropped, (&state.reads, state.first_snapshot)));
         self.shared.locks.release_after(self.owner, 0);
-        Ok(lsn)
+        lsn.transpose()
     }
 
     fn rollback(&self) {

@@ -19,9 +19,13 @@ fn parse(text: &str) -> History {
             history.primaries.insert(what.parse().expect("a number"), now);
             continue;
         }
-        if let "rr" | "rc" = what {
+        if let "ser" | "rr" | "rc" = what {
             let (name, primary) = who.split_once('@').unwrap_or((who, "1"));
-            let isolation = if what == "rr" { Isolation::RepeatableRead } else { Isolation::ReadCommitted };
+            let isolation = match what {
+                "ser" => Isolation::Serializable,
+                "rr" => Isolation::RepeatableRead,
+                _ => Isolation::ReadCommitted,
+            };
             names.insert(name, history.transactions.len());
             history.transactions.push(Transaction::begun(primary.parse().expect("a number"), isolation));
             continue;
@@ -165,4 +169,14 @@ fn read_skew_is_what_tells_the_levels_apart() {
     let of = |level: &str| format!("A {level} | A x= | B {level} | B x+1 | B y+1 | B commit | A y=1 | A commit");
     check(&[], &of("rc"));
     check(&[ReadSkew], &of("rr"));
+}
+
+#[test]
+fn write_skew_is_an_anomaly_between_serializable_writers_only() {
+    let of = |a: &str, b: &str| {
+        format!("A {a} | B {b} | A xy=; | B xy=; | A x+1 | B y+1 | A commit | B commit | C rr | C xy=1;1 | C commit")
+    };
+    check(&[WriteSkew], &of("ser", "ser"));
+    check(&[], &of("ser", "rr"));
+    check(&[], "A ser | A x= | B ser | B x+1 | B commit | A x= | A commit | C rr | C x=1 | C commit");
 }

@@ -86,10 +86,10 @@ impl Life {
     /// One transaction on lists. What it saw and was told is recorded.
     pub fn list_transaction(&self, compute: &Compute) {
         let sim = &self.plane.sim;
-        let repeatable = sim.random(|random| random.percent(50));
-        let (isolation, level) = match repeatable {
-            true => (Isolation::RepeatableRead, IsolationLevel::RepeatableRead),
-            false => (Isolation::ReadCommitted, IsolationLevel::ReadCommitted),
+        let (isolation, level) = match sim.random(|random| random.below(4)) {
+            0 => (Isolation::ReadCommitted, IsolationLevel::ReadCommitted),
+            1 => (Isolation::RepeatableRead, IsolationLevel::RepeatableRead),
+            _ => (Isolation::Serializable, IsolationLevel::Serializable),
         };
         let options = TransactionOptions { isolation: level, read_only: false };
         let Ok(transaction) = compute.begin(options, self.sessions.interrupt()).map(Sequential::new) else { return };
