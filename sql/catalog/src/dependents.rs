@@ -24,6 +24,8 @@ pub enum Dependent {
     Check(Oid, Oid),
     /// An index, by table and index.
     Index(Oid, Oid),
+    /// A policy, by table and policy.
+    Policy(Oid, Oid),
     /// The base type or the default of a domain.
     Domain(Oid),
     /// A CHECK constraint, by domain and constraint.
@@ -89,6 +91,9 @@ impl Table {
         }
         for check in &self.checks {
             add(&mut edges, Dependent::Check(self.oid, check.oid), [&check.expression]);
+        }
+        for policy in &self.row_security.policies {
+            add(&mut edges, Dependent::Policy(self.oid, policy.oid), policy.definitions());
         }
         for index in &self.indexes {
             let dependent = Dependent::Index(self.oid, index.oid);

@@ -43,6 +43,8 @@ pub struct Table {
     pub checks: Vec<Check>,
     /// FOREIGN KEY constraints of this table: what its rows refer to.
     pub foreign_keys: Vec<ForeignKey>,
+    /// Row-level security.
+    pub row_security: super::RowSecurity,
     /// What ANALYZE found.
     pub statistics: Option<Arc<TableStatistics>>,
     /// Storage parameters as `pg_class.reloptions` shows them (`fillfactor=70`). Kept and shown; pages here
@@ -84,6 +86,7 @@ impl Table {
             indexes: Vec::new(),
             checks: Vec::new(),
             foreign_keys: Vec::new(),
+            row_security: Default::default(),
             statistics: None,
             options: Vec::new(),
             privileges: Vec::new(),

@@ -102,6 +102,14 @@ pub fn call(
                 catalog.table(*oid).filter(|table| table.materialized.is_none() && !catalog.is_temporary(table.schema));
             Ok(catalog.relation_by_oid(*oid).map_or(Datum::Null, |_| Datum::Bool(table.is_some())))
         }
+        (F::RowSecurityActive, [table]) => {
+            let oid = match table {
+                Datum::Text(name) => call.relation(name)?,
+                Datum::Oid(oid) => *oid,
+                _ => return Ok(Datum::Null),
+            };
+            Ok(Datum::Bool(catalog.table(oid).is_some_and(|table| catalog.is_subject_to_policies(caller, table))))
+        }
         (F::PgRelationIsUpdatable, [Datum::Oid(oid), _]) => {
             let writable = call.updatable_columns(*oid);
             // Bits of the commands: UPDATE 4, INSERT 8, DELETE 16.
@@ -189,6 +197,7 @@ fn comment_class(name: &str) -> Option<Oid> {
         "pg_class" => Some(class::RELATION),
         "pg_namespace" => Some(class::SCHEMA),
         "pg_constraint" => Some(class::CONSTRAINT),
+        "pg_policy" => Some(class::POLICY),
         "pg_extension" => Some(class::EXTENSION),
         "pg_type" => Some(class::TYPE),
         "pg_database" => Some(class::DATABASE),

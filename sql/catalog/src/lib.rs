@@ -33,6 +33,7 @@ mod manager;
 pub mod object;
 pub mod older_snapshot;
 mod pinned;
+mod policy;
 mod predefined;
 mod privilege_functions;
 mod relation;
@@ -60,6 +61,7 @@ pub use descriptor::{
 };
 pub use long_value::{LONG_BYTES, may_be_long};
 pub use manager::{CatalogChanges, CatalogManager, POSTGRES_DATABASE_OID, TEMPLATE_DATABASE_OID, is_initialized};
+pub use policy::{Policy, PolicyCommand, RowSecurity};
 pub use predefined::{
     CHECKPOINT_OID, DATABASE_OWNER_OID, READ_ALL_STATS_OID, SIGNAL_BACKEND_OID, WRITE_SERVER_FILES_OID, is_predefined,
 };
@@ -84,6 +86,8 @@ pub mod class {
     pub const RELATION: Oid = 1259;
     /// `pg_authid`
     pub const ROLE: Oid = 1260;
+    /// `pg_policy`
+    pub const POLICY: Oid = 3256;
     /// `pg_database`
     pub const DATABASE: Oid = 1262;
     /// `pg_extension`

@@ -259,6 +259,8 @@ struct StoredTable {
     /// Not there in rows written before there were foreign keys.
     #[serde(default)]
     foreign_keys: Vec<ForeignKey>,
+    #[serde(default, skip_serializing_if = "super::descriptor::is_default")]
+    row_security: super::RowSecurity,
     options: Vec<String>,
     privileges: Vec<Grant>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -310,6 +312,7 @@ impl StoredTable {
             indexes: table.indexes.iter().map(|index| Index::clone(index)).collect(),
             checks: table.checks.clone(),
             foreign_keys: table.foreign_keys.clone(),
+            row_security: table.row_security.clone(),
             options: table.options.clone(),
             privileges: table.privileges.clone(),
             materialized: table.materialized.clone(),
@@ -344,6 +347,7 @@ impl StoredTable {
             indexes: self.indexes.into_iter().map(Into::into).collect(),
             checks: self.checks,
             foreign_keys: self.foreign_keys,
+            row_security: self.row_security,
             statistics: None,
             options: self.options,
             privileges: self.privileges,

@@ -17,7 +17,6 @@ pub(super) fn drop(work: &mut DdlTransaction<'_>, statement: &DropObjects) -> Re
         ForeignDataWrapper,
         ForeignTable,
         Function,
-        Policy,
         Procedure,
         Publication,
         Routine,

@@ -151,9 +151,13 @@ impl DdlTransaction<'_> {
             Some(name) => self.collation_of_column(name, target)?,
             None => None,
         };
-        if let Some(view) = self.views_reading(old, at).first() {
-            let message = "cannot alter type of a column used by a view or rule";
-            let detail = format!("rule _RETURN on {} depends on column \"{}\"", self.describe(*view), column.name);
+        if let Some(reader) = self.column_readers(old, at).first() {
+            let (user, rule) = match reader {
+                super::drop::Target::Policy(..) => ("in a policy definition", ""),
+                _ => ("by a view or rule", "rule _RETURN on "),
+            };
+            let message = format!("cannot alter type of a column used {user}");
+            let detail = format!("{rule}{} depends on column \"{}\"", self.describe(*reader), column.name);
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail));
         }
         if let Some(generated) = generated_from(old, at).first() {

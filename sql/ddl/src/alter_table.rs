@@ -16,7 +16,7 @@ use super::evaluate::is_volatile;
 use super::options::require_heap;
 use super::transaction::{DdlTransaction, QualifiedName, duplicate_relation, qualified};
 use crate::catalog::stored::{Definition, Dependency};
-use crate::catalog::{Check, Index, Oid, PrimaryKey, Relation, Table, class};
+use crate::catalog::{Check, Dependent, Index, Oid, PrimaryKey, Relation, Table, class};
 use crate::error::{Result, SqlError, SqlState};
 use crate::plan::Expr;
 use crate::store::TableLockMode;
@@ -64,6 +64,10 @@ fn refuse_unless_table(found: &Relation, action: &TableAction) -> Result<()> {
         DropConstraint { .. } => "DROP CONSTRAINT",
         ValidateConstraint(_) => "VALIDATE CONSTRAINT",
         AlterConstraint { .. } => "ALTER CONSTRAINT",
+        Switch(TableSwitch::EnableRowSecurity) => "ENABLE ROW SECURITY",
+        Switch(TableSwitch::DisableRowSecurity) => "DISABLE ROW SECURITY",
+        Switch(TableSwitch::ForceRowSecurity) => "FORCE ROW SECURITY",
+        Switch(TableSwitch::NoForceRowSecurity) => "NO FORCE ROW SECURITY",
         AlterColumn { action, .. } => match action {
             ColumnAction::SetDefault(_) if matches!(found, Relation::View(_)) => {
                 return Err(SqlError::unsupported("a default of a view's column"));
@@ -157,11 +161,11 @@ fn apply(work: &mut DdlTransaction<'_>, relation: &QualifiedName, action: &Table
             unsupported("REPLICA IDENTITY")
         }
         Switch(
-            TableSwitch::EnableRowSecurity
+            switch @ (TableSwitch::EnableRowSecurity
             | TableSwitch::DisableRowSecurity
             | TableSwitch::ForceRowSecurity
-            | TableSwitch::NoForceRowSecurity,
-        ) => unsupported("row-level security"),
+            | TableSwitch::NoForceRowSecurity),
+        ) => super::policy::switch(work, relation, *switch),
         Triggers { mode, .. } => unsupported(&format!("ALTER TABLE {} TRIGGER", mode.sql())),
         Rule { mode, .. } => unsupported(&format!("ALTER TABLE {} RULE", mode.sql())),
         Depends { .. } => unsupported("DEPENDS ON EXTENSION"),
@@ -407,9 +411,14 @@ impl DdlTransaction<'_> {
         Ok(())
     }
 
-    /// Views and materialized views that read a column of a table.
-    pub(super) fn views_reading(&self, table: &Arc<Table>, column: usize) -> Vec<Target> {
-        self.catalog.views_depending_on(&Dependency::Column(table.oid, column)).iter().filter_map(Target::of).collect()
+    /// The views, materialized views and policies that read a column of a table.
+    pub(super) fn column_readers(&self, table: &Arc<Table>, column: usize) -> Vec<Target> {
+        let reader = |dependent| match dependent {
+            Dependent::Query(oid) => Target::of(&self.catalog.relation_by_oid(oid)?),
+            Dependent::Policy(table, policy) => Some(Target::Policy(table, policy)),
+            _ => None,
+        };
+        self.catalog.dependents_on(&Dependency::Column(table.oid, column)).into_iter().filter_map(reader).collect()
     }
 
     pub(super) fn drop_column(&mut self, old: &Arc<Table>, name: &str, if_exists: bool, cascade: bool) -> Result<()> {
@@ -421,7 +430,7 @@ impl DdlTransaction<'_> {
             }
             return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message));
         };
-        let views = self.views_reading(old, at);
+        let views = self.column_readers(old, at);
         let keys = self.references_to_column(old, at);
         let generated = generated_from(old, at);
         let mut dependents: Vec<(Oid, String)> = views.iter().map(|view| (view.oid(), self.describe(*view))).collect();
@@ -446,8 +455,12 @@ impl DdlTransaction<'_> {
             let table = table_of(self, old.oid)?;
             self.drop_column(&table, &old.columns[column].name, true, true)?;
         }
-        let old = &table_of(self, old.oid)?;
+        views
+            .iter()
+            .filter_map(|reader| reader.table())
+            .try_for_each(|oid| self.lock(oid, TableLockMode::AccessExclusive))?;
         self.drop_targets(views, true)?;
+        let old = &table_of(self, old.oid)?;
 
         let owned: Vec<_> = self
             .catalog

@@ -66,6 +66,11 @@ pub(super) fn comment(work: &mut DdlTransaction<'_>, Comment { kind, object, tex
             let name = qualified(name_of(object)?, work)?;
             (class::TYPE, work.lock_own_type(&name, "a type of its own", TableLockMode::ShareUpdateExclusive)?.oid, 0)
         }
+        ObjectKind::Policy => {
+            let (name, relation) = super::name_on_relation(object, work)?;
+            let table = work.lock_table(&relation, TableLockMode::ShareUpdateExclusive)?;
+            (class::POLICY, super::policy::find(&table, name)?.oid, 0)
+        }
         ObjectKind::Constraint => {
             let ObjectAddress::OnRelation { name, relation } = object else {
                 return Err(SqlError::unsupported("COMMENT ON CONSTRAINT of a domain"));

@@ -74,7 +74,7 @@ impl DdlTransaction<'_> {
 
     /// Gives the columns of a new table the collations of the query that fills it.
     pub fn inherit_collations(&self, table: &mut Table, query: &Query) -> Result<()> {
-        let bound = crate::planner::bind(&Dml::Query(Box::new(query.clone())), &self.plan_context())?;
+        let bound = crate::planner::bind_without_policies(&Dml::Query(Box::new(query.clone())), &self.plan_context())?;
         for (at, (column, output)) in table.columns.iter_mut().zip(&bound.query.output).enumerate() {
             let declared = bound.columns.table_column(output.id).and_then(|(from, at)| from.columns[at].collation);
             column.collation = bound.collations.get(at).copied().flatten().or(declared);

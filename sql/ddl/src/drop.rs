@@ -31,6 +31,8 @@ pub(super) enum Target {
     Check(Oid, Oid),
     /// A CHECK constraint, by domain and constraint.
     DomainCheck(Oid, Oid),
+    /// A policy, by table and policy.
+    Policy(Oid, Oid),
     /// The default of a column.
     Default(Oid, usize),
     /// A foreign key, by table and constraint.
@@ -54,6 +56,7 @@ impl Target {
             Target::Schema(oid) | Target::Table(oid) | Target::View(oid) | Target::Sequence(oid) => oid,
             Target::Type(oid) | Target::Extension(oid) | Target::Index(_, oid) => oid,
             Target::ForeignKey(_, oid)
+            | Target::Policy(_, oid)
             | Target::Check(_, oid)
             | Target::DomainCheck(_, oid)
             | Target::Default(oid, _)
@@ -62,11 +65,12 @@ impl Target {
     }
 
     /// The table that it is a part of.
-    fn table(self) -> Option<Oid> {
+    pub fn table(self) -> Option<Oid> {
         match self {
             Target::Default(table, _)
             | Target::ForeignKey(table, _)
             | Target::Check(table, _)
+            | Target::Policy(table, _)
             | Target::Index(table, _)
             | Target::Column(table, _) => Some(table),
             _ => None,
@@ -99,6 +103,7 @@ pub(super) fn drop(work: &mut DdlTransaction<'_>, statement: &DropObjects) -> Re
                 name().and_then(|name| find_root(work, &name, kind, if_exists))?
             }
             Kind::Index => name().and_then(|name| drop_index(work, &name, if_exists, cascade)).map(|()| None)?,
+            Kind::Policy => super::policy::find_root(work, object, if_exists)?,
             Kind::Schema => name().and_then(|name| find_schema(work, &name.name, if_exists))?,
             Kind::Extension => name().and_then(|name| super::extension::find_root(work, &name.name, if_exists))?,
             Kind::Type | Kind::Domain => {
@@ -296,6 +301,7 @@ impl DdlTransaction<'_> {
                         | Target::Column(oid, _)
                         | Target::Index(oid, _)
                         | Target::Check(oid, _)
+                        | Target::Policy(oid, _)
                         | Target::DomainCheck(oid, _)
                         | Target::Default(oid, _)
                         | Target::ForeignKey(oid, _) = next
@@ -359,11 +365,12 @@ impl DdlTransaction<'_> {
             }
             Target::Column(table, at) => {
                 let Some(table) = catalog.table(table) else { return found };
-                found.extend(self.views_reading(table, at).into_iter().map(|view| (view, false)));
+                found.extend(self.column_readers(table, at).into_iter().map(|reader| (reader, false)));
             }
             Target::Default(..)
             | Target::ForeignKey(..)
             | Target::Check(..)
+            | Target::Policy(..)
             | Target::DomainCheck(..)
             | Target::Index(..) => {}
         }
@@ -390,6 +397,7 @@ impl DdlTransaction<'_> {
                     let loses_column = (0..found.columns.len()).any(|at| reads_column(index, at) && goes(table, at));
                     (!loses_column).then_some(Target::Index(table, oid))?
                 }
+                Dependent::Policy(table, oid) => Target::Policy(table, oid),
                 Dependent::Domain(oid) => Target::Type(oid),
                 Dependent::DomainCheck(domain, oid) => {
                     (!dependents.contains(&Dependent::Domain(domain))).then_some(Target::DomainCheck(domain, oid))?
@@ -469,6 +477,7 @@ impl DdlTransaction<'_> {
                 format!("{kind} {}", self.shown_name(oid))
             }
             Target::ForeignKey(table, key) => self.describe_foreign_key((table, key)),
+            Target::Policy(table, policy) => self.describe_policy(table, policy),
             Target::Check(table, check) => {
                 let found = self.catalog.table(table).and_then(|table| table.checks.iter().find(|c| c.oid == check));
                 let name = found.map_or("", |check| &check.name);
@@ -516,6 +525,9 @@ impl DdlTransaction<'_> {
                 for index in &table.indexes {
                     self.delete_comments(class::RELATION, index.oid)?;
                 }
+                for policy in &table.row_security.policies {
+                    self.delete_comments(class::POLICY, policy.oid)?;
+                }
                 let checks = table.checks.iter().map(|check| check.oid);
                 let checks = checks.chain(table.foreign_keys.iter().map(|key| key.oid));
                 let keys = table.indexes.iter().map(|index| index.constraint_oid);
@@ -548,6 +560,7 @@ impl DdlTransaction<'_> {
                 self.put_table(table)
             }
             Target::ForeignKey(table, key) => self.drop_foreign_key(table, key),
+            Target::Policy(table, policy) => self.drop_policy(table, policy),
             Target::Check(table, check) => {
                 let Some(table) = self.catalog.table(table) else { return Ok(()) };
                 let mut table = Table::clone(table);

@@ -107,6 +107,16 @@ impl DdlTransaction<'_> {
         Ok(planned)
     }
 
+    /// Plans a statement only to learn whether it is valid, and its columns. No policy applies.
+    pub fn describe_query(&self, statement: &Dml) -> Result<PlannedStatement> {
+        let context = self.plan_context();
+        let bound = crate::planner::bind_without_policies(statement, &context)?;
+        if !bound.parameters.is_empty() {
+            return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, "there is no parameter $1"));
+        }
+        crate::planner::plan_bound(bound, &context)
+    }
+
     pub fn plan_context(&self) -> PlanContext<'_> {
         PlanContext {
             catalog: Arc::clone(&self.catalog),

@@ -20,7 +20,7 @@ pub(super) fn domain_scope(data_type: DataType) -> [(String, DataType); 1] {
 impl DdlTransaction<'_> {
     /// Binds a definition and locks what it refers to. It is bound again after new locks, because a name may have come to mean
     /// another object while one was awaited.
-    fn define(&mut self, bind: impl Fn(Definer, &PlanContext<'_>) -> Result<Definition>) -> Result<Definition> {
+    pub fn define(&mut self, bind: impl Fn(Definer, &PlanContext<'_>) -> Result<Definition>) -> Result<Definition> {
         let mut locked: Vec<Oid> = Vec::new();
         loop {
             let definition = bind(Definer { role: self.context.role, keeps_times: false }, &self.plan_context())?;

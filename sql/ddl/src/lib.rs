@@ -50,6 +50,7 @@ mod materialized_view;
 mod membership;
 mod options;
 mod owned;
+mod policy;
 mod privilege;
 mod recluster;
 mod role;
@@ -188,6 +189,7 @@ fn dispatch(statement: &Ddl, work: &mut DdlTransaction<'_>) -> Result<CommandTag
         Ddl::AlterDomain(alter) => domain::alter(work, alter),
         Ddl::AlterDatabase(alter) => database::alter(work, alter),
         Ddl::AlterRole(alter) => role::alter(work, alter),
+        Ddl::AlterObject(alter) if alter.kind == ObjectKind::Policy => policy::rename(work, alter),
         Ddl::AlterObject(alter) => alter_object(work, alter),
         Ddl::AlterDefaultPrivileges(alter) => default_privileges::alter(work, alter),
         Ddl::Drop(objects) => drop::drop(work, objects),
@@ -202,6 +204,9 @@ fn dispatch(statement: &Ddl, work: &mut DdlTransaction<'_>) -> Result<CommandTag
         Ddl::Refresh(refresh) => materialized_view::refresh(work, refresh),
         Ddl::Vacuum(vacuum) => maintenance::vacuum(work, vacuum),
         Ddl::Reindex(reindex) => maintenance::reindex(work, reindex),
+        Ddl::CreatePolicy(create) => policy::create(work, create),
+        Ddl::AlterPolicy(alter) => policy::alter(work, alter),
+        Ddl::CreateTrigger(_) => Err(SqlError::unsupported("CREATE TRIGGER")),
         Ddl::MoveAll(_) => Err(SqlError::unsupported("moving relations to another tablespace")),
         Ddl::CreateCollation(_) | Ddl::AlterExtension(_) | Ddl::Cluster(_) => {
             Err(SqlError::unsupported(statement.tag()))
@@ -218,6 +223,17 @@ fn alter_object(work: &mut DdlTransaction<'_>, AlterObject { kind, object, actio
         (ObjectKind::Type | ObjectKind::Domain, _) => custom_type::alter(work, *kind, name_of(object)?, action),
         (ObjectKind::Role, ast::ObjectAction::Rename(to)) => role::rename(work, &name_of(object)?.name, &to.name),
         _ => Err(SqlError::unsupported(format!("ALTER {}", kind.sql()))),
+    }
+}
+
+/// The parts of `name ON relation`.
+fn name_on_relation<'a>(
+    object: &'a ObjectAddress,
+    work: &DdlTransaction<'_>,
+) -> Result<(&'a str, transaction::QualifiedName)> {
+    match object {
+        ObjectAddress::OnRelation { name, relation } => Ok((&name.name, transaction::qualified(relation, work)?)),
+        other => Err(SqlError::internal(format!("a part of a relation is expected, not {other:?}"))),
     }
 }
 

@@ -59,6 +59,7 @@ pub(super) fn drop(work: &mut DdlTransaction<'_>, statement: &DropOwned) -> Resu
     targets.extend(relations_owned.filter_map(|relation| Target::of(&relation)));
     targets.extend(work.catalog.custom_types().filter(|custom| owned(custom.owner)).map(|c| Target::Type(c.oid)));
     work.drop_targets(targets, statement.cascade)?;
+    work.remove_from_policies(&roles)?;
     let granted = |grants: &[Grant]| grants.iter().any(|grant| owned(grant.grantee));
     let without = |grants: &[Grant]| {
         let kept = grants.iter().filter(|grant| !owned(grant.grantee) && !owned(grant.grantor));
@@ -195,6 +196,11 @@ impl DdlTransaction<'_> {
                 } else if granted(&schema.privileges, false) {
                     found.push(format!("privileges for schema {}", schema.name));
                 }
+            }
+            for table in catalog.tables() {
+                let policies = table.row_security.policies.iter().filter(|policy| policy.roles.contains(&role));
+                found
+                    .extend(policies.map(|policy| format!("target of policy {} on table {}", policy.name, table.name)));
             }
             for relation in relations(catalog) {
                 let (kind, name) = (relation.kind_name(), relation.name());

@@ -138,7 +138,7 @@ impl DdlTransaction<'_> {
         }
         let target = WriteTarget { relation: RelationRef { name, only: false }, alias: None };
         let delete = Delete { with: None, target, using: Vec::new(), filter: None, returning: Default::default() };
-        match self.plan_query(&Dml::Delete(Box::new(delete))) {
+        match self.describe_query(&Dml::Delete(Box::new(delete))) {
             Err(error) if error.state() == SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE => {
                 let message = "WITH CHECK OPTION is supported only on automatically updatable views";
                 let refused = SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message);
@@ -174,7 +174,7 @@ impl DdlTransaction<'_> {
 
     /// Output columns of a query.
     pub fn query_columns(&self, query: &Query) -> Result<Vec<OutputColumn>> {
-        let planned = self.plan_query(&Dml::Query(Box::new(query.clone())))?;
+        let planned = self.describe_query(&Dml::Query(Box::new(query.clone())))?;
         Ok(planned.plan.columns.clone())
     }
 }

@@ -1,7 +1,7 @@
 //! [`RowWriter`]: the steps of a row write, for INSERT, ON CONFLICT, UPDATE, DELETE, MERGE and COPY.
 //!
 //! ```text
-//! generated columns → NOT NULL and CHECK → row and index entries → foreign and deferrable keys → check options of views
+//! generated columns → policies → NOT NULL and CHECK → row and index entries → foreign and deferrable keys → check options of views
 //! ```
 //!
 //! The order is PostgreSQL's, and it decides which error a row with several faults raises. Statements choose the rows and
@@ -17,7 +17,7 @@ use bytes::Bytes;
 use super::{CompiledExpr, Context};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
-use crate::plan::{ResultRelation, RowCheck};
+use crate::plan::{PolicyCheck, ResultRelation, RowCheck};
 use crate::store::{LockedRow, RowLockMode, WaitPolicy};
 use crate::table::{
     ColumnDecoder, ForeignKeyAccess, LoadFailure, LongValues, RowBatch, TableAccess, TableLoader, check_not_null,
@@ -28,6 +28,7 @@ use crate::types::{Datum, Row};
 /// A compiled [`ResultRelation`]. Executions share it.
 pub(crate) struct RowWriter {
     access: Arc<TableAccess>,
+    policies: Vec<(RowCheck, CompiledExpr)>,
     constraints: Vec<(RowCheck, CompiledExpr)>,
     check_options: Vec<(RowCheck, CompiledExpr)>,
     references: Vec<Arc<ForeignKeyAccess>>,
@@ -130,10 +131,12 @@ impl RowWriter {
         checks: Vec<(RowCheck, CompiledExpr)>,
         eval: &EvalContext,
     ) -> Result<Self> {
+        let (policies, checks): (_, Vec<_>) =
+            checks.into_iter().partition(|(kind, _)| matches!(kind, RowCheck::Policy(..)));
         let (check_options, constraints) = checks.into_iter().partition(|(kind, _)| matches!(kind, RowCheck::View(_)));
         let references = ForeignKeyAccess::of_links(&relation.references, eval)?;
         let referenced = ForeignKeyAccess::of_links(&relation.referenced, eval)?;
-        Ok(Self { access, constraints, check_options, references, referenced })
+        Ok(Self { access, policies, constraints, check_options, references, referenced })
     }
 
     /// The table.
@@ -164,6 +167,7 @@ impl RowWriter {
     #[inline]
     pub(super) fn propose<'a>(&self, row: &'a mut [Datum], cx: &Context) -> Result<ProposedRow<'a>> {
         self.access.generate(row, cx.eval())?;
+        self.check_policies(&[PolicyCheck::Inserted], row, cx)?;
         self.check_constraints(row, cx)?;
         Ok(ProposedRow(row))
     }
@@ -231,12 +235,14 @@ impl RowWriter {
     ) -> Result<()> {
         let access = &*self.access;
         let old = &input[..access.table().columns.len()];
+        self.check_policies(&[PolicyCheck::Conflicting, PolicyCheck::MergeUpdate], old, cx)?;
         new.clear();
         new.extend_from_slice(old);
         for (column, code) in &assignments.values {
             new[*column] = code.eval(input, cx)?;
         }
         access.generate(new, cx.eval())?;
+        self.check_policies(&[PolicyCheck::Updated], new, cx)?;
         self.with_whole_row(&target, assignments, new, cx, |new| self.check_constraints(new, cx))?;
         // Reported last, but tested while the old long values can still be read for the error's detail.
         let in_views =
@@ -254,8 +260,19 @@ impl RowWriter {
 
     /// Deletes a row. `old` needs only the columns that keys and indexes read.
     pub(super) fn delete(&self, target: TargetRow, old: &[Datum], cx: &Context) -> Result<()> {
+        self.check_policies(&[PolicyCheck::MergeDelete], old, cx)?;
         cx.record_deleted_keys(&self.referenced, old, None)?;
         self.access.delete(cx.write_context(), &target.key, (old, target.long_values))
+    }
+
+    #[inline]
+    fn check_policies(&self, kinds: &[PolicyCheck], row: &[Datum], cx: &Context) -> Result<()> {
+        for policy in &self.policies {
+            if matches!(&policy.0, RowCheck::Policy(kind, _) if kinds.contains(kind)) {
+                self.check(std::slice::from_ref(policy), row, cx)?;
+            }
+        }
+        Ok(())
     }
 
     #[inline]

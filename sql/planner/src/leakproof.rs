@@ -5,7 +5,7 @@
 
 use super::column_set::ColumnSet;
 use crate::binder::logical::Rel;
-use crate::binder::scalar::Scalar;
+use crate::binder::scalar::{Scalar, SubqueryKind};
 use crate::functions::FunctionRef;
 use crate::types::{BaseType, keeps_order};
 
@@ -18,6 +18,12 @@ pub(super) fn is_leakproof(scalar: &Scalar, leaky: &ColumnSet) -> bool {
         // Conversions of dates and timestamps can overflow.
         Scalar::Cast { expr, to, .. } => {
             keeps_order(expr.data_type(), *to) && !matches!(to.base, BaseType::Timestamp | BaseType::Timestamptz)
+        }
+        // It learns nothing about a row. The operators of ANY and ALL would.
+        Scalar::Subquery(subquery) => {
+            !matches!(subquery.kind, SubqueryKind::Quantified { .. })
+                && ColumnSet::free(&subquery.query).is_empty()
+                && !scalar.is_volatile()
         }
         Scalar::And(_)
         | Scalar::Or(_)

@@ -109,6 +109,11 @@ pub fn bind(ast: &Dml, context: &PlanContext<'_>) -> Result<Bound> {
     Binder::new(context).statement(ast)
 }
 
+/// As [`bind`], for a statement to which no policy applies: a referential action, or one that is not run.
+pub fn bind_without_policies(ast: &Dml, context: &PlanContext<'_>) -> Result<Bound> {
+    Binder::new(context).without_policies().statement(ast)
+}
+
 /// Plans a bound statement for these values of its parameters, as if they had been written as literals.
 pub fn plan_for_values(bound: &Bound, values: &[Datum], context: &PlanContext<'_>) -> Result<PlannedStatement> {
     let mut bound = bound.clone();

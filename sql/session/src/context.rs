@@ -94,7 +94,7 @@ impl SessionContext {
         login_role: SettingRole,
         database: Oid,
     ) -> Self {
-        let now = Arc::new(PlanEnvironment { database, search_path: Vec::new(), settings: String::new() });
+        let now = Arc::new(PlanEnvironment { database, role: 0, search_path: Vec::new(), settings: String::new() });
         let environment = KnownEnvironment { changes: u64::MAX, has_temporary: false, rights: None, now };
         Self {
             environment: Mutex::new(environment),
@@ -223,7 +223,7 @@ impl SessionContext {
             let rights = if is_superuser { None } else { at_hand.or_else(|| self.catalog().ok()) };
             let settings = self.settings.lock().read_by_planning();
             let search_path = self.effective_search_path(rights.as_deref());
-            let now = PlanEnvironment { database: self.database, search_path, settings };
+            let now = PlanEnvironment { database: self.database, role: self.role(), search_path, settings };
             if *known.now != now {
                 known.now = Arc::new(now);
             }

@@ -63,6 +63,11 @@ impl Session {
         };
         let runner = self.runner()?.clone();
         let table = self.copied_table(table_name, "to")?;
+        if self.context.catalog()?.applies_policies(self.context.role(), &table, &*self.context)? {
+            let error =
+                SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "COPY FROM not supported with row-level security");
+            return Err(error.with_hint("Use INSERT statements instead."));
+        }
         let table = if self.give_new_trees(&table)? { self.copied_table(table_name, "to")? } else { table };
         let positions = column_positions(&table, columns)?;
         // What an INSERT of one row of parameters would do with defaults, coercions and checks, COPY does.

@@ -1,7 +1,7 @@
 //! The plan cache: one for all sessions of a server.
 //!
 //! **Key:** the statement's text, the types that its client gave for the parameters, and the environment of the session
-//! ([`PlanEnvironment`]: database, search path, settings that planning reads).
+//! ([`PlanEnvironment`]: database, role, search path, settings that planning reads).
 //!
 //! **Plain statements** (simple protocol) are looked up as they are written, literals included. Only where literals are
 //! mere values of point work (`… WHERE id = 5`, `INSERT … VALUES (1, 'a')`) may the next statement differ in them: they

@@ -12,6 +12,8 @@ use crate::planner::PlannedStatement;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct PlanEnvironment {
     pub database: Oid,
+    /// The current role, which selects the policies that apply.
+    pub role: Oid,
     /// With `$user` filled in.
     pub search_path: Vec<String>,
     /// The settings that planning may read, where they differ from their defaults.
@@ -61,10 +63,13 @@ impl UsedRelation {
 impl PlanDependencies {
     pub fn new(
         planned: &PlannedStatement,
-        reads: PlanningReads,
+        mut reads: PlanningReads,
         environment: Arc<PlanEnvironment>,
         catalog: &Arc<Catalog>,
     ) -> Self {
+        // The policies that apply depend on the attributes and memberships of roles, which have no versions.
+        let mut tables = planned.tables.iter().filter_map(|(oid, _)| catalog.table(*oid));
+        reads.catalog |= tables.any(|table| table.row_security.enabled);
         let oids = planned.tables.iter().map(|(oid, _)| *oid).chain(planned.relations.iter().copied());
         let relations = oids.map(|oid| UsedRelation::observe(oid, catalog, &environment.search_path)).collect();
         // Compiled index expressions and generated columns keep the catalog in which they look up the types of columns.

@@ -323,6 +323,7 @@ impl SystemInformation for SessionContext {
 
     fn may_read(&self, table: u32, column: Option<usize>) -> bool {
         self.catalog().is_ok_and(|catalog| match column {
+            _ if catalog.table(table).is_some_and(|table| catalog.is_subject_to_policies(self.role(), table)) => false,
             Some(column) => catalog.has_column_privilege(self.role(), table, column, Privilege::Select),
             None => catalog.has_privilege(self.role(), table, Privilege::Select),
         })

@@ -124,9 +124,6 @@ impl Session {
             Statement::Call(_) => Err(SqlError::unsupported("CALL")),
             Statement::CreateRoutine(create) => Err(SqlError::unsupported(format!("CREATE {}", create.kind.sql()))),
             Statement::AlterRoutine(alter) => Err(SqlError::unsupported(format!("ALTER {}", alter.kind.sql()))),
-            Statement::CreateTrigger(_) => Err(SqlError::unsupported("CREATE TRIGGER")),
-            Statement::CreatePolicy(_) => Err(SqlError::unsupported("CREATE POLICY")),
-            Statement::AlterPolicy(_) => Err(SqlError::unsupported("ALTER POLICY")),
             Statement::Unsupported(statement) => Err(statement.error()),
         }
     }

@@ -308,12 +308,7 @@ const OWN: &[Definition] = &[
         "Whether statements with parameters are planned for their values: while that pays, never, or always.",
     ),
     user("role", Kind::Text, "none", "The current role."),
-    user(
-        "row_security",
-        Kind::Bool,
-        "on",
-        "When off, a query that a policy would filter fails. No query does, since CREATE POLICY is refused.",
-    ),
+    user("row_security", Kind::Bool, "on", "When off, a statement that a policy would restrict fails instead."),
     user("search_path", Kind::SearchPath, "\"$user\", public", "Schemas searched for unqualified names."),
     reported(internal("server_encoding", "UTF8", "Encoding of stored text.")),
     reported(internal("server_version", SERVER_VERSION, "The Postgres version whose behaviour is followed.")),

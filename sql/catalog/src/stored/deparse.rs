@@ -52,6 +52,20 @@ impl Deparser<'_> {
         Ok(out.finish())
     }
 
+    /// The condition of a policy.
+    pub fn policy_condition(&self, definition: &Definition) -> Result<String> {
+        let mut out = Printer::new(Style { parenthesizes: true, of_domain: false, indents: true });
+        out.node(&self.condition(definition)?.over_table()?);
+        Ok(out.finish())
+    }
+
+    fn condition(&self, definition: &Definition) -> Result<super::Condition> {
+        let mut query = syntax::parse_query(&definition.text)?;
+        names::of_query(&mut query, self.catalog, Some(self.search_path))?;
+        query.walk_mut(&mut Shown { deparser: *self, is_bound: true, in_query: true })?;
+        super::Condition::of(*query)
+    }
+
     fn tree(&self, definition: &Definition, table: Option<&Table>) -> Result<Expr> {
         let mut expr = definition.expression(table)?;
         expr.walk_mut(&mut Shown { deparser: *self, is_bound: definition.is_bound(), in_query: false })?;

@@ -18,6 +18,7 @@
 //! [`Definition::query`] and [`Definition::expression`] put the current names back, which gives a tree that binds in only one
 //! way. [`Deparser`] does the same for display. The dependencies are read off the identities and stored beside the text.
 
+mod condition;
 mod deparse;
 pub(crate) mod format_1;
 pub mod identity;
@@ -27,6 +28,7 @@ use serde::{Deserialize, Serialize};
 use syntax::ast::{self, ColumnRef, Expr, ExprKind, FunctionName, Literal, Query, RelationRef, Step, TypeName};
 use syntax::{Print, Visitor, Walk};
 
+pub use condition::{Condition, condition_query, has_subquery};
 pub use deparse::Deparser;
 pub use names::{UniqueNames, entries};
 

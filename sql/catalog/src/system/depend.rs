@@ -32,6 +32,7 @@ fn address(dependent: Dependent) -> Address {
         Dependent::Default(table, at) | Dependent::Generated(table, at) => (DEFAULT, derived_oid(table, at as u32), 0),
         Dependent::Check(_, check) | Dependent::DomainCheck(_, check) => (class::CONSTRAINT, check, 0),
         Dependent::Index(_, index) => relation(index),
+        Dependent::Policy(_, policy) => (class::POLICY, policy, 0),
         Dependent::Domain(domain) => (class::TYPE, domain, 0),
     }
 }
@@ -44,6 +45,7 @@ fn referenced(catalog: &Catalog, dependent: Dependent, dependency: &Dependency) 
         }
         (&Dependency::OwnColumn(at), Dependent::Generated(table, _)) => column(table, at),
         (Dependency::OwnColumn(_), _) => return None,
+        (&Dependency::Relation(oid), Dependent::Policy(table, _)) if oid == table => return None,
         (&Dependency::Relation(oid), Dependent::Query(view)) => {
             // A dependency on a column stands for that on its relation.
             let view = catalog.relation_by_oid(view)?;
@@ -115,6 +117,9 @@ fn add_parts(table: &Arc<Table>, add: &mut dyn FnMut(Address, Address, &'static 
             }
             None => add(relation(index.oid()), relation(table.oid), "a"),
         }
+    }
+    for policy in &table.row_security.policies {
+        add((class::POLICY, policy.oid, 0), relation(table.oid), "a");
     }
     for key in &table.foreign_keys {
         let own = (class::CONSTRAINT, key.oid, 0);

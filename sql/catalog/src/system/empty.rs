@@ -1,4 +1,4 @@
-//! System views that hold nothing here: triggers, policies, publications, foreign tables and so on.
+//! System views that hold nothing here: triggers, publications, foreign tables and so on.
 
 use super::SystemContext;
 use super::rows::{Rows, system_views};
@@ -13,10 +13,6 @@ system_views! { "pg_catalog"
         tgisinternal: BOOL, tgconstrrelid: OID, tgconstrindid: OID, tgconstraint: OID, tgdeferrable: BOOL,
         tginitdeferred: BOOL, tgnargs: INT2, tgattr: INT2_VECTOR, tgargs: BYTEA, tgqual: NODE_TREE,
         tgoldtable: NAME, tgnewtable: NAME
-    }
-    3256 pg_policy = empty {
-        oid: OID, polname: NAME, polrelid: OID, polcmd: INTERNAL_CHAR, polpermissive: BOOL, polroles: OID_ARRAY,
-        polqual: NODE_TREE, polwithcheck: NODE_TREE
     }
     6104 pg_publication = empty {
         oid: OID, pubname: NAME, pubowner: OID, puballtables: BOOL, pubinsert: BOOL, pubupdate: BOOL,
@@ -100,10 +96,6 @@ system_views! { "pg_catalog"
     }
     12023 pg_rules = empty {
         schemaname: NAME, tablename: NAME, rulename: NAME, definition: TEXT
-    }
-    12018 pg_policies = empty {
-        schemaname: NAME, tablename: NAME, policyname: NAME, permissive: TEXT, roles: NAME_ARRAY, cmd: TEXT,
-        qual: TEXT, with_check: TEXT
     }
     12068 pg_publication_tables = empty {
         pubname: NAME, schemaname: NAME, tablename: NAME, attnames: NAME_ARRAY, rowfilter: TEXT

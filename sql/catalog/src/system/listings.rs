@@ -44,7 +44,8 @@ fn pg_tables(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             schemaname: schema(context, table.schema), tablename: &table.name,
             tableowner: context.role_name(table.owner),
             hasindexes: table.primary_key.is_some() || !table.indexes.is_empty(), hasrules: false,
-            hastriggers: !table.foreign_keys.is_empty() || !context.catalog.references_to(table.oid).is_empty(), rowsecurity: false);
+            hastriggers: !table.foreign_keys.is_empty() || !context.catalog.references_to(table.oid).is_empty(),
+            rowsecurity: table.row_security.enabled);
     }
     for view in views().filter(|view| view.is_table()) {
         row!(rows,
@@ -112,10 +113,10 @@ fn any_array(element: DataType, elements: Vec<Datum>) -> Datum {
     Datum::Array(Array { element: element.bare(), dimensions, elements }.into())
 }
 
-/// Only of columns that the reader may read: the values are the tables' own.
+/// Only of columns that the reader may read in all rows: the values are the tables' own.
 fn pg_stats(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     let reader = context.information().current_role();
-    for table in context.catalog.tables() {
+    for table in context.catalog.tables().filter(|table| !context.catalog.is_subject_to_policies(reader, table)) {
         let Some(statistics) = &table.statistics else { continue };
         for (at, (column, found)) in table.columns.iter().zip(&statistics.columns).enumerate() {
             if column.dropped || !context.catalog.has_column_privilege(reader, table.oid, at, Privilege::Select) {

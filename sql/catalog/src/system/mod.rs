@@ -11,6 +11,7 @@ mod extensions;
 mod information_schema;
 mod listings;
 mod operator_classes;
+mod policies;
 mod privileges;
 mod relations;
 mod routines;
@@ -128,6 +129,7 @@ static VIEWS: &[&[SystemView]] = &[
     operator_classes::VIEWS,
     listings::VIEWS,
     privileges::VIEWS,
+    policies::VIEWS,
     statistics::VIEWS,
     empty::VIEWS,
     extensions::VIEWS,

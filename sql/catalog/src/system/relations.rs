@@ -165,6 +165,7 @@ fn pg_class(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             relkind: if materialized.is_some() { "m" } else { "r" }, relnatts: table.columns.len() as i16,
             relchecks: table.checks.len() as i16, relhasrules: materialized.is_some(),
             relhastriggers: !table.foreign_keys.is_empty() || !catalog.references_to(table.oid).is_empty(),
+            relrowsecurity: table.row_security.enabled, relforcerowsecurity: table.row_security.forced,
             relispopulated: materialized.is_none_or(|view| view.populated), relreplident: "d", relacl: acl_items(acl),
             reloptions: text_array_or_null(&table.options));
         for index in indexes_of(table) {

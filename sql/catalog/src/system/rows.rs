@@ -185,6 +185,11 @@ pub(super) fn text_array<T: AsRef<str>>(items: impl IntoIterator<Item = T>) -> D
     array(DataType::TEXT, 1, items.into_iter().map(Datum::text).collect())
 }
 
+/// `name[]`
+pub(super) fn name_array(items: Vec<String>) -> Datum {
+    array(DataType::NAME, 1, items.into_iter().map(Datum::text).collect())
+}
+
 /// `"char"[]`
 pub(super) fn char_array<'a>(items: impl IntoIterator<Item = &'a str>) -> Datum {
     array(DataType::INTERNAL_CHAR, 1, items.into_iter().map(Datum::text).collect())

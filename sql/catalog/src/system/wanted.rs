@@ -25,6 +25,7 @@ impl SystemView {
             | ("pg_attrdef", "adrelid")
             | ("pg_index", "indrelid" | "indexrelid")
             | ("pg_constraint", "conrelid")
+            | ("pg_policy", "polrelid")
             | ("pg_sequence", "seqrelid") => Some(RelationKey::Oid),
             ("pg_class", "relname") | ("tables" | "columns", "table_name") => Some(RelationKey::Name),
             _ => None,

@@ -3,6 +3,7 @@
 use crate::catalog::Table;
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
+use crate::plan::PolicyCheck;
 pub use crate::plan::RowCheck;
 use crate::types::{DataType, Datum};
 
@@ -43,6 +44,16 @@ pub fn check_violation(table: &Table, constraint: &str, row: &[Datum], context: 
 pub fn row_check_violation(check: &RowCheck, table: &Table, row: &[Datum], context: &EvalContext) -> SqlError {
     match check {
         RowCheck::Constraint(name) => check_violation(table, name, row, context),
+        RowCheck::Policy(kind, name) => {
+            let (row, clause) = match kind {
+                PolicyCheck::Inserted | PolicyCheck::Updated => ("new", ""),
+                PolicyCheck::Conflicting => ("new", " (USING expression)"),
+                PolicyCheck::MergeUpdate | PolicyCheck::MergeDelete => ("target", " (USING expression)"),
+            };
+            let (name, table) = (name.as_ref().map_or(String::new(), |name| format!(" \"{name}\"")), &table.name);
+            let message = format!("{row} row violates row-level security policy{name}{clause} for table \"{table}\"");
+            SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
+        }
         RowCheck::View(name) => {
             let message = format!("new row violates check option for view \"{name}\"");
             with_failing_row(SqlError::new(SqlState::WITH_CHECK_OPTION_VIOLATION, message), table, row, context)

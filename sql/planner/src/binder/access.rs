@@ -23,6 +23,8 @@ struct Open {
 pub(super) struct Caller {
     /// The view's owner; none: the role that runs the statement.
     role: Option<Oid>,
+    /// Whether the names are those of a stored definition.
+    is_stored: bool,
     open: Vec<Open>,
     read: Vec<ColumnId>,
 }
@@ -46,7 +48,7 @@ impl Accesses {
     /// A schema is named. Names in a view were resolved by its maker.
     pub fn look_into(&mut self, schema: Oid) {
         let access = Access::Schema(schema);
-        if self.caller.role.is_none() && !self.done.contains(&access) {
+        if !self.caller.is_stored && !self.done.contains(&access) {
             self.done.push(access);
         }
     }
@@ -108,8 +110,22 @@ impl Accesses {
 
     /// From here on with the rights of a view's owner, or of the role that runs the statement if the view says so.
     pub fn enter_view(&mut self, view: &View) -> Caller {
-        let role = (!view.has_option("security_invoker")).then_some(view.owner);
-        std::mem::replace(&mut self.caller, Caller { role, ..Caller::default() })
+        self.enter_definition((!view.has_option("security_invoker")).then_some(view.owner))
+    }
+
+    /// As [`Accesses::enter_view`], for any stored definition. `None`: with the rights of the role that runs the statement.
+    pub fn enter_definition(&mut self, role: Option<Oid>) -> Caller {
+        std::mem::replace(&mut self.caller, Caller { role, is_stored: true, ..Caller::default() })
+    }
+
+    /// The owner of the view whose rights count here.
+    pub fn owner(&self) -> Option<Oid> {
+        self.caller.role
+    }
+
+    /// Whether one of these columns has been read.
+    pub fn reads_any(&self, columns: std::ops::RangeInclusive<ColumnId>) -> bool {
+        self.caller.read.iter().any(|id| columns.contains(id))
     }
 
     /// Adds a need that follows from others.
@@ -133,7 +149,7 @@ impl Accesses {
     }
 
     fn close(&mut self, caller: Caller) {
-        let Caller { role, open, mut read } = caller;
+        let Caller { role, open, mut read, .. } = caller;
         read.sort_unstable();
         read.dedup();
         for open in open {

@@ -9,9 +9,9 @@ use super::operand::SharedOperands;
 use super::scalar::{ColumnId, Scalar};
 use super::write_target::{Seen, Write, WriteTarget};
 use super::{Binder, Output, Query};
-use crate::catalog::{Privilege, Table};
+use crate::catalog::{PolicyCommand, Privilege, Table};
 use crate::error::{Result, SqlError, SqlState};
-use crate::plan::JoinKind;
+use crate::plan::{JoinKind, PolicyCheck};
 
 type Returning = Option<Vec<(ColumnId, Scalar)>>;
 
@@ -27,7 +27,7 @@ struct Writing {
 
 impl Binder<'_> {
     pub(super) fn update(&mut self, update: &ast::Update, parent: Option<&Scope<'_>>) -> Result<Query> {
-        let Writing { target, scan, input, seen, namespace, opened } =
+        let Writing { target, scan, mut input, mut seen, namespace, opened } =
             self.writing(&update.target, &update.from, Write::Update, parent)?;
         let level = Level::default();
         let scope = Scope { namespace: &namespace, parent, level: &level, clause: Clause::Update };
@@ -36,12 +36,16 @@ impl Binder<'_> {
             Some(condition) => self.conjuncts(condition, &scope.in_clause(Clause::Where), "WHERE")?,
             None => Vec::new(),
         };
-        let recheck = seen.recheck(&conditions);
         let (returning, output) = self.returning(&update.returning, &namespace, parent)?;
         let assignments = self.assignments(&update.assignments, &target, &scan, &scope)?;
         let assigned: Vec<usize> = assignments.iter().map(|(position, _)| *position).collect();
         self.write_columns(&target, opened, Write::Update, &assigned);
         let mut checks = self.checks(&scan)?;
+        if let Some(subject) = self.subject(&scan, target.view_owner())? {
+            seen.restrict(&mut input, &scan, self.target_filter(&scan, subject, PolicyCommand::Update)?);
+            checks.extend(self.policy_checks(&scan, subject, PolicyCheck::Updated, self.reads_row(&scan))?);
+        }
+        let recheck = seen.recheck(&conditions);
         checks.extend(seen.checks);
         let input = input.filtered(conditions);
         let update = Update { target: scan, input, recheck, assignments, checks, returning };
@@ -49,7 +53,7 @@ impl Binder<'_> {
     }
 
     pub(super) fn delete(&mut self, delete: &ast::Delete, parent: Option<&Scope<'_>>) -> Result<Query> {
-        let Writing { target, scan, input, seen, namespace, opened } =
+        let Writing { target, scan, mut input, mut seen, namespace, opened } =
             self.writing(&delete.target, &delete.using, Write::Delete, parent)?;
         self.write_columns(&target, opened, Write::Delete, &[]);
         let level = Level::default();
@@ -58,8 +62,11 @@ impl Binder<'_> {
             Some(condition) => self.conjuncts(condition, &scope, "WHERE")?,
             None => Vec::new(),
         };
-        let recheck = seen.recheck(&conditions);
         let (returning, output) = self.returning(&delete.returning, &namespace, parent)?;
+        if let Some(subject) = self.subject(&scan, target.view_owner())? {
+            seen.restrict(&mut input, &scan, self.target_filter(&scan, subject, PolicyCommand::Delete)?);
+        }
+        let recheck = seen.recheck(&conditions);
         let input = input.filtered(conditions);
         let delete = Delete { target: scan, input, recheck, returning };
         Ok(Query { rel: Rel::Delete(Box::new(delete)), output })

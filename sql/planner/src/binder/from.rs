@@ -82,7 +82,10 @@ impl Binder<'_> {
                 }
                 FromItem::Relation { relation, alias, sample } => {
                     let (rel, names) = self.relation(&relation.name, alias.as_ref())?;
-                    break (if let Some(sample) = sample { self.sampled(rel, sample, parent)? } else { rel }, names);
+                    break (
+                        if let Some(sample) = sample { self.sampled(rel, &names, sample, parent)? } else { rel },
+                        names,
+                    );
                 }
                 FromItem::Subquery { lateral: is_lateral, query, alias, pos } => {
                     break self.subquery_in_from(
@@ -268,6 +271,7 @@ impl Binder<'_> {
                 let scan = Scan { table, first, alias: visible.clone() };
                 self.accesses.open(scan.table.oid, scan.columns().collect(), &[Privilege::Select]);
                 self.accesses.leads_to(scan.table.oid, first);
+                let rel = self.visible_rows(&scan)?;
                 let columns = ItemColumns::Table(scan.clone());
                 let item = Item::new(visible.clone(), schema.clone(), columns, Some(scan.table.oid));
                 if alias.is_some_and(|alias| !alias.columns.is_empty()) {
@@ -275,9 +279,9 @@ impl Binder<'_> {
                     item.for_each_column(&mut |name, scalar| columns.push((name.to_owned(), scalar)));
                     let mut names = self.listed(visible, schema, columns, alias)?;
                     (names.items[0].oid, names.items[0].renamed) = (item.oid, Some(scan.clone()));
-                    return Ok((Rel::Scan(scan), names));
+                    return Ok((rel, names));
                 }
-                Ok((Rel::Scan(scan), Namespace { items: vec![item], merged: None }))
+                Ok((rel, Namespace { items: vec![item], merged: None }))
             }
             Relation::System(view) => {
                 self.depends_on(view.oid);

@@ -11,7 +11,7 @@ use super::{Binder, Query};
 use crate::catalog::{Privilege, Table};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::{FunctionRef, IDENTITY_NEXT};
-use crate::plan::RowCheck;
+use crate::plan::{PolicyCheck, RowCheck};
 use crate::types::{DataType, Datum};
 
 /// A column that INSERT gives a value for.
@@ -55,6 +55,14 @@ impl Binder<'_> {
             Some(clause) => Some(self.on_conflict(clause, &target, (&row, &namespace), excluded_first, parent)?),
         };
         let (returning, output) = self.returning(&insert.returning, &namespace, parent)?;
+        if let Some(subject) = self.subject(&row, target.view_owner())? {
+            let selects = self.reads_row(&row) || self.reads_row(&Scan { first: excluded_first, ..row.clone() });
+            let updates = on_conflict.as_ref().is_some_and(|conflict| conflict.update.is_some());
+            let kinds = [PolicyCheck::Inserted, PolicyCheck::Conflicting, PolicyCheck::Updated];
+            for kind in &kinds[..if updates { 3 } else { 1 }] {
+                checks.extend(self.policy_checks(&row, subject, *kind, selects)?);
+            }
+        }
         let insert = Insert { table, input, values, row_first, excluded_first, checks, on_conflict, returning };
         Ok(Query { rel: Rel::Insert(Box::new(insert)), output })
     }

@@ -52,7 +52,9 @@ impl Binder<'_> {
         let right = Box::new(Rel::Scan(scan.clone()));
         let input = Rel::Join { kind, left: Box::new(source), right, on: on.clone() };
         let checks = self.checks(&scan)?;
-        let merge = Merge { target: scan, input, recheck: on, clauses, checks };
+        let returns = !merge.returning.targets.is_empty();
+        let mut merge = Merge { target: scan, input, recheck: on, clauses, checks };
+        self.add_merge_policies(&mut merge, target.view_owner(), returns)?;
         Ok(Query { rel: Rel::Merge(Box::new(merge)), output: Vec::new() })
     }
 

@@ -33,6 +33,7 @@ mod record_function;
 mod recursion;
 mod resolve;
 mod row;
+mod row_security;
 mod rows_from;
 mod same;
 pub mod scalar;
@@ -208,6 +209,7 @@ pub struct Binder<'c> {
     tables: Vec<(Oid, TableLockMode)>,
     relations: Vec<Oid>,
     accesses: access::Accesses,
+    policies: row_security::Policies,
     writes: bool,
     /// CTEs in scope, innermost last.
     ctes: Vec<with::CteEntry>,
@@ -238,6 +240,7 @@ impl<'c> Binder<'c> {
             tables: Vec::new(),
             relations: Vec::new(),
             accesses: access::Accesses::default(),
+            policies: row_security::Policies::default(),
             writes: false,
             ctes: Vec::new(),
             next_cte: 0,

@@ -71,6 +71,7 @@ pub(super) enum Clause {
     Filter,
     Default,
     Check,
+    Policy,
 }
 
 impl Clause {
@@ -92,6 +93,7 @@ impl Clause {
             Clause::Filter => "FILTER",
             Clause::Default => "DEFAULT expressions",
             Clause::Check => "check constraints",
+            Clause::Policy => "policy expressions",
         }
     }
 

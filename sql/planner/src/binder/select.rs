@@ -366,7 +366,7 @@ impl Binder<'_> {
     /// FOR UPDATE and FOR SHARE.
     fn locked(
         &mut self,
-        rel: Rel,
+        mut rel: Rel,
         locks: &[ast::Locking],
         namespace: &Namespace,
         conditions: Vec<Scalar>,
@@ -424,6 +424,9 @@ impl Binder<'_> {
             return Ok(rel);
         }
         self.writes = true;
+        for target in &targets {
+            is_derived |= self.restrict_locked(&mut rel, &target.scan)?;
+        }
         if is_derived {
             let tables: Vec<_> = targets.iter().map(|target| target.scan.first).collect();
             let recheck = Recheck::of(&rel, &tables)?;

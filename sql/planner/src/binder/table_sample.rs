@@ -55,8 +55,18 @@ fn is_sampled(context: &EvalContext, args: &[Datum], ignored_bits: u8) -> Result
 
 impl Binder<'_> {
     /// The sampled rows of a table.
-    pub(super) fn sampled(&mut self, rel: Rel, sample: &TableSample, parent: Option<&Scope<'_>>) -> Result<Rel> {
-        let Rel::Scan(scan) = &rel else {
+    pub(super) fn sampled(
+        &mut self,
+        rel: Rel,
+        names: &Namespace,
+        sample: &TableSample,
+        parent: Option<&Scope<'_>>,
+    ) -> Result<Rel> {
+        let scan = names.items.first().and_then(|item| match &item.columns {
+            super::names::ItemColumns::Table(scan) => Some(scan),
+            super::names::ItemColumns::Listed(_) => item.renamed.as_ref(),
+        });
+        let Some(scan) = scan else {
             let message = "TABLESAMPLE clause can only be applied to tables and materialized views";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         };

@@ -51,6 +51,12 @@ impl Seen {
         })
     }
 
+    /// Adds the conditions of policies, which come before those of views. `rows` has what [`Seen::rows`] has returned.
+    pub fn restrict(&mut self, rows: &mut Rel, scan: &Scan, conditions: Vec<Scalar>) {
+        super::row_security::restrict(rows, scan.first, &conditions);
+        self.filters.insert(0, ViewFilter { conditions, security_barrier: true });
+    }
+
     /// The test of a row that has changed concurrently: the views' conditions, then the statement's. They form a single
     /// predicate, which the planner does not reorder, because the change may have hidden the row.
     pub fn recheck(&self, own: &[Scalar]) -> Vec<Scalar> {
@@ -63,6 +69,11 @@ impl WriteTarget {
     /// What the statement names: the table, or the outermost view.
     fn oid(&self) -> Oid {
         self.layers.first().map_or(self.table.oid, |layer| layer.view.oid)
+    }
+
+    /// The owner of the view that reads the table, if its rights count.
+    pub fn view_owner(&self) -> Option<Oid> {
+        self.layers.last().filter(|layer| !layer.view.has_option("security_invoker")).map(|layer| layer.view.owner)
     }
 
     pub fn name(&self) -> &str {

@@ -11,6 +11,23 @@ pub enum RowCheck {
     Constraint(String),
     /// WITH CHECK OPTION of this view, or of one over it.
     View(String),
+    /// Row-level security: the restrictive policy of this name, or else the permissive ones together.
+    Policy(PolicyCheck, Option<String>),
+}
+
+/// The row that a policy is checked on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PolicyCheck {
+    /// A row that is proposed for insertion.
+    Inserted,
+    /// The new version of an updated row.
+    Updated,
+    /// The existing row that ON CONFLICT updates.
+    Conflicting,
+    /// The existing row that MERGE updates.
+    MergeUpdate,
+    /// The existing row that MERGE deletes.
+    MergeDelete,
 }
 
 /// A foreign key with the two tables that it links.

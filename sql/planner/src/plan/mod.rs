@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 pub use actuals::{Actuals, NodeActuals, identity};
 pub(crate) use bulk::BULK_COST;
-pub use constraint::{ForeignKeyLink, RowCheck};
+pub use constraint::{ForeignKeyLink, PolicyCheck, RowCheck};
 pub use expr::{AggregateCall, Expr, HashedExists, RowNames, SortKey, Subquery, SubqueryKind, row_type};
 pub use frame::{FrameBound, FrameExclusion, FrameUnits, WindowFrame};
 pub use part::{EngineUse, PartOptions, PartPlanner, PlannedPart};

@@ -23,10 +23,15 @@ use crate::types::{DataType, Datum};
 impl Runner {
     /// Plans a query or a data change. `hints` are the known types of its parameters.
     pub fn prepare(&self, parsed: ParsedStatement, hints: &[Option<DataType>]) -> Result<Prepared> {
-        let plan = self.make_plan(&parsed, hints)?;
+        self.prepare_as(parsed, hints, false)
+    }
+
+    /// `unchecked`: neither privileges nor policies apply.
+    fn prepare_as(&self, parsed: ParsedStatement, hints: &[Option<DataType>], unchecked: bool) -> Result<Prepared> {
+        let plan = self.make_plan_as(&parsed, hints, unchecked)?;
         let (parameters, columns, dependencies) =
             (plan.planned.parameters.clone(), plan.columns(), Some(plan.dependencies.clone()));
-        let prepared = Prepared { parameters, columns, dependencies, ..Prepared::new(Some(parsed)) };
+        let prepared = Prepared { parameters, columns, dependencies, unchecked, ..Prepared::new(Some(parsed)) };
         prepared.keep_plan(Arc::new(plan));
         Ok(prepared)
     }
@@ -41,8 +46,7 @@ impl Runner {
             return Ok(prepared);
         }
         let parsed = syntax::parse(text)?.pop().ok_or_else(|| SqlError::internal("an internal statement is empty"))?;
-        let prepared = self.prepare(parsed, &hinted_types(&types, &self.context.eval_context())?)?;
-        let prepared = Arc::new(Prepared { unchecked: true, ..prepared });
+        let prepared = Arc::new(self.prepare_as(parsed, &hinted_types(&types, &self.context.eval_context())?, true)?);
         self.context.keep_known(text, &types, true, &prepared);
         Ok(prepared)
     }
@@ -59,6 +63,15 @@ impl Runner {
 
     /// Binds and plans a statement without regard to its parameters' values.
     pub(super) fn make_plan(&self, parsed: &ParsedStatement, hints: &[Option<DataType>]) -> Result<CachedPlan> {
+        self.make_plan_as(parsed, hints, false)
+    }
+
+    fn make_plan_as(
+        &self,
+        parsed: &ParsedStatement,
+        hints: &[Option<DataType>],
+        unchecked: bool,
+    ) -> Result<CachedPlan> {
         let (catalog, environment) = (self.context.catalog()?, self.context.environment());
         let sizes = TableSizes::new(self.transaction.clone());
         let engine = self.context.server.engine.clone();
@@ -73,7 +86,8 @@ impl Runner {
             scans: self.scan_methods(),
         };
         let (made, reads) = self.context.observed(|| -> Result<_> {
-            let bound = planner::bind(dml_of(parsed)?, &context)?;
+            let bind = if unchecked { planner::bind_without_policies } else { planner::bind };
+            let bound = bind(dml_of(parsed)?, &context)?;
             let again = (!bound.parameters.is_empty()).then(|| bound.clone());
             Ok((planner::plan_bound(bound, &context)?, again))
         });
@@ -118,7 +132,7 @@ impl Runner {
             Some(plan) => plan,
             None => {
                 let hints: Vec<_> = prepared.parameters.iter().copied().map(Some).collect();
-                let plan = Arc::new(self.make_plan(parsed, &hints)?);
+                let plan = Arc::new(self.make_plan_as(parsed, &hints, prepared.unchecked)?);
                 if plan.columns().as_deref().map(shape) != prepared.columns.as_deref().map(shape) {
                     return Ok(None);
                 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use base::store::TableLockMode;
 
 use super::{
-    AlterPolicy, AlterRoutine, Call, CopyStatement, CreatePolicy, CreateRoutine, CreateTrigger, Ddl, DeclareCursor,
-    Dml, Expr, Fetch, Ident, QualifiedName, RelationRef, Set, TransactionControl, TypeName, Unsupported, UtilityOption,
+    AlterRoutine, Call, CopyStatement, CreateRoutine, Ddl, DeclareCursor, Dml, Expr, Fetch, Ident, QualifiedName,
+    RelationRef, Set, TransactionControl, TypeName, Unsupported, UtilityOption,
 };
 
 /// One statement of a query string.
@@ -75,9 +75,6 @@ pub enum Statement {
     Do(Do),
     CreateRoutine(Box<CreateRoutine>),
     AlterRoutine(Box<AlterRoutine>),
-    CreateTrigger(Box<CreateTrigger>),
-    CreatePolicy(Box<CreatePolicy>),
-    AlterPolicy(Box<AlterPolicy>),
     /// A statement that is known by its first keywords only. It is refused when it runs, so that a failed transaction block
     /// answers it like any other.
     Unsupported(Box<Unsupported>),

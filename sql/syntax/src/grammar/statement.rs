@@ -99,10 +99,10 @@ impl Parser<'_> {
                 Statement::AlterRoutine(Box::new(self.alter_routine()?))
             }
             (Some(Kw::Create), Some(Kw::Trigger | Kw::Constraint)) => {
-                Statement::CreateTrigger(Box::new(self.create_trigger()?))
+                Statement::Ddl(Box::new(Ddl::CreateTrigger(self.create_trigger()?)))
             }
-            (Some(Kw::Create), Some(Kw::Policy)) => Statement::CreatePolicy(Box::new(self.create_policy()?)),
-            (Some(Kw::Alter), Some(Kw::Policy)) => Statement::AlterPolicy(Box::new(self.alter_policy()?)),
+            (Some(Kw::Create), Some(Kw::Policy)) => Statement::Ddl(Box::new(Ddl::CreatePolicy(self.create_policy()?))),
+            (Some(Kw::Alter), Some(Kw::Policy)) => Statement::Ddl(Box::new(Ddl::AlterPolicy(self.alter_policy()?))),
             _ => Statement::Unsupported(Box::new(self.unsupported_statement()?)),
         })
     }

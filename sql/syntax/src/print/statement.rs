@@ -53,9 +53,6 @@ impl Print for Statement {
             },
             Self::CreateRoutine(create) => out.node(create),
             Self::AlterRoutine(alter) => out.node(alter),
-            Self::CreateTrigger(create) => out.node(create),
-            Self::CreatePolicy(create) => out.node(create),
-            Self::AlterPolicy(alter) => out.node(alter),
             Self::Unsupported(statement) => out.node(statement),
         };
     }

@@ -134,6 +134,7 @@ session_functions! {
     PgTsParserIsVisible "pg_ts_parser_is_visible",
     PgTsTemplateIsVisible "pg_ts_template_is_visible",
     PgTypeIsVisible "pg_type_is_visible",
+    RowSecurityActive "row_security_active",
     SessionUser "session_user",
     SetConfig "set_config",
     Setval "setval",

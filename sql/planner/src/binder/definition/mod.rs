@@ -6,14 +6,17 @@
 mod recorder;
 mod rewrite;
 
+use std::sync::Arc;
+
 use syntax::ast::{self, Expr, ExprKind, FromItem, Pos, Step};
 use syntax::{Print, VisitorMut, Walk};
 
 pub(super) use recorder::{EntryId, Recorder};
 
+use super::logical::Scan;
 use super::{Binder, ScalarColumns};
-use crate::catalog::Oid;
-use crate::catalog::stored::Definition;
+use crate::catalog::stored::{Definition, condition_query};
+use crate::catalog::{Oid, Table};
 use crate::error::{Result, SqlError, SqlState};
 use crate::planner::PlanContext;
 use crate::types::DataType;
@@ -44,6 +47,17 @@ impl Definer {
         self.define(expr.clone(), context, |binder, expr| binder.over_columns(expr, columns, target).map(drop))
     }
 
+    /// Binds a condition of a policy.
+    pub fn policy(self, expr: &Expr, table: &Arc<Table>, context: &PlanContext<'_>) -> Result<Definition> {
+        // Bound alone first, for errors that name the policy.
+        let mut binder = Binder::new(context).without_policies();
+        let schema = binder.schema_of(table.schema);
+        let first = binder.columns.add_table(table, &table.name);
+        let row = Scan { table: table.clone(), first, alias: table.name.clone() };
+        binder.policy_expression(expr, &row, table.name.clone(), schema.clone())?;
+        self.query(&condition_query(expr, &ast::QualifiedName::new(schema.as_deref(), &table.name), &[]), context)
+    }
+
     fn define<T: Walk + Print>(
         self,
         mut tree: T,
@@ -51,7 +65,7 @@ impl Definer {
         bind: impl FnOnce(&mut Binder<'_>, &T) -> Result<()>,
     ) -> Result<Definition> {
         tree.walk_mut(&mut Numbering(0))?;
-        let mut binder = Binder::new(context);
+        let mut binder = Binder::new(context).without_policies();
         binder.has_source = false;
         binder.recorder = Some(Box::new(Recorder::new(self, &tree)?));
         bind(&mut binder, &tree)?;

@@ -88,6 +88,9 @@ pub enum Ddl {
     Refresh(Refresh),
     Vacuum(Vacuum),
     Reindex(Reindex),
+    CreateTrigger(super::CreateTrigger),
+    CreatePolicy(super::CreatePolicy),
+    AlterPolicy(super::AlterPolicy),
     Cluster(Cluster),
 }
 
@@ -133,6 +136,9 @@ impl Ddl {
             Self::Vacuum(vacuum) if vacuum.analyze_only => "ANALYZE",
             Self::Vacuum(_) => "VACUUM",
             Self::Reindex(_) => "REINDEX",
+            Self::CreateTrigger(_) => "CREATE TRIGGER",
+            Self::CreatePolicy(_) => "CREATE POLICY",
+            Self::AlterPolicy(_) => "ALTER POLICY",
             Self::Cluster(_) => "CLUSTER",
         };
         fixed.to_owned()

@@ -48,6 +48,9 @@ impl Print for Ddl {
             Self::Refresh(statement) => statement.print(out),
             Self::Vacuum(statement) => statement.print(out),
             Self::Reindex(statement) => statement.print(out),
+            Self::CreateTrigger(statement) => statement.print(out),
+            Self::CreatePolicy(statement) => statement.print(out),
+            Self::AlterPolicy(statement) => statement.print(out),
             Self::Cluster(statement) => statement.print(out),
         }
     }

@@ -1,0 +1,64 @@
+//! `pg_policy` and `pg_policies`.
+
+use super::SystemContext;
+use super::listings::schema;
+use super::rows::{Rows, name_array, oid_array, row, system_views};
+use crate::catalog::PolicyCommand;
+use crate::catalog::acl::PUBLIC_ROLE;
+use crate::catalog::stored::Definition;
+use crate::error::Result;
+
+system_views! { "pg_catalog"
+    3256 pg_policy = pg_policy {
+        oid: OID, polname: NAME, polrelid: OID, polcmd: INTERNAL_CHAR, polpermissive: BOOL, polroles: OID_ARRAY,
+        polqual: NODE_TREE, polwithcheck: NODE_TREE
+    }
+    12018 pg_policies = pg_policies {
+        schemaname: NAME, tablename: NAME, policyname: NAME, permissive: TEXT, roles: NAME_ARRAY, cmd: TEXT,
+        qual: TEXT, with_check: TEXT
+    }
+}
+
+/// A command as `pg_policy` and `pg_policies` show it.
+fn spellings(command: PolicyCommand) -> (&'static str, &'static str) {
+    match command {
+        PolicyCommand::All => ("*", "ALL"),
+        PolicyCommand::Select => ("r", "SELECT"),
+        PolicyCommand::Insert => ("a", "INSERT"),
+        PolicyCommand::Update => ("w", "UPDATE"),
+        PolicyCommand::Delete => ("d", "DELETE"),
+    }
+}
+
+fn shown(context: &SystemContext<'_>, condition: Option<&Definition>) -> Result<Option<String>> {
+    condition.map(|condition| context.deparse(|shown| shown.policy_condition(condition))).transpose()
+}
+
+fn pg_policy(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for table in context.tables() {
+        for policy in &table.row_security.policies {
+            row!(rows,
+                oid: policy.oid, polname: &policy.name, polrelid: table.oid, polcmd: spellings(policy.command).0,
+                polpermissive: !policy.restrictive, polroles: oid_array(policy.roles.iter().copied()),
+                polqual: shown(context, policy.using.as_ref())?, polwithcheck: shown(context, policy.check.as_ref())?);
+        }
+    }
+    Ok(())
+}
+
+fn pg_policies(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for table in context.tables() {
+        for policy in &table.row_security.policies {
+            let name = |role: &u32| if *role == PUBLIC_ROLE { "public".to_owned() } else { context.role_name(*role) };
+            let mut roles: Vec<String> = policy.roles.iter().map(name).collect();
+            roles.sort_unstable();
+            roles.dedup();
+            row!(rows,
+                schemaname: schema(context, table.schema), tablename: &table.name, policyname: &policy.name,
+                permissive: if policy.restrictive { "RESTRICTIVE" } else { "PERMISSIVE" }, roles: name_array(roles),
+                cmd: spellings(policy.command).1, qual: shown(context, policy.using.as_ref())?,
+                with_check: shown(context, policy.check.as_ref())?);
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,238 @@
+//! Row-level security: the conditions that policies add to a statement.
+//!
+//! Conditions on the rows that are read become a filter under a [`Rel::Barrier`], directly above the table's scan. Conditions on the
+//! rows that are written become checks. The role that counts is the one whose privileges count: inside a view, its owner.
+
+use syntax::ast::Expr;
+
+use super::Binder;
+use super::logical::{Merge, MergeAction, Rel, Scan};
+use super::names::{Clause, Item, ItemColumns, Level, Namespace, Scope};
+use super::scalar::{ColumnId, Scalar};
+use crate::catalog::stored::{Condition, Definition, has_subquery};
+use crate::catalog::{Oid, Policy, PolicyCommand as Command};
+use crate::error::{Result, SqlError, SqlState};
+use crate::plan::{PolicyCheck, RowCheck};
+
+/// The binder's state for row-level security.
+#[derive(Default)]
+pub(super) struct Policies {
+    /// Whether no policy applies, as in a definition or a referential action.
+    pub ignored: bool,
+    /// The tables whose policies are being bound, against endless recursion.
+    expanding: Vec<Oid>,
+    /// The scans in FROM that are subject to policies, by their first columns.
+    scans: Vec<(ColumnId, Subject)>,
+}
+
+/// A role that the policies of a table restrict.
+#[derive(Clone, Copy)]
+pub(super) struct Subject {
+    role: Oid,
+    /// The view's owner that it is; `None`: it runs the statement.
+    owner: Option<Oid>,
+}
+
+/// The two conditions of a policy.
+#[derive(Clone, Copy)]
+enum Side {
+    Using,
+    Check,
+}
+
+impl Side {
+    fn of(self, policy: &Policy) -> Option<&Definition> {
+        match self {
+            Self::Using => policy.using.as_ref(),
+            Self::Check => policy.check.as_ref().or(policy.using.as_ref()),
+        }
+    }
+}
+
+/// Puts the scan of a table, wherever it is in a tree, under the conditions of its policies.
+pub(super) fn restrict(rel: &mut Rel, table: ColumnId, conditions: &[Scalar]) {
+    match rel {
+        _ if conditions.is_empty() => {}
+        Rel::Scan(scan) if scan.first == table => {
+            let input = Box::new(Rel::Scan(scan.clone()).filtered(conditions.to_vec()));
+            *rel = Rel::Barrier { input };
+        }
+        other => other.for_each_input_mut(&mut |input| restrict(input, table, conditions)),
+    }
+}
+
+impl Binder<'_> {
+    /// Lets no policy apply: for a statement that is not run, or that must see all rows.
+    pub fn without_policies(mut self) -> Self {
+        self.policies.ignored = true;
+        self
+    }
+
+    /// The role that a scan is restricted for, if any. `owner` is that of the view which reads the table.
+    pub(super) fn subject(&self, scan: &Scan, owner: Option<Oid>) -> Result<Option<Subject>> {
+        if !scan.table.row_security.enabled || self.policies.ignored {
+            return Ok(None);
+        }
+        let session = self.context.eval.session.system_information();
+        let role = owner.unwrap_or_else(|| session.current_role());
+        Ok(self.context.catalog.applies_policies(role, &scan.table, session)?.then_some(Subject { role, owner }))
+    }
+
+    /// The rows of a table in FROM that the statement may see.
+    pub(super) fn visible_rows(&mut self, scan: &Scan) -> Result<Rel> {
+        let mut rel = Rel::Scan(scan.clone());
+        if let Some(subject) = self.subject(scan, self.accesses.owner())? {
+            self.policies.scans.push((scan.first, subject));
+            restrict(&mut rel, scan.first, &self.policy_filter(scan, subject, &[Command::Select])?);
+        }
+        Ok(rel)
+    }
+
+    /// Restricts a scan whose rows are locked to those that may be updated. Returns whether it has policies.
+    pub(super) fn restrict_locked(&mut self, rel: &mut Rel, scan: &Scan) -> Result<bool> {
+        let Some(&(_, subject)) = self.policies.scans.iter().find(|(first, _)| *first == scan.first) else {
+            return Ok(false);
+        };
+        restrict(rel, scan.first, &self.policy_filter(scan, subject, &[Command::Update])?);
+        Ok(true)
+    }
+
+    /// The conditions on the rows that UPDATE or DELETE finds. Call it when the statement's expressions have been bound: one
+    /// that reads a column finds only rows that it may select.
+    pub(super) fn target_filter(&mut self, scan: &Scan, subject: Subject, command: Command) -> Result<Vec<Scalar>> {
+        let commands = [command, Command::Select];
+        self.policy_filter(scan, subject, &commands[..1 + usize::from(self.reads_row(scan))])
+    }
+
+    /// Adds the policies of its target to a bound MERGE. It joins the rows that may be selected; one of them that may not be
+    /// changed is an error. `returns`: it has RETURNING.
+    pub(super) fn add_merge_policies(&mut self, merge: &mut Merge, owner: Option<Oid>, returns: bool) -> Result<()> {
+        let scan = merge.target.clone();
+        let Some(subject) = self.subject(&scan, owner)? else { return Ok(()) };
+        let selects = self.reads_row(&scan);
+        if selects {
+            let mut conditions = self.policy_filter(&scan, subject, &[Command::Select])?;
+            restrict(&mut merge.input, scan.first, &conditions);
+            // A single predicate keeps its order.
+            conditions.append(&mut merge.recheck);
+            merge.recheck.push(Scalar::And(conditions));
+        }
+        let mut kinds = Vec::new();
+        for clause in &merge.clauses {
+            let needed: &[_] = match clause.action {
+                MergeAction::Nothing => &[],
+                MergeAction::Insert(_) => &[(PolicyCheck::Inserted, returns)],
+                MergeAction::Update(_) => &[(PolicyCheck::MergeUpdate, false), (PolicyCheck::Updated, selects)],
+                MergeAction::Delete => &[(PolicyCheck::MergeDelete, false)],
+            };
+            for &(kind, selects) in needed {
+                if !kinds.contains(&kind) {
+                    kinds.push(kind);
+                    merge.checks.extend(self.policy_checks(&scan, subject, kind, selects)?);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the statement reads a column of its target.
+    pub(super) fn reads_row(&self, scan: &Scan) -> bool {
+        self.accesses.reads_any(scan.first..=scan.key())
+    }
+
+    /// The conditions that existing rows must meet for all of these commands.
+    fn policy_filter(&mut self, scan: &Scan, subject: Subject, commands: &[Command]) -> Result<Vec<Scalar>> {
+        let mut filter = Vec::new();
+        for command in commands {
+            let mut conditions = self.policy_conditions(scan, subject, *command, Side::Using)?;
+            // Restrictive policies come first, as in PostgreSQL.
+            conditions.rotate_left(1);
+            filter.extend(conditions.into_iter().map(|(_, condition)| condition));
+        }
+        Ok(filter)
+    }
+
+    /// The checks of one kind of row. `selects`: the row must also be one that the role may select.
+    pub(super) fn policy_checks(
+        &mut self,
+        row: &Scan,
+        subject: Subject,
+        kind: PolicyCheck,
+        selects: bool,
+    ) -> Result<Vec<(RowCheck, Scalar)>> {
+        let (command, side) = match kind {
+            PolicyCheck::Inserted => (Command::Insert, Side::Check),
+            PolicyCheck::Updated => (Command::Update, Side::Check),
+            PolicyCheck::Conflicting | PolicyCheck::MergeUpdate => (Command::Update, Side::Using),
+            PolicyCheck::MergeDelete => (Command::Delete, Side::Using),
+        };
+        let mut conditions = self.policy_conditions(row, subject, command, side)?;
+        if selects {
+            conditions.extend(self.policy_conditions(row, subject, Command::Select, Side::Using)?);
+        }
+        // NULL does not meet a policy.
+        let holds = |condition| Scalar::BooleanTest { expr: Box::new(condition), value: true, negated: false };
+        Ok(conditions.into_iter().map(|(name, condition)| (RowCheck::Policy(kind, name), holds(condition))).collect())
+    }
+
+    /// The disjunction of the permissive policies, then each restrictive one with its name.
+    fn policy_conditions(
+        &mut self,
+        scan: &Scan,
+        subject: Subject,
+        command: Command,
+        side: Side,
+    ) -> Result<Vec<(Option<String>, Scalar)>> {
+        let policies = self.context.catalog.policies_for(subject.role, &scan.table, command);
+        let of_kind = |restrictive: bool| {
+            let policies = policies.iter().filter(move |policy| policy.restrictive == restrictive);
+            policies.filter_map(move |policy| Some((&policy.name, side.of(policy)?)))
+        };
+        let permissive = of_kind(false).rev().map(|(_, stored)| self.stored_policy(stored, scan, subject));
+        let mut permissive = permissive.collect::<Result<Vec<_>>>()?;
+        let admits = match permissive.len() {
+            0 => return Ok(vec![(None, Scalar::bool(false))]),
+            1 => permissive.remove(0),
+            _ => Scalar::Or(permissive),
+        };
+        let mut conditions = vec![(None, admits)];
+        for (name, stored) in of_kind(true) {
+            conditions.push((Some(name.clone()), self.stored_policy(stored, scan, subject)?));
+        }
+        Ok(conditions)
+    }
+
+    /// Binds a condition of a policy. Reading its own row takes no privilege; its subqueries take the subject's.
+    fn stored_policy(&mut self, stored: &Definition, scan: &Scan, subject: Subject) -> Result<Scalar> {
+        let Condition { expr, alias, .. } = stored.condition(&self.context.catalog)?;
+        if self.policies.expanding.contains(&scan.table.oid) && has_subquery(&expr)? {
+            let message = format!("infinite recursion detected in policy for relation \"{}\"", scan.table.name);
+            return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
+        }
+        let ctes = std::mem::take(&mut self.ctes);
+        let has_source = std::mem::replace(&mut self.has_source, false);
+        let uses = self.uses.len();
+        let caller = self.accesses.enter_definition(subject.owner);
+        self.policies.expanding.push(scan.table.oid);
+        let bound = self.policy_expression(&expr, scan, alias, None);
+        self.policies.expanding.pop();
+        self.accesses.leave_view(caller);
+        self.uses.truncate(uses);
+        (self.has_source, self.ctes) = (has_source, ctes);
+        bound
+    }
+
+    /// Binds the expression of a policy over a row with this name.
+    pub(super) fn policy_expression(
+        &mut self,
+        expr: &Expr,
+        row: &Scan,
+        alias: String,
+        schema: Option<String>,
+    ) -> Result<Scalar> {
+        let item = Item::new(alias, schema, ItemColumns::Table(row.clone()), Some(row.table.oid));
+        let (namespace, level) = (Namespace { items: vec![item], merged: None }, Level::default());
+        let scope = Scope { namespace: &namespace, parent: None, level: &level, clause: Clause::Policy };
+        self.condition(expr, &scope, "POLICY")
+    }
+}
