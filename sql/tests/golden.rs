@@ -124,6 +124,7 @@ impl Client {
                 search_path: &search_path,
                 eval: Arc::clone(&eval),
                 parameter_hints: &[],
+                variables: Default::default(),
                 source: &statement.text,
                 row_estimate: None,
                 other_engine: None,

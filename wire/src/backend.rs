@@ -195,6 +195,7 @@ fn fields(out: &mut Vec<u8>, severity: Severity, fields: &ErrorFields, encoding:
         (b's', &fields.schema),
         (b't', &fields.table),
         (b'c', &fields.column),
+        (b'd', &fields.data_type),
         (b'n', &fields.constraint),
     ];
     for (name, value) in optional {
@@ -204,6 +205,10 @@ fn fields(out: &mut Vec<u8>, severity: Severity, fields: &ErrorFields, encoding:
     }
     if let Some(routine) = fields.routine {
         field(b'R', routine);
+    }
+    if let Some((query, position)) = &fields.internal_query {
+        field(b'p', &position.to_string());
+        field(b'q', query);
     }
     if let Some(position) = fields.position {
         field(b'P', &position.to_string());

@@ -164,6 +164,7 @@ fn routines_with_built_in_names_are_neither_translated_nor_sent() {
                 search_path: &path.map(str::to_owned),
                 eval: Arc::new(EvalContext::detached()),
                 parameter_hints: &[],
+                variables: Default::default(),
                 source: query,
                 row_estimate: None,
                 other_engine: None,

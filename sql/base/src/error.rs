@@ -95,6 +95,7 @@ states! {
     INVALID_AUTHORIZATION_SPECIFICATION = "28000",
     INVALID_PASSWORD = "28P01",
     DEPENDENT_OBJECTS_STILL_EXIST = "2BP01",
+    INVALID_TRANSACTION_TERMINATION = "2D000",
     INVALID_CURSOR_NAME = "34000",
     INVALID_SAVEPOINT_SPECIFICATION = "3B001",
     INVALID_CATALOG_NAME = "3D000",
@@ -181,6 +182,10 @@ pub struct ErrorFields {
     pub position: Option<u32>,
     /// Call stack of the error as Postgres gives it, such as `COPY t, line 3`.
     pub context: Option<String>,
+    /// The text of a nested statement, and the position in it (characters, from 1).
+    pub internal_query: Option<(String, u32)>,
+    /// The data type concerned.
+    pub data_type: Option<String>,
     /// Names of the objects concerned, as Postgres fills `s`, `t`, `c`, `n`.
     pub schema: Option<String>,
     /// OID of the schema, where its name is not at hand; the session fills in the name.
@@ -223,6 +228,8 @@ impl SqlError {
             hint: None,
             position: None,
             context: None,
+            internal_query: None,
+            data_type: None,
             schema: None,
             schema_oid: None,
             table: None,
@@ -296,6 +303,8 @@ setters! {
     with_column => column,
     /// Names the constraint.
     with_constraint => constraint,
+    /// Names the data type.
+    with_data_type => data_type,
 }
 
 impl SqlError {
@@ -318,6 +327,26 @@ impl SqlError {
     #[must_use]
     pub fn without_position(mut self) -> Self {
         self.0.position = None;
+        self
+    }
+
+    /// Makes the error one of a nested statement: the client is shown `query` with a position in it.
+    #[must_use]
+    pub fn in_query(mut self, query: &str, position: u32) -> Self {
+        self.0.internal_query = Some((query.to_owned(), position));
+        self.without_position()
+    }
+
+    /// Adds a line to the context, for a caller of those that it names already.
+    #[must_use]
+    pub fn add_context(mut self, line: impl Into<String>) -> Self {
+        /// Length beyond which outer callers add nothing.
+        const MAX_CONTEXT_BYTES: usize = 16 << 10;
+        match &mut self.0.context {
+            None => self.0.context = Some(line.into()),
+            Some(inner) if inner.len() < MAX_CONTEXT_BYTES => inner.extend(["\n", &line.into()]),
+            Some(_) => {}
+        }
         self
     }
 }

@@ -70,8 +70,8 @@ pub use rights::{Access, denied};
 pub use sequence::{SequencePosition, SequenceSession, Sequences};
 pub use snapshot::{Catalog, INFORMATION_SCHEMA_OID, PG_CATALOG_OID, PUBLIC_SCHEMA_OID, split_qualified_name};
 pub use system::{
-    Activity, CursorEntry, LockEntry, NoSystemInformation, PreparedStatementEntry, SESSION_VIEWS, Setting,
-    StatementTotals, SystemContext, SystemInformation, SystemView,
+    Activity, CursorEntry, LockEntry, NoSystemInformation, PREPARED_STATEMENTS_VIEW, PreparedStatementEntry,
+    SESSION_VIEWS, Setting, StatementTotals, SystemContext, SystemInformation, SystemView,
 };
 pub use temporary::{OnCommit, TEMPORARY_SCHEMA_PREFIX, TemporaryObjects};
 pub use version::RelationVersion;

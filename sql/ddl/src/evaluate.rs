@@ -6,6 +6,7 @@ use syntax::ast::{self, Dml};
 
 use super::build::EachRow;
 use super::transaction::DdlTransaction;
+use crate::binder::VariableScope;
 use crate::binder::{Binder, ScalarColumns, bind_scalar};
 use crate::catalog::Table;
 use crate::catalog::stored::Definition;
@@ -123,7 +124,8 @@ impl DdlTransaction<'_> {
             search_path: self.context.search_path,
             eval: Arc::clone(self.context.eval),
             parameter_hints: &[],
-            source: "",
+            variables: self.variables.map_or(VariableScope::None, VariableScope::Constants),
+            source: self.variables.map_or("", |variables| variables.source),
             row_estimate: None,
             other_engine: None,
             scans: Default::default(),

@@ -140,13 +140,28 @@ pub struct Notice {
 
 /// Runs a DDL statement.
 pub fn execute(statement: &Ddl, context: &DdlContext<'_>) -> Result<CommandTag> {
+    execute_with(statement, None, context)
+}
+
+/// As [`execute`], in a routine. Only the query of CREATE TABLE AS sees its variables.
+pub fn execute_with(
+    statement: &Ddl,
+    variables: Option<binder::VariableValues<'_>>,
+    context: &DdlContext<'_>,
+) -> Result<CommandTag> {
     if context.transaction.options().read_only
         && (context.manager.store().is_standby() || !maintenance::is_plain_vacuum(statement))
     {
         let message = format!("cannot execute {} in a read-only transaction", statement.tag());
         return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
     }
-    in_statement(context, |work| dispatch(statement, work))
+    in_statement(context, |work| match statement {
+        Ddl::CreateTableAs(create) if !create.materialized => {
+            let (context, catalog, step) = (work.context, work.catalog.clone(), work.step);
+            dispatch(statement, &mut DdlTransaction { context, catalog, step, variables })
+        }
+        _ => dispatch(statement, work),
+    })
 }
 
 /// Runs DDL as one statement: on an error, transaction and changes are as they were before.

@@ -23,6 +23,8 @@ pub(super) struct DdlTransaction<'a> {
     /// The newest catalog with this transaction's changes.
     pub catalog: Arc<Catalog>,
     pub step: &'a Step,
+    /// The variables that the query of CREATE TABLE AS can name.
+    pub variables: Option<crate::binder::VariableValues<'a>>,
 }
 
 /// The store's statement for the current step of a DDL statement. `None` once the next one has failed to begin.
@@ -69,7 +71,7 @@ pub(super) fn relation_of_column(
 impl<'a> DdlTransaction<'a> {
     pub fn new(context: &'a DdlContext<'a>, step: &'a Step) -> Result<Self> {
         let catalog = context.manager.catalog(context.database, &mut context.changes.lock())?;
-        Ok(Self { context, catalog, step })
+        Ok(Self { context, catalog, step, variables: None })
     }
 
     /// Reads the catalog again: after every lock that was waited for.

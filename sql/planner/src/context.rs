@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::columnar::OtherEngine;
+use crate::binder::VariableScope;
 use crate::catalog::{Access, Catalog, Oid, Table};
 use crate::functions::EvalContext;
 use crate::plan::Plan;
@@ -22,6 +23,8 @@ pub struct PlanContext<'a> {
     pub eval: Arc<EvalContext>,
     /// Parameter types that the client has declared; a missing or `None` one is inferred.
     pub parameter_hints: &'a [Option<DataType>],
+    /// The variables of the routine that the statement belongs to.
+    pub variables: VariableScope<'a>,
     /// The query string, which positions in errors refer to. Empty: no positions.
     pub source: &'a str,
     /// The current number of rows of a table, where the store knows it better than ANALYZE.

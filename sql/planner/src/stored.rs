@@ -19,6 +19,7 @@ pub fn detached_context(eval: &EvalContext) -> PlanContext<'static> {
         search_path: &[],
         eval: Arc::new(eval.without_session()),
         parameter_hints: &[],
+        variables: Default::default(),
         source: "",
         row_estimate: None,
         other_engine: None,

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use syntax::ast::{ParsedStatement, TransactionModes};
 
+use super::portal::State;
 use super::runner::{Runner, Savepoint};
 use super::{Session, Severity, TransactionStatus};
 use crate::error::{Result, SqlError, SqlState};
@@ -47,6 +48,21 @@ impl Block {
         match self {
             Block::Implicit(open) | Block::Explicit(open) => open.savepoints.len() + open.subtransactions,
             Block::Idle | Block::Failed(_) => 0,
+        }
+    }
+
+    /// The runner of the transaction, if statements can run in it.
+    pub fn runner(&self) -> Option<&Runner> {
+        match self {
+            Block::Implicit(open) | Block::Explicit(open) => Some(&open.runner),
+            Block::Idle | Block::Failed(_) => None,
+        }
+    }
+
+    /// Notes that a block with exception handlers begins (1) or ends (-1).
+    pub fn count_subtransaction(&mut self, change: isize) {
+        if let Some(open) = self.open() {
+            open.subtransactions = open.subtransactions.saturating_add_signed(change);
         }
     }
 
@@ -206,7 +222,7 @@ impl Session {
             self.context.settings.lock().overwrite("transaction_read_only", "on");
             return Ok(());
         }
-        if open.started || !open.savepoints.is_empty() {
+        if open.started || open.savepoints.len() + open.subtransactions > 0 {
             return Err(SqlError::new(
                 SqlState::ACTIVE_SQL_TRANSACTION,
                 if wanted.isolation == options.isolation {
@@ -314,10 +330,14 @@ impl Session {
         if !matches!(self.block, Block::Explicit(_) | Block::Failed(_)) {
             return Err(no_transaction(statement));
         }
+        Ok(self.current_modes())
+    }
+
+    fn current_modes(&self) -> TransactionModes {
         let settings = self.context.settings.lock();
         let isolation = Some(super::settings::isolation(settings.raw("transaction_isolation")));
         let read_only = Some(settings.raw("transaction_read_only") == "on");
-        Ok(TransactionModes { isolation, read_only, deferrable: self.deferrable })
+        TransactionModes { isolation, read_only, deferrable: self.deferrable }
     }
 
     fn warn_no_transaction(&self) {
@@ -327,7 +347,7 @@ impl Session {
 
     fn commit_open(&mut self, open: Open) -> Result<()> {
         // Portals and cursors read at the transaction's snapshots.
-        if let Err(error) = self.hold_cursors() {
+        if let Err(error) = self.context.cursors.hold(|cursor| cursor.hold || cursor.is_pinned()) {
             self.roll_back_open(Some(open));
             return Err(error);
         }
@@ -398,6 +418,7 @@ impl Session {
                 self.end_portals_of_failure(open.savepoints.len());
                 // What came after the last savepoint is lost in any case: others need not wait for its locks.
                 if let Some((_, savepoint)) = open.savepoints.last() {
+                    self.context.cursors.rollback_to(savepoint.cursors_mark);
                     open.runner.transaction.rollback_to(savepoint.id);
                 }
                 self.block = Block::Failed(Some(open));
@@ -450,19 +471,24 @@ impl Session {
         found.map(drop)
     }
 
-    /// An exception block begins: portals made from now on belong to it.
-    pub(super) fn enter_subtransaction(&mut self) {
-        self.block.open().expect("a statement is running").subtransactions += 1;
-    }
-
-    /// The exception block ends. Its portals go unless its work is kept.
-    pub(super) fn leave_subtransaction(&mut self, kept: bool) {
-        let savepoints = self.block.savepoints();
-        if !kept {
-            self.end_portals_after(savepoints);
-        }
-        self.release_portals(savepoints - 1);
-        self.block.open().expect("a statement is running").subtransactions -= 1;
+    /// COMMIT or ROLLBACK in a procedure or a DO block: ends the implicit transaction and begins another.
+    pub(super) fn restart_transaction(&mut self, commit: bool, chain: bool) -> Result<()> {
+        let modes = if chain { self.current_modes() } else { TransactionModes::default() };
+        self.context.cursors.hold(|cursor| cursor.is_pinned())?;
+        // The portal of the running statement is among those that have no state yet.
+        let unstarted: Vec<_> = self.portals.extract_if(|_, portal| matches!(portal.state, State::New)).collect();
+        let ended = if commit {
+            self.end_statement_group()
+        } else {
+            self.abort_transaction();
+            Ok(())
+        };
+        self.portals.extend(unstarted);
+        // The next snapshot must hold the commit.
+        let durable = self.commit_lsn.map_or(Ok(()), |lsn| self.context.server.store.block_until_durable(lsn));
+        // An exception handler may go on after a failed commit.
+        self.block = Block::Implicit(self.start_transaction(modes)?);
+        ended.and(durable)
     }
 }
 

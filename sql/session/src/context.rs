@@ -48,6 +48,7 @@ pub struct SessionContext {
     notices: Mutex<Vec<Notice>>,
     /// What `pg_prepared_statements` and `pg_cursors` show, noted when a statement that reads them starts.
     pub(super) listed: Mutex<(Vec<PreparedStatementEntry>, Vec<CursorEntry>)>,
+    pub(super) cursors: super::open_cursors::Cursors,
     /// The environment that statements are planned in.
     environment: Mutex<KnownEnvironment>,
     /// What the statement that is being planned has asked for.
@@ -100,6 +101,7 @@ impl SessionContext {
             environment: Mutex::new(environment),
             planning: Mutex::default(),
             listed: Mutex::default(),
+            cursors: Default::default(),
             has_exported: AtomicBool::new(false),
             heavy: AtomicBool::new(false),
             holds_locks: AtomicBool::new(false),
@@ -299,9 +301,11 @@ impl SessionContext {
     pub fn notify(&self, severity: Severity, notice: SqlError) {
         use super::settings::MessageLevel;
         let level = match severity {
+            Severity::Debug => MessageLevel::Debug,
+            Severity::Log => MessageLevel::Log,
             Severity::Notice => MessageLevel::Notice,
             Severity::Warning => MessageLevel::Warning,
-            Severity::Error | Severity::Fatal => MessageLevel::Error,
+            Severity::Info | Severity::Error | Severity::Fatal => MessageLevel::Error,
         };
         let mut notices = self.notices.lock();
         if level >= self.settings.lock().typed().client_min_messages && notices.len() < MAX_NOTICES {

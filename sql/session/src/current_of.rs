@@ -8,10 +8,9 @@ use syntax::ast::{
     QueryBody, Target,
 };
 
-use super::Session;
-use super::portal::State;
-use super::prepared::oids;
-use super::utility::Utility;
+use super::Prepared;
+use super::nested::Parameters;
+use super::runner::Runner;
 use crate::catalog::{Oid, Relation, Table};
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::{CursorMark, RowLockMode};
@@ -28,7 +27,7 @@ pub(super) struct CursorTable {
     pub mark: CursorMark,
 }
 
-impl Session {
+impl Runner {
     /// A cursor's query with the key of its table's row added, if it reads one table as it is.
     pub(super) fn with_key(&self, query: &Query) -> Option<(Box<Query>, CursorTable)> {
         let mut query = Box::new(query.clone());
@@ -53,16 +52,23 @@ impl Session {
         }
     }
 
-    /// Runs an UPDATE or DELETE of the row that a cursor is on.
-    pub(super) fn run_current_of(
-        &mut self,
+    /// Plans an UPDATE or DELETE of the row that a cursor is on. `cursor` may be a variable that holds the cursor's name.
+    pub(super) fn prepare_current_of(
+        &self,
         cursor: &str,
         dml: &Dml,
         parsed: &ParsedStatement,
-        parameters: &Arc<[Datum]>,
-        types: &[DataType],
-    ) -> Result<Utility> {
-        self.transaction()?;
+        parameters: Parameters<'_>,
+    ) -> Result<Prepared> {
+        let variable = parameters.variables.and_then(|variables| variables.parameter_named(cursor));
+        let cursor = match variable.filter(|at| parameters.types[*at] == DataType::REFCURSOR) {
+            None => cursor,
+            Some(at) if let Datum::Text(name) = &parameters.values[at] => &**name,
+            Some(at) => {
+                let message = format!("no value found for parameter {}", at + 1);
+                return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
+            }
+        };
         let (target, mode) = match dml {
             Dml::Update(update) => (&update.target, RowLockMode::NoKeyUpdate),
             Dml::Delete(delete) => (&delete.target, RowLockMode::Exclusive),
@@ -72,26 +78,25 @@ impl Session {
         let alias = target.alias.as_ref().map_or_else(|| table.name.clone(), |alias| alias.name.clone());
         let (values, scanned) = self.current_key(cursor, &table)?;
         let condition = self.key_condition(&table, &alias, &scanned.key, &values)?;
-        let mut prepared = self.prepare_parsed(Some(parsed.part(with_filter(dml, Some(condition)))), &oids(types))?;
+        let mut prepared = self.prepare_with(parsed.part(with_filter(dml, Some(condition))), parameters)?;
         // Privileges and table locks come before the lock of the row.
-        self.runner()?.locked_plan(&prepared, parameters)?;
+        self.locked_plan(&prepared, parameters.values)?;
         if let Some(condition) = self.condition_after_move(&table, &alias, &scanned, values, mode)? {
-            prepared = self.prepare_parsed(Some(parsed.part(with_filter(dml, Some(condition)))), &oids(types))?;
+            prepared = self.prepare_with(parsed.part(with_filter(dml, Some(condition))), parameters)?;
         }
-        Ok(Utility::Running(self.start_plan(&prepared, parameters.clone())?))
+        Ok(prepared)
     }
 
     /// The condition for the row that had the key `values`; `None` if that key is still right.
     fn condition_after_move(
-        &mut self,
+        &self,
         table: &Arc<Table>,
         alias: &str,
         scanned: &CursorTable,
         values: Vec<Datum>,
         mode: RowLockMode,
     ) -> Result<Option<Expr>> {
-        let (transaction, access) =
-            (self.transaction()?.clone(), TableAccess::new(table, &self.context.eval_context()));
+        let (transaction, access) = (&self.transaction, TableAccess::new(table, &self.context.eval_context()));
         let (mut row, mut key) = (vec![Datum::Null; table.columns.len()], Vec::new());
         for (column, value) in scanned.key.iter().zip(values) {
             row[*column] = value;
@@ -133,23 +138,20 @@ impl Session {
 
     /// The key of the row that a cursor over a table is on.
     fn current_key(&self, cursor: &str, table: &Table) -> Result<(Vec<Datum>, CursorTable)> {
-        let portal = self.portals.get(cursor).ok_or_else(|| super::cursor::missing_cursor(cursor))?;
+        let open = self.context.cursors.require(cursor)?;
         let wrong = |message: String| SqlError::new(SqlState::INVALID_CURSOR_STATE, message);
-        let State::Cursor(rows) = &portal.state else {
-            return Err(wrong(format!("cursor \"{cursor}\" is not positioned on a row")));
-        };
-        if portal.declared.as_ref().is_some_and(|declared| declared.held) {
+        if open.is_held() {
             return Err(wrong(format!("cursor \"{cursor}\" is held from a previous transaction")));
         }
         let Some(primary) = &table.primary_key else {
             return Err(SqlError::unsupported("WHERE CURRENT OF for a table without a primary key"));
         };
-        let scanned = portal.declared.as_ref().and_then(|declared| declared.table.as_ref());
+        let scanned = open.table.as_ref();
         let Some(scanned) = scanned.filter(|scanned| scanned.oid == table.oid && scanned.key == primary.columns) else {
             let name = &table.name;
             return Err(wrong(format!("cursor \"{cursor}\" is not a simply updatable scan of table \"{name}\"")));
         };
-        let found = rows.lock().key().map(|key| (key, scanned.clone()));
+        let found = open.rows.try_lock().and_then(|rows| rows.key()).map(|key| (key, scanned.clone()));
         found.ok_or_else(|| wrong(format!("cursor \"{cursor}\" is not positioned on a row")))
     }
 }

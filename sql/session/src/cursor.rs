@@ -1,4 +1,4 @@
-//! SQL cursors: DECLARE, FETCH, MOVE, CLOSE. A cursor is a portal that is read by SQL; portals of the protocol can be, too.
+//! SQL cursors: DECLARE, FETCH, MOVE, CLOSE. Portals of the protocol can be read by SQL, too.
 //!
 //! A cursor keeps its statement open and runs only as far as rows are asked for. It sees its own snapshot, and what the
 //! transaction wrote before it was declared.
@@ -7,33 +7,43 @@
 //! `work_mem`. A cursor WITH HOLD runs to its end when its transaction commits, and keeps its rows.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
-use syntax::ast::{DeclareCursor, Dml, FetchDirection, Ident, ParsedStatement, Query};
+use syntax::ast::{DeclareCursor, Dml, FetchDirection, Ident, ParsedStatement, Statement};
 
 use super::current_of::CursorTable;
-use super::portal::{Portal, State, cannot_run, missing_portal};
-use super::prepared::oids;
+use super::nested::Parameters;
+use super::open_cursors::Cursor;
+use super::portal::{State, cannot_run, missing_portal};
+use super::runner::{Runner, Source};
 use super::utility::Utility;
-use super::{Fetched, Format, Session};
+use super::{Prepared, Session};
 use crate::catalog::{CursorEntry, Oid, PreparedStatementEntry};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::{Keep, Scroll, Scrolled};
 use crate::functions::EvalContext;
 use crate::plan::OutputColumn;
-use crate::types::{DataType, Datum, Row};
+use crate::types::{Datum, Row};
 
-/// What DECLARE said of a cursor.
-pub(super) struct Declared {
+/// The name and the options of a new cursor.
+#[derive(Default)]
+pub(super) struct CursorOptions {
+    pub name: String,
+    pub scroll: Option<bool>,
     pub hold: bool,
-    /// Its transaction has been committed.
-    pub held: bool,
     pub binary: bool,
-    /// The table that its rows are of, if WHERE CURRENT OF may name it.
-    pub table: Option<CursorTable>,
-    /// The whole DECLARE, as `pg_cursors` shows it.
+    /// Its text, as `pg_cursors` shows it.
     pub statement: String,
+}
+
+/// The planned statement of a cursor.
+pub(super) struct CursorQuery {
+    pub prepared: Arc<Prepared>,
+    /// The table whose key follows the columns that were asked for.
+    pub table: Option<CursorTable>,
+    /// It has FOR UPDATE or the like.
+    pub locks_rows: bool,
 }
 
 /// The rows of a cursor, and where it stands.
@@ -58,6 +68,19 @@ pub(super) struct Fetching {
     pub walk: Walk,
     /// MOVE: rows are counted only.
     pub moves: bool,
+    name: String,
+}
+
+impl Fetching {
+    pub fn of(cursor: &Cursor, direction: FetchDirection, moves: bool) -> Result<Self> {
+        drop(cursor.lock()?);
+        Ok(Self { cursor: cursor.rows.clone(), walk: walk(direction), moves, name: cursor.name.clone() })
+    }
+
+    /// Puts the next row into `row`; false at the end.
+    pub fn next(&mut self, row: &mut Row) -> Result<bool> {
+        self.cursor.try_lock().ok_or_else(|| cannot_run(&self.name))?.step(&mut self.walk, row)
+    }
 }
 
 /// Where a cursor goes.
@@ -83,8 +106,28 @@ pub(super) enum Walked {
 }
 
 impl CursorRows {
-    pub fn new(scroll: Scroll, at: u64, eval: Arc<EvalContext>, tables: Option<Arc<[Oid]>>) -> Self {
+    /// `at`: the rows that `source` has given already.
+    pub fn new(source: Source, at: u64, keep: Keep, eval: Arc<EvalContext>, tables: Option<Arc<[Oid]>>) -> Self {
+        let scroll = match source {
+            Source::Execution(execution) => Scroll::new(execution, at, keep),
+            Source::Finished(finished) => Scroll::finished(finished),
+        };
         Self { scroll, at, eval, tables, failed: false, key_columns: 0, key: None }
+    }
+
+    /// Reads the remaining rows, and ends the query.
+    pub fn finish(&mut self) -> Result<()> {
+        self.tables = None;
+        self.scroll.finish().map(drop).inspect_err(|_| self.failed = true)
+    }
+
+    /// Goes to the next row of a walk, and puts it into `row`; false at the end.
+    pub fn step(&mut self, walk: &mut Walk, row: &mut Row) -> Result<bool> {
+        let walked = self.walk(walk, &mut |found, _| {
+            found.clone_into(row);
+            Ok(false)
+        })?;
+        Ok(walked == Walked::Paused)
     }
 
     /// The key of the table's row that it is on.
@@ -175,66 +218,122 @@ impl CursorRows {
     }
 }
 
-impl Session {
+impl Runner {
     /// DECLARE … CURSOR FOR query.
+    pub(super) fn declare_cursor(
+        &self,
+        declare: &DeclareCursor,
+        parsed: &ParsedStatement,
+        parameters: Parameters<'_>,
+    ) -> Result<()> {
+        check_options(declare)?;
+        let DeclareCursor { scroll, hold, binary, .. } = *declare;
+        let (name, statement) = (declare.name.name.clone(), parsed.source.to_string());
+        let options = CursorOptions { name, scroll, hold, binary, statement };
+        let query = parsed.part(Dml::Query(declare.query.clone()));
+        let planned = self.prepare_cursor(&query, parameters)?;
+        self.open_cursor(options, &planned, parameters.values.clone(), self.context.eval_context()).map(drop)
+    }
+
+    /// Plans the statement of a cursor, with the key of its table's rows where WHERE CURRENT OF can use it.
+    pub(super) fn prepare_cursor(&self, parsed: &ParsedStatement, parameters: Parameters<'_>) -> Result<CursorQuery> {
+        let query = match &parsed.ast {
+            Statement::Dml(Dml::Query(query)) => Some(query),
+            _ => None,
+        };
+        let locks_rows = query.is_some_and(|query| !query.locking.is_empty());
+        let keyed = query.and_then(|query| self.with_key(query)).and_then(|(keyed, table)| {
+            // Aggregates, for one, do not go with a key.
+            Some((self.prepare_with(parsed.part(Dml::Query(keyed)), parameters).ok()?, Some(table)))
+        });
+        let (prepared, table) = match keyed {
+            Some(keyed) => keyed,
+            None => (self.prepare_with(parsed.clone(), parameters)?, None),
+        };
+        Ok(CursorQuery { prepared: Arc::new(prepared), table, locks_rows })
+    }
+
+    /// Starts a query as a cursor of the session.
+    pub(super) fn open_cursor(
+        &self,
+        options: CursorOptions,
+        query: &CursorQuery,
+        values: Arc<[Datum]>,
+        eval: Arc<EvalContext>,
+    ) -> Result<Arc<Cursor>> {
+        let CursorOptions { name, scroll, hold, binary, statement } = options;
+        let (context, prepared, mut table) = (&self.context, query.prepared.clone(), query.table.clone());
+        if context.cursors.get(&name).is_some() {
+            return Err(duplicate_cursor(&name));
+        }
+        let keep = match scroll {
+            Some(true) => Keep::All,
+            Some(false) => Keep::Nothing,
+            None => Keep::UpTo(context.settings.lock().typed().work_mem_bytes),
+        };
+        let plan = self.locked_plan(&prepared, &values)?;
+        let source = self.start(&plan, values, eval.clone(), u32::MAX)?;
+        let mut tables = None;
+        if let Source::Execution(execution) = &source {
+            // The snapshot is final from here on.
+            execution.statement().snapshot_lsn()?;
+            tables = Some(self.use_tables_of(&plan));
+            if let Some(table) = &mut table {
+                table.mark = execution.statement().mark_cursor(query.locks_rows)?;
+            }
+        }
+        let key_columns = table.as_ref().map_or(0, |table| table.key.len());
+        let rows = CursorRows { key_columns, ..CursorRows::new(source, 0, keep, eval, tables) };
+        let columns = prepared.columns.as_deref().unwrap_or_default();
+        let cursor = Arc::new(Cursor {
+            columns: Arc::from(&columns[..columns.len() - key_columns]),
+            rows: Arc::new(Mutex::new(rows)),
+            made_us: (context.server.clock)(),
+            number: context.cursors.mark(),
+            held: AtomicBool::new(false),
+            pinned: AtomicBool::new(false),
+            name,
+            prepared,
+            hold,
+            binary,
+            table,
+            statement,
+        });
+        context.cursors.insert(cursor.clone());
+        Ok(cursor)
+    }
+}
+
+impl Session {
+    /// DECLARE by the client.
     pub(super) fn declare_cursor(
         &mut self,
         declare: &DeclareCursor,
         parsed: &ParsedStatement,
-        parameters: &Arc<[Datum]>,
-        types: &[DataType],
+        parameters: Parameters<'_>,
     ) -> Result<Utility> {
-        let (name, hold, query) = (declare.name.name.clone(), declare.hold, &declare.query);
-        if !hold && !self.is_in_block(parsed) {
+        if !declare.hold && !self.is_in_block(parsed) {
             return Err(SqlError::new(
                 SqlState::NO_ACTIVE_SQL_TRANSACTION,
                 "DECLARE CURSOR can only be used in transaction blocks",
             ));
         }
-        check_options(declare)?;
-        if self.portals.contains_key(&name) {
-            return Err(SqlError::new(SqlState::DUPLICATE_CURSOR, format!("cursor \"{name}\" already exists")));
+        if self.portals.contains_key(&declare.name.name) {
+            return Err(duplicate_cursor(&declare.name.name));
         }
-        self.transaction()?;
-        let of = |query: Box<Query>| parsed.part(Dml::Query(query));
-        let keyed = self.with_key(query).and_then(|(keyed, table)| {
-            // Aggregates, for one, do not go with a key.
-            let prepared = self.prepare_parsed(Some(of(keyed)), &oids(types)).ok()?;
-            Some((prepared, table))
-        });
-        let (prepared, mut table) = match keyed {
-            Some((prepared, table)) => (prepared, Some(table)),
-            None => (self.prepare_parsed(Some(of(query.clone())), &oids(types))?, None),
-        };
-        let (prepared, key_columns) = (Arc::new(prepared), table.as_ref().map_or(0, |table| table.key.len()));
-        let keep = match declare.scroll {
-            Some(true) => Keep::All,
-            Some(false) => Keep::Nothing,
-            None => Keep::UpTo(self.context.settings.lock().typed().work_mem_bytes),
-        };
-        let state = self.start_cursor(&prepared, parameters.clone(), keep)?;
-        if let State::Cursor(rows) = &state {
-            let mut rows = rows.lock();
-            rows.key_columns = key_columns;
-            if let (Some(table), Some(statement)) = (&mut table, rows.scroll.statement()) {
-                table.mark = statement.mark_cursor(!query.locking.is_empty())?;
-            }
-        }
-        let binary = declare.binary;
-        let formats = if binary { vec![Format::Binary] } else { Vec::new() };
-        let statement = parsed.source.to_string();
-        let declared = Some(Declared { hold, held: false, binary, table, statement });
-        let columns = prepared.columns.as_ref().map(|columns| Arc::from(&columns[..columns.len() - key_columns]));
-        let portal = Portal { state, declared, columns, ..self.new_portal(prepared, parameters.clone(), formats) };
-        self.portals.insert(name, portal);
-        Ok(Utility::Fetched(Fetched::Complete("DECLARE CURSOR".to_owned())))
+        // The query may read the session's statements and portals.
+        self.list_for_views();
+        self.runner()?.declare_cursor(declare, parsed, parameters)?;
+        super::utility::done("DECLARE CURSOR")
     }
 
     /// FETCH and MOVE.
     pub(super) fn fetch_cursor(&mut self, name: &str, direction: FetchDirection, moves: bool) -> Result<Utility> {
-        let walk = walk(direction);
-        let cursor = self.cursor(name)?;
-        Ok(Utility::Running(State::Fetch(Box::new(Fetching { cursor, walk, moves }))))
+        let fetching = match self.context.cursors.get(name) {
+            Some(cursor) => Fetching::of(&cursor, direction, moves)?,
+            None => Fetching { cursor: self.cursor(name)?, walk: walk(direction), moves, name: name.to_owned() },
+        };
+        Ok(Utility::Running(State::Fetch(Box::new(fetching))))
     }
 
     /// The rows of a portal, to be read by SQL from now on.
@@ -263,24 +362,6 @@ impl Session {
         }
     }
 
-    /// At COMMIT: cursors WITH HOLD read their rows while there is a snapshot.
-    pub(super) fn hold_cursors(&mut self) -> Result<()> {
-        let mut held = Vec::new();
-        for portal in self.portals.values_mut() {
-            if let (Some(declared), State::Cursor(rows)) = (&mut portal.declared, &portal.state)
-                && declared.hold
-                && let mut rows = rows.lock()
-                && !rows.failed
-            {
-                rows.scroll.finish()?;
-                rows.tables = None;
-                held.push(declared);
-            }
-        }
-        held.into_iter().for_each(|declared| declared.held = true);
-        Ok(())
-    }
-
     /// Notes what `pg_prepared_statements` and `pg_cursors` show.
     pub(super) fn list_for_views(&self) {
         let statements = self.statements.iter().filter(|(name, _)| !name.is_empty());
@@ -294,7 +375,6 @@ impl Session {
             custom_plans: statement.runs.custom.load(Ordering::Relaxed).cast_signed(),
         });
         let cursors = self.portals.iter().filter_map(|(name, portal)| {
-            let declared = portal.declared.as_ref();
             let scrollable = match &portal.state {
                 // One that is running is being read: no lock can be had, nor is it a cursor of SQL's.
                 State::Cursor(rows) => rows.try_lock().is_some_and(|rows| rows.is_scrollable()),
@@ -302,31 +382,35 @@ impl Session {
             };
             Some(CursorEntry {
                 name: name.clone(),
-                statement: declared.map_or(portal.prepared.text(), |declared| &declared.statement).to_owned(),
-                holdable: declared.is_some_and(|declared| declared.hold),
-                binary: declared.is_some_and(|declared| declared.binary),
+                statement: portal.prepared.text().to_owned(),
+                holdable: false,
+                binary: false,
                 scrollable,
                 creation_time_us: portal.made_us?,
             })
         });
         let mut listed: (Vec<_>, Vec<_>) = (statements.collect(), cursors.collect());
         listed.0.sort_by(|a, b| a.name.cmp(&b.name));
-        listed.1.sort_by(|a, b| a.name.cmp(&b.name));
         *self.context.listed.lock() = listed;
     }
 
     /// Columns that a FETCH from the cursor gives.
     pub(super) fn cursor_columns(&self, name: &str) -> Result<Option<Arc<[OutputColumn]>>> {
-        self.portals.get(name).map(|portal| portal.columns.clone()).ok_or_else(|| missing_cursor(name))
+        match self.portals.get(name) {
+            Some(portal) => Ok(portal.columns.clone()),
+            None => Ok(Some(self.context.cursors.require(name)?.columns.clone())),
+        }
     }
 
     /// CLOSE; of all cursors for `None`.
     pub(super) fn close_cursor(&mut self, cursor: Option<&Ident>) -> Result<()> {
         match cursor {
-            None => self.portals.retain(|_, portal| portal.is_simple()),
-            Some(Ident { name, .. }) => {
-                self.portals.remove(name).ok_or_else(|| missing_cursor(name))?;
+            None => {
+                self.portals.retain(|_, portal| portal.is_simple());
+                self.context.cursors.retain(|_| false);
             }
+            Some(Ident { name, .. }) if self.portals.remove(name).is_some() => {}
+            Some(Ident { name, .. }) => self.context.cursors.close(name)?,
         }
         Ok(())
     }
@@ -349,13 +433,17 @@ fn check_options(declare: &DeclareCursor) -> Result<()> {
     Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail))
 }
 
+fn duplicate_cursor(name: &str) -> SqlError {
+    SqlError::new(SqlState::DUPLICATE_CURSOR, format!("cursor \"{name}\" already exists"))
+}
+
 pub(super) fn missing_cursor(name: &str) -> SqlError {
     let portal = missing_portal(name);
     SqlError::new(portal.state(), format!("cursor \"{name}\" does not exist"))
 }
 
 /// A negative count goes the other way, and none at all asks for the row that the cursor is on.
-fn walk(direction: FetchDirection) -> Walk {
+pub(super) fn walk(direction: FetchDirection) -> Walk {
     let forward = |count: i64| match count {
         0 => Walk::Relative(0),
         1.. => Walk::Forward(count.unsigned_abs()),

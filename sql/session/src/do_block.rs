@@ -1,43 +1,25 @@
 //! DO: blocks of PL/pgSQL as migrations write them: SQL statements, IF, PERFORM, EXECUTE, RAISE, and EXCEPTION. Variables and
 //! loops are 0A000.
-//!
-//! The runner executes the statements. Those that use cursors or prepared statements go back to the session.
 
 use std::sync::Arc;
 
-use syntax::ast::{Do, ParsedStatement, PlBlock, PlHandler, PlStatement, RaiseLevel, Set, SetAction, Statement};
+use syntax::ast::{Do, ParsedStatement, PlBlock, PlHandler, PlStatement, RaiseLevel};
 
-use super::portal::Portal;
-use super::prepared::is_plannable;
-use super::runner::{Frame, Runner};
-use super::{Fetched, Format, RowSink, Scope, Session, Severity};
+use super::Severity;
+use super::nested::{Nested, NestedStatement};
 use crate::error::{Result, SqlError, SqlState};
-use crate::functions::EvalContext;
-use crate::plan::OutputColumn;
 use crate::types::{DataType, Datum, Row, text};
 
-/// Keeps the first value of the first row, as text.
+/// The first value of the first row, as text.
 #[derive(Default)]
 struct FirstValue {
     rows: u64,
     value: Option<String>,
 }
 
-impl RowSink for FirstValue {
-    fn row(&mut self, row: &[Datum], columns: &[OutputColumn], _: &[Format], eval: &EvalContext) -> Result<bool> {
-        if self.rows == 0
-            && let (Some(value), Some(column)) = (row.first().filter(|value| !value.is_null()), columns.first())
-        {
-            self.value = Some(text::to_string(value, column.data_type, eval)?);
-        }
-        self.rows += 1;
-        Ok(true)
-    }
-}
-
-impl Runner {
+impl Nested<'_> {
     /// Runs a DO statement of the query string `source`.
-    pub fn run_do(&self, code: &Do, source: &str, session: &mut Session) -> Result<()> {
+    pub fn run_do(&mut self, code: &Do, source: &str) -> Result<()> {
         if code.language.as_deref().is_some_and(|language| language != "plpgsql") {
             return Err(SqlError::unsupported("A DO block in this language"));
         }
@@ -48,19 +30,10 @@ impl Runner {
                 _ => error.without_position(),
             }
         })?;
-        let frame = Frame { role: None, context: &|| "PL/pgSQL function inline_code_block".to_owned() };
-        self.in_frame(frame, || Interpreter { runner: self, session }.run_block(&block))
-            .map_err(SqlError::without_position)
+        self.run_block(&block)
+            .map_err(|error| error.add_context("PL/pgSQL function inline_code_block").without_position())
     }
-}
 
-/// One running DO statement.
-struct Interpreter<'a> {
-    runner: &'a Runner,
-    session: &'a mut Session,
-}
-
-impl Interpreter<'_> {
     fn run_block(&mut self, block: &PlBlock) -> Result<()> {
         if block.handlers.is_empty() {
             return self.run_steps(&block.statements);
@@ -145,80 +118,29 @@ impl Interpreter<'_> {
 
     /// Runs one SQL statement in a frame of its own.
     fn run_inner(&mut self, parsed: ParsedStatement) -> Result<FirstValue> {
-        let (runner, text, mut found) = (self.runner, parsed.text.clone(), FirstValue::default());
-        let frame = Frame { role: None, context: &|| format!("SQL statement \"{text}\"") };
-        runner.in_frame(frame, || self.run_sql(parsed, &mut found))?;
-        Ok(found)
+        let statement = NestedStatement::new(parsed, Vec::new(), Arc::default());
+        self.first_value(&statement)
+            .map_err(|error| error.add_context(format!("SQL statement \"{}\"", statement.parsed.text)))
     }
 
-    fn run_sql(&mut self, parsed: ParsedStatement, found: &mut FirstValue) -> Result<()> {
-        let (runner, context) = (self.runner, &self.runner.context);
-        match &parsed.ast {
-            statement if is_plannable(statement) => self.run_plan(parsed, found),
-            Statement::Transaction(_) => Err(SqlError::unsupported("transaction control in a DO block")),
-            Statement::Do(code) => runner.run_do(code, &parsed.source, self.session),
-            Statement::Ddl(statement) if let Some(command) = ddl::forbidden_in_block(statement) => {
-                let message = format!("{command} cannot be executed from a function");
-                Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message))
-            }
-            Statement::Ddl(_)
-            | Statement::Lock(_)
-            | Statement::SetConstraints { .. }
-            | Statement::Listen(_)
-            | Statement::Unlisten(_)
-            | Statement::Notify { .. } => runner.run_command(&parsed.ast).map(drop),
-            Statement::Set(Set { local, action: SetAction::Setting { name, value } }) => {
-                let scope = if *local { Scope::Local } else { Scope::Session };
-                context.set_setting(name, context.setting_text(name, value)?.as_deref(), scope)?;
-                context.settings_changed();
-                Ok(())
-            }
-            _ => self.run_in_portal(parsed, found),
-        }
-    }
-
-    /// Runs a query or a data change.
-    fn run_plan(&mut self, parsed: ParsedStatement, found: &mut FirstValue) -> Result<()> {
-        let prepared = self.runner.prepare(parsed, &[])?;
-        let plan = self.runner.locked_plan(&prepared, &[])?;
-        if plan.lists_session {
-            self.session.list_for_views();
-        }
-        let (eval, mut row) = (self.runner.context.eval_context(), Row::new());
-        let mut rows = self.runner.start(&plan, Arc::from([]), eval.clone(), u32::MAX)?;
+    fn first_value(&mut self, statement: &NestedStatement) -> Result<FirstValue> {
+        let (mut rows, mut row, mut found) = (self.run(statement, Arc::from([]))?, Row::new(), FirstValue::default());
         while rows.next(&mut row)? {
-            found.row(&row, &plan.planned.plan.columns, &[], &eval)?;
+            if let (0, Some(value), Some([column, ..])) = (found.rows, row.first(), rows.columns.as_deref())
+                && !value.is_null()
+            {
+                found.value = Some(text::to_string(value, column.data_type, &self.eval)?);
+            }
+            found.rows += 1;
         }
-        Ok(())
-    }
-
-    /// Runs a statement that may need the session's cursors or prepared statements.
-    fn run_in_portal(&mut self, mut parsed: ParsedStatement, found: &mut FirstValue) -> Result<()> {
-        /// No client can name it, and the statements that run in it do not nest.
-        const PORTAL: &str = "\0inner";
-        parsed.in_implicit_block = true;
-        let session = &mut *self.session;
-        let prepared = Arc::new(session.prepare_parsed(Some(parsed), &[])?);
-        session.portals.insert(PORTAL.to_owned(), Portal::new(prepared, Arc::from([]), Vec::new()));
-        let fetched = session.fetch(PORTAL, &mut u64::MAX.clone(), found);
-        session.portals.remove(PORTAL);
-        if matches!(fetched?, Fetched::CopyIn { .. } | Fetched::CopyOut { .. }) {
-            session.copy_in = None;
-            return Err(SqlError::unsupported("COPY to or from the client in a DO block"));
-        }
-        Ok(())
+        Ok(found)
     }
 
     /// Runs the body of a block with exception handlers. If it fails, its work is undone and the transaction goes on.
     fn run_subtransaction(&mut self, steps: &[PlStatement]) -> Result<()> {
-        let savepoint = self.runner.savepoint();
-        self.session.enter_subtransaction();
+        self.begin_subtransaction();
         let result = self.run_steps(steps);
-        self.session.leave_subtransaction(result.is_ok());
-        if result.is_err() {
-            self.runner.rollback_to(&savepoint);
-        }
-        self.runner.release(&savepoint);
+        self.end_subtransaction(result.is_ok());
         result
     }
 }

@@ -26,6 +26,10 @@ impl Format {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub enum Severity {
+    Debug,
+    Log,
+    /// Sent whatever `client_min_messages` says.
+    Info,
     Notice,
     Warning,
     Error,
@@ -37,6 +41,9 @@ impl Severity {
     /// The word on the wire.
     pub fn as_str(self) -> &'static str {
         match self {
+            Severity::Debug => "DEBUG",
+            Severity::Log => "LOG",
+            Severity::Info => "INFO",
             Severity::Notice => "NOTICE",
             Severity::Warning => "WARNING",
             Severity::Error => "ERROR",

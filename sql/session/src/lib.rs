@@ -50,7 +50,9 @@ mod foreign_keys;
 mod format;
 mod identity;
 mod maintenance;
+mod nested;
 mod notifications;
+mod open_cursors;
 mod plan_cache;
 mod plan_dependencies;
 mod portal;
@@ -243,6 +245,7 @@ impl Session {
     /// Ends the session: rolls back, drops its temporary objects and leaves the activity table.
     pub fn close(&mut self) {
         self.portals.clear();
+        self.context.cursors.retain(|_| false);
         self.copy_in = None;
         self.abort_transaction();
         self.drop_temporary_objects();

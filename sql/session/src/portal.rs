@@ -7,13 +7,13 @@ use std::sync::atomic::Ordering;
 use parking_lot::Mutex;
 use syntax::ast::{ParsedStatement, Statement, TransactionControl};
 
-use super::cursor::{CursorRows, Declared, Fetching, Walk, Walked};
+use super::cursor::{CursorRows, Fetching, Walk, Walked};
 use super::prepared::{CachedPlan, PlanRuns, is_plannable, tag_of};
 use super::runner::Source;
 use super::{Format, Prepared, Session, SessionContext};
 use crate::catalog::Oid;
 use crate::error::{Result, SqlError, SqlState};
-use crate::executor::{Keep, Scroll};
+use crate::executor::Keep;
 use crate::functions::EvalContext;
 use crate::plan::OutputColumn;
 use crate::planner::PlannedStatement;
@@ -41,8 +41,8 @@ pub struct Portal {
     pub(super) runs: Option<Arc<PlanRuns>>,
     /// Savepoints that there were when it was made or started: it goes with a later one that is rolled back to.
     pub(super) savepoints: usize,
-    /// What DECLARE said of it.
-    pub(super) declared: Option<Declared>,
+    /// It stands for a cursor of SQL while an Execute message reads that.
+    of_cursor: bool,
     /// When it was made, microseconds since 2000-01-01 UTC; `None` for a plain statement's, which is no cursor.
     pub(super) made_us: Option<i64>,
 }
@@ -70,7 +70,7 @@ pub(super) struct Running {
     source: Source,
     eval: Arc<EvalContext>,
     planned: Arc<PlannedStatement>,
-    /// The tables that a query keeps in use, once it has been suspended.
+    /// The tables that a query keeps in use, once it has been suspended or if it may call routines.
     tables: Option<Arc<[Oid]>>,
 }
 
@@ -85,9 +85,9 @@ impl Running {
 
     /// Prepares a query to stay open while other statements run: its snapshot becomes final, and its tables are in use.
     fn suspend(&mut self, context: &SessionContext) -> Result<()> {
-        if let (Some(statement), None) = (self.statement(), &self.tables) {
+        if let Some(statement) = self.statement() {
             statement.snapshot_lsn()?;
-            self.tables = Some(context.use_tables(self.planned.tables.iter().map(|(oid, _)| *oid)));
+            self.tables.get_or_insert_with(|| context.use_tables(self.planned.tables.iter().map(|(oid, _)| *oid)));
         }
         Ok(())
     }
@@ -99,11 +99,7 @@ impl Running {
 
     /// The same as rows that SQL reads; `passed` of them have been given.
     pub(super) fn into_cursor(self, passed: u64, keep: Keep) -> State {
-        let scroll = match self.source {
-            Source::Execution(execution) => Scroll::new(execution, passed, keep),
-            Source::Finished(finished) => Scroll::finished(finished),
-        };
-        State::Cursor(Arc::new(Mutex::new(CursorRows::new(scroll, passed, self.eval, self.tables))))
+        State::Cursor(Arc::new(Mutex::new(CursorRows::new(self.source, passed, keep, self.eval, self.tables))))
     }
 }
 
@@ -185,7 +181,7 @@ impl Session {
         let named = self.named_statement(statement)?;
         let (prepared, runs) = (named.prepared.clone(), named.runs.clone());
         self.check_acceptable(prepared.parsed.as_ref().map(|parsed| &parsed.ast))?;
-        if !portal.is_empty() && self.portals.contains_key(portal) {
+        if !portal.is_empty() && (self.portals.contains_key(portal) || self.context.cursors.get(portal).is_some()) {
             return Err(SqlError::new(SqlState::DUPLICATE_CURSOR, format!("portal \"{portal}\" already exists")));
         }
         let (given, wanted) = (parameters.len(), prepared.parameters.len());
@@ -243,13 +239,25 @@ impl Session {
 
     /// Describe of a portal: its columns and their formats.
     pub fn describe_portal(&self, name: &str) -> Result<Option<(Arc<[OutputColumn]>, Vec<Format>)>> {
-        let portal = self.portals.get(name).ok_or_else(|| missing_portal(name))?;
-        Ok(portal.columns.clone().map(|columns| (columns, portal.formats.clone())))
+        let describe = |portal: &Portal| portal.columns.clone().map(|columns| (columns, portal.formats.clone()));
+        match self.portals.get(name) {
+            Some(portal) => Ok(describe(portal)),
+            None => self.portal_of_cursor(name).map(|portal| describe(&portal)),
+        }
+    }
+
+    /// A portal through which the protocol reads a cursor of SQL.
+    fn portal_of_cursor(&self, name: &str) -> Result<Portal> {
+        let cursor = self.context.cursors.get(name).ok_or_else(|| missing_portal(name))?;
+        let formats = if cursor.binary { vec![Format::Binary] } else { Vec::new() };
+        let (state, columns) = (State::Cursor(cursor.rows.clone()), Some(cursor.columns.clone()));
+        Ok(Portal { state, columns, of_cursor: true, ..Portal::new(cursor.prepared.clone(), Arc::from([]), formats) })
     }
 
     /// Close of a portal; a missing one is no error.
     pub fn close_portal(&mut self, name: &str) {
         self.portals.remove(name);
+        self.context.cursors.retain(|cursor| cursor.name != name);
     }
 
     /// The portal's statement, for the log and the activity table.
@@ -262,7 +270,7 @@ impl Session {
         match self.portals.get(name) {
             Some(portal) if portal.is_bulk => self.bulk_scheduling_class(),
             Some(portal) => SchedulingClass::of(self.is_quick(portal)),
-            None => SchedulingClass::Point,
+            None => SchedulingClass::of(self.context.cursors.get(name).is_none()),
         }
     }
 
@@ -365,8 +373,16 @@ impl Session {
         if !self.portals.contains_key(name) {
             // An error has ended the portals of its transaction.
             self.check_not_failed()?;
+            self.portals.insert(name.to_owned(), self.portal_of_cursor(name)?);
         }
         let portal = self.portals.get(name).ok_or_else(|| missing_portal(name))?;
+        if portal.of_cursor {
+            let fetched = self.pull(name, limit, sink);
+            if !matches!(fetched, Ok(Fetched::Paused)) {
+                self.portals.remove(name);
+            }
+            return fetched;
+        }
         let Some(parsed) = &portal.prepared.parsed else { return Ok(Fetched::Empty) };
         if matches!(portal.state, State::New) {
             let (prepared, parameters) = (portal.prepared.clone(), portal.parameters.clone());
@@ -454,7 +470,8 @@ impl Session {
         let runner = self.runner()?;
         let eval = runner.context.eval_context();
         let source = runner.start(plan, parameters, eval.clone(), allowance)?;
-        Ok(State::Running(Box::new(Running { source, eval, planned: plan.planned.clone(), tables: None })))
+        let tables = (!plan.point && matches!(source, Source::Execution(_))).then(|| runner.use_tables_of(plan));
+        Ok(State::Running(Box::new(Running { source, eval, planned: plan.planned.clone(), tables })))
     }
 
     pub(super) fn pull(&mut self, name: &str, limit: &mut u64, sink: &mut dyn RowSink) -> Result<Fetched> {
@@ -531,7 +548,7 @@ impl Session {
                 }
             }
             State::Fetch(fetching) => {
-                let Fetching { cursor, walk, moves } = &mut **fetching;
+                let Fetching { cursor, walk, moves, .. } = &mut **fetching;
                 let (cursor, moves) = (cursor.clone(), *moves);
                 let mut rows = cursor.lock();
                 let walked = rows.walk(walk, &mut |row, eval| {
@@ -563,7 +580,8 @@ impl Session {
 
     /// Drops portals at a transaction's end; cursors that it held before stay.
     pub(super) fn end_portals(&mut self) {
-        self.portals.retain(|_, portal| portal.is_held());
+        self.portals.clear();
+        self.context.cursors.retain(|cursor| cursor.is_held());
     }
 
     /// Drops the portals that cannot go on after a statement has failed in a transaction with so many savepoints.
@@ -574,7 +592,7 @@ impl Session {
 
     /// Drops portals made after a savepoint that is rolled back to; `savepoints` were there with it.
     pub(super) fn end_portals_after(&mut self, savepoints: usize) {
-        self.portals.retain(|_, portal| portal.savepoints < savepoints || portal.is_held());
+        self.portals.retain(|_, portal| portal.savepoints < savepoints);
     }
 
     /// Portals made since a savepoint that is released belong to what was before it.
@@ -599,7 +617,7 @@ impl Portal {
             plan: None,
             runs: None,
             savepoints: 0,
-            declared: None,
+            of_cursor: false,
             made_us: None,
         }
     }
@@ -607,11 +625,6 @@ impl Portal {
     /// The portal of a plain statement, which no CLOSE names.
     pub(super) fn is_simple(&self) -> bool {
         self.made_us.is_none()
-    }
-
-    /// A cursor WITH HOLD whose transaction has been committed.
-    fn is_held(&self) -> bool {
-        self.declared.as_ref().is_some_and(|declared| declared.held)
     }
 }
 

@@ -16,7 +16,7 @@ use super::settings::PlanCacheMode;
 use super::statement_statistics::Shaped;
 use super::table_sizes;
 use super::{Session, SessionContext};
-use crate::binder::Bound;
+use crate::binder::{Bound, Variables};
 use crate::catalog::Catalog;
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor;
@@ -47,6 +47,8 @@ pub struct Prepared {
     pub(super) unchecked: bool,
     /// What types and columns follow from; `None` for a statement without a plan.
     dependencies: Option<Arc<PlanDependencies>>,
+    /// The names of the parameters, in a nested statement.
+    variables: Option<Arc<Variables>>,
     plans: Mutex<Plans>,
     takes_values: OnceLock<bool>,
     shaped: OnceLock<Shaped>,
@@ -106,10 +108,15 @@ impl CachedPlan {
     }
 
     /// Result columns; none for a data change without RETURNING.
-    fn columns(&self) -> Option<Arc<[OutputColumn]>> {
+    pub fn columns(&self) -> Option<Arc<[OutputColumn]>> {
         let plan = &self.planned.plan;
         let returns_rows = self.planned.kind == StatementKind::Select || !plan.columns.is_empty();
         returns_rows.then(|| Arc::from(plan.columns.as_slice()))
+    }
+
+    /// Whether planning again would give the same.
+    pub fn holds(&self, environment: &Arc<PlanEnvironment>, catalog: &Arc<Catalog>) -> bool {
+        self.dependencies.holds(environment, catalog)
     }
 
     /// Command tag, without the number of rows.
@@ -208,6 +215,7 @@ impl Prepared {
             columns: None,
             unchecked: false,
             dependencies: None,
+            variables: None,
             plans: Mutex::default(),
             takes_values: OnceLock::new(),
             shaped: OnceLock::new(),
@@ -245,7 +253,7 @@ impl Prepared {
         catalog: &Arc<Catalog>,
     ) -> Option<Arc<CachedPlan>> {
         let plans = self.plans.lock();
-        plans.generic.iter().find(|plan| plan.dependencies.holds(environment, catalog)).cloned()
+        plans.generic.iter().find(|plan| plan.holds(environment, catalog)).cloned()
     }
 
     /// Its command tag without the number of rows, if it has a plan.

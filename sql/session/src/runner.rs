@@ -22,9 +22,6 @@ use crate::functions::EvalContext;
 use crate::store::{SavepointId, Statement, StatementMode, Transaction};
 use crate::types::{Datum, Row};
 
-/// Length beyond which outer frames add nothing to the context of an error.
-const MAX_CONTEXT_BYTES: usize = 16 << 10;
-
 /// See the module. All state is in the session's context.
 #[derive(Clone)]
 pub(super) struct Runner {
@@ -47,6 +44,7 @@ pub(super) struct Savepoint {
     catalog_mark: usize,
     constraints_mark: DeferredMark,
     announcements_mark: usize,
+    pub cursors_mark: u64,
 }
 
 /// The rows of a statement that has been started.
@@ -100,10 +98,17 @@ impl Runner {
             Execution::open(plan.compiled.clone(), self.exec_context(statement.handle(), parameters, eval)?)?;
         execution.allow(allowance);
         Ok(if writes {
+            // Triggers and functions that it calls must not change the definitions of its tables.
+            let _tables = (!plan.point).then(|| self.use_tables_of(plan));
             Source::Finished(execution.run_out(statement)?)
         } else {
             Source::Execution(execution.owning(statement))
         })
+    }
+
+    /// [`SessionContext::use_tables`] for the tables of a plan.
+    pub fn use_tables_of(&self, plan: &CachedPlan) -> Arc<[Oid]> {
+        self.context.use_tables(plan.planned.tables.iter().map(|(oid, _)| *oid))
     }
 
     /// The context of an execution in one of the transaction's statements.
@@ -141,13 +146,7 @@ impl Runner {
             Some(role) => self.context.restricted(role, run),
             None => run(),
         };
-        result.map_err(|error| match error.fields().context.clone() {
-            None => error.with_context((frame.context)()),
-            Some(inner) if inner.len() < MAX_CONTEXT_BYTES => {
-                error.with_context(format!("{inner}\n{}", (frame.context)()))
-            }
-            Some(_) => error,
-        })
+        result.map_err(|error| error.add_context((frame.context)()))
     }
 
     /// Marks a point to return to.
@@ -156,11 +155,13 @@ impl Runner {
         let settings = context.settings.lock().clone();
         let announcements_mark = context.announcements.lock().mark();
         let (catalog_mark, constraints_mark) = (context.catalog_mark(), context.deferred().savepoint());
-        Savepoint { id: self.transaction.savepoint(), settings, catalog_mark, constraints_mark, announcements_mark }
+        let (id, cursors_mark) = (self.transaction.savepoint(), context.cursors.mark());
+        Savepoint { id, settings, catalog_mark, constraints_mark, announcements_mark, cursors_mark }
     }
 
     /// Undoes everything since a savepoint, which stays. The statements begun since then end.
     pub fn rollback_to(&self, savepoint: &Savepoint) {
+        self.context.cursors.rollback_to(savepoint.cursors_mark);
         self.transaction.rollback_to(savepoint.id);
         self.context.settings.lock().rollback_to(&savepoint.settings);
         self.context.settings_changed();

@@ -347,7 +347,10 @@ impl SystemInformation for SessionContext {
     }
 
     fn cursors(&self) -> Vec<CursorEntry> {
-        self.listed.lock().1.clone()
+        let mut cursors = self.cursors.entries();
+        cursors.extend(self.listed.lock().1.iter().cloned());
+        cursors.sort_by(|a, b| a.name.cmp(&b.name));
+        cursors
     }
 
     fn listening_channels(&self) -> Vec<String> {

@@ -92,11 +92,12 @@ impl Session {
     /// locks were waited for.
     fn start_simple(&mut self, prepared: &Arc<Prepared>, values: Arc<[Datum]>) -> Result<Option<Columns>> {
         // A simple query cannot ask for formats, so FETCH uses those that the cursor was declared with.
-        let cursor = match prepared.parsed.as_ref().map(|parsed| &parsed.ast) {
-            Some(Statement::Fetch(fetch)) => self.portals.get(&fetch.cursor.name),
-            _ => None,
+        let is_binary = match prepared.parsed.as_ref().map(|parsed| &parsed.ast) {
+            Some(Statement::Fetch(fetch)) => {
+                self.context.cursors.get(&fetch.cursor.name).is_some_and(|found| found.binary)
+            }
+            _ => false,
         };
-        let is_binary = cursor.and_then(|cursor| cursor.declared.as_ref()).is_some_and(|declared| declared.binary);
         let formats = if is_binary { vec![Format::Binary] } else { Vec::new() };
         let mut portal = Portal::new(prepared.clone(), values, formats);
         if prepared.has_plan() {

@@ -8,9 +8,11 @@ use syntax::ast::{
 };
 
 use super::current_of::current_of;
-use super::prepared::{is_plannable, oids, text_column};
+use super::nested::{Nested, Parameters};
+use super::prepared::{is_plannable, text_column};
+use super::runner::Runner;
 use super::settings::assignment;
-use super::{Definition, Fetched, Prepared, Scope, Session, Severity};
+use super::{Definition, Fetched, Prepared, Scope, Session, SessionContext, Severity};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor;
 use crate::plan::OutputColumn;
@@ -36,16 +38,9 @@ impl Session {
     /// Result columns of a utility statement, for Describe.
     pub(super) fn utility_columns(&mut self, parsed: &ParsedStatement) -> Result<Option<Arc<[OutputColumn]>>> {
         Ok(match &parsed.ast {
-            Statement::Explain(explain) => {
-                let is_json = ExplainOptions::of(&explain.options)?.format == ExplainFormat::Json;
-                let data_type = if is_json { DataType::JSON } else { DataType::TEXT };
-                Some(Arc::from([OutputColumn { name: "QUERY PLAN".to_owned(), data_type, origin: None }]))
-            }
-            Statement::Show(None) => Some(show_all_columns()),
-            Statement::Show(Some(name)) => Some(text_column(&shown_name(name))),
             Statement::Fetch(fetch) if !fetch.moves => self.cursor_columns(&fetch.cursor.name)?,
             Statement::Execute(execute) => self.statement(&execute.name.name)?.columns.clone(),
-            _ => None,
+            _ => result_columns(parsed)?,
         })
     }
 
@@ -57,6 +52,7 @@ impl Session {
         types: &[DataType],
     ) -> Result<Utility> {
         self.check_acceptable(Some(&parsed.ast))?;
+        let given = Parameters { values: parameters, types, variables: None };
         match &parsed.ast {
             Statement::Transaction(control) => done(self.control_transaction(control)?),
             Statement::Set(set) => self.set(set, parsed),
@@ -68,7 +64,10 @@ impl Session {
                 self.context.settings_changed();
                 done("RESET")
             }
-            Statement::Show(name) => self.show(name.as_deref()),
+            Statement::Show(name) => Ok(Utility::Rows {
+                rows: self.context.show(name.as_deref(), self.block.is_idle())?,
+                tag: "SHOW".to_owned(),
+            }),
             Statement::SetConstraints { .. } => {
                 if !self.is_in_block(parsed) {
                     let message = "SET CONSTRAINTS can only be used in transaction blocks";
@@ -87,14 +86,17 @@ impl Session {
                 self.close_statement(&name.name);
                 done("DEALLOCATE")
             }
-            Statement::Declare(declare) => self.declare_cursor(declare, parsed, parameters, types),
+            Statement::Declare(declare) => self.declare_cursor(declare, parsed, given),
             Statement::Fetch(fetch) => self.fetch_cursor(&fetch.cursor.name, fetch.direction, fetch.moves),
             Statement::Close(cursor) => {
                 self.close_cursor(cursor.as_ref())?;
                 done(if cursor.is_none() { "CLOSE CURSOR ALL" } else { "CLOSE CURSOR" })
             }
             Statement::Dml(dml) => match current_of(dml) {
-                Some(cursor) => self.run_current_of(&cursor.name, dml, parsed, parameters, types),
+                Some(cursor) => {
+                    let prepared = self.runner()?.prepare_current_of(&cursor.name, dml, parsed, given)?;
+                    Ok(Utility::Running(self.start_plan(&prepared, parameters.clone())?))
+                }
                 None => Err(SqlError::internal("a statement with a plan is no utility statement")),
             },
             Statement::Discard(target) => self.discard(*target),
@@ -105,11 +107,15 @@ impl Session {
             Statement::Lock(_) | Statement::Listen(_) | Statement::Unlisten(_) | Statement::Notify { .. } => {
                 done(&self.runner()?.run_command(&parsed.ast)?)
             }
-            Statement::Explain(explain) => self.explain(explain, parsed, parameters, types),
+            Statement::Explain(explain) => {
+                let executed = explained_execute(explain).map(|execute| self.executed(execute, parsed)).transpose()?;
+                let rows = self.runner()?.explain(explain, parsed, given, executed)?;
+                Ok(Utility::Rows { rows, tag: "EXPLAIN".to_owned() })
+            }
             Statement::Copy(copy) => self.start_copy(copy, parsed),
             Statement::Checkpoint => self.checkpoint(),
             Statement::Do(code) => {
-                self.runner()?.clone().run_do(code, &parsed.source, self)?;
+                Nested::in_session(self, parsed)?.run_do(code, &parsed.source)?;
                 done("DO")
             }
             Statement::Ddl(statement) => {
@@ -278,31 +284,6 @@ impl Session {
         })
     }
 
-    /// SHOW; of all settings for `None`.
-    fn show(&mut self, name: Option<&str>) -> Result<Utility> {
-        let settings = self.context.settings.lock();
-        let rows = if let Some(name) = name.map(str::to_ascii_lowercase) {
-            // Outside a transaction they are those of the next one.
-            let name = match name.as_str() {
-                "transaction_isolation" if self.block.is_idle() => "default_transaction_isolation",
-                "transaction_read_only" if self.block.is_idle() && !self.context.server.store.is_standby() => {
-                    "default_transaction_read_only"
-                }
-                "transaction_deferrable" if self.block.is_idle() => "default_transaction_deferrable",
-                name => name,
-            };
-            vec![vec![Datum::text(settings.show(name)?)]]
-        } else {
-            settings
-                .all()
-                .map(|(definition, value)| {
-                    vec![Datum::text(definition.name), Datum::text(value), Datum::text(definition.description)]
-                })
-                .collect()
-        };
-        Ok(Utility::Rows { rows, tag: "SHOW".to_owned() })
-    }
-
     fn discard(&mut self, target: DiscardTarget) -> Result<Utility> {
         match target {
             DiscardTarget::All => {
@@ -313,7 +294,7 @@ impl Session {
                     ));
                 }
                 self.close_statements();
-                self.portals.retain(|_, portal| portal.is_simple());
+                self.close_cursor(None)?;
                 self.context.settings.lock().reset("session_authorization", Scope::Session)?;
                 self.context.settings.lock().reset_all();
                 self.context.unlock_all();
@@ -329,16 +310,45 @@ impl Session {
         }
         done(target.command())
     }
+}
 
-    fn explain(
-        &mut self,
+impl SessionContext {
+    /// SHOW; of all settings for `None`. `is_idle`: no transaction is running.
+    pub(super) fn show(&self, name: Option<&str>, is_idle: bool) -> Result<Vec<Row>> {
+        let settings = self.settings.lock();
+        let rows = if let Some(name) = name.map(str::to_ascii_lowercase) {
+            // Outside a transaction they are those of the next one.
+            let name = match name.as_str() {
+                "transaction_isolation" if is_idle => "default_transaction_isolation",
+                "transaction_read_only" if is_idle && !self.server.store.is_standby() => {
+                    "default_transaction_read_only"
+                }
+                "transaction_deferrable" if is_idle => "default_transaction_deferrable",
+                name => name,
+            };
+            vec![vec![Datum::text(settings.show(name)?)]]
+        } else {
+            settings
+                .all()
+                .map(|(definition, value)| {
+                    vec![Datum::text(definition.name), Datum::text(value), Datum::text(definition.description)]
+                })
+                .collect()
+        };
+        Ok(rows)
+    }
+}
+
+impl Runner {
+    /// The rows of EXPLAIN. `executed`: the statement and the values of its EXECUTE, if it has one.
+    pub(super) fn explain(
+        &self,
         explain: &Explain,
         parsed: &ParsedStatement,
-        parameters: &Arc<[Datum]>,
-        types: &[DataType],
-    ) -> Result<Utility> {
+        parameters: Parameters<'_>,
+        executed: Option<(Arc<Prepared>, Arc<[Datum]>)>,
+    ) -> Result<Vec<Row>> {
         let options = ExplainOptions::of(&explain.options)?;
-        let runner = self.runner()?.clone();
         let eval = self.context.eval_context();
         // Only the query is planned of a statement that keeps its result.
         let kept = match &explain.statement {
@@ -352,24 +362,25 @@ impl Session {
             return Err(SqlError::unsupported("EXPLAIN ANALYZE of a statement that makes a relation"));
         }
         let (prepared, parameters) = match kept.as_ref().unwrap_or(&explain.statement) {
-            Statement::Execute(execute) => self.executed(execute, parsed)?,
+            Statement::Execute(_) => executed.ok_or_else(|| SqlError::internal("EXECUTE was not resolved"))?,
             inner @ Statement::Dml(dml) if is_plannable(inner) => {
-                (Arc::new(self.prepare_parsed(Some(parsed.part(dml.clone())), &oids(types))?), parameters.clone())
+                (Arc::new(self.prepare_with(parsed.part(dml.clone()), parameters)?), parameters.values.clone())
             }
             Statement::Dml(_) => return Err(SqlError::unsupported("EXPLAIN of a statement with WHERE CURRENT OF")),
             Statement::Ddl(statement) => return Err(SqlError::unsupported(format!("EXPLAIN of {}", statement.tag()))),
             _ => return Err(SqlError::unsupported("EXPLAIN of DECLARE CURSOR")),
         };
-        let plan = runner.locked_plan(&prepared, &parameters)?;
+        let plan = self.locked_plan(&prepared, &parameters)?;
         let started_us = (self.context.server.clock)();
         let actuals = if options.analyze {
             self.context.note_work(true, plan.locks_rows);
-            let statement = runner.transaction.begin_statement()?;
-            let context = runner.exec_context(statement.handle(), parameters.clone(), eval)?;
+            let _tables = self.use_tables_of(&plan);
+            let statement = self.transaction.begin_statement()?;
+            let context = self.exec_context(statement.handle(), parameters.clone(), eval)?;
             Some(executor::run_instrumented(plan.compiled.clone(), context, statement)?)
         } else {
             // On a replica, a planned statement holds up changes of the catalog until it has a snapshot.
-            runner.transaction.begin_query()?.finish();
+            self.transaction.begin_query()?.finish();
             None
         };
         let execution_us = (self.context.server.clock)() - started_us;
@@ -381,13 +392,38 @@ impl Session {
             &self.context.eval_context(),
         );
         let value = if options.format == ExplainFormat::Json { Datum::Json } else { Datum::Text };
-        let rows = lines.into_iter().map(|line| vec![value(line.into())]).collect();
-        Ok(Utility::Rows { rows, tag: "EXPLAIN".to_owned() })
+        Ok(lines.into_iter().map(|line| vec![value(line.into())]).collect())
+    }
+}
+
+/// The result columns of EXPLAIN and SHOW.
+pub(super) fn result_columns(parsed: &ParsedStatement) -> Result<Option<Arc<[OutputColumn]>>> {
+    Ok(match &parsed.ast {
+        Statement::Explain(explain) => {
+            let is_json = ExplainOptions::of(&explain.options)?.format == ExplainFormat::Json;
+            let data_type = if is_json { DataType::JSON } else { DataType::TEXT };
+            Some(Arc::from([OutputColumn { name: "QUERY PLAN".to_owned(), data_type, origin: None }]))
+        }
+        Statement::Show(None) => Some(show_all_columns()),
+        Statement::Show(Some(name)) => Some(text_column(&shown_name(name))),
+        _ => None,
+    })
+}
+
+/// The EXECUTE whose statement an EXPLAIN shows.
+pub(super) fn explained_execute(explain: &Explain) -> Option<&Execute> {
+    match &explain.statement {
+        Statement::Execute(execute) => Some(execute),
+        Statement::Ddl(statement) if let Ddl::CreateTableAs(create) = &**statement => match &create.source {
+            RowSource::Execute(execute) => Some(execute),
+            RowSource::Query(_) => None,
+        },
+        _ => None,
     }
 }
 
 /// Whether a SET changes the modes or the snapshot of the current transaction.
-fn changes_transaction(action: &SetAction) -> bool {
+pub(super) fn changes_transaction(action: &SetAction) -> bool {
     match action {
         SetAction::Transaction(_) | SetAction::Snapshot(_) => true,
         SetAction::Setting { name, .. } => Definition::find(name).is_some_and(|setting| setting.is_transaction_mode()),

@@ -141,6 +141,8 @@ pub enum PlanCacheMode {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[allow(missing_docs)]
 pub enum MessageLevel {
+    Debug,
+    Log,
     Notice,
     Warning,
     Error,

@@ -222,7 +222,9 @@ fn apply(name: &str, text: &str) -> Option<Apply> {
             let value = match text {
                 "error" => MessageLevel::Error,
                 "warning" => MessageLevel::Warning,
-                _ => MessageLevel::Notice,
+                "notice" => MessageLevel::Notice,
+                "log" => MessageLevel::Log,
+                _ => MessageLevel::Debug,
             };
             Box::new(move |typed| typed.client_min_messages = value)
         }

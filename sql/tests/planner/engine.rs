@@ -75,6 +75,7 @@ impl Engine {
             search_path: &self.search_path,
             eval: self.eval.clone(),
             parameter_hints: &[],
+            variables: Default::default(),
             source: &statement.source,
             row_estimate: None,
             other_engine: None,

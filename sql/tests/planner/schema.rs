@@ -67,6 +67,7 @@ impl Database {
             search_path: &["public".to_owned()],
             eval: Arc::new(EvalContext::detached()),
             parameter_hints: hints,
+            variables: Default::default(),
             source: text,
             row_estimate: Some(&estimate),
             other_engine: None,

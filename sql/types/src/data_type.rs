@@ -46,6 +46,8 @@ pub enum BaseType {
     Bit = 1560,
     Varbit = 1562,
     Numeric = 1700,
+    /// The name of a cursor.
+    Refcursor = 1790,
     Regprocedure = 2202,
     Regoper = 2203,
     Regoperator = 2204,
@@ -168,7 +170,7 @@ shorthands! {
     REGCLASS = Regclass, REGTYPE = Regtype, REGPROC = Regproc, RECORD = Record, PG_LSN = PgLsn,
     INTERNAL_CHAR = InternalChar, XID = Xid, REGNAMESPACE = Regnamespace, REGROLE = Regrole,
     REGPROCEDURE = Regprocedure, REGOPER = Regoper, REGOPERATOR = Regoperator,
-    TID = Tid, JSONPATH = Jsonpath, INET = Inet, CIDR = Cidr, MONEY = Money, BIT = Bit, VARBIT = Varbit, TIMETZ = Timetz,
+    REFCURSOR = Refcursor, TID = Tid, JSONPATH = Jsonpath, INET = Inet, CIDR = Cidr, MONEY = Money, BIT = Bit, VARBIT = Varbit, TIMETZ = Timetz,
     CITEXT = Citext, HSTORE = Hstore, INT4RANGE = Int4Range, NUMRANGE = NumRange, TSRANGE = TsRange,
     TSTZRANGE = TstzRange, DATERANGE = DateRange, INT8RANGE = Int8Range, INT4MULTIRANGE = Int4Multirange,
     NUMMULTIRANGE = NumMultirange, TSMULTIRANGE = TsMultirange, TSTZMULTIRANGE = TstzMultirange,

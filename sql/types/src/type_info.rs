@@ -115,6 +115,7 @@ types! {{
     Timestamptz "timestamptz" "timestamp with time zone" 8 DateTime true 1185
     Interval "interval" "interval" 16 Timespan true 1187
     Numeric "numeric" "numeric" -1 Numeric false 1231
+    Refcursor "refcursor" "refcursor" -1 UserDefined false 2201
     Timetz "timetz" "time with time zone" 12 DateTime false 1270
     Inet "inet" "inet" -1 Network true 1041
     Cidr "cidr" "cidr" -1 Network false 651

@@ -118,7 +118,9 @@ impl SystemContext<'_> {
 }
 
 /// Views of what only the running session has: `pg_prepared_statements` and `pg_cursors`.
-pub const SESSION_VIEWS: [Oid; 2] = [12095, 12077];
+pub const SESSION_VIEWS: [Oid; 2] = [PREPARED_STATEMENTS_VIEW, 12077];
+/// `pg_prepared_statements`
+pub const PREPARED_STATEMENTS_VIEW: Oid = 12095;
 
 /// All system views.
 static VIEWS: &[&[SystemView]] = &[

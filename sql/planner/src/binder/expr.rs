@@ -89,6 +89,9 @@ impl Binder<'_> {
     }
 
     fn column_ref(&mut self, column: &ColumnRef, scope: &Scope<'_>) -> Result<Scalar> {
+        if let Some(value) = self.variable(column, scope)? {
+            return Ok(value);
+        }
         match column.parts.as_slice() {
             parts if column.star => self.starred_row(parts, scope),
             [name] => self.identifier(name, scope),
@@ -442,6 +445,9 @@ impl Binder<'_> {
     }
 
     fn parameter(&mut self, number: usize) -> Result<Scalar> {
+        if let Some(value) = self.numbered_variable(number) {
+            return value;
+        }
         if number == 0 || number > 65_535 {
             return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, format!("there is no parameter ${number}")));
         }

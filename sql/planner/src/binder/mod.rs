@@ -44,6 +44,7 @@ mod set_operation;
 mod special;
 mod subquery;
 mod table_sample;
+mod variables;
 mod window;
 mod with;
 mod write_target;
@@ -61,6 +62,7 @@ pub use definition::Definer;
 pub(crate) use resolve::{add_int8, equal_operator, unnest};
 pub(crate) use scalar_entry::bind_over_row;
 pub use scalar_entry::{ScalarColumns, bind_scalar};
+pub use variables::{Variable, VariableConflict, VariableScope, VariableValues, Variables};
 
 use crate::catalog::{Access, Oid, Table};
 use crate::error::{Result, SqlError, SqlState};
@@ -90,6 +92,8 @@ pub struct Columns {
     pub tables: Vec<(Arc<Table>, String)>,
     /// What is in computed columns that hold rows.
     rows: HashMap<ColumnId, Arc<RowType>>,
+    /// The same for parameters, by index.
+    parameter_rows: HashMap<usize, Arc<RowType>>,
 }
 
 impl Columns {

@@ -91,6 +91,8 @@ impl Columns {
                 }))
             }
             Scalar::Column { id, .. } => self.rows.get(id).cloned(),
+            Scalar::Parameter { index, .. } => self.parameter_rows.get(index).cloned(),
+            Scalar::Literal { value: Datum::Record(record), .. } => Some(record.row_type.clone()),
             Scalar::Case { branches, otherwise, .. } => {
                 let results = branches.iter().map(|(_, result)| result).chain(otherwise.as_deref());
                 results.filter_map(|result| self.row_type(result)).next()
@@ -143,7 +145,7 @@ impl Binder<'_> {
     }
 
     /// `row.column`.
-    fn field(&mut self, row: Scalar, name: &str) -> Result<Scalar> {
+    pub(super) fn field(&mut self, row: Scalar, name: &str) -> Result<Scalar> {
         let data_type = row.data_type();
         if !data_type.is_record() {
             let message = format!(

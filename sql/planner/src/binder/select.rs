@@ -265,7 +265,11 @@ impl Binder<'_> {
     /// Adds the columns of `*`, `relation.*` or `(row).*`. Returns false for any other expression.
     pub(super) fn expand_star(&mut self, expr: &ast::Expr, scope: &Scope<'_>, items: &mut Vec<Item>) -> Result<bool> {
         match &expr.kind {
-            ExprKind::Column(ColumnRef { parts, star: true }) => {
+            ExprKind::Column(column @ ColumnRef { parts, star: true }) => {
+                if let Some(row) = self.variable(column, scope)? {
+                    items.extend(self.all_fields(row)?.into_iter().map(|(name, scalar)| Item { name, scalar }));
+                    return Ok(true);
+                }
                 let first = items.len();
                 let mut add = |name: &str, scalar| {
                     self.accesses.read(&scalar);

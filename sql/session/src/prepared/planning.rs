@@ -9,9 +9,11 @@ use std::sync::Arc;
 use syntax::ast::ParsedStatement;
 
 use super::{CachedPlan, Prepared, dml_of, hinted_types, oids};
+use crate::binder::{VariableScope, Variables};
 use crate::catalog::Catalog;
 use crate::engine::{Engine, EngineUse};
 use crate::error::{Result, SqlError, SqlState};
+use crate::nested::Parameters;
 use crate::plan::OutputColumn;
 use crate::plan_cache::KeyRef;
 use crate::plan_dependencies::PlanDependencies;
@@ -23,15 +25,28 @@ use crate::types::{DataType, Datum};
 impl Runner {
     /// Plans a query or a data change. `hints` are the known types of its parameters.
     pub fn prepare(&self, parsed: ParsedStatement, hints: &[Option<DataType>]) -> Result<Prepared> {
-        self.prepare_as(parsed, hints, false)
+        self.prepare_as(parsed, hints, None, false)
+    }
+
+    /// Plans a query or a data change whose parameters are known.
+    pub fn prepare_with(&self, parsed: ParsedStatement, parameters: Parameters<'_>) -> Result<Prepared> {
+        let hints: Vec<_> = parameters.types.iter().copied().map(Some).collect();
+        self.prepare_as(parsed, &hints, parameters.variables.cloned(), false)
     }
 
     /// `unchecked`: neither privileges nor policies apply.
-    fn prepare_as(&self, parsed: ParsedStatement, hints: &[Option<DataType>], unchecked: bool) -> Result<Prepared> {
-        let plan = self.make_plan_as(&parsed, hints, unchecked)?;
+    fn prepare_as(
+        &self,
+        parsed: ParsedStatement,
+        hints: &[Option<DataType>],
+        variables: Option<Arc<Variables>>,
+        unchecked: bool,
+    ) -> Result<Prepared> {
+        let plan = self.make_plan_as(&parsed, hints, variables.as_deref(), unchecked)?;
         let (parameters, columns, dependencies) =
             (plan.planned.parameters.clone(), plan.columns(), Some(plan.dependencies.clone()));
-        let prepared = Prepared { parameters, columns, dependencies, unchecked, ..Prepared::new(Some(parsed)) };
+        let prepared =
+            Prepared { parameters, columns, dependencies, variables, unchecked, ..Prepared::new(Some(parsed)) };
         prepared.keep_plan(Arc::new(plan));
         Ok(prepared)
     }
@@ -46,7 +61,8 @@ impl Runner {
             return Ok(prepared);
         }
         let parsed = syntax::parse(text)?.pop().ok_or_else(|| SqlError::internal("an internal statement is empty"))?;
-        let prepared = Arc::new(self.prepare_as(parsed, &hinted_types(&types, &self.context.eval_context())?, true)?);
+        let prepared =
+            Arc::new(self.prepare_as(parsed, &hinted_types(&types, &self.context.eval_context())?, None, true)?);
         self.context.keep_known(text, &types, true, &prepared);
         Ok(prepared)
     }
@@ -63,13 +79,14 @@ impl Runner {
 
     /// Binds and plans a statement without regard to its parameters' values.
     pub(super) fn make_plan(&self, parsed: &ParsedStatement, hints: &[Option<DataType>]) -> Result<CachedPlan> {
-        self.make_plan_as(parsed, hints, false)
+        self.make_plan_as(parsed, hints, None, false)
     }
 
     fn make_plan_as(
         &self,
         parsed: &ParsedStatement,
         hints: &[Option<DataType>],
+        variables: Option<&Variables>,
         unchecked: bool,
     ) -> Result<CachedPlan> {
         let (catalog, environment) = (self.context.catalog()?, self.context.environment());
@@ -80,6 +97,7 @@ impl Runner {
             search_path: &environment.search_path,
             eval: self.context.eval_context(),
             parameter_hints: hints,
+            variables: variables.map_or(VariableScope::None, VariableScope::Parameters),
             source: &parsed.source,
             row_estimate: Some(&|table| sizes.rows(table)),
             other_engine: self.other_engine(&engine),
@@ -109,6 +127,7 @@ impl Runner {
             search_path: &generic.dependencies.environment.search_path,
             eval: self.context.eval_context(),
             parameter_hints: &[],
+            variables: Default::default(),
             source: &parsed.source,
             row_estimate: Some(&|table| sizes.rows(table)),
             other_engine: self.other_engine(&engine),
@@ -132,7 +151,8 @@ impl Runner {
             Some(plan) => plan,
             None => {
                 let hints: Vec<_> = prepared.parameters.iter().copied().map(Some).collect();
-                let plan = Arc::new(self.make_plan_as(parsed, &hints, prepared.unchecked)?);
+                let plan =
+                    Arc::new(self.make_plan_as(parsed, &hints, prepared.variables.as_deref(), prepared.unchecked)?);
                 if plan.columns().as_deref().map(shape) != prepared.columns.as_deref().map(shape) {
                     return Ok(None);
                 }
@@ -205,6 +225,7 @@ impl Runner {
             search_path: &plan.dependencies.environment.search_path,
             eval: self.context.eval_context(),
             parameter_hints: &hints,
+            variables: prepared.variables.as_deref().map_or(VariableScope::None, VariableScope::Parameters),
             source: &parsed.source,
             row_estimate: Some(&|table| sizes.rows(table.newest())),
             other_engine: self.other_engine(&server.engine),

@@ -101,7 +101,7 @@ fn put(value: &Datum, data_type: DataType, out: &mut Vec<u8>) -> Result<()> {
         (_, Datum::Oid(value)) if super::column_width(data_type) == storage::row::ColumnWidth::Fixed(4) => {
             key::put_u32(out, *value);
         }
-        (B::Json | B::Xid | B::PgNodeTree | B::Record, _) => {
+        (B::Json | B::Xid | B::PgNodeTree | B::Refcursor | B::Record, _) => {
             let message = format!(
                 "data type {} has no default operator class for access method \"btree\"",
                 data_type.builtin_name()

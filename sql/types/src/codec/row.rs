@@ -193,6 +193,7 @@ pub fn decode_value(data_type: DataType, bytes: &[u8]) -> Result<Datum> {
         | BaseType::Name
         | BaseType::InternalChar
         | BaseType::PgNodeTree
+        | BaseType::Refcursor
         | BaseType::Jsonpath
         | BaseType::Unknown => Ok(Datum::Text(text(bytes)?.into())),
         BaseType::Bpchar => Ok(Datum::Bpchar(text(bytes)?.into())),

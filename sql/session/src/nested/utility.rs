@@ -1,0 +1,131 @@
+//! Utility statements as nested statements.
+
+use std::sync::Arc;
+
+use syntax::ast::{Ddl, ParsedStatement, Set, SetAction, Statement};
+
+use super::{Nested, NestedRows, NestedStatement, Parameters, Rows, Snapshot, not_volatile};
+use crate::binder::VariableValues;
+use crate::current_of::current_of;
+use crate::cursor::Fetching;
+use crate::error::{Result, SqlError, SqlState};
+use crate::portal::State;
+use crate::types::{Datum, Row};
+use crate::utility::{Utility, changes_transaction, result_columns};
+use crate::{Fetched, Scope};
+
+impl Nested<'_> {
+    /// Runs a statement without a plan.
+    pub(super) fn run_utility(&mut self, statement: &NestedStatement, values: &Arc<[Datum]>) -> Result<NestedRows> {
+        let (parsed, parameters) = (&statement.parsed, statement.parameters(values));
+        if matches!(self.snapshot, Snapshot::Caller(_)) {
+            return Err(not_volatile(&command_name(parsed)));
+        }
+        match &parsed.ast {
+            Statement::Set(set) if self.may_commit && changes_transaction(&set.action) => {
+                return self.run_in_session(parsed, parameters);
+            }
+            _ => self.note_started()?,
+        }
+        let runner = self.runner.clone();
+        let context = &runner.context;
+        match &parsed.ast {
+            Statement::Transaction(_) => {
+                return Err(SqlError::unsupported(format!("{} as a statement of a routine", command_name(parsed))));
+            }
+            Statement::Do(code) => self.inner(true).run_do(code, &parsed.source)?,
+            Statement::Call(_) => return Err(SqlError::unsupported("CALL")),
+            Statement::Ddl(ddl) => return self.run_ddl(ddl, parsed, parameters),
+            Statement::Lock(_)
+            | Statement::SetConstraints { .. }
+            | Statement::Listen(_)
+            | Statement::Unlisten(_)
+            | Statement::Notify { .. } => drop(runner.run_command(&parsed.ast)?),
+            Statement::Set(Set { local, action: SetAction::Setting { name, value } }) => {
+                let scope = if *local { Scope::Local } else { Scope::Session };
+                context.set_setting(name, context.setting_text(name, value)?.as_deref(), scope)?;
+                context.settings_changed();
+            }
+            Statement::Reset(name) => {
+                match name {
+                    None => context.settings.lock().reset_all(),
+                    Some(name) => context.set_setting(name, None, Scope::Session)?,
+                }
+                context.settings_changed();
+            }
+            Statement::Show(name) => {
+                return Ok(NestedRows::listed(result_columns(parsed)?, context.show(name.as_deref(), false)?));
+            }
+            Statement::Explain(explain) if crate::utility::explained_execute(explain).is_none() => {
+                let rows = runner.explain(explain, parsed, parameters, None)?;
+                return Ok(NestedRows::listed(result_columns(parsed)?, rows));
+            }
+            Statement::Declare(declare) => runner.declare_cursor(declare, parsed, parameters)?,
+            Statement::Fetch(fetch) => {
+                let cursor = context.cursors.require(&fetch.cursor.name)?;
+                let mut fetching = Fetching::of(&cursor, fetch.direction, fetch.moves)?;
+                if !fetch.moves {
+                    return Ok(NestedRows { columns: Some(cursor.columns.clone()), rows: Rows::Fetch(fetching) });
+                }
+                let (mut count, mut row) = (0, Row::new());
+                while fetching.next(&mut row)? {
+                    count += 1;
+                }
+                return Ok(NestedRows::done(Some(count)));
+            }
+            Statement::Close(Some(name)) => context.cursors.close(&name.name)?,
+            Statement::Close(None) => context.cursors.retain(|cursor| cursor.is_pinned()),
+            Statement::Dml(dml) if let Some(cursor) = current_of(dml) => {
+                let prepared = runner.prepare_current_of(&cursor.name, dml, parsed, parameters)?;
+                let plan = runner.locked_plan(&prepared, values)?;
+                return Ok(NestedRows { columns: prepared.columns.clone(), rows: self.start(&plan, values.clone())? });
+            }
+            Statement::Unsupported(statement) => return Err(statement.error()),
+            _ => return self.run_in_session(parsed, parameters),
+        }
+        Ok(NestedRows::done(None))
+    }
+
+    fn run_ddl(&self, statement: &Ddl, parsed: &ParsedStatement, parameters: Parameters<'_>) -> Result<NestedRows> {
+        if let Some(command) = ddl::forbidden_in_block(statement) {
+            let message = format!("{command} cannot be executed from a function");
+            return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
+        }
+        let Parameters { values, types, variables } = parameters;
+        let variables = variables.map(|variables| VariableValues { variables, types, values, source: &parsed.source });
+        let tag = self.runner.with_ddl(|context| ddl::execute_with(statement, variables, context))?;
+        Ok(NestedRows::done(row_count(&tag.0)))
+    }
+
+    /// Runs a statement that needs the session's prepared statements or its transaction block.
+    fn run_in_session(&mut self, parsed: &ParsedStatement, parameters: Parameters<'_>) -> Result<NestedRows> {
+        let Some(session) = &mut self.session else {
+            return Err(SqlError::unsupported(format!("this form of {} in a function", command_name(parsed))));
+        };
+        let parsed = ParsedStatement { in_implicit_block: true, ..parsed.clone() };
+        let columns = session.utility_columns(&parsed)?;
+        match session.run_utility(&parsed, parameters.values, parameters.types)? {
+            Utility::Fetched(Fetched::Complete(tag)) => Ok(NestedRows::done(row_count(&tag))),
+            Utility::Rows { rows, .. } => Ok(NestedRows::listed(columns, rows)),
+            Utility::Running(State::Running(running)) => Ok(NestedRows::of(columns, running.into_parts().0)),
+            Utility::Running(State::Export(mut export)) => Ok(NestedRows::done(row_count(&export.run()?))),
+            Utility::Fetched(_) | Utility::Running(_) => {
+                session.copy_in = None;
+                Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot COPY to/from client in PL/pgSQL"))
+            }
+        }
+    }
+}
+
+/// The number at the end of a command tag.
+fn row_count(tag: &str) -> Option<u64> {
+    tag.rsplit(' ').next()?.parse().ok()
+}
+
+/// The name of a statement's command, for messages.
+fn command_name(parsed: &ParsedStatement) -> String {
+    match &parsed.ast {
+        Statement::Ddl(statement) => statement.tag().to_string(),
+        _ => parsed.text.split(|c: char| !c.is_ascii_alphabetic()).next().unwrap_or_default().to_ascii_uppercase(),
+    }
+}
