@@ -9,8 +9,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use sql::catalog::Table;
 use sql::error::Result;
-use sql::store::{IsolationLevel, Leaf, Statement, Store, TransactionOptions};
-use storage::{Lsn, TreeId};
+use sql::store::{Leaf, Statement, Store, changed_ranges, snapshot_reader};
+use storage::Lsn;
 
 use crate::copy::TableCopy;
 use crate::segment::Range;
@@ -38,13 +38,11 @@ impl Version {
         }
         let before = match &self.leaves {
             Some(leaves) => leaves.clone(),
-            None => Arc::new(leaves_at(store, table.tree, self.at)?),
+            None => Arc::new(snapshot_reader(store, self.at)?.leaves(table.tree)?),
         };
         let now = Arc::new(statement.leaves(table.tree)?);
-        let ranges: Vec<Range> = changed_ranges(&before, &now, after)
-            .into_iter()
-            .map(|(lower, upper)| (Bound::Included(lower), upper.map_or(Bound::Unbounded, Bound::Excluded)))
-            .collect();
+        let ranges: Vec<Range> =
+            changed_ranges(&before, &now, after).into_iter().map(|range| (range.lower, range.upper)).collect();
         Ok(Version { copy: self.copy.patched((statement, table), &ranges)?, at, leaves: Some(now) })
     }
 }
@@ -54,77 +52,4 @@ pub(crate) fn ranges_of(mut keys: Vec<Bytes>) -> Vec<Range> {
     keys.sort_unstable();
     keys.dedup();
     keys.into_iter().map(|key| (Bound::Included(key.clone()), Bound::Included(key))).collect()
-}
-
-/// The leaves that a tree had at an LSN. 72000 when history does not reach so far.
-fn leaves_at(store: &dyn Store, tree: TreeId, lsn: Lsn) -> Result<Vec<Leaf>> {
-    let options = TransactionOptions { isolation: IsolationLevel::RepeatableRead, read_only: true };
-    let transaction = store.begin(options, Arc::default())?;
-    let leaves = transaction.read_at(lsn).and_then(|()| transaction.begin_query()?.leaves(tree));
-    transaction.rollback();
-    leaves
-}
-
-/// The ranges of keys whose rows may differ between two snapshots, by their leaves: a leaf that both have with the same keys and that has
-/// not changed since the earlier one, `since`, is the same.
-fn changed_ranges(before: &[Leaf], now: &[Leaf], since: Lsn) -> Vec<(Bytes, Option<Bytes>)> {
-    fn upper(leaves: &[Leaf], at: usize) -> Option<&[u8]> {
-        leaves.get(at + 1).map(|next| &*next.lower)
-    }
-    let mut ranges: Vec<(Bytes, Option<Bytes>)> = Vec::new();
-    let mut known = 0;
-    for (at, leaf) in now.iter().enumerate() {
-        while before.get(known).is_some_and(|known| known.lower < leaf.lower) {
-            known += 1;
-        }
-        let is_same = before.get(known).is_some_and(|known| known.lower == leaf.lower && known.page == leaf.page)
-            && upper(before, known) == upper(now, at)
-            && leaf.last_change <= since;
-        if is_same {
-            continue;
-        }
-        let (lower, upper) = (Bytes::copy_from_slice(&leaf.lower), upper(now, at).map(Bytes::copy_from_slice));
-        match ranges.last_mut() {
-            Some((_, end)) if end.as_ref() == Some(&lower) => *end = upper,
-            _ => ranges.push((lower, upper)),
-        }
-    }
-    if now.is_empty() {
-        ranges.push((Bytes::new(), None));
-    }
-    ranges
-}
-
-#[cfg(test)]
-mod tests {
-    use storage::PageNo;
-
-    use super::*;
-
-    fn leaf(page: u64, lower: &str, last_change: u64) -> Leaf {
-        Leaf { page: PageNo(page), lower: lower.as_bytes().into(), last_change: Lsn(last_change) }
-    }
-
-    fn between(before: &[Leaf], now: &[Leaf]) -> Vec<(String, String)> {
-        let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).expect("text");
-        let ranges = changed_ranges(before, now, Lsn(10)).into_iter();
-        ranges.map(|(lower, upper)| (text(&lower), upper.map_or("end".to_owned(), |upper| text(&upper)))).collect()
-    }
-
-    #[test]
-    fn rows_are_read_again_where_leaves_changed_split_merged_or_moved() {
-        let range = |lower: &str, upper: &str| (lower.to_owned(), upper.to_owned());
-        let before = [leaf(1, "", 5), leaf(2, "d", 5), leaf(3, "g", 5), leaf(4, "m", 5)];
-        assert_eq!(between(&before, &before), []);
-        let changed = [leaf(1, "", 5), leaf(2, "d", 11), leaf(3, "g", 12), leaf(4, "m", 10)];
-        assert_eq!(between(&before, &changed), [range("d", "m")]);
-        let split = [leaf(1, "", 5), leaf(2, "d", 11), leaf(9, "e", 11), leaf(3, "g", 5), leaf(4, "m", 5)];
-        assert_eq!(between(&before, &split), [range("d", "g")]);
-        let emptied = [leaf(1, "", 5), leaf(2, "d", 5), leaf(4, "m", 5)];
-        assert_eq!(between(&before, &emptied), [range("d", "m")], "the leaf before has its keys");
-        let moved = [leaf(1, "", 5), leaf(2, "d", 5), leaf(3, "g", 5), leaf(8, "m", 5)];
-        assert_eq!(between(&before, &moved), [range("m", "end")]);
-        assert_eq!(between(&before, &[]), [range("", "end")], "the table did not exist");
-        assert_eq!(between(&[], &before), [range("", "end")]);
-    }
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use base::error::{SqlError, SqlState};
 use hashbrown::{HashMap, HashSet};
 
-use super::table::{Lock, LockTable, Waiter};
+use super::table::{Lock, LockTable, WaitKind, Waiter};
 use super::{LockModes, LockName, OwnerId};
 
 /// One edge of the graph: `waiter` wants `name` in `modes`, and `blocker` is in the way.
@@ -67,14 +67,10 @@ fn search<'t>(
 ) -> bool {
     let Some((name, waiter)) = waits.get(&from) else { return false };
     let Some(lock) = lock_of(*name) else { return false };
-    let holders =
-        lock.holders.iter().filter(|(owner, held)| !owner.is_same_session(from) && held.conflicts_with(waiter.modes));
-    let earlier = lock.queue.iter().flat_map(|queue| queue.iter());
-    let earlier = earlier.take_while(|queued| !Arc::ptr_eq(queued, waiter));
-    let earlier = earlier.filter(|queued| queued.modes.conflicts_with(waiter.modes));
-    let blockers = holders.map(|(owner, _)| *owner).chain(earlier.map(|queued| queued.owner));
-    let blockers: Vec<OwnerId> = blockers.map(OwnerId::session).collect();
-    for blocker in blockers {
+    if matches!(waiter.kind, WaitKind::Bounded(_)) {
+        return false;
+    }
+    for blocker in lock.blockers(waiter) {
         path.push(Edge { waiter: from, name: *name, modes: waiter.modes, blocker });
         if blocker == goal {
             return true;

@@ -1,5 +1,7 @@
 //! What `pg_locks` shows.
 
+use std::sync::Arc;
+
 use base::store::LockStatus;
 
 use super::LockName;
@@ -45,16 +47,10 @@ fn add(name: LockName, lock: &Lock, found: &mut Vec<LockStatus>) {
     }
 }
 
-/// Holders and earlier waiters whose mode conflicts with the waiter's.
-fn blockers(lock: &Lock, waiter: &Waiter) -> Vec<u32> {
-    let queue = lock.queue.iter().flat_map(|queue| queue.iter());
-    let earlier =
-        queue.take_while(|queued| !std::ptr::eq(&***queued, waiter)).map(|queued| (queued.owner, queued.modes));
-    let others = lock.holders.iter().copied().chain(earlier);
-    let in_the_way = others
-        .filter(|(owner, modes)| !owner.is_same_session(waiter.owner) && modes.conflicts_with(waiter.modes))
-        .filter_map(|(owner, _)| owner.process());
-    let mut processes: Vec<u32> = in_the_way.collect();
+/// The processes that a waiter waits for.
+fn blockers(lock: &Lock, waiter: &Arc<Waiter>) -> Vec<u32> {
+    let others = lock.blockers(waiter).into_iter().filter(|owner| !owner.is_same_session(waiter.owner));
+    let mut processes: Vec<u32> = others.filter_map(|owner| owner.process()).collect();
     processes.sort_unstable();
     processes.dedup();
     processes

@@ -57,11 +57,31 @@ pub(super) struct Lock {
 pub(super) struct Waiter {
     pub(super) owner: OwnerId,
     pub(super) modes: LockModes,
+    pub(super) kind: WaitKind,
     granted: Mutex<bool>,
     wake: Condvar,
 }
 
+/// The ways to wait for a lock.
+pub(super) enum WaitKind {
+    /// In the queue, until the lock is granted.
+    Queued,
+    /// In the queue, for at most this long. Such a wait is no part of a deadlock.
+    Bounded(Duration),
+    /// Beside the queue, until these holders have gone. No lock is granted.
+    ForHolders(Mutex<Vec<OwnerId>>),
+}
+
 impl Waiter {
+    fn new(owner: OwnerId, modes: LockModes, kind: WaitKind) -> Arc<Self> {
+        Arc::new(Self { owner, modes, kind, granted: Mutex::new(false), wake: Condvar::new() })
+    }
+
+    /// Whether a later request must wait behind it.
+    pub(super) fn holds_up(&self, modes: LockModes) -> bool {
+        self.modes.conflicts_with(modes) && !matches!(self.kind, WaitKind::ForHolders(_))
+    }
+
     fn grant(&self) {
         *self.granted.lock() = true;
         self.wake.notify_one();
@@ -81,8 +101,24 @@ impl Lock {
         self.holders.iter().any(|(holder, _)| holder.is_same_session(owner))
     }
 
+    /// The sessions that a waiter waits for.
+    pub(super) fn blockers(&self, waiter: &Arc<Waiter>) -> Vec<OwnerId> {
+        if let WaitKind::ForHolders(holders) = &waiter.kind {
+            return holders.lock().iter().map(|holder| holder.session()).collect();
+        }
+        let earlier = self.queue.iter().flat_map(|queue| queue.iter());
+        let earlier = earlier.take_while(|queued| !Arc::ptr_eq(queued, waiter));
+        let earlier = earlier.filter(|queued| queued.holds_up(waiter.modes)).map(|queued| queued.owner);
+        self.conflicting_holders(waiter.owner, waiter.modes).chain(earlier).map(OwnerId::session).collect()
+    }
+
+    fn conflicting_holders(&self, owner: OwnerId, modes: LockModes) -> impl Iterator<Item = OwnerId> {
+        let others = self.holders.iter().filter(move |(holder, _)| !holder.is_same_session(owner));
+        others.filter(move |(_, held)| held.conflicts_with(modes)).map(|(holder, _)| *holder)
+    }
+
     fn queue_admits(&self, modes: LockModes) -> bool {
-        self.queue.iter().flat_map(|queue| queue.iter()).all(|waiter| !waiter.modes.conflicts_with(modes))
+        self.queue.iter().flat_map(|queue| queue.iter()).all(|waiter| !waiter.holds_up(modes))
     }
 
     /// True when the owner had not held it before.
@@ -104,10 +140,20 @@ impl Lock {
         let Some(mut queue) = self.queue.take() else { return };
         let mut still_waiting = VecDeque::new();
         for waiter in queue.drain(..) {
-            let overtakes = !name.is_row()
-                && still_waiting.iter().any(|earlier: &Arc<Waiter>| earlier.modes.conflicts_with(waiter.modes));
-            if !overtakes && self.holders_admit(waiter.owner, waiter.modes) {
-                self.hold(waiter.owner, waiter.modes);
+            let is_over = if let WaitKind::ForHolders(holders) = &waiter.kind {
+                let mut holders = holders.lock();
+                holders.retain(|holder| self.held_by(*holder).conflicts_with(waiter.modes));
+                holders.is_empty()
+            } else {
+                let overtakes =
+                    !name.is_row() && still_waiting.iter().any(|earlier: &Arc<Waiter>| earlier.holds_up(waiter.modes));
+                let is_granted = !overtakes && self.holders_admit(waiter.owner, waiter.modes);
+                if is_granted {
+                    self.hold(waiter.owner, waiter.modes);
+                }
+                is_granted
+            };
+            if is_over {
                 waits.lock().remove(&waiter.owner.session());
                 waiter.grant();
             } else {
@@ -228,7 +274,7 @@ impl LockTable {
                 WaitPolicy::Error => return Err(not_available(name)),
                 WaitPolicy::Block => {}
             }
-            let waiter = Arc::new(Waiter { owner, modes, granted: Mutex::new(false), wake: Condvar::new() });
+            let waiter = Waiter::new(owner, modes, WaitKind::Queued);
             let queue = lock.queue.get_or_insert_with(Box::default);
             if lock.holders.iter().any(|(holder, _)| holder.is_same_session(owner)) {
                 queue.push_front(waiter.clone());
@@ -242,6 +288,59 @@ impl LockTable {
         self.waited.fetch_add(1, Ordering::Relaxed);
         blocking(|| self.wait(name, &waiter, interrupt))?;
         Ok(Ok(if held_before == LockModes::NONE { Acquired::New } else { Acquired::Raised(held_before) }))
+    }
+
+    /// Takes a table's lock if that is possible within `patience`.
+    pub(crate) fn acquire_within(
+        &self,
+        owner: OwnerId,
+        name: LockName,
+        modes: LockModes,
+        patience: Duration,
+        interrupt: &Interrupt,
+    ) -> Result<bool> {
+        let waited = self.enqueue_and_wait(name, interrupt, |_| Waiter::new(owner, modes, WaitKind::Bounded(patience)));
+        match waited {
+            Err(error) if error.state() == SqlState::LOCK_NOT_AVAILABLE => Ok(false),
+            other => other.map(|()| true),
+        }
+    }
+
+    /// Waits until the present holders of a table's lock no longer conflict with `modes`. Errors as for [`LockTable::acquire`].
+    pub(crate) fn wait_for_holders(
+        &self,
+        owner: OwnerId,
+        name: LockName,
+        modes: LockModes,
+        interrupt: &Interrupt,
+    ) -> Result<()> {
+        self.enqueue_and_wait(name, interrupt, |lock| {
+            let holders = Mutex::new(lock.conflicting_holders(owner, modes).collect());
+            Waiter::new(owner, modes, WaitKind::ForHolders(holders))
+        })
+    }
+
+    fn enqueue_and_wait(
+        &self,
+        name: LockName,
+        interrupt: &Interrupt,
+        waiter: impl FnOnce(&Lock) -> Arc<Waiter>,
+    ) -> Result<()> {
+        let waiter = {
+            let mut shard = self.shard(name).lock();
+            let lock = shard.entry(name).or_default();
+            let waiter = waiter(lock);
+            let is_holder = lock.is_held_by_session_of(waiter.owner);
+            let queue = lock.queue.get_or_insert_with(Box::default);
+            queue.insert(if is_holder { 0 } else { queue.len() }, waiter.clone());
+            self.waits.lock().insert(waiter.owner.session(), (name, waiter.clone()));
+            lock.grant_waiters(name, &self.waits);
+            if lock.holders.is_empty() {
+                shard.remove(&name);
+            }
+            waiter
+        };
+        blocking(|| self.wait(name, &waiter, interrupt))
     }
 
     fn wait(&self, name: LockName, waiter: &Arc<Waiter>, interrupt: &Interrupt) -> Result<()> {
@@ -258,9 +357,10 @@ impl LockTable {
 
     fn wait_with_waker(&self, name: LockName, waiter: &Arc<Waiter>, interrupt: &Interrupt) -> Result<()> {
         let began = Instant::now();
-        let gives_up = match interrupt.lock_timeout_ms() {
-            0 => None,
-            timeout_ms => Some(began + Duration::from_millis(timeout_ms)),
+        let gives_up = match (&waiter.kind, interrupt.lock_timeout_ms()) {
+            (WaitKind::Bounded(patience), _) => Some(began + *patience),
+            (_, 0) => None,
+            (_, timeout_ms) => Some(began + Duration::from_millis(timeout_ms)),
         };
         let mut next_check = began + Duration::from_millis(interrupt.deadlock_timeout_ms());
         loop {

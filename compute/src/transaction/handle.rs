@@ -7,6 +7,7 @@ mod statement;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use base::error::{Result, SqlError, SqlState};
 use base::store::{
@@ -111,6 +112,7 @@ impl State {
         TreesMark {
             created: self.trees.created.len(),
             dropped: self.trees.dropped.len(),
+            adopted: self.trees.adopted.len(),
             loads: self.loads,
             moves: self.moves.mark(),
             no_op_updates: self.no_op_updates.mark(),
@@ -167,6 +169,21 @@ impl EngineTransaction {
         }
     }
 
+    /// Makes a granted table lock the transaction's, unless that has ended while it waited.
+    #[inline]
+    fn keep_table_lock(&self, table: u64, modes: LockModes) -> Result<bool> {
+        let name = LockName::table(table);
+        self.build_on(name, modes);
+        let mut state = self.shared.state.lock();
+        if state.finished {
+            drop(state);
+            self.engine.locks.release(self.owner, [name]);
+            return Err(over());
+        }
+        state.locks.add_table(table, modes);
+        Ok(true)
+    }
+
     /// What this transaction builds on, as long as that is not durable.
     fn undurable(&self) -> Option<Lsn> {
         let lsn = Lsn(self.builds_on.load(Ordering::Acquire));
@@ -186,6 +203,7 @@ impl EngineTransaction {
         // A cancel must not leave it half done.
         let _whole = crate::blocking::shielded();
         state.trees.dropped.truncate(mark.dropped);
+        self.engine.reclaim_later(state.trees.abandon_adopted(mark.adopted));
         state.moves.rollback_to(mark.moves);
         state.no_op_updates.rollback_to(mark.no_op_updates);
         let gone: Vec<OwnTree> = state.trees.created.drain(mark.created.min(state.trees.created.len())..).collect();
@@ -234,6 +252,7 @@ impl EngineTransaction {
         }
         self.finish(state, None);
         state.trees.dropped.clear();
+        self.engine.reclaim_later(state.trees.abandon_adopted(0));
         for own in std::mem::take(&mut state.trees.created) {
             self.engine.reclaim_later(own.pending_free());
         }
@@ -257,6 +276,14 @@ impl EngineTransaction {
             }
             attached.push(own.tree);
             rows.extend(own.pending_free().map(|row| (Box::from(&row.key()[..]), Write::Delete)));
+            if own.is_provisional {
+                let row = PendingFree::Dropped { tree: own.tree };
+                rows.insert(Box::from(&row.key()[..]), Write::Put(Bytes::from(row.value())));
+            }
+        }
+        for tree in std::mem::take(&mut state.trees.adopted) {
+            attached.push(tree);
+            rows.insert(Box::from(&PendingFree::Dropped { tree }.key()[..]), Write::Delete);
         }
         for tree in dropped {
             if reclaim.iter().any(|row| matches!(row, PendingFree::Run { first, .. } if *first == tree.0)) {
@@ -453,15 +480,18 @@ impl Transaction for EngineTransaction {
         if acquired == Acquired::Skipped {
             return Ok(false);
         }
-        self.build_on(name, modes);
-        let mut state = self.shared.state.lock();
-        if state.finished {
-            drop(state);
-            self.engine.locks.release(self.owner, [name]);
-            return Err(over());
-        }
-        state.locks.add_table(table, modes);
-        Ok(true)
+        self.keep_table_lock(table, modes)
+    }
+
+    fn lock_table_within(&self, table: u64, mode: TableLockMode, patience_ms: u64) -> Result<bool> {
+        let (name, modes, patience) = (LockName::table(table), LockModes::of(mode), Duration::from_millis(patience_ms));
+        let is_granted = self.engine.locks.acquire_within(self.owner, name, modes, patience, &self.shared.interrupt)?;
+        Ok(is_granted && self.keep_table_lock(table, modes)?)
+    }
+
+    fn wait_for_lockers(&self, table: u64, mode: TableLockMode) -> Result<()> {
+        let (name, modes) = (LockName::table(table), LockModes::of(mode));
+        self.engine.locks.wait_for_holders(self.owner, name, modes, &self.shared.interrupt)
     }
 
     fn claim_absent(&self, tree: TreeId, keys: &[&[u8]]) -> Result<bool> {
@@ -496,14 +526,34 @@ impl Transaction for EngineTransaction {
         self.check_writable()?;
         let tree = self.engine.sequencer.create_tree()?;
         let mut state = self.shared.state.lock();
-        let own =
-            OwnTree { tree, load: None, loaded: None, loaded_at: 0, runs: vec![PageRun { first: tree.0, pages: 1 }] };
+        let own = OwnTree {
+            tree,
+            load: None,
+            loaded: None,
+            loaded_at: 0,
+            is_provisional: false,
+            runs: vec![PageRun { first: tree.0, pages: 1 }],
+        };
         if state.finished {
             self.engine.reclaim_later(own.pending_free());
             return Err(over());
         }
         state.trees.created.push(own);
         Ok(tree)
+    }
+
+    fn make_provisional(&self, tree: TreeId) {
+        self.shared.with_own(tree, |own| own.is_provisional = true);
+    }
+
+    fn adopt_tree(&self, tree: TreeId) -> Result<()> {
+        let mut state = self.shared.state.lock();
+        if state.finished {
+            self.engine.reclaim_later([PendingFree::Dropped { tree }]);
+            return Err(over());
+        }
+        state.trees.adopted.push(tree);
+        Ok(())
     }
 
     fn drop_tree(&self, tree: TreeId) -> Result<()> {
@@ -560,12 +610,14 @@ impl Transaction for EngineTransaction {
         if state.finished {
             return Err(over());
         }
-        if state.overlay.is_empty() && state.trees.created.is_empty() && state.trees.dropped.is_empty() {
+        let Trees { created, dropped, adopted } = &state.trees;
+        if state.overlay.is_empty() && created.is_empty() && dropped.is_empty() && adopted.is_empty() {
             self.finish(&mut state, None);
             // What it was shown under locks must last, too.
             return Ok(self.undurable());
         }
-        let runs: Vec<PendingFree> = state.trees.created.iter().flat_map(OwnTree::pending_free).collect();
+        let mut runs: Vec<PendingFree> = created.iter().flat_map(OwnTree::pending_free).collect();
+        runs.extend(adopted.iter().map(|tree| PendingFree::Dropped { tree: *tree }));
         let (commit, reclaim) = self.assemble(&mut state);
         if commit.trees.is_empty() {
             self.finish(&mut state, None);

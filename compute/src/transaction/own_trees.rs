@@ -10,6 +10,8 @@ use crate::sequencer::PageRun;
 pub(super) struct Trees {
     pub(super) created: Vec<OwnTree>,
     pub(super) dropped: Vec<TreeId>,
+    /// Provisional trees of earlier commits. The tree of pending frees names them as dropped until this transaction commits.
+    pub(super) adopted: Vec<TreeId>,
 }
 
 /// Where [`Trees`] stood, how many loads had begun and how many rows had moved.
@@ -17,6 +19,7 @@ pub(super) struct Trees {
 pub(super) struct TreesMark {
     pub(super) created: usize,
     pub(super) dropped: usize,
+    pub(super) adopted: usize,
     pub(super) loads: u64,
     pub(super) moves: usize,
     pub(super) no_op_updates: usize,
@@ -31,11 +34,18 @@ pub(super) struct OwnTree {
     pub(super) loaded: Option<Lsn>,
     /// The transaction's sequence number at the end of the load: only later statements see its rows.
     pub(super) loaded_at: u64,
+    /// The commit leaves it in the tree of pending frees.
+    pub(super) is_provisional: bool,
     /// The page numbers that are its own; the first run is the root's.
     pub(super) runs: Vec<PageRun>,
 }
 
 impl Trees {
+    /// Gives up the trees adopted after the first `kept`, and returns their rows in the tree of pending frees.
+    pub(super) fn abandon_adopted(&mut self, kept: usize) -> impl Iterator<Item = PendingFree> {
+        self.adopted.drain(kept.min(self.adopted.len())..).map(|tree| PendingFree::Dropped { tree })
+    }
+
     pub(super) fn own(&self, tree: TreeId) -> Option<&OwnTree> {
         self.created.iter().find(|own| own.tree == tree)
     }

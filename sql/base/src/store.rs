@@ -9,6 +9,7 @@
 //! A transaction's writes are private until it commits. Rows are read and written through its statements ([`Statement`]), each of
 //! which has a snapshot of its own.
 
+mod differences;
 mod statement;
 
 use std::ops::Bound;
@@ -21,6 +22,7 @@ use storage::{Lsn, PageNo, TreeId};
 use crate::catalog_history::CatalogDelta;
 use crate::error::{Result, SqlError};
 
+pub use self::differences::{changed_ranges, snapshot_reader};
 pub use self::statement::{OpenStatement, Statement, StatementId, StatementMode, StatementOutcome, Statements};
 
 /// SQL isolation levels.
@@ -294,6 +296,11 @@ pub trait Transaction: Statements + Send + Sync {
     /// Locks a table (by any stable 64-bit name: its oid) until the transaction ends. False only with
     /// [`WaitPolicy::Skip`].
     fn lock_table(&self, table: u64, mode: TableLockMode, wait: WaitPolicy) -> Result<bool>;
+    /// [`Transaction::lock_table`] that leaves the queue and returns false after `patience_ms`. It never causes a deadlock.
+    fn lock_table_within(&self, table: u64, mode: TableLockMode, patience_ms: u64) -> Result<bool>;
+    /// Waits until the transactions that hold a table's lock in conflict with `mode` now have released it. Takes no lock, and holds up no
+    /// other request. Errors as for [`WaitPolicy::Block`].
+    fn wait_for_lockers(&self, table: u64, mode: TableLockMode) -> Result<()>;
 
     /// Locks the keys of rows to be inserted, as [`Transaction::lock_key`] does, and returns whether nothing stands at
     /// any of them now, be it committed or written here. `keys` ascend strictly. After `false` any part of them may be
@@ -313,6 +320,11 @@ pub trait Transaction: Statements + Send + Sync {
 
     /// A new empty tree, which exists for others once this transaction commits.
     fn create_tree(&self) -> Result<TreeId>;
+    /// Marks a tree that this transaction created as provisional. After the commit other transactions can write to it, but the next primary
+    /// frees it unless a transaction that [adopts](Transaction::adopt_tree) it has committed.
+    fn make_provisional(&self, tree: TreeId);
+    /// Takes over a committed provisional tree. It becomes an ordinary tree at commit, and is freed by a rollback.
+    fn adopt_tree(&self, tree: TreeId) -> Result<()>;
     /// Drops a tree at commit; its pages are given back afterwards, in the background.
     fn drop_tree(&self, tree: TreeId) -> Result<()>;
     /// Whether this transaction created the tree, so that no other transaction can see it.

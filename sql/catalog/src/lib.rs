@@ -36,6 +36,7 @@ mod pinned;
 mod policy;
 mod predefined;
 mod privilege_functions;
+pub mod progress;
 mod relation;
 mod rights;
 mod routine;

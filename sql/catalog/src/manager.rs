@@ -20,6 +20,7 @@ use super::counter::{OidAllocator, TransactionNumbers};
 use super::object::{Object, ObjectKey, ObjectKind, UNBOUND_VERSION, decode_row};
 use super::older_snapshot::SnapshotTables;
 use super::pinned::PinnedCatalog;
+use super::progress::IndexBuilds;
 use super::sequence::Sequences;
 use super::{BOOTSTRAP_ROLE_OID, Catalog, Database, Oid, Role, Schema, TEMPORARY_SCHEMA_PREFIX};
 use crate::error::{Result, SqlError, SqlState};
@@ -38,6 +39,7 @@ pub struct CatalogManager {
     oids: OidAllocator,
     sequences: Sequences,
     transactions: TransactionNumbers,
+    index_builds: IndexBuilds,
 }
 
 /// What a transaction has changed in the catalog so far: rows of the catalog tree, in order. The session
@@ -126,6 +128,7 @@ impl CatalogManager {
             oids: OidAllocator::new(),
             sequences: Sequences::new(),
             transactions: TransactionNumbers::default(),
+            index_builds: IndexBuilds::default(),
             cached: Mutex::default(),
             store,
         })
@@ -134,6 +137,11 @@ impl CatalogManager {
     /// The store.
     pub fn store(&self) -> &Arc<dyn Store> {
         &self.store
+    }
+
+    /// The index builds that are running.
+    pub fn index_builds(&self) -> &IndexBuilds {
+        &self.index_builds
     }
 
     /// Sequences' shared state.

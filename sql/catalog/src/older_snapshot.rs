@@ -23,7 +23,7 @@ use storage::Lsn;
 use super::object::{Object, ObjectKey, ObjectKind, decode_row};
 use super::{Catalog, CatalogChanges, CatalogManager, Index, Oid, Table};
 use crate::error::{Result, SqlError, SqlState};
-use crate::store::{self, Direction, IsolationLevel, KeyRange, Store, Transaction, TransactionOptions};
+use crate::store::{self, Direction, KeyRange, Store, Transaction, snapshot_reader};
 
 /// The descriptors that a transaction has compared with its snapshot, with the results.
 pub(super) type SnapshotTables = HashMap<Oid, (Arc<Table>, Visibility)>;
@@ -98,7 +98,7 @@ impl CatalogManager {
         let snapshot = transaction.transaction_snapshot()?.filter(|_| !transaction.is_own_tree(view.tree));
         let Some(snapshot) = snapshot else { return Ok(()) };
         let store = &**self.store();
-        let (past, present) = (reader(store, snapshot)?, reader(store, store.durable_lsn())?);
+        let (past, present) = (snapshot_reader(store, snapshot)?, snapshot_reader(store, store.durable_lsn())?);
         let mut then = past.scan(view.tree, KeyRange::ALL, Direction::Forward)?;
         let mut now = present.scan(view.tree, KeyRange::ALL, Direction::Forward)?;
         loop {
@@ -142,7 +142,7 @@ impl Comparison<'_> {
 
     fn compare(&self, now: &Arc<Table>) -> Result<Visibility> {
         let is_own = |tree| self.transaction.is_own_tree(tree);
-        let past = reader(self.store, self.snapshot)?;
+        let past = snapshot_reader(self.store, self.snapshot)?;
         // An index that the transaction has built has entries for rows that it does not see.
         let empty = || Visibility::Empty(Arc::new(with_indexes(now, |index| !is_own(index.tree()))));
         let then = match self.descriptor(now.oid, &past)? {
@@ -172,7 +172,7 @@ impl Comparison<'_> {
 
     /// Whether no commit has changed a table's rows since the snapshot. The transaction's DDL has locked out writers.
     fn is_unchanged(&self, then: &Table, past: &store::Statement) -> Result<bool> {
-        let present = reader(self.store, self.store.durable_lsn())?;
+        let present = snapshot_reader(self.store, self.store.durable_lsn())?;
         if self.descriptor(then.oid, &present)?.is_none_or(|committed| committed.tree != then.tree) {
             return Ok(false);
         }
@@ -189,14 +189,6 @@ impl Comparison<'_> {
             _ => None,
         })
     }
-}
-
-/// A statement that reads committed rows at an LSN.
-fn reader(store: &dyn Store, at: Lsn) -> Result<store::OpenStatement> {
-    let options = TransactionOptions { isolation: IsolationLevel::RepeatableRead, read_only: true };
-    let reader = store.begin(options, Arc::default())?;
-    reader.read_at(at)?;
-    reader.begin_query()
 }
 
 /// A copy of a descriptor in which only some indexes may be read.

@@ -9,9 +9,10 @@ use super::create_table::column_type;
 use super::drop::Target;
 
 use super::options::{self, OptionTarget};
+use super::relabel::{same_instants, same_values};
 use super::sequence::{Clauses, SequenceSpec};
 use super::transaction::DdlTransaction;
-use crate::catalog::{Column, Identity, Oid, Table};
+use crate::catalog::{Column, Identity, Index, Oid, Table};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
 use crate::store::TableLockMode;
@@ -196,7 +197,8 @@ impl DdlTransaction<'_> {
         for check in &table.checks {
             self.check_condition(&check.expression, &table)?;
         }
-        if using.is_none() && same_values(column.data_type, target) {
+        let keeps_values = using.is_none_or(|expr| expr.as_name().is_some_and(|name| name.name == column.name));
+        if keeps_values && same_values(column.data_type, target) {
             return self.put_table(table);
         }
         // Both sides of a foreign key must still compare, and have the same values.
@@ -229,8 +231,22 @@ impl DdlTransaction<'_> {
             }
         };
         let computed = self.bind(&value, Some(old), Some(target))?;
-        table.columns[at].missing = Datum::Null;
-        self.rewrite_computed(old, table, vec![(at, computed)])?;
+        let is_computed = |index: &Arc<Index>| index.definitions().any(|definition| definition.reads(at));
+        if keeps_values
+            && same_instants(column.data_type, target, self.context.eval)
+            && !old.indexes.iter().any(is_computed)
+        {
+            table.columns[at].missing = match (&column.missing, target.base) {
+                (Datum::Timestamp(value), BaseType::Timestamptz) => Datum::Timestamptz(*value),
+                (Datum::Timestamptz(value), BaseType::Timestamp) => Datum::Timestamp(*value),
+                _ => Datum::Null,
+            };
+            self.put_table(table)?;
+            self.next_step_at_newest()?;
+        } else {
+            table.columns[at].missing = Datum::Null;
+            self.rewrite_computed(old, table, vec![(at, computed)])?;
+        }
         let table = table_of(self, old.oid)?;
         for check in table.checks.iter().filter(|check| !check.not_valid) {
             if check.expression.reads(at) {
@@ -269,20 +285,4 @@ fn refuse_identity(table: &Table, at: usize) -> Result<()> {
         _ => return Ok(()),
     };
     Err(SqlError::new(SqlState::SYNTAX_ERROR, column_is(table, at, what)))
-}
-
-/// Whether every value of one type is the same value, stored the same way, of the other.
-fn same_values(from: DataType, to: DataType) -> bool {
-    let text = |base| matches!(base, BaseType::Text | BaseType::Varchar);
-    if from == to {
-        return true;
-    }
-    // A domain has rules to look at.
-    if from.array || to.array || to.is_domain() {
-        return false;
-    }
-    if text(from.base) && text(to.base) {
-        return to.modifier < 0 || (from.modifier >= 0 && from.modifier <= to.modifier);
-    }
-    from.same_type(to) && to.modifier < 0 && from.base != BaseType::Bpchar
 }

@@ -12,7 +12,11 @@ use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
 
 fn locked(work: &mut DdlTransaction<'_>, name: &QualifiedName) -> Result<Relation> {
-    match work.lock_own_relation(name, TableLockMode::AccessExclusive)? {
+    locked_in(work, name, TableLockMode::AccessExclusive)
+}
+
+fn locked_in(work: &mut DdlTransaction<'_>, name: &QualifiedName, mode: TableLockMode) -> Result<Relation> {
+    match work.lock_own_relation(name, mode)? {
         Some(Relation::System(view)) => Err(system_relation(view.name)),
         Some(found) => Ok(found),
         None => Err(undefined_relation(name)),
@@ -20,8 +24,13 @@ fn locked(work: &mut DdlTransaction<'_>, name: &QualifiedName) -> Result<Relatio
 }
 
 /// RENAME TO.
-pub(super) fn rename(work: &mut DdlTransaction<'_>, name: &QualifiedName, to: String) -> Result<()> {
-    let found = locked(work, name)?;
+pub(super) fn rename(
+    work: &mut DdlTransaction<'_>,
+    name: &QualifiedName,
+    to: String,
+    mode: TableLockMode,
+) -> Result<()> {
+    let found = locked_in(work, name, mode)?;
     let schema = found.schema();
     work.catalog.require_schema_privilege(work.context.role, schema, Privilege::Create)?;
     work.lock_name(schema, &to)?;
@@ -173,8 +182,9 @@ pub(super) fn set_options(
     name: &QualifiedName,
     given: &[Definition],
     reset: bool,
+    mode: TableLockMode,
 ) -> Result<()> {
-    match locked(work, name)? {
+    match locked_in(work, name, mode)? {
         Relation::View(view) => {
             let mut view = View::clone(&view);
             options::change(OptionTarget::View, &mut view.options, given, reset)?;

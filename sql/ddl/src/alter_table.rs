@@ -13,6 +13,7 @@ use super::create_table::{add_column, refuse_system_column};
 use super::drop::{Target, missing};
 use super::evaluate::is_volatile;
 
+use super::lock_level;
 use super::options::require_heap;
 use super::transaction::{DdlTransaction, QualifiedName, duplicate_relation, qualified};
 use crate::catalog::stored::{Definition, Dependency};
@@ -51,7 +52,9 @@ pub(super) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterTable) -> Re
     {
         work.require_unused(table, "ALTER TABLE")?;
     }
-    statement.actions.iter().try_for_each(|action| apply(work, &name, action))
+    let mode = statement.actions.iter().map(|action| lock_level::of_action(&found, action)).max();
+    let mode = mode.unwrap_or(TableLockMode::AccessExclusive);
+    statement.actions.iter().try_for_each(|action| apply(work, &name, action, mode))
 }
 
 /// 42809 for what can be done with tables only.
@@ -100,15 +103,20 @@ pub(super) fn position(table: &Table, name: &str) -> Result<usize> {
     })
 }
 
-fn apply(work: &mut DdlTransaction<'_>, relation: &QualifiedName, action: &TableAction) -> Result<()> {
+fn apply(
+    work: &mut DdlTransaction<'_>,
+    relation: &QualifiedName,
+    action: &TableAction,
+    mode: TableLockMode,
+) -> Result<()> {
     use TableAction::*;
-    let lock = |work: &mut DdlTransaction<'_>| work.lock_stored(relation, TableLockMode::AccessExclusive);
+    let lock = |work: &mut DdlTransaction<'_>| work.lock_stored(relation, mode);
     let unsupported = |feature: &str| Err(SqlError::unsupported(feature));
     match action {
-        Rename(to) => alter_relation::rename(work, relation, to.name.clone()),
+        Rename(to) => alter_relation::rename(work, relation, to.name.clone(), mode),
         SetSchema(schema) => alter_relation::set_schema(work, relation, &schema.name),
         Owner(role) => work.role(role).and_then(|role| alter_relation::set_owner(work, relation, role.oid)),
-        Options { options, reset } => alter_relation::set_options(work, relation, options, *reset),
+        Options { options, reset } => alter_relation::set_options(work, relation, options, *reset, mode),
         Switch(TableSwitch::SetLogged) => alter_relation::set_persistence(work, relation, false),
         Switch(TableSwitch::SetUnlogged) => alter_relation::set_persistence(work, relation, true),
         Sequence(options) => super::sequence::alter(work, relation, options),
@@ -276,7 +284,7 @@ impl DdlTransaction<'_> {
         self.next_step_at_newest()
     }
 
-    /// VALIDATE CONSTRAINT: looks at the rows that were there when it was added.
+    /// VALIDATE CONSTRAINT: checks the rows of one snapshot, beside writers, which already obey the constraint.
     fn validate_constraint(&mut self, old: &Arc<Table>, name: &str) -> Result<()> {
         let mut table = Table::clone(old);
         let found = find_constraint(old, name).ok_or_else(|| undefined_constraint(old, name))?;
@@ -287,8 +295,8 @@ impl DdlTransaction<'_> {
                 table.checks[at].not_valid = false;
             }
             FoundConstraint::ForeignKey(at) if old.foreign_keys[at].not_valid => {
-                self.lock(old.foreign_keys[at].parent, TableLockMode::ShareRowExclusive)?;
-                self.next_step_at_newest()?;
+                self.lock(old.foreign_keys[at].parent, TableLockMode::RowShare)?;
+                self.refresh()?;
                 self.validate_foreign_key(old, &old.foreign_keys[at])?;
                 table.foreign_keys[at].not_valid = false;
             }

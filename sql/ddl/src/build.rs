@@ -6,6 +6,7 @@ use storage::TreeId;
 use storage::row::RowEncoder;
 
 use super::transaction::DdlTransaction;
+use crate::catalog::progress::Phase;
 use crate::catalog::{Index, Table};
 use crate::entry_sorter::EntrySorter;
 use crate::error::{Result, SqlError, SqlState};
@@ -74,13 +75,27 @@ impl DdlTransaction<'_> {
         EntrySorter::new(self.context.work_mem_bytes, &self.context.temporary_directory)
     }
 
-    /// Fills an index's tree, which this transaction has made. Writers of the table are locked out.
+    /// Fills an index's tree, which this transaction has made, from the rows of the present step.
     pub fn build_index(&self, table: &Arc<Table>, index: &Arc<Index>) -> Result<()> {
         let mut builder = IndexBuilder::new(self, table, index);
         let columns: Vec<usize> =
             (0..table.columns.len()).filter(|column| index_reads(index, table, *column, self.context.eval)).collect();
-        self.for_each_row(table, &columns, |key, row| builder.add(key, row))?;
+        let mut done = 0;
+        self.report_phase(Phase::Scanning);
+        self.for_each_row(table, &columns, |key, row| {
+            self.report_row(&mut done);
+            builder.add(key, row)
+        })?;
+        self.report_phase(Phase::Loading);
         builder.finish(self, table)
+    }
+
+    /// Builds an index of a table whose writers are locked out, and returns it with its new tree.
+    pub fn build_locked(&self, table: &Arc<Table>, index: Index) -> Result<Arc<Index>> {
+        let index = Arc::new(Index { tree: self.context.transaction.create_tree()?.0.0, ..index });
+        self.next_step_at_newest()?;
+        self.build_index(table, &index)?;
+        Ok(index)
     }
 
     /// [`DdlTransaction::build_index`] for a constraint. That of a deferrable one takes any rows: they are looked at afterwards.
@@ -186,7 +201,9 @@ impl DdlTransaction<'_> {
         duplicate: impl Fn(&[u8], &[u8]) -> Result<SqlError>,
     ) -> Result<()> {
         let mut loader = self.context.transaction.bulk_load(tree)?;
+        let mut done = 0;
         sorter.finish(|key, value| {
+            self.report_row(&mut done);
             self.context.transaction.interrupt().check()?;
             match loader.push(key, value)? {
                 BulkPush::Added => Ok(()),
@@ -197,7 +214,7 @@ impl DdlTransaction<'_> {
     }
 
     /// 23505 of an index that cannot be built, from the one of a row that would be inserted.
-    fn not_unique(&self, violation: SqlError, index: &str) -> SqlError {
+    pub fn not_unique(&self, violation: SqlError, index: &str) -> SqlError {
         let fields = violation.fields();
         let detail = fields.detail.clone().unwrap_or_default().replace(" already exists.", " is duplicated.");
         let message = format!("could not create unique index \"{index}\"");

@@ -93,7 +93,7 @@ enum Reason {
 pub(super) fn drop(work: &mut DdlTransaction<'_>, statement: &DropObjects) -> Result<()> {
     let &DropObjects { kind, if_exists, cascade, .. } = statement;
     if statement.concurrently {
-        check_concurrent(work, statement)?;
+        check_concurrent(statement)?;
     }
     let mut roots = Vec::new();
     for object in &statement.objects {
@@ -102,7 +102,7 @@ pub(super) fn drop(work: &mut DdlTransaction<'_>, statement: &DropObjects) -> Re
             Kind::Table | Kind::View | Kind::MaterializedView | Kind::Sequence => {
                 name().and_then(|name| find_root(work, &name, kind, if_exists))?
             }
-            Kind::Index => name().and_then(|name| drop_index(work, &name, if_exists, cascade)).map(|()| None)?,
+            Kind::Index => name().and_then(|name| drop_index(work, &name, statement)).map(|()| None)?,
             Kind::Policy => super::policy::find_root(work, object, if_exists)?,
             Kind::Schema => name().and_then(|name| find_schema(work, &name.name, if_exists))?,
             Kind::Extension => name().and_then(|name| super::extension::find_root(work, &name.name, if_exists))?,
@@ -206,20 +206,21 @@ fn wrong_kind(found: &Relation, expected: &str) -> SqlError {
         .with_hint(format!("Use DROP {} to remove {other} {kind}.", kind.to_uppercase()))
 }
 
-/// The restrictions and the warning of DROP INDEX CONCURRENTLY.
-fn check_concurrent(work: &DdlTransaction<'_>, statement: &DropObjects) -> Result<()> {
+/// The restrictions of DROP INDEX CONCURRENTLY.
+fn check_concurrent(statement: &DropObjects) -> Result<()> {
     if statement.objects.len() > 1 || statement.cascade {
         let refused = if statement.objects.len() > 1 { "dropping multiple objects" } else { "CASCADE" };
         let message = format!("DROP INDEX CONCURRENTLY does not support {refused}");
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
-    work.warn_not_concurrent("DROP INDEX", "reads and writes");
     Ok(())
 }
 
 /// DROP INDEX.
-fn drop_index(work: &mut DdlTransaction<'_>, name: &QualifiedName, if_exists: bool, cascade: bool) -> Result<()> {
-    let found = match work.lock_own_relation(name, TableLockMode::AccessExclusive)? {
+fn drop_index(work: &mut DdlTransaction<'_>, name: &QualifiedName, statement: &DropObjects) -> Result<()> {
+    let &DropObjects { if_exists, cascade, concurrently, .. } = statement;
+    let mode = if concurrently { TableLockMode::ShareUpdateExclusive } else { TableLockMode::AccessExclusive };
+    let found = match work.lock_own_relation(name, mode)? {
         None => return missing(work, if_exists, SqlState::UNDEFINED_OBJECT, "index", &name.to_string()),
         Some(Relation::Index(index)) => index,
         Some(other) => return Err(wrong_kind(&other, "index")),
@@ -234,6 +235,9 @@ fn drop_index(work: &mut DdlTransaction<'_>, name: &QualifiedName, if_exists: bo
     };
     work.require_unused(table, "DROP INDEX")?;
     work.release_index(plain.oid, &format!("index {index}"), cascade)?;
+    if concurrently {
+        work.lock_yielding(table.oid, TableLockMode::AccessExclusive, || Ok(()))?;
+    }
     work.context.transaction.drop_tree(plain.tree())?;
     let table = work.catalog.table(table.oid).ok_or_else(|| SqlError::internal("a locked table is gone"))?;
     let mut table = Table::clone(table);

@@ -215,6 +215,11 @@ impl DdlTransaction<'_> {
 
     /// 23502 when a column has a NULL. The step must be at the newest snapshot.
     pub fn validate_not_null(&self, table: &Arc<Table>, column: usize) -> Result<()> {
+        for check in table.checks.iter().filter(|check| !check.not_valid && check.expression.reads(column)) {
+            if excludes_null(&self.bind_stored(&check.expression, table, None)?, column) {
+                return Ok(());
+            }
+        }
         let data_type = table.columns[column].data_type;
         let read = Expr::Column { index: column, data_type };
         let filter = Expr::IsNull { expr: Box::new(read), negated: false };
@@ -232,6 +237,17 @@ impl DdlTransaction<'_> {
     /// Whether a table has no row at all.
     pub fn is_empty(&self, table: &Arc<Table>) -> Result<bool> {
         Ok(!self.execute(scan(table, None))?.next(&mut Row::new())?)
+    }
+}
+
+/// Whether a condition is false wherever a column is NULL.
+fn excludes_null(condition: &Expr, column: usize) -> bool {
+    let is_column = |expr: &Expr| matches!(expr, Expr::Column { index, .. } if *index == column);
+    match condition {
+        Expr::And(conditions) => conditions.iter().any(|condition| excludes_null(condition, column)),
+        Expr::IsNull { expr, negated: true } => is_column(expr),
+        Expr::Not(negated) => matches!(&**negated, Expr::IsNull { expr, negated: false } if is_column(expr)),
+        _ => false,
     }
 }
 

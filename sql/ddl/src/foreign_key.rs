@@ -232,15 +232,17 @@ impl DdlTransaction<'_> {
         let parent = if constraint.parent == table.oid { Some(table) } else { self.catalog.table(constraint.parent) };
         let parent = parent.ok_or_else(|| SqlError::internal("a locked table is gone"))?;
         let access = ForeignKeyAccess::new(constraint, table, parent, self.context.eval)?;
+        // Both tables are read at one snapshot, which shows the keys that this statement has built.
+        self.next_step_at_newest()?;
         // Neighbouring rows often refer to the same key.
-        let mut last = Wanted::Nothing;
+        let (mut last, statement) = (Wanted::Nothing, self.statement());
         self.for_each_row(table, &constraint.columns, |_, row| {
             let wanted = access.wanted(row, self.context.eval)?;
             if wanted == Wanted::Nothing || wanted == last {
                 return Ok(());
             }
             let found = match &wanted {
-                Wanted::Key(key) => access.exists(&**self.context.transaction, key)?,
+                Wanted::Key(key) => access.exists_at(&statement, key)?,
                 Wanted::Nothing | Wanted::Mixed | Wanted::Impossible => false,
             };
             if !found {

@@ -1,7 +1,5 @@
 //! CREATE INDEX and ALTER INDEX.
 
-use std::sync::Arc;
-
 use syntax::ast::{CreateIndex, ExprKind, Ident, IndexElement};
 
 use super::constraint::MAX_KEY_COLUMNS;
@@ -28,7 +26,7 @@ pub(super) fn require_indexable(data_type: DataType, eval: &EvalContext) -> Resu
 const NO_CLASS_HINT: &str =
     "You must specify an operator class for the index or define a default operator class for the data type.";
 
-/// CREATE INDEX. Readers go on; writers wait until the transaction ends.
+/// CREATE INDEX. Readers go on; without CONCURRENTLY, writers wait until the transaction ends.
 pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateIndex) -> Result<()> {
     let method = index_method(statement.method.as_ref())?;
     require_btree(method, statement.unique, "unique indexes")?;
@@ -37,11 +35,10 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateIndex) -> 
     let options = options::checked(OptionTarget::Index(method), options::written(&statement.options))?;
     options::require_default_tablespace(statement.tablespace.as_ref())?;
     let table_name = qualified(&statement.table.name, work)?;
-    if statement.concurrently {
-        work.warn_not_concurrent("CREATE INDEX", "writes");
-    }
-    // Conflicts with itself: two builds on a table would both rewrite its descriptor.
-    let table = work.lock_stored(&table_name, TableLockMode::ShareRowExclusive)?;
+    // Both conflict with themselves: two builds on a table would both rewrite its descriptor.
+    let mode =
+        if statement.concurrently { TableLockMode::ShareUpdateExclusive } else { TableLockMode::ShareRowExclusive };
+    let table = work.lock_stored(&table_name, mode)?;
     work.require_unused(&table, "CREATE INDEX")?;
     work.catalog.require_schema_privilege(work.context.role, table.schema, Privilege::Create)?;
     let mut index = Index {
@@ -87,12 +84,14 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateIndex) -> 
     };
     index.name = name;
     index.oid = work.allocate_oid()?;
-    index.tree = work.context.transaction.create_tree()?.0.0;
-    let index = Arc::new(index);
-    work.next_step_at_newest()?;
-    work.build_index(&table, &index)?;
+    let command = if statement.concurrently { "CREATE INDEX CONCURRENTLY" } else { "CREATE INDEX" };
+    let _progress = work.report_build(command, &table, index.oid)?;
     let mut changed = Table::clone(&table);
-    changed.indexes.push(index);
+    if statement.concurrently {
+        changed.indexes.extend(work.build_online(&table, &[index], TableLockMode::ShareRowExclusive)?);
+    } else {
+        changed.indexes.push(work.build_locked(&table, index)?);
+    }
     work.put_table(changed)?;
     Ok(())
 }

@@ -157,12 +157,10 @@ fn analyze_relations(work: &mut DdlTransaction<'_>, relations: &[Relation], opti
 
 /// REINDEX: builds secondary indexes again from the rows, without reading their old trees.
 pub(super) fn reindex(work: &mut DdlTransaction<'_>, statement: &Reindex) -> Result<()> {
-    if Options::of_reindex(statement)?.has("concurrently") {
-        work.warn_not_concurrent("REINDEX", "reads and writes");
-    }
+    let concurrently = Options::of_reindex(statement)?.has("concurrently");
     if let (ReindexScope::Index | ReindexScope::Table, Some(name)) = (statement.scope, &statement.name) {
         let name = qualified(name, work)?;
-        reindex_relation(work, &name, statement.scope)?;
+        reindex_relation(work, &name, statement.scope, concurrently)?;
     } else {
         let tables = tables_within(work, statement.name.as_ref().map(|name| name.name.as_str()), statement.scope)?;
         if tables.iter().any(|table| table.primary_key.is_some()) {
@@ -170,20 +168,30 @@ pub(super) fn reindex(work: &mut DdlTransaction<'_>, statement: &Reindex) -> Res
             work.notice(SqlState::SUCCESSFUL_COMPLETION, message.to_owned());
         }
         for table in tables.iter().filter(|table| !table.indexes.is_empty()) {
-            work.lock(table.oid, TableLockMode::AccessExclusive)?;
-            work.refresh()?;
-            rebuild(work, table.oid, None)?;
+            // No table stays locked while the next one is read.
+            work.autonomous(|work| {
+                work.lock(table.oid, rebuild_lock(concurrently))?;
+                work.refresh()?;
+                rebuild(work, table.oid, None, concurrently)
+            })?;
         }
+        // Waits until those commits are durable.
+        work.next_step_at_newest()?;
     }
     Ok(())
 }
 
-fn reindex_relation(work: &mut DdlTransaction<'_>, name: &QualifiedName, kind: ReindexScope) -> Result<()> {
-    let found = work.lock_own_relation(name, TableLockMode::AccessExclusive)?;
+fn reindex_relation(
+    work: &mut DdlTransaction<'_>,
+    name: &QualifiedName,
+    kind: ReindexScope,
+    concurrently: bool,
+) -> Result<()> {
+    let found = work.lock_own_relation(name, rebuild_lock(concurrently))?;
     match (found.ok_or_else(|| undefined_relation(name))?, kind) {
         (Relation::Table(table), ReindexScope::Table) => {
             notice_primary_key(work, &table);
-            rebuild(work, table.oid, None)
+            rebuild(work, table.oid, None, concurrently)
         }
         // System catalogs are computed when they are read, and have no indexes.
         (found @ Relation::System(_), ReindexScope::Table) => work.require_owner(found.owner(), "table", found.name()),
@@ -191,7 +199,9 @@ fn reindex_relation(work: &mut DdlTransaction<'_>, name: &QualifiedName, kind: R
             notice_primary_key(work, &found.table);
             Ok(())
         }
-        (Relation::Index(found), ReindexScope::Index) => rebuild(work, found.table.oid, Some(found.oid())),
+        (Relation::Index(found), ReindexScope::Index) => {
+            rebuild(work, found.table.oid, Some(found.oid()), concurrently)
+        }
         (other, _) => {
             let expected = if kind == ReindexScope::Index { "an index" } else { "a table or materialized view" };
             Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{}\" is not {expected}", other.name())))
@@ -225,25 +235,29 @@ fn tables_within(work: &DdlTransaction<'_>, name: Option<&str>, kind: ReindexSco
     Ok(if kind == ReindexScope::System { Vec::new() } else { all_tables(work) })
 }
 
-/// Gives all secondary indexes of a locked table, or `only` one, a new tree.
-fn rebuild(work: &mut DdlTransaction<'_>, table: Oid, only: Option<Oid>) -> Result<()> {
-    let Some(old) = work.catalog.table(table).cloned() else { return Ok(()) };
-    work.require_unused(&old, "REINDEX TABLE")?;
-    let (transaction, mut table) = (work.context.transaction, Table::clone(&old));
-    for index in table.indexes.iter_mut().filter(|index| only.is_none_or(|oid| oid == index.oid)) {
-        transaction.drop_tree(index.tree())?;
-        let method = if index.method == IndexMethod::OrderedHash { IndexMethod::Hash } else { index.method };
-        *index = Arc::new(Index { tree: transaction.create_tree()?.0.0, method, ..Index::clone(index) });
-        work.next_step_at_newest()?;
-        work.build_index(&old, index)?;
-    }
-    work.put_table(table)
+fn rebuild_lock(concurrently: bool) -> TableLockMode {
+    if concurrently { TableLockMode::ShareUpdateExclusive } else { TableLockMode::AccessExclusive }
 }
 
-impl DdlTransaction<'_> {
-    /// The WARNING of a command that takes its ordinary lock in spite of CONCURRENTLY.
-    pub fn warn_not_concurrent(&self, command: &str, blocked: &str) {
-        let message = format!("{command} CONCURRENTLY runs as plain {command}: it blocks {blocked} on the table");
-        self.warning(message);
+/// Gives all secondary indexes of a locked table, or `only` one, a new tree.
+fn rebuild(work: &mut DdlTransaction<'_>, table: Oid, only: Option<Oid>, concurrently: bool) -> Result<()> {
+    let Some(old) = work.catalog.table(table).cloned() else { return Ok(()) };
+    work.require_unused(&old, "REINDEX TABLE")?;
+    let _progress =
+        work.report_build(if concurrently { "REINDEX CONCURRENTLY" } else { "REINDEX" }, &old, only.unwrap_or(0))?;
+    let is_chosen = |index: &Index| only.is_none_or(|oid| oid == index.oid);
+    let mut chosen = Vec::new();
+    for index in old.indexes.iter().filter(|index| is_chosen(index)) {
+        work.context.transaction.drop_tree(index.tree())?;
+        let method = if index.method == IndexMethod::OrderedHash { IndexMethod::Hash } else { index.method };
+        chosen.push(Index { method, ..Index::clone(index) });
     }
+    let built = match concurrently {
+        // Readers are locked out, too: one that has planned with an old tree must not take its snapshot after the switch.
+        true => work.build_online(&old, &chosen, TableLockMode::AccessExclusive)?,
+        false => chosen.into_iter().map(|index| work.build_locked(&old, index)).collect::<Result<_>>()?,
+    };
+    let mut table = Table::clone(&old);
+    table.indexes.iter_mut().filter(|index| is_chosen(index)).zip(built).for_each(|(index, built)| *index = built);
+    work.put_table(table)
 }

@@ -357,6 +357,10 @@ impl SystemInformation for SessionContext {
         self.listening()
     }
 
+    fn index_builds(&self) -> Vec<crate::catalog::progress::IndexBuildEntry> {
+        self.server.catalogs.index_builds().list()
+    }
+
     fn activity(&self) -> Vec<Activity> {
         let sessions = self.server.activity.sessions();
         let locks = self.server.store.locks();

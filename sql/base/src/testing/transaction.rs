@@ -348,6 +348,22 @@ impl Transaction for MemoryTransaction {
         self.shared.locks.acquire(self.owner, LockName::Table(table), LockMode::Table(mode), wait, &self.interrupt)
     }
 
+    fn lock_table_within(&self, table: u64, mode: TableLockMode, _: u64) -> Result<bool> {
+        self.lock_table(table, mode, WaitPolicy::Skip)
+    }
+
+    /// Waiters hold up no other request in this store.
+    fn wait_for_lockers(&self, table: u64, mode: TableLockMode) -> Result<()> {
+        self.keep_locks_if(&mut || self.lock_table(table, mode, WaitPolicy::Block).map(|_| false)).map(drop)
+    }
+
+    /// This store has no pages to free.
+    fn make_provisional(&self, _: TreeId) {}
+
+    fn adopt_tree(&self, _: TreeId) -> Result<()> {
+        self.writable()
+    }
+
     fn create_tree(&self) -> Result<TreeId> {
         self.writable()?;
         let tree = self.shared.allocate_tree();

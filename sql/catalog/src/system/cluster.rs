@@ -57,6 +57,11 @@ system_views! { "pg_catalog"
         wait_event_type: TEXT, wait_event: TEXT, state: TEXT, backend_xid: XID, backend_xmin: XID, query_id: INT8,
         query: TEXT, backend_type: TEXT
     }
+    12312 pg_stat_progress_create_index = pg_stat_progress_create_index {
+        pid: INT4, datid: OID, datname: NAME, relid: OID, index_relid: OID, command: TEXT, phase: TEXT,
+        lockers_total: INT8, lockers_done: INT8, current_locker_pid: INT8, blocks_total: INT8, blocks_done: INT8,
+        tuples_total: INT8, tuples_done: INT8, partitions_total: INT8, partitions_done: INT8
+    }
     12227 pg_stat_replication = pg_stat_replication {
         pid: INT4, usesysid: OID, usename: NAME, application_name: TEXT, client_addr: INET, client_hostname: TEXT,
         client_port: INT4, backend_start: TIMESTAMPTZ, backend_xmin: XID, state: TEXT, sent_lsn: PG_LSN,
@@ -267,6 +272,26 @@ fn pg_stat_activity(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
             xact_start: timestamptz(session.transaction_start_us), query_start: timestamptz(session.query_start_us),
             state_change: timestamptz(session.state_change_us), wait_event_type: wait_type, wait_event: wait,
             state: session.state, query: session.query, backend_type: "client backend");
+    }
+    Ok(())
+}
+
+/// Totals are estimates, and the pages done follow from the rows done.
+fn pg_stat_progress_create_index(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for build in context.information().index_builds() {
+        let name = context.catalog.database(build.database).map(|database| database.name.clone());
+        if !sees_sessions_of(context, build.role) {
+            row!(rows, pid: build.process as i32, datid: build.database, datname: name);
+            continue;
+        }
+        let total = build.estimated_rows.max(build.rows_done);
+        let pages_done = build.estimated_pages as f64 * build.rows_done as f64 / total.max(1) as f64;
+        row!(rows,
+            pid: build.process as i32, datid: build.database, datname: name, relid: build.table,
+            index_relid: build.index, command: build.command, phase: build.phase, lockers_total: 0i64,
+            lockers_done: 0i64, current_locker_pid: 0i64, blocks_total: build.estimated_pages as i64,
+            blocks_done: pages_done as i64, tuples_total: total as i64, tuples_done: build.rows_done as i64,
+            partitions_total: 0i64, partitions_done: 0i64);
     }
     Ok(())
 }

@@ -154,11 +154,6 @@ system_views! { "pg_catalog"
         pid: INT4, datid: OID, datname: NAME, relid: OID, command: TEXT, type: TEXT, bytes_processed: INT8,
         bytes_total: INT8, tuples_processed: INT8, tuples_excluded: INT8
     }
-    12312 pg_stat_progress_create_index = empty {
-        pid: INT4, datid: OID, datname: NAME, relid: OID, index_relid: OID, command: TEXT, phase: TEXT,
-        lockers_total: INT8, lockers_done: INT8, current_locker_pid: INT8, blocks_total: INT8, blocks_done: INT8,
-        tuples_total: INT8, tuples_done: INT8, partitions_total: INT8, partitions_done: INT8
-    }
     12302 pg_stat_progress_vacuum = empty {
         pid: INT4, datid: OID, datname: NAME, relid: OID, phase: TEXT, heap_blks_total: INT8, heap_blks_scanned: INT8,
         heap_blks_vacuumed: INT8, index_vacuum_count: INT8, max_dead_tuples: INT8, num_dead_tuples: INT8

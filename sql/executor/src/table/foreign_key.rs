@@ -158,6 +158,11 @@ impl ForeignKeyAccess {
         Ok(transaction.get_latest(self.parent.unique_tree(self.key), key)?.is_some())
     }
 
+    /// Whether a row of the referenced table has the key as a statement sees it.
+    pub fn exists_at(&self, statement: &crate::store::Statement, key: &[u8]) -> Result<bool> {
+        Ok(statement.get(self.parent.unique_tree(self.key), key)?.is_some())
+    }
+
     /// Whether the key [exists](Self::exists), and was not added after the snapshot of a REPEATABLE READ transaction.
     pub fn is_visible(&self, transaction: &dyn Transaction, key: &[u8]) -> Result<bool> {
         let tree = self.parent.unique_tree(self.key);

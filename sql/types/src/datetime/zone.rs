@@ -39,6 +39,11 @@ pub fn offset_at(zone: &TimeZone, utc_us: i64) -> i32 {
     instant_of(utc_us).map_or(0, |instant| zone.to_offset(instant).seconds())
 }
 
+/// Whether a zone has never had, and will never have, another offset than that of UTC.
+pub fn is_always_utc(zone: &TimeZone) -> bool {
+    zone.to_offset(Timestamp::MIN) == Offset::UTC && zone.following(Timestamp::MIN).next().is_none()
+}
+
 /// Local time of a UTC timestamp.
 pub fn local_from_utc(zone: &TimeZone, utc_us: i64) -> i64 {
     utc_us.saturating_add(i64::from(offset_at(zone, utc_us)) * SECOND_US)

@@ -17,6 +17,10 @@ pub trait SystemInformation: Send + Sync {
     fn activity(&self) -> Vec<Activity> {
         Vec::new()
     }
+    /// Running index builds, for `pg_stat_progress_create_index`.
+    fn index_builds(&self) -> Vec<IndexBuildEntry> {
+        Vec::new()
+    }
     /// What statements have cost, for `pg_stat_statements`.
     fn statements(&self) -> Vec<StatementTotals> {
         Vec::new()
@@ -141,6 +145,23 @@ pub struct Activity {
     pub state: String,
     pub wait_event: Option<(String, String)>,
     pub query: String,
+}
+
+/// An index build, as `pg_stat_progress_create_index` shows it.
+#[derive(Clone, Debug)]
+#[allow(missing_docs)]
+pub struct IndexBuildEntry {
+    pub process: u32,
+    pub database: Oid,
+    pub role: Oid,
+    pub table: Oid,
+    pub index: Oid,
+    pub command: &'static str,
+    pub phase: &'static str,
+    pub estimated_pages: u64,
+    pub estimated_rows: u64,
+    /// Rows or entries that the phase has processed.
+    pub rows_done: u64,
 }
 
 /// A setting, as `pg_settings` shows it.

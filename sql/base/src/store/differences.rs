@@ -1,0 +1,88 @@
+//! Comparison of a tree at two snapshots.
+
+use std::ops::Bound;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use storage::Lsn;
+
+use super::{IsolationLevel, KeyRange, Leaf, OpenStatement, Store, TransactionOptions};
+use crate::error::Result;
+
+/// A statement that reads committed rows at an LSN, in a transaction of its own. Reads answer 72000 when history does not reach so far.
+pub fn snapshot_reader(store: &dyn Store, at: Lsn) -> Result<OpenStatement> {
+    let options = TransactionOptions { isolation: IsolationLevel::RepeatableRead, read_only: true };
+    let reader = store.begin(options, Arc::default())?;
+    reader.read_at(at)?;
+    reader.begin_query()
+}
+
+/// The ranges of keys whose rows may differ between two snapshots, by their leaves: a leaf that both have with the same keys and that has
+/// not changed since the earlier one, `since`, is the same.
+pub fn changed_ranges(before: &[Leaf], now: &[Leaf], since: Lsn) -> Vec<KeyRange> {
+    fn upper(leaves: &[Leaf], at: usize) -> Option<&[u8]> {
+        leaves.get(at + 1).map(|next| &*next.lower)
+    }
+    let mut ranges: Vec<(Bytes, Option<Bytes>)> = Vec::new();
+    let mut known = 0;
+    for (at, leaf) in now.iter().enumerate() {
+        while before.get(known).is_some_and(|known| known.lower < leaf.lower) {
+            known += 1;
+        }
+        let is_same = before.get(known).is_some_and(|known| known.lower == leaf.lower && known.page == leaf.page)
+            && upper(before, known) == upper(now, at)
+            && leaf.last_change <= since;
+        if is_same {
+            continue;
+        }
+        let (lower, upper) = (Bytes::copy_from_slice(&leaf.lower), upper(now, at).map(Bytes::copy_from_slice));
+        match ranges.last_mut() {
+            Some((_, end)) if end.as_ref() == Some(&lower) => *end = upper,
+            _ => ranges.push((lower, upper)),
+        }
+    }
+    if now.is_empty() {
+        ranges.push((Bytes::new(), None));
+    }
+    let range = |(lower, upper): (Bytes, Option<Bytes>)| KeyRange {
+        lower: Bound::Included(lower),
+        upper: upper.map_or(Bound::Unbounded, Bound::Excluded),
+    };
+    ranges.into_iter().map(range).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use storage::PageNo;
+
+    use super::*;
+
+    fn leaf(page: u64, lower: &str, last_change: u64) -> Leaf {
+        Leaf { page: PageNo(page), lower: lower.as_bytes().into(), last_change: Lsn(last_change) }
+    }
+
+    fn between(before: &[Leaf], now: &[Leaf]) -> Vec<(String, String)> {
+        let text = |bound: &Bound<Bytes>| match bound {
+            Bound::Included(key) | Bound::Excluded(key) => String::from_utf8(key.to_vec()).expect("text"),
+            Bound::Unbounded => "end".to_owned(),
+        };
+        changed_ranges(before, now, Lsn(10)).iter().map(|range| (text(&range.lower), text(&range.upper))).collect()
+    }
+
+    #[test]
+    fn rows_are_read_again_where_leaves_changed_split_merged_or_moved() {
+        let range = |lower: &str, upper: &str| (lower.to_owned(), upper.to_owned());
+        let before = [leaf(1, "", 5), leaf(2, "d", 5), leaf(3, "g", 5), leaf(4, "m", 5)];
+        assert_eq!(between(&before, &before), []);
+        let changed = [leaf(1, "", 5), leaf(2, "d", 11), leaf(3, "g", 12), leaf(4, "m", 10)];
+        assert_eq!(between(&before, &changed), [range("d", "m")]);
+        let split = [leaf(1, "", 5), leaf(2, "d", 11), leaf(9, "e", 11), leaf(3, "g", 5), leaf(4, "m", 5)];
+        assert_eq!(between(&before, &split), [range("d", "g")]);
+        let emptied = [leaf(1, "", 5), leaf(2, "d", 5), leaf(4, "m", 5)];
+        assert_eq!(between(&before, &emptied), [range("d", "m")], "the leaf before has its keys");
+        let moved = [leaf(1, "", 5), leaf(2, "d", 5), leaf(3, "g", 5), leaf(8, "m", 5)];
+        assert_eq!(between(&before, &moved), [range("m", "end")]);
+        assert_eq!(between(&before, &[]), [range("", "end")], "the table did not exist");
+        assert_eq!(between(&[], &before), [range("", "end")]);
+    }
+}
