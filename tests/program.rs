@@ -37,6 +37,7 @@ mod log_doubt;
 mod log_failover;
 mod log_identity;
 mod long_reader;
+mod migrations;
 mod options;
 mod outage;
 mod parquet;
