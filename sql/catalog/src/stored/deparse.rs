@@ -2,11 +2,14 @@
 //! with the session's search path and settings, here and in PostgreSQL.
 
 use syntax::ast::{
-    self, Alias, Expr, ExprKind, FromItem, FunctionName, Ident, LikeKind, Literal, OperatorName, Pos, QualifiedName,
-    Query, QueryBody, Select, Target, TypeName,
+    self, Alias, Expr, ExprKind, FromItem, FunctionName, Ident, Literal, Pos, QualifiedName, Query, QueryBody, Select,
+    Target, TypeName,
 };
 use syntax::{Print, Printer, Style, VisitorMut, Walk};
 
+use super::equivalents::Equivalents;
+use super::markers::Unmark;
+use super::using::ShowUsing;
 use super::{Definition, Dependency, identity, names};
 use crate::catalog::{Catalog, Table};
 use crate::error::Result;
@@ -27,14 +30,14 @@ pub struct Deparser<'a> {
 impl Deparser<'_> {
     /// An expression over the rows of a table, or over none. `pretty` omits the parentheses that precedence does not need.
     pub fn expression(&self, definition: &Definition, table: Option<&Table>, pretty: bool) -> Result<String> {
-        let mut out = Printer::new(Style { parenthesizes: !pretty, of_domain: table.is_none(), indents: false });
+        let mut out = Printer::new(Style { parenthesizes: !pretty, of_domain: table.is_none(), indents: true });
         out.node(&self.tree(definition, table)?);
         Ok(out.finish())
     }
 
     /// An expression as a key of an index: in parentheses of its own unless it is a call.
     pub fn index_key(&self, definition: &Definition, table: &Table, pretty: bool) -> Result<String> {
-        let mut out = Printer::new(Style { parenthesizes: !pretty, ..Style::default() });
+        let mut out = Printer::new(Style { parenthesizes: !pretty, of_domain: false, indents: true });
         out.index_key(&self.tree(definition, Some(table))?);
         Ok(out.finish())
     }
@@ -43,12 +46,15 @@ impl Deparser<'_> {
     pub fn query(&self, definition: &Definition, columns: &[&str], pretty: bool) -> Result<String> {
         let mut query = syntax::parse_query(&definition.text)?;
         if definition.is_bound() {
+            query.walk_mut(&mut ShowUsing(self.catalog))?;
+            query.walk_mut(&mut Unmark { shows_casts: true })?;
             names::of_query(&mut query, self.catalog, Some(self.search_path))?;
+            query.walk_mut(&mut Equivalents)?;
         }
         name_outputs(&mut query, columns, definition.is_bound());
-        query.walk_mut(&mut Shown { deparser: *self, is_bound: definition.is_bound(), in_query: true })?;
+        query.walk_mut(&mut Shown { deparser: *self })?;
         let mut out = Printer::new(Style { parenthesizes: !pretty, of_domain: false, indents: true });
-        out.text(" ").node(&query).text(";");
+        out.node(&query).text(";");
         Ok(out.finish())
     }
 
@@ -67,8 +73,11 @@ impl Deparser<'_> {
     }
 
     fn tree(&self, definition: &Definition, table: Option<&Table>) -> Result<Expr> {
-        let mut expr = definition.expression(table)?;
-        expr.walk_mut(&mut Shown { deparser: *self, is_bound: definition.is_bound(), in_query: false })?;
+        let mut expr = definition.unmarked(table, true)?;
+        if definition.is_bound() {
+            expr.walk_mut(&mut Equivalents)?;
+        }
+        expr.walk_mut(&mut Shown { deparser: *self })?;
         Ok(expr)
     }
 
@@ -119,33 +128,9 @@ fn name_outputs(query: &mut Query, columns: &[&str], is_bound: bool) {
     }
 }
 
-/// Replaces the remaining identities, and chooses the forms that PostgreSQL shows.
+/// Replaces the remaining identities.
 struct Shown<'a> {
     deparser: Deparser<'a>,
-    is_bound: bool,
-    /// In a query a bare integer may be taken for the position of an output.
-    in_query: bool,
-}
-
-fn operator(symbol: &str) -> OperatorName {
-    OperatorName(QualifiedName::new(None, symbol))
-}
-
-fn binary(left: &Expr, symbol: &str, right: &Expr) -> Expr {
-    ExprKind::Binary { left: Box::new(left.clone()), op: operator(symbol), right: Box::new(right.clone()) }.into()
-}
-
-/// Whether all are integers, or all are constants with a cast to the same type that has arrays.
-fn are_uniform_constants(list: &[Expr]) -> bool {
-    let type_of = |item: &Expr| match &item.kind {
-        ExprKind::Cast { operand, to } if operand.as_literal().is_some() || identity::label_oids(operand).is_some() => {
-            to.array_bounds.is_empty().then(|| to.to_sql())
-        }
-        ExprKind::Literal(Literal::Integer(_)) => Some(String::new()),
-        _ => None,
-    };
-    let first = list.first().and_then(type_of);
-    first.is_some() && list.iter().all(|item| type_of(item) == first)
 }
 
 impl Shown<'_> {
@@ -157,54 +142,6 @@ impl Shown<'_> {
         }
         let Some(Literal::String(stored)) = operand.as_literal() else { return Ok(None) };
         Ok(DataType::from_name(&to.to_sql()).ok().and_then(|found| self.deparser.constant(stored, found.bare())))
-    }
-
-    /// The form that PostgreSQL keeps in the place of this one.
-    fn equivalent(&self, expr: &Expr) -> Option<Expr> {
-        let quoted = |text: String, data_type| {
-            let to = Box::new(identity::type_name(data_type));
-            Expr::from(ExprKind::Cast { operand: Box::new(Literal::String(text).into()), to })
-        };
-        Some(match &expr.kind {
-            ExprKind::Like { operand, kind, pattern, escape: None, negated } if *kind != LikeKind::SimilarTo => {
-                let symbol =
-                    [["~~", "!~~"], ["~~*", "!~~*"]][usize::from(*kind == LikeKind::ILike)][usize::from(*negated)];
-                binary(operand, symbol, pattern)
-            }
-            ExprKind::Between { operand, low, high, negated, symmetric: false }
-                if matches!(operand.kind, ExprKind::Column(_)) =>
-            {
-                match negated {
-                    false => ExprKind::And(vec![binary(operand, ">=", low), binary(operand, "<=", high)]).into(),
-                    true => ExprKind::Or(vec![binary(operand, "<", low), binary(operand, ">", high)]).into(),
-                }
-            }
-            ExprKind::InList { operand, list, negated } if list.len() > 1 && are_uniform_constants(list) => {
-                let (op, array) = (operator(if *negated { "<>" } else { "=" }), ExprKind::Array(list.clone()).into());
-                ExprKind::QuantifiedArray { left: operand.clone(), op, all: *negated, array: Box::new(array) }.into()
-            }
-            ExprKind::Literal(Literal::Integer(value @ ..0)) => {
-                quoted(value.to_string(), if i32::try_from(*value).is_ok() { DataType::INT4 } else { DataType::INT8 })
-            }
-            ExprKind::Literal(Literal::Numeric(digits)) if digits.starts_with('-') => {
-                quoted(digits.clone(), DataType::NUMERIC)
-            }
-            ExprKind::Cast { operand, to }
-                if !self.in_query && to.modifiers.is_empty() && to.array_bounds.is_empty() =>
-            {
-                let Some(Literal::String(text)) = operand.as_literal() else { return None };
-                let is_digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-                Expr::from(match (to.name.name.as_str(), text.as_str()) {
-                    ("bool", "t" | "f") => Literal::Boolean(text == "t"),
-                    ("int4", _) if is_digits(text) => Literal::Integer(text.parse().ok()?),
-                    ("numeric", _) if text.split_once('.').is_some_and(|(whole, _)| is_digits(whole)) => {
-                        Literal::Numeric(text.clone())
-                    }
-                    _ => return None,
-                })
-            }
-            _ => return None,
-        })
     }
 
     /// Gives a built-in function or type its schema if it belongs to an extension that the search path does not find.
@@ -228,9 +165,6 @@ impl VisitorMut for Shown<'_> {
     }
 
     fn expr(&mut self, expr: &mut Expr) -> Result<()> {
-        if let Some(equivalent) = self.equivalent(expr).filter(|_| self.is_bound) {
-            *expr = equivalent;
-        }
         if let ExprKind::Cast { operand, to } = &mut expr.kind
             && let Some(constant) = self.constant(operand, to)?
         {

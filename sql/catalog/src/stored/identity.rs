@@ -14,7 +14,7 @@ use crate::types::{DataType, Datum, EnumLabel, text};
 pub const OWN_TABLE: Oid = 0;
 
 /// The function that marks the OIDs of enum labels.
-const LABEL: &str = "#label";
+pub(super) const LABEL: &str = "#label";
 
 fn number(name: &str) -> Option<u32> {
     name.strip_prefix('#')?.parse().ok()

@@ -8,10 +8,13 @@
 //! | entry of FROM | an alias that is unique in the query; `"#7"` for a relation that had none |
 //! | column of a relation | `alias."#16400.3"`: OID and attribute number |
 //! | column of the definition's own table | `"#0.3"` |
-//! | `*`, USING, NATURAL | the columns and conditions that they stood for |
+//! | `*` | the columns that it stood for |
+//! | USING, NATURAL | `ON "#using"(name => left = right)` |
+//! | implicit cast | `"#cast"(operand::type)`, for display only |
 //! | output name in ORDER BY and GROUP BY | the position or the column |
 //! | enum, domain | `"#16400"` |
 //! | function | `pg_catalog.name`; its typed arguments select the signature |
+//! | operator | its symbol; built-in operators come first, whatever the search path has |
 //! | string constant | a cast of its value's text in UTC and ISO style; OIDs for `regclass` and the like |
 //! | label of an enum | `"#label"('16401')::"#16400"` |
 //!
@@ -20,9 +23,12 @@
 
 mod condition;
 mod deparse;
+mod equivalents;
 pub(crate) mod format_1;
 pub mod identity;
+pub mod markers;
 mod names;
+mod using;
 
 use serde::{Deserialize, Serialize};
 use syntax::ast::{self, ColumnRef, Expr, ExprKind, FunctionName, Literal, Query, RelationRef, Step, TypeName};
@@ -145,7 +151,12 @@ impl Definition {
 
     /// The expression, with the current names of the columns of its table. Defaults and the checks of domains need none.
     pub fn expression(&self, table: Option<&Table>) -> Result<Expr> {
+        self.unmarked(table, false)
+    }
+
+    fn unmarked(&self, table: Option<&Table>, shows_casts: bool) -> Result<Expr> {
         let mut expr = syntax::parse_expression(&self.text)?;
+        expr.walk_mut(&mut markers::Unmark { shows_casts })?;
         if let Some(table) = table.filter(|_| self.is_bound()) {
             names::of_expression(&mut expr, table)?;
         }
@@ -155,6 +166,7 @@ impl Definition {
     /// The query, with current names. Every relation has its schema.
     pub fn query(&self, catalog: &Catalog) -> Result<Box<Query>> {
         let mut query = syntax::parse_query(&self.text)?;
+        query.walk_mut(&mut markers::Unmark { shows_casts: false })?;
         if self.is_bound() {
             names::of_query(&mut query, catalog, None)?;
         }

@@ -18,7 +18,19 @@ use crate::types::{DataType, Datum};
 impl Binder<'_> {
     /// Binds an expression.
     pub(super) fn expr(&mut self, expr: &Expr, scope: &Scope<'_>) -> Result<Scalar> {
+        if expr.pos.is_stored() || self.recorder.is_some() {
+            return self.expr_of_definition(expr, scope);
+        }
         self.nested(|binder| binder.expr_inner(expr, scope))
+    }
+
+    fn expr_of_definition(&mut self, expr: &Expr, scope: &Scope<'_>) -> Result<Scalar> {
+        let outside = self.in_stored;
+        self.in_stored |= expr.pos.is_stored();
+        let bound = self.nested(|binder| binder.expr_inner(expr, scope));
+        let bound = bound.inspect(|scalar| self.record_type(expr, scalar));
+        self.in_stored = outside;
+        bound
     }
 
     /// Binds a condition.
@@ -161,7 +173,10 @@ impl Binder<'_> {
         let mut scalar: Option<Scalar> = None;
         for (left_expr, operator, right_expr, pos) in spine.into_iter().rev() {
             let left = match scalar.take() {
-                Some(scalar) => scalar,
+                Some(scalar) => {
+                    self.record_type(left_expr, &scalar);
+                    scalar
+                }
                 None => {
                     if let Some(row) = self.row_comparison(operator, left_expr, right_expr, pos, scope)? {
                         scalar = Some(row);
@@ -229,7 +244,8 @@ impl Binder<'_> {
             } else {
                 Context::Implicit
             };
-            let arg = self.coerce(arg, to, context)?;
+            let is_declared = resolved.function.args().get(position) == Some(&to);
+            let arg = self.coerce(if is_declared { without_relabelling(arg, to) } else { arg }, to, context)?;
             coerced.push(settled_row(self, arg)?);
         }
         let scalar = Scalar::Call { function: resolved.function, args: coerced, data_type: resolved.result };
@@ -455,6 +471,19 @@ impl Binder<'_> {
             self.parameters.resize(number, DataType::UNKNOWN);
         }
         Ok(Scalar::Parameter { index: number - 1, data_type: self.parameters[number - 1] })
+    }
+}
+
+/// An argument without a written cast that changes nothing. `lower(name::text)`, as a dump has it, is then the same expression
+/// as `lower(name)` for indexes and for GROUP BY.
+fn without_relabelling(arg: Scalar, parameter: DataType) -> Scalar {
+    match arg {
+        Scalar::Cast { expr, to, .. }
+            if to == parameter && !to.array && resolve::is_relabelling(expr.data_type(), to) =>
+        {
+            *expr
+        }
+        other => other,
     }
 }
 

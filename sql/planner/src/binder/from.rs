@@ -161,7 +161,7 @@ impl Binder<'_> {
             let from_right = right.column(name)?.ok_or_else(|| missing("right"))?;
             self.accesses.read(&from_left);
             self.accesses.read(&from_right);
-            self.record_equality(&from_left, &from_right)?;
+            self.record_equality(name, &from_left, &from_right)?;
             on.push(self.operator("=", from_left.clone(), from_right.clone())?);
             let (mut pair, data_type) = self.unify(vec![from_left, from_right], "JOIN/USING")?;
             let from_right = pair.pop().expect("two columns");

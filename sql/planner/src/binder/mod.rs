@@ -230,6 +230,8 @@ pub struct Binder<'c> {
     has_source: bool,
     /// Whether the next WITH is the statement's own, which alone may modify data.
     at_top_level: bool,
+    /// Whether the current expression is part of a definition from the catalog, in which built-in functions come first.
+    in_stored: bool,
     /// Present while a definition is bound for the catalog.
     recorder: Option<Box<definition::Recorder>>,
 }
@@ -254,6 +256,7 @@ impl<'c> Binder<'c> {
             markers: Vec::new(),
             has_source: !context.source.is_empty(),
             at_top_level: false,
+            in_stored: false,
             recorder: None,
         }
     }

@@ -41,6 +41,9 @@ impl<'c> Binder<'c> {
     where
         'c: 'n,
     {
+        if self.in_stored && schema == Some("pg_catalog") {
+            return Overloads::builtin(name).naming(&self.context.eval);
+        }
         self.context.catalog.overloads(schema, name, self.context.search_path).naming(&self.context.eval)
     }
 
@@ -52,6 +55,13 @@ impl<'c> Binder<'c> {
         right: DataType,
     ) -> Result<Resolved> {
         let Operator { schema, symbol } = operator.into();
+        // An operator that is created later must not change the meaning of a definition.
+        if self.in_stored
+            && schema.is_none()
+            && let Ok(resolved) = Overloads::builtin(symbol).operator(left, right)
+        {
+            return Ok(resolved);
+        }
         let mut overloads = self.overloads(schema, symbol);
         // The operators of extensions are built in, and are named with the extension's schema.
         overloads.push_builtins();
@@ -62,7 +72,7 @@ impl<'c> Binder<'c> {
     pub(super) fn compares_by_builtins(&self, symbol: &str, left: &Scalar, items: &[Scalar]) -> bool {
         let overloads = self.overloads(None, symbol);
         let is_builtin = |item: &Scalar| {
-            let resolved = overloads.operator(Some(left.data_type()), item.data_type());
+            let resolved = self.resolve_operator(symbol, Some(left.data_type()), item.data_type());
             resolved.is_ok_and(|resolved| resolved.function.is_builtin())
         };
         !overloads.has_routines() || items.iter().all(is_builtin)

@@ -44,7 +44,8 @@ impl Renaming {
                     && self.scalars(&a[from..], &b[from..])
             }
             (S::Cast { expr: a, to: s, explicit: e }, S::Cast { expr: b, to: t, explicit: f }) => {
-                s == t && e == f && self.scalar(a, b)
+                // An explicit cast differs only in how it treats a length.
+                s == t && (e == f || s.modifier < 0) && self.scalar(a, b)
             }
             (S::And(a), S::And(b)) | (S::Or(a), S::Or(b)) => self.scalars(a, b),
             (S::Record { fields: a, names: s }, S::Record { fields: b, names: t }) => s == t && self.scalars(a, b),

@@ -14,6 +14,15 @@ impl Pos {
     /// The position of a node that was not read from text.
     pub const NONE: Pos = Pos(u32::MAX);
 
+    /// The position of the expressions of a definition that was loaded from the catalog.
+    pub const STORED: Pos = Pos(u32::MAX - 1);
+
+    /// Whether this is [`Pos::STORED`].
+    #[inline]
+    pub fn is_stored(self) -> bool {
+        self.0 == Self::STORED.0
+    }
+
     /// The position at a byte offset.
     pub fn new(offset: u32) -> Self {
         Self(offset)
@@ -24,9 +33,9 @@ impl Pos {
         Self(self.0.min(other.0))
     }
 
-    /// The byte offset, unless this is [`Pos::NONE`].
+    /// The byte offset, unless this is [`Pos::NONE`] or [`Pos::STORED`].
     pub fn offset(self) -> Option<usize> {
-        (self.0 != u32::MAX).then_some(self.0 as usize)
+        (self.0 < Self::STORED.0).then_some(self.0 as usize)
     }
 
     /// The 1-based character position in `source`, as an ErrorResponse has it.

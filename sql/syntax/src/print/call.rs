@@ -54,6 +54,9 @@ fn print_sql_syntax(call: &Call, out: &mut Printer) -> Option<()> {
             out.text("EXTRACT(");
             if is_word { out.name(field) } else { out.string(field) }.text(" FROM ").node(value).text(")")
         }
+        ("position", &[text, needle]) if out.style.indents => {
+            out.text("POSITION((").node(needle).text(") IN (").node(text).text("))")
+        }
         ("position", &[text, needle]) => {
             out.text("POSITION(").restricted_expr(needle).text(" IN ").restricted_expr(text).text(")")
         }
@@ -109,7 +112,7 @@ impl Print for Window {
         }
         let space = |out: &mut Printer, has_clause: bool| _ = out.text_if(has_clause && out.text.len() > start, " ");
         space(out, !self.partition_by.is_empty());
-        out.clause("PARTITION BY ", &self.partition_by);
+        out.text_if(!self.partition_by.is_empty(), "PARTITION BY ").keys(&self.partition_by);
         space(out, !self.order_by.is_empty());
         out.clause("ORDER BY ", &self.order_by);
         space(out, self.frame.is_some());

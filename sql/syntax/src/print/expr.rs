@@ -41,7 +41,40 @@ fn is_restricted(expr: &Expr) -> bool {
     }
 }
 
+/// Whether PostgreSQL's pretty display encloses the operand of an operator of this level. It knows only the precedence of
+/// arithmetic and of AND, OR and NOT.
+fn is_enclosed_when_pretty(operand: &Expr, operator: Level) -> bool {
+    let is_arithmetic = |level| matches!(level, Level::Addition | Level::Multiplication);
+    match &operand.kind {
+        ExprKind::QuantifiedArray { .. } | ExprKind::Collate { .. } => true,
+        ExprKind::Not(_) => operator >= Level::Not,
+        _ if operator <= Level::Not => false,
+        ExprKind::Cast { operand, to } => {
+            matches!(operand.kind, ExprKind::Binary { .. })
+                && (to.name.name == "text" || !is_arithmetic(level(operand)))
+        }
+        _ => level(operand) < Level::Cast && !(is_arithmetic(level(operand)) && is_arithmetic(operator)),
+    }
+}
+
 impl Printer {
+    /// A key of a sort or a grouping. The indented style encloses most of those that are not columns.
+    pub(super) fn key(&mut self, expr: &Expr) -> &mut Self {
+        let is_enclosed = match &expr.kind {
+            ExprKind::Column(_) | ExprKind::Literal(_) | ExprKind::Row { .. } => false,
+            ExprKind::Cast { operand, .. } if operand.as_literal().is_some() => false,
+            ExprKind::Cast { to, .. } if to.name.name != "text" => true,
+            kind => !self.style.parenthesizes || matches!(kind, ExprKind::Call(_)),
+        };
+        let is_enclosed = is_enclosed && self.style.indents;
+        self.text_if(is_enclosed, "(").node(expr).text_if(is_enclosed, ")")
+    }
+
+    /// A space or, in the indented style, a new line for a part of CASE.
+    fn case_line(&mut self) -> &mut Self {
+        self.text(" ").break_line()
+    }
+
     /// An expression where keyword operators need parentheses, as after a column's DEFAULT.
     pub fn restricted_expr(&mut self, expr: &Expr) -> &mut Self {
         self.enclosed(!is_restricted(expr), expr)
@@ -66,8 +99,17 @@ impl Printer {
 
     /// Whether the style puts the expression in parentheses wherever it stands.
     fn always_encloses(&self, expr: &Expr) -> bool {
-        self.style.parenthesizes
-            && (level(expr) < Level::Cast && expr.as_literal().is_none() || matches!(expr.kind, ExprKind::Exists(_)))
+        match expr.kind {
+            ExprKind::Exists(_) | ExprKind::InQuery { .. } | ExprKind::QuantifiedQuery { .. } => {
+                self.style.parenthesizes || self.style.indents
+            }
+            ExprKind::Call(_) if self.style.indents => level(expr) < Level::Cast,
+            _ => self.style.parenthesizes && level(expr) < Level::Cast && expr.as_literal().is_none(),
+        }
+    }
+
+    fn is_pretty(&self) -> bool {
+        self.style.indents && !self.style.parenthesizes
     }
 
     fn enclosed(&mut self, needs_parentheses: bool, expr: &Expr) -> &mut Self {
@@ -77,12 +119,16 @@ impl Printer {
 
     /// The operand before an operator of this level.
     pub(super) fn left_operand(&mut self, expr: &Expr, operator: Level) -> &mut Self {
-        self.enclosed(level(expr) < operator || level(expr) == operator && !operator.associates(), expr)
+        let is_needed = level(expr) < operator || level(expr) == operator && !operator.associates();
+        self.enclosed(is_needed || self.is_pretty() && is_enclosed_when_pretty(expr, operator), expr)
     }
 
     /// The operand after an operator of this level.
     pub(super) fn right_operand(&mut self, expr: &Expr, operator: Level) -> &mut Self {
-        self.enclosed(level(expr) <= operator, expr)
+        if self.is_pretty() && level(expr) == operator && operator < Level::Not {
+            return self.node(expr);
+        }
+        self.enclosed(level(expr) <= operator || self.is_pretty() && is_enclosed_when_pretty(expr, operator), expr)
     }
 
     fn quantifier(&mut self, left: &Expr, op: &OperatorName, all: bool) -> &mut Self {
@@ -113,7 +159,10 @@ impl Print for Expr {
                 };
                 out.enclosed(!is_bare, base).separated("", steps, |out, step| step.print(out))
             }
-            Unary { op, operand } => out.node(op).text_if(own != Level::Sign, " ").right_operand(operand, own),
+            Unary { op, operand } => {
+                let has_space = own != Level::Sign || out.style.indents;
+                out.node(op).text_if(has_space, " ").right_operand(operand, own)
+            }
             Binary { left, op, right } => {
                 out.left_operand(left, own).text(" ").node(op).text(" ").right_operand(right, own)
             }
@@ -163,11 +212,16 @@ impl Print for Expr {
             Cast { operand, to } => out.left_operand(operand, own).text("::").node(to),
             Collate { operand, collation } => out.left_operand(operand, own).text(" COLLATE ").node(collation),
             Case { operand, branches, otherwise } => {
-                out.text("CASE").optional(" ", operand);
+                out.break_line().text("CASE").margin += 4;
+                out.optional(" ", operand);
                 for (condition, result) in branches {
-                    out.text(" WHEN ").node(condition).text(" THEN ").node(result);
+                    out.case_line().text("WHEN ").node(condition).text(" THEN ").node(result);
                 }
-                out.optional(" ELSE ", otherwise).text(" END")
+                if let Some(otherwise) = otherwise {
+                    out.case_line().text("ELSE ").node(otherwise);
+                }
+                out.margin -= 4;
+                out.case_line().text("END")
             }
             Call(call) => out.node(call),
             Special { form, args } => out.text(&form.name().to_ascii_uppercase()).parenthesized(args),

@@ -40,7 +40,7 @@ impl<T: Print + ?Sized> Print for Box<T> {
 pub struct Style {
     /// Whether every operator stands in parentheses with its operands.
     pub parenthesizes: bool,
-    /// Whether the outputs and clauses of a query begin lines of their own.
+    /// Whether the layout, the spellings and the least parentheses are those of PostgreSQL's `pg_get_viewdef`.
     pub indents: bool,
     /// Whether the column `value` is written in upper case, as in the condition of a domain.
     pub of_domain: bool,
@@ -51,8 +51,8 @@ pub struct Style {
 pub struct Printer {
     text: String,
     style: Style,
-    /// Number of queries around the current place.
-    depth: usize,
+    /// The indentation of the current place: 8 for each query around it, and 4 for each CASE.
+    margin: usize,
 }
 
 impl Printer {
@@ -63,12 +63,24 @@ impl Printer {
 
     /// A space or, in the indented style, a new line that is indented by so much more than its query.
     fn line(&mut self, indent: usize) -> &mut Self {
-        if !self.style.indents {
-            return self.text(" ");
-        }
+        if self.style.indents { self.new_line(self.margin.saturating_sub(8), indent) } else { self.text(" ") }
+    }
+
+    /// A new line at the margin, in the indented style only.
+    fn break_line(&mut self) -> &mut Self {
+        if self.style.indents { self.new_line(self.margin, 0) } else { self }
+    }
+
+    fn new_line(&mut self, margin: usize, indent: usize) -> &mut Self {
         // The indentation is bounded, so that the text does not grow with the square of the depth.
-        let width = 8 * self.depth.saturating_sub(1).min(5) + indent;
-        self.text("\n").text(&" ".repeat(width))
+        let width = if margin < 40 { margin } else { (margin - 40) / 4 % 40 };
+        self.text.truncate(self.text.trim_end_matches(' ').len());
+        self.text("\n").text(&" ".repeat(width + indent))
+    }
+
+    /// The first text in the indented style, and the second in any other.
+    fn spelled(&mut self, indented: &str, plain: &str) -> &mut Self {
+        self.text(if self.style.indents { indented } else { plain })
     }
 
     /// The text.

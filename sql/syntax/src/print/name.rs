@@ -51,6 +51,7 @@ impl Print for FunctionName {
             // Before a parenthesis these unreserved keywords begin other things.
             Some(Kw::Operator | Kw::Cube | Kw::Rollup | Kw::JsonTable) => out.quoted(name, '"'),
             Some(keyword) if keyword.is_unsupported_function() => out.quoted(name, '"'),
+            Some(_) if out.style.indents => out.name(name),
             Some(_) => out.name_as(name, Category::names_function),
         };
     }

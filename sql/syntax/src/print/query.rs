@@ -8,32 +8,54 @@ use crate::ast::{
 
 impl Print for Query {
     fn print(&self, out: &mut Printer) {
-        out.depth += 1;
+        let margin = out.margin;
         out.with_clause(&self.with);
+        if !matches!(self.body, QueryBody::SetOperation { .. }) {
+            out.spelled(" ", "").margin += 8;
+        }
         match &self.body {
             QueryBody::Select(select) => out.node(select),
-            QueryBody::Values(rows) => out.text("VALUES ").separated(", ", rows, |out, row| _ = out.parenthesized(row)),
+            QueryBody::Values(rows) => out.text("VALUES ").separated(", ", rows, |out, row| {
+                let comma = if out.style.indents { "," } else { ", " };
+                out.text("(").separated(comma, row, |out, value| value.print(out)).text(")");
+            }),
+            QueryBody::SetOperation { op, all, left, right } if out.style.indents => {
+                let nests = |side: &Query, same: Option<(SetOperator, bool)>| {
+                    side.is_bare()
+                        && matches!(side.body, QueryBody::SetOperation { op, all, .. } if Some((op, all)) != same)
+                };
+                match nests(left, Some((*op, *all))) {
+                    true => out.text("(").indented(left).text(") "),
+                    false => out.set_operand(left, 0).break_line(),
+                };
+                out.text(op.name()).text_if(*all, " ALL");
+                match nests(right, None) {
+                    true => out.text(" (").indented(right).text(")"),
+                    false => out.break_line().set_operand(right, 0),
+                }
+            }
             QueryBody::SetOperation { op, all, left, right } => {
-                out.depth -= 1;
-                out.set_operand(left, tightness(*op)).depth += 1;
-                out.line(0).text(op.name()).text_if(*all, " ALL").line(1).depth -= 1;
-                out.set_operand(right, tightness(*op) + 1).depth += 1;
-                &mut *out
+                out.set_operand(left, tightness(*op)).text(" ").text(op.name()).text_if(*all, " ALL");
+                out.text(" ").set_operand(right, tightness(*op) + 1)
             }
         };
         if !self.order_by.is_empty() {
             out.line(2).clause("ORDER BY ", &self.order_by);
         }
         match &self.limit {
-            Some(limit) if self.with_ties => {
-                out.optional(" OFFSET ", &self.offset).text(" FETCH FIRST (").node(limit).text(") ROWS WITH TIES")
-            }
+            Some(limit) if self.with_ties => out
+                .on_line(1, "OFFSET ", &self.offset)
+                .line(1)
+                .text("FETCH FIRST (")
+                .node(limit)
+                .text(") ROWS WITH TIES"),
+            limit if out.style.indents => out.on_line(1, "OFFSET ", &self.offset).on_line(1, "LIMIT ", limit),
             limit => out.on_line(1, "LIMIT ", limit).on_line(1, "OFFSET ", &self.offset),
         };
         for lock in &self.locking {
             out.line(1).node(lock);
         }
-        out.depth -= 1;
+        out.margin = margin;
     }
 }
 
@@ -48,6 +70,18 @@ impl Printer {
             Some(node) => self.line(indent).text(keyword).node(node),
             None => self,
         }
+    }
+
+    /// A node that in the indented style has lines of its own, further to the right.
+    fn indented(&mut self, node: &impl Print) -> &mut Self {
+        self.margin += 8;
+        self.break_line().node(node).margin -= 8;
+        self.break_line()
+    }
+
+    /// Keys of a sort or a grouping.
+    pub(super) fn keys(&mut self, keys: &[Expr]) -> &mut Self {
+        self.separated(", ", keys, |out, key| _ = out.key(key))
     }
 
     /// `a, b`, each after the first on a line of its own.
@@ -71,7 +105,11 @@ impl Printer {
     /// The WITH clause and a space, if there is one.
     pub(super) fn with_clause(&mut self, with: &Option<With>) -> &mut Self {
         match with {
-            Some(with) => self.text("WITH ").text_if(with.recursive, "RECURSIVE ").list(&with.ctes).text(" "),
+            Some(with) => {
+                self.spelled(" WITH ", "WITH ").text_if(with.recursive, "RECURSIVE ").margin += 8;
+                self.list(&with.ctes).margin -= 8;
+                self.text(" ").break_line()
+            }
             None => self,
         }
     }
@@ -92,7 +130,7 @@ impl Print for Cte {
             Some(true) => " AS MATERIALIZED (",
             Some(false) => " AS NOT MATERIALIZED (",
         });
-        out.node(&self.body).text(")").optional(" ", &self.search_or_cycle);
+        out.break_line().node(&self.body).break_line().text(")").optional(" ", &self.search_or_cycle);
     }
 }
 
@@ -100,9 +138,14 @@ impl Print for Select {
     fn print(&self, out: &mut Printer) {
         out.text("SELECT");
         if let Some(keys) = &self.distinct {
-            out.text(" DISTINCT").parenthesized_clause(" ON ", keys);
+            out.text(" DISTINCT").text_if(!keys.is_empty(), " ON (").keys(keys).text_if(!keys.is_empty(), ")");
         }
-        out.text_if(!self.targets.is_empty(), " ").lines(&self.targets);
+        for (index, target) in self.targets.iter().enumerate() {
+            // CASE begins a line by itself.
+            let is_case = matches!(target.expr.kind, ExprKind::Case { .. });
+            if index == 0 || is_case { out.text_if(index > 0, ",").text(" ") } else { out.text(",").line(4) }
+                .node(target);
+        }
         if let Some(into) = &self.into {
             out.text(" INTO ").text_if(into.persistence == Persistence::Temporary, "TEMPORARY ");
             out.text_if(into.persistence == Persistence::Unlogged, "UNLOGGED ").text("TABLE ").node(&into.name);
@@ -114,7 +157,10 @@ impl Print for Select {
         if !self.group_by.is_empty() {
             out.line(2).text("GROUP BY ").text_if(self.group_distinct, "DISTINCT ").list(&self.group_by);
         }
-        out.on_line(1, "HAVING ", &self.having).text_if(!self.windows.is_empty(), " WINDOW ");
+        out.on_line(1, "HAVING ", &self.having);
+        if !self.windows.is_empty() {
+            out.line(2).text("WINDOW ");
+        }
         out.separated(", ", &self.windows, |out, (name, window)| _ = out.node(name).text(" AS ").node(window));
     }
 }
@@ -128,26 +174,37 @@ impl Print for Target {
 impl Print for Grouping {
     fn print(&self, out: &mut Printer) {
         match self {
-            Self::Expr(expr) => out.node(expr),
+            Self::Expr(expr) => out.key(expr),
             Self::Empty => out.text("()"),
-            Self::Rollup(exprs) => out.text("ROLLUP ").parenthesized(exprs),
-            Self::Cube(exprs) => out.text("CUBE ").parenthesized(exprs),
-            Self::Sets(sets) => out.text("GROUPING SETS ").parenthesized(sets),
+            Self::Rollup(exprs) => out.spelled("ROLLUP(", "ROLLUP (").keys(exprs).text(")"),
+            Self::Cube(exprs) => out.spelled("CUBE(", "CUBE (").keys(exprs).text(")"),
+            Self::Sets(sets) => out
+                .text("GROUPING SETS (")
+                .separated(", ", sets, |out, set| {
+                    let is_enclosed = out.style.indents
+                        && matches!(set, Self::Expr(key) if !matches!(key.kind, ExprKind::Row { explicit: false, .. }));
+                    out.text_if(is_enclosed, "(").node(set).text_if(is_enclosed, ")");
+                })
+                .text(")"),
         };
     }
 }
 
 impl Print for OrderBy {
     fn print(&self, out: &mut Printer) {
-        out.node(&self.expr);
+        out.key(&self.expr);
+        let usual = match self.direction {
+            Direction::Using(_) => None,
+            _ => Some(matches!(self.direction, Direction::Descending)),
+        };
+        let nulls_first = self.nulls_first.filter(|first| !out.style.indents || usual != Some(*first));
         match &self.direction {
             Direction::Default => &mut *out,
-            Direction::Ascending => out.text(" ASC"),
+            Direction::Ascending => out.spelled("", " ASC"),
             Direction::Descending => out.text(" DESC"),
             Direction::Using(op) => out.text(" USING ").node(op),
         };
-        out.text_if(self.nulls_first == Some(true), " NULLS FIRST")
-            .text_if(self.nulls_first == Some(false), " NULLS LAST");
+        out.text_if(nulls_first == Some(true), " NULLS FIRST").text_if(nulls_first == Some(false), " NULLS LAST");
     }
 }
 
@@ -173,8 +230,8 @@ impl Print for FromItem {
                 }
             }
             Self::Subquery { lateral, query, alias, .. } => {
-                let (open, before) = if out.style.indents { ("( ", " ") } else { ("(", " AS ") };
-                out.text_if(*lateral, "LATERAL ").text(open).node(query).text(")").optional(before, alias);
+                let before = if out.style.indents { " " } else { " AS " };
+                out.text_if(*lateral, "LATERAL ").text("(").node(query).text(")").optional(before, alias);
             }
             Self::Functions(functions) => functions.print(out),
             Self::Join(join) => join.print(out),
@@ -185,7 +242,8 @@ impl Print for FromItem {
 
 impl Print for Alias {
     fn print(&self, out: &mut Printer) {
-        out.node(&self.name).parenthesized_clause(" ", &self.columns);
+        let before = if out.style.indents { "" } else { " " };
+        out.node(&self.name).parenthesized_clause(before, &self.columns);
     }
 }
 
@@ -195,8 +253,9 @@ impl Print for FromFunctions {
         out.separated(", ", &self.functions, |out, (call, columns)| {
             out.table_function(call).parenthesized_clause(" AS ", columns);
         });
-        out.text_if(self.rows_from, ")").text_if(self.ordinality, " WITH ORDINALITY").optional(" AS ", &self.alias);
-        out.parenthesized_clause(if self.alias.is_some() { " " } else { " AS " }, &self.definitions);
+        let (before, space) = if out.style.indents { (" ", "") } else { (" AS ", " ") };
+        out.text_if(self.rows_from, ")").text_if(self.ordinality, " WITH ORDINALITY").optional(before, &self.alias);
+        out.parenthesized_clause(if self.alias.is_some() { space } else { " AS " }, &self.definitions);
     }
 }
 

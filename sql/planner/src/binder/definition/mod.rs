@@ -3,6 +3,8 @@
 //! The nodes of the tree are numbered, and the tree is bound like any other while a [`Recorder`] notes what each node was
 //! resolved to. Then the nodes are replaced by their identities. So names are resolved in one place only, the binder.
 
+mod casts;
+mod prepare;
 mod recorder;
 mod rewrite;
 
@@ -58,23 +60,50 @@ impl Definer {
         self.query(&condition_query(expr, &ast::QualifiedName::new(schema.as_deref(), &table.name), &[]), context)
     }
 
-    fn define<T: Walk + Print>(
+    fn define<T: Walk + Print + Clone>(
         self,
-        mut tree: T,
+        mut written: T,
         context: &PlanContext<'_>,
-        bind: impl FnOnce(&mut Binder<'_>, &T) -> Result<()>,
+        bind: impl Fn(&mut Binder<'_>, &T) -> Result<()>,
     ) -> Result<Definition> {
-        tree.walk_mut(&mut Numbering(0))?;
-        let mut binder = Binder::new(context).without_policies();
-        binder.has_source = false;
-        binder.recorder = Some(Box::new(Recorder::new(self, &tree)?));
-        bind(&mut binder, &tree)?;
-        if !binder.parameters.is_empty() {
-            return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, "there is no parameter $1"));
+        written.walk_mut(&mut prepare::RepeatConstants)?;
+        // Each further round has fewer joins with an alias.
+        loop {
+            let (mut tree, mut numbering) = (written.clone(), Numbering::default());
+            tree.walk_mut(&mut numbering)?;
+            let mut binder = Binder::new(context).without_policies();
+            (binder.has_source, binder.in_stored) = (false, numbering.is_stored);
+            binder.recorder = Some(Box::new(Recorder::new(self, &tree)?));
+            let bound = bind(&mut binder, &tree);
+            let joined_row = binder.recorder.as_ref().and_then(|recorder| recorder.joined_row.clone());
+            if let Err(error) = bound {
+                let mut joins = prepare::JoinsToSubqueries { alias: joined_row.as_deref().unwrap_or(""), found: false };
+                written.walk_mut(&mut joins)?;
+                if joins.found {
+                    continue;
+                }
+                return Err(located(error, &written, context, bind));
+            }
+            if !binder.parameters.is_empty() {
+                return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, "there is no parameter $1"));
+            }
+            let recorder = binder.recorder.ok_or_else(|| SqlError::internal("the binder has lost its recorder"))?;
+            tree.walk_mut(&mut rewrite::Rewrite { recorder: &recorder, context })?;
+            return Definition::bound(&tree, recorder.implied);
         }
-        let recorder = binder.recorder.ok_or_else(|| SqlError::internal("the binder has lost its recorder"))?;
-        tree.walk_mut(&mut rewrite::Rewrite { recorder: &recorder, context })?;
-        Definition::bound(&tree, recorder.implied)
+    }
+}
+
+/// An error with its place in the statement. The numbered tree has no positions, so the written one is bound for it.
+fn located<T>(
+    error: SqlError,
+    written: &T,
+    context: &PlanContext<'_>,
+    bind: impl Fn(&mut Binder<'_>, &T) -> Result<()>,
+) -> SqlError {
+    match bind(&mut Binder::new(context).without_policies(), written) {
+        Err(placed) if placed.message() == error.message() => placed,
+        _ => error,
     }
 }
 
@@ -103,12 +132,17 @@ fn entry_number(mut item: &FromItem) -> Option<usize> {
 }
 
 /// Replaces positions by unique numbers from 1, which survive the copies that the binder makes of nodes.
-struct Numbering(u32);
+#[derive(Default)]
+struct Numbering {
+    last: u32,
+    /// Whether the tree was loaded from the catalog, as for CREATE TABLE LIKE.
+    is_stored: bool,
+}
 
 impl Numbering {
     fn next(&mut self) -> Pos {
-        self.0 += 1;
-        Pos::new(self.0)
+        self.last += 1;
+        Pos::new(self.last)
     }
 }
 
@@ -123,6 +157,7 @@ impl VisitorMut for Numbering {
     }
 
     fn expr(&mut self, expr: &mut Expr) -> Result<()> {
+        self.is_stored |= expr.pos.is_stored();
         expr.pos = self.next();
         if let ExprKind::Indirection { steps, .. } = &mut expr.kind {
             for step in steps {

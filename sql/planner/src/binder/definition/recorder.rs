@@ -65,6 +65,9 @@ pub(super) enum Star {
 pub struct Recorder {
     pub(super) definer: Definer,
     pub(super) entries: HashMap<usize, Entry>,
+    aliases: UniqueNames,
+    /// The names in `USING (…) AS name`.
+    using_aliases: Vec<String>,
     origins: HashMap<ColumnId, Origin>,
     /// The names of the own table's columns, by position.
     own_columns: Vec<String>,
@@ -75,9 +78,9 @@ pub struct Recorder {
     pub(super) stars: HashMap<usize, Star>,
     pub(super) fields: HashMap<usize, Ident>,
     /// The equalities of USING and NATURAL.
-    pub(super) joins: HashMap<usize, Vec<Expr>>,
+    pub(super) joins: HashMap<usize, Vec<(Ident, Expr)>>,
     /// Those of the join that is being bound.
-    equalities: Vec<Expr>,
+    equalities: Vec<(Ident, Expr)>,
     /// The relation whose columns the function that is being bound returns.
     populated: Option<Oid>,
     /// String constants by the address of their text, which the copies of a scalar share. The text is held so that the address
@@ -85,14 +88,29 @@ pub struct Recorder {
     strings: HashMap<usize, (usize, Arc<str>)>,
     /// The types that string constants were read as, with their values.
     pub(super) constants: HashMap<usize, Vec<(DataType, Datum)>>,
+    /// The types of expressions.
+    pub(super) types: HashMap<usize, DataType>,
+    /// The types that operands are implicitly cast to.
+    pub(super) casts: HashMap<usize, DataType>,
+    /// The alias of a join whose whole row is read. Binding ends there, and is repeated with a subquery in the join's place.
+    pub(super) joined_row: Option<String>,
     pub(super) implied: Vec<Dependency>,
 }
 
 /// Chooses the stored aliases, outer levels first.
 #[derive(Default)]
-struct Aliases(UniqueNames, HashMap<usize, Entry>);
+struct Aliases(UniqueNames, HashMap<usize, Entry>, Vec<String>);
 
 impl Visitor for Aliases {
+    fn from_item(&mut self, item: &FromItem) -> Result<()> {
+        if let FromItem::Join(join) = item
+            && let ast::JoinCondition::Using { alias: Some(alias), .. } = &join.condition
+        {
+            self.2.push(alias.name.clone());
+        }
+        Ok(())
+    }
+
     fn select(&mut self, select: &Select) -> Result<()> {
         for item in entries(&select.from) {
             let Some(number) = entry_number(item) else { continue };
@@ -146,6 +164,8 @@ impl Recorder {
         Ok(Self {
             definer,
             entries: aliases.1,
+            aliases: aliases.0,
+            using_aliases: aliases.2,
             origins: HashMap::new(),
             own_columns: Vec::new(),
             columns: HashMap::new(),
@@ -157,6 +177,9 @@ impl Recorder {
             populated: None,
             strings: HashMap::new(),
             constants: HashMap::new(),
+            types: HashMap::new(),
+            casts: HashMap::new(),
+            joined_row: None,
             implied: Vec::new(),
         })
     }
@@ -185,9 +208,35 @@ impl Recorder {
         self.syntax_of(scalar).ok_or_else(|| unstorable("this column of a join"))
     }
 
+    /// The syntax of the whole row of an entry.
+    fn whole_row(&mut self, item: Option<&Item>, row: &Scalar) -> Result<Expr> {
+        let Some(item) = item.filter(|item| item.entry.is_none()) else {
+            return Ok(reference(vec![self.alias_of(item)?], true));
+        };
+        if !self.using_aliases.contains(&item.alias) {
+            self.joined_row = Some(item.alias.clone());
+            return Err(unstorable("a whole-row reference to this join"));
+        }
+        let Scalar::Record { fields, names: Some(names) } = row else {
+            return Err(unstorable("a whole-row reference to the alias of USING below an outer join"));
+        };
+        let mut targets = Vec::new();
+        for (field, name) in fields.iter().zip(&names.columns) {
+            targets.push(ast::Target { expr: self.column(field)?, alias: Some(plain_name(name)?) });
+        }
+        let query = |select| Box::new(ast::Query::new(ast::QueryBody::Select(Box::new(select)), Pos::NONE));
+        let name = Ident::new(self.aliases.take(&item.alias));
+        let whole = ExprKind::Special { form: SpecialForm::Coalesce, args: vec![reference(vec![name.clone()], true)] };
+        let alias = Some(ast::Alias { name, columns: Vec::new() });
+        let columns = query(Select { targets, ..Select::default() });
+        let from = vec![FromItem::Subquery { lateral: false, query: columns, alias, pos: Pos::NONE }];
+        let targets = vec![ast::Target { expr: whole.into(), alias: None }];
+        Ok(ExprKind::Subquery(query(Select { targets, from, ..Select::default() })).into())
+    }
+
     fn alias_of(&self, item: Option<&Item>) -> Result<Ident> {
         let entry = item.and_then(|item| self.entries.get(&item.entry?.number));
-        entry.map(|entry| Ident::new(&entry.alias)).ok_or_else(|| unstorable("a whole-row reference to a join"))
+        entry.map(|entry| Ident::new(&entry.alias)).ok_or_else(|| SqlError::internal("an entry of FROM has no alias"))
     }
 }
 
@@ -285,11 +334,11 @@ impl Binder<'_> {
     }
 
     /// Notes a pair of columns that USING or NATURAL compares.
-    pub(in crate::binder) fn record_equality(&mut self, left: &Scalar, right: &Scalar) -> Result<()> {
+    pub(in crate::binder) fn record_equality(&mut self, name: &str, left: &Scalar, right: &Scalar) -> Result<()> {
         let Some(recorder) = &mut self.recorder else { return Ok(()) };
         let (left, right) = (Box::new(recorder.column(left)?), Box::new(recorder.column(right)?));
         let op = OperatorName(QualifiedName::new(None, "="));
-        recorder.equalities.push(ExprKind::Binary { left, op, right }.into());
+        recorder.equalities.push((Ident::new(name), ExprKind::Binary { left, op, right }.into()));
         Ok(())
     }
 
@@ -314,9 +363,9 @@ impl Binder<'_> {
         let entry = |parts: &[Ident]| crate::binder::row::starred_item(parts, scope).ok();
         let stored = match (recorder.syntax_of(scalar), written.parts.as_slice()) {
             (Some(stored), _) => stored,
-            (None, parts) if written.star => reference(vec![recorder.alias_of(entry(parts))?], true),
+            (None, parts) if written.star => recorder.whole_row(entry(parts), scalar)?,
             (None, parts @ [name]) if matches!(scope.unqualified(&name.name)?, Some(Found::Row(_))) => {
-                reference(vec![recorder.alias_of(entry(parts))?], true)
+                recorder.whole_row(entry(parts), scalar)?
             }
             (None, [parts @ .., name]) if matches!(name.name.as_str(), "tableoid" | "ctid" | "xmin") => {
                 let first =
@@ -368,7 +417,14 @@ impl Binder<'_> {
             row_type.columns.iter().enumerate().filter(|(_, (name, _))| only.is_none_or(|only| only == name))
         {
             if only.is_none() && fields.iter().any(|(earlier, _)| earlier == name) {
-                return Err(unstorable("expanding a row with repeated field names"));
+                // The names do not tell the fields apart, but the columns that they were made of do.
+                let values = row_type.columns.iter().enumerate().map(|(at, (name, data_type))| {
+                    let value = recorder.syntax_of(&crate::binder::row::field_at(row.clone(), at, *data_type));
+                    Ok((name.clone(), value.ok_or_else(|| unstorable("expanding this row with repeated field names"))?))
+                });
+                let columns = values.collect::<Result<_>>()?;
+                recorder.stars.insert(number, Star::Columns(columns));
+                return Ok(());
             }
             fields.push((name.clone(), stored(at, name)?));
         }

@@ -10,8 +10,8 @@ use super::recorder::{Recorder, Star, unstorable, written_name};
 use super::{entry_number, number};
 use crate::binder::output_names::output_name;
 use crate::binder::{built_in_type, data_type_of};
-use crate::catalog::stored::{entries, identity};
-use crate::error::{Result, SqlError};
+use crate::catalog::stored::{entries, identity, markers};
+use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
 use crate::planner::PlanContext;
 use crate::types::{BaseType, DataType, text};
@@ -88,6 +88,65 @@ impl Rewrite<'_> {
         }
     }
 
+    /// Whether the columns in a join have the same names in stored form as they were written with.
+    fn keeps_names(&self, item: &FromItem) -> bool {
+        let mut open = vec![item];
+        while let Some(next) = open.pop() {
+            if let FromItem::Join(join) = next {
+                let is_renamed = join.alias.as_ref().is_some_and(|alias| !alias.columns.is_empty());
+                if is_renamed && !std::ptr::eq(next, item) {
+                    return false;
+                }
+                open.extend([&join.left, &join.right]);
+                continue;
+            }
+            let entry = entry_number(next).and_then(|number| self.recorder.entries.get(&number));
+            if entry.is_none_or(|entry| entry.needs_column_list || entry.has_identities && entry.source.is_none()) {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Gives a node its stored form, once its operands have theirs.
+    fn finish(&self, expr: &mut Expr) -> Result<()> {
+        let type_of = |pos| number(pos).and_then(|number| self.recorder.types.get(&number));
+        let own_type = type_of(expr.pos);
+        if let Some(constant) = self.constant(expr)? {
+            *expr = constant;
+            return Ok(());
+        }
+        match &mut expr.kind {
+            ExprKind::Indirection { steps, .. } => {
+                for step in steps {
+                    if let Step::Field(name) = step
+                        && let Some(stored) = number(name.pos).and_then(|number| self.recorder.fields.get(&number))
+                    {
+                        name.clone_from(stored);
+                    }
+                }
+            }
+            // A cast to the operand's own type is not kept. A bare constant could be taken for the position of an output.
+            ExprKind::Cast { operand, .. }
+                if own_type.is_some_and(|own| type_of(operand.pos) == Some(own) && !own.is_record())
+                    && super::casts::reads_column(operand) =>
+            {
+                *expr = markers::take(operand);
+            }
+            // A constant with a written cast needs no second one, except to the base type of a domain.
+            ExprKind::Cast { operand, to } if number(operand.pos).is_none() => {
+                if let ExprKind::Cast { operand: constant, to: read_as } = &operand.kind
+                    && (constant.as_literal().is_some() || identity::label_oids(constant).is_some())
+                    && identity::type_of(&to.name) == identity::type_of(&read_as.name)
+                {
+                    *operand = constant.clone();
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
     /// The stored form of a string constant, if the binder gave it a type.
     fn constant(&self, expr: &Expr) -> Result<Option<Expr>> {
         let readings = number(expr.pos).and_then(|number| self.recorder.constants.get(&number));
@@ -128,11 +187,20 @@ impl VisitorMut for Rewrite<'_> {
             QueryBody::SetOperation { .. } => return Ok(()),
         };
         self.expand_targets(select);
-        for locked in query.locking.iter_mut().flat_map(|lock| &mut lock.of) {
-            let item = entries(&select.from).into_iter().find(|item| written_name(item) == locked.name);
-            let entry = item.and_then(entry_number).and_then(|number| self.recorder.entries.get(&number));
-            locked.name.clone_from(&entry.ok_or_else(|| unstorable("locking the rows of a join by its alias"))?.alias);
-            locked.qualifiers.clear();
+        for lock in &mut query.locking {
+            for locked in &mut lock.of {
+                let item = entries(&select.from).into_iter().find(|item| written_name(item) == locked.name);
+                let entry = item.and_then(entry_number).and_then(|number| self.recorder.entries.get(&number));
+                locked.name.clone_from(
+                    &entry
+                        .ok_or_else(|| {
+                            let message = format!("{} cannot be applied to a join", lock.strength.clause());
+                            SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                        })?
+                        .alias,
+                );
+                locked.qualifiers.clear();
+            }
         }
         // A key that names a plain column is shown as that column. Under grouping sets two such outputs can differ.
         if select.group_by.iter().all(|key| matches!(key, Grouping::Expr(_))) {
@@ -148,19 +216,20 @@ impl VisitorMut for Rewrite<'_> {
     }
 
     fn from_item(&mut self, item: &mut FromItem) -> Result<()> {
-        let number = entry_number(item).ok_or_else(|| SqlError::internal("an entry of FROM has no number"))?;
+        // An entry without a number has been put in, and is in stored form.
+        let Some(number) = entry_number(item) else { return Ok(()) };
+        let keeps_names = self.keeps_names(item);
         let entry =
             self.recorder.entries.get(&number).ok_or_else(|| SqlError::internal("an entry of FROM was not bound"))?;
         let (alias, lists_columns) = match item {
             FromItem::Join(join) => {
                 join.alias = None;
                 if matches!(join.condition, JoinCondition::Natural | JoinCondition::Using { .. }) {
-                    let mut equalities = self.recorder.joins.get(&number).cloned().unwrap_or_default();
+                    let equalities = self.recorder.joins.get(&number).cloned().unwrap_or_default();
                     join.condition = match equalities.len() {
                         0 if join.kind == JoinKind::Inner => JoinCondition::Cross,
                         0 => JoinCondition::On(Literal::Boolean(true).into()),
-                        1 => JoinCondition::On(equalities.remove(0)),
-                        _ => JoinCondition::On(ExprKind::And(equalities).into()),
+                        _ => JoinCondition::On(markers::using(equalities, keeps_names)),
                     };
                 }
                 return Ok(());
@@ -189,7 +258,11 @@ impl VisitorMut for Rewrite<'_> {
             ExprKind::Column(_) => {
                 let position = self.recorder.positions.get(&own).map(|at| Literal::Integer(*at as i64 + 1).into());
                 let stored = position.or_else(|| self.recorder.columns.get(&own).cloned());
-                *expr = stored.ok_or_else(|| unstorable("a column reference that is never evaluated"))?;
+                expr.kind = stored.ok_or_else(|| unstorable("a column reference that is never evaluated"))?.kind;
+            }
+            ExprKind::Case { otherwise: otherwise @ None, .. } => {
+                let data_type = self.recorder.types.get(&own).filter(|of| !of.is_record() && !of.is_domain());
+                *otherwise = data_type.map(|of| Box::new(markers::implicit_cast(Literal::Null.into(), of.bare())));
             }
             ExprKind::Row { fields, explicit } => {
                 self.expand(fields);
@@ -210,30 +283,10 @@ impl VisitorMut for Rewrite<'_> {
     }
 
     fn after_expr(&mut self, expr: &mut Expr) -> Result<()> {
-        if let Some(constant) = self.constant(expr)? {
-            *expr = constant;
-            return Ok(());
-        }
-        match &mut expr.kind {
-            ExprKind::Indirection { steps, .. } => {
-                for step in steps {
-                    if let Step::Field(name) = step
-                        && let Some(stored) = number(name.pos).and_then(|number| self.recorder.fields.get(&number))
-                    {
-                        name.clone_from(stored);
-                    }
-                }
-            }
-            // A constant with a written cast needs no second one, except to the base type of a domain.
-            ExprKind::Cast { operand, to } if number(operand.pos).is_none() => {
-                if let ExprKind::Cast { operand: constant, to: read_as } = &operand.kind
-                    && (constant.as_literal().is_some() || identity::label_oids(constant).is_some())
-                    && identity::type_of(&to.name) == identity::type_of(&read_as.name)
-                {
-                    *operand = constant.clone();
-                }
-            }
-            _ => {}
+        let cast = number(expr.pos).and_then(|number| self.recorder.casts.get(&number));
+        self.finish(expr)?;
+        if let Some(to) = cast {
+            *expr = markers::implicit_cast(markers::take(expr), *to);
         }
         Ok(())
     }

@@ -1,0 +1,66 @@
+//! Markers in stored text for what is shown and has no effect on binding. Their spelling is part of the catalog's format.
+
+use syntax::VisitorMut;
+use syntax::ast::{Argument, Call, Expr, ExprKind, Ident, Literal, Pos, QualifiedName};
+
+use super::identity;
+use crate::error::Result;
+use crate::types::DataType;
+
+const CAST: &str = "#cast";
+const USING: &str = "#using";
+
+fn marker(name: &str, args: Vec<Argument>) -> Expr {
+    ExprKind::Call(Box::new(Call { args, ..Call::new(QualifiedName::new(None, name), Vec::new()) })).into()
+}
+
+fn arguments<'e>(expr: &'e mut Expr, marker: &str) -> Option<&'e mut Vec<Argument>> {
+    match &mut expr.kind {
+        ExprKind::Call(call) if call.name.0.name == marker && call.name.0.qualifiers.is_empty() => Some(&mut call.args),
+        _ => None,
+    }
+}
+
+/// Moves an expression out of its place.
+pub fn take(expr: &mut Expr) -> Expr {
+    std::mem::replace(expr, Literal::Null.into())
+}
+
+/// An operand with the cast that the binder applies to it.
+pub fn implicit_cast(operand: Expr, to: DataType) -> Expr {
+    let cast = ExprKind::Cast { operand: Box::new(operand), to: Box::new(identity::type_name(to)) };
+    marker(CAST, vec![Argument { name: None, value: cast.into() }])
+}
+
+/// The condition of a join with USING or NATURAL: the equality of each column. Without the names it is always shown with ON.
+pub fn using(equalities: Vec<(Ident, Expr)>, keeps_names: bool) -> Expr {
+    let argument = |(name, value)| Argument { name: keeps_names.then_some(name), value };
+    marker(USING, equalities.into_iter().map(argument).collect())
+}
+
+/// The equalities of a condition that [`using`] made.
+pub(super) fn using_columns(condition: &mut Expr) -> Option<&[Argument]> {
+    arguments(condition, USING).map(|args| args.as_slice())
+}
+
+/// Replaces the markers by plain syntax.
+pub(super) struct Unmark {
+    /// Whether implicit casts become explicit. If not, they are left to the binder.
+    pub shows_casts: bool,
+}
+
+impl VisitorMut for Unmark {
+    fn after_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        if let Some(cast) = arguments(expr, CAST).and_then(Vec::pop) {
+            *expr = match cast.value.kind {
+                ExprKind::Cast { operand, .. } if !self.shows_casts => *operand,
+                kind => kind.into(),
+            };
+        } else if let Some(equalities) = arguments(expr, USING) {
+            let mut terms: Vec<Expr> = equalities.drain(..).map(|equality| equality.value).collect();
+            *expr = if terms.len() == 1 { terms.remove(0) } else { ExprKind::And(terms).into() };
+        }
+        expr.pos = Pos::STORED;
+        Ok(())
+    }
+}

@@ -1,0 +1,182 @@
+//! The implicit casts of a definition, which PostgreSQL shows on the operands of operators, calls and conditional expressions.
+//!
+//! They are stored as markers and serve only the display: loading leaves them to the binder again. So a cast that is not
+//! found here is not shown, and the text still means the same.
+
+use syntax::ast::{Call, Expr, ExprKind, LikeKind, Literal, SpecialForm};
+use syntax::{Visitor, Walk};
+
+use super::number;
+use crate::binder::Binder;
+use crate::binder::overloads::Operator;
+use crate::binder::resolve::{self, Context};
+use crate::binder::scalar::Scalar;
+use crate::error::Result;
+use crate::functions::FunctionKind;
+use crate::types::DataType;
+
+/// Operands with the types that they are converted to.
+type Casts<'e> = Vec<(&'e Expr, DataType)>;
+
+/// The types of the parameters that are not polymorphic, from the declared and the resolved ones.
+fn parameters(declared: &[DataType], resolved: &[DataType]) -> Vec<Option<DataType>> {
+    let is_fixed = |at: usize| declared.get(at).or(declared.last()).is_some_and(|of| !resolve::is_polymorphic(*of));
+    resolved.iter().enumerate().map(|(at, to)| is_fixed(at).then_some(*to)).collect()
+}
+
+fn paired<'e>(operands: impl IntoIterator<Item = &'e Expr>, types: Vec<Option<DataType>>) -> Casts<'e> {
+    operands.into_iter().zip(types).filter_map(|(operand, to)| Some((operand, to?))).collect()
+}
+
+/// Whether an expression has a column reference.
+pub(super) fn reads_column(expr: &Expr) -> bool {
+    struct Finder(bool);
+    impl Visitor for Finder {
+        fn column(&mut self, _: &syntax::ast::ColumnRef) -> Result<()> {
+            self.0 = true;
+            Ok(())
+        }
+    }
+    let mut finder = Finder(false);
+    expr.walk(&mut finder).is_err() || finder.0
+}
+
+impl Binder<'_> {
+    /// Notes the type of a node that has been bound, and the casts of its operands.
+    pub(in crate::binder) fn record_type(&mut self, expr: &Expr, scalar: &Scalar) {
+        let Some(own) = number(expr.pos).filter(|_| self.recorder.is_some()) else { return };
+        let mut casts = self.operand_types(expr, scalar).unwrap_or_default();
+        casts.retain(|(operand, to)| self.is_shown(operand, *to));
+        let Some(recorder) = &mut self.recorder else { return };
+        recorder.types.insert(own, scalar.data_type());
+        recorder.casts.extend(casts.into_iter().filter_map(|(operand, to)| Some((number(operand.pos)?, to.bare()))));
+    }
+
+    fn type_of(&self, expr: &Expr) -> Option<DataType> {
+        self.recorder.as_ref()?.types.get(&number(expr.pos)?).copied()
+    }
+
+    /// Whether a conversion is shown. That of a string constant is part of the constant.
+    fn is_shown(&self, operand: &Expr, to: DataType) -> bool {
+        let Some(from) = self.type_of(operand) else { return false };
+        if to.is_unknown() || to.is_record() || to.is_domain() || resolve::is_polymorphic(to) {
+            return false;
+        }
+        if from.is_unknown() {
+            return operand.as_literal() == Some(&Literal::Null);
+        }
+        if from.same_type(to) { from.is_domain() } else { resolve::can_cast(from, to, Context::Implicit) }
+    }
+
+    /// The types of the two operands of an operator.
+    fn operator_types<'n>(
+        &self,
+        operator: impl Into<Operator<'n>>,
+        left: DataType,
+        right: DataType,
+    ) -> Option<Vec<Option<DataType>>> {
+        let resolved = self.resolve_operator(operator, Some(left), right).ok()?;
+        Some(parameters(resolved.function.args(), &resolved.args))
+    }
+
+    fn compared<'e, 'n>(&self, left: &'e Expr, op: impl Into<Operator<'n>>, right: &'e Expr) -> Option<Casts<'e>> {
+        Some(paired([left, right], self.operator_types(op, self.type_of(left)?, self.type_of(right)?)?))
+    }
+
+    /// One operand that is compared with several. Its cast is shown only if all comparisons agree on it.
+    fn compared_with_each<'e>(&self, left: &'e Expr, symbol: &str, others: &[&'e Expr]) -> Option<Casts<'e>> {
+        let (mut casts, mut own) = (Vec::new(), Vec::new());
+        for other in others {
+            let types = self.operator_types(symbol, self.type_of(left)?, self.type_of(other)?)?;
+            own.push(*types.first()?);
+            casts.extend(types.get(1)?.map(|to| (*other, to)));
+        }
+        own.dedup();
+        if let [Some(to)] = own[..] {
+            casts.push((left, to));
+        }
+        Some(casts)
+    }
+
+    fn in_list_types<'e>(&self, operand: &'e Expr, list: &'e [Expr]) -> Option<Casts<'e>> {
+        let constants = list.iter().filter(|item| !reads_column(item)).count();
+        if constants < 2 {
+            return self.compared_with_each(operand, "=", &list.iter().collect::<Vec<_>>());
+        }
+        let types = [operand].into_iter().chain(list).map(|expr| self.type_of(expr)).collect::<Option<Vec<_>>>()?;
+        let common = crate::functions::common_type(&types, "IN", &self.context.eval).ok()?;
+        let mut casts = paired([operand], self.operator_types("=", types[0], common)?);
+        casts.extend(list.iter().map(|item| (item, common)));
+        (constants == list.len()).then_some(casts)
+    }
+
+    fn argument_types<'e>(&self, call: &'e Call) -> Option<Casts<'e>> {
+        if call.variadic || call.within_group || call.args.iter().any(|arg| arg.name.is_some()) {
+            return None;
+        }
+        let args = call.args.iter().map(|arg| &arg.value);
+        let types = args.clone().map(|arg| self.type_of(arg)).collect::<Option<Vec<_>>>()?;
+        let overloads = self.overloads(call.name.0.schema(), &call.name.0.name);
+        let types = match overloads.kind(&types).ok()? {
+            FunctionKind::Scalar => {
+                overloads.function(&types).map(|found| parameters(found.function.args(), &found.args))
+            }
+            FunctionKind::Aggregate => {
+                overloads.aggregate(&types).map(|found| parameters(found.function.args(), &found.args))
+            }
+            FunctionKind::Table => return None,
+        };
+        Some(paired(args, types.ok()?))
+    }
+
+    /// The types that the operands of a node are given.
+    fn operand_types<'e>(&self, expr: &'e Expr, scalar: &Scalar) -> Option<Casts<'e>> {
+        let result = scalar.data_type();
+        match &expr.kind {
+            ExprKind::Binary { left, op, right } => self.compared(left, op, right),
+            ExprKind::Unary { op, operand } => {
+                let resolved = self.resolve_operator(op, None, self.type_of(operand)?).ok()?;
+                Some(paired([&**operand], parameters(resolved.function.args(), &resolved.args)))
+            }
+            ExprKind::Distinct { left, right, .. } if right.as_literal() != Some(&Literal::Null) => {
+                self.compared(left, "=", right)
+            }
+            ExprKind::Between { operand, low, high, .. } => self.compared_with_each(operand, ">=", &[&**low, &**high]),
+            ExprKind::InList { operand, list, .. } => self.in_list_types(operand, list),
+            ExprKind::Like { operand, kind, pattern, .. } => {
+                self.compared(operand, if *kind == LikeKind::SimilarTo { "~" } else { "~~" }, pattern)
+            }
+            ExprKind::QuantifiedArray { left, op, array, .. } => {
+                let array_type = self.type_of(array)?;
+                let types = self.operator_types(op, self.type_of(left)?, array_type.element().unwrap_or(array_type))?;
+                Some(paired([&**left, &**array], vec![*types.first()?, types.get(1)?.map(DataType::to_array)]))
+            }
+            ExprKind::InQuery { operand: left, .. } | ExprKind::QuantifiedQuery { left, .. } => {
+                let subquery = match scalar {
+                    Scalar::Not(inner) => &**inner,
+                    other => other,
+                };
+                let Scalar::Subquery(subquery) = subquery else { return None };
+                let crate::binder::scalar::SubqueryKind::Quantified { operators, .. } = &subquery.kind else {
+                    return None;
+                };
+                let [operator] = operators.as_slice() else { return None };
+                Some(paired([&**left], parameters(operator.args(), operator.args())))
+            }
+            ExprKind::Call(call) => self.argument_types(call),
+            ExprKind::Special { form: SpecialForm::NullIf, args } => self.compared(args.first()?, "=", args.get(1)?),
+            ExprKind::Special { form, args } if *form != SpecialForm::Grouping => {
+                Some(args.iter().map(|arg| (arg, result)).collect())
+            }
+            ExprKind::Case { branches, otherwise, .. } => {
+                let results = branches.iter().map(|(_, result)| result).chain(otherwise.as_deref());
+                Some(results.map(|value| (value, result)).collect())
+            }
+            ExprKind::Array(elements) => {
+                let element = result.element()?;
+                Some(elements.iter().map(|value| (value, element)).collect())
+            }
+            _ => None,
+        }
+    }
+}
