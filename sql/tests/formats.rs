@@ -288,8 +288,8 @@ fn definitions_of_format_1_are_bound_once() {
     assert_eq!(state(session, "ALTER TABLE people.person DROP CONSTRAINT person_pkey"), "2BP01");
     assert_eq!(state(session, "ALTER TABLE animal DROP species"), "2BP01");
 
-    // The index has the entries that its condition selected in UTC. The default is still read in the session's style.
-    query(session, "SET timezone = 'Asia/Tokyo'; SET datestyle = 'ISO, DMY'");
+    // The index has the entries that its condition selected in UTC. The default's date is valid in one style only.
+    query(session, "SET timezone = 'Asia/Tokyo'; SET datestyle = 'ISO, MDY'");
     assert_eq!(state(session, "INSERT INTO people.person (called, at) VALUES ('ANN', '2025-01-01')"), "23505");
     let insert =
         "INSERT INTO people.person (called, at) VALUES ('aNN', '2023-12-31 23:00+00') RETURNING moods, born, loud";

@@ -62,7 +62,8 @@ impl DdlTransaction<'_> {
     pub fn default_error(&self, error: SqlError, expr: &ast::Expr, column: &str, data_type: DataType) -> SqlError {
         if error.state() == SqlState::UNDEFINED_COLUMN {
             let message = "cannot use column reference in DEFAULT expression";
-            return SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message);
+            let refused = SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message);
+            return error.fields().position.into_iter().fold(refused, SqlError::at);
         }
         if error.state() != SqlState::DATATYPE_MISMATCH {
             return error;

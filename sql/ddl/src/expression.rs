@@ -23,7 +23,8 @@ impl DdlTransaction<'_> {
     pub fn define(&mut self, bind: impl Fn(Definer, &PlanContext<'_>) -> Result<Definition>) -> Result<Definition> {
         let mut locked: Vec<Oid> = Vec::new();
         loop {
-            let definition = bind(Definer { role: self.context.role, keeps_times: false }, &self.plan_context())?;
+            let context = PlanContext { source: self.source, ..self.plan_context() };
+            let definition = bind(Definer { role: self.context.role, upgrades: false }, &context)?;
             let known = locked.len();
             for oid in definition.dependencies().iter().filter_map(Dependency::object) {
                 if !locked.contains(&oid) {

@@ -144,12 +144,13 @@ pub struct Notice {
 
 /// Runs a DDL statement.
 pub fn execute(statement: &Ddl, context: &DdlContext<'_>) -> Result<CommandTag> {
-    execute_with(statement, None, context)
+    execute_with(statement, "", None, context)
 }
 
-/// As [`execute`], in a routine. Only the query of CREATE TABLE AS sees its variables.
+/// As [`execute`], with the text that errors point into and the variables of a routine. Only the query of CREATE TABLE AS sees those.
 pub fn execute_with(
     statement: &Ddl,
+    source: &str,
     variables: Option<binder::VariableValues<'_>>,
     context: &DdlContext<'_>,
 ) -> Result<CommandTag> {
@@ -159,12 +160,10 @@ pub fn execute_with(
         let message = format!("cannot execute {} in a read-only transaction", statement.tag());
         return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
     }
-    in_statement(context, |work| match statement {
-        Ddl::CreateTableAs(create) if !create.materialized => {
-            let (context, catalog, step) = (work.context, work.catalog.clone(), work.step);
-            dispatch(statement, &mut DdlTransaction { context, catalog, step, variables })
-        }
-        _ => dispatch(statement, work),
+    let variables = variables.filter(|_| matches!(statement, Ddl::CreateTableAs(create) if !create.materialized));
+    in_statement(context, |work| {
+        let (context, catalog, step) = (work.context, work.catalog.clone(), work.step);
+        dispatch(statement, &mut DdlTransaction { context, catalog, step, variables, source })
     })
 }
 

@@ -25,6 +25,8 @@ pub(super) struct DdlTransaction<'a> {
     pub step: &'a Step,
     /// The variables that the query of CREATE TABLE AS can name.
     pub variables: Option<crate::binder::VariableValues<'a>>,
+    /// The text that the positions in the statement refer to; empty without one.
+    pub source: &'a str,
 }
 
 /// The store's statement for the current step of a DDL statement. `None` once the next one has failed to begin.
@@ -71,7 +73,7 @@ pub(super) fn relation_of_column(
 impl<'a> DdlTransaction<'a> {
     pub fn new(context: &'a DdlContext<'a>, step: &'a Step) -> Result<Self> {
         let catalog = context.manager.catalog(context.database, &mut context.changes.lock())?;
-        Ok(Self { context, catalog, step, variables: None })
+        Ok(Self { context, catalog, step, variables: None, source: "" })
     }
 
     /// Reads the catalog again: after every lock that was waited for.
@@ -383,7 +385,7 @@ impl<'a> DdlTransaction<'a> {
     /// The type that a type name means, locked against being dropped.
     pub fn data_type(&mut self, name: &TypeName) -> Result<DataType> {
         built_in_type(name).or_else(|error| {
-            let Some(found) = self.custom_type_of(name) else { return Err(error) };
+            let Some(found) = self.custom_type_of(name) else { return Err(self.place(error, name.name.pos)) };
             self.require_usage(&qualified(&name.name, self)?)?;
             self.lock(found.custom, TableLockMode::AccessShare)?;
             self.refresh()?;
@@ -395,6 +397,11 @@ impl<'a> DdlTransaction<'a> {
     pub fn custom_type_of(&self, name: &TypeName) -> Option<DataType> {
         let built_in = built_in_type(name).is_ok();
         if built_in { None } else { self.catalog.type_of_syntax(name, self.context.search_path) }
+    }
+
+    /// Gives an error its place in the statement.
+    pub fn place(&self, error: SqlError, pos: ast::Pos) -> SqlError {
+        if self.source.is_empty() { error } else { pos.mark(error, self.source) }
     }
 
     /// Sends a NOTICE.

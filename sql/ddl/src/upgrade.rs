@@ -17,12 +17,13 @@ use crate::functions::EvalContext;
 use crate::planner::PlanContext;
 use crate::types::{DataType, TypeLookup};
 
-/// For definitions that each session has evaluated with its own settings.
-const BY_SESSION: Definer = Definer { role: BOOTSTRAP_ROLE_OID, keeps_times: true };
+/// For definitions that each session has evaluated with its own settings. They are read in those of the database.
+const BY_SESSION: Definer = Definer { role: BOOTSTRAP_ROLE_OID, upgrades: true };
 /// For those that were always evaluated in UTC with default settings. Index entries and stored values depend on that.
-const DETACHED: Definer = Definer { role: BOOTSTRAP_ROLE_OID, keeps_times: false };
+const DETACHED: Definer = Definer { role: BOOTSTRAP_ROLE_OID, upgrades: false };
 
-/// Binds the unbound definitions of a database that has no sessions. Returns a message for each that does not bind.
+/// Binds the unbound definitions of a database that has no sessions. The context has the database's settings.
+/// Returns a message for each that does not bind.
 pub fn bind_stored_definitions(context: &DdlContext<'_>) -> Result<Vec<String>> {
     in_statement(context, |work| {
         let (catalog, mut failures) = (Arc::clone(&work.catalog), Vec::new());
@@ -58,6 +59,7 @@ impl Upgrade<'_, '_> {
         &mut self,
         definition: &mut Definition,
         (schema, name): Owner<'_>,
+        definer: Definer,
         bind: impl FnOnce(&Definition, &PlanContext<'_>) -> Result<Definition>,
     ) {
         if definition.is_bound() {
@@ -67,7 +69,13 @@ impl Upgrade<'_, '_> {
         // Format 1 qualified nearly all names. The rest is looked for beside the object, and then in the default path.
         let search_path = [catalog.schema_name(schema).unwrap_or_default(), "public"].map(str::to_owned);
         let types: Arc<dyn TypeLookup> = catalog.clone();
-        let eval = Arc::new(EvalContext::detached_with(Some(types)));
+        let mut eval = EvalContext::detached_with(Some(types));
+        if definer.upgrades {
+            let usual = self.work.context.eval;
+            (eval.date_order, eval.interval_style) = (usual.date_order, usual.interval_style);
+            eval.time_zone = usual.time_zone.clone();
+        }
+        let eval = Arc::new(eval);
         match bind(definition, &PlanContext { search_path: &search_path, eval, ..self.work.plan_context() }) {
             Ok(bound) => *definition = bound,
             Err(error) => self.failures.push(format!("{}: {error}", catalog.qualified_name(schema, name))),
@@ -75,7 +83,7 @@ impl Upgrade<'_, '_> {
     }
 
     fn query(&mut self, definition: &mut Definition, owner: Owner<'_>) {
-        self.replace(definition, owner, |old, context| {
+        self.replace(definition, owner, BY_SESSION, |old, context| {
             let bound = BY_SESSION.query(&*old.query(&context.catalog)?, context)?;
             // The old text is given up only if the new one binds too.
             let again = BY_SESSION.query(&*bound.query(&context.catalog)?, context)?;
@@ -89,7 +97,7 @@ impl Upgrade<'_, '_> {
     fn default(&mut self, default: &mut Option<Definition>, owner: Owner<'_>, data_type: DataType) {
         let Some(default) = default else { return };
         let columns = ScalarColumns { relation: "", columns: &[] };
-        self.replace(default, owner, |old, context| {
+        self.replace(default, owner, BY_SESSION, |old, context| {
             BY_SESSION.expression(&old.expression(None)?, columns, Some(data_type), context)
         });
     }
@@ -100,7 +108,7 @@ impl Upgrade<'_, '_> {
         self.default(&mut domain.default, owner, domain.data_type);
         let columns = ScalarColumns { relation: "", columns: &domain_scope(domain.data_type) };
         for check in &mut domain.checks {
-            self.replace(&mut check.expression, owner, |old, context| {
+            self.replace(&mut check.expression, owner, DETACHED, |old, context| {
                 DETACHED.expression(&old.expression(None)?, columns, None, context)
             });
         }
@@ -110,7 +118,7 @@ impl Upgrade<'_, '_> {
         let (row, name) = (scope(table), table.name.clone());
         let (owner, columns) = ((table.schema, name.as_str()), ScalarColumns { relation: &name, columns: &row });
         let over_row = |upgrade: &mut Self, definer: Definer, definition: &mut Definition, target: Option<DataType>| {
-            upgrade.replace(definition, owner, |old, context| {
+            upgrade.replace(definition, owner, definer, |old, context| {
                 definer.expression(&old.expression(None)?, columns, target, context)
             });
         };

@@ -14,8 +14,8 @@ use crate::error::{Result, SqlError, SqlState};
 use crate::plan::OutputColumn;
 use crate::types::{DataType, Datum};
 
-/// Name of the portal of a simple query; no client can name it.
-const SIMPLE: &str = "\0simple";
+/// A simple query runs in the unnamed portal, and replaces the one that Bind has made.
+const SIMPLE: &str = "";
 
 /// Result columns of a statement that has been started; none for one without rows.
 pub type Columns = Option<Arc<[OutputColumn]>>;
@@ -108,8 +108,6 @@ impl Session {
             portal.plan = Some(plan);
         }
         let columns = portal.columns.clone();
-        // A simple query takes the place of the unnamed portal.
-        self.portals.remove("");
         self.portals.insert(SIMPLE.to_owned(), portal);
         Ok(Some(columns))
     }

@@ -73,7 +73,7 @@ impl Session {
                     let message = "SET CONSTRAINTS can only be used in transaction blocks";
                     self.notify(Severity::Warning, SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
                 }
-                done(&self.runner()?.run_command(&parsed.ast)?)
+                done(&self.runner()?.run_command(parsed)?)
             }
             Statement::Prepare(prepare) => self.prepare_by_sql(prepare, parsed),
             Statement::Execute(execute) => self.execute_sql(execute, parsed),
@@ -105,7 +105,7 @@ impl Session {
                 "LOCK TABLE can only be used in transaction blocks",
             )),
             Statement::Lock(_) | Statement::Listen(_) | Statement::Unlisten(_) | Statement::Notify { .. } => {
-                done(&self.runner()?.run_command(&parsed.ast)?)
+                done(&self.runner()?.run_command(parsed)?)
             }
             Statement::Explain(explain) => {
                 let executed = explained_execute(explain).map(|execute| self.executed(execute, parsed)).transpose()?;
@@ -125,7 +125,7 @@ impl Session {
                     let message = format!("{command} cannot run inside a transaction block");
                     return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
                 }
-                done(&self.runner()?.run_command(&parsed.ast)?)
+                done(&self.runner()?.run_command(parsed)?)
             }
             Statement::Call(_) => Err(SqlError::unsupported("CALL")),
             Statement::CreateRoutine(create) => Err(SqlError::unsupported(format!("CREATE {}", create.kind.sql()))),

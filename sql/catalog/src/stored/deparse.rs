@@ -44,13 +44,7 @@ impl Deparser<'_> {
 
     /// The query of a view whose columns have these names.
     pub fn query(&self, definition: &Definition, columns: &[&str], pretty: bool) -> Result<String> {
-        let mut query = syntax::parse_query(&definition.text)?;
-        if definition.is_bound() {
-            query.walk_mut(&mut ShowUsing(self.catalog))?;
-            query.walk_mut(&mut Unmark { shows_casts: true })?;
-            names::of_query(&mut query, self.catalog, Some(self.search_path))?;
-            query.walk_mut(&mut Equivalents)?;
-        }
+        let mut query = self.named_query(definition)?;
         name_outputs(&mut query, columns, definition.is_bound());
         query.walk_mut(&mut Shown { deparser: *self })?;
         let mut out = Printer::new(Style { parenthesizes: !pretty, of_domain: false, indents: true });
@@ -66,10 +60,21 @@ impl Deparser<'_> {
     }
 
     fn condition(&self, definition: &Definition) -> Result<super::Condition> {
-        let mut query = syntax::parse_query(&definition.text)?;
-        names::of_query(&mut query, self.catalog, Some(self.search_path))?;
-        query.walk_mut(&mut Shown { deparser: *self, is_bound: true, in_query: true })?;
+        let mut query = self.named_query(definition)?;
+        query.walk_mut(&mut Shown { deparser: *self })?;
         super::Condition::of(*query)
+    }
+
+    /// A query with the names of its relations and columns, in the forms that PostgreSQL shows.
+    fn named_query(&self, definition: &Definition) -> Result<Box<Query>> {
+        let mut query = syntax::parse_query(&definition.text)?;
+        if definition.is_bound() {
+            query.walk_mut(&mut ShowUsing(self.catalog))?;
+            query.walk_mut(&mut Unmark { shows_casts: true })?;
+            names::of_query(&mut query, self.catalog, Some(self.search_path))?;
+            query.walk_mut(&mut Equivalents)?;
+        }
+        Ok(query)
     }
 
     fn tree(&self, definition: &Definition, table: Option<&Table>) -> Result<Expr> {

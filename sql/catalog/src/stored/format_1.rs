@@ -4,8 +4,8 @@
 //! snapshots of the past read it so. A primary binds it when it starts.
 
 use serde_json::Value;
-use syntax::ast::ColumnRef;
-use syntax::{Visitor, Walk};
+use syntax::ast::{ColumnRef, QualifiedName, TypeName};
+use syntax::{Print, Visitor, VisitorMut, Walk};
 
 use super::{Definition, Dependency, dependencies};
 use crate::catalog::object::ObjectKind;
@@ -50,13 +50,14 @@ fn convert_table(table: &mut Value) -> serde_json::Result<()> {
 /// Converts a field that is text. `columns` has the names of the table's columns that are not dropped.
 fn convert_expression(object: &mut Value, field: &str, columns: &[Option<String>]) -> serde_json::Result<()> {
     let Some(Value::String(text)) = object.get(field) else { return Ok(()) };
-    let found = syntax::parse_expression(text).and_then(|expr| {
+    let text = respelled(text, syntax::parse_expression);
+    let found = syntax::parse_expression(&text).and_then(|expr| {
         let mut named = NamedColumns { columns, found: Vec::new() };
         expr.walk(&mut named)?;
         dependencies(&expr, named.found)
     });
     // A text that does not parse fails where it is used, and must not make the whole catalog unreadable.
-    let definition = Definition { text: text.clone(), dependencies: found.unwrap_or_default(), unbound: true };
+    let definition = Definition { text, dependencies: found.unwrap_or_default(), unbound: true };
     object[field] = serde_json::to_value(definition)?;
     Ok(())
 }
@@ -64,14 +65,59 @@ fn convert_expression(object: &mut Value, field: &str, columns: &[Option<String>
 /// Converts the query of a view. Format 1 lists the OIDs of its relations and types beside it.
 fn convert_query(view: &mut Value) -> serde_json::Result<()> {
     let Some(Value::String(text)) = view.get("query") else { return Ok(()) };
-    let mut found = syntax::parse_query(text).and_then(|query| dependencies(&query, Vec::new())).unwrap_or_default();
+    let text = respelled(text, syntax::parse_query);
+    let mut found = syntax::parse_query(&text).and_then(|query| dependencies(&query, Vec::new())).unwrap_or_default();
     let listed: Vec<u32> = serde_json::from_value(view["dependencies"].clone())?;
     let relations: Vec<u32> = listed.into_iter().filter(|oid| !found.contains(&Dependency::Type(*oid))).collect();
     found.extend(relations.into_iter().map(Dependency::Relation));
     found.sort_unstable();
-    let definition = Definition { text: text.clone(), dependencies: found, unbound: true };
+    let definition = Definition { text, dependencies: found, unbound: true };
     view["query"] = serde_json::to_value(definition)?;
     Ok(())
+}
+
+/// A text without the spellings of constants and types that only format 1 had. The grammar reads the others.
+fn respelled<T: Walk + Print>(text: &str, parse: fn(&str) -> Result<T>) -> String {
+    let mut text = text.to_owned();
+    loop {
+        let position = match parse(&text) {
+            Ok(mut tree) => {
+                let mut types = TypeSpellings { changed: false };
+                return if tree.walk_mut(&mut types).is_ok() && types.changed { tree.to_sql() } else { text };
+            }
+            Err(error) => error.fields().position,
+        };
+        // The suffix of `1L` had no effect.
+        let rest = position.and_then(|at| text.char_indices().nth(at as usize - 1)).map_or("", |(at, _)| &text[at..]);
+        let suffix = rest.trim_start_matches(|digit: char| digit.is_ascii_digit() || digit == '.');
+        if suffix.len() == rest.len() || !suffix.starts_with('L') {
+            return text;
+        }
+        let at = text.len() - suffix.len();
+        text.remove(at);
+    }
+}
+
+struct TypeSpellings {
+    changed: bool,
+}
+
+impl VisitorMut for TypeSpellings {
+    fn type_name(&mut self, TypeName { name, modifiers, array_bounds, .. }: &mut TypeName) -> Result<()> {
+        let element = name.name.strip_prefix('_');
+        let current = match element.unwrap_or(&name.name) {
+            _ if name.schema().is_some_and(|schema| schema != "pg_catalog") => return Ok(()),
+            "double" => "float8",
+            "int" | "integer" => "int4",
+            "decimal" => "numeric",
+            "char" | "nchar" if !modifiers.is_empty() => "bpchar",
+            _ => return Ok(()),
+        };
+        array_bounds.extend(element.map(|_| None));
+        *name = QualifiedName::system(current, name.pos);
+        self.changed = true;
+        Ok(())
+    }
 }
 
 struct NamedColumns<'a> {

@@ -56,7 +56,7 @@ impl ShowUsing<'_> {
 
     /// Restores USING from the bottom up. Returns whether all marked joins in the item have it.
     fn restore(&self, item: &mut FromItem, merged: &mut Merged) -> Result<bool> {
-        crate::stack::check()?;
+        base::stack::check()?;
         let FromItem::Join(join) = item else { return Ok(true) };
         let (left, right) = (self.restore(&mut join.left, merged)?, self.restore(&mut join.right, merged)?);
         let JoinCondition::On(condition) = &mut join.condition else { return Ok(left && right) };

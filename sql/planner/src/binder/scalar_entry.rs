@@ -94,7 +94,8 @@ impl Binder<'_> {
             None => self.settle(scalar)?,
             Some(target) => {
                 let from = scalar.data_type();
-                self.try_coerce(scalar, target, Context::Assignment)?.ok_or_else(|| {
+                let coerced = self.try_coerce(scalar, target, Context::Assignment);
+                coerced.map_err(|error| self.place(error, expr.start()))?.ok_or_else(|| {
                     SqlError::new(
                         SqlState::DATATYPE_MISMATCH,
                         format!(

@@ -40,7 +40,7 @@ impl Nested<'_> {
             | Statement::SetConstraints { .. }
             | Statement::Listen(_)
             | Statement::Unlisten(_)
-            | Statement::Notify { .. } => drop(runner.run_command(&parsed.ast)?),
+            | Statement::Notify { .. } => drop(runner.run_command(parsed)?),
             Statement::Set(Set { local, action: SetAction::Setting { name, value } }) => {
                 let scope = if *local { Scope::Local } else { Scope::Session };
                 context.set_setting(name, context.setting_text(name, value)?.as_deref(), scope)?;
@@ -93,7 +93,7 @@ impl Nested<'_> {
         }
         let Parameters { values, types, variables } = parameters;
         let variables = variables.map(|variables| VariableValues { variables, types, values, source: &parsed.source });
-        let tag = self.runner.with_ddl(|context| ddl::execute_with(statement, variables, context))?;
+        let tag = self.runner.with_ddl(|context| ddl::execute_with(statement, &parsed.source, variables, context))?;
         Ok(NestedRows::done(row_count(&tag.0)))
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ddl::DdlContext;
 use parking_lot::Mutex;
 use rand::RngCore;
-use syntax::ast::{LockTable, Statement};
+use syntax::ast::{LockTable, ParsedStatement, Statement};
 
 use super::Runner;
 use crate::Severity;
@@ -16,9 +16,11 @@ use crate::store::{TableLockMode, WaitPolicy};
 
 impl Runner {
     /// Runs one of these statements, and returns its command tag.
-    pub fn run_command(&self, statement: &Statement) -> Result<String> {
-        let tag = match statement {
-            Statement::Ddl(statement) => return Ok(self.with_ddl(|context| ddl::execute(statement, context))?.0),
+    pub fn run_command(&self, parsed: &ParsedStatement) -> Result<String> {
+        let tag = match &parsed.ast {
+            Statement::Ddl(statement) => {
+                return Ok(self.with_ddl(|context| ddl::execute_with(statement, &parsed.source, None, context))?.0);
+            }
             Statement::Lock(lock) => self.lock_tables(lock).map(|()| "LOCK TABLE")?,
             Statement::SetConstraints { names, deferred } => {
                 self.set_constraints(names, *deferred).map(|()| "SET CONSTRAINTS")?

@@ -229,6 +229,7 @@ impl Parser<'_> {
 
     /// ORDER BY, then the limits and the locks in either order. The query may have had some inside its parentheses.
     fn query_clauses(&mut self, query: &mut Query) -> Result<()> {
+        self.stored_outer_clauses(query);
         let order_by = self.order_by_clause()?;
         if let Some(first) = order_by.first() {
             self.refuse_second(!query.order_by.is_empty(), "ORDER BY", first.expr.start())?;

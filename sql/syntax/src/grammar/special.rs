@@ -89,6 +89,7 @@ impl Parser<'_> {
         self.advance();
         if let Some(function) = value_function(keyword) {
             use ValueFunction::*;
+            self.stored_empty_parentheses();
             let has_precision =
                 matches!(function, CurrentTime | CurrentTimestamp | LocalTime | LocalTimestamp) && self.at(Tk::LParen);
             let precision = if has_precision { Some(self.parenthesized(Self::unsigned_integer)?) } else { None };

@@ -2,7 +2,9 @@
 
 use base::error::Result;
 
-use crate::ast::{Grouping, LockStrength, Locking};
+use crate::ast::{
+    Alias, ColumnRef, ExprKind, FromItem, Grouping, Ident, LockStrength, Locking, Query, QueryBody, Select, Target,
+};
 use crate::keyword::Kw;
 use crate::parser::Parser;
 use crate::token::Tk;
@@ -18,6 +20,27 @@ impl Parser<'_> {
             self.skip_bytes(2);
         }
         found
+    }
+
+    /// Takes the parentheses of `CURRENT_TIMESTAMP()` and the like.
+    pub(super) fn stored_empty_parentheses(&mut self) {
+        if self.is_stored && self.at(Tk::LParen) && self.at_offset(1, Tk::RParen) {
+            self.advance();
+            self.advance();
+        }
+    }
+
+    /// Makes a query a subquery if it had ORDER BY or limits inside its parentheses and more follow: those applied to its result.
+    pub(super) fn stored_outer_clauses(&mut self, query: &mut Query) {
+        let has_clauses = !query.order_by.is_empty() || query.limit.is_some() || query.offset.is_some();
+        let follows = [Kw::Order, Kw::Limit, Kw::Offset, Kw::Fetch].into_iter().any(|keyword| self.at(keyword));
+        if self.is_stored && has_clauses && follows {
+            let (pos, alias) = (self.pos(), Some(Alias { name: Ident::new("query"), columns: Vec::new() }));
+            let from = vec![FromItem::Subquery { lateral: false, query: Box::new(query.clone()), alias, pos }];
+            let star = ExprKind::Column(ColumnRef { parts: Vec::new(), star: true }).into();
+            let select = Select { targets: vec![Target { expr: star, alias: None }], from, ..Select::default() };
+            *query = Query::new(QueryBody::Select(Box::new(select)), pos);
+        }
     }
 
     /// Turns the mark in `OF` into the lock's strength.

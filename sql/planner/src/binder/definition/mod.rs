@@ -28,8 +28,8 @@ use crate::types::DataType;
 pub struct Definer {
     /// The role that needs USAGE on the schemas that are named.
     pub role: Oid,
-    /// Whether dates, times and intervals keep their text. For an upgrade: the settings that they were written in are unknown.
-    pub keeps_times: bool,
+    /// Whether the definition stems from catalog format 1, in which each session read its dates and times in its own settings.
+    pub upgrades: bool,
 }
 
 impl Definer {

@@ -21,6 +21,7 @@ use crate::binder::select;
 use crate::catalog::stored::{Dependency, UniqueNames, entries, identity};
 use crate::catalog::{Oid, Privilege, Relation};
 use crate::error::{Result, SqlError};
+use crate::functions::{DateOrder, EvalContext};
 use crate::types::{DataType, Datum};
 
 /// The mark of an entry of FROM in a definition.
@@ -155,6 +156,20 @@ fn plain_name(name: &str) -> Result<Ident> {
         Some(_) => Err(unstorable(&format!("the column name \"{name}\""))),
         None => Ok(Ident::new(name)),
     }
+}
+
+/// The value of a date or time constant of catalog format 1. One that is invalid in the given order of date fields was written in
+/// another. `None` if it keeps its text: `'now'` and the like were read at each use, and a column's default must go on so.
+fn upgraded_time(text: &str, data_type: DataType, eval: &EvalContext) -> Option<Datum> {
+    let lower = text.to_ascii_lowercase();
+    if ["now", "today", "tomorrow", "yesterday"].iter().any(|word| lower.contains(word)) {
+        return None;
+    }
+    [eval.date_order, DateOrder::Dmy, DateOrder::Mdy, DateOrder::Ymd].into_iter().find_map(|date_order| {
+        let (time_zone, interval_style) = (eval.time_zone.clone(), eval.interval_style);
+        let eval = EvalContext { date_order, time_zone, interval_style, ..EvalContext::detached() };
+        crate::types::text::parse(text, data_type, &eval).ok()
+    })
 }
 
 impl Recorder {
@@ -477,7 +492,9 @@ impl Binder<'_> {
                 catalog.require_usage_of_name(recorder.definer.role, name)?;
                 Datum::Oid(relation.oid())
             }
-            None if recorder.definer.keeps_times && super::rewrite::is_time(data_type) => Datum::Null,
+            None if recorder.definer.upgrades && super::rewrite::is_time(data_type) => {
+                upgraded_time(text, data_type, &self.context.eval).unwrap_or(Datum::Null)
+            }
             None => crate::types::text::parse(text, data_type, &self.context.eval)?,
         };
         recorder.constants.entry(number).or_default().push((data_type.bare(), value.clone()));

@@ -159,7 +159,7 @@ impl Rewrite<'_> {
         if others.iter().any(|(other, _)| *other != data_type) {
             let varies = |of: DataType| is_time(of) || of.custom != 0 || identity::stored_type(of) != of;
             let is_fixed =
-                self.recorder.definer.keeps_times || !varies(data_type) && !others.iter().any(|(of, _)| varies(*of));
+                self.recorder.definer.upgrades || !varies(data_type) && !others.iter().any(|(of, _)| varies(*of));
             return if is_fixed { Ok(None) } else { Err(unstorable("a constant that is read as several types")) };
         }
         let operand = if data_type.custom != 0 {
