@@ -274,7 +274,7 @@ async fn replicas_answer_by_columns() {
 }
 
 /// Segments without a row that could pass are skipped; what has no operator over columns is computed by rows, within the columnar part.
-/// Read replicas take their share of all that.
+/// Read replicas run their fragments of all that.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn filters_skip_segments_and_any_function_may_be_called() {
     let directory = tempfile::tempdir().expect("a temporary directory");

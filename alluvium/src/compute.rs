@@ -26,7 +26,7 @@ use crate::server_log::say;
 use crate::shell::CLUSTER;
 use crate::status::{Served, Tiers};
 use crate::store::{S3Arguments, probe_key};
-use crate::{admin, load, readiness, shares, shell, size};
+use crate::{admin, fragments, load, readiness, shell, size};
 
 /// Settings of `alluvium compute`.
 #[derive(Args)]
@@ -77,7 +77,7 @@ pub struct ComputeArguments {
     #[arg(long, env = "ALLUVIUM_ADMIN_LISTEN", default_value = "127.0.0.1:8432")]
     admin_listen: SocketAddr,
 
-    /// Address at which other computes ask this one to take a share of a large query. Without this, any free port: of the address of
+    /// Address at which other computes ask this one to run a fragment of a large query. Without this, any free port: of the address of
     /// --listen, or of this machine alone if the cluster has no secret.
     #[arg(long, env = "ALLUVIUM_PEER_LISTEN")]
     peer_listen: Option<SocketAddr>,
@@ -173,7 +173,8 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
         ..ComputeConfig::new(shell::MAIN_BRANCH, memory)
     };
     let served = watch::Sender::new(Served::new(shell::MAIN_BRANCH, log.clone()));
-    let peer_address = shares::listen(arguments.peer_listen, address.ip(), &remote.secret, served.subscribe()).await?;
+    let peer_address =
+        fragments::listen(arguments.peer_listen, address.ip(), &remote.secret, served.subscribe()).await?;
     let advertised = |address: SocketAddr| match &arguments.advertise_host {
         Some(host) if !address.ip().is_loopback() => format!("{host}:{}", address.port()),
         _ => shell::reachable(address),

@@ -170,7 +170,7 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
     // The quarter that neither the compute nor the page server nor the log has.
     let hash_memory = arguments.memory / 4;
     let authentication = arguments.authentication();
-    // The replicas take shares of queries at ports of this machine, which are for this process alone.
+    // The replicas run fragments of queries at ports of this machine, which are for this process alone.
     #[expect(clippy::disallowed_methods, reason = "the shell is where randomness comes from")]
     let secret = Secret::new(&Uuid::new_v4().to_string());
     let computes = || Computes::new(log.client(), log.metadata(), WallClock::default());

@@ -18,7 +18,7 @@ use crate::directory::DataDirectory;
 use crate::front::FrontArguments;
 use crate::host::{Port, PostgresHost};
 use crate::status::Served;
-use crate::{shares, shell};
+use crate::{fragments, shell};
 
 /// The largest size of the pool.
 pub const MAX_REPLICAS: u32 = 8;
@@ -94,7 +94,7 @@ impl ReplicaSettings {
         };
         let served = watch::Sender::new(Served::new(shell::MAIN_BRANCH, self.clients.log.clone()));
         let loopback = IpAddr::V4(Ipv4Addr::LOCALHOST);
-        let peer_address = shares::listen(None, loopback, &self.secret, served.subscribe()).await?.to_string();
+        let peer_address = fragments::listen(None, loopback, &self.secret, served.subscribe()).await?.to_string();
         let record =
             Node { peer_address: peer_address.clone(), ..Node::new(shell::reachable(address), NodeState::Idle) };
         let host = PostgresHost {

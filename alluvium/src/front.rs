@@ -101,11 +101,11 @@ pub struct Columns {
     pub branch: BranchId,
     /// Keeps copies of tables, in the branch's part.
     pub objects: Option<ObjectStore>,
-    /// Finds the branch's read replicas, which take shares of queries.
+    /// Finds the branch's read replicas, which run fragments of queries.
     pub computes: Computes,
     /// What these want to be shown.
     pub secret: Secret,
-    /// Where this compute takes shares itself; empty: nowhere.
+    /// Where this compute runs fragments itself; empty: nowhere.
     pub own_address: String,
 }
 

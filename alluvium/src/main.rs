@@ -21,6 +21,7 @@ mod dev_replicas;
 mod directory;
 #[cfg(test)]
 mod documentation_tests;
+mod fragments;
 mod front;
 mod host;
 mod load;
@@ -32,7 +33,6 @@ mod peers;
 mod readiness;
 mod remote;
 mod server_log;
-mod shares;
 mod shell;
 mod size;
 mod status;

@@ -1,4 +1,4 @@
-//! Finds the computes that may take shares of a large query, and asks them.
+//! Finds the computes that may run fragments of a large query, and asks them.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cluster::{Computes, InstanceType, NodeState};
-use columnar::{Peer, Share};
+use columnar::{Fragment, Peer};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use logstore::secret::{Secret, ShowSecret};
@@ -31,7 +31,7 @@ type Client = AnalyticsServiceClient<InterceptedService<Channel, ShowSecret>>;
 pub struct Peers {
     pub computes: Computes,
     pub branch: BranchId,
-    /// Where this compute takes shares itself.
+    /// Where this compute runs fragments itself.
     pub own_address: String,
     pub secret: Secret,
     pub known: Mutex<Known>,
@@ -52,7 +52,7 @@ impl Peers {
         let found = match self.computes.instances().await {
             Ok((instances, _)) => instances,
             Err(error) => {
-                tracing::warn!(%error, "it is not known which computes could take shares of queries");
+                tracing::warn!(%error, "it is not known which computes could run fragments of queries");
                 return Vec::new();
             }
         };
@@ -106,12 +106,12 @@ impl Peer for Replica {
         &self.name
     }
 
-    fn take(&self, request: Bytes) -> BoxFuture<'static, Result<Share, String>> {
+    fn take(&self, request: Bytes) -> BoxFuture<'static, Result<Fragment, String>> {
         let (mut client, branch) = (self.client.clone(), self.branch.0);
         Box::pin(async move {
             let answer = client.take_share(TakeShareRequest { branch, request }).await;
             let batches = answer.map_err(|status| status.message().to_owned())?.into_inner();
-            let share = futures::stream::unfold(Some(batches), |batches| async {
+            let fragment = futures::stream::unfold(Some(batches), |batches| async {
                 let mut batches = batches?;
                 match batches.message().await {
                     Ok(Some(TakeShareResponse { is_end: true, .. })) => None,
@@ -120,7 +120,7 @@ impl Peer for Replica {
                     Err(status) => Some((Err(status.message().to_owned()), None)),
                 }
             });
-            Ok(share.boxed())
+            Ok(fragment.boxed())
         })
     }
 }

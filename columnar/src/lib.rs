@@ -20,7 +20,7 @@
 //!
 //! COPY in Parquet is written here, too (`parquet.rs`), because Arrow is.
 //!
-//! Other computes of the branch may take a share of a large query (`shares`).
+//! Other computes of the branch may run a fragment of a large query (`fragments`).
 //!
 //! Copies are kept in the object store, too (`stored`), so that the first queries after a start need not wait for them.
 //!
@@ -38,6 +38,7 @@ mod copy;
 mod decimal;
 mod exact_sum;
 mod export;
+mod fragments;
 mod function;
 mod join_filters;
 mod key_set;
@@ -50,7 +51,6 @@ mod result;
 mod row_function;
 mod scan;
 mod segment;
-mod shares;
 mod stoppable;
 mod stored;
 mod tables;
@@ -63,7 +63,7 @@ mod yielding;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use sql::engine::{Engine, EngineTable, ExportFile, ParquetFile, PartPlanner, PlannedPart, ShareBatches};
+use sql::engine::{Engine, EngineTable, ExportFile, FragmentBatches, ParquetFile, PartPlanner, PlannedPart};
 use sql::error::SqlError;
 use sql::executor::{ExecContext, HashMemory};
 use sql::plan::{OutputColumn, Plan};
@@ -71,8 +71,8 @@ use sql::store::Interrupt;
 use storage::object::ObjectStore;
 use storage::{BranchId, Lsn};
 
+pub use fragments::{Fragment, Peer, Peers};
 use part::ColumnarPart;
-pub use shares::{Peer, Peers, Share};
 use tables::{Storing, Tables};
 
 /// Why a part of a plan is not run here.
@@ -100,7 +100,7 @@ pub struct Columnar {
 
 impl Columnar {
     /// Starts the engine's threads. With `objects`, copies are kept there, too, for the next start and for other computes of the branch.
-    /// `peers` may take a share of queries that ask for it.
+    /// `peers` may run a fragment of queries that ask for it.
     pub fn new(
         limits: Limits,
         objects: Option<(ObjectStore, BranchId)>,
@@ -129,12 +129,12 @@ impl Engine for Columnar {
         self.tables.list()
     }
 
-    fn share(
+    fn run_fragment(
         &self,
         request: &[u8],
         open: &dyn Fn(u32, Lsn) -> sql::error::Result<ExecContext>,
-    ) -> sql::error::Result<ShareBatches> {
-        shares::serve(self, request, open)
+    ) -> sql::error::Result<FragmentBatches> {
+        fragments::serve(self, request, open)
     }
 
     fn export(&self, name: &str, interrupt: &Arc<Interrupt>) -> sql::error::Result<Box<dyn ExportFile>> {

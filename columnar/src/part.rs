@@ -32,10 +32,10 @@ use tokio::task::{AbortHandle, spawn_blocking};
 use tokio::time::sleep;
 
 use crate::admission::Admission;
+use crate::fragments::Peers;
 use crate::join_filters::push_down;
 use crate::operator_memory::OperatorMemory;
 use crate::result::{PartResult, ResultLimits};
-use crate::shares::Peers;
 use crate::tables::{Tables, UPKEEP_EVERY};
 use crate::translate::{Source, Translator};
 use crate::yielding::with_yields;
@@ -56,7 +56,7 @@ pub(crate) struct Workers {
     /// Local disk that the result of one part may take.
     disk_bytes: usize,
     pub(crate) partitions: usize,
-    /// Computes that may take a share of a query.
+    /// Computes that may run a fragment of a query.
     pub(crate) peers: Option<Arc<dyn Peers>>,
 }
 
@@ -191,7 +191,7 @@ impl ColumnarPart {
         Ok(ColumnarPart { plan, reads, cost_by_rows, engine, outcome: Arc::new(Mutex::new("not run yet".to_owned())) })
     }
 
-    /// Runs the part to its end. `is_alone`: other computes are not asked to take a share.
+    /// Runs the part to its end. `is_alone`: other computes are not asked to run a fragment.
     fn compute(&self, context: &ExecContext, options: PartOptions, is_alone: bool) -> Result<PartResult> {
         let PartOptions { waits, is_limited } = options;
         let Columnar { tables, workers, .. } = &self.engine;

@@ -28,10 +28,10 @@ use sql::plan::{Expr, JoinKind, Node, Plan, ScanOutput, SubqueryKind};
 use sql::types::{BaseType, DataType, Datum, Numeric};
 
 use crate::copy::refused;
+use crate::fragments::{Divided, divisible};
 use crate::part::{Workers, withheld};
 use crate::scan::{Input, ScanExec, is_by_rows};
 use crate::segment::Range;
-use crate::shares::{Divided, divisible};
 use crate::tables::Tables;
 use crate::values::{arrow_type, comes_back, datum};
 
@@ -48,7 +48,7 @@ pub(crate) enum Source<'s> {
         tables: &'s Arc<Tables>,
         context: &'s ExecContext,
         waits: bool,
-        /// With which other computes may be asked to take a share; none: this is to be done here.
+        /// With which other computes may be asked to run a fragment; none: this is to be done here.
         workers: Option<&'s Workers>,
     },
 }
@@ -194,7 +194,7 @@ impl<'s> Translator<'s> {
     }
 
     /// The groups of an aggregate in a range of keys, not yet joined with those of others.
-    pub(crate) fn share(
+    pub(crate) fn fragment(
         &mut self,
         plan: &Plan,
         wanted: &BTreeSet<usize>,

@@ -90,7 +90,7 @@ impl Default for WireConfig {
     }
 }
 
-/// Connections that are being opened at once. One more costs the oldest of them its place: a flood of connections
+/// Connections that are being opened at once. One more costs the oldest of them its slot: a flood of connections
 /// that say nothing must not keep those out that do.
 const OPENING_CONNECTIONS: usize = 500;
 
@@ -111,10 +111,10 @@ struct Openings {
     queue: Mutex<VecDeque<Arc<Notify>>>,
 }
 
-/// A place among them, given back when dropped.
+/// A slot among them, given back when dropped.
 struct Opened<'a> {
     openings: &'a Openings,
-    /// Tells that the place has gone to another.
+    /// Tells that the slot has gone to another.
     displaced: Arc<Notify>,
 }
 
@@ -138,18 +138,18 @@ impl Drop for Opened<'_> {
     }
 }
 
-/// A counted place, given back when dropped.
-struct Place<'a>(&'a AtomicUsize);
+/// A counted slot, given back when dropped.
+struct Slot<'a>(&'a AtomicUsize);
 
-impl<'a> Place<'a> {
+impl<'a> Slot<'a> {
     fn take(counter: &'a AtomicUsize, limit: usize) -> Option<Self> {
         let taken = counter.fetch_add(1, Ordering::AcqRel);
-        let place = Place(counter);
-        (taken < limit).then_some(place)
+        let slot = Slot(counter);
+        (taken < limit).then_some(slot)
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for Slot<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::AcqRel);
     }
@@ -227,7 +227,7 @@ impl Front {
                 opened
             }
             () = opening.displaced.notified() => {
-                return tracing::debug!(%peer, "connection gave its place to another before it had authenticated");
+                return tracing::debug!(%peer, "connection gave its slot to another before it had authenticated");
             }
         };
         drop(opening);
@@ -256,7 +256,7 @@ impl Front {
         stream: &mut Stream,
         input: &mut BytesMut,
         (peer, server): (SocketAddr, String),
-    ) -> Result<Option<(Vec<u8>, sql::session::Session, Place<'_>)>, OpeningError> {
+    ) -> Result<Option<(Vec<u8>, sql::session::Session, Slot<'_>)>, OpeningError> {
         let Some(origin) = proxy::origin(stream, input, peer, self.config.proxy_protocol).await? else {
             return Ok(None);
         };
@@ -298,7 +298,7 @@ impl Front {
         } else {
             self.config.max_connections - self.config.reserved_connections
         };
-        let place = Place::take(&self.sessions, limit)
+        let slot = Slot::take(&self.sessions, limit)
             .ok_or_else(|| SqlError::new(SqlState::TOO_MANY_CONNECTIONS, "sorry, too many clients already"))?;
         #[expect(clippy::disallowed_methods, reason = "a secret must not repeat, also not in tests")]
         let secret = rand::rng().random();
@@ -314,7 +314,7 @@ impl Front {
             backend::parameter_status(&mut out, name, value);
         }
         backend::backend_key_data(&mut out, session.context().activity.process, secret);
-        Ok(Some((out, session, place)))
+        Ok(Some((out, session, slot)))
     }
 }
 

@@ -21,7 +21,7 @@ use super::{Output, Physical, Piece, Translator, column, columns_of, gathered, u
 use crate::aggregates;
 use crate::copy::refused;
 use crate::exact_sum::exact_sum;
-use crate::shares::GatherExec;
+use crate::fragments::GatherExec;
 
 /// So many groups are joined by one thread; more are spread over all.
 const FEW_GROUPS: f64 = 10_000.0;

@@ -21,9 +21,9 @@ pub trait Engine: PartPlanner {
     /// The tables that it knows, for the views `alluvium_columnar_tables`, `_columns` and `_segments`.
     fn tables(&self) -> Vec<EngineTable>;
 
-    /// Takes a share of a query that runs on another compute of the branch, whose engine has written `request`. `open` begins to read a
+    /// Runs a fragment of a query that runs on another compute of the branch, whose engine has written `request`. `open` begins to read a
     /// database, by its OID, as of an LSN.
-    fn share(&self, request: &[u8], open: &dyn Fn(u32, Lsn) -> Result<ExecContext>) -> Result<ShareBatches>;
+    fn run_fragment(&self, request: &[u8], open: &dyn Fn(u32, Lsn) -> Result<ExecContext>) -> Result<FragmentBatches>;
 
     /// Begins an object in the server's object store, for COPY TO.
     fn export(&self, name: &str, interrupt: &Arc<Interrupt>) -> Result<Box<dyn ExportFile>>;
@@ -32,8 +32,8 @@ pub trait Engine: PartPlanner {
     fn parquet(&self, columns: &[OutputColumn], lsn: Lsn) -> Result<Box<dyn ParquetFile>>;
 }
 
-/// What a share of a query gives: batches for the engine that has asked.
-pub type ShareBatches = Box<dyn Iterator<Item = Result<Bytes>> + Send>;
+/// The result of a query fragment: batches for the engine that has asked.
+pub type FragmentBatches = Box<dyn Iterator<Item = Result<Bytes>> + Send>;
 
 /// A file or object that COPY TO writes.
 pub trait ExportFile: Send {

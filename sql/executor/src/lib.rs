@@ -106,7 +106,7 @@ pub struct ExecContext {
     pub hash_memory: Arc<HashMemory>,
     /// Where temporary files are made.
     pub temporary_directory: Arc<Path>,
-    /// Whether other computes may take a share of what another engine runs.
+    /// Whether other computes may run a fragment of what another engine runs.
     pub spread: EngineUse,
 }
 

@@ -214,7 +214,7 @@ const OWN: &[Definition] = &[
         "alluvium.distributed",
         Kind::Enum(&["off", "on", "force"]),
         "off",
-        "Whether read replicas of the branch take a share of queries that run on columns in memory: never, of those that read millions of rows, or of all that can be shared.",
+        "Whether read replicas of the branch run a fragment of queries that run on columns in memory: never, of those that read millions of rows, or of all that can be divided.",
     ),
     timeout(
         "alluvium.max_lag",

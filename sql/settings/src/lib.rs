@@ -109,7 +109,7 @@ pub struct Typed {
     pub scans: crate::planner::ScanMethods,
     /// Which queries may run on columns in memory.
     pub columnar: EngineUse,
-    /// Whether other computes may take a share of them.
+    /// Whether other computes may run a fragment of them.
     pub distributed: EngineUse,
     /// What a read replica must have applied before a transaction begins.
     pub read_after: Lsn,

@@ -1,4 +1,4 @@
-//! Takes shares of large queries that other computes of the branch run.
+//! Runs fragments of large queries that other computes of the branch run.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -41,22 +41,22 @@ pub async fn listen(
     if secret.is_empty() && !address.ip().is_loopback() {
         return Err(format!("--peer-listen {address} is not a loopback address: it needs --cluster-token-file"));
     }
-    let service = secret.asked_by(AnalyticsServiceServer::new(Shares { served }));
+    let service = secret.asked_by(AnalyticsServiceServer::new(Fragments { served }));
     let serving = serve_calls(Server::builder(), Routes::new(service), incoming_calls(listener, secret));
     tokio::spawn(async move {
         if let Err(error) = serving.await {
-            tracing::error!(%error, "this compute takes no shares of queries any more");
+            tracing::error!(%error, "this compute runs no fragments of queries any more");
         }
     });
     Ok(address)
 }
 
 /// The service.
-struct Shares {
+struct Fragments {
     served: watch::Receiver<Served>,
 }
 
-/// Stops a share when it is dropped: the compute that has asked is gone, or has what it wants.
+/// Stops a fragment when it is dropped: the compute that has asked is gone, or has what it wants.
 struct Stop(Arc<Interrupt>);
 
 impl Drop for Stop {
@@ -65,7 +65,7 @@ impl Drop for Stop {
     }
 }
 
-/// What the thread of a share says.
+/// A message from the thread of a fragment.
 enum Said {
     Batch(Result<Bytes, SqlError>),
     End,
@@ -76,7 +76,7 @@ fn failed(error: &SqlError) -> Status {
 }
 
 #[tonic::async_trait]
-impl AnalyticsService for Shares {
+impl AnalyticsService for Fragments {
     type TakeShareStream = BoxStream<'static, Result<TakeShareResponse, Status>>;
 
     async fn take_share(&self, request: Request<TakeShareRequest>) -> Result<Response<Self::TakeShareStream>, Status> {
@@ -93,7 +93,7 @@ impl AnalyticsService for Shares {
             // Waits have timers.
             let _timers = runtime.enter();
             lower_priority();
-            let batches = match server.share(&request, &interrupt) {
+            let batches = match server.run_fragment(&request, &interrupt) {
                 Ok(batches) => batches,
                 Err(error) => return drop(begun.send(Err(error))),
             };
@@ -104,13 +104,13 @@ impl AnalyticsService for Shares {
                 }
             }
         };
-        let thread = std::thread::Builder::new().name("share".to_owned()).stack_size(STACK_BYTES).spawn(work);
+        let thread = std::thread::Builder::new().name("fragment".to_owned()).stack_size(STACK_BYTES).spawn(work);
         thread.map_err(|error| Status::resource_exhausted(format!("there is no thread for it: {error}")))?;
         let begun = match begins.await {
             Ok(begun) => begun.map_err(|error| failed(&error)),
             Err(_) => Err(Status::internal("its thread has panicked")),
         };
-        counter!("alluvium_shares_total", "begun" => if begun.is_ok() { "yes" } else { "no" }).increment(1);
+        counter!("alluvium_fragments_total", "begun" => if begun.is_ok() { "yes" } else { "no" }).increment(1);
         begun?;
         let answers = futures::stream::unfold(Some((said, stop)), |state| async {
             let (mut said, stop) = state?;

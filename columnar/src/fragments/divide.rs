@@ -68,9 +68,9 @@ impl Translator<'_> {
         let mut others = Vec::new();
         for ((peer, range), answer) in found.iter().zip(ranges).zip(answers) {
             match answer {
-                Ok(share) => others.push(share),
+                Ok(fragment) => others.push(fragment),
                 Err(reason) => {
-                    self.seen.push(format!("{} takes no share: {reason}", peer.name()));
+                    self.seen.push(format!("{} runs no fragment: {reason}", peer.name()));
                     here.push(range);
                 }
             }
@@ -93,7 +93,7 @@ fn reads_own_writes(plan: &Plan, statement: &Statement) -> Result<bool> {
     found
 }
 
-async fn ask(peer: &Arc<dyn Peer>, request: Bytes) -> std::result::Result<super::Share, String> {
+async fn ask(peer: &Arc<dyn Peer>, request: Bytes) -> std::result::Result<super::Fragment, String> {
     match timeout(BEGINS_WITHIN, peer.take(request)).await {
         Ok(answer) => answer,
         Err(_) => Err("no answer".to_owned()),

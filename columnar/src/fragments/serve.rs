@@ -1,6 +1,6 @@
-//! Takes a share of a query that another compute runs.
+//! Runs a fragment of a query that another compute runs.
 
-use sql::engine::ShareBatches;
+use sql::engine::FragmentBatches;
 use sql::error::{Result, SqlError};
 use sql::executor::ExecContext;
 use storage::Lsn;
@@ -18,14 +18,14 @@ pub(crate) fn serve(
     engine: &Columnar,
     request: &[u8],
     open: &dyn Fn(u32, Lsn) -> Result<ExecContext>,
-) -> Result<ShareBatches> {
+) -> Result<FragmentBatches> {
     let (asked, context) = Request::read(request, |snapshot| {
         let context = open(snapshot.database, snapshot.lsn)?;
         Ok((context.catalog.clone(), context))
     })?;
     let Columnar { tables, workers, .. } = engine;
     let mut tried = Translator::new(Source::Nothing, workers.partitions);
-    tried.share(&asked.plan, &asked.wanted, asked.range.clone())?;
+    tried.fragment(&asked.plan, &asked.wanted, asked.range.clone())?;
     let mut is_ready = true;
     for (table, columns) in &tried.reads {
         is_ready &= tables.prepare(table, columns, &context)?;
@@ -35,8 +35,8 @@ pub(crate) fn serve(
     }
     let source = Source::Tables { tables, context: &context, waits: false, workers: None };
     let mut translator = Translator::new(source, workers.partitions);
-    let operators = translator.share(&asked.plan, &asked.wanted, asked.range)?;
-    let failed = |error: &dyn std::fmt::Display| SqlError::internal(format!("a share of a query: {error}"));
+    let operators = translator.fragment(&asked.plan, &asked.wanted, asked.range)?;
+    let failed = |error: &dyn std::fmt::Display| SqlError::internal(format!("a fragment of a query: {error}"));
     let operators = push_down(operators).and_then(with_yields).map_err(|error| failed(&error))?;
     let mut batches = Batches::start(operators, translator.has_ended, workers, context.statement.interrupt());
     Ok(Box::new(std::iter::from_fn(move || {

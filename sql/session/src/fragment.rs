@@ -7,25 +7,25 @@ use storage::Lsn;
 
 use super::Server;
 use crate::catalog::Oid;
-use crate::engine::{EngineUse, ShareBatches};
+use crate::engine::{EngineUse, FragmentBatches};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::ExecContext;
 use crate::functions::EvalContext;
 use crate::interrupt::Interrupt;
 use crate::store::{IsolationLevel, TransactionOptions};
 
-/// A replica that is further behind takes no share: the others would wait for it.
+/// A replica that is further behind runs no fragment: the others would wait for it.
 const LONGEST_LAG: Duration = Duration::from_secs(1);
-/// Memory of a sort; there are none in what is shared.
+/// Memory of a sort; there are none in a fragment.
 const WORK_MEM_BYTES: usize = 4 << 20;
 
 impl Server {
-    /// Takes a share of a query that another compute runs. `request`: as its engine has written it.
-    pub fn share(&self, request: &[u8], interrupt: &Arc<Interrupt>) -> Result<ShareBatches> {
+    /// Runs a fragment of a query that another compute runs. `request`: as its engine has written it.
+    pub fn run_fragment(&self, request: &[u8], interrupt: &Arc<Interrupt>) -> Result<FragmentBatches> {
         let Some(engine) = &self.engine else {
-            return Err(SqlError::unsupported("a share of a query on a compute without columns"));
+            return Err(SqlError::unsupported("a fragment of a query on a compute without columns"));
         };
-        engine.share(request, &|database, lsn| self.read_at(database, lsn, interrupt))
+        engine.run_fragment(request, &|database, lsn| self.read_at(database, lsn, interrupt))
     }
 
     fn read_at(&self, database: Oid, lsn: Lsn, interrupt: &Arc<Interrupt>) -> Result<ExecContext> {

@@ -1,4 +1,4 @@
-//! What computes say to each other about a share: the request, with a plan in it, and batches of groups.
+//! Wire format of query fragments: the request, with a plan in it, and batches of groups.
 //!
 //! ```text
 //!   version (text) · database u32 · LSN u64 · lower and upper key · columns that are wanted · plan
@@ -118,7 +118,7 @@ impl Request {
 }
 
 fn damaged() -> SqlError {
-    SqlError::new(SqlState::PROTOCOL_VIOLATION, "a request for a share of a query is damaged")
+    SqlError::new(SqlState::PROTOCOL_VIOLATION, "a request for a fragment of a query is damaged")
 }
 
 /// Whether a cast from one to the other means the same in all sessions.

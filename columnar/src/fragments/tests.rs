@@ -30,7 +30,7 @@ impl Peer for Other {
         "other"
     }
 
-    fn take(&self, request: Bytes) -> BoxFuture<'static, std::result::Result<Share, String>> {
+    fn take(&self, request: Bytes) -> BoxFuture<'static, std::result::Result<Fragment, String>> {
         let (server, does) = (self.server.clone(), self.does);
         assert_ne!(does, Does::Panic, "a deliberate panic");
         Box::pin(async move {
@@ -38,7 +38,7 @@ impl Peer for Other {
                 return Err("it has no time".to_owned());
             }
             let work = move || {
-                let batches = server.share(&request, &Arc::new(Interrupt::default()));
+                let batches = server.run_fragment(&request, &Arc::new(Interrupt::default()));
                 batches.map(|batches| batches.collect::<Vec<_>>()).map_err(|error| error.to_string())
             };
             let mut batches: Vec<_> = tokio::task::spawn_blocking(work).await.expect("no panic")?;
@@ -91,10 +91,10 @@ fn several_computes_answer_as_one_whatever_becomes_of_them() {
         run(&mut session, "SET alluvium.columnar = force");
         assert_eq!(queries.map(|query| run(&mut session, query)), expected);
     }
-    for (of_second, of_third, shares) in [
+    for (of_second, of_third, fragments) in [
         (Does::All, Does::All, "2 other computes read t"),
         (Does::All, Does::Nothing, "1 other computes read t"),
-        (Does::Nothing, Does::Nothing, "other takes no share: it has no time"),
+        (Does::Nothing, Does::Nothing, "other runs no fragment: it has no time"),
         (Does::All, Does::Panic, "not used: "),
         (Does::All, Does::Some(0), "3 segments"),
         (Does::Some(1), Does::All, "3 segments"),
@@ -109,7 +109,7 @@ fn several_computes_answer_as_one_whatever_becomes_of_them() {
         for (query, expected) in queries.iter().zip(&expected) {
             assert_eq!(run(&mut session, query), *expected, "{of_second:?} {of_third:?} {query}");
             let explained = run(&mut session, &format!("EXPLAIN ANALYZE {query}")).join("\n");
-            assert!(explained.contains(shares), "{of_second:?} {of_third:?} {explained}");
+            assert!(explained.contains(fragments), "{of_second:?} {of_third:?} {explained}");
         }
         let own = run(&mut session, "BEGIN; DELETE FROM t WHERE id = 11999; SELECT count(*) FROM t; ROLLBACK");
         assert_eq!(own, ["11999"], "other computes do not see a transaction's writes");
@@ -124,7 +124,7 @@ fn damaged_requests_are_refused() {
     let mut request = Vec::new();
     for bytes in [&b""[..], b"1", &[0; 8], &[255; 64]] {
         request.extend_from_slice(bytes);
-        assert!(server.share(&request, &Arc::default()).is_err(), "{request:?}");
+        assert!(server.run_fragment(&request, &Arc::default()).is_err(), "{request:?}");
     }
 }
 

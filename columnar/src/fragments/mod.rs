@@ -10,7 +10,7 @@
 //! The rows of one table, the one that the joins below an aggregate read row by row, are divided by their keys. All other tables are read by
 //! every compute. Each compute makes groups of what it has, and the one that was asked joins them, as it does with those of its own threads.
 //!
-//! A compute that cannot take its share says why at once, and that share stays here. One that fails later makes the query run again without
+//! A compute that cannot run its fragment says why at once, and that fragment stays here. One that fails later makes the query run again without
 //! others.
 
 mod divide;
@@ -37,16 +37,16 @@ pub(crate) use format::{Request, decode_batch, encode_batch};
 pub(crate) use gather::GatherExec;
 pub(crate) use serve::serve;
 
-/// The groups of a share, as they come; an error is for people.
-pub type Share = BoxStream<'static, Result<Bytes, String>>;
+/// The groups of a fragment, as they come; an error is for people.
+pub type Fragment = BoxStream<'static, Result<Bytes, String>>;
 
-/// A compute that may take a share of a query.
+/// A compute that may run a fragment of a query.
 pub trait Peer: Send + Sync {
     /// What it is called, for people.
     fn name(&self) -> &str;
 
     /// Asks it. The answer is there once it has begun, or says why it does not.
-    fn take(&self, request: Bytes) -> BoxFuture<'static, Result<Share, String>>;
+    fn take(&self, request: Bytes) -> BoxFuture<'static, Result<Fragment, String>>;
 }
 
 /// The other computes of the branch.
@@ -64,7 +64,7 @@ pub(crate) struct Divided {
     /// The keys that are read here.
     pub(crate) ranges: Vec<Range>,
     /// Where the other rows are read; none: the groups of the ranges are all that is asked for.
-    pub(crate) others: Option<Vec<Share>>,
+    pub(crate) others: Option<Vec<Fragment>>,
 }
 
 /// The scan below an aggregate whose rows can be divided so that the groups of the parts are those of the whole: each of its rows counts for

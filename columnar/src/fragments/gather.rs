@@ -14,22 +14,22 @@ use datafusion_physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Exec
 use futures::StreamExt;
 use parking_lot::Mutex;
 
-use super::{Share, decode_batch};
+use super::{Fragment, decode_batch};
 
 /// See the module. Its partitions are those of `here`, then one for each other compute.
 pub(crate) struct GatherExec {
     here: Arc<dyn ExecutionPlan>,
     /// Each is read once.
-    others: Arc<[Mutex<Option<Share>>]>,
+    others: Arc<[Mutex<Option<Fragment>>]>,
     properties: Arc<PlanProperties>,
 }
 
 impl GatherExec {
-    pub(crate) fn new(here: Arc<dyn ExecutionPlan>, others: Vec<Share>) -> GatherExec {
-        GatherExec::over(here, others.into_iter().map(|share| Mutex::new(Some(share))).collect())
+    pub(crate) fn new(here: Arc<dyn ExecutionPlan>, others: Vec<Fragment>) -> GatherExec {
+        GatherExec::over(here, others.into_iter().map(|fragment| Mutex::new(Some(fragment))).collect())
     }
 
-    fn over(here: Arc<dyn ExecutionPlan>, others: Arc<[Mutex<Option<Share>>]>) -> GatherExec {
+    fn over(here: Arc<dyn ExecutionPlan>, others: Arc<[Mutex<Option<Fragment>>]>) -> GatherExec {
         let partitions = here.output_partitioning().partition_count() + others.len();
         let properties = Arc::new(PlanProperties::new(
             EquivalenceProperties::new(here.schema()),
@@ -81,12 +81,12 @@ impl ExecutionPlan for GatherExec {
         let Some(other) = partition.checked_sub(self.here.output_partitioning().partition_count()) else {
             return self.here.execute(partition, context);
         };
-        let Some(share) = self.others[other].lock().take() else {
+        let Some(fragment) = self.others[other].lock().take() else {
             return exec_err!("the groups of another compute are read twice");
         };
         let schema = self.here.schema();
         let expected = schema.clone();
-        let batches = share.map(move |batch| match batch {
+        let batches = fragment.map(move |batch| match batch {
             Ok(batch) => decode_batch(&batch, &expected),
             Err(reason) => Err(DataFusionError::Execution(format!("another compute has given up: {reason}"))),
         });
