@@ -7,11 +7,13 @@ use syntax::ast::TypeName;
 
 use super::object::ObjectKind;
 use super::stored::Definition;
-use super::{Catalog, Check, Grant, Oid, PG_CATALOG_OID, split_qualified_name};
+use super::{
+    Catalog, Check, Composite, Grant, Oid, PG_CATALOG_OID, Relation, TEMPORARY_SCHEMA_PREFIX, split_qualified_name,
+};
 pub use crate::types::EnumLabel;
 
 use crate::types::text::quote_identifier;
-use crate::types::{DataType, custom};
+use crate::types::{BaseType, DataType, RangeTypes, custom, relation_of_type};
 
 /// A type that users have made.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -37,6 +39,25 @@ pub enum CustomTypeKind {
     Enum(Vec<EnumLabel>),
     /// Another type with rules for its values.
     Domain(Domain),
+    /// A row of attributes.
+    Composite(Composite),
+    /// A range.
+    Range(RangeType),
+    /// The multirange type of the range type with this OID.
+    Multirange(Oid),
+}
+
+/// Definition of a range type.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct RangeType {
+    /// Type of the bounds.
+    pub subtype: DataType,
+    /// OID of its multirange type.
+    pub multirange: Oid,
+    /// COLLATION, where it is not the subtype's own.
+    pub collation: Option<Oid>,
+    /// SUBTYPE_DIFF, or 0. In PostgreSQL it only tunes GiST indexes; here it is kept for dumps.
+    pub difference: Oid,
 }
 
 /// Definition of a domain.
@@ -60,7 +81,10 @@ impl CustomType {
     pub fn data_type(&self) -> DataType {
         match &self.kind {
             CustomTypeKind::Enum(_) => DataType::enumeration(self.oid),
-            CustomTypeKind::Domain(domain) => DataType { custom: self.oid, ..domain.data_type },
+            CustomTypeKind::Domain(domain) => domain.data_type.under_domain(self.oid),
+            CustomTypeKind::Composite(_) => DataType::composite(self.oid),
+            CustomTypeKind::Range(_) => DataType { custom: self.oid, ..DataType::new(BaseType::Range) },
+            CustomTypeKind::Multirange(_) => DataType { custom: self.oid, ..DataType::new(BaseType::Multirange) },
         }
     }
 
@@ -68,44 +92,58 @@ impl CustomType {
     pub fn domain(&self) -> Option<&Domain> {
         match &self.kind {
             CustomTypeKind::Domain(domain) => Some(domain),
-            CustomTypeKind::Enum(_) => None,
+            _ => None,
         }
     }
 
-    /// The type of arrays of its values; there are none of domains.
-    pub fn array_type(&self) -> Option<DataType> {
-        self.domain().is_none().then(|| self.data_type().to_array())
+    /// Its definition, if it is a composite type.
+    pub fn composite(&self) -> Option<&Composite> {
+        match &self.kind {
+            CustomTypeKind::Composite(composite) => Some(composite),
+            _ => None,
+        }
     }
 
     /// The labels of an enum, in order.
     pub fn labels(&self) -> &[EnumLabel] {
         match &self.kind {
             CustomTypeKind::Enum(labels) => labels,
-            CustomTypeKind::Domain(_) => &[],
+            _ => &[],
         }
     }
 }
 
 /// Lookups.
 impl Catalog {
-    /// A type that users have made, by name: in a schema, or else in the first one of the path that has it. `_name` is an array.
+    /// A user-defined type or the row type of a relation, by name: in a schema, or else in the first one of the path that has
+    /// it. `_name` is an array.
     pub fn type_named(&self, schema: Option<&str>, name: &str, search_path: &[String]) -> Option<DataType> {
         if let (None, Some(oid)) = (schema, name.strip_prefix('#').and_then(|digits| digits.parse().ok())) {
-            return self.custom_type(oid).map(|found| found.data_type());
+            return self.type_of_oid(oid);
         }
-        let named = |name: &str| match schema {
-            Some(schema) => self.custom_type_in(self.schema_oid(schema)?, name),
-            None => search_path.iter().find_map(|schema| self.custom_type_in(self.schema_oid(schema)?, name)),
+        let temporary = search_path.iter().map(String::as_str).find(|name| name.starts_with(TEMPORARY_SCHEMA_PREFIX));
+        let in_schema = |schema: &str, name: &str| {
+            let schema = self.schema_oid(schema)?;
+            let custom = self.custom_type_in(schema, name).map(|found| found.data_type());
+            custom.or_else(|| type_of_rows(&self.relation_in(schema, name)?))
         };
-        let found = named(name).map(|found| found.data_type());
-        found.or_else(|| named(name.strip_prefix('_')?)?.array_type())
+        let named = |name: &str| match schema {
+            Some("pg_temp") => in_schema(temporary?, name),
+            Some(schema) => in_schema(schema, name),
+            None => {
+                let implied = (!search_path.iter().any(|schema| schema == "pg_catalog")).then_some("pg_catalog");
+                let mut schemas = implied.into_iter().chain(search_path.iter().map(String::as_str));
+                schemas.find_map(|schema| in_schema(schema, name))
+            }
+        };
+        named(name).or_else(|| named(name.strip_prefix('_')?).map(DataType::array_type))
     }
 
     /// The same of a type name in a statement.
     pub fn type_of_syntax(&self, name: &TypeName, search_path: &[String]) -> Option<DataType> {
         let found =
             self.type_named(name.name.schema(), &name.name.name, search_path).filter(|_| name.modifiers.is_empty())?;
-        if name.array_bounds.is_empty() { Some(found) } else { self.custom_type(found.custom)?.array_type() }
+        Some(if name.array_bounds.is_empty() { found } else { found.array_type() })
     }
 
     /// The same of the text of a regtype literal.
@@ -118,31 +156,60 @@ impl Catalog {
             _ => None,
         }?;
         let is_array = element.len() < text.trim_end().len();
-        if is_array { self.custom_type(found.custom)?.array_type() } else { Some(found) }
+        Some(if is_array { found.array_type() } else { found })
     }
 
     /// A built-in or user-defined type by OID.
     pub fn type_of_oid(&self, oid: Oid) -> Option<DataType> {
-        let array = || self.custom_type(custom::element_of_array(oid)?)?.array_type();
-        DataType::from_oid(oid).or_else(|| self.custom_type(oid).map(|found| found.data_type())).or_else(array)
+        let defined = |oid: Oid| match relation_of_type(oid) {
+            Some((relation, _)) => type_of_rows(&self.relation_by_oid(relation)?),
+            None => self.custom_type(oid).map(|found| found.data_type()),
+        };
+        DataType::from_oid(oid).or_else(|| match custom::element_of_array(oid) {
+            Some(element) => defined(element).map(DataType::array_type),
+            None => defined(oid),
+        })
+    }
+
+    /// The schema and the name of a user-defined type or of a relation's row type.
+    pub fn type_address(&self, oid: Oid) -> Option<(Oid, &str)> {
+        let Some((relation, _)) = relation_of_type(oid) else {
+            return self.custom_type(oid).map(|found| (found.schema, found.name.as_str()));
+        };
+        let table = self.table(relation).map(|table| (table.schema, table.name.as_str()));
+        let view = || self.view(relation).map(|view| (view.schema, view.name.as_str()));
+        table.or_else(view).or_else(|| super::system::find_by_oid(relation).map(|view| (view.schema_oid(), view.name)))
     }
 
     /// A type's name as SQL must write it: in quotes where needed, with its schema where the search path does not find it.
     pub fn custom_type_name(&self, oid: Oid, search_path: &[String]) -> Option<String> {
-        let found = self.custom_type(oid)?;
-        let name = quote_identifier(&found.name);
+        let (schema, name) = self.type_address(oid)?;
+        let name = quote_identifier(name);
         if self.is_type_visible(oid, search_path) {
             return Some(name);
         }
-        Some(format!("{}.{name}", quote_identifier(self.schema_name(found.schema).unwrap_or_default())))
+        Some(format!("{}.{name}", quote_identifier(self.schema_name(schema).unwrap_or_default())))
     }
 
     /// Whether the unqualified name finds this type along the path; built-in ones are always found.
     pub fn is_type_visible(&self, oid: Oid, search_path: &[String]) -> bool {
         let oid = custom::element_of_array(oid).unwrap_or(oid);
-        let Some(found) = self.custom_type(oid) else { return true };
-        let first = search_path.iter().find_map(|schema| self.custom_type_in(self.schema_oid(schema)?, &found.name));
-        found.schema == PG_CATALOG_OID || first.is_some_and(|first| first.oid == oid)
+        let Some((schema, name)) = self.type_address(oid) else { return true };
+        schema == PG_CATALOG_OID || self.type_named(None, name, search_path).is_some_and(|first| first.custom == oid)
+    }
+
+    /// The types that belong to a user-defined range or multirange type.
+    pub fn range_types(&self, oid: Oid) -> Option<RangeTypes> {
+        let found = self.custom_type(oid)?;
+        let range = if let CustomTypeKind::Multirange(range) = found.kind { self.custom_type(range)? } else { found };
+        let CustomTypeKind::Range(definition) = &range.kind else { return None };
+        let multirange = self.custom_type(definition.multirange)?.data_type();
+        Some(RangeTypes { range: range.data_type(), multirange, subtype: definition.subtype })
+    }
+
+    /// The type that a domain was declared over, which may be another domain.
+    pub fn base_of_domain(&self, data_type: DataType) -> Option<DataType> {
+        Some(self.custom_type(data_type.custom).filter(|_| data_type.is_domain())?.domain()?.data_type)
     }
 
     /// The version of all types that users have made: plans that read any are made anew when one changes.
@@ -155,6 +222,12 @@ impl Catalog {
         }
         hasher.finish()
     }
+}
+
+/// The type of a relation's rows; indexes and sequences have none.
+fn type_of_rows(relation: &Relation) -> Option<DataType> {
+    matches!(relation, Relation::Table(_) | Relation::View(_) | Relation::System(_))
+        .then(|| DataType::row_of(relation.oid()))
 }
 
 impl Catalog {

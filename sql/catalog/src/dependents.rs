@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::stored::{Definition, Dependency};
-use super::{Catalog, CustomType, Oid, Relation, Sequence, Table, View};
+use super::{Catalog, CustomType, CustomTypeKind, Oid, Relation, Sequence, Table, View};
 use crate::functions::extensions::EXTENSIONS;
 use crate::shared_map::SharedMap;
 use crate::types::DataType;
@@ -26,7 +26,9 @@ pub enum Dependent {
     Index(Oid, Oid),
     /// A policy, by table and policy.
     Policy(Oid, Oid),
-    /// The base type or the default of a domain.
+    /// The type of an attribute, by composite type and position.
+    Attribute(Oid, usize),
+    /// The base type or the default of a domain, or the subtype of a range type.
     Domain(Oid),
     /// A CHECK constraint, by domain and constraint.
     DomainCheck(Oid, Oid),
@@ -118,9 +120,19 @@ impl View {
 }
 
 impl CustomType {
-    /// The dependencies of a domain's base type, default and checks.
+    /// The dependencies of its attributes or its subtype, or of a domain's base type, default and checks.
     pub fn edges(&self) -> Vec<Edge> {
-        let Some(domain) = self.domain() else { return Vec::new() };
+        let domain = match &self.kind {
+            CustomTypeKind::Domain(domain) => domain,
+            CustomTypeKind::Enum(_) | CustomTypeKind::Multirange(_) => return Vec::new(),
+            CustomTypeKind::Range(range) => {
+                return Vec::from_iter(of_type(range.subtype).map(|subtype| (Dependent::Domain(self.oid), subtype)));
+            }
+            CustomTypeKind::Composite(composite) => {
+                let types = composite.live_attributes().filter_map(|(at, own)| Some((at, of_type(own.data_type)?)));
+                return types.map(|(at, dependency)| (Dependent::Attribute(self.oid, at), dependency)).collect();
+            }
+        };
         let mut edges = Vec::from_iter(of_type(domain.data_type).map(|base| (Dependent::Domain(self.oid), base)));
         add(&mut edges, Dependent::Domain(self.oid), &domain.default);
         for check in &domain.checks {

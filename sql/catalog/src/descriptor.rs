@@ -8,6 +8,7 @@ use storage::TreeId;
 use super::stored::{Definition, Deparser};
 
 pub use crate::functions::information::BOOTSTRAP_ROLE_OID;
+use crate::types::codec::Shape;
 use crate::types::{DataType, Datum};
 
 /// Object identifier, as in Postgres. User objects begin at [`FIRST_USER_OID`].
@@ -204,6 +205,8 @@ pub struct Column {
     pub missing: Datum,
     /// Dropped: kept only so that old rows decode.
     pub dropped: bool,
+    /// A copy of the definition of its row type or range type, by which its values are stored. DDL keeps it current.
+    pub shape: Option<Arc<Shape>>,
 }
 
 impl Column {
@@ -219,6 +222,7 @@ impl Column {
             collation: None,
             missing: Datum::Null,
             dropped: false,
+            shape: None,
         }
     }
 

@@ -40,6 +40,7 @@ pub mod progress;
 mod relation;
 mod rights;
 mod routine;
+mod row_type;
 pub mod sequence;
 mod shared_map;
 mod snapshot;
@@ -51,7 +52,7 @@ pub mod updatable;
 mod version;
 
 pub use crate::types::{relation_of_type, row_array_oid, row_type_oid};
-pub use custom_type::{CustomType, CustomTypeKind, Domain, EnumLabel};
+pub use custom_type::{CustomType, CustomTypeKind, Domain, EnumLabel, RangeType};
 pub use definition::Constraint;
 pub use dependents::{Dependent, Edge};
 pub use derived::Derived;
@@ -68,6 +69,7 @@ pub use predefined::{
 };
 pub use relation::{Relation, TableIndex};
 pub use rights::{Access, denied};
+pub use row_type::{Attribute, Composite};
 pub use sequence::{SequencePosition, SequenceSession, Sequences};
 pub use snapshot::{Catalog, INFORMATION_SCHEMA_OID, PG_CATALOG_OID, PUBLIC_SCHEMA_OID, split_qualified_name};
 pub use system::{

@@ -12,7 +12,7 @@ pub fn may_be_long(data_type: DataType) -> bool {
     use BaseType::*;
     match data_type.base {
         _ if data_type.array => true,
-        Text | Bytea | Json | Jsonb => true,
+        Text | Bytea | Json | Jsonb | Record => true,
         // The modifier is the length in characters and four.
         Varchar | Bpchar => data_type.modifier < 0 || (data_type.modifier - 4) > LONG_BYTES as i32 / CHARACTER_BYTES,
         base => base.extension().is_some_and(|of| of.info.length < 0),

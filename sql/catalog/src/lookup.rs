@@ -1,11 +1,12 @@
 //! The catalog as a [`TypeLookup`], which is how the lower crates see it.
 
 use std::any::Any;
+use std::sync::Arc;
 
 use super::{Catalog, EnumLabel, Oid, system};
 use crate::error::Result;
 use crate::functions::EvalContext;
-use crate::types::{DataType, TypeLookup};
+use crate::types::{DataType, RangeTypes, RowType, TypeLookup};
 
 impl Catalog {
     /// The catalog behind a lookup.
@@ -21,7 +22,7 @@ impl Catalog {
 
 impl TypeLookup for Catalog {
     fn type_name(&self, oid: Oid) -> Option<&str> {
-        self.custom_type(oid).map(|found| found.name.as_str())
+        self.type_address(oid).map(|(_, name)| name)
     }
 
     fn qualified_type_name(&self, oid: Oid, search_path: &[String]) -> Option<String> {
@@ -30,6 +31,14 @@ impl TypeLookup for Catalog {
 
     fn enum_labels(&self, oid: Oid) -> &[EnumLabel] {
         self.custom_type(oid).map_or(&[], |found| found.labels())
+    }
+
+    fn row_type(&self, data_type: DataType) -> Option<Arc<RowType>> {
+        Catalog::row_type(self, data_type)
+    }
+
+    fn range_types(&self, oid: Oid) -> Option<RangeTypes> {
+        Catalog::range_types(self, oid)
     }
 
     fn type_of_text(&self, text: &str, search_path: &[String]) -> Option<DataType> {

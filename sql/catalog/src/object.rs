@@ -16,6 +16,7 @@ use super::{
 };
 use crate::error::{Result, SqlError, SqlState};
 use crate::types::DataType;
+use crate::types::codec::Shape;
 
 /// Version of the rows' format.
 const FORMAT_VERSION: u8 = 2;
@@ -285,6 +286,8 @@ struct StoredColumn {
     generated: Option<Definition>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     collation: Option<Oid>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    shape: Option<Shape>,
 }
 
 impl StoredTable {
@@ -295,7 +298,8 @@ impl StoredTable {
             not_null: column.not_null,
             default: column.default.clone(),
             identity: column.identity,
-            missing: encode_datum(&column.missing),
+            missing: encode_datum(&column.missing, column.shape.as_deref()),
+            shape: column.shape.as_deref().cloned(),
             dropped: column.dropped,
             generated: column.generated.clone(),
             collation: column.collation,
@@ -324,7 +328,8 @@ impl StoredTable {
     fn restore(self) -> Result<Table> {
         let column = |column: StoredColumn| {
             Ok(Column {
-                missing: decode_datum(column.missing.as_deref(), column.data_type)?,
+                missing: decode_datum(column.missing.as_deref(), column.data_type, column.shape.as_ref())?,
+                shape: column.shape.map(Into::into),
                 name: column.name,
                 data_type: column.data_type,
                 not_null: column.not_null,
@@ -383,8 +388,8 @@ impl StoredStatistics {
             data_type: column.data_type,
             null_fraction: column.null_fraction,
             distinct: column.distinct,
-            common: column.common.iter().map(|(datum, share)| (encode_datum(datum), *share)).collect(),
-            histogram: column.histogram.iter().map(encode_datum).collect(),
+            common: column.common.iter().map(|(datum, share)| (encode_datum(datum, None), *share)).collect(),
+            histogram: column.histogram.iter().map(|datum| encode_datum(datum, None)).collect(),
         };
         Self {
             rows: statistics.rows,
@@ -395,7 +400,7 @@ impl StoredStatistics {
 
     fn restore(self) -> Result<TableStatistics> {
         let column = |column: StoredColumnStatistics| {
-            let datum = |text: Option<String>| decode_datum(text.as_deref(), column.data_type);
+            let datum = |text: Option<String>| decode_datum(text.as_deref(), column.data_type, None);
             Ok(ColumnStatistics {
                 data_type: column.data_type,
                 null_fraction: column.null_fraction,

@@ -88,8 +88,7 @@ impl Call<'_> {
                 ("EXECUTE", name.map(|name| !RESTRICTED_FUNCTIONS.iter().any(|known| name.ends_with(known))))
             }
             F::HasTypePrivilege => {
-                let row_type = self.named_relation(object).ok().flatten().map(|found| super::row_type_oid(found.oid()));
-                let oid = oid_as(DataType::REGTYPE).or_else(|error| row_type.ok_or(error))?;
+                let oid = oid_as(DataType::REGTYPE)?;
                 let found = text::type_of_oid(oid, context);
                 owner =
                     found.and_then(|found| self.catalog.custom_type(found.custom)).map_or(owner, |custom| custom.owner);
@@ -222,9 +221,7 @@ pub(super) fn named_database<'c>(catalog: &'c Catalog, database: &Datum) -> Resu
 
 /// Whether `pg_type` has a row with this OID.
 pub(super) fn is_type(oid: Oid, context: &EvalContext) -> bool {
-    text::type_of_oid(oid, context).is_some()
-        || text::row_type_name(oid, context).is_some()
-        || PSEUDO_TYPES.iter().any(|(known, ..)| *known == oid)
+    text::type_of_oid(oid, context).is_some() || PSEUDO_TYPES.iter().any(|(known, ..)| *known == oid)
 }
 
 /// A column given by name or number; `None` for an unknown number. A built-in column has no grants of its own, and no position.

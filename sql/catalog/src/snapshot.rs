@@ -464,9 +464,10 @@ impl Catalog {
 
     /// Whether the unqualified name finds this relation along the path.
     pub fn is_visible(&self, oid: Oid, search_path: &[String]) -> bool {
-        self.relation_by_oid(oid).is_some_and(|relation| {
-            self.relation(None, relation.name(), search_path).is_some_and(|found| found.oid() == oid)
-        })
+        match self.relation_by_oid(oid) {
+            Some(relation) => self.relation(None, relation.name(), search_path).is_some_and(|found| found.oid() == oid),
+            None => self.composite_of_relation(oid).is_some_and(|found| self.is_type_visible(found.oid, search_path)),
+        }
     }
 
     /// A comment: by catalog (`pg_class` …), object and, for columns, attribute number.
@@ -504,7 +505,9 @@ impl Catalog {
     /// A relation's name as regclass shows it: qualified where the search path would not find it, quoted
     /// where needed.
     pub fn relation_name(&self, oid: Oid, search_path: &[String]) -> Option<String> {
-        let relation = self.relation_by_oid(oid)?;
+        let Some(relation) = self.relation_by_oid(oid) else {
+            return self.custom_type_name(self.composite_of_relation(oid)?.oid, search_path);
+        };
         let name = quote_identifier(relation.name());
         if self.is_visible(oid, search_path) {
             return Some(name);

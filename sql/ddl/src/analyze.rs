@@ -95,6 +95,10 @@ fn column_statistics(table: &Table, at: usize, sample: &[Row], rows: f64) -> Col
     let once = (counts.values().filter(|count| **count == 1).count() + long) as f64;
     found.distinct =
         if unique { non_null_rows } else { distinct(read as f64, (counts.len() + long) as f64, once, non_null_rows) };
+    // Such values cannot be read without their column's descriptor.
+    if column.shape.is_some() {
+        return found;
+    }
     let mut common: Vec<(&Datum, usize)> = counts.iter().map(|(value, count)| (*value, *count)).collect();
     common.sort_by(|a, b| b.1.cmp(&a.1).then_with(|| a.0.cmp(b.0)));
     // All values when they are few; else those clearly more frequent than the average.

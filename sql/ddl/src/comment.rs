@@ -19,6 +19,7 @@ pub(super) fn comment(work: &mut DdlTransaction<'_>, Comment { kind, object, tex
             super::alter_relation::require_kind(&found, &kind.noun())?;
             (class::RELATION, found.oid(), 0)
         }
+        ObjectKind::Column if let Some(attribute) = attribute(work, name_of(object)?)? => attribute,
         ObjectKind::Column => {
             let name = name_of(object)?;
             let Some(relation) = relation_of_column(name, work)? else {
@@ -85,6 +86,17 @@ pub(super) fn comment(work: &mut DdlTransaction<'_>, Comment { kind, object, tex
         Some(text) => work.put(Object::Comment { class, object, sub, text }),
         None => work.delete_key(comment_key(work.context.database, class, object, sub)),
     }
+}
+
+/// The address of `type.attribute`, with the type locked; `None` if the name is not that of a composite type.
+fn attribute(work: &mut DdlTransaction<'_>, name: &syntax::ast::QualifiedName) -> Result<Option<(Oid, Oid, i32)>> {
+    let is_composite = |of: &QualifiedName| work.find_type(of).is_some_and(|found| found.composite().is_some());
+    let Some(of) = relation_of_column(name, work)?.filter(is_composite) else { return Ok(None) };
+    let found = work.lock_own_composite(&of)?;
+    let address =
+        found.composite().and_then(|own| Some((class::RELATION, own.relation, own.attribute(&name.name)? as i32 + 1)));
+    let message = format!("column \"{}\" of relation \"{}\" does not exist", name.name, found.name);
+    address.map(Some).ok_or_else(|| SqlError::new(SqlState::UNDEFINED_COLUMN, message))
 }
 
 /// The OID of a constraint, with its table locked.

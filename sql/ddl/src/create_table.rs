@@ -102,7 +102,10 @@ pub(super) fn refuse_system_column(name: &str) -> Result<()> {
 /// Appends a column, checking its name, its type and the limit.
 pub(super) fn add_column(table: &mut Table, column: Column) -> Result<()> {
     refuse_system_column(&column.name)?;
-    if column.data_type.base.is_polymorphic() || matches!(column.data_type.base, BaseType::Record | BaseType::Void) {
+    if column.data_type.base.is_polymorphic()
+        || column.data_type.base == BaseType::Void
+        || column.data_type.is_pseudo_record()
+    {
         let message = format!("column \"{}\" has pseudo-type {}", column.name, column.data_type.builtin_name());
         return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
     }
@@ -135,6 +138,7 @@ fn serial_type(name: &TypeName) -> Option<DataType> {
 pub(super) fn column_type(work: &mut DdlTransaction<'_>, name: &TypeName, column: &str) -> Result<DataType> {
     let data_type = work.data_type(name)?;
     match data_type.base {
+        BaseType::Record if data_type.custom != 0 => Ok(data_type),
         BaseType::Unknown | BaseType::Record | BaseType::Void | BaseType::AnyArray | BaseType::PgNodeTree => {
             let message = format!("column \"{column}\" has pseudo-type {}", data_type.builtin_name());
             Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message))

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{self, ObjectAction, ObjectKind};
+use syntax::ast::{self, AlterType, CreateType, ObjectAction, ObjectKind, TypeAction, TypeDefinition};
 
 use super::drop::{Target, missing};
 use super::transaction::{DdlTransaction, QualifiedName, duplicate_type, qualified};
+use super::{composite_type, enum_type};
 use crate::catalog::object::Object;
 use crate::catalog::{CustomType, Oid, Relation};
 use crate::error::{Result, SqlError, SqlState};
@@ -24,10 +25,18 @@ impl DdlTransaction<'_> {
         if rows || self.catalog.custom_type_in(schema, name).is_some() { Err(duplicate_type(name)) } else { Ok(()) }
     }
 
+    /// Locks the name of a new type, and returns its schema.
+    pub fn claim_type_name(&mut self, name: &QualifiedName) -> Result<Oid> {
+        let schema = self.creation_schema(name)?;
+        self.lock_name(schema, &name.name)?;
+        self.require_new_type_name(schema, &name.name)?;
+        Ok(schema)
+    }
+
     /// A type that users have made, by name; `None`: there is no type of the name.
-    fn find_type(&self, name: &QualifiedName) -> Option<&Arc<CustomType>> {
+    pub fn find_type(&self, name: &QualifiedName) -> Option<&Arc<CustomType>> {
         let found = self.catalog.type_named(name.schema.as_deref(), &name.name, self.context.search_path)?;
-        self.catalog.custom_type(found.custom).filter(|_| !found.array)
+        self.catalog.custom_type(found.custom).filter(|custom| custom.data_type() == found)
     }
 
     /// A type of the current role, locked.
@@ -72,6 +81,28 @@ impl DdlTransaction<'_> {
     /// Name of a type, qualified where the search path would not find it.
     pub fn shown_type(&self, oid: Oid) -> String {
         self.catalog.custom_type_name(oid, self.context.search_path).unwrap_or_else(|| oid.to_string())
+    }
+}
+
+/// CREATE TYPE.
+pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateType) -> Result<()> {
+    let name = qualified(&statement.name, work)?;
+    match &statement.definition {
+        TypeDefinition::Enum(labels) => enum_type::create(work, name, labels),
+        TypeDefinition::Composite(attributes) => composite_type::create(work, name, attributes),
+        TypeDefinition::Range(_) => Err(SqlError::unsupported("a range type")),
+        TypeDefinition::Shell => Err(SqlError::unsupported("a shell type")),
+        TypeDefinition::Base(_) => Err(SqlError::unsupported("a base type")),
+    }
+}
+
+/// ALTER TYPE of labels or attributes.
+pub(super) fn alter_definition(work: &mut DdlTransaction<'_>, statement: &AlterType) -> Result<()> {
+    let name = qualified(&statement.name, work)?;
+    match &statement.action {
+        TypeAction::RenameAttribute { from, to, .. } => composite_type::rename(work, &name, from, to),
+        TypeAction::Attributes(actions) => composite_type::alter(work, &name, actions),
+        _ => enum_type::alter(work, statement),
     }
 }
 

@@ -11,22 +11,19 @@ use super::transaction::{DdlTransaction, qualified};
 use crate::binder::{ScalarColumns, bind_scalar};
 use crate::catalog::object::Object;
 use crate::catalog::stored::Definition;
-use crate::catalog::{Check, CustomType, CustomTypeKind, Domain, Table, class};
+use crate::catalog::{Check, Column, CustomType, CustomTypeKind, Domain, Table, class};
 use crate::error::{Result, SqlError, SqlState};
 use crate::plan::Expr;
 use crate::store::TableLockMode;
-use crate::types::DataType;
+use crate::types::{DataType, DomainScope};
 
 /// `CREATE DOMAIN name [ AS ] type [ DEFAULT … ] [ NOT NULL ] [ CHECK (…) ] …`
 pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateDomain) -> Result<()> {
     let name = qualified(&statement.name, work)?;
-    let schema = work.creation_schema(&name)?;
-    work.lock_name(schema, &name.name)?;
-    work.require_new_type_name(schema, &name.name)?;
+    let schema = work.claim_type_name(&name)?;
     let data_type = column_type(work, &statement.data_type, &name.name)?;
-    if data_type.custom != 0 {
-        let over = if data_type.is_domain() { "a domain over a domain" } else { "a domain over an enum" };
-        return Err(SqlError::unsupported(over));
+    if data_type.scope == DomainScope::NestedArrays {
+        return Err(SqlError::unsupported("a domain over an array of a domain over an array"));
     }
     let mut domain =
         Domain { data_type, not_null: false, default: None, checks: Vec::new(), program: Default::default() };
@@ -37,6 +34,13 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateDomain) ->
         return Err(SqlError::unsupported("a language's collation of a domain"));
     }
     add_constraints(work, &mut domain, &name.name, &statement.qualifiers.constraints)?;
+    let has_default = statement.qualifiers.constraints.iter().any(|own| matches!(own.kind, ConstraintKind::Default(_)));
+    if let Some(base) = work.catalog.custom_type(data_type.custom).and_then(|found| found.domain())
+        && data_type.is_domain()
+        && !has_default
+    {
+        domain.default.clone_from(&base.default);
+    }
     let (oid, owner) = (work.allocate_oid()?, work.context.role);
     sort_checks(&mut domain);
     let kind = CustomTypeKind::Domain(domain);
@@ -174,23 +178,29 @@ pub(super) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterDomain) -> R
 impl DdlTransaction<'_> {
     /// Looks at what columns of a domain hold before it gets another rule: a condition over VALUE, or NOT NULL.
     fn validate_domain(&mut self, domain: &CustomType, condition: Option<&Definition>) -> Result<()> {
-        let tables: Vec<Arc<Table>> = self.catalog.tables_using_type(domain.oid).cloned().collect();
+        let tables: Vec<Arc<Table>> = self.tables_containing(domain.oid).cloned().collect();
         for table in &tables {
             self.lock(table.oid, TableLockMode::Share)?;
         }
         // A table may have got new trees while its lock was waited for.
         self.refresh()?;
-        let tables: Vec<Arc<Table>> = self.catalog.tables_using_type(domain.oid).cloned().collect();
+        let tables: Vec<Arc<Table>> = self.tables_containing(domain.oid).cloned().collect();
         self.next_step_at_newest()?;
+        let catalog = Arc::clone(&self.catalog);
+        let is_of_domain = |column: &Column| {
+            let mut chain = std::iter::successors(Some(column.data_type), |above| catalog.base_of_domain(*above));
+            chain.any(|found| found.is_domain() && found.custom == domain.oid)
+        };
         for table in &tables {
-            for (at, column) in table.live_columns().filter(|(_, column)| column.data_type.custom == domain.oid) {
+            self.refuse_stored_values(domain.oid, table, |column| !is_of_domain(column))?;
+            for (at, column) in table.live_columns().filter(|(_, column)| is_of_domain(column)) {
                 let Some(condition) = condition else {
                     self.validate_not_null(table, at)?;
                     continue;
                 };
                 // The table's row, in which only this column has a name.
                 let mut row: Vec<_> = table.columns.iter().map(|column| (String::new(), column.data_type)).collect();
-                row[at].0 = "value".to_owned();
+                row[at] = ("value".to_owned(), column.data_type.beneath());
                 let columns = ScalarColumns { relation: "", columns: &row };
                 let obeys = bind_scalar(&condition.expression(None)?, columns, None, &self.plan_context())?;
                 if self.has_row(table, Expr::Not(Box::new(obeys)))? {

@@ -12,6 +12,7 @@ use crate::catalog::stored::Dependency;
 use crate::catalog::{Column, CustomType, CustomTypeKind, Dependent, Oid, Relation, Table, class};
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
+use crate::types::DataType;
 
 /// Something that a DROP takes away.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,6 +28,8 @@ pub(super) enum Target {
     Index(Oid, Oid),
     /// A column, by table and position.
     Column(Oid, usize),
+    /// An attribute, by composite type and position.
+    Attribute(Oid, usize),
     /// A CHECK constraint, by table and constraint.
     Check(Oid, Oid),
     /// A CHECK constraint, by domain and constraint.
@@ -60,11 +63,12 @@ impl Target {
             | Target::Check(_, oid)
             | Target::DomainCheck(_, oid)
             | Target::Default(oid, _)
+            | Target::Attribute(oid, _)
             | Target::Column(oid, _) => oid,
         }
     }
 
-    /// The table that it is a part of.
+    /// The table or composite type that it is a part of.
     pub fn table(self) -> Option<Oid> {
         match self {
             Target::Default(table, _)
@@ -72,10 +76,16 @@ impl Target {
             | Target::Check(table, _)
             | Target::Policy(table, _)
             | Target::Index(table, _)
+            | Target::Attribute(table, _)
             | Target::Column(table, _) => Some(table),
             _ => None,
         }
     }
+}
+
+/// Whether it is the array type of a user-defined type, as opposed to a domain over an array.
+fn is_array(data_type: DataType) -> bool {
+    data_type.array && !data_type.is_domain()
 }
 
 /// Why a target is taken.
@@ -274,7 +284,9 @@ impl DdlTransaction<'_> {
     pub fn drop_targets(&mut self, roots: Vec<Target>, cascade: bool) -> Result<()> {
         let targets = self.closure(roots)?;
         self.report(&targets, cascade)?;
-        let whole = |table: Oid| targets.iter().any(|(other, _)| *other == Target::Table(table));
+        let whole = |table: Oid| {
+            targets.iter().any(|(other, _)| *other == Target::Table(table) || *other == Target::Type(table))
+        };
         // What depends on something goes before it. Parts of a table that goes need no care.
         for (target, _) in targets.iter().rev().filter(|(target, _)| !target.table().is_some_and(whole)) {
             self.drop_one(*target)?;
@@ -303,6 +315,7 @@ impl DdlTransaction<'_> {
                         | Target::Sequence(oid)
                         | Target::Type(oid)
                         | Target::Column(oid, _)
+                        | Target::Attribute(oid, _)
                         | Target::Index(oid, _)
                         | Target::Check(oid, _)
                         | Target::Policy(oid, _)
@@ -357,7 +370,8 @@ impl DdlTransaction<'_> {
             }
             Target::View(oid) | Target::Sequence(oid) => found.extend(users(oid)),
             Target::Type(oid) => {
-                let used = |column: &Column, array| column.data_type.custom == oid && column.data_type.array == array;
+                let used =
+                    |column: &Column, array| column.data_type.custom == oid && is_array(column.data_type) == array;
                 for array in [true, false] {
                     for table in catalog.tables_using_type(oid).filter(|table| table.materialized.is_none()) {
                         let columns = table.live_columns().filter(|(_, column)| used(column, array));
@@ -366,6 +380,9 @@ impl DdlTransaction<'_> {
                     }
                 }
                 found.extend(users(oid));
+            }
+            Target::Attribute(oid, at) => {
+                found.extend(self.targets_of(catalog.dependents_on(&Dependency::Column(oid, at))))
             }
             Target::Column(table, at) => {
                 let Some(table) = catalog.table(table) else { return found };
@@ -402,6 +419,7 @@ impl DdlTransaction<'_> {
                     (!loses_column).then_some(Target::Index(table, oid))?
                 }
                 Dependent::Policy(table, oid) => Target::Policy(table, oid),
+                Dependent::Attribute(oid, at) => Target::Attribute(oid, at),
                 Dependent::Domain(oid) => Target::Type(oid),
                 Dependent::DomainCheck(domain, oid) => {
                     (!dependents.contains(&Dependent::Domain(domain))).then_some(Target::DomainCheck(domain, oid))?
@@ -414,7 +432,9 @@ impl DdlTransaction<'_> {
     /// The error without CASCADE, the notice with it.
     fn report(&self, targets: &[(Target, Reason)], cascade: bool) -> Result<()> {
         let taken_with_table = |target: &Target| {
-            target.table().is_some_and(|table| targets.iter().any(|(other, _)| *other == Target::Table(table)))
+            target.table().is_some_and(|table| {
+                targets.iter().any(|(other, _)| *other == Target::Table(table) || *other == Target::Type(table))
+            })
         };
         let dependents: Vec<_> = depth_first(targets)
             .into_iter()
@@ -437,7 +457,7 @@ impl DdlTransaction<'_> {
             .iter()
             .map(|(target, on)| {
                 let on = targets[*on].0;
-                format!("{} depends on {}{}", self.describe(*target), self.describe(on), self.brackets(*target, on))
+                format!("{} depends on {}", self.describe(*target), self.describe_dependency(*target, on))
             })
             .collect();
         let message = match targets.iter().filter(|(_, reason)| *reason == Reason::Named).count() {
@@ -462,14 +482,24 @@ impl DdlTransaction<'_> {
         }
     }
 
-    /// What tells the arrays of a type, on which a column depends, from the type.
-    fn brackets(&self, target: Target, on: Target) -> &'static str {
-        match (target, on) {
-            (Target::Column(table, at), Target::Type(_)) => {
-                let array = self.catalog.table(table).is_some_and(|table| table.columns[at].data_type.array);
-                if array { "[]" } else { "" }
+    /// The object that a target depends on. For a column or a domain this is its type, which may be an array or a row type.
+    fn describe_dependency(&self, target: Target, on: Target) -> String {
+        let declared = match target {
+            Target::Column(object, position) | Target::Attribute(object, position) => self
+                .catalog
+                .attributes(object)
+                .into_iter()
+                .flatten()
+                .find(|(at, ..)| *at == position)
+                .map(|(.., of)| of),
+            Target::Type(oid) => self.catalog.custom_type(oid).and_then(|found| Some(found.domain()?.data_type)),
+            _ => None,
+        };
+        match declared.filter(|declared| declared.defining_object() == Some(on.oid())) {
+            Some(declared) => {
+                format!("type {}{}", self.shown_type(declared.custom), if is_array(declared) { "[]" } else { "" })
             }
-            _ => "",
+            None => self.describe(on),
         }
     }
 
@@ -498,6 +528,10 @@ impl DdlTransaction<'_> {
                 format!("extension {}", found.map_or("", |extension| &extension.name))
             }
             Target::Type(oid) => format!("type {}", self.shown_type(oid)),
+            Target::Attribute(oid, at) => {
+                let name = self.catalog.attribute_name(oid, at).unwrap_or_default();
+                format!("column {name} of composite type {}", self.shown_type(oid))
+            }
             Target::Column(table, column) => {
                 let name = self.catalog.table(table).map_or("", |table| &table.columns[column].name);
                 format!("column {name} of table {}", self.shown_name(table))
@@ -582,7 +616,13 @@ impl DdlTransaction<'_> {
                 self.delete_comments(class::CONSTRAINT, check)?;
                 self.put(Object::Type(custom))
             }
+            Target::Attribute(oid, at) => self.drop_attribute(oid, at),
             Target::Type(oid) => {
+                if let Some(relation) =
+                    self.catalog.custom_type(oid).and_then(|found| Some(found.composite()?.relation))
+                {
+                    self.delete_comments(class::RELATION, relation)?;
+                }
                 self.delete_comments(class::TYPE, oid)?;
                 self.delete(ObjectKind::Type, oid)
             }

@@ -1,23 +1,15 @@
 //! CREATE TYPE … AS ENUM, and ALTER TYPE of its labels.
 
-use syntax::ast::{AlterType, CreateType, Side, TypeAction, TypeDefinition};
+use syntax::ast::{AlterType, Side, TypeAction};
 
-use super::transaction::{DdlTransaction, MAX_NAME_BYTES, qualified};
+use super::transaction::{DdlTransaction, MAX_NAME_BYTES, QualifiedName, qualified};
 use crate::catalog::object::Object;
 use crate::catalog::{CustomType, CustomTypeKind, EnumLabel};
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
 
 /// `CREATE TYPE name AS ENUM ('label', …)`
-pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateType) -> Result<()> {
-    let name = qualified(&statement.name, work)?;
-    let written = match &statement.definition {
-        TypeDefinition::Enum(labels) => labels,
-        TypeDefinition::Shell => return Err(SqlError::unsupported("a shell type")),
-        TypeDefinition::Range(_) => return Err(SqlError::unsupported("a range type")),
-        TypeDefinition::Composite(_) => return Err(SqlError::unsupported("a composite type")),
-        TypeDefinition::Base(_) => return Err(SqlError::unsupported("a base type")),
-    };
+pub(super) fn create(work: &mut DdlTransaction<'_>, name: QualifiedName, written: &[String]) -> Result<()> {
     let mut labels: Vec<EnumLabel> = Vec::new();
     for (number, name) in written.iter().enumerate() {
         let name = checked_label(name)?;
@@ -26,9 +18,7 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateType) -> R
         }
         labels.push(EnumLabel { oid: work.allocate_oid()?, position: EnumLabel::first_position(number), name });
     }
-    let schema = work.creation_schema(&name)?;
-    work.lock_name(schema, &name.name)?;
-    work.require_new_type_name(schema, &name.name)?;
+    let schema = work.claim_type_name(&name)?;
     let (oid, owner) = (work.allocate_oid()?, work.context.role);
     let kind = CustomTypeKind::Enum(labels);
     work.put(Object::Type(CustomType { oid, schema, name: name.name, owner, kind, privileges: Vec::new() }))?;
@@ -101,7 +91,7 @@ pub(super) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterType) -> Res
             work.put(Object::Type(new))
         }
         TypeAction::RenameAttribute { .. } | TypeAction::Attributes(_) => {
-            Err(SqlError::unsupported("a composite type"))
+            Err(SqlError::internal("an enum has no attributes"))
         }
         TypeAction::Set(_) => Err(SqlError::unsupported("a base type")),
     }

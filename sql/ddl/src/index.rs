@@ -15,7 +15,7 @@ use crate::types::{BaseType, DataType};
 
 /// 42704 for types without an order.
 pub(super) fn require_indexable(data_type: DataType, eval: &EvalContext) -> Result<()> {
-    if !matches!(data_type.base, BaseType::Json | BaseType::Jsonpath | BaseType::Record) {
+    if !matches!(data_type.base, BaseType::Json | BaseType::Jsonpath) && !data_type.is_pseudo_record() {
         return Ok(());
     }
     let message =

@@ -29,6 +29,7 @@ mod alter_table;
 mod analyze;
 mod build;
 mod comment;
+mod composite_type;
 mod constraint;
 mod create_table;
 mod create_table_as;
@@ -58,6 +59,7 @@ mod progress;
 mod recluster;
 mod relabel;
 mod role;
+mod row_type;
 mod schema;
 mod sequence;
 mod stored_settings;
@@ -199,11 +201,11 @@ fn dispatch(statement: &Ddl, work: &mut DdlTransaction<'_>) -> Result<CommandTag
         Ddl::CreateSchema(create) => schema::create(work, create),
         Ddl::CreateDatabase(create) => database::create(work, create),
         Ddl::CreateRole(create) => role::create(work, create),
-        Ddl::CreateType(create) => enum_type::create(work, create),
+        Ddl::CreateType(create) => custom_type::create(work, create),
         Ddl::CreateDomain(create) => domain::create(work, create),
         Ddl::CreateExtension(create) => extension::create(work, create),
         Ddl::AlterTable(alter) => alter_table::alter(work, alter),
-        Ddl::AlterType(alter) => enum_type::alter(work, alter),
+        Ddl::AlterType(alter) => custom_type::alter_definition(work, alter),
         Ddl::AlterDomain(alter) => domain::alter(work, alter),
         Ddl::AlterDatabase(alter) => database::alter(work, alter),
         Ddl::AlterRole(alter) => role::alter(work, alter),

@@ -54,7 +54,7 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTableAs) -
     }
     work.lock(table.oid, TableLockMode::AccessExclusive)?;
     work.inherit_collations(&mut table, &query)?;
-    work.make_room_for_long_values(&mut table)?;
+    work.prepare_storage(&mut table)?;
     let table = Arc::new(table);
     let rows = plan.map(|plan| work.fill(&table, plan)).transpose()?;
     work.put_table(Table::clone(&table))?;

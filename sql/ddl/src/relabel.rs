@@ -11,7 +11,7 @@ pub(super) fn same_values(from: DataType, to: DataType) -> bool {
         return true;
     }
     // A domain has rules to look at.
-    if from.array || to.array || to.is_domain() {
+    if from.array || to.array || to.has_domain() {
         return false;
     }
     let is_same_kind = text(from.base) && text(to.base) || from.same_type(to) && from.base != BaseType::Bpchar;
@@ -23,7 +23,7 @@ pub(super) fn same_values(from: DataType, to: DataType) -> bool {
 pub(super) fn same_instants(from: DataType, to: DataType, eval: &EvalContext) -> bool {
     use BaseType::{Timestamp, Timestamptz};
     matches!((from.base, to.base), (Timestamp, Timestamptz) | (Timestamptz, Timestamp))
-        && !(from.array || to.array || to.is_domain())
+        && !(from.array || to.array || to.has_domain())
         && widens(from, to)
         && is_always_utc(&eval.time_zone)
 }

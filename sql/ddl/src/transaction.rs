@@ -113,7 +113,9 @@ impl<'a> DdlTransaction<'a> {
 
     /// Writes an object of the session's database.
     pub fn put(&mut self, object: Object) -> Result<()> {
-        self.put_in(self.context.database, object)
+        let before = self.attributes_before(&object);
+        self.put_in(self.context.database, object)?;
+        before.map_or(Ok(()), |before| self.follow_attributes(&before))
     }
 
     /// Writes an object of any database.
@@ -161,7 +163,7 @@ impl<'a> DdlTransaction<'a> {
 
     /// Writes a table.
     pub fn put_table(&mut self, mut table: Table) -> Result<()> {
-        self.make_room_for_long_values(&mut table)?;
+        self.prepare_storage(&mut table)?;
         self.put(Object::Table(table))
     }
 
@@ -387,7 +389,7 @@ impl<'a> DdlTransaction<'a> {
         built_in_type(name).or_else(|error| {
             let Some(found) = self.custom_type_of(name) else { return Err(self.place(error, name.name.pos)) };
             self.require_usage(&qualified(&name.name, self)?)?;
-            self.lock(found.custom, TableLockMode::AccessShare)?;
+            found.defining_object().map_or(Ok(()), |object| self.lock(object, TableLockMode::AccessShare))?;
             self.refresh()?;
             self.custom_type_of(name).filter(|again| again.same_type(found)).ok_or(error)
         })

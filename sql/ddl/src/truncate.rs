@@ -97,12 +97,13 @@ impl DdlTransaction<'_> {
         if let Some(tree) = table.long_values.take() {
             self.context.transaction.drop_tree(tree)?;
         }
-        self.make_room_for_long_values(&mut table)?;
+        self.prepare_storage(&mut table)?;
         Ok(table)
     }
 
-    /// Gives a table a tree for long values, if a column can have any and there is none.
-    pub fn make_room_for_long_values(&self, table: &mut Table) -> Result<()> {
+    /// Gives a table's columns their shapes, and the table a tree for long values if a column can have any and there is none.
+    pub fn prepare_storage(&self, table: &mut Table) -> Result<()> {
+        self.resolve_shapes(table)?;
         if table.long_values.is_none() && table.columns.iter().any(Column::may_be_long) {
             table.long_values = Some(self.context.transaction.create_tree()?);
         }

@@ -119,7 +119,8 @@ fn decode_bare(bytes: &[u8], data_type: DataType, context: &EvalContext) -> Resu
         }
         Enum => super::custom::parse_label(utf8(bytes)?, data_type, context)?,
         base if let Some(of) = base.extension() => of.datum((of.receive)(bytes).ok_or_else(|| malformed(data_type))?),
-        base if base.range_subtype().is_some() => range::decode(bytes, data_type, context)?,
+        Record if data_type.custom != 0 => array::decode_record(bytes, data_type, context)?,
+        base if base.range_subtype().is_some() || base.is_custom_range() => range::decode(bytes, data_type, context)?,
         _ => {
             let message = format!("no binary input function available for type {}", data_type.builtin_name());
             return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message));
@@ -219,7 +220,7 @@ pub fn encode(value: &Datum, data_type: DataType, context: &EvalContext, out: &m
             out.extend_from_slice(value.bytes());
         }
         Datum::Enum(position) => {
-            out.extend_from_slice(super::custom::label(*position, data_type.custom, context).as_bytes());
+            out.extend_from_slice(super::custom::label(*position, data_type.base_oid(), context).as_bytes());
         }
         Datum::Range(ranges) => range::encode(ranges, data_type, context, out),
         Datum::Array(array) => array::encode(array, data_type.element().unwrap_or(array.element), context, out),

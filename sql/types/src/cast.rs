@@ -2,11 +2,13 @@
 
 mod apply;
 mod modifier;
+mod record;
 #[cfg(test)]
 mod tests;
 
 pub use apply::cast;
 pub use modifier::apply_modifier;
+pub use record::{FieldMismatch, cannot_cast_record};
 
 use super::{BaseType, Category, DataType};
 
@@ -46,6 +48,9 @@ pub fn cast_context(from: DataType, to: DataType) -> Option<CastContext> {
         } else {
             cast_context(unit(from), unit(to))
         };
+    }
+    if from.is_record() && to.is_record() {
+        return (from.is_pseudo_record() || to.is_pseudo_record()).then_some(CastContext::Implicit);
     }
     if !from.array && !to.array {
         if let Some(context) = catalog_cast(from.base, to.base) {

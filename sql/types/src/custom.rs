@@ -1,8 +1,9 @@
 //! User-defined types. Their names and the labels of enums come from a [`TypeLookup`], which an [`EvalContext`] supplies.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
-use super::{DataType, Datum, TypeLookup};
+use super::{DataType, Datum, RangeTypes, RowType, TypeLookup};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
 
@@ -16,7 +17,8 @@ pub(crate) fn array_oid(element: u32) -> u32 {
 
 /// The type whose arrays have this OID.
 pub fn element_of_array(array: u32) -> Option<u32> {
-    (ARRAYS..2 * ARRAYS).contains(&array).then(|| array - ARRAYS)
+    let of_rows = super::relation_of_type(array).is_some_and(|(_, is_array)| is_array);
+    (of_rows || (ARRAYS..2 * ARRAYS).contains(&array)).then(|| array - ARRAYS)
 }
 
 /// What `format_type` shows of a type that is not there.
@@ -27,6 +29,30 @@ impl EvalContext {
     pub fn type_name(&self, oid: u32) -> Option<String> {
         self.session.types_catalog()?.qualified_type_name(oid, &self.session.system_information().search_path())
     }
+
+    /// The fields of a named row type. 42704 if it has been dropped.
+    pub fn row_type(&self, data_type: DataType) -> Result<Arc<RowType>> {
+        self.types().and_then(|catalog| catalog.row_type(data_type)).ok_or_else(|| dropped(data_type))
+    }
+
+    /// The type of the bounds of a range or multirange type, built in or user-defined.
+    pub fn range_subtype(&self, data_type: DataType) -> Result<DataType> {
+        data_type.base.range_subtype().map_or_else(|| self.range_types(data_type).map(|found| found.subtype), Ok)
+    }
+
+    /// The types that belong to a user-defined range or multirange type.
+    pub fn range_types(&self, data_type: DataType) -> Result<RangeTypes> {
+        self.types().and_then(|catalog| catalog.range_types(data_type.base_oid())).ok_or_else(|| dropped(data_type))
+    }
+
+    /// Tests a value against the rules of its domain, or of its elements' domain, if it has one: 23502, 23514.
+    pub fn check_domain(&self, value: &Datum, data_type: DataType) -> Result<()> {
+        if data_type.has_domain() { self.session.check_domain(value, data_type.declared_oid(), self) } else { Ok(()) }
+    }
+}
+
+fn dropped(data_type: DataType) -> SqlError {
+    SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type with OID {} does not exist", data_type.base_oid()))
 }
 
 /// `pg_type.typname`
@@ -36,9 +62,9 @@ pub(super) fn plain_name(oid: u32, context: &EvalContext) -> String {
 
 /// Reads a label of an enum: 22P02 when it has no such.
 pub(super) fn parse_label(text: &str, data_type: DataType, context: &EvalContext) -> Result<Datum> {
-    let labels = context.types().map_or(&[][..], |catalog| catalog.enum_labels(data_type.custom));
+    let labels = context.types().map_or(&[][..], |catalog| catalog.enum_labels(data_type.base_oid()));
     labels.iter().find(|label| label.name == text).map(|label| Datum::Enum(label.position)).ok_or_else(|| {
-        let message = format!("invalid input value for enum {}: \"{text}\"", data_type.name(context));
+        let message = format!("invalid input value for enum {}: \"{text}\"", data_type.beneath().name(context));
         SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message)
     })
 }

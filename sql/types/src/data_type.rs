@@ -2,11 +2,15 @@
 
 /// The base types. Discriminants are PostgreSQL's type OIDs (`pg_type.oid`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
-#[repr(u32)]
+#[repr(u16)]
 #[allow(missing_docs)]
 pub enum BaseType {
     /// An enum that users have made: [`DataType::custom`] tells which. No type of PostgreSQL's has this number.
     Enum = 1,
+    /// A range type that users have made, likewise.
+    Range = 2,
+    /// The multirange type of such a range type.
+    Multirange = 3,
     Bool = 16,
     Bytea = 17,
     /// `"char"`: one byte, used by the system catalog.
@@ -53,6 +57,7 @@ pub enum BaseType {
     Regoperator = 2204,
     Regclass = 2205,
     Regtype = 2206,
+    /// A row. [`DataType::custom`] names its type, unless that is the pseudo-type `record`.
     Record = 2249,
     Void = 2278,
     /// Pseudo-type of signatures: any type at all.
@@ -102,25 +107,42 @@ pub struct DataType {
     /// ((precision << 16) | (scale & 0x7ff)) + 4 for numeric; fractional digits for time types; fields and digits
     /// for interval (`types/interval_fields.rs`); bits for bit and bit varying.
     pub modifier: i32,
-    /// OID of the enum, or of the domain over this type; 0: a built-in type.
-    #[serde(default, skip_serializing_if = "is_built_in")]
+    /// OID of the outermost user-defined type of the value or of its elements; 0: a built-in type.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub custom: u32,
+    /// Where `custom` is a domain: OID of the enum, row type or range type beneath all domains; otherwise 0.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub underlying: u32,
+    /// Where `custom` is a domain and `array` is set: which of the two is over the other.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub scope: DomainScope,
 }
 
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes it so")]
-fn is_built_in(custom: &u32) -> bool {
-    *custom == 0
+/// The part of a value that a domain applies to.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
+pub enum DomainScope {
+    /// The whole value, which may be an array.
+    #[default]
+    Value,
+    /// Each element of an array.
+    Elements,
+    /// Each element of an array, which is itself an array. No built-in type has this representation.
+    NestedArrays,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 impl DataType {
     /// The type without modifier.
     pub const fn new(base: BaseType) -> Self {
-        Self { base, array: false, modifier: -1, custom: 0 }
+        Self { base, array: false, modifier: -1, custom: 0, underlying: 0, scope: DomainScope::Value }
     }
 
     /// An array of the type.
     pub const fn array_of(base: BaseType) -> Self {
-        Self { base, array: true, modifier: -1, custom: 0 }
+        Self { array: true, ..Self::new(base) }
     }
 
     /// The enum of an OID.
@@ -134,22 +156,51 @@ impl DataType {
         Self { modifier, ..self }
     }
 
-    /// Whether it is a domain: another type with rules for its values.
-    pub fn is_domain(self) -> bool {
-        self.custom != 0 && self.base != BaseType::Enum
+    /// OID of the enum, row type or range type that it or its elements have beneath all domains; 0 for a built-in type.
+    #[inline]
+    pub fn base_oid(self) -> u32 {
+        use BaseType::*;
+        match self.base {
+            Enum | Range | Multirange | Record if self.underlying == 0 => self.custom,
+            _ => self.underlying,
+        }
     }
 
-    /// The type that a domain is over; others are themselves.
+    /// Whether it is a domain, or an array of one.
+    #[inline]
+    pub fn has_domain(self) -> bool {
+        self.custom != 0 && self.custom != self.base_oid()
+    }
+
+    /// Whether it is a domain: another type with rules for its values.
+    #[inline]
+    pub fn is_domain(self) -> bool {
+        self.has_domain() && self.scope == DomainScope::Value
+    }
+
+    /// The domain of an OID over this type.
     #[must_use]
+    pub fn under_domain(self, domain: u32) -> Self {
+        Self { custom: domain, underlying: self.base_oid(), scope: DomainScope::Value, ..self }
+    }
+
+    /// The type without its domains and those of its elements. An array of arrays has no such form, and is itself.
+    #[must_use]
+    #[inline]
     pub fn beneath(self) -> Self {
-        if self.is_domain() { Self { custom: 0, ..self } } else { self }
+        if self.custom == 0 || self.scope == DomainScope::NestedArrays {
+            return self;
+        }
+        Self { custom: self.base_oid(), underlying: 0, scope: DomainScope::Value, ..self }
     }
 
     /// Whether values of both have the same representation and OID (modifiers aside). A domain is like the type beneath it.
+    #[inline]
     pub fn same_type(self, other: Self) -> bool {
+        let identity = |of: Self| (of.base_oid(), of.scope == DomainScope::NestedArrays);
         self.base == other.base
             && self.array == other.array
-            && (self.base != BaseType::Enum || self.custom == other.custom)
+            && (self.custom | other.custom == 0 || identity(self) == identity(other))
     }
 }
 

@@ -41,12 +41,12 @@ pub(crate) mod tid;
 mod type_info;
 
 pub use bits::BitString;
-pub use data_type::{BaseType, DataType};
+pub use data_type::{BaseType, DataType, DomainScope};
 pub use datum::{Array, Datum, Interval, MAX_ROW_BYTES, Row};
 pub use enum_label::EnumLabel;
 pub(crate) use identity::rows_identical;
 pub use interval_fields::IntervalFields;
-pub use lookup::TypeLookup;
+pub use lookup::{RangeTypes, TypeLookup};
 pub use network::Inet;
 pub use numeric::Numeric;
 pub use order::{compare_floats, without_blanks};

@@ -1,9 +1,20 @@
 //! [`TypeLookup`]: the part of the catalog that input and output of values need.
 
 use std::any::Any;
+use std::sync::Arc;
 
-use super::{DataType, EnumLabel};
+use super::{DataType, EnumLabel, RowType};
 use crate::error::Result;
+
+/// A user-defined range type with its companions.
+#[derive(Clone, Copy, Debug)]
+#[allow(missing_docs)]
+pub struct RangeTypes {
+    pub range: DataType,
+    pub multirange: DataType,
+    /// Type of the bounds.
+    pub subtype: DataType,
+}
 
 /// Lookups of user-defined types and of functions. The catalog implements it.
 pub trait TypeLookup: Any + Send + Sync {
@@ -13,6 +24,10 @@ pub trait TypeLookup: Any + Send + Sync {
     fn qualified_type_name(&self, oid: u32, search_path: &[String]) -> Option<String>;
     /// The labels of an enum, in order; empty for any other OID.
     fn enum_labels(&self, oid: u32) -> &[EnumLabel];
+    /// The fields of a named row type, or of a domain over one.
+    fn row_type(&self, data_type: DataType) -> Option<Arc<RowType>>;
+    /// The types that belong to the user-defined range or multirange type of an OID.
+    fn range_types(&self, oid: u32) -> Option<RangeTypes>;
     /// The user-defined type that a `regtype` literal names.
     fn type_of_text(&self, text: &str, search_path: &[String]) -> Option<DataType>;
     /// The type of an OID, built in or user-defined.

@@ -48,7 +48,17 @@ impl BaseType {
         })
     }
 
-    /// The range type of a multirange type.
+    /// Whether it is a multirange type, built in or user-defined.
+    pub fn is_multirange(self) -> bool {
+        self == BaseType::Multirange || self.range_of_multirange().is_some()
+    }
+
+    /// Whether it is a user-defined range or multirange type. Their bounds have no canonical form.
+    pub fn is_custom_range(self) -> bool {
+        matches!(self, BaseType::Range | BaseType::Multirange)
+    }
+
+    /// The range type of a built-in multirange type.
     pub fn range_of_multirange(self) -> Option<BaseType> {
         use BaseType::*;
         Some(match self {
@@ -122,17 +132,22 @@ fn successor(value: &Datum) -> Result<Option<Datum>> {
 
 impl Span {
     /// What lies between two bounds; `None` if nothing does. 22000 if they stand in the wrong order.
-    pub fn new(lower: Bound<Datum>, upper: Bound<Datum>) -> Result<Option<Self>> {
-        if let (Some(low), Some(high)) = (value(&lower), value(&upper)) {
-            match low.compare(high) {
-                Ordering::Greater => {
-                    let message = "range lower bound must be less than or equal to range upper bound";
-                    return Err(SqlError::new(SqlState("22000"), message));
-                }
-                Ordering::Equal if !(is_included(&lower) && is_included(&upper)) => return Ok(None),
-                _ => {}
-            }
+    pub fn continuous(lower: Bound<Datum>, upper: Bound<Datum>) -> Result<Option<Self>> {
+        if value(&lower).zip(value(&upper)).is_some_and(|(low, high)| low.compare(high).is_gt()) {
+            let message = "range lower bound must be less than or equal to range upper bound";
+            return Err(SqlError::new(SqlState("22000"), message));
         }
+        Ok(Self::between(lower, upper))
+    }
+
+    /// The same in the form that a range type keeps.
+    pub fn of_type(base: BaseType, lower: Bound<Datum>, upper: Bound<Datum>) -> Result<Option<Self>> {
+        if base.is_custom_range() { Self::continuous(lower, upper) } else { Self::new(lower, upper) }
+    }
+
+    /// The same, with integers and dates in the canonical form.
+    pub fn new(lower: Bound<Datum>, upper: Bound<Datum>) -> Result<Option<Self>> {
+        let Some(Self { lower, upper }) = Self::continuous(lower, upper)? else { return Ok(None) };
         let lower = match &lower {
             Bound::Excluded(value) => successor(value)?.map_or(lower, Bound::Included),
             _ => lower,

@@ -8,7 +8,7 @@ use super::{BaseType, DataType, Datum};
 /// Names and types of a row's columns.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct RowType {
-    /// OID of the table whose row it is.
+    /// OID of the table or view whose row it is, or of its composite type.
     pub relation: Option<u32>,
     /// Names and types, in order.
     pub columns: Vec<(String, DataType)>,
@@ -45,6 +45,31 @@ impl Record {
 }
 
 impl DataType {
+    /// The composite type of an OID.
+    pub const fn composite(oid: u32) -> Self {
+        Self { custom: oid, ..Self::RECORD }
+    }
+
+    /// The type of the rows of a table or view.
+    pub const fn row_of(relation: u32) -> Self {
+        Self::composite(ROW_TYPES + relation)
+    }
+
+    /// Whether it is a named row type, or a domain over one.
+    pub fn is_composite(self) -> bool {
+        self.is_record() && self.custom != 0
+    }
+
+    /// Whether it is `record` or `record[]`.
+    pub fn is_pseudo_record(self) -> bool {
+        self.base == BaseType::Record && self.custom == 0
+    }
+
+    /// OID of the catalog object that defines it or its elements: a user-defined type, or the relation whose row it is.
+    pub fn defining_object(self) -> Option<u32> {
+        (self.custom != 0).then(|| relation_of_type(self.custom).map_or(self.custom, |(relation, _)| relation))
+    }
+
     /// Whether its values are rows.
     pub fn is_record(self) -> bool {
         self.base == BaseType::Record && !self.array

@@ -1,7 +1,7 @@
 //! Type metadata, as in `pg_type`, and the lookup of types by name.
 
 use super::extension::{self, ExtensionType};
-use super::{BaseType, DataType, IntervalFields, custom};
+use super::{BaseType, DataType, DomainScope, IntervalFields, custom};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
 
@@ -12,6 +12,7 @@ pub enum Category {
     Array = b'A' as isize,
     Boolean = b'B' as isize,
     BitString = b'V' as isize,
+    Composite = b'C' as isize,
     DateTime = b'D' as isize,
     Enum = b'E' as isize,
     Network = b'I' as isize,
@@ -82,6 +83,8 @@ macro_rules! types {
                 $(BaseType::$base => Position::$base as usize,)*
                 $(BaseType::$extension => Position::$extension as usize,)*
                 BaseType::Enum => TYPES.len(),
+ BaseType::Range => TYPES.len() + 1,
+ BaseType::Multirange => TYPES.len() + 2,
             }
         }
     };
@@ -161,21 +164,23 @@ extensions {
     Macaddr8 extension::macaddr::MACADDR8,
 }}
 
-/// What all enums have in common; their names stand in the catalog.
-static ENUM: TypeInfo = TypeInfo {
-    base: BaseType::Enum,
-    name: "enum",
-    sql_name: "enum",
-    length: 4,
-    category: Category::Enum,
-    preferred: false,
-    array_oid: 0,
+/// Properties common to all user-defined types of a kind; their names stand in the catalog.
+static USER_DEFINED: [TypeInfo; 3] = {
+    const fn kind(base: BaseType, name: &'static str, length: i16, category: Category) -> TypeInfo {
+        TypeInfo { base, name, sql_name: name, length, category, preferred: false, array_oid: 0 }
+    }
+    [
+        kind(BaseType::Enum, "enum", 4, Category::Enum),
+        kind(BaseType::Range, "range", -1, Category::Range),
+        kind(BaseType::Multirange, "multirange", -1, Category::Range),
+    ]
 };
 
 impl BaseType {
     /// What `pg_type` says of it.
     pub fn info(self) -> &'static TypeInfo {
-        TYPES.get(position(self)).unwrap_or(&ENUM)
+        let at = position(self);
+        TYPES.get(at).unwrap_or_else(|| &USER_DEFINED[at - TYPES.len()])
     }
 
     /// Stands for other types in signatures.
@@ -193,11 +198,12 @@ impl DataType {
 
     /// `pg_type.oid`; of a domain that of the type beneath it, as clients are told.
     pub fn oid(self) -> u32 {
-        match (self.base, self.array) {
-            (BaseType::Enum, true) => custom::array_oid(self.custom),
-            (BaseType::Enum, false) => self.custom,
-            (base, true) => base.info().array_oid,
-            (base, false) => base as u32,
+        match (self.base_oid(), self.array) {
+            _ if self.scope != DomainScope::Value => custom::array_oid(self.custom),
+            (0, true) => self.base.info().array_oid,
+            (0, false) => self.base as u32,
+            (custom, true) => custom::array_oid(custom),
+            (custom, false) => custom,
         }
     }
 
@@ -218,7 +224,11 @@ impl DataType {
 
     /// `pg_type.typcategory`
     pub fn category(self) -> Category {
-        if self.array { Category::Array } else { self.base.info().category }
+        match self.base {
+            _ if self.array => Category::Array,
+            BaseType::Record if self.custom != 0 => Category::Composite,
+            base => base.info().category,
+        }
     }
 
     /// `pg_type.typispreferred`
@@ -239,6 +249,9 @@ impl DataType {
     /// The type of the elements of an array (also of the vectors of the catalog).
     pub fn element(self) -> Option<Self> {
         match (self.array, self.base) {
+            (true, _) if self.scope != DomainScope::Value => {
+                Some(Self { array: self.scope == DomainScope::NestedArrays, scope: DomainScope::Value, ..self })
+            }
             (true, base) => Some(Self { array: false, base, ..self.beneath() }),
             (false, BaseType::OidVector) => Some(Self::OID),
             (false, BaseType::Int2Vector) => Some(Self::INT2),
@@ -251,7 +264,17 @@ impl DataType {
         !self.array && matches!(self.base, BaseType::Int2Vector | BaseType::OidVector)
     }
 
-    /// The array type over this one.
+    /// `pg_type.typarray`: arrays of a domain keep the domain. An array type is itself.
+    #[must_use]
+    pub fn array_type(self) -> Self {
+        match (self.is_domain(), self.array) {
+            (true, true) => Self { scope: DomainScope::NestedArrays, ..self },
+            (true, false) => Self { array: true, scope: DomainScope::Elements, ..self },
+            (false, _) => Self { array: true, ..self },
+        }
+    }
+
+    /// The array type over this one, or over the type beneath a domain.
     pub fn to_array(self) -> Self {
         Self { array: true, ..self.beneath() }
     }
@@ -259,7 +282,7 @@ impl DataType {
     /// Without the modifier and the rules of a domain.
     #[must_use]
     pub fn bare(self) -> Self {
-        Self { modifier: -1, ..self.beneath() }
+        if self.scope == DomainScope::NestedArrays { self } else { Self { modifier: -1, ..self.beneath() } }
     }
 
     /// `pg_type.typname`: `int4`, `_int4`.

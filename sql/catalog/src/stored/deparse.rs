@@ -175,6 +175,16 @@ impl VisitorMut for Shown<'_> {
         {
             **operand = Literal::String(constant).into();
         }
+        if let ExprKind::Indirection { steps, .. } = &mut expr.kind {
+            for step in steps {
+                if let ast::Step::Field(field) = step
+                    && let Some((object, position)) = identity::column_of(&field.name)
+                    && let Some(name) = self.deparser.catalog.attribute_name(object, position)
+                {
+                    name.clone_into(&mut field.name);
+                }
+            }
+        }
         Ok(())
     }
 
@@ -189,11 +199,10 @@ impl VisitorMut for Shown<'_> {
 
     fn type_name(&mut self, TypeName { name, .. }: &mut TypeName) -> Result<()> {
         let Deparser { catalog, search_path, .. } = self.deparser;
-        match identity::type_of(name).and_then(|oid| catalog.custom_type(oid)) {
-            Some(found) => {
-                let schema =
-                    catalog.schema_name(found.schema).filter(|_| !catalog.is_type_visible(found.oid, search_path));
-                *name = QualifiedName::new(schema, &found.name);
+        match identity::type_of(name).and_then(|oid| Some((oid, catalog.type_address(oid)?))) {
+            Some((oid, (schema, own))) => {
+                let schema = catalog.schema_name(schema).filter(|_| !catalog.is_type_visible(oid, search_path));
+                *name = QualifiedName::new(schema, own);
             }
             None => {
                 let extension = Dependency::of_type_name(&name.name);

@@ -51,7 +51,7 @@ pub fn is_entry(alias: &str) -> bool {
     number(alias).is_some()
 }
 
-/// The name of a type without its modifier: an identity for an enum or a domain.
+/// The name of a type without its modifier: an identity for one that is not built in.
 pub fn type_name(data_type: DataType) -> TypeName {
     let mut name = TypeName::new(match data_type.custom {
         0 => QualifiedName::new(Some("pg_catalog"), data_type.base.info().name),
@@ -69,7 +69,7 @@ pub fn unqualify(name: &mut TypeName) {
     }
 }
 
-/// The OID in the identity of an enum or a domain.
+/// The OID in the identity of a type.
 pub fn type_of(name: &QualifiedName) -> Option<Oid> {
     number(&name.name).filter(|_| name.qualifiers.is_empty())
 }

@@ -60,14 +60,16 @@ pub struct Definition {
 pub enum Dependency {
     /// A relation that is read.
     Relation(Oid),
-    /// A column of such a relation, by position.
+    /// A column of such a relation or an attribute of a composite type, by position.
     Column(Oid, usize),
     /// A column of the table that the definition belongs to, by position.
     OwnColumn(usize),
     /// A relation that a `regclass` constant names.
     Regclass(Oid),
-    /// An enum or a domain.
+    /// A user-defined type, or the row type of a relation.
     Type(Oid),
+    /// The list of attributes of a composite type or a relation, for which values are given by position.
+    Attributes(Oid),
     /// The primary key of a table, which lets a grouped query select columns that it does not group by.
     PrimaryKey(Oid),
     /// A function, type or operator class of the extension of this name.
@@ -79,7 +81,8 @@ impl Dependency {
     pub fn object(&self) -> Option<Oid> {
         match *self {
             Self::Relation(oid) | Self::Column(oid, _) | Self::Regclass(oid) => Some(oid),
-            Self::Type(oid) | Self::PrimaryKey(oid) => Some(oid),
+            Self::Attributes(oid) | Self::PrimaryKey(oid) => Some(oid),
+            Self::Type(oid) => Some(crate::relation_of_type(oid).map_or(oid, |(relation, _)| relation)),
             Self::OwnColumn(_) | Self::Extension(_) => None,
         }
     }

@@ -120,14 +120,13 @@ impl Source<'_> {
 
     fn name_column(&self, column: &mut Ident) -> Result<()> {
         let Some((oid, position)) = identity::column_of(&column.name) else { return Ok(()) };
-        let of_table =
-            |table: &Table| table.columns.get(position).filter(|found| !found.dropped).map(|found| found.name.clone());
         let name = match self {
-            Self::Row(table) => of_table(table),
-            Self::Query { catalog, .. } => match catalog.table(oid) {
-                Some(table) => of_table(table),
-                None => catalog.view(oid).and_then(|view| view.columns.get(position)).map(|(name, _)| name.clone()),
-            },
+            // A field of another row type. The binder and the deparser, which have a catalog, know its identity.
+            Self::Row(_) if oid != identity::OWN_TABLE => return Ok(()),
+            Self::Row(table) => {
+                table.columns.get(position).filter(|found| !found.dropped).map(|found| found.name.clone())
+            }
+            Self::Query { catalog, .. } => catalog.attribute_name(oid, position).map(str::to_owned),
         };
         column.name = name.ok_or_else(|| missing(oid))?;
         Ok(())

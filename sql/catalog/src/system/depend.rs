@@ -6,7 +6,7 @@ use super::SystemContext;
 use super::relations::{defined_relations, derived_oid, indexes_of};
 use super::rows::{Rows, row};
 use crate::catalog::stored::Dependency;
-use crate::catalog::{Catalog, Dependent, Oid, Table, class};
+use crate::catalog::{Catalog, CustomTypeKind, Dependent, Oid, Table, class, row_array_oid, row_type_oid};
 use crate::error::Result;
 
 /// `pg_rewrite`
@@ -25,10 +25,15 @@ fn column(table: Oid, position: usize) -> Address {
     (class::RELATION, table, position as i32 + 1)
 }
 
+/// The row of `pg_class` that has the attributes of a relation or a composite type.
+fn class_of(catalog: &Catalog, object: Oid) -> Oid {
+    catalog.custom_type(object).and_then(|found| found.composite()).map_or(object, |composite| composite.relation)
+}
+
 fn address(dependent: Dependent) -> Address {
     match dependent {
         Dependent::Query(view) => (REWRITE, derived_oid(view, 0), 0),
-        Dependent::Column(table, at) => column(table, at),
+        Dependent::Column(table, at) | Dependent::Attribute(table, at) => column(table, at),
         Dependent::Default(table, at) | Dependent::Generated(table, at) => (DEFAULT, derived_oid(table, at as u32), 0),
         Dependent::Check(_, check) | Dependent::DomainCheck(_, check) => (class::CONSTRAINT, check, 0),
         Dependent::Index(_, index) => relation(index),
@@ -44,7 +49,7 @@ fn referenced(catalog: &Catalog, dependent: Dependent, dependency: &Dependency) 
             return Some((column(table, at), "a"));
         }
         (&Dependency::OwnColumn(at), Dependent::Generated(table, _)) => column(table, at),
-        (Dependency::OwnColumn(_), _) => return None,
+        (Dependency::OwnColumn(_) | Dependency::Attributes(_), _) => return None,
         (&Dependency::Relation(oid), Dependent::Policy(table, _)) if oid == table => return None,
         (&Dependency::Relation(oid), Dependent::Query(view)) => {
             // A dependency on a column stands for that on its relation.
@@ -53,7 +58,7 @@ fn referenced(catalog: &Catalog, dependent: Dependent, dependency: &Dependency) 
             (!view.definition()?.dependencies().iter().any(is_column)).then(|| relation(oid))?
         }
         (&(Dependency::Relation(oid) | Dependency::Regclass(oid)), _) => relation(catalog.relation_by_oid(oid)?.oid()),
-        (&Dependency::Column(oid, at), _) => column(oid, at),
+        (&Dependency::Column(oid, at), _) => column(class_of(catalog, oid), at),
         (Dependency::Type(_), Dependent::Column(table, at)) => {
             (class::TYPE, catalog.table(table)?.columns[at].data_type.declared_oid(), 0)
         }
@@ -81,14 +86,21 @@ pub(super) fn pg_depend(context: &SystemContext<'_>, rows: &mut Rows) -> Result<
             add(relation(sequence.oid), column(table, at), if sequence.identity { "i" } else { "a" });
         }
     }
+    for oid in catalog.tables().map(|table| table.oid).chain(catalog.views().map(|view| view.oid)) {
+        add((class::TYPE, row_type_oid(oid), 0), relation(oid), "i");
+        add((class::TYPE, row_array_oid(oid), 0), (class::TYPE, row_type_oid(oid), 0), "i");
+    }
     for view in defined_relations(catalog) {
         add(address(Dependent::Query(view.oid())), relation(view.oid()), "i");
     }
     for custom in catalog.custom_types() {
         let own = (class::TYPE, custom.oid, 0);
         add(own, (class::SCHEMA, custom.schema, 0), "n");
-        if let Some(array) = custom.array_type() {
-            add((class::TYPE, array.oid(), 0), own, "i");
+        add((class::TYPE, custom.data_type().array_type().oid(), 0), own, "i");
+        match &custom.kind {
+            CustomTypeKind::Composite(composite) => add(relation(composite.relation), own, "i"),
+            CustomTypeKind::Multirange(range) => add(own, (class::TYPE, *range, 0), "i"),
+            _ => {}
         }
         for check in custom.domain().into_iter().flat_map(|domain| &domain.checks) {
             add((class::CONSTRAINT, check.oid, 0), own, "a");
@@ -97,7 +109,8 @@ pub(super) fn pg_depend(context: &SystemContext<'_>, rows: &mut Rows) -> Result<
     catalog.tables().for_each(|table| add_parts(table, &mut add));
     for (dependent, dependency) in catalog.edges() {
         if let Some((to, deptype)) = referenced(catalog, dependent, &dependency) {
-            add(address(dependent), to, deptype);
+            let (class, object, sub) = address(dependent);
+            add((class, if class == class::RELATION { class_of(catalog, object) } else { object }, sub), to, deptype);
         }
     }
     Ok(())

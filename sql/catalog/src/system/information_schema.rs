@@ -215,15 +215,20 @@ pub(super) fn type_name(data_type: DataType) -> String {
     match data_type.base {
         _ if data_type.is_domain() => type_name(data_type.beneath()),
         _ if data_type.array => "ARRAY".to_owned(),
-        BaseType::Enum => "USER-DEFINED".to_owned(),
+        _ if data_type.custom != 0 => "USER-DEFINED".to_owned(),
         _ => data_type.builtin_name(),
     }
 }
 
+/// The type that the `udt_` columns name: the base type of a domain.
+pub(super) fn udt(context: &SystemContext<'_>, data_type: DataType) -> DataType {
+    context.catalog.base_of_domain(data_type).unwrap_or(data_type)
+}
+
 /// `udt_schema`
 pub(super) fn type_schema<'a>(context: &SystemContext<'a>, data_type: DataType) -> &'a str {
-    let custom = context.catalog.custom_type(data_type.beneath().custom);
-    custom.and_then(|found| context.catalog.schema_name(found.schema)).unwrap_or("pg_catalog")
+    let custom = context.catalog.type_address(udt(context, data_type).custom);
+    custom.and_then(|(schema, _)| context.catalog.schema_name(schema)).unwrap_or("pg_catalog")
 }
 
 fn columns(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
@@ -231,7 +236,7 @@ fn columns(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for table in visible_tables(context) {
         for (at, column) in table.live_columns() {
             let sizes = sizes(column.data_type);
-            let domain = context.catalog.custom_type(column.data_type.custom).filter(|found| found.domain().is_some());
+            let domain = context.catalog.custom_type(column.data_type.custom).filter(|_| column.data_type.is_domain());
             let shown = context.deparse(|shown| shown.default_definition(table, column))?;
             let (default, generated) = if column.generated.is_some() { (None, shown) } else { (shown, None) };
             let sequence = column.identity.and_then(|identity| context.catalog.sequence(identity.sequence));
@@ -246,7 +251,7 @@ fn columns(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
                 collation_catalog: collation.is_some().then_some(database),
                 collation_schema: collation.is_some().then_some("pg_catalog"), collation_name: collation,
                 udt_catalog: database, udt_schema: type_schema(context, column.data_type),
-                udt_name: column.data_type.beneath().internal_name(context.eval), domain_catalog: domain.map(|_| database),
+                udt_name: udt(context, column.data_type).internal_name(context.eval), domain_catalog: domain.map(|_| database),
                 domain_schema: domain.map(|found| schema(context, found.schema)),
                 domain_name: domain.map(|found| &found.name),
                 dtd_identifier: (at + 1).to_string(), is_self_referencing: "NO",

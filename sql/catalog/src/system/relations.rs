@@ -8,8 +8,8 @@ use super::rows::{
 };
 use crate::catalog::acl::Securable;
 use crate::catalog::{
-    Catalog, Column, Deferral, INFORMATION_SCHEMA_OID, IndexMethod, Oid, PG_CATALOG_OID, PUBLIC_SCHEMA_OID, Relation,
-    Table, TableIndex, class, row_type_oid,
+    Catalog, Column, Composite, CustomType, Deferral, INFORMATION_SCHEMA_OID, IndexMethod, Oid, PG_CATALOG_OID,
+    PUBLIC_SCHEMA_OID, Relation, Table, TableIndex, class, row_type_oid,
 };
 use crate::error::Result;
 use crate::types::{BaseType, DataType, Datum};
@@ -195,6 +195,12 @@ fn pg_class(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             relpersistence: persistence(context, sequence.schema), relkind: "S",
             relnatts: 3i16, relispopulated: true, relreplident: "n", relacl: acl_items(acl));
     }
+    for (found, composite) in composites(context) {
+        row!(rows,
+            oid: composite.relation, relname: &found.name, relnamespace: found.schema, reltype: found.oid,
+            relowner: found.owner, reltuples: -1.0f32, relpersistence: "p", relkind: "c",
+            relnatts: composite.attributes.len() as i16, relispopulated: true, relreplident: "n");
+    }
     for view in context.system_views() {
         row!(rows,
             oid: view.oid, relname: view.name, relnamespace: view.schema_oid(), reltype: row_type_oid(view.oid),
@@ -206,12 +212,20 @@ fn pg_class(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
+/// The composite types whose rows in `pg_class` are asked for.
+fn composites<'a>(context: &SystemContext<'a>) -> impl Iterator<Item = (&'a CustomType, &'a Composite)> + use<'a> {
+    let (catalog, wanted) = (context.catalog, context.wanted);
+    let all = catalog.custom_types().filter_map(|found| Some((&**found, found.composite()?)));
+    all.filter(move |(_, composite)| wanted.is_none_or(|wanted| wanted.contains(&composite.relation)))
+}
+
 /// `attalign` by length, `attstorage`, `attcollation`.
 pub(super) fn type_layout(data_type: DataType) -> (&'static str, &'static str, Oid) {
     let length = data_type.length();
     let align = match (data_type.base, length) {
         (BaseType::Name | BaseType::Uuid | BaseType::Unknown, _) if !data_type.array => "c",
         (BaseType::Interval, _) if !data_type.array => "d",
+        (BaseType::Record, _) => "d",
         (_, 1) => "c",
         (_, 2) => "s",
         (_, 8) => "d",
@@ -247,7 +261,7 @@ fn add_attribute(rows: &mut Rows, relation: Oid, number: i16, column: &Column, a
     row!(rows,
         attrelid: relation, attname: name, atttypid: if column.dropped { 0 } else { data_type.declared_oid() },
         attstattarget: -1i32, attlen: data_type.length(), attnum: number, attndims: i32::from(data_type.array),
-        attcacheoff: -1i32, atttypmod: if data_type.is_domain() { -1 } else { data_type.modifier }, attbyval: by_value(data_type), attalign: align,
+        attcacheoff: -1i32, atttypmod: if data_type.has_domain() { -1 } else { data_type.modifier }, attbyval: by_value(data_type), attalign: align,
         attstorage: storage, attnotnull: column.not_null, atthasdef: column.default.is_some() || column.generated.is_some(),
         atthasmissing: !column.missing.is_null(),
         attidentity: column.identity.map_or("", |identity| if identity.always { "a" } else { "d" }),
@@ -283,6 +297,13 @@ fn pg_attribute(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         for (at, (name, data_type)) in view.columns.iter().enumerate() {
             let acl = context.catalog.acl_items(Securable::Column, view.owner, &view.privileges, Some(at));
             add_attribute(rows, view.oid, at as i16 + 1, &Column::new(name, *data_type), acl);
+        }
+    }
+    for (_, composite) in composites(context) {
+        for (at, own) in composite.attributes.iter().enumerate() {
+            let column =
+                Column { collation: own.collation, dropped: own.dropped, ..Column::new(&own.name, own.data_type) };
+            add_attribute(rows, composite.relation, at as i16 + 1, &column, None);
         }
     }
     for sequence in context.sequences() {

@@ -4,7 +4,7 @@ use super::SystemContext;
 use super::operator_classes::operator_class;
 use super::relations::{by_value, type_layout};
 use super::rows::{Rows, ToDatum, row, system_views};
-use crate::catalog::{Domain, Oid, PG_CATALOG_OID, collation, row_array_oid, row_type_oid};
+use crate::catalog::{CustomTypeKind, Domain, Oid, PG_CATALOG_OID, collation, row_array_oid, row_type_oid};
 use crate::error::Result;
 use crate::functions::oids::{TypeFunctions, function_oid, type_functions};
 use crate::types::cast::{CastContext, cast_context};
@@ -140,22 +140,22 @@ fn pg_type(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 /// Types that users have made, and the arrays of them.
 fn add_custom_types(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for found in context.catalog.custom_types() {
-        let array = found.array_type();
-        for data_type in std::iter::once(found.data_type()).chain(array) {
+        let array = found.data_type().array_type();
+        for data_type in [found.data_type(), array] {
             let (align, storage, collation) = type_layout(data_type);
-            let is_array = array == Some(data_type);
-            let kind = if is_array {
-                "b"
-            } else if data_type.is_domain() {
-                "d"
-            } else {
-                "e"
+            let is_array = array == data_type;
+            let kind = match &found.kind {
+                _ if is_array => "b",
+                CustomTypeKind::Enum(_) => "e",
+                CustomTypeKind::Domain(_) => "d",
+                CustomTypeKind::Composite(_) => "c",
+                CustomTypeKind::Range(_) => "r",
+                CustomTypeKind::Multirange(_) => "m",
             };
-            let beneath = data_type.beneath();
-            let mut functions = match kind {
-                "b" => type_functions("_enum"),
-                "e" => type_functions("enum"),
-                _ => type_functions(&beneath.internal_name(context.eval)),
+            let mut functions = match data_type.base {
+                BaseType::Range if !data_type.array => type_functions("numrange"),
+                BaseType::Multirange if !data_type.array => type_functions("nummultirange"),
+                _ => type_functions(&data_type.builtin_internal_name()),
             };
             if kind == "d" {
                 (functions.input, functions.receive) = (DOMAIN_INPUT, DOMAIN_RECEIVE);
@@ -167,14 +167,17 @@ fn add_custom_types(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
                 typowner: found.owner, typlen: data_type.length(), typbyval: by_value(data_type), typtype: kind,
                 typcategory: char::from(data_type.category() as u8).to_string(), typisdefined: true, typdelim: ",",
                 typsubscript: if element == 0 { 0 } else { ARRAY_SUBSCRIPT_HANDLER }, typelem: element,
-                typarray: array.filter(|_| !is_array).map_or(0, DataType::oid), typinput: functions.input,
+                typrelid: found.composite().filter(|_| !is_array).map_or(0, |composite| composite.relation),
+                typarray: if is_array { 0 } else { array.oid() }, typinput: functions.input,
                 typoutput: functions.output, typreceive: functions.receive, typsend: functions.send,
                 typalign: align, typstorage: storage, typtypmod: -1i32, typcollation: collation);
-            let Some(domain) = found.domain() else { continue };
+            let Some(domain) = found.domain().filter(|_| !is_array) else { continue };
+            let base = domain.data_type;
             let default = default_of_domain(context, domain)?;
             rows.amend("typnotnull", Datum::Bool(domain.not_null));
-            rows.amend("typbasetype", Datum::Oid(beneath.oid()));
-            rows.amend("typtypmod", Datum::Int4(beneath.modifier));
+            rows.amend("typbasetype", Datum::Oid(base.declared_oid()));
+            rows.amend("typtypmod", Datum::Int4(if base.has_domain() { -1 } else { base.modifier }));
+            rows.amend("typndims", Datum::Int4(i32::from(base.array && !base.is_domain())));
             rows.amend("typdefaultbin", default.clone().to_datum());
             rows.amend("typdefault", default.to_datum());
         }
@@ -225,7 +228,7 @@ fn add_type(rows: &mut Rows, data_type: DataType, array: u32) {
         typstorage: storage, typtypmod: -1i32, typcollation: collation);
 }
 
-fn pg_range(_: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_range(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for info in TYPES {
         let Some(range) = info.base.range_of_multirange() else { continue };
         let Some(subtype) = range.range_subtype() else { continue };
@@ -240,6 +243,13 @@ fn pg_range(_: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         row!(rows,
             rngtypid: range as u32, rngsubtype: subtype.oid(), rngmultitypid: info.base as u32, rngcollation: 0u32,
             rngsubopc: operator_class(subtype, None), rngcanonical: canonical, rngsubdiff: difference);
+    }
+    for found in context.catalog.custom_types() {
+        let CustomTypeKind::Range(range) = &found.kind else { continue };
+        row!(rows,
+            rngtypid: found.oid, rngsubtype: range.subtype.declared_oid(), rngmultitypid: range.multirange,
+            rngcollation: range.collation.unwrap_or(type_layout(range.subtype).2),
+            rngsubopc: operator_class(range.subtype, None), rngcanonical: 0u32, rngsubdiff: range.difference);
     }
     Ok(())
 }

@@ -42,7 +42,11 @@ pub fn wanted_relations(catalog: &Catalog, by: RelationKey, keys: &[Datum]) -> O
             (_, Datum::Array(array)) => found.extend(wanted_relations(catalog, by, &array.elements)?),
             (RelationKey::Oid, Datum::Oid(oid)) => found.push(*oid),
             (RelationKey::Oid, key) => found.push(key.as_i64()?.try_into().ok()?),
-            (RelationKey::Name, Datum::Text(name)) => found.extend(catalog.relations_named(name)),
+            (RelationKey::Name, Datum::Text(name)) => {
+                found.extend(catalog.relations_named(name));
+                let types = catalog.schemas().filter_map(|schema| catalog.custom_type_in(schema.oid, name));
+                found.extend(types.filter_map(|custom| Some(custom.composite()?.relation)));
+            }
             (RelationKey::Name, _) => return None,
         }
     }

@@ -64,7 +64,7 @@ impl Compiler {
             }
             Expr::Record { fields, names } => {
                 let row_type = crate::plan::row_type(fields, names.as_deref());
-                CompiledExpr::Record { fields: self.exprs(fields)?.into(), row_type: row_type.into() }
+                CompiledExpr::Record { fields: self.exprs(fields)?.into(), row_type }
             }
             Expr::Subquery(subquery) => self.subquery(subquery)?,
         })

@@ -1,5 +1,7 @@
 //! Row codec: encodes the rows of a table, and decodes single columns.
 
+use std::sync::Arc;
+
 use storage::row::{Field, MalformedRow, RowEncoder, RowLayout, RowReader};
 
 use storage::TreeId;
@@ -9,7 +11,7 @@ use super::long_value::{self, LongValueSink, LongValues, UNREAD};
 use crate::catalog::Table;
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::Statement;
-use crate::types::codec::{column_width, decode_value, encode_value};
+use crate::types::codec::{Shape, column_width, decode_shaped, encode_shaped};
 use crate::types::{DataType, Datum, Row};
 
 /// How one column is read.
@@ -18,6 +20,7 @@ pub struct ColumnDecoder {
     /// Position in the table.
     pub column: usize,
     data_type: DataType,
+    shape: Option<Arc<Shape>>,
     missing: Datum,
     dropped: bool,
     /// The table's tree of long values.
@@ -44,6 +47,7 @@ impl RowCodec {
         let columns = table.columns.iter().enumerate().map(|(position, column)| ColumnDecoder {
             column: position,
             data_type: column.data_type,
+            shape: column.shape.clone(),
             missing: column.missing.clone(),
             dropped: column.dropped,
             long_values: table.long_values,
@@ -88,7 +92,11 @@ impl RowCodec {
             if datum.is_null() || column.dropped {
                 encoder.push_null(&self.layout);
             } else {
-                encoder.push(&self.layout, |out| encode_value(datum, out));
+                let shape = column.shape.as_deref();
+                if shape.is_some_and(|shape| !shape.fits(datum)) {
+                    return Err(stale_value());
+                }
+                encoder.push(&self.layout, |out| encode_shaped(datum, shape, out));
                 if self.apart[column.column]
                     && long_value::is_long(encoder.last_variable_bytes(&self.layout))
                     && let Some(tree) = self.long_values
@@ -155,7 +163,7 @@ impl ColumnDecoder {
     #[inline]
     pub fn read(&self, reader: &RowReader<'_>, statement: &Statement) -> Result<Datum> {
         match reader.field(self.column).map_err(damaged)? {
-            Field::Value(bytes) => decode_value(self.data_type, bytes),
+            Field::Value(bytes) => decode_shaped(self.data_type, self.shape.as_deref(), bytes),
             Field::Null => Ok(Datum::Null),
             Field::Absent => Ok(self.missing.clone()),
             Field::Long(_) if self.unread => Ok(UNREAD),
@@ -165,7 +173,7 @@ impl ColumnDecoder {
 
     #[cold]
     fn read_stored(&self, stored: &[u8], statement: &Statement) -> Result<Datum> {
-        decode_value(self.data_type, &long_value::read(self.long_values, stored, statement)?)
+        decode_shaped(self.data_type, self.shape.as_deref(), &long_value::read(self.long_values, stored, statement)?)
     }
 }
 
@@ -185,6 +193,11 @@ pub fn decode_columns(
 }
 
 #[cold]
+fn stale_value() -> SqlError {
+    SqlError::new(SqlState::DATATYPE_MISMATCH, "a value does not have the attributes of its column's type")
+}
+
+#[cold]
 fn damaged(error: MalformedRow) -> SqlError {
     SqlError::new(SqlState::DATA_CORRUPTED, error.to_string())
 }
@@ -195,6 +208,7 @@ fn variable_bytes(datum: &Datum) -> usize {
         Datum::Text(text) | Datum::Bpchar(text) | Datum::Citext(text) | Datum::Json(text) => text.len(),
         Datum::Bytea(bytes) => bytes.len(),
         Datum::Array(array) => array.elements.iter().map(|element| 4 + variable_bytes(element)).sum(),
+        Datum::Record(record) => record.values.iter().map(|field| 4 + variable_bytes(field)).sum(),
         Datum::Jsonb(json) => json_bytes(json),
         _ => 16,
     }

@@ -6,7 +6,7 @@ use crate::error::{Result, SqlError, SqlState};
 use crate::executor::RowProgram;
 use crate::functions::EvalContext;
 use crate::planner::stored::detached_context;
-use crate::types::{DataType, Datum};
+use crate::types::{DataType, Datum, custom};
 
 /// The conditions of a domain, compiled on first use.
 fn program<'a>(domain: &'a Domain, eval: &EvalContext) -> Result<&'a RowProgram> {
@@ -21,26 +21,43 @@ fn program<'a>(domain: &'a Domain, eval: &EvalContext) -> Result<&'a RowProgram>
     })
 }
 
-/// Tests a value against the rules of its type, if that is a domain: 23502, 23514.
+/// Tests a value against the rules of its type, if that is a domain or an array of one: 23502, 23514.
 #[inline]
 pub fn check_domain(value: &Datum, data_type: DataType, eval: &EvalContext) -> Result<()> {
-    if data_type.is_domain() { check_domain_by_oid(value, data_type.custom, eval) } else { Ok(()) }
+    if data_type.has_domain() { check_domain_by_oid(value, data_type.declared_oid(), eval) } else { Ok(()) }
 }
 
-/// The same for the domain of an OID.
+/// The same for the type of an OID.
 pub fn check_domain_by_oid(value: &Datum, oid: Oid, eval: &EvalContext) -> Result<()> {
     let dropped = || SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type with OID {oid} does not exist"));
-    let found = Catalog::of_types(eval).and_then(|catalog| catalog.custom_type(oid));
-    check_value(found.ok_or_else(dropped)?, value, eval)
+    let element = custom::element_of_array(oid);
+    let found =
+        Catalog::of_types(eval).and_then(|catalog| catalog.custom_type(element.unwrap_or(oid))).ok_or_else(dropped)?;
+    match (element, value) {
+        (None, _) => check_value(found, found, value, eval),
+        (Some(_), Datum::Array(array)) => {
+            array.elements.iter().try_for_each(|item| check_value(found, found, item, eval))
+        }
+        (Some(_), _) => Ok(()),
+    }
 }
 
-/// Tests a value of the type beneath a domain against the domain's rules: 23502, 23514. Other types have none.
-fn check_value(found: &CustomType, value: &Datum, eval: &EvalContext) -> Result<()> {
+/// Tests a value of the type beneath a domain against the domain's rules, and first against those of the domains that it
+/// is over. Errors name the `outermost` one.
+fn check_value(found: &CustomType, outermost: &CustomType, value: &Datum, eval: &EvalContext) -> Result<()> {
     let Some(domain) = found.domain() else { return Ok(()) };
-    let name = || found.data_type().name(eval);
+    let name = || outermost.data_type().name(eval);
     if domain.not_null && value.is_null() {
         let message = format!("domain {} does not allow null values", name());
         return Err(SqlError::new(SqlState::NOT_NULL_VIOLATION, message));
+    }
+    if domain.data_type.has_domain() {
+        crate::stack::check()?;
+        let base = Catalog::of_types(eval).and_then(|catalog| catalog.custom_type(domain.data_type.custom));
+        match base.filter(|_| domain.data_type.is_domain()) {
+            Some(base) => check_value(base, outermost, value, eval)?,
+            None => check_domain(value, domain.data_type, eval)?,
+        }
     }
     if domain.checks.is_empty() {
         return Ok(());

@@ -6,7 +6,7 @@ use super::resolve::{self, Context};
 use super::scalar::Scalar;
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::{EvalContext, domain_function};
-use crate::types::{DataType, Datum};
+use crate::types::{BaseType, DataType, Datum};
 
 impl Binder<'_> {
     /// Coerces a scalar to a type, or fails with Postgres' error for CAST.
@@ -24,13 +24,40 @@ impl Binder<'_> {
     /// Brings a scalar to a type; `None` when no such cast is allowed in the context.
     pub(super) fn try_coerce(&mut self, scalar: Scalar, to: DataType, context: Context) -> Result<Option<Scalar>> {
         let from = scalar.data_type();
-        if to.is_domain() && from.custom != to.custom {
+        if to.has_domain() && (from.custom, from.scope) != (to.custom, to.scope) {
             // The rules of a domain are asked for once the value is of the type beneath, cut to its length.
             let context = context.max(Context::Assignment);
-            return Ok(self.try_coerce(scalar, to.beneath(), context)?.map(|value| domain_value(value, to)));
+            return Ok(self.convert(scalar, to.beneath(), context)?.map(|value| domain_value(value, to)));
         }
-        if from.is_domain() && !to.is_domain() && from.same_type(to) && context == Context::Explicit {
-            return self.try_coerce(relabel(scalar, from.beneath()), to, context);
+        self.convert(scalar, to, context)
+    }
+
+    /// [`Binder::try_coerce`] without the rules of domains.
+    fn convert(&mut self, scalar: Scalar, to: DataType, context: Context) -> Result<Option<Scalar>> {
+        let from = scalar.data_type();
+        if context == Context::Explicit && from.beneath() != from && !to.has_domain() && from.same_type(to) {
+            return self.convert(relabel(scalar, from.beneath()), to, context);
+        }
+        if to.base == BaseType::Record && to.custom != 0 && !from.same_type(to) {
+            self.depends_on_type(to);
+            if !matches!(scalar, Scalar::Parameter { .. } | Scalar::Literal { value: Datum::Null, .. }) {
+                self.record_attributes_of(to);
+            }
+            match scalar {
+                Scalar::Record { fields, .. } if from == DataType::RECORD && !to.array => {
+                    return self.convert_fields(fields, to, context).map(Some);
+                }
+                // The rows may have fields whose types are still open.
+                Scalar::ArrayLiteral { elements, .. } if from.is_pseudo_record() && to.array => {
+                    let convert = |element: Scalar| {
+                        let to = DataType { array: element.data_type().array, ..to };
+                        self.coerce(element, to, context)
+                    };
+                    let elements = elements.into_iter().map(convert).collect::<Result<_>>()?;
+                    return Ok(Some(Scalar::ArrayLiteral { elements, data_type: to }));
+                }
+                _ => {}
+            }
         }
         if from.is_unknown() && !to.is_unknown() {
             return self.resolve_unknown(scalar, to, context).map(Some);
@@ -199,7 +226,7 @@ impl Binder<'_> {
 
 /// A value of the type beneath a domain as one of the domain.
 fn domain_value(value: Scalar, to: DataType) -> Scalar {
-    let oid = Scalar::Literal { value: Datum::Oid(to.custom), data_type: DataType::OID };
+    let oid = Scalar::Literal { value: Datum::Oid(to.declared_oid()), data_type: DataType::OID };
     Scalar::Call { function: domain_function(), args: vec![value, oid], data_type: to }
 }
 

@@ -21,12 +21,13 @@ impl Binder<'_> {
                 self.place(SqlError::unsupported(format!("a value of type {}", found.builtin_name())), name.name.pos)
             );
         }
+        self.depends_on_type(found);
         if found.custom != 0
             && name.name.schema().is_some()
-            && let Some(custom) =
-                Catalog::of_types(&self.context.eval).and_then(|catalog| catalog.custom_type(found.custom))
+            && let Some((schema, _)) =
+                Catalog::of_types(&self.context.eval).and_then(|catalog| catalog.type_address(found.custom))
         {
-            self.accesses.look_into(custom.schema);
+            self.accesses.look_into(schema);
         }
         Ok(found)
     }

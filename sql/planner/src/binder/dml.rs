@@ -1,6 +1,6 @@
 //! UPDATE and DELETE, RETURNING and SET lists.
 
-use syntax::ast::{self, Assignment, ColumnTarget, Expr, ExprKind, FromItem, Step};
+use syntax::ast::{self, Assignment, ColumnTarget, Expr, ExprKind, FromItem};
 
 use super::insert::is_default;
 use super::logical::{Delete, Rel, Scan, Update};
@@ -127,9 +127,7 @@ impl Binder<'_> {
                     continue;
                 }
                 if is_default(value) {
-                    let error =
-                        SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot set an array element to DEFAULT");
-                    return Err(self.place(error, column.column.pos));
+                    return Err(self.place(super::part::default_for_part(&column.steps), column.column.pos));
                 }
                 // Further parts of a column are set in what the first has made of it.
                 let current = match assignments.iter().position(|(present, _)| *present == position) {
@@ -137,29 +135,17 @@ impl Binder<'_> {
                     None => self.columns.scalar(row.first + position),
                 };
                 let value = self.expr(value, scope)?;
-                assignments.push((position, self.assign_part(current, &column.steps, value, scope)?));
+                let whole = self.assign_part(&column.column.name, current, &column.steps, value, scope);
+                assignments.push((position, whole.map_err(|error| self.place(error, column.column.pos))?));
             }
         }
         Ok(assignments)
     }
 
-    /// The position of a column that is written. Its steps must be subscripts, since no column has fields.
+    /// The position of a column that is written.
     pub(super) fn written_column(&self, written: &ColumnTarget, target: &WriteTarget) -> Result<usize> {
         let ast::Ident { name, pos } = &written.column;
-        let position = target.column(name).ok_or_else(|| self.place(target.no_column(name), *pos))??;
-        let error = match written.steps.iter().find(|step| !super::row::is_subscript(step)) {
-            None => return Ok(position),
-            Some(Step::Field(field)) => {
-                let (field, data_type) =
-                    (&field.name, target.table.columns[position].data_type.name(&self.context.eval));
-                let message = format!(
-                    "cannot assign to field \"{field}\" of column \"{name}\" because its type {data_type} is not a composite type"
-                );
-                SqlError::new(SqlState::DATATYPE_MISMATCH, message)
-            }
-            Some(_) => super::row::misplaced_star(),
-        };
-        Err(self.place(error, *pos))
+        target.column(name).ok_or_else(|| self.place(target.no_column(name), *pos))?
     }
 
     fn assigned_value(&mut self, expr: &Expr, table: &Table, position: usize, scope: &Scope<'_>) -> Result<Scalar> {

@@ -255,7 +255,7 @@ impl Binder<'_> {
     fn cast_expr(&mut self, operand: &Expr, to: &TypeName, pos: Pos, scope: &Scope<'_>) -> Result<Scalar> {
         let to = self.data_type(to)?;
         if let Some(oids) = identity::label_oids(operand).filter(|_| to.custom != 0) {
-            let labels = self.context.eval.types().map_or(&[][..], |types| types.enum_labels(to.custom));
+            let labels = self.context.eval.types().map_or(&[][..], |types| types.enum_labels(to.base_oid()));
             let value = resolve::parse_text(&identity::label_names(oids, to.array, labels)?, to, &self.context.eval)?;
             return Ok(Scalar::Literal { value, data_type: to });
         }
@@ -264,11 +264,12 @@ impl Binder<'_> {
 
     /// CAST: explicit conversions. That of `ARRAY[…]` reaches its elements.
     fn explicit_cast(&mut self, inner: &Expr, to: DataType, pos: Pos, scope: &Scope<'_>) -> Result<Scalar> {
-        if to.is_domain() {
+        if to.beneath() != to {
             let value = self.explicit_cast(inner, to.beneath(), pos, scope)?;
             return self.coerce(value, to, Context::Explicit);
         }
         if to.array
+            && !to.has_domain()
             && let ExprKind::Array(array) = &inner.kind
         {
             let mut bound = Vec::with_capacity(array.len());
@@ -443,7 +444,10 @@ impl Binder<'_> {
             bound.push(self.expr(element, scope)?);
         }
         let (elements, element) = self.unify(bound, "ARRAY")?;
-        Ok(Scalar::ArrayLiteral { elements, data_type: if element.array { element } else { element.to_array() } })
+        Ok(Scalar::ArrayLiteral {
+            elements,
+            data_type: if element.array { element.beneath() } else { element.array_type() },
+        })
     }
 
     fn literal(&self, literal: &Literal) -> Result<Scalar> {

@@ -297,13 +297,16 @@ impl Binder<'_> {
                 let rel = Rel::System { view, columns: ids, alias: visible.clone() };
                 let mut names = self.listed(visible, schema, columns, alias)?;
                 names.items[0].oid = Some(view.oid);
+                names.items[0].row = self.names_of_rows(view.oid);
                 Ok((rel, names))
             }
             Relation::View(view) => {
                 let schema = alias.is_none().then(|| self.schema_of(view.schema)).flatten();
                 let (rel, columns) = self.view(&view)?;
                 tables_below(&rel).iter().for_each(|scan| self.accesses.leads_to(view.oid, scan.first));
-                Ok(derived(rel, self.listed(visible, schema, columns, alias)?))
+                let mut names = self.listed(visible, schema, columns, alias)?;
+                names.items[0].row = self.names_of_rows(view.oid);
+                Ok(derived(rel, names))
             }
             Relation::Sequence(sequence) => self.sequence(&sequence, visible, alias),
             Relation::Index(_) => {
@@ -359,6 +362,7 @@ impl Binder<'_> {
         alias: Option<&Alias>,
     ) -> Result<(Rel, Namespace)> {
         let (mut sets, mut columns) = (Vec::with_capacity(arrays.len()), Vec::with_capacity(arrays.len() + 1));
+        let mut computed = Vec::new();
         for array in arrays {
             let Some(resolved) = resolve::table_function(
                 &Overloads::builtin("unnest").naming(&self.context.eval),
@@ -369,11 +373,18 @@ impl Binder<'_> {
             };
             let args = vec![self.coerce(array, resolved.args[0], resolve::Context::Implicit)?];
             let column = self.columns.add(resolved.columns[0], "unnest");
-            columns.push(("unnest".to_owned(), self.columns.scalar(column)));
+            let element = self.columns.scalar(column);
+            match self.row_type(&element) {
+                Some(fields) => {
+                    self.record_attributes_of(element.data_type());
+                    columns.extend(self.expand_row(&element, &fields, &mut computed));
+                }
+                None => columns.push(("unnest".to_owned(), element)),
+            }
             let row_type = resolved.row_type();
             sets.push(SetCall { column, function: resolved.function, args, row_type });
         }
-        let mut rel = Rel::ProjectSet { input: Box::new(Rel::unit()), sets };
+        let mut rel = Rel::ProjectSet { input: Box::new(Rel::unit()), sets }.mapped(computed);
         if ordinality {
             let id = self.columns.add(DataType::INT8, "ordinality");
             columns.push(("ordinality".to_owned(), self.columns.scalar(id)));
@@ -461,9 +472,7 @@ impl Binder<'_> {
             columns.push(("ordinality".to_owned(), self.columns.scalar(id)));
         }
         let rel = Rel::Function { function: resolved.function, args, ordinality, columns: ids, alias: visible.clone() };
-        let mut names = self.listed(visible, None, columns, alias)?;
-        names.items[0].is_value = single && !ordinality;
-        Ok((rel, names))
+        self.function_entry(rel, columns, ordinality, visible, alias)
     }
 
     /// One row with the value of a function that returns no set.
@@ -484,8 +493,6 @@ impl Binder<'_> {
             columns.push(("ordinality".to_owned(), self.columns.scalar(id)));
         }
         let rel = Rel::Values { rows: vec![row], columns: ids };
-        let mut names = self.listed(visible, None, columns, alias)?;
-        names.items[0].is_value = !ordinality;
-        Ok((rel, names))
+        self.function_entry(rel, columns, ordinality, visible, alias)
     }
 }

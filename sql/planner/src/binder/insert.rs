@@ -19,7 +19,7 @@ pub(super) struct InsertColumn {
     pub name: String,
     /// In the table; `None`: a view computes it.
     pub position: Option<usize>,
-    /// The subscripts of the part that is given.
+    /// The path to the part that is given.
     pub part: Option<Vec<Step>>,
 }
 
@@ -123,10 +123,7 @@ impl Binder<'_> {
             let rows = rows.iter().flat_map(|row| row.iter().zip(columns));
             if let Some((_, column)) = rows.into_iter().find(|(value, _)| is_default(value)) {
                 return Err(match &column.part {
-                    Some(_) => {
-                        let message = "cannot set an array element to DEFAULT";
-                        SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
-                    }
+                    Some(part) => super::part::default_for_part(part),
                     None => SqlError::unsupported("DEFAULT beside a part of a column"),
                 });
             }
@@ -143,7 +140,7 @@ impl Binder<'_> {
                 continue;
             }
             let whole = table.columns[position].data_type;
-            let to = column.part.as_ref().map_or(whole, |part| super::row::part_type(whole, part));
+            let to = self.part_type(&column.name, whole, column.part.as_deref().unwrap_or_default())?;
             if self.columns.infos[output.id].data_type.is_unknown() {
                 self.open_definition(&mut rel, output.id, to.bare())?;
             }
@@ -153,7 +150,7 @@ impl Binder<'_> {
                 None => self.assign(read, table, position),
                 Some(part) => {
                     let current = given[position].take().unwrap_or_else(|| Scalar::null(whole));
-                    self.assign_part(current, part, read, &scope)
+                    self.assign_part(&column.name, current, part, read, &scope)
                 }
             };
             given[position] = Some(value.map_err(|error| self.place(error, source.pos))?);

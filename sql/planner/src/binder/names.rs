@@ -9,6 +9,7 @@ use super::logical::{Scan, SetCall, WindowCall};
 use super::scalar::{Aggregate, ColumnId, Scalar};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::{FunctionRef, ROW_POSITION};
+use crate::plan::RowNames;
 use crate::types::{DataType, Datum};
 
 /// The transaction id of PostgreSQL that is older than all others.
@@ -31,6 +32,8 @@ pub(super) struct Item {
     pub is_value: bool,
     /// The table whose columns the query has renamed: its whole row keeps their names.
     pub renamed: Option<Scan>,
+    /// The named type of its rows, unless it is a table.
+    pub row: Option<Arc<RowNames>>,
     /// The tables that a view or subquery reads, for locking clauses.
     pub tables_below: Vec<Scan>,
     /// Its mark while a definition is bound.
@@ -146,6 +149,7 @@ impl Item {
             marker: None,
             is_value: false,
             renamed: None,
+            row: None,
             tables_below: Vec::new(),
             entry: None,
         }

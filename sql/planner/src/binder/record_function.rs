@@ -3,14 +3,14 @@
 //!
 //! Each gives JSON objects; their members become columns by [`crate::functions::member_function`].
 
-use syntax::ast::{Alias, Expr, ExprKind, TypedColumn};
+use syntax::ast::{Alias, Expr, TypedColumn};
 
 use super::Binder;
 use super::logical::Rel;
 use super::names::{Namespace, Scope};
 use super::resolve;
 use super::scalar::Scalar;
-use crate::catalog::{Oid, Relation};
+use crate::catalog::Oid;
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::Overloads;
 use crate::types::{DataType, Datum};
@@ -84,27 +84,8 @@ impl Binder<'_> {
 
     /// The columns of `NULL::table`, or of a row, with the relation that they are of.
     fn columns_of_base(&mut self, base: &Expr, scope: &Scope<'_>) -> Result<(Wanted, Option<Oid>)> {
-        if let ExprKind::Cast { to, .. } = &base.kind
-            && to.array_bounds.is_empty()
-            && let Err(error) = self.data_type(to)
-        {
-            let found = self.context.catalog.relation(to.name.schema(), &to.name.name, self.context.search_path);
-            let plain = |(name, data_type): (String, DataType)| (name, data_type, Scalar::null(data_type));
-            return match found {
-                Some(Relation::Table(table)) => {
-                    self.depends_on(table.oid);
-                    let columns = table.live_columns().map(|(_, column)| (column.name.clone(), column.data_type));
-                    Ok((columns.map(plain).collect(), Some(table.oid)))
-                }
-                Some(Relation::View(view)) => {
-                    self.depends_on(view.oid);
-                    Ok((view.columns.iter().cloned().map(plain).collect(), Some(view.oid)))
-                }
-                _ => Err(error),
-            };
-        }
         let row = self.expr(base, scope)?;
-        let types = self.columns.row_type(&row);
+        let types = self.row_type(&row);
         let fields = self.all_fields(row).map_err(|error| self.place(error, base.start()))?;
         let relation = types.as_ref().and_then(|row_type| row_type.relation);
         let types = types.map(|row_type| row_type.columns.clone()).unwrap_or_default();

@@ -69,6 +69,9 @@ pub(super) fn is_relabelling(from: DataType, to: DataType) -> bool {
     if from.array != to.array {
         return false;
     }
+    if from.base == BaseType::Record && to.is_pseudo_record() {
+        return true;
+    }
     let text = |data_type: DataType| matches!(data_type.base, BaseType::Text | BaseType::Varchar | BaseType::Name);
     let oid = |data_type: DataType| {
         matches!(

@@ -5,9 +5,8 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{Expr, Ident, Step};
+use syntax::ast::{Expr, Ident, Pos, Step};
 
-use super::coerce::beneath_domain;
 use super::logical::Rel;
 use super::names::{Item, ItemColumns, Namespace, Scope};
 use super::overloads::Operator;
@@ -15,7 +14,6 @@ use super::resolve::Context;
 use super::scalar::{ColumnId, Scalar};
 use super::{Binder, Columns};
 use crate::error::{Result, SqlError, SqlState};
-use crate::functions::EvalContext;
 use crate::plan::{JoinKind, RowNames};
 use crate::types::{BaseType, DataType, Datum, RowType};
 
@@ -25,26 +23,28 @@ pub(super) fn row_of(item: &Item) -> Scalar {
         let columns = ItemColumns::Table(scan.clone());
         return row_of(&Item { columns, renamed: None, ..item.clone() });
     }
-    let (mut names, mut fields) = (Vec::new(), Vec::new());
+    let (mut columns, mut fields) = (Vec::new(), Vec::new());
     item.for_each_column(&mut |name, scalar| {
-        names.push(name.to_owned());
+        columns.push((name.to_owned(), scalar.data_type()));
         fields.push(scalar);
     });
     if item.is_value && fields.len() == 1 {
         return fields.remove(0);
     }
-    let relation = match &item.columns {
-        ItemColumns::Table(scan) => Some(scan.table.oid),
-        ItemColumns::Listed(_) => item.entry.and_then(|entry| entry.relation),
+    let (data_type, row_type) = match (&item.columns, &item.row) {
+        (_, Some(names)) if names.row_type.columns.len() == fields.len() => (names.data_type, names.row_type.clone()),
+        (ItemColumns::Table(scan), _) => {
+            (DataType::row_of(scan.table.oid), Arc::new(RowType { relation: Some(scan.table.oid), columns }))
+        }
+        (ItemColumns::Listed(_), _) => {
+            (DataType::RECORD, Arc::new(RowType { relation: item.entry.and_then(|entry| entry.relation), columns }))
+        }
     };
-    let row = Scalar::Record { fields, names: Some(Arc::new(RowNames { relation, columns: names })) };
+    let names = RowNames { data_type, row_type, is_optional: item.marker.is_some() };
+    let row = Scalar::Record { fields, names: Some(Arc::new(names)) };
     let Some(id) = item.marker else { return row };
     let absent = Scalar::IsNull { expr: Box::new(Scalar::Column { id, data_type: DataType::BYTEA }), negated: false };
-    Scalar::Case {
-        branches: vec![(absent, Scalar::null(DataType::RECORD))],
-        otherwise: Some(Box::new(row)),
-        data_type: DataType::RECORD,
-    }
+    Scalar::Case { branches: vec![(absent, Scalar::null(data_type))], otherwise: Some(Box::new(row)), data_type }
 }
 
 /// A column that is not NULL in any row that a tree puts out, where one is at hand.
@@ -70,25 +70,19 @@ impl Columns {
 
     /// Notes what a computed column of rows holds.
     pub(super) fn describe_row(&mut self, id: ColumnId, scalar: &Scalar) {
-        if scalar.data_type().is_record()
+        if scalar.data_type() == DataType::RECORD
             && let Some(row_type) = self.row_type(scalar)
         {
             self.rows.insert(id, row_type);
         }
     }
 
-    /// The columns of a row, where they are known before it runs.
+    /// The columns of an anonymous row, where they are known before it runs.
     pub(super) fn row_type(&self, scalar: &Scalar) -> Option<Arc<RowType>> {
         match scalar {
-            Scalar::Record { fields, names } => {
-                let types = fields.iter().map(Scalar::data_type);
-                Some(Arc::new(match names {
-                    None => RowType::anonymous(types),
-                    Some(names) => RowType {
-                        relation: names.relation,
-                        columns: names.columns.iter().cloned().zip(types).collect(),
-                    },
-                }))
+            Scalar::Record { names: Some(names), .. } => Some(names.row_type.clone()),
+            Scalar::Record { fields, names: None } => {
+                Some(Arc::new(RowType::anonymous(fields.iter().map(Scalar::data_type))))
             }
             Scalar::Column { id, .. } => self.rows.get(id).cloned(),
             Scalar::Parameter { index, .. } => self.parameter_rows.get(index).cloned(),
@@ -154,12 +148,15 @@ impl Binder<'_> {
             );
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
         }
-        let row_type = self.columns.row_type(&row);
-        let found = row_type.as_ref().and_then(|row_type| row_type.columns.iter().position(|column| column.0 == name));
+        let row_type = self.row_type(&row);
+        let found = row_type.as_ref().and_then(|row_type| self.field_position(row_type, name));
         match (row_type, found) {
             (Some(row_type), Some(at)) => Ok(field_at(row, at, row_type.columns[at].1)),
             _ => {
-                let message = format!("could not identify column \"{name}\" in record data type");
+                let message = match data_type.is_composite() {
+                    true => format!("column \"{name}\" not found in data type {}", data_type.name(&self.context.eval)),
+                    false => format!("could not identify column \"{name}\" in record data type"),
+                };
                 Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message))
             }
         }
@@ -167,7 +164,7 @@ impl Binder<'_> {
 
     /// `(row).*`: names and values.
     pub(super) fn all_fields(&mut self, row: Scalar) -> Result<Vec<(String, Scalar)>> {
-        let Some(row_type) = self.columns.row_type(&row) else {
+        let Some(row_type) = self.row_type(&row) else {
             let message = if row.data_type().is_record() {
                 "record type has not been registered".to_owned()
             } else {
@@ -187,11 +184,14 @@ impl Binder<'_> {
             value = match next {
                 Step::Field(name) => {
                     self.record_fields(name.pos, &value, Some(&name.name))?;
-                    self.field(value, &name.name)
-                        .map_err(|error| self.place(named_row(error, root, name), root.start()))?
+                    let is_entry =
+                        !matches!(value, Scalar::Column { .. } | Scalar::Call { .. } | Scalar::Parameter { .. });
+                    self.field(value, &name.name).map_err(|error| {
+                        self.place(if is_entry { named_row(error, root, name) } else { error }, root.start())
+                    })?
                 }
                 Step::Star => return Err(self.place(misplaced_star(), root.start())),
-                _ => self.subscripts(value, root, &steps[..subscripts], scope)?,
+                _ => self.subscripts(value, root.start(), &steps[..subscripts], scope)?,
             };
             steps = &steps[subscripts.max(1)..];
         }
@@ -211,7 +211,7 @@ impl Binder<'_> {
         Ok(Scalar::Record { fields, names: None })
     }
 
-    fn subscripts(&mut self, value: Scalar, root: &Expr, chain: &[Step], scope: &Scope<'_>) -> Result<Scalar> {
+    pub(super) fn subscripts(&mut self, value: Scalar, pos: Pos, chain: &[Step], scope: &Scope<'_>) -> Result<Scalar> {
         if value.data_type().same_type(DataType::JSONB) {
             return self.members(value, chain, scope);
         }
@@ -225,7 +225,7 @@ impl Binder<'_> {
         let Some(element) = data_type.element() else {
             let name = data_type.name(&self.context.eval);
             let message = format!("cannot subscript type {name} because it does not support subscripting");
-            return Err(self.place(SqlError::new(SqlState::DATATYPE_MISMATCH, message), root.start()));
+            return Err(self.place(SqlError::new(SqlState::DATATYPE_MISMATCH, message), pos));
         };
         if is_slice(chain) {
             return self.slice(value, chain, scope);
@@ -306,47 +306,6 @@ impl Binder<'_> {
         Ok(bounds)
     }
 
-    /// `SET a[1] = value`: the whole new value of the column.
-    pub(super) fn assign_part(
-        &mut self,
-        current: Scalar,
-        chain: &[Step],
-        value: Scalar,
-        scope: &Scope<'_>,
-    ) -> Result<Scalar> {
-        let whole = current.data_type();
-        if whole.is_domain() {
-            // The rules of the domain hold for the value with all its parts.
-            let current = self.coerce(beneath_domain(current), whole.beneath(), Context::Explicit)?;
-            let assigned = self.assign_part(current, chain, value, scope)?;
-            return self.coerce(assigned, whole, Context::Assignment);
-        }
-        let data_type = whole;
-        if data_type.same_type(DataType::JSONB) {
-            let path = self.json_path(chain, scope)?;
-            let from = value.data_type();
-            let to_jsonb = |binder: &mut Self, scalar| binder.try_coerce(scalar, DataType::JSONB, Context::Assignment);
-            let value = to_jsonb(self, value)?.ok_or_else(|| mistaken(DataType::JSONB, from, &self.context.eval))?;
-            let function = crate::functions::assign::member_assignment();
-            return Ok(Scalar::Call { function, args: vec![current, path, value], data_type });
-        }
-        if data_type.element().is_none() {
-            let message = format!(
-                "cannot subscript type {} because it does not support subscripting",
-                data_type.name(&self.context.eval)
-            );
-            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
-        }
-        let (wanted, from) = (part_type(data_type, chain), value.data_type());
-        let slice = is_slice(chain);
-        let bound = self
-            .try_coerce(value, wanted, Context::Assignment)?
-            .ok_or_else(|| mistaken(wanted, from, &self.context.eval))?;
-        let mut args = vec![current, bound];
-        args.extend(self.bounds(chain, scope)?);
-        Ok(Scalar::Call { function: crate::functions::assign::array_assignment(slice), args, data_type })
-    }
-
     /// A relation's row written as `relation.*`.
     pub(super) fn starred_row(&mut self, parts: &[Ident], scope: &Scope<'_>) -> Result<Scalar> {
         let row = row_of(starred_item(parts, scope)?);
@@ -369,13 +328,7 @@ pub(super) fn field_at(row: Scalar, at: usize, data_type: DataType) -> Scalar {
     match row {
         Scalar::Record { mut fields, .. } => fields.swap_remove(at),
         // A row of an outer join: where there is none, its columns are NULL.
-        Scalar::Case { otherwise: Some(otherwise), branches, .. }
-            if matches!(*otherwise, Scalar::Record { .. })
-                && matches!(
-                    branches.as_slice(),
-                    [(Scalar::IsNull { .. }, Scalar::Literal { value: Datum::Null, .. })]
-                ) =>
-        {
+        Scalar::Case { otherwise: Some(otherwise), .. } if matches!(&*otherwise, Scalar::Record { names: Some(names), .. } if names.is_optional) => {
             field_at(*otherwise, at, data_type)
         }
         row => {
@@ -417,23 +370,8 @@ pub(super) fn is_subscript(step: &Step) -> bool {
     matches!(step, Step::Index(_) | Step::Slice(..))
 }
 
-fn is_slice(chain: &[Step]) -> bool {
+pub(super) fn is_slice(chain: &[Step]) -> bool {
     chain.iter().any(|access| matches!(access, Step::Slice(..)))
-}
-
-/// The type of a part of a column that these subscripts name.
-pub(super) fn part_type(column: DataType, chain: &[Step]) -> DataType {
-    if is_slice(chain) { column } else { column.element().unwrap_or(column) }
-}
-
-fn mistaken(wanted: DataType, given: DataType, eval: &EvalContext) -> SqlError {
-    let message = format!(
-        "subscripted assignment to \"{}\" requires type {} but expression is of type {}",
-        wanted.name(eval),
-        wanted.name(eval),
-        given.name(eval)
-    );
-    SqlError::new(SqlState::DATATYPE_MISMATCH, message).with_hint("You will need to rewrite or cast the expression.")
 }
 
 /// Whether it is a `ROW(…)`, which compares column by column, and not a row that came from somewhere.

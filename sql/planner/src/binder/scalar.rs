@@ -154,7 +154,7 @@ impl Scalar {
             | Scalar::ArrayLiteral { data_type, .. }
             | Scalar::Subscript { data_type, .. } => *data_type,
             Scalar::Cast { to, .. } => *to,
-            Scalar::Record { .. } => DataType::RECORD,
+            Scalar::Record { names, .. } => names.as_ref().map_or(DataType::RECORD, |names| names.data_type),
             Scalar::Subquery(subquery) => subquery.data_type,
             Scalar::And(_)
             | Scalar::Or(_)

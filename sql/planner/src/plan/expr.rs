@@ -108,23 +108,29 @@ pub enum Expr {
     Subquery(Box<Subquery>),
 }
 
-/// What the columns of a row as a value are called; `ROW(…)` has none.
+/// The type and the fields of a row as a value; `ROW(…)` has none.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RowNames {
-    /// The table whose row it is.
-    pub relation: Option<u32>,
-    /// Names in order.
-    pub columns: Vec<String>,
+    /// A named row type, or `record`.
+    pub data_type: DataType,
+    /// Its fields.
+    pub row_type: Arc<RowType>,
+    /// Whether it is the row of an outer join's side, whose fields are all NULL where it is.
+    pub is_optional: bool,
+}
+
+impl RowNames {
+    /// Those of a row that is always there.
+    pub fn new(data_type: DataType, row_type: Arc<RowType>) -> Arc<Self> {
+        Arc::new(Self { data_type, row_type, is_optional: false })
+    }
 }
 
 /// The type of a row of these fields.
-pub fn row_type(fields: &[Expr], names: Option<&RowNames>) -> RowType {
-    let types = fields.iter().map(Expr::data_type);
+pub fn row_type(fields: &[Expr], names: Option<&RowNames>) -> Arc<RowType> {
     match names {
-        None => RowType::anonymous(types),
-        Some(names) => {
-            RowType { relation: names.relation, columns: names.columns.iter().cloned().zip(types).collect() }
-        }
+        None => Arc::new(RowType::anonymous(fields.iter().map(Expr::data_type))),
+        Some(names) => Arc::clone(&names.row_type),
     }
 }
 

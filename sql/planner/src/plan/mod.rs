@@ -469,7 +469,7 @@ impl Expr {
             | Expr::ArrayLiteral { data_type, .. }
             | Expr::Subscript { data_type, .. } => *data_type,
             Expr::Cast { to, .. } => *to,
-            Expr::Record { .. } => DataType::RECORD,
+            Expr::Record { names, .. } => names.as_ref().map_or(DataType::RECORD, |names| names.data_type),
             Expr::Subquery(subquery) => subquery.data_type,
             Expr::And(_)
             | Expr::Or(_)

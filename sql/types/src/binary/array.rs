@@ -23,7 +23,7 @@ pub(super) fn decode(bytes: &[u8], data_type: DataType, context: &EvalContext) -
     }
     next()?;
     let oid = next()? as u32;
-    if oid != element.oid() {
+    if !is_acceptable(oid, element) {
         let message = format!("binary data has array element type {oid} instead of expected {}", element.oid());
         return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
     }
@@ -69,7 +69,7 @@ pub(super) fn encode(array: &Array, element: DataType, context: &EvalContext, ou
     let mut put = |value: i32| out.extend_from_slice(&value.to_be_bytes());
     put(array.dimensions.len() as i32);
     put(array.elements.iter().any(Datum::is_null).into());
-    put(element.oid() as i32);
+    put(element.declared_oid() as i32);
     for (length, lower) in &array.dimensions {
         put(*length as i32);
         put(*lower);
@@ -91,7 +91,51 @@ fn encode_item(item: &Datum, data_type: DataType, context: &EvalContext, out: &m
 pub(super) fn encode_record(record: &Record, context: &EvalContext, out: &mut Vec<u8>) {
     out.extend_from_slice(&(record.values.len() as i32).to_be_bytes());
     for (item, data_type) in record.fields() {
-        out.extend_from_slice(&data_type.oid().to_be_bytes());
+        out.extend_from_slice(&data_type.declared_oid().to_be_bytes());
         encode_item(item, data_type, context, out);
     }
+}
+
+/// Whether a client may send this OID for an element or a field. Those of user-defined types differ between databases, and so
+/// are not compared.
+fn is_acceptable(oid: u32, expected: DataType) -> bool {
+    oid == expected.oid() || expected.custom != 0 && DataType::from_oid(oid).is_none()
+}
+
+/// Reads a value of a named row type. Its fields must obey their domains.
+pub(super) fn decode_record(mut rest: &[u8], data_type: DataType, context: &EvalContext) -> Result<Datum> {
+    let next = |rest: &mut &[u8]| -> Result<i32> {
+        let (head, after) = rest.split_first_chunk().ok_or_else(|| malformed(data_type))?;
+        *rest = after;
+        Ok(i32::from_be_bytes(*head))
+    };
+    crate::stack::check()?;
+    let row_type = context.row_type(data_type)?;
+    let (count, expected) = (next(&mut rest)?, row_type.columns.len());
+    if usize::try_from(count) != Ok(expected) {
+        let message = format!("wrong number of columns: {count}, expected {expected}");
+        return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
+    }
+    let mut values = Vec::with_capacity(expected);
+    for (number, (_, field_type)) in (1..).zip(&row_type.columns) {
+        let oid = next(&mut rest)? as u32;
+        if !is_acceptable(oid, *field_type) {
+            let expected = field_type.declared_oid();
+            let message =
+                format!("binary data has type {oid} instead of expected {expected} in record column {number}");
+            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
+        }
+        let value = match next(&mut rest)? {
+            -1 => Datum::Null,
+            length => {
+                let split = usize::try_from(length).ok().and_then(|length| rest.split_at_checked(length));
+                let (bytes, after) = split.ok_or_else(|| malformed(data_type))?;
+                rest = after;
+                super::decode(bytes, *field_type, context)?
+            }
+        };
+        context.check_domain(&value, *field_type)?;
+        values.push(value);
+    }
+    if rest.is_empty() { Ok(Record::datum(&row_type, values)) } else { Err(malformed(data_type)) }
 }

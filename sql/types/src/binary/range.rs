@@ -26,9 +26,9 @@ fn take<'a>(rest: &mut &'a [u8], data_type: DataType) -> Result<&'a [u8]> {
 }
 
 pub(super) fn decode(bytes: &[u8], data_type: DataType, context: &EvalContext) -> Result<Datum> {
-    let subtype = data_type.base.range_subtype().ok_or_else(|| malformed(data_type))?;
+    let subtype = context.range_subtype(data_type)?;
     let mut spans = Vec::new();
-    if data_type.base.range_of_multirange().is_some() {
+    if data_type.base.is_multirange() {
         let (count, mut rest) = bytes.split_first_chunk::<4>().ok_or_else(|| malformed(data_type))?;
         for _ in 0..u32::from_be_bytes(*count) {
             spans.extend(decode_span(take(&mut rest, data_type)?, data_type, subtype, context)?);
@@ -49,10 +49,11 @@ fn decode_span(bytes: &[u8], data_type: DataType, subtype: DataType, context: &E
             return Ok(Bound::Unbounded);
         }
         let value = super::decode(take(&mut rest, data_type)?, subtype, context)?;
+        context.check_domain(&value, subtype)?;
         Ok(if flags & included != 0 { Bound::Included(value) } else { Bound::Excluded(value) })
     };
     let lower = bound(LOWER_UNBOUNDED, LOWER_INCLUDED)?;
-    Span::new(lower, bound(UPPER_UNBOUNDED, UPPER_INCLUDED)?)
+    Span::of_type(data_type.base, lower, bound(UPPER_UNBOUNDED, UPPER_INCLUDED)?)
 }
 
 /// Appends what `write` does, with its length before it.
@@ -65,7 +66,7 @@ fn put(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
 }
 
 pub(super) fn encode(ranges: &Ranges, data_type: DataType, context: &EvalContext, out: &mut Vec<u8>) {
-    if data_type.base.range_of_multirange().is_some() {
+    if data_type.base.is_multirange() {
         out.extend_from_slice(&(ranges.spans.len() as u32).to_be_bytes());
         for span in &ranges.spans {
             put(out, |out| encode_span(span, ranges.subtype, context, out));

@@ -41,6 +41,9 @@ fn convert(value: &Datum, from: DataType, to: DataType, explicit: bool, context:
     if from.array || to.array || from.base == B::Unknown {
         return through_text(value, from, to, context);
     }
+    if let (Datum::Record(record), B::Record) = (value, to.base) {
+        return if to.custom == 0 { Ok(value.clone()) } else { super::record::convert(record, to, explicit, context) };
+    }
     if let Some(cast) = crate::extension::Cast::find(from.base, to.base) {
         return (cast.convert)(value);
     }

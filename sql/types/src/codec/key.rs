@@ -30,6 +30,7 @@ pub fn key_is_exact(data_type: DataType) -> bool {
     use BaseType::*;
     match data_type.base {
         Numeric | Float4 | Float8 | Interval | Jsonb | Citext | NumRange | NumMultirange => false,
+        Record | Range | Multirange => false,
         Bpchar => data_type.modifier >= 0,
         base => base.extension().is_none_or(|of| of.order.key_is_exact),
     }
@@ -97,11 +98,13 @@ fn put(value: &Datum, data_type: DataType, out: &mut Vec<u8>) -> Result<()> {
             key::put_bytes(out, value.bytes());
             key::put_u32(out, value.len());
         }
+        (B::Record, Datum::Record(record)) => return super::record_key::put_record(record, out),
+        (B::Range | B::Multirange, Datum::Range(ranges)) => return super::record_key::put_ranges(ranges, out),
         (base, Datum::Range(ranges)) if base.range_subtype().is_some() => return super::range::put_key(ranges, out),
         (_, Datum::Oid(value)) if super::column_width(data_type) == storage::row::ColumnWidth::Fixed(4) => {
             key::put_u32(out, *value);
         }
-        (B::Json | B::Xid | B::PgNodeTree | B::Refcursor | B::Record, _) => {
+        (B::Json | B::Xid | B::PgNodeTree | B::Refcursor, _) => {
             let message = format!(
                 "data type {} has no default operator class for access method \"btree\"",
                 data_type.builtin_name()
@@ -249,6 +252,8 @@ fn take(reader: &mut KeyReader<'_>, data_type: DataType) -> Result<Datum> {
         B::Uuid => Datum::Uuid(Arc::new(reader.take_array().map_err(malformed)?)),
         B::Jsonb | B::Hstore => Datum::Jsonb(Arc::new(take_json(reader, 0)?)),
         B::PgLsn => Datum::PgLsn(reader.take_u64().map_err(malformed)?),
+        B::Record => return super::record_key::take_record(reader),
+        B::Range | B::Multirange => return super::record_key::take_ranges(reader),
         B::Enum => Datum::Enum(reader.take_u64().map_err(malformed)?),
         B::Timetz => {
             let (utc_us, west) = (reader.take_i64().map_err(malformed)?, reader.take_i32().map_err(malformed)?);

@@ -4,7 +4,9 @@
 
 mod key;
 mod range;
+mod record_key;
 mod row;
+mod shape;
 #[cfg(test)]
 mod tests;
 
@@ -12,6 +14,7 @@ pub use key::put_json;
 pub use key::{decode_key, encode_key, key_is_exact, skip_key};
 pub use range::decode_row as decode_ranges;
 pub use row::{column_width, decode_value, encode_value};
+pub use shape::{Shape, ShapedField, decode_shaped, encode_shaped};
 
 use super::{DataType, Datum};
 use crate::error::{SqlError, SqlState};

@@ -9,6 +9,7 @@
 //! enum        the label's position, u64
 //! timetz      microseconds i64, seconds west i32 · macaddr 6 bytes, macaddr8 8 · money: cents i64 · inet, cidr: as on the wire · bit, varbit: bits u32, bytes
 //! ranges      see codec::range
+//! composite   see codec::shape
 //! array       dimensions u8, (length u32, lower bound i32)*, then per element its length u32 (u32::MAX is NULL)
 //!             and its bytes
 //! ```
@@ -88,32 +89,44 @@ pub fn encode_value(value: &Datum, out: &mut Vec<u8>) {
             out.extend_from_slice(value.bytes());
         }
         Datum::Range(ranges) => super::range::encode_row(ranges, out),
-        Datum::Array(array) => encode_array(array, out),
-        Datum::Record(record) => encode_elements(&record.values, out),
+        Datum::Array(array) => encode_array(array, out, encode_value),
+        Datum::Record(record) => record.values.iter().for_each(|field| encode_item(field, out, encode_value)),
     }
 }
 
-fn encode_array(array: &Array, out: &mut Vec<u8>) {
+pub(super) fn encode_array(array: &Array, out: &mut Vec<u8>, encode: impl Fn(&Datum, &mut Vec<u8>)) {
     out.push(array.dimensions.len() as u8);
     for (length, lower) in &array.dimensions {
         out.extend_from_slice(&length.to_le_bytes());
         out.extend_from_slice(&lower.to_le_bytes());
     }
-    encode_elements(&array.elements, out);
+    array.elements.iter().for_each(|element| encode_item(element, out, &encode));
 }
 
-fn encode_elements(elements: &[Datum], out: &mut Vec<u8>) {
-    for element in elements {
-        if element.is_null() {
-            out.extend_from_slice(&NULL_ELEMENT.to_le_bytes());
-            continue;
-        }
-        let at = out.len();
-        out.extend_from_slice(&[0; 4]);
-        encode_value(element, out);
-        let length = (out.len() - at - 4) as u32;
-        out[at..at + 4].copy_from_slice(&length.to_le_bytes());
+/// Appends an element or a field with its length.
+pub(super) fn encode_item(item: &Datum, out: &mut Vec<u8>, encode: impl FnOnce(&Datum, &mut Vec<u8>)) {
+    if item.is_null() {
+        return out.extend_from_slice(&NULL_ELEMENT.to_le_bytes());
     }
+    let at = out.len();
+    out.extend_from_slice(&[0; 4]);
+    encode(item, out);
+    let length = (out.len() - at - 4) as u32;
+    out[at..at + 4].copy_from_slice(&length.to_le_bytes());
+}
+
+/// Takes what [`encode_item`] wrote; `None` is NULL.
+pub(super) fn take_item<'a>(rest: &mut &'a [u8]) -> Result<Option<&'a [u8]>> {
+    let short = || corrupted("array or row ends early");
+    let (length, after) = rest.split_first_chunk::<4>().ok_or_else(short)?;
+    *rest = after;
+    let length = u32::from_le_bytes(*length);
+    if length == NULL_ELEMENT {
+        return Ok(None);
+    }
+    let (item, after) = rest.split_at_checked(length as usize).ok_or_else(short)?;
+    *rest = after;
+    Ok(Some(item))
 }
 
 fn encode_numeric(value: &Numeric, out: &mut Vec<u8>) {
@@ -174,7 +187,8 @@ fn decode_numeric(bytes: &[u8]) -> Option<Numeric> {
 pub fn decode_value(data_type: DataType, bytes: &[u8]) -> Result<Datum> {
     if data_type.array || matches!(data_type.base, BaseType::OidVector | BaseType::Int2Vector) {
         let element = data_type.element().unwrap_or(data_type);
-        return decode_array(element, bytes).map(|array| Datum::Array(Arc::new(array)));
+        return decode_array(element, bytes, |bytes| decode_value(element, bytes))
+            .map(|array| Datum::Array(Arc::new(array)));
     }
     match data_type.base {
         BaseType::Bool => match bytes {
@@ -255,7 +269,7 @@ fn text(bytes: &[u8]) -> Result<&str> {
     std::str::from_utf8(bytes).map_err(corrupted)
 }
 
-fn decode_array(element: DataType, bytes: &[u8]) -> Result<Array> {
+pub(super) fn decode_array(element: DataType, bytes: &[u8], decode: impl Fn(&[u8]) -> Result<Datum>) -> Result<Array> {
     let short = || corrupted("array ends early");
     let (count, mut rest) = bytes.split_first().ok_or_else(short)?;
     if *count > MAX_DIMENSIONS {
@@ -276,16 +290,7 @@ fn decode_array(element: DataType, bytes: &[u8]) -> Result<Array> {
     }
     let mut elements = Vec::with_capacity(total as usize);
     for _ in 0..total {
-        let (length, after) = rest.split_first_chunk::<4>().ok_or_else(short)?;
-        rest = after;
-        elements.push(match u32::from_le_bytes(*length) {
-            NULL_ELEMENT => Datum::Null,
-            length => {
-                let (value, after) = rest.split_at_checked(length as usize).ok_or_else(short)?;
-                rest = after;
-                decode_value(element, value)?
-            }
-        });
+        elements.push(take_item(&mut rest)?.map_or(Ok(Datum::Null), &decode)?);
     }
     match rest {
         [] => Ok(Array { element, dimensions, elements }),

@@ -23,7 +23,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
 ];
 
 fn labels(context: &EvalContext, data_type: T) -> impl Iterator<Item = Datum> {
-    let labels = context.types().map_or(&[][..], |catalog| catalog.enum_labels(data_type.custom));
+    let labels = context.types().map_or(&[][..], |catalog| catalog.enum_labels(data_type.base_oid()));
     labels.iter().map(|label| Datum::Enum(label.position))
 }
 

@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use super::define::{scalar, typed};
 use super::{FunctionRef, ScalarFunction, TableFunction};
-use crate::types::{BaseType, DataType as T, Datum};
+use crate::error::{SqlError, SqlState};
+use crate::types::{BaseType, DataType as T, Datum, Record};
 
 const ANY: T = T::new(BaseType::Any);
 
 /// `(row).column`: the row, and the column's position.
 static FIELD: ScalarFunction = scalar("column of", &[T::RECORD, T::INT4], ANY, |_, args| match args {
-    [Datum::Record(record), Datum::Int4(at)] => Ok(record.values[*at as usize].clone()),
+    [Datum::Record(record), Datum::Int4(at)] => record.values.get(*at as usize).cloned().ok_or_else(stale_row),
     _ => Err(super::define::unexpected(&args[0])),
 });
 
@@ -19,7 +20,30 @@ pub fn field_function() -> FunctionRef {
     FunctionRef::builtin(&FIELD)
 }
 
-/// A value as one of a domain, whose OID is the second argument: 23502 or 23514 when the domain's rules forbid it.
+fn stale_row() -> SqlError {
+    SqlError::new(SqlState::DATATYPE_MISMATCH, "a row has fewer fields than its type")
+}
+
+/// `SET row.field = value`: the row, which may be NULL, the field's position, and its new value.
+static WITH_FIELD: ScalarFunction = typed("with field", &[T::RECORD, T::INT4, ANY], ANY, |context, args, types| {
+    let mut record = match &args[0] {
+        Datum::Record(record) => Record::clone(record),
+        _ => {
+            let row_type = context.row_type(types[0])?;
+            Record { values: vec![Datum::Null; row_type.columns.len()], row_type }
+        }
+    };
+    *record.values.get_mut(super::define::int4(&args[1])? as usize).ok_or_else(stale_row)? = args[2].clone();
+    Ok(Datum::Record(Arc::new(record)))
+})
+.nullable();
+
+/// The function of an assignment to a field; no call by name reaches it.
+pub fn field_assignment() -> FunctionRef {
+    FunctionRef::builtin(&WITH_FIELD)
+}
+
+/// A value as one of a domain or an array of one, whose OID is the second argument: 23502 or 23514 when the domain's rules forbid it.
 static DOMAIN_VALUE: ScalarFunction = scalar("value of domain", &[ANY, T::OID], ANY, |context, args| {
     let oid = args[1].as_i64().and_then(|oid| u32::try_from(oid).ok()).unwrap_or_default();
     context.session.check_domain(&args[0], oid, context)?;

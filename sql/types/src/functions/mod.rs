@@ -60,7 +60,7 @@ pub use administration::{NAME_CHARACTER, ROW_POSITION};
 pub use intrinsic::{Comparison, Intrinsic};
 pub use json_member::member_function;
 pub use jsonpath::path_pattern;
-pub use misc::{domain_function, field_function};
+pub use misc::{domain_function, field_assignment, field_function};
 pub use operators::comparison::comparisons;
 pub use operators::datetime::{add_intervals, date_to_timestamp, scale_interval};
 pub use operators::other::{concatenate_arrays, with_element};
@@ -141,7 +141,7 @@ pub trait SessionFunctions: Send + Sync {
     fn types_catalog(&self) -> Option<Arc<dyn TypeLookup>> {
         None
     }
-    /// Tests a value against the constraints of a domain: 23502, 23514.
+    /// Tests a value against the constraints of a domain, or of the elements of an array type: 23502, 23514.
     fn check_domain(&self, _value: &Datum, _domain: u32, _context: &EvalContext) -> Result<()> {
         Err(crate::error::SqlError::unsupported("checking a domain without a session"))
     }

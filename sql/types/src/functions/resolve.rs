@@ -230,7 +230,10 @@ impl<F: Overload> Candidate<'_, F> {
 
     fn resolved(self, given: &[DataType]) -> Resolved<F> {
         // An argument that already has the wanted type keeps its modifier; the rules of a domain are not asked for.
-        let kept = |want: DataType, given: DataType| if want.same_type(given) { given.beneath() } else { want };
+        let kept = |want: DataType, given: DataType| {
+            let is_row = want.is_pseudo_record() && given.base == want.base && given.array == want.array;
+            if is_row || want.same_type(given) { given.beneath() } else { want }
+        };
         let args = self.wants.iter().zip(given).map(|(want, given)| kept(*want, *given));
         Resolved { function: self.function.clone(), args: args.collect(), result: self.result }
     }

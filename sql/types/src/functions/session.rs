@@ -2,7 +2,7 @@
 
 use super::define::{array, scalar, session};
 use super::{ScalarFunction, SessionFunction as F, TableFunction};
-use crate::types::text::{format_type_oid, row_type_name, type_of_oid};
+use crate::types::text::{format_type_oid, type_of_oid};
 use crate::types::{BaseType, DataType as T, Datum};
 
 const NAMES: T = T::array_of(BaseType::Name);
@@ -127,7 +127,6 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
             // Without a typmod at all the SQL name is meant.
             Ok(Datum::text(match (args[1].as_i64(), type_of_oid(*oid, context)) {
                 (None, Some(data_type)) => data_type.name(context),
-                (_, None) if row_type_name(*oid, context).is_some() => row_type_name(*oid, context).unwrap_or_default(),
                 (modifier, _) => format_type_oid(*oid, modifier.map_or(-1, |modifier| modifier as i32), context),
             }))
         }

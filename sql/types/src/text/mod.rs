@@ -6,6 +6,7 @@ pub mod keywords;
 mod names;
 mod numbers;
 mod range;
+mod record;
 #[cfg(test)]
 mod tests;
 
@@ -19,7 +20,7 @@ use crate::functions::EvalContext;
 pub use array::{format_array, format_record, parse_array};
 pub use bytea::{format_hex, parse_bytea};
 pub(crate) use bytea::{parse_escape, parse_hex, put_hex};
-pub use names::{format_type_oid, quote_identifier, row_type_name, split_qualified_name, type_by_name, type_of_oid};
+pub use names::{format_type_oid, quote_identifier, split_qualified_name, type_by_name, type_of_oid};
 pub use numbers::{format_float4, format_float8, parse_float4, parse_float8, parse_integer};
 
 /// Longest name, in bytes.
@@ -91,10 +92,11 @@ fn parse_bare(text: &str, data_type: DataType, context: &EvalContext) -> Result<
         Bit | Varbit => Datum::Bits(Arc::new(BitString::parse(text)?)),
         Enum => custom::parse_label(text, data_type, context)?,
         Int4Range | Int8Range | NumRange | DateRange | TsRange | TstzRange | Int4Multirange | Int8Multirange
-        | NumMultirange | DateMultirange | TsMultirange | TstzMultirange => {
+        | NumMultirange | DateMultirange | TsMultirange | TstzMultirange | Range | Multirange => {
             range::parse_ranges(text, data_type, context)?
         }
         Void => Datum::Null,
+        Record if data_type.custom != 0 => record::parse_record(text, data_type, context)?,
         Record => return Err(SqlError::unsupported("input of anonymous composite types")),
         base if let Some(of) = base.extension() => of.datum((of.input)(text, context)?),
         // Pseudo-types.
@@ -205,7 +207,7 @@ pub fn format(value: &Datum, data_type: DataType, context: &EvalContext, out: &m
         Datum::Extension(value) => (value.of.output)(&value.bytes, context, out),
         Datum::Money(cents) => money::format(*cents, out),
         Datum::Bits(value) => value.format(out),
-        Datum::Enum(position) => out.push_str(&custom::label(*position, data_type.custom, context)),
+        Datum::Enum(position) => out.push_str(&custom::label(*position, data_type.base_oid(), context)),
         Datum::Range(ranges) => range::format_ranges(ranges, data_type, context, out)?,
         Datum::Array(array)
             if matches!(data_type.base, BaseType::OidVector | BaseType::Int2Vector) && !data_type.array =>

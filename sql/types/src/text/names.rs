@@ -76,9 +76,7 @@ pub(super) fn format_object(oid: u32, base: BaseType, context: &EvalContext, out
     let name = match base {
         _ if oid == 0 && base != BaseType::Oid && base != BaseType::Xid => Some("-".into()),
         BaseType::Regclass => context.session.relation_name(oid),
-        BaseType::Regtype => {
-            type_of_oid(oid, context).map(|found| found.name(context)).or_else(|| row_type_name(oid, context))
-        }
+        BaseType::Regtype => type_of_oid(oid, context).map(|found| found.name(context)),
         BaseType::Regproc => context.types().and_then(|catalog| catalog.function_name(oid)),
         BaseType::Regprocedure => context.types().and_then(|catalog| catalog.function_signature(oid)),
         BaseType::Regnamespace | BaseType::Regrole => context.session.object_name(base, oid),
@@ -90,13 +88,6 @@ pub(super) fn format_object(oid: u32, base: BaseType, context: &EvalContext, out
             let _ = write!(out, "{oid}");
         }
     }
-}
-
-/// The type of a relation's rows is called as the relation is.
-pub fn row_type_name(oid: u32, context: &EvalContext) -> Option<String> {
-    let (relation, array) = crate::types::relation_of_type(oid)?;
-    let name = context.session.relation_name(relation)?;
-    Some(if array { format!("{name}[]") } else { name })
 }
 
 /// The type of a name, built in or made by users. 42704 when there is none.

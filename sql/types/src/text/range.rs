@@ -7,12 +7,13 @@ use super::{format, parse};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
 use crate::types::range::{Ranges, Span};
-use crate::types::{DataType, Datum};
+use crate::types::{BaseType, DataType, Datum};
 
 struct Reader<'a> {
     text: &'a str,
     rest: &'a str,
     several: bool,
+    base: BaseType,
     subtype: DataType,
     context: &'a EvalContext,
 }
@@ -23,9 +24,9 @@ fn is_blank(character: char) -> bool {
 
 /// Reads a value of a range type or multirange type.
 pub(super) fn parse_ranges(text: &str, data_type: DataType, context: &EvalContext) -> Result<Datum> {
-    let subtype = data_type.base.range_subtype().unwrap_or(data_type);
-    let several = data_type.base.range_of_multirange().is_some();
-    let mut reader = Reader { text, rest: text, several, subtype, context };
+    let subtype = context.range_subtype(data_type)?;
+    let several = data_type.base.is_multirange();
+    let mut reader = Reader { text, rest: text, several, base: data_type.base, subtype, context };
     reader.skip_blanks();
     let mut spans = Vec::new();
     if several {
@@ -98,13 +99,12 @@ impl Reader<'_> {
             return Err(self.malformed("Too many commas."));
         }
         let bound = |text: Option<String>, included: bool| {
-            Ok(match text {
-                None => Bound::Unbounded,
-                Some(text) if included => Bound::Included(parse(&text, self.subtype, self.context)?),
-                Some(text) => Bound::Excluded(parse(&text, self.subtype, self.context)?),
-            })
+            let Some(text) = text else { return Ok(Bound::Unbounded) };
+            let value = parse(&text, self.subtype, self.context)?;
+            self.context.check_domain(&value, self.subtype)?;
+            Ok(if included { Bound::Included(value) } else { Bound::Excluded(value) })
         };
-        Span::new(bound(lower, from)?, bound(upper, to)?)
+        Span::of_type(self.base, bound(lower, from)?, bound(upper, to)?)
     }
 
     /// The text of a bound up to the comma or bracket behind it; `None` if there is nothing.
@@ -139,7 +139,7 @@ pub(super) fn format_ranges(
     context: &EvalContext,
     out: &mut String,
 ) -> Result<()> {
-    let several = data_type.base.range_of_multirange().is_some();
+    let several = data_type.base.is_multirange();
     if several {
         out.push('{');
     } else if ranges.spans.is_empty() {
@@ -167,7 +167,7 @@ fn put_bound(bound: &Bound<Datum>, subtype: DataType, context: &EvalContext, out
     format(value, subtype, context, out)?;
     let special =
         |character: char| matches!(character, '"' | '\\' | '(' | ')' | '[' | ']' | ',') || is_blank(character);
-    if out[start..].chars().any(special) {
+    if out.len() == start || out[start..].chars().any(special) {
         let text = out.split_off(start).replace('\\', "\\\\").replace('"', "\"\"");
         out.push('"');
         out.push_str(&text);

@@ -19,7 +19,7 @@ use crate::binder::output_names::output_name;
 use crate::binder::scalar::{ColumnId, Scalar};
 use crate::binder::select;
 use crate::catalog::stored::{Dependency, UniqueNames, entries, identity};
-use crate::catalog::{Oid, Privilege, Relation};
+use crate::catalog::{FIRST_USER_OID, Oid, Privilege, Relation};
 use crate::error::{Result, SqlError};
 use crate::functions::{DateOrder, EvalContext};
 use crate::types::{DataType, Datum};
@@ -283,7 +283,7 @@ impl Binder<'_> {
         };
         let catalog = &self.context.catalog;
         let entry = recorder.entries.entry(number).or_default();
-        let mut relation = recorder.populated.take().and_then(|oid| catalog.relation_by_oid(oid));
+        let mut object = recorder.populated.take();
         if let FromItem::Relation { relation: ast::RelationRef { name, .. }, .. } = written
             && !matches!(rel, Rel::Cte { .. })
         {
@@ -295,13 +295,11 @@ impl Binder<'_> {
                 Relation::System(view) => QualifiedName::new(Some(view.schema), view.name),
                 other => identity::relation(other.oid()),
             });
-            relation = Some(found);
+            object = Some(found.oid());
         }
-        let identities: Option<(Oid, Vec<usize>)> = match &relation {
-            Some(Relation::Table(table)) => Some((table.oid, table.live_columns().map(|(at, _)| at).collect())),
-            Some(Relation::View(view)) => Some((view.oid, (0..view.columns.len()).collect())),
-            _ => None,
-        };
+        let identities: Option<(Oid, Vec<usize>)> = object
+            .filter(|oid| *oid >= FIRST_USER_OID)
+            .and_then(|oid| Some((oid, catalog.attributes(oid)?.into_iter().map(|(at, ..)| at).collect())));
         entry.has_identities = identities.is_some();
         item.entry = Some(EntryId { number, relation: identities.as_ref().map(|(oid, _)| *oid) });
 
@@ -312,7 +310,7 @@ impl Binder<'_> {
         let repeated: HashSet<String> =
             columns.iter().map(|(name, _)| name.clone()).filter(|name| !seen.insert(name.clone())).collect();
         entry.columns.clear();
-        let is_scan = entry.source.is_some() && matches!(relation, Some(Relation::Table(_)));
+        let is_scan = entry.source.is_some() && object.is_some_and(|oid| catalog.table(oid).is_some());
         for (at, (name, scalar)) in columns.iter_mut().enumerate() {
             let id = match &*scalar {
                 Scalar::Column { id, .. } if is_scan => *id,
@@ -341,10 +339,19 @@ impl Binder<'_> {
         Ok(rel.mapped(copies))
     }
 
-    /// Notes that the function in FROM that is being bound returns the columns of a relation.
+    /// Notes that the function in FROM that is being bound returns the columns of a relation or a composite type.
     pub(in crate::binder) fn record_populated(&mut self, relation: Option<Oid>) {
         if let Some(recorder) = &mut self.recorder {
             recorder.populated = relation;
+        }
+    }
+
+    /// Notes that the fields of a row type are given or read by position.
+    pub(in crate::binder) fn record_attributes_of(&mut self, data_type: DataType) {
+        if let Some(recorder) = &mut self.recorder {
+            recorder
+                .implied
+                .extend(self.context.catalog.objects_in([data_type]).into_iter().map(Dependency::Attributes));
         }
     }
 
@@ -413,17 +420,15 @@ impl Binder<'_> {
 
     /// Notes the fields of `(row).*`, or with `only` the one of `(row).field`.
     pub(in crate::binder) fn record_fields(&mut self, pos: Pos, row: &Scalar, only: Option<&str>) -> Result<()> {
+        let Some(row_type) = self.recorder.is_some().then(|| self.row_type(row)).flatten() else { return Ok(()) };
         let (Some(recorder), Some(number)) = (&mut self.recorder, number(pos)) else { return Ok(()) };
-        let Some(row_type) = self.columns.row_type(row) else { return Ok(()) };
         let catalog = &self.context.catalog;
         // The position among the row's fields, which omit dropped columns, gives that in the relation.
         let stored = |at: usize, name: &str| {
             let position = match row_type.relation {
                 Some(identity::OWN_TABLE) => recorder.own_columns.iter().position(|own| own == name),
-                Some(oid) => {
-                    catalog.table(oid).map_or(Some(at), |table| table.live_columns().nth(at).map(|(at, _)| at))
-                }
-                None => None,
+                Some(oid) if oid >= FIRST_USER_OID => catalog.attributes(oid).and_then(|all| Some(all.get(at)?.0)),
+                _ => None,
             };
             row_type.relation.zip(position).map_or_else(|| plain_name(name), |(oid, at)| Ok(identity::column(oid, at)))
         };

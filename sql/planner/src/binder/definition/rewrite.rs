@@ -162,8 +162,10 @@ impl Rewrite<'_> {
                 self.recorder.definer.upgrades || !varies(data_type) && !others.iter().any(|(of, _)| varies(*of));
             return if is_fixed { Ok(None) } else { Err(unstorable("a constant that is read as several types")) };
         }
-        let operand = if data_type.custom != 0 {
-            let labels = self.context.eval.types().map_or(&[][..], |types| types.enum_labels(data_type.custom));
+        let operand = if data_type.custom != 0 && data_type.base != BaseType::Enum {
+            Literal::String(text::to_string(value, data_type, &self.context.eval.without_session())?).into()
+        } else if data_type.custom != 0 {
+            let labels = self.context.eval.types().map_or(&[][..], |types| types.enum_labels(data_type.base_oid()));
             identity::labels(written, data_type.array, labels)?
         } else if built_in_type(&to).is_err() {
             return Ok(None);
@@ -304,16 +306,12 @@ impl VisitorMut for Rewrite<'_> {
     }
 
     fn type_name(&mut self, name: &mut TypeName) -> Result<()> {
-        let PlanContext { catalog, eval, search_path, .. } = self.context;
-        match data_type_of(name, eval, search_path) {
-            Ok(found) if found.custom != 0 => *name = identity::type_name(found),
-            Ok(_) => {
+        let PlanContext { eval, search_path, .. } = self.context;
+        match data_type_of(name, eval, search_path)? {
+            found if found.custom != 0 => *name = identity::type_name(found),
+            _ => {
                 name.name.qualifiers = vec!["pg_catalog".to_owned()];
                 identity::unqualify(name);
-            }
-            Err(error) => {
-                let relation = catalog.relation(name.name.schema(), &name.name.name, search_path).ok_or(error)?;
-                name.name = identity::relation(relation.oid());
             }
         }
         Ok(())

@@ -1,0 +1,132 @@
+//! Named row types: their fields, the conversion of rows to them, and functions in FROM that return them.
+
+use std::sync::Arc;
+
+use syntax::ast::Alias;
+
+use super::Binder;
+use super::logical::Rel;
+use super::names::Namespace;
+use super::resolve::{self, Context};
+use super::row::field_at;
+use super::scalar::Scalar;
+use crate::catalog::stored::identity;
+use crate::catalog::{Catalog, Oid};
+use crate::error::Result;
+use crate::plan::RowNames;
+use crate::types::cast::{FieldMismatch, cannot_cast_record};
+use crate::types::{BaseType, DataType, RowType};
+
+impl Binder<'_> {
+    /// Makes the plan depend on the relations whose rows are in a type.
+    pub(super) fn depends_on_type(&mut self, data_type: DataType) {
+        let context = self.context;
+        if data_type.base == BaseType::Record
+            && data_type.custom != 0
+            && let Some(catalog) = Catalog::of_types(&context.eval)
+        {
+            for object in catalog.objects_in([data_type]) {
+                if catalog.custom_type(object).is_none() {
+                    self.depends_on(object);
+                }
+            }
+        }
+    }
+
+    /// The fields of a named row type.
+    pub(super) fn fields_of(&mut self, data_type: DataType) -> Result<Arc<RowType>> {
+        self.depends_on_type(data_type);
+        self.context.eval.row_type(data_type)
+    }
+
+    /// The fields of a row, where they are known before it runs.
+    pub(super) fn row_type(&mut self, row: &Scalar) -> Option<Arc<RowType>> {
+        match row.data_type() {
+            data_type if data_type.is_composite() && !matches!(row, Scalar::Record { .. }) => {
+                self.fields_of(data_type).ok()
+            }
+            _ => self.columns.row_type(row),
+        }
+    }
+
+    /// The position of a field, by its name or by its identity in a stored expression.
+    pub(super) fn field_position(&self, row_type: &RowType, name: &str) -> Option<usize> {
+        let of_identity = |(object, position)| Catalog::of_types(&self.context.eval)?.attribute_name(object, position);
+        let name = identity::column_of(name).and_then(of_identity).unwrap_or(name);
+        row_type.columns.iter().position(|(own, _)| own == name)
+    }
+
+    /// The type and the fields of the rows of a view.
+    pub(super) fn names_of_rows(&self, relation: Oid) -> Option<Arc<RowNames>> {
+        let data_type = DataType::row_of(relation);
+        self.context.catalog.row_type(data_type).map(|row_type| RowNames::new(data_type, row_type))
+    }
+
+    /// A row of these fields as one of a named type.
+    pub(super) fn convert_fields(&mut self, fields: Vec<Scalar>, to: DataType, context: Context) -> Result<Scalar> {
+        let (row_type, plan) = (self.fields_of(to)?, self.context);
+        if fields.len() != row_type.columns.len() {
+            return Err(cannot_cast_record(to, FieldMismatch::Count(fields.len(), row_type.columns.len()), &plan.eval));
+        }
+        let mut converted = Vec::with_capacity(fields.len());
+        for (at, (field, (_, wanted))) in fields.into_iter().zip(&row_type.columns).enumerate() {
+            let given = field.data_type();
+            // An implicit conversion would neither apply the modifier nor change the representation.
+            let field = match context != Context::Implicit || resolve::can_cast(given, *wanted, context) {
+                true => self.try_coerce(field, *wanted, context.max(Context::Assignment))?,
+                false => None,
+            };
+            converted.push(
+                field.ok_or_else(|| cannot_cast_record(to, FieldMismatch::Type(at, given, *wanted), &plan.eval))?,
+            );
+        }
+        Ok(Scalar::Record { fields: converted, names: Some(RowNames::new(to.beneath(), row_type)) })
+    }
+
+    /// The entry of FROM for a function's `columns`, of which the last may be its ordinality. A value of a named row type is
+    /// expanded into its fields.
+    pub(super) fn function_entry(
+        &mut self,
+        rel: Rel,
+        mut columns: Vec<(String, Scalar)>,
+        ordinality: bool,
+        visible: String,
+        alias: Option<&Alias>,
+    ) -> Result<(Rel, Namespace)> {
+        let is_single = columns.len() == 1 + usize::from(ordinality);
+        if !is_single || !columns[0].1.data_type().is_composite() {
+            let mut names = self.listed(visible, None, columns, alias)?;
+            names.items[0].is_value = is_single && !ordinality;
+            return Ok((rel, names));
+        }
+        let (_, row) = columns.remove(0);
+        let data_type = row.data_type();
+        let (row_type, mut computed) = (self.fields_of(data_type)?, Vec::new());
+        let mut fields = self.expand_row(&row, &row_type, &mut computed);
+        fields.append(&mut columns);
+        let mut names = self.listed(visible, None, fields, alias)?;
+        if ordinality {
+            self.record_attributes_of(data_type);
+        } else {
+            self.record_populated(row_type.relation);
+            names.items[0].row = Some(RowNames::new(data_type.beneath(), row_type));
+        }
+        Ok((rel.mapped(computed), names))
+    }
+
+    /// A new column for each field of a row. Their definitions are added to `computed`.
+    pub(super) fn expand_row(
+        &mut self,
+        row: &Scalar,
+        row_type: &RowType,
+        computed: &mut Vec<(super::scalar::ColumnId, Scalar)>,
+    ) -> Vec<(String, Scalar)> {
+        let mut columns = Vec::with_capacity(row_type.columns.len());
+        for (at, (name, data_type)) in row_type.columns.iter().enumerate() {
+            let id = self.columns.add(*data_type, name);
+            computed.push((id, field_at(row.clone(), at, *data_type)));
+            columns.push((name.clone(), self.columns.scalar(id)));
+        }
+        columns
+    }
+}

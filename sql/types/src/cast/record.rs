@@ -1,0 +1,50 @@
+//! Conversion of a row to a named row type, field by field.
+
+use super::{CastContext, can_cast, cast};
+use crate::error::{Result, SqlError, SqlState};
+use crate::functions::EvalContext;
+use crate::types::{DataType, Datum, Record};
+
+/// The reason why a row does not fit a row type.
+#[derive(Clone, Copy, Debug)]
+pub enum FieldMismatch {
+    /// It has this many fields, and the type that many.
+    Count(usize, usize),
+    /// The field at a position has this type, which cannot be cast to that one.
+    Type(usize, DataType, DataType),
+}
+
+/// 42846.
+pub fn cannot_cast_record(to: DataType, mismatch: FieldMismatch, context: &EvalContext) -> SqlError {
+    let detail = match mismatch {
+        FieldMismatch::Count(given, wanted) => {
+            format!("Input has too {} columns.", if given < wanted { "few" } else { "many" })
+        }
+        FieldMismatch::Type(at, given, wanted) => {
+            format!("Cannot cast type {} to {} in column {}.", given.name(context), wanted.name(context), at + 1)
+        }
+    };
+    SqlError::new(SqlState::CANNOT_COERCE, format!("cannot cast type record to {}", to.name(context)))
+        .with_detail(detail)
+}
+
+/// The row as one of a named type. Its fields must obey their domains.
+pub(super) fn convert(record: &Record, to: DataType, explicit: bool, context: &EvalContext) -> Result<Datum> {
+    crate::stack::check()?;
+    let row_type = context.row_type(to)?;
+    let (given, wanted) = (record.values.len(), row_type.columns.len());
+    if given != wanted {
+        return Err(cannot_cast_record(to, FieldMismatch::Count(given, wanted), context));
+    }
+    let allowed = if explicit { CastContext::Explicit } else { CastContext::Assignment };
+    let mut values = Vec::with_capacity(wanted);
+    for (at, ((value, from), (_, field_type))) in record.fields().zip(&row_type.columns).enumerate() {
+        if !value.is_null() && !can_cast(from, *field_type, allowed) {
+            return Err(cannot_cast_record(to, FieldMismatch::Type(at, from, *field_type), context));
+        }
+        let value = cast(value, from, *field_type, explicit, context)?;
+        context.check_domain(&value, *field_type)?;
+        values.push(value);
+    }
+    Ok(Record::datum(&row_type, values))
+}
