@@ -59,7 +59,7 @@ impl Binder<'_> {
     /// Whether a conversion is shown. That of a string constant is part of the constant.
     fn is_shown(&self, operand: &Expr, to: DataType) -> bool {
         let Some(from) = self.type_of(operand) else { return false };
-        if to.is_unknown() || to.is_record() || to.is_domain() || resolve::is_polymorphic(to) {
+        if to.is_unknown() || to.is_record() || to.is_pseudo_record() || to.is_domain() || resolve::is_polymorphic(to) {
             return false;
         }
         if from.is_unknown() {

@@ -236,7 +236,7 @@ impl Recorder {
             return Err(unstorable("a whole-row reference to the alias of USING below an outer join"));
         };
         let mut targets = Vec::new();
-        for (field, name) in fields.iter().zip(&names.columns) {
+        for (field, (name, _)) in fields.iter().zip(&names.row_type.columns) {
             targets.push(ast::Target { expr: self.column(field)?, alias: Some(plain_name(name)?) });
         }
         let query = |select| Box::new(ast::Query::new(ast::QueryBody::Select(Box::new(select)), Pos::NONE));
