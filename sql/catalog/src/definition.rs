@@ -22,6 +22,7 @@ pub enum Constraint<'a> {
     /// Of a table, or else of a domain.
     Check(Option<&'a Table>, &'a super::Check),
     ForeignKey(&'a Table, &'a super::ForeignKey),
+    Trigger(Deferral),
 }
 
 impl Catalog {
@@ -47,6 +48,11 @@ impl Catalog {
         }
         if let Some(key) = table.foreign_keys.iter().find(|key| key.oid == oid) {
             return Some(Constraint::ForeignKey(table, key));
+        }
+        if let Some(found) =
+            table.triggers.iter().filter_map(|trigger| trigger.constraint).find(|found| found.oid == oid)
+        {
+            return Some(Constraint::Trigger(found.deferral));
         }
         table.checks.iter().find(|check| check.oid == oid).map(|check| Constraint::Check(Some(table), check))
     }
@@ -156,6 +162,7 @@ impl Deparser<'_> {
                 let columns = column_list(table, index.columns.iter().map(|column| column.column));
                 format!("{kind} ({columns}){}{}", included(table, &index.include), index.deferral.sql())
             }
+            Constraint::Trigger(deferral) => format!("TRIGGER{}", deferral.sql()),
             Constraint::ForeignKey(table, key) => self.foreign_key_definition(table, key),
             Constraint::Check(table, check) => {
                 format!("CHECK ({}){}", self.expression(&check.expression, *table, pretty)?, not_valid(check.not_valid))
@@ -291,7 +298,10 @@ fn constraints_of(table: &Table) -> impl Iterator<Item = (&str, (Oid, Deferral))
     let unique = unique.map(|index| (index.name.as_str(), (index.constraint_oid, index.deferral)));
     let checks = table.checks.iter().map(move |check| at_once(check.name.as_str(), check.oid));
     let keys = table.foreign_keys.iter().map(|key| (key.name.as_str(), (key.oid, key.deferral)));
-    primary.chain(unique).chain(checks).chain(keys)
+    let triggers = table.triggers.iter();
+    let triggers =
+        triggers.filter_map(|trigger| Some((trigger.name.as_str(), (trigger.constraint?.oid, trigger.deferral()))));
+    primary.chain(unique).chain(checks).chain(keys).chain(triggers)
 }
 
 fn not_valid(not_valid: bool) -> &'static str {

@@ -26,6 +26,8 @@ pub enum Dependent {
     Index(Oid, Oid),
     /// A policy, by table and policy.
     Policy(Oid, Oid),
+    /// A trigger, by table or view and trigger.
+    Trigger(Oid, Oid),
     /// The type of an attribute, by composite type and position.
     Attribute(Oid, usize),
     /// The base type or the default of a domain, or the subtype of a range type.
@@ -72,6 +74,16 @@ fn add<'a>(edges: &mut Vec<Edge>, dependent: Dependent, definitions: impl IntoIt
     edges.extend(dependencies.map(|dependency| (dependent, dependency.clone())));
 }
 
+fn add_triggers(edges: &mut Vec<Edge>, relation: Oid, triggers: &[super::Trigger]) {
+    for trigger in triggers {
+        let dependent = Dependent::Trigger(relation, trigger.oid);
+        add(edges, dependent, &trigger.condition);
+        edges.extend(trigger.columns.iter().map(|at| (dependent, Dependency::Column(relation, *at))));
+        let referenced = trigger.constraint.and_then(|constraint| constraint.referenced);
+        edges.extend(referenced.map(|table| (dependent, Dependency::Relation(table))));
+    }
+}
+
 fn of_type(data_type: DataType) -> Option<Dependency> {
     match data_type.custom {
         0 => Dependency::of_type_name(data_type.base.info().name),
@@ -94,6 +106,7 @@ impl Table {
         for check in &self.checks {
             add(&mut edges, Dependent::Check(self.oid, check.oid), [&check.expression]);
         }
+        add_triggers(&mut edges, self.oid, &self.triggers);
         for policy in &self.row_security.policies {
             add(&mut edges, Dependent::Policy(self.oid, policy.oid), policy.definitions());
         }
@@ -115,6 +128,7 @@ impl View {
     pub fn edges(&self) -> Vec<Edge> {
         let mut edges = Vec::new();
         add(&mut edges, Dependent::Query(self.oid), [&self.query]);
+        add_triggers(&mut edges, self.oid, &self.triggers);
         edges
     }
 }

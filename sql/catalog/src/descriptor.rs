@@ -46,6 +46,10 @@ pub struct Table {
     pub foreign_keys: Vec<ForeignKey>,
     /// Row-level security.
     pub row_security: super::RowSecurity,
+    /// Sorted by name.
+    pub triggers: Vec<super::Trigger>,
+    /// The foreign keys, from it or to it, that DISABLE TRIGGER ALL has turned off for its changes.
+    pub disabled_keys: Vec<Oid>,
     /// What ANALYZE found.
     pub statistics: Option<Arc<TableStatistics>>,
     /// Storage parameters as `pg_class.reloptions` shows them (`fillfactor=70`). Kept and shown; pages here
@@ -88,6 +92,8 @@ impl Table {
             checks: Vec::new(),
             foreign_keys: Vec::new(),
             row_security: Default::default(),
+            triggers: Vec::new(),
+            disabled_keys: Vec::new(),
             statistics: None,
             options: Vec::new(),
             privileges: Vec::new(),
@@ -598,6 +604,9 @@ pub struct View {
     /// The defining query.
     pub query: Definition,
     pub privileges: Vec<Grant>,
+    /// Sorted by name.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub triggers: Vec<super::Trigger>,
     /// As `pg_class.reloptions` shows them: `check_option=local`, `security_invoker=true`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub options: Vec<String>,

@@ -6,7 +6,7 @@ use crate::functions::{EvalContext, SessionFunction as F};
 use crate::types::{Datum, encoding};
 
 use super::stored::Deparser;
-use super::{Catalog, Oid, Privilege, TEMPORARY_SCHEMA_PREFIX, class};
+use super::{Catalog, Oid, Privilege, TEMPORARY_SCHEMA_PREFIX, TriggerEvent, class};
 
 /// Calls such a function with arguments of its signature; 0A000 when it is none of them.
 pub fn call(
@@ -49,6 +49,10 @@ pub fn call(
             let pretty = matches!(rest, [Datum::Bool(true)]);
             text(catalog.constraint(*oid).map(|found| deparser.constraint_definition(&found, pretty)).transpose()?)
         }
+        (F::PgGetTriggerdef, [Datum::Oid(oid), rest @ ..]) => {
+            text(deparser.trigger_definition(*oid, matches!(rest, [Datum::Bool(true)]))?)
+        }
+        (F::PgTriggerDepth, []) => Ok(Datum::Int4(context.session.system_information().trigger_depth())),
         (F::PgGetViewdef, [view, rest @ ..]) => {
             let oid = match view {
                 Datum::Text(name) => call.relation(name)?,
@@ -66,7 +70,6 @@ pub fn call(
         }
         (
             F::PgGetRuledef
-            | F::PgGetTriggerdef
             | F::PgGetFunctiondef
             | F::PgGetFunctionSqlbody
             | F::PgGetStatisticsobjdefColumns
@@ -110,11 +113,14 @@ pub fn call(
             };
             Ok(Datum::Bool(catalog.table(oid).is_some_and(|table| catalog.is_subject_to_policies(caller, table))))
         }
-        (F::PgRelationIsUpdatable, [Datum::Oid(oid), _]) => {
+        (F::PgRelationIsUpdatable, [Datum::Oid(oid), with_triggers]) => {
             let writable = call.updatable_columns(*oid);
             // Bits of the commands: UPDATE 4, INSERT 8, DELETE 16.
             let with_columns = |columns: Vec<bool>| if columns.contains(&true) { 28 } else { 16 };
-            Ok(Datum::Int4(writable.map_or(0, with_columns)))
+            let view = catalog.view(*oid).filter(|_| matches!(with_triggers, Datum::Bool(true)));
+            let events = [(TriggerEvent::Update, 4), (TriggerEvent::Insert, 8), (TriggerEvent::Delete, 16)].into_iter();
+            let instead = events.filter(|(event, _)| view.is_some_and(|view| view.has_instead_of(*event)));
+            Ok(Datum::Int4(instead.fold(writable.map_or(0, with_columns), |bits, (_, bit)| bits | bit)))
         }
         (F::PgColumnIsUpdatable, [Datum::Oid(oid), Datum::Int2(number), _]) => {
             let at = usize::try_from(*number).ok().and_then(|number| number.checked_sub(1));
@@ -198,6 +204,7 @@ fn comment_class(name: &str) -> Option<Oid> {
         "pg_namespace" => Some(class::SCHEMA),
         "pg_constraint" => Some(class::CONSTRAINT),
         "pg_policy" => Some(class::POLICY),
+        "pg_trigger" => Some(class::TRIGGER),
         "pg_extension" => Some(class::EXTENSION),
         "pg_type" => Some(class::TYPE),
         "pg_database" => Some(class::DATABASE),

@@ -48,6 +48,7 @@ pub mod stored;
 pub mod system;
 mod temporary;
 pub mod terms;
+mod trigger;
 pub mod updatable;
 mod version;
 
@@ -77,6 +78,7 @@ pub use system::{
     SESSION_VIEWS, Setting, StatementTotals, SystemContext, SystemInformation, SystemView,
 };
 pub use temporary::{OnCommit, TEMPORARY_SCHEMA_PREFIX, TemporaryObjects};
+pub use trigger::{BuiltinTrigger, Firing, Trigger, TriggerConstraint, TriggerEvent, TriggerTiming};
 pub use version::RelationVersion;
 
 /// OIDs of the system catalogs that comments and dependencies refer to.
@@ -91,6 +93,8 @@ pub mod class {
     pub const ROLE: Oid = 1260;
     /// `pg_policy`
     pub const POLICY: Oid = 3256;
+    /// `pg_trigger`
+    pub const TRIGGER: Oid = 2620;
     /// `pg_database`
     pub const DATABASE: Oid = 1262;
     /// `pg_extension`

@@ -262,6 +262,10 @@ struct StoredTable {
     foreign_keys: Vec<ForeignKey>,
     #[serde(default, skip_serializing_if = "super::descriptor::is_default")]
     row_security: super::RowSecurity,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    triggers: Vec<super::Trigger>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    disabled_keys: Vec<Oid>,
     options: Vec<String>,
     privileges: Vec<Grant>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -317,6 +321,8 @@ impl StoredTable {
             checks: table.checks.clone(),
             foreign_keys: table.foreign_keys.clone(),
             row_security: table.row_security.clone(),
+            triggers: table.triggers.clone(),
+            disabled_keys: table.disabled_keys.clone(),
             options: table.options.clone(),
             privileges: table.privileges.clone(),
             materialized: table.materialized.clone(),
@@ -353,6 +359,8 @@ impl StoredTable {
             checks: self.checks,
             foreign_keys: self.foreign_keys,
             row_security: self.row_security,
+            triggers: self.triggers,
+            disabled_keys: self.disabled_keys,
             statistics: None,
             options: self.options,
             privileges: self.privileges,

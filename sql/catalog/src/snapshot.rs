@@ -294,7 +294,7 @@ fn constraints(table: &Table) -> impl Iterator<Item = Oid> {
     let keys = table.primary_key.iter().map(|key| key.constraint_oid);
     let unique = table.indexes.iter().filter(|index| index.constraint).map(|index| index.constraint_oid);
     let others = table.checks.iter().map(|check| check.oid).chain(table.foreign_keys.iter().map(|key| key.oid));
-    keys.chain(unique).chain(others)
+    keys.chain(unique).chain(others).chain(table.triggers.iter().filter_map(|trigger| Some(trigger.constraint?.oid)))
 }
 
 macro_rules! collections {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use syntax::ast::{self, ColumnRef, ExprKind, FromItem, QualifiedName, QueryBody, Target};
 
-use crate::catalog::{Catalog, Oid, Privilege, Relation, Table, View};
+use crate::catalog::{Catalog, Oid, Privilege, Relation, Table, TriggerEvent, View};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::FunctionKind;
 
@@ -88,17 +88,33 @@ pub fn source(select: &ast::Select) -> Result<(&QualifiedName, Option<&ast::Alia
     }
 }
 
-/// The views from a relation down to the table whose rows it shows.
+/// The views from a relation down to the table whose rows it shows, or to a view whose INSTEAD OF trigger takes the write.
 pub fn descend(
+    catalog: &Catalog,
+    search_path: &[String],
+    found: Relation,
+    write: Write,
+) -> Result<(Arc<Table>, Vec<Layer>)> {
+    let event = match write {
+        Write::Insert => TriggerEvent::Insert,
+        Write::Update | Write::Merge => TriggerEvent::Update,
+        Write::Delete => TriggerEvent::Delete,
+    };
+    descend_until(catalog, search_path, found, write, |view| view.has_instead_of(event))
+}
+
+fn descend_until(
     catalog: &Catalog,
     search_path: &[String],
     mut found: Relation,
     write: Write,
+    takes_write: impl Fn(&View) -> bool,
 ) -> Result<(Arc<Table>, Vec<Layer>)> {
     let mut layers: Vec<Layer> = Vec::new();
     let table = loop {
         let view = match (found, layers.last()) {
             (Relation::Table(table), _) if table.materialized.is_none() => break table,
+            (Relation::View(view), _) if takes_write(&view) => break Arc::new(view.as_table()),
             (Relation::View(view), _) => view,
             (_, Some(layer)) => return Err(write.not_updatable(&layer.view.name, NOT_SINGLE)),
             (other, None) => return Err(write.not_updatable(other.name(), NOT_SINGLE)),
@@ -142,7 +158,7 @@ pub fn updatable_columns(catalog: &Catalog, search_path: &[String], relation: &R
             Some(table.columns.iter().map(|column| !column.dropped).collect())
         }
         Relation::View(_) => {
-            let (_, layers) = descend(catalog, search_path, relation.clone(), Write::Delete).ok()?;
+            let (_, layers) = descend_until(catalog, search_path, relation.clone(), Write::Delete, |_| false).ok()?;
             if layers.iter().any(|layer| {
                 layer.select.targets.iter().any(|item| gives_more_than_a_value(catalog, search_path, item))
             }) {

@@ -24,7 +24,6 @@ pub(super) fn drop(work: &mut DdlTransaction<'_>, statement: &DropObjects) -> Re
         Server,
         Statistics,
         Subscription,
-        Trigger,
     ];
     if !statement.if_exists || !kinds.contains(&statement.kind) {
         return Err(SqlError::unsupported(format!("DROP {}", statement.kind.sql())));

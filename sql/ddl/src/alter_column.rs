@@ -155,6 +155,7 @@ impl DdlTransaction<'_> {
         if let Some(reader) = self.column_readers(old, at).first() {
             let (user, rule) = match reader {
                 super::drop::Target::Policy(..) => ("in a policy definition", ""),
+                super::drop::Target::Trigger(..) => ("in a trigger definition", ""),
                 _ => ("by a view or rule", "rule _RETURN on "),
             };
             let message = format!("cannot alter type of a column used {user}");

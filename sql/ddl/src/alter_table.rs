@@ -67,6 +67,8 @@ fn refuse_unless_table(found: &Relation, action: &TableAction) -> Result<()> {
         DropConstraint { .. } => "DROP CONSTRAINT",
         ValidateConstraint(_) => "VALIDATE CONSTRAINT",
         AlterConstraint { .. } => "ALTER CONSTRAINT",
+        Triggers { mode: ast::FiringMode::Disabled, .. } => "DISABLE TRIGGER",
+        Triggers { .. } => "ENABLE TRIGGER",
         Switch(TableSwitch::EnableRowSecurity) => "ENABLE ROW SECURITY",
         Switch(TableSwitch::DisableRowSecurity) => "DISABLE ROW SECURITY",
         Switch(TableSwitch::ForceRowSecurity) => "FORCE ROW SECURITY",
@@ -174,7 +176,7 @@ fn apply(
             | TableSwitch::ForceRowSecurity
             | TableSwitch::NoForceRowSecurity),
         ) => super::policy::switch(work, relation, *switch),
-        Triggers { mode, .. } => unsupported(&format!("ALTER TABLE {} TRIGGER", mode.sql())),
+        Triggers { mode, which } => super::trigger::set_firing(work, relation, *mode, which),
         Rule { mode, .. } => unsupported(&format!("ALTER TABLE {} RULE", mode.sql())),
         Depends { .. } => unsupported("DEPENDS ON EXTENSION"),
         ExpressionStatistics { .. } => unsupported("a statistics target of an index"),
@@ -419,11 +421,12 @@ impl DdlTransaction<'_> {
         Ok(())
     }
 
-    /// The views, materialized views and policies that read a column of a table.
+    /// The views, materialized views, policies and triggers that read a column of a table.
     pub(super) fn column_readers(&self, table: &Arc<Table>, column: usize) -> Vec<Target> {
         let reader = |dependent| match dependent {
             Dependent::Query(oid) => Target::of(&self.catalog.relation_by_oid(oid)?),
             Dependent::Policy(table, policy) => Some(Target::Policy(table, policy)),
+            Dependent::Trigger(table, trigger) => Some(Target::Trigger(table, trigger)),
             _ => None,
         };
         self.catalog.dependents_on(&Dependency::Column(table.oid, column)).into_iter().filter_map(reader).collect()

@@ -72,6 +72,10 @@ pub(super) fn comment(work: &mut DdlTransaction<'_>, Comment { kind, object, tex
             let table = work.lock_table(&relation, TableLockMode::ShareUpdateExclusive)?;
             (class::POLICY, super::policy::find(&table, name)?.oid, 0)
         }
+        ObjectKind::Trigger => {
+            let (name, relation) = super::name_on_relation(object, work)?;
+            (class::TRIGGER, super::trigger::find(&lock(work, &relation)?, name)?.oid, 0)
+        }
         ObjectKind::Constraint => {
             let ObjectAddress::OnRelation { name, relation } = object else {
                 return Err(SqlError::unsupported("COMMENT ON CONSTRAINT of a domain"));

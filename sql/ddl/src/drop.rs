@@ -36,6 +36,8 @@ pub(super) enum Target {
     DomainCheck(Oid, Oid),
     /// A policy, by table and policy.
     Policy(Oid, Oid),
+    /// A trigger, by table or view and trigger.
+    Trigger(Oid, Oid),
     /// The default of a column.
     Default(Oid, usize),
     /// A foreign key, by table and constraint.
@@ -60,6 +62,7 @@ impl Target {
             Target::Type(oid) | Target::Extension(oid) | Target::Index(_, oid) => oid,
             Target::ForeignKey(_, oid)
             | Target::Policy(_, oid)
+            | Target::Trigger(_, oid)
             | Target::Check(_, oid)
             | Target::DomainCheck(_, oid)
             | Target::Default(oid, _)
@@ -68,13 +71,14 @@ impl Target {
         }
     }
 
-    /// The table or composite type that it is a part of.
+    /// The table, view or composite type that it is a part of.
     pub fn table(self) -> Option<Oid> {
         match self {
             Target::Default(table, _)
             | Target::ForeignKey(table, _)
             | Target::Check(table, _)
             | Target::Policy(table, _)
+            | Target::Trigger(table, _)
             | Target::Index(table, _)
             | Target::Attribute(table, _)
             | Target::Column(table, _) => Some(table),
@@ -114,6 +118,7 @@ pub(super) fn drop(work: &mut DdlTransaction<'_>, statement: &DropObjects) -> Re
             }
             Kind::Index => name().and_then(|name| drop_index(work, &name, statement)).map(|()| None)?,
             Kind::Policy => super::policy::find_root(work, object, if_exists)?,
+            Kind::Trigger => super::trigger::find_root(work, object, if_exists)?,
             Kind::Schema => name().and_then(|name| find_schema(work, &name.name, if_exists))?,
             Kind::Extension => name().and_then(|name| super::extension::find_root(work, &name.name, if_exists))?,
             Kind::Type | Kind::Domain => {
@@ -285,7 +290,9 @@ impl DdlTransaction<'_> {
         let targets = self.closure(roots)?;
         self.report(&targets, cascade)?;
         let whole = |table: Oid| {
-            targets.iter().any(|(other, _)| *other == Target::Table(table) || *other == Target::Type(table))
+            targets
+                .iter()
+                .any(|(other, _)| [Target::Table(table), Target::View(table), Target::Type(table)].contains(other))
         };
         // What depends on something goes before it. Parts of a table that goes need no care.
         for (target, _) in targets.iter().rev().filter(|(target, _)| !target.table().is_some_and(whole)) {
@@ -319,6 +326,7 @@ impl DdlTransaction<'_> {
                         | Target::Index(oid, _)
                         | Target::Check(oid, _)
                         | Target::Policy(oid, _)
+                        | Target::Trigger(oid, _)
                         | Target::DomainCheck(oid, _)
                         | Target::Default(oid, _)
                         | Target::ForeignKey(oid, _) = next
@@ -364,7 +372,8 @@ impl DdlTransaction<'_> {
                 let keys = catalog.references_to(oid).into_iter().filter(|(child, _)| child.oid != oid);
                 let mut others: Vec<_> =
                     keys.map(|(child, key)| (Target::ForeignKey(child.oid, key.oid), false)).collect();
-                others.extend(users(oid));
+                others
+                    .extend(users(oid).into_iter().map(|(user, part)| (user, part || self.is_trigger_from(user, oid))));
                 others.sort_by_key(|(target, _)| target.oid());
                 found.extend(others);
             }
@@ -392,6 +401,7 @@ impl DdlTransaction<'_> {
             | Target::ForeignKey(..)
             | Target::Check(..)
             | Target::Policy(..)
+            | Target::Trigger(..)
             | Target::DomainCheck(..)
             | Target::Index(..) => {}
         }
@@ -419,6 +429,7 @@ impl DdlTransaction<'_> {
                     (!loses_column).then_some(Target::Index(table, oid))?
                 }
                 Dependent::Policy(table, oid) => Target::Policy(table, oid),
+                Dependent::Trigger(relation, oid) => Target::Trigger(relation, oid),
                 Dependent::Attribute(oid, at) => Target::Attribute(oid, at),
                 Dependent::Domain(oid) => Target::Type(oid),
                 Dependent::DomainCheck(domain, oid) => {
@@ -433,7 +444,9 @@ impl DdlTransaction<'_> {
     fn report(&self, targets: &[(Target, Reason)], cascade: bool) -> Result<()> {
         let taken_with_table = |target: &Target| {
             target.table().is_some_and(|table| {
-                targets.iter().any(|(other, _)| *other == Target::Table(table) || *other == Target::Type(table))
+                targets
+                    .iter()
+                    .any(|(other, _)| [Target::Table(table), Target::View(table), Target::Type(table)].contains(other))
             })
         };
         let dependents: Vec<_> = depth_first(targets)
@@ -512,6 +525,7 @@ impl DdlTransaction<'_> {
             }
             Target::ForeignKey(table, key) => self.describe_foreign_key((table, key)),
             Target::Policy(table, policy) => self.describe_policy(table, policy),
+            Target::Trigger(relation, trigger) => self.describe_trigger(relation, trigger),
             Target::Check(table, check) => {
                 let found = self.catalog.table(table).and_then(|table| table.checks.iter().find(|c| c.oid == check));
                 let name = found.map_or("", |check| &check.name);
@@ -563,6 +577,7 @@ impl DdlTransaction<'_> {
                 for index in &table.indexes {
                     self.delete_comments(class::RELATION, index.oid)?;
                 }
+                self.delete_trigger_comments(&table.triggers)?;
                 for policy in &table.row_security.policies {
                     self.delete_comments(class::POLICY, policy.oid)?;
                 }
@@ -578,6 +593,9 @@ impl DdlTransaction<'_> {
                 self.delete(ObjectKind::Table, oid)
             }
             Target::View(oid) => {
+                if let Some(view) = self.catalog.view(oid).cloned() {
+                    self.delete_trigger_comments(&view.triggers)?;
+                }
                 self.delete_comments(class::RELATION, oid)?;
                 self.delete(ObjectKind::View, oid)
             }
@@ -599,6 +617,7 @@ impl DdlTransaction<'_> {
             }
             Target::ForeignKey(table, key) => self.drop_foreign_key(table, key),
             Target::Policy(table, policy) => self.drop_policy(table, policy),
+            Target::Trigger(relation, trigger) => self.drop_trigger(relation, trigger),
             Target::Check(table, check) => {
                 let Some(table) = self.catalog.table(table) else { return Ok(()) };
                 let mut table = Table::clone(table);

@@ -66,6 +66,7 @@ mod stored_settings;
 mod temporary;
 #[cfg(test)]
 mod tests;
+mod trigger;
 mod truncate;
 mod upgrade;
 mod using_index;
@@ -210,6 +211,7 @@ fn dispatch(statement: &Ddl, work: &mut DdlTransaction<'_>) -> Result<CommandTag
         Ddl::AlterDatabase(alter) => database::alter(work, alter),
         Ddl::AlterRole(alter) => role::alter(work, alter),
         Ddl::AlterObject(alter) if alter.kind == ObjectKind::Policy => policy::rename(work, alter),
+        Ddl::AlterObject(alter) if alter.kind == ObjectKind::Trigger => trigger::rename(work, alter),
         Ddl::AlterObject(alter) => alter_object(work, alter),
         Ddl::AlterDefaultPrivileges(alter) => default_privileges::alter(work, alter),
         Ddl::Drop(objects) => drop::drop(work, objects),
@@ -226,7 +228,7 @@ fn dispatch(statement: &Ddl, work: &mut DdlTransaction<'_>) -> Result<CommandTag
         Ddl::Reindex(reindex) => maintenance::reindex(work, reindex),
         Ddl::CreatePolicy(create) => policy::create(work, create),
         Ddl::AlterPolicy(alter) => policy::alter(work, alter),
-        Ddl::CreateTrigger(_) => Err(SqlError::unsupported("CREATE TRIGGER")),
+        Ddl::CreateTrigger(create) => trigger::create(work, create),
         Ddl::MoveAll(_) => Err(SqlError::unsupported("moving relations to another tablespace")),
         Ddl::CreateCollation(_) | Ddl::AlterExtension(_) | Ddl::Cluster(_) => {
             Err(SqlError::unsupported(statement.tag()))

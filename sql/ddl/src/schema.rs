@@ -46,7 +46,8 @@ fn create_elements(work: &mut DdlTransaction<'_>, name: &str, owner: Oid, elemen
             Ddl::CreateTable(create) => (1, Some(&create.name)),
             Ddl::CreateView(create) => (2, Some(&create.name)),
             Ddl::CreateIndex(create) => (3, Some(&create.table.name)),
-            _ => (4, None),
+            Ddl::CreateTrigger(create) => (4, Some(&create.table)),
+            _ => (5, None),
         };
         if let Some(other) = relation.and_then(|relation| relation.schema()).filter(|other| *other != name) {
             let message = format!("CREATE specifies a schema ({other}) different from the one being created ({name})");

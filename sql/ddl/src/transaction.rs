@@ -101,10 +101,10 @@ impl<'a> DdlTransaction<'a> {
         Ok(())
     }
 
-    /// 55006 if an open statement of the session reads a table.
+    /// 55006 if an open statement of the session reads a table, or triggers of it have yet to fire.
     pub fn require_unused(&self, table: &Table, command: &str) -> Result<()> {
         if !self.context.tables_in_use.contains(&table.oid) {
-            return Ok(());
+            return self.require_no_pending_triggers(table, command);
         }
         let name = &table.name;
         let message = format!("cannot {command} \"{name}\" because it is being used by active queries in this session");

@@ -7,7 +7,7 @@ use syntax::ast::{self, RelationRef, Truncate};
 use super::transaction::{DdlTransaction, qualified, system_relation, undefined_relation};
 use super::{DdlContext, in_statement};
 use crate::catalog::object::Object;
-use crate::catalog::{Column, Index, Oid, Privilege, Relation, Sequence, SequencePosition, Table};
+use crate::catalog::{Column, Index, Oid, Privilege, Relation, Sequence, SequencePosition, Table, TriggerTiming};
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
 
@@ -46,8 +46,9 @@ fn empty(work: &mut DdlTransaction<'_>, statement: &Truncate, is_refill: bool) -
     // Nothing can refer to the rows of an empty table.
     if !is_refill {
         add_referencing(work, &mut tables, statement.cascade)?;
+        work.fire_truncate_triggers(&tables, TriggerTiming::Before)?;
     }
-    for oid in tables {
+    for &oid in &tables {
         let table = work.catalog.table(oid).cloned().ok_or_else(|| SqlError::internal("a locked table is gone"))?;
         work.require_unused(&table, "TRUNCATE")?;
         let mut emptied = work.with_new_trees(&table)?;
@@ -58,7 +59,7 @@ fn empty(work: &mut DdlTransaction<'_>, statement: &Truncate, is_refill: bool) -
             owned.iter().try_for_each(|sequence| work.restart_sequence(sequence, sequence.start))?;
         }
     }
-    Ok(())
+    if is_refill { Ok(()) } else { work.fire_truncate_triggers(&tables, TriggerTiming::After) }
 }
 
 /// Tables that refer to those truncated must be truncated with them.

@@ -71,6 +71,7 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateView) -> R
             columns,
             query,
             privileges: Vec::new(),
+            triggers: Vec::new(),
             options,
         },
     };

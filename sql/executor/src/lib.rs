@@ -50,6 +50,7 @@ mod rows;
 mod runner;
 mod scroll;
 pub mod table;
+mod trigger;
 mod uniqueness;
 
 #[cfg(test)]
@@ -73,6 +74,7 @@ pub(crate) use row_writer::{InsertBuffer, RowWriter};
 use rows::{RowBuffer, RowPosition};
 pub use runner::StatementRunner;
 pub use scroll::{Keep, Scroll, Scrolled};
+pub use trigger::{AfterTriggers, DeferredEvent, EventLog, TransitionTables, TriggerCall};
 
 use crate::catalog::Catalog;
 use crate::engine::EngineUse;
@@ -228,6 +230,11 @@ impl Execution {
     /// Runs the referential actions of an execution that has given its last row, nested in its statement.
     pub fn run_after_statement(self) -> Result<()> {
         self.context.run_after_statement()
+    }
+
+    /// Lets a referential action add to the triggers that its cause has queued. [`DeletedKeys::take_triggers`] returns them.
+    pub fn continue_triggers(&self, queued: Option<Box<AfterTriggers>>) {
+        self.context.references.triggers.replace(queued);
     }
 
     /// The keys that [`Execution::run_after_statement`] would act on, for a caller that queues them.

@@ -5,7 +5,7 @@
 //! recorded, and the rows that refer to it are left to the [`StatementRunner`](super::StatementRunner). So is the key
 //! that a reference of a deferrable constraint did not find: it may still come before the commit.
 
-use std::cell::RefCell;
+use std::cell::{RefCell, RefMut};
 use std::collections::{HashMap, HashSet};
 use std::path::Path;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::rows::{RowBuffer, RowPosition};
-use super::{Context, ExecContext};
+use super::{AfterTriggers, Context, ExecContext};
 use crate::catalog::{ForeignKeyAction, Oid};
 use crate::error::{Result, SqlError};
 use crate::store::{RowLockMode, TableLockMode, WaitPolicy};
@@ -34,6 +34,7 @@ pub(super) struct References {
     taken: RefCell<Option<Kept>>,
     /// Keys of deferrable unique constraints that were written: the index' OID, and the key.
     unique: RefCell<Option<RowBuffer>>,
+    pub(super) triggers: RefCell<Option<Box<AfterTriggers>>>,
 }
 
 impl References {
@@ -94,12 +95,13 @@ impl Kept {
 }
 
 /// What a statement leaves to be looked at: referenced keys that it took away or did not find, in order, and keys that
-/// deferrable unique constraints may have twice now.
+/// deferrable unique constraints may have twice now. Its AFTER triggers come with them.
 pub struct DeletedKeys {
     kept: Kept,
     position: RowPosition,
     unique: RowBuffer,
     unique_position: RowPosition,
+    triggers: Option<Box<AfterTriggers>>,
 }
 
 /// A referenced key that was taken away, or not found.
@@ -119,7 +121,17 @@ impl DeletedKeys {
     pub fn new(limit_bytes: usize, directory: &Arc<Path>) -> Self {
         let kept = Kept { constraints: Vec::new(), rows: RowBuffer::new(limit_bytes, directory) };
         let unique = RowBuffer::new(limit_bytes, directory);
-        Self { kept, position: RowPosition::default(), unique, unique_position: RowPosition::default() }
+        Self { kept, position: RowPosition::default(), unique, unique_position: RowPosition::default(), triggers: None }
+    }
+
+    /// Removes the queued AFTER triggers.
+    pub fn take_triggers(&mut self) -> Option<Box<AfterTriggers>> {
+        self.triggers.take()
+    }
+
+    /// Whether there is no key.
+    pub fn is_empty(&self) -> bool {
+        self.kept.rows.len() == 0 && self.unique.len() == 0
     }
 
     /// The next key of a unique constraint, with the OID of its index.
@@ -195,6 +207,17 @@ impl Context {
             }
         }
         Ok(())
+    }
+
+    /// Forgets which referenced keys exist: a nested statement may have deleted some.
+    pub(super) fn forget_found_keys(&self) {
+        self.references.found.borrow_mut().values_mut().for_each(|found| found.keys.clear());
+    }
+
+    /// The queue of AFTER triggers.
+    pub(super) fn after_triggers(&self) -> RefMut<'_, AfterTriggers> {
+        let new = || Box::new(AfterTriggers::new(self.exec().work_mem_bytes, self.temporary_directory()));
+        RefMut::map(self.references.triggers.borrow_mut(), |queue| &mut **queue.get_or_insert_with(new))
     }
 
     /// Locks the referenced key and returns whether it exists.
@@ -281,12 +304,14 @@ impl Context {
     /// The referenced keys taken away, and those that deferrable constraints did not find.
     pub(crate) fn take_deleted_keys(&self) -> Option<DeletedKeys> {
         let (taken, unique) = (self.references.taken.borrow_mut().take(), self.references.unique.borrow_mut().take());
-        if taken.is_none() && unique.is_none() {
+        let triggers = self.references.triggers.take();
+        if taken.is_none() && unique.is_none() && triggers.is_none() {
             return None;
         }
         let mut keys = DeletedKeys::new(self.exec().work_mem_bytes, self.temporary_directory());
         keys.kept = taken.unwrap_or(keys.kept);
         keys.unique = unique.unwrap_or(keys.unique);
+        keys.triggers = triggers;
         Some(keys)
     }
 }

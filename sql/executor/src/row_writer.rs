@@ -1,11 +1,13 @@
 //! [`RowWriter`]: the steps of a row write, for INSERT, ON CONFLICT, UPDATE, DELETE, MERGE and COPY.
 //!
 //! ```text
-//! generated columns → policies → NOT NULL and CHECK → row and index entries → foreign and deferrable keys → check options of views
+//! BEFORE triggers → generated columns → policies → NOT NULL and CHECK → row and index entries → foreign and deferrable keys →
+//! queue of AFTER triggers → check options of views
 //! ```
 //!
 //! The order is PostgreSQL's, and it decides which error a row with several faults raises. Statements choose the rows and
-//! compute the new values; everything else that happens to a written row belongs here.
+//! compute the new values; everything else that happens to a written row belongs here. For a view, INSTEAD OF triggers take
+//! the place of all steps but the last.
 //!
 //! An [`InsertBuffer`] may hold new rows back, to write them in key order. A statement does not see its own rows, so that shows
 //! only in the time at which a duplicate key is found.
@@ -14,7 +16,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::trigger::Triggers;
 use super::{CompiledExpr, Context};
+use crate::catalog::TriggerEvent;
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
 use crate::plan::{PolicyCheck, ResultRelation, RowCheck};
@@ -33,6 +37,9 @@ pub(crate) struct RowWriter {
     check_options: Vec<(RowCheck, CompiledExpr)>,
     references: Vec<Arc<ForeignKeyAccess>>,
     referenced: Vec<Arc<ForeignKeyAccess>>,
+    triggers: Option<Arc<Triggers>>,
+    /// Whether the target is a view, which stores nothing.
+    is_view: bool,
 }
 
 /// A new row that has its generated columns and meets the table's constraints. ON CONFLICT decides whether it is inserted.
@@ -124,11 +131,12 @@ impl InsertBuffer {
 }
 
 impl RowWriter {
-    /// `checks` read a table row.
+    /// `checks` read a table row. `conditions` are those of the relation's triggers.
     pub(super) fn new(
         relation: &ResultRelation,
         access: Arc<TableAccess>,
         checks: Vec<(RowCheck, CompiledExpr)>,
+        conditions: Vec<Option<CompiledExpr>>,
         eval: &EvalContext,
     ) -> Result<Self> {
         let (policies, checks): (_, Vec<_>) =
@@ -136,7 +144,30 @@ impl RowWriter {
         let (check_options, constraints) = checks.into_iter().partition(|(kind, _)| matches!(kind, RowCheck::View(_)));
         let references = ForeignKeyAccess::of_links(&relation.references, eval)?;
         let referenced = ForeignKeyAccess::of_links(&relation.referenced, eval)?;
-        Ok(Self { access, policies, constraints, check_options, references, referenced })
+        let (table, planned) = (&relation.table, &relation.triggers);
+        let triggers = (!planned.is_empty()).then(|| Arc::new(Triggers::new(table, planned, conditions)));
+        Ok(Self {
+            access,
+            policies,
+            constraints,
+            check_options,
+            references,
+            referenced,
+            triggers,
+            is_view: table.is_view(),
+        })
+    }
+
+    /// Runs the statement's BEFORE triggers.
+    #[inline]
+    pub(crate) fn begin_statement(&self, cx: &Context) -> Result<()> {
+        self.triggers.as_ref().map_or(Ok(()), |triggers| triggers.before_statement(cx))
+    }
+
+    /// Queues the statement's AFTER triggers.
+    #[inline]
+    pub(crate) fn end_statement(&self, cx: &Context) -> Result<()> {
+        self.triggers.as_ref().map_or(Ok(()), |triggers| triggers.after_statement(cx))
     }
 
     /// The table.
@@ -146,6 +177,10 @@ impl RowWriter {
 
     /// A buffer for a statement that does nothing to the table but insert, and may insert many rows.
     pub(crate) fn buffer(&self, cx: &Context) -> InsertBuffer {
+        // A trigger may read or write the table.
+        if self.triggers.is_some() || self.is_view {
+            return InsertBuffer::None;
+        }
         // A row may refer to an earlier one, which must then be in the table.
         if self.references.iter().any(|reference| reference.parent().oid == self.access.table().oid) {
             return InsertBuffer::None;
@@ -157,19 +192,30 @@ impl RowWriter {
     }
 
     /// Inserts a row, whose generated columns are filled in. The failure may be that of an earlier row in `buffer`.
+    /// False if a trigger has skipped the row.
     #[inline]
-    pub(crate) fn insert(&self, row: &mut [Datum], buffer: &mut InsertBuffer, cx: &Context) -> Result<(), LoadFailure> {
-        let row = self.propose(row, cx)?;
-        self.insert_proposed(row, buffer, cx)
+    pub(crate) fn insert(
+        &self,
+        row: &mut [Datum],
+        buffer: &mut InsertBuffer,
+        cx: &Context,
+    ) -> Result<bool, LoadFailure> {
+        let Some(row) = self.propose(row, cx)? else { return Ok(false) };
+        self.insert_proposed(row, buffer, cx).map(|()| true)
     }
 
     /// The steps of [`RowWriter::insert`] that come before the search for a conflict.
     #[inline]
-    pub(super) fn propose<'a>(&self, row: &'a mut [Datum], cx: &Context) -> Result<ProposedRow<'a>> {
+    pub(super) fn propose<'a>(&self, row: &'a mut [Datum], cx: &Context) -> Result<Option<ProposedRow<'a>>> {
+        if let Some(triggers) = &self.triggers
+            && !triggers.before_row(TriggerEvent::Insert, None, Some(row), cx)?
+        {
+            return Ok(None);
+        }
         self.access.generate(row, cx.eval())?;
         self.check_policies(&[PolicyCheck::Inserted], row, cx)?;
         self.check_constraints(row, cx)?;
-        Ok(ProposedRow(row))
+        Ok(Some(ProposedRow(row)))
     }
 
     /// The remaining steps of [`RowWriter::insert`].
@@ -180,11 +226,13 @@ impl RowWriter {
         cx: &Context,
     ) -> Result<(), LoadFailure> {
         match buffer {
+            InsertBuffer::None if self.is_view => {}
             InsertBuffer::None => _ = self.access.insert(cx.write_context(), row)?,
             InsertBuffer::Batch(batch) => batch.push(cx.write_context(), row)?,
             InsertBuffer::Load(loader) => loader.push(cx.write_context(), row)?,
         }
         self.record_keys(None, row, cx)?;
+        self.after_row(TriggerEvent::Insert, None, Some(row), cx)?;
         Ok(self.check(&self.check_options, row, cx)?)
     }
 
@@ -198,6 +246,9 @@ impl RowWriter {
         mode: RowLockMode,
         cx: &Context,
     ) -> Result<TargetState> {
+        if self.is_view {
+            return Ok(TargetState::Unchanged(TargetRow { key: Bytes::new(), long_values: LongValues::default() }));
+        }
         let (access, statement) = (&*self.access, cx.statement());
         let (mut key, is_long) = access.locate(&row[decoders.len()])?;
         Ok(match statement.follow_row(access.tree(), &mut key, mode, WaitPolicy::Block)? {
@@ -216,15 +267,13 @@ impl RowWriter {
             }
             LockedRow::Deleted => TargetState::Deleted,
             LockedRow::WrittenByThisStatement => TargetState::AlreadyWritten,
-            LockedRow::WrittenByLaterStatement => {
-                let message = "tuple to be updated or deleted was already modified by an operation triggered by the current command";
-                return Err(SqlError::new(SqlState::TRIGGERED_DATA_CHANGE_VIOLATION, message));
-            }
+            LockedRow::WrittenByLaterStatement => return Err(already_modified(mode)),
             LockedRow::Skipped => return Err(SqlError::internal("a blocking lock request was skipped")),
         })
     }
 
     /// Updates a row and leaves its new columns in `new`. `input` begins with the old columns; the assignments read it.
+    /// False if a trigger has skipped the row.
     pub(super) fn update(
         &self,
         target: TargetRow,
@@ -232,7 +281,7 @@ impl RowWriter {
         assignments: &Assignments,
         new: &mut Row,
         cx: &Context,
-    ) -> Result<()> {
+    ) -> Result<bool> {
         let access = &*self.access;
         let old = &input[..access.table().columns.len()];
         self.check_policies(&[PolicyCheck::Conflicting, PolicyCheck::MergeUpdate], old, cx)?;
@@ -241,28 +290,79 @@ impl RowWriter {
         for (column, code) in &assignments.values {
             new[*column] = code.eval(input, cx)?;
         }
+        let triggers = self.triggers.as_deref().filter(|triggers| triggers.precede_rows(TriggerEvent::Update));
+        if let Some(triggers) = triggers {
+            // Generated columns have no new values yet.
+            let generated = access.table().live_columns().filter(|(_, column)| column.generated.is_some());
+            generated.for_each(|(at, _)| new[at] = Datum::Null);
+            if !self.before_change(triggers, &target, old, Some(new), cx)? {
+                return Ok(false);
+            }
+        }
+        if self.is_view {
+            return self.check(&self.check_options, new, cx).map(|()| true);
+        }
         access.generate(new, cx.eval())?;
         self.check_policies(&[PolicyCheck::Updated], new, cx)?;
         self.with_whole_row(&target, assignments, new, cx, |new| self.check_constraints(new, cx))?;
         // Reported last, but tested while the old long values can still be read for the error's detail.
         let in_views =
             self.with_whole_row(&target, assignments, new, cx, |new| self.check(&self.check_options, new, cx));
-        if assignments.keys.iter().any(|column| !old[*column].is_identical(&new[*column])) {
+        let differs = |column: &usize| !old[*column].is_identical(&new[*column]);
+        if assignments.keys.iter().any(differs) || triggers.is_some() && access.unique_columns().iter().any(differs) {
             // A change of a key conflicts with FOR KEY SHARE.
             cx.statement().lock_key(access.tree(), &target.key)?;
         }
         cx.record_deleted_keys(&self.referenced, old, Some(new))?;
-        let changes = |column| assignments.changes(access, column);
+        let changes = |column| assignments.changes(access, column) || triggers.is_some() && differs(&column);
         access.update(cx.write_context(), &target.key, (old, target.long_values), new, changes)?;
         self.record_keys(Some(old), new, cx)?;
-        in_views
+        self.after_row(TriggerEvent::Update, Some(old), Some(new), cx)?;
+        in_views.map(|()| true)
     }
 
-    /// Deletes a row. `old` needs only the columns that keys and indexes read.
-    pub(super) fn delete(&self, target: TargetRow, old: &[Datum], cx: &Context) -> Result<()> {
+    /// Deletes a row. Without triggers, `old` needs only the columns that keys and indexes read. False if a trigger has
+    /// skipped the row.
+    pub(super) fn delete(&self, target: TargetRow, old: &[Datum], cx: &Context) -> Result<bool> {
         self.check_policies(&[PolicyCheck::MergeDelete], old, cx)?;
-        cx.record_deleted_keys(&self.referenced, old, None)?;
-        self.access.delete(cx.write_context(), &target.key, (old, target.long_values))
+        if let Some(triggers) = self.triggers.as_deref().filter(|triggers| triggers.precede_rows(TriggerEvent::Delete))
+            && !self.before_change(triggers, &target, old, None, cx)?
+        {
+            return Ok(false);
+        }
+        if !self.is_view {
+            cx.record_deleted_keys(&self.referenced, old, None)?;
+            self.access.delete(cx.write_context(), &target.key, (old, target.long_values))?;
+        }
+        self.after_row(TriggerEvent::Delete, Some(old), None, cx).map(|()| true)
+    }
+
+    /// Runs the triggers before an update, or before a deletion without `new`. 27000 if they have written the row themselves.
+    fn before_change(
+        &self,
+        triggers: &Triggers,
+        target: &TargetRow,
+        old: &[Datum],
+        new: Option<&mut [Datum]>,
+        cx: &Context,
+    ) -> Result<bool> {
+        let (event, mode) = match new {
+            Some(_) => (TriggerEvent::Update, RowLockMode::NoKeyUpdate),
+            None => (TriggerEvent::Delete, RowLockMode::Exclusive),
+        };
+        if !triggers.before_row(event, Some(old), new, cx)? {
+            return Ok(false);
+        }
+        let locked = || cx.statement().lock_row(self.access.tree(), &target.key, mode, WaitPolicy::Block);
+        if !self.is_view && locked()? == LockedRow::WrittenByLaterStatement {
+            return Err(already_modified(mode));
+        }
+        Ok(true)
+    }
+
+    #[inline]
+    fn after_row(&self, event: TriggerEvent, old: Option<&[Datum]>, new: Option<&[Datum]>, cx: &Context) -> Result<()> {
+        self.triggers.as_ref().map_or(Ok(()), |triggers| triggers.after_row(event, old, new, cx))
     }
 
     #[inline]
@@ -311,6 +411,10 @@ impl RowWriter {
         check: impl Fn(&[Datum]) -> Result<()>,
     ) -> Result<()> {
         check(new).or_else(|error| {
+            // Triggers are given whole rows.
+            if self.triggers.is_some() {
+                return Err(error);
+            }
             check(&self.whole_row(target, assignments, new, cx)?)?;
             Err(error)
         })
@@ -325,4 +429,13 @@ impl RowWriter {
         }
         Ok(whole)
     }
+}
+
+/// 27000 for a row that a nested statement has written. `mode` is the lock of the update or deletion that has met it.
+#[cold]
+fn already_modified(mode: RowLockMode) -> SqlError {
+    let action = if mode == RowLockMode::Exclusive { "deleted" } else { "updated" };
+    let message = format!("tuple to be {action} was already modified by an operation triggered by the current command");
+    SqlError::new(SqlState::TRIGGERED_DATA_CHANGE_VIOLATION, message)
+        .with_hint("Consider using an AFTER trigger instead of a BEFORE trigger to propagate changes to other rows.")
 }

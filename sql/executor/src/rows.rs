@@ -363,6 +363,14 @@ impl RowBuffer {
         *self = Self::new(self.limit_bytes, &self.directory);
     }
 
+    /// Forgets all but the first rows. The space of those in the file is not reused.
+    pub(super) fn truncate(&mut self, rows: usize) {
+        let kept = rows.saturating_sub(self.spilled).min(self.memory.len());
+        self.memory_bytes -= self.memory.drain(kept..).map(|row| row_bytes(&row)).sum::<usize>();
+        self.runs.truncate(self.runs.partition_point(|(first, _)| *first < rows));
+        self.spilled = self.spilled.min(rows);
+    }
+
     /// Row `at` into `out`, which must be there. Of a file, the run that holds it is read into `piece`, with the number of its
     /// first row, and served from there as long as it is asked for.
     pub(super) fn get(&self, at: usize, piece: &mut Option<(usize, Vec<Row>)>, out: &mut Row) -> Result<()> {

@@ -2,14 +2,23 @@
 
 use std::sync::Arc;
 
-use super::{Context, DeletedKeys};
+use super::{Context, DeletedKeys, TriggerCall};
+use crate::catalog::Oid;
 use crate::error::{Result, SqlError};
+use crate::types::Row;
 
 /// Runs statements on behalf of an execution, in its transaction and on its thread. They share its interrupt and its memory limit.
 /// The execution's own statement may still be open; it does not see their writes.
 pub trait StatementRunner: Send + Sync {
     /// Runs the referential actions for the keys that a statement has written, and checks or defers its deferrable constraints.
+    /// Then fires or defers its AFTER triggers.
     fn run_after_statement(self: Arc<Self>, keys: DeletedKeys) -> Result<()>;
+
+    /// Calls the function of a trigger, and returns the row that it has returned, if any.
+    fn call_trigger(self: Arc<Self>, call: &TriggerCall<'_>) -> Result<Option<Row>>;
+
+    /// Whether deferred triggers of a table have yet to fire.
+    fn has_pending_triggers(&self, table: Oid) -> Result<bool>;
 }
 
 impl Context {

@@ -49,6 +49,7 @@ mod simplify;
 mod special_indexes;
 pub mod stored;
 mod subquery;
+mod triggers;
 mod write;
 
 use std::sync::Arc;
@@ -62,6 +63,7 @@ pub use explain::{ExplainOptions, explain};
 pub use explain_format::ExplainFormat;
 pub(crate) use implication::implies;
 pub use older_snapshot::plan_adapted;
+pub use triggers::plan_triggers;
 
 use crate::binder::logical::Rel;
 use crate::binder::scalar::{ColumnId, Scalar};

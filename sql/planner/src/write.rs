@@ -7,9 +7,10 @@ use super::column_set::ColumnSet;
 use super::cost;
 use super::physical::{Demand, Physical, want};
 use super::stored::needed_for_changes;
+use super::triggers::{changes_updated_rows, plan_triggers};
 use crate::binder::logical::{Delete, Insert, Merge, MergeAction, Rel, Scan, Update};
 use crate::binder::scalar::{ColumnId, Scalar};
-use crate::catalog::{ForeignKey, Table};
+use crate::catalog::{ForeignKey, Table, TriggerEvent};
 use crate::error::{Result, SqlError};
 use crate::plan::{self, Expr, Node, Plan};
 use crate::plan::{ForeignKeyLink, RowCheck};
@@ -34,7 +35,7 @@ enum Writes<'a> {
     Insert(&'a [usize]),
     Update(&'a [usize]),
     Delete,
-    Merge,
+    Merge(&'a [TriggerEvent], &'a [usize]),
 }
 
 impl Planner<'_> {
@@ -142,6 +143,7 @@ impl Planner<'_> {
                 },
             });
         }
+        let (events, assigned) = merge_events(merge);
         let row: Vec<ColumnId> = merge.target.columns().collect();
         let estimate = Estimate::of(&input);
         let node = Node::Merge(Box::new(plan::Merge {
@@ -149,7 +151,7 @@ impl Planner<'_> {
             input,
             recheck: self.lower_conjunction(&merge.recheck, &output)?,
             clauses,
-            target: self.result_relation(&table, &merge.checks, &row, Writes::Merge)?,
+            target: self.result_relation(&table, &merge.checks, &row, Writes::Merge(&events, &assigned))?,
         }));
         Ok(self.written(node, Vec::new(), estimate))
     }
@@ -167,13 +169,28 @@ impl Planner<'_> {
             Writes::Insert(assigned) => (None, Some(assigned)),
             Writes::Update(assigned) => (Some(assigned), Some(assigned)),
             Writes::Delete => (Some(&[][..]), None),
-            Writes::Merge => (None, None),
+            Writes::Merge(..) => (None, None),
         };
+        let (events, assigned): (&[TriggerEvent], &[usize]) = match writes {
+            Writes::Insert([]) => (&[TriggerEvent::Insert], &[]),
+            Writes::Insert(assigned) => (&[TriggerEvent::Insert, TriggerEvent::Update], assigned),
+            Writes::Update(assigned) => (&[TriggerEvent::Update], assigned),
+            Writes::Delete => (&[TriggerEvent::Delete], &[]),
+            Writes::Merge(events, assigned) => (events, assigned),
+        };
+        let triggers = plan_triggers(table, events, assigned, self.context)?;
+        let (written, removed) = if changes_updated_rows(table, &triggers) { (None, None) } else { (written, removed) };
+        let (mut references, mut referenced) = (self.references(table, written)?, self.referenced(table, removed)?);
+        for links in [&mut references, &mut referenced] {
+            let session = self.context.eval.session.system_information();
+            links.retain(|link| table.enforces_key(link.constraint.oid, session.is_replica_session()));
+        }
         let checks = checks.iter().map(|(kind, check)| Ok((kind.clone(), self.lower(check, row)?)));
         Ok(plan::ResultRelation {
             checks: checks.collect::<Result<_>>()?,
-            references: self.references(table, written)?,
-            referenced: self.referenced(table, removed)?,
+            references,
+            referenced,
+            triggers,
             table: Arc::clone(table),
         })
     }
@@ -237,6 +254,24 @@ impl Planner<'_> {
         let exprs = returning.iter().map(|(_, expr)| self.lower(expr, layout)).collect::<Result<_>>()?;
         Ok((Some(exprs), returning.iter().map(|(id, _)| *id).collect()))
     }
+}
+
+/// The kinds of changes that a MERGE may make, and the columns that its updates assign.
+fn merge_events(merge: &Merge) -> (Vec<TriggerEvent>, Vec<usize>) {
+    let (mut found, mut assigned) = (Vec::new(), Vec::new());
+    for clause in &merge.clauses {
+        match &clause.action {
+            MergeAction::Nothing => {}
+            MergeAction::Insert(_) => found.push(TriggerEvent::Insert),
+            MergeAction::Delete => found.push(TriggerEvent::Delete),
+            MergeAction::Update(list) => {
+                found.push(TriggerEvent::Update);
+                assigned.extend(list.iter().map(|(position, _)| *position));
+            }
+        }
+    }
+    let events = [TriggerEvent::Insert, TriggerEvent::Update, TriggerEvent::Delete];
+    (events.into_iter().filter(|event| found.contains(event)).collect(), assigned)
 }
 
 /// Whether one of `columns` may get another value when `assigned` do; `None`: all are written.

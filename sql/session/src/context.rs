@@ -65,6 +65,8 @@ pub struct SessionContext {
     pub(super) holds_locks: AtomicBool,
     /// The tables of each query that stays open beside other statements.
     pub(super) tables_in_use: Mutex<Vec<Weak<[Oid]>>>,
+    /// The triggers that are running, innermost last.
+    pub(super) running_triggers: Mutex<Vec<super::triggers::RunningTrigger>>,
 }
 
 /// A plan environment, and the inputs that it was computed from.
@@ -95,7 +97,7 @@ impl SessionContext {
         login_role: SettingRole,
         database: Oid,
     ) -> Self {
-        let now = Arc::new(PlanEnvironment { database, role: 0, search_path: Vec::new(), settings: String::new() });
+        let now = Arc::new(PlanEnvironment { database, ..PlanEnvironment::default() });
         let environment = KnownEnvironment { changes: u64::MAX, has_temporary: false, rights: None, now };
         Self {
             environment: Mutex::new(environment),
@@ -106,6 +108,7 @@ impl SessionContext {
             heavy: AtomicBool::new(false),
             holds_locks: AtomicBool::new(false),
             tables_in_use: Mutex::default(),
+            running_triggers: Mutex::default(),
             announcements: Mutex::default(),
             inbox: Arc::new(Inbox::new(activity.interrupt.clone())),
             interrupt: activity.interrupt.clone(),
@@ -225,13 +228,24 @@ impl SessionContext {
             let rights = if is_superuser { None } else { at_hand.or_else(|| self.catalog().ok()) };
             let settings = self.settings.lock().read_by_planning();
             let search_path = self.effective_search_path(rights.as_deref());
-            let now = PlanEnvironment { database: self.database, role: self.role(), search_path, settings };
+            let now = PlanEnvironment {
+                database: self.database,
+                role: self.role(),
+                search_path,
+                settings,
+                transition_tables: self.transition_names(),
+            };
             if *known.now != now {
                 known.now = Arc::new(now);
             }
             (known.changes, known.has_temporary, known.rights) = (changes, has_temporary, rights);
         }
         known.now.clone()
+    }
+
+    /// Has the plan environment computed anew when it is next needed.
+    pub(super) fn forget_environment(&self) {
+        self.environment.lock().changes = u64::MAX;
     }
 
     /// Runs `plan`, and returns what it has read of this session.

@@ -9,7 +9,7 @@ use super::export::Export;
 use super::portal::State;
 use super::utility::Utility;
 use super::{Fetched, Prepared, Session};
-use crate::catalog::{Privilege, Relation, Table};
+use crate::catalog::{Privilege, Relation, Table, TriggerEvent};
 use crate::copy::{CopyFormat, CopyIn, CopyOptions, CopyOut, CopyTarget};
 use crate::engine::Engine;
 use crate::error::{Result, SqlError, SqlState};
@@ -101,6 +101,7 @@ impl Session {
         let transaction = self.transaction()?.clone();
         let catalog = self.context.catalog()?;
         if transaction.is_own_tree(table.tree)
+            || !table.triggers.is_empty()
             || transaction.options().read_only
             || self.context.tables_in_use().contains(&table.oid)
             || !catalog.has_privilege(self.context.role(), table.oid, Privilege::Truncate)
@@ -182,6 +183,9 @@ impl Session {
         }
         match self.context.catalog()?.require_relation(name.schema(), &name.name, &self.context.search_path())? {
             Relation::Table(table) if table.materialized.is_none() => Ok(table),
+            Relation::View(view) if direction == "to" && view.has_instead_of(TriggerEvent::Insert) => {
+                Ok(Arc::new(view.as_table()))
+            }
             other => {
                 let message = format!("cannot copy {direction} {} \"{}\"", other.kind_name(), other.name());
                 let error = SqlError::new(SqlState::WRONG_OBJECT_TYPE, message);

@@ -1,11 +1,13 @@
 //! Deferred constraints, checked at commit or by SET CONSTRAINTS … IMMEDIATE.
 //!
 //! A check is kept as the key that it is about, not as the row that raised it, and looks at the tables as they are when it is
-//! made. So nothing has to be taken back on ROLLBACK TO SAVEPOINT: a check whose reason is gone holds.
+//! made. So nothing has to be taken back on ROLLBACK TO SAVEPOINT: a check whose reason is gone holds. Deferred triggers are
+//! different, see [`DeferredTriggers`].
 
 use syntax::ast::QualifiedName;
 
 use super::runner::Runner;
+use super::triggers::{DeferredTriggers, TriggerMark};
 use crate::catalog::{Deferral, ForeignKeyAction, Oid};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::{DeletedKeys, TakenKey};
@@ -17,6 +19,7 @@ use crate::types::DataType;
 #[derive(Default)]
 pub(super) struct Deferred {
     keys: Option<Box<DeletedKeys>>,
+    pub triggers: DeferredTriggers,
     /// The number of savepoints.
     savepoints: usize,
     /// What SET CONSTRAINTS said, in order: for which constraints (none: all), and whether they are deferred.
@@ -28,26 +31,29 @@ pub(super) struct Deferred {
 pub(super) struct DeferredMark {
     savepoints: usize,
     modes: usize,
+    triggers: TriggerMark,
 }
 
 impl Deferred {
     /// Whether nothing waits to be checked.
     pub fn is_empty(&self) -> bool {
-        self.keys.is_none()
+        self.keys.is_none() && self.triggers.is_empty()
     }
 
     pub fn savepoint(&mut self) -> DeferredMark {
         self.savepoints += 1;
-        DeferredMark { savepoints: self.savepoints - 1, modes: self.modes.len() }
+        DeferredMark { savepoints: self.savepoints - 1, modes: self.modes.len(), triggers: self.triggers.savepoint() }
     }
 
     pub fn rollback_to(&mut self, mark: DeferredMark) {
         self.savepoints = mark.savepoints + 1;
         self.modes.truncate(mark.modes);
+        self.triggers.rollback_to(mark.triggers);
     }
 
     pub fn release(&mut self, mark: DeferredMark) {
         self.savepoints = mark.savepoints;
+        self.triggers.release(mark.triggers);
     }
 
     /// Whether a constraint waits for the commit.
@@ -130,8 +136,10 @@ impl Runner {
         Ok(others)
     }
 
-    /// Checks what was deferred, of some constraints or of all: 23503 for the first that does not hold.
+    /// Fires and checks what was deferred, of some constraints or of all: 23503 for the first key that does not hold.
     pub(super) fn check_deferred(&self, only: Option<&[Oid]>) -> Result<()> {
+        // Triggers come first, because they may defer more checks.
+        self.fire_deferred_triggers(only)?;
         let Some(mut keys) = self.context.deferred().keys.take() else { return Ok(()) };
         let checked = self.check_keys(&mut keys, only);
         let mut deferred = self.context.deferred();
@@ -153,7 +161,7 @@ impl Runner {
             if only.is_some_and(|only| !only.contains(&key.constraint.constraint().oid)) {
                 others.push(key)?;
             } else if let Some(key) = self.key_as_of_now(key)? {
-                self.follow_key(&key, ForeignKeyAction::NoAction, first, &eval)?;
+                self.follow_key(&key, ForeignKeyAction::NoAction, first, &eval, &mut None)?;
                 first = false;
             }
         }

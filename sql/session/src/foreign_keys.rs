@@ -12,7 +12,7 @@ use std::sync::Arc;
 use super::runner::{Frame, Runner};
 use crate::catalog::ForeignKeyAction;
 use crate::error::Result;
-use crate::executor::{DeletedKeys, Execution, TakenKey};
+use crate::executor::{AfterTriggers, DeletedKeys, Execution, TakenKey};
 use crate::functions::EvalContext;
 use crate::store::StatementMode;
 use crate::table::ForeignKeyAccess;
@@ -21,8 +21,13 @@ use crate::types::text::quote_identifier;
 use crate::types::{BaseType, DataType, Datum, Row};
 
 impl Runner {
-    /// Does what foreign keys ask for. The statement that took the keys has written all its rows.
-    pub(super) fn run_referential_actions(&self, mut taken: DeletedKeys) -> Result<()> {
+    /// Does what foreign keys ask for. The statement that took the keys has written all its rows. The actions add
+    /// to its `triggers`.
+    pub(super) fn run_referential_actions(
+        &self,
+        mut taken: DeletedKeys,
+        triggers: &mut Option<Box<AfterTriggers>>,
+    ) -> Result<()> {
         let transaction = &self.transaction;
         let eval = self.context.eval_context();
         loop {
@@ -43,10 +48,10 @@ impl Runner {
                     self.defer(|deferred| deferred.push(key))?;
                     continue;
                 }
-                let more = self.follow_key(&key, action, first, &eval)?;
+                let more = self.follow_key(&key, action, first, &eval, triggers)?;
                 if action == ForeignKeyAction::SetDefault {
                     // Rows that had the default before have it still, and the default may be the key that is gone.
-                    self.follow_key(&key, ForeignKeyAction::NoAction, first, &eval)?;
+                    self.follow_key(&key, ForeignKeyAction::NoAction, first, &eval, triggers)?;
                 }
                 if let Some(more) = more {
                     match &mut next {
@@ -70,6 +75,7 @@ impl Runner {
         action: ForeignKeyAction,
         newest: bool,
         eval: &Arc<EvalContext>,
+        triggers: &mut Option<Box<AfterTriggers>>,
     ) -> Result<Option<DeletedKeys>> {
         let constraint = key.constraint.constraint();
         let Some((old, types)) = wanted_values(&key.constraint, &key.old, eval) else { return Ok(None) };
@@ -113,8 +119,11 @@ impl Runner {
         } else {
             // The table's defaults and checks run with the rights of its owner.
             let frame = Frame { role: Some(child.owner), context: &|| format!("SQL statement \"{text}\"") };
+            execution.continue_triggers(triggers.take());
             self.in_frame(frame, || execution.run())?;
-            execution.into_deleted_keys()
+            let mut taken = execution.into_deleted_keys();
+            *triggers = taken.as_mut().and_then(DeletedKeys::take_triggers);
+            taken
         };
         statement.finish();
         Ok(taken)

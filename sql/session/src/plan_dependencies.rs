@@ -9,7 +9,7 @@ use crate::catalog::{Catalog, Oid, RelationVersion, Table};
 use crate::planner::PlannedStatement;
 
 /// What planning reads of a session beside the catalog. Sessions with equal environments share plans.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct PlanEnvironment {
     pub database: Oid,
     /// The current role, which selects the policies that apply.
@@ -18,6 +18,8 @@ pub(super) struct PlanEnvironment {
     pub search_path: Vec<String>,
     /// The settings that planning may read, where they differ from their defaults.
     pub settings: String,
+    /// Those of the running trigger, by name.
+    pub transition_tables: Vec<(String, crate::functions::information::TransitionTable)>,
 }
 
 /// What was asked of the session while a statement was planned.

@@ -17,7 +17,7 @@ use super::prepared::CachedPlan;
 use super::{SessionContext, Settings};
 use crate::catalog::Oid;
 use crate::error::{Result, SqlError};
-use crate::executor::{DeletedKeys, ExecContext, Execution, Finished, StatementRunner};
+use crate::executor::{DeletedKeys, ExecContext, Execution, Finished, StatementRunner, TriggerCall};
 use crate::functions::EvalContext;
 use crate::store::{SavepointId, Statement, StatementMode, Transaction};
 use crate::types::{Datum, Row};
@@ -74,14 +74,32 @@ impl Source {
 }
 
 impl StatementRunner for SessionContext {
-    fn run_after_statement(self: Arc<Self>, keys: DeletedKeys) -> Result<()> {
-        let transaction =
-            self.transaction().ok_or_else(|| SqlError::internal("a statement runs outside a transaction"))?;
-        Runner { context: self, transaction }.run_referential_actions(keys)
+    fn run_after_statement(self: Arc<Self>, mut keys: DeletedKeys) -> Result<()> {
+        let runner = Runner::of(self)?;
+        let mut triggers = keys.take_triggers();
+        if !keys.is_empty() {
+            runner.run_referential_actions(keys, &mut triggers)?;
+        }
+        triggers.map_or(Ok(()), |triggers| runner.run_after_triggers(*triggers))
+    }
+
+    fn call_trigger(self: Arc<Self>, call: &TriggerCall<'_>) -> Result<Option<Row>> {
+        Runner::of(self)?.call_trigger(call)
+    }
+
+    fn has_pending_triggers(&self, table: Oid) -> Result<bool> {
+        self.has_deferred_triggers(table)
     }
 }
 
 impl Runner {
+    /// The runner of a session's transaction.
+    fn of(context: Arc<SessionContext>) -> Result<Self> {
+        let transaction =
+            context.transaction().ok_or_else(|| SqlError::internal("a statement runs outside a transaction"))?;
+        Ok(Self { context, transaction })
+    }
+
     /// Starts a plan whose tables are locked. `allowance`: the rows that its searches may read.
     #[inline]
     pub fn start(
@@ -203,13 +221,14 @@ impl SessionContext {
         tables
     }
 
-    /// The tables that open queries read.
+    /// The tables that open queries read, and those whose triggers are running.
     pub(super) fn tables_in_use(&self) -> Vec<Oid> {
         self.tables_in_use
             .lock()
             .iter()
             .filter_map(|tables| tables.upgrade())
             .flat_map(|tables| tables.to_vec())
+            .chain(self.triggering_tables())
             .collect()
     }
 }

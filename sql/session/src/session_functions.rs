@@ -321,6 +321,22 @@ impl SystemInformation for SessionContext {
         self.role()
     }
 
+    fn is_replica_session(&self) -> bool {
+        self.settings.lock().typed().is_replica_session
+    }
+
+    fn trigger_depth(&self) -> i32 {
+        self.running_triggers.lock().len() as i32
+    }
+
+    fn transition_table(&self, name: &str) -> Option<crate::functions::information::TransitionTable> {
+        self.transition_names().into_iter().find(|(known, _)| known == name).map(|(_, table)| table)
+    }
+
+    fn transition_rows(&self, trigger: u32, new: bool) -> Result<crate::functions::FunctionRows> {
+        self.rows_of_transition(trigger, new)
+    }
+
     fn may_read(&self, table: u32, column: Option<usize>) -> bool {
         self.catalog().is_ok_and(|catalog| match column {
             _ if catalog.table(table).is_some_and(|table| catalog.is_subject_to_policies(self.role(), table)) => false,

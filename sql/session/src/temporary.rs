@@ -18,7 +18,7 @@ const WORK_MEM_BYTES: usize = 1 << 16;
 /// Whether all rows that a statement writes or locks are in temporary tables, as a read-only transaction requires.
 pub(super) fn writes_only_temporary(planned: &PlannedStatement, catalog: &Catalog) -> bool {
     let written = planned.tables.iter().filter(|(_, mode)| *mode > TableLockMode::AccessShare);
-    written.filter_map(|(oid, _)| catalog.table(*oid)).all(|table| catalog.is_temporary(table.schema))
+    written.filter_map(|(oid, _)| catalog.relation_by_oid(*oid)).all(|found| catalog.is_temporary(found.schema()))
 }
 
 impl Session {

@@ -309,6 +309,12 @@ const OWN: &[Definition] = &[
     ),
     user("role", Kind::Text, "none", "The current role."),
     user("row_security", Kind::Bool, "on", "When off, a statement that a policy would restrict fails instead."),
+    superuser(user(
+        "session_replication_role",
+        Kind::Enum(&["origin", "replica", "local"]),
+        "origin",
+        "With replica, foreign keys are not enforced and only triggers enabled as REPLICA or ALWAYS fire.",
+    )),
     user("search_path", Kind::SearchPath, "\"$user\", public", "Schemas searched for unqualified names."),
     reported(internal("server_encoding", "UTF8", "Encoding of stored text.")),
     reported(internal("server_version", SERVER_VERSION, "The Postgres version whose behaviour is followed.")),

@@ -106,6 +106,8 @@ pub struct Typed {
     /// Notices below are not sent.
     pub client_min_messages: MessageLevel,
     pub plan_cache_mode: PlanCacheMode,
+    /// Whether `session_replication_role` is `replica`.
+    pub is_replica_session: bool,
     pub scans: crate::planner::ScanMethods,
     /// Which queries may run on columns in memory.
     pub columnar: EngineUse,

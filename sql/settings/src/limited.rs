@@ -72,12 +72,6 @@ pub const LIMITED: &[Definition] = &[
         "The threshold of the % operator is fixed; compare similarity() for another.",
     ),
     limited("quote_all_identifiers", Kind::Bool, &["off"], "Identifiers are quoted only where necessary."),
-    superuser(limited(
-        "session_replication_role",
-        Kind::Enum(&["origin", "replica", "local"]),
-        &["origin", "local"],
-        "Foreign keys are always enforced.",
-    )),
     reported(limited("standard_conforming_strings", Kind::Bool, &["on"], "Backslashes in '…' are ordinary.")),
     limited(
         "synchronous_commit",

@@ -40,6 +40,7 @@ pub fn defaults() -> Typed {
         role: SettingRole::default(),
         client_min_messages: MessageLevel::Notice,
         plan_cache_mode: PlanCacheMode::Auto,
+        is_replica_session: false,
         scans: Default::default(),
         columnar: EngineUse::On,
         distributed: EngineUse::Off,
@@ -201,6 +202,7 @@ fn apply(name: &str, text: &str) -> Option<Apply> {
             let value = text == "on";
             Box::new(move |typed| typed.scans.sequential = value)
         }
+        "session_replication_role" => field(text == "replica", |typed| &mut typed.is_replica_session),
         "plan_cache_mode" => {
             let value = match text {
                 "force_generic_plan" => PlanCacheMode::ForceGeneric,

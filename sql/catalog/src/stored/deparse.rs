@@ -59,6 +59,13 @@ impl Deparser<'_> {
         Ok(out.finish())
     }
 
+    /// The WHEN condition of a trigger.
+    pub fn trigger_condition(&self, definition: &Definition, pretty: bool) -> Result<String> {
+        let mut out = Printer::new(Style { parenthesizes: !pretty, ..Style::default() });
+        out.node(&self.condition(definition)?.expr);
+        Ok(out.finish())
+    }
+
     fn condition(&self, definition: &Definition) -> Result<super::Condition> {
         let mut query = self.named_query(definition)?;
         query.walk_mut(&mut Shown { deparser: *self })?;

@@ -38,6 +38,7 @@ fn address(dependent: Dependent) -> Address {
         Dependent::Check(_, check) | Dependent::DomainCheck(_, check) => (class::CONSTRAINT, check, 0),
         Dependent::Index(_, index) => relation(index),
         Dependent::Policy(_, policy) => (class::POLICY, policy, 0),
+        Dependent::Trigger(_, trigger) => (class::TRIGGER, trigger, 0),
         Dependent::Domain(domain) => (class::TYPE, domain, 0),
     }
 }
@@ -50,6 +51,7 @@ fn referenced(catalog: &Catalog, dependent: Dependent, dependency: &Dependency) 
         }
         (&Dependency::OwnColumn(at), Dependent::Generated(table, _)) => column(table, at),
         (Dependency::OwnColumn(_) | Dependency::Attributes(_), _) => return None,
+        (&Dependency::Relation(oid), Dependent::Trigger(..)) => return Some((relation(oid), "a")),
         (&Dependency::Relation(oid), Dependent::Policy(table, _)) if oid == table => return None,
         (&Dependency::Relation(oid), Dependent::Query(view)) => {
             // A dependency on a column stands for that on its relation.
@@ -104,6 +106,13 @@ pub(super) fn pg_depend(context: &SystemContext<'_>, rows: &mut Rows) -> Result<
         }
         for check in custom.domain().into_iter().flat_map(|domain| &domain.checks) {
             add((class::CONSTRAINT, check.oid, 0), own, "a");
+        }
+    }
+    for owner in catalog.triggered_relations() {
+        for trigger in owner.triggers() {
+            let own = (class::TRIGGER, trigger.oid, 0);
+            add(own, relation(owner.oid()), "a");
+            trigger.constraint.iter().for_each(|constraint| add((class::CONSTRAINT, constraint.oid, 0), own, "i"));
         }
     }
     catalog.tables().for_each(|table| add_parts(table, &mut add));

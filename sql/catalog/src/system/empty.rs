@@ -1,4 +1,4 @@
-//! System views that hold nothing here: triggers, publications, foreign tables and so on.
+//! System views that hold nothing here: publications, foreign tables and so on.
 
 use super::SystemContext;
 use super::rows::{Rows, system_views};
@@ -7,12 +7,6 @@ use crate::error::Result;
 system_views! { "pg_catalog"
     2611 pg_inherits = empty {
         inhrelid: OID, inhparent: OID, inhseqno: INT4, inhdetachpending: BOOL
-    }
-    2620 pg_trigger = empty {
-        oid: OID, tgrelid: OID, tgparentid: OID, tgname: NAME, tgfoid: OID, tgtype: INT2, tgenabled: INTERNAL_CHAR,
-        tgisinternal: BOOL, tgconstrrelid: OID, tgconstrindid: OID, tgconstraint: OID, tgdeferrable: BOOL,
-        tginitdeferred: BOOL, tgnargs: INT2, tgattr: INT2_VECTOR, tgargs: BYTEA, tgqual: NODE_TREE,
-        tgoldtable: NAME, tgnewtable: NAME
     }
     6104 pg_publication = empty {
         oid: OID, pubname: NAME, pubowner: OID, puballtables: BOOL, pubinsert: BOOL, pubupdate: BOOL,

@@ -80,7 +80,7 @@ system_views! { "information_schema"
         unique_constraint_schema: NAME, unique_constraint_name: NAME, match_option: VARCHAR, update_rule: VARCHAR,
         delete_rule: VARCHAR
     }
-    13440 triggers = empty {
+    13440 triggers = super::triggers::standard_triggers {
         trigger_catalog: NAME, trigger_schema: NAME, trigger_name: NAME, event_manipulation: VARCHAR,
         event_object_catalog: NAME, event_object_schema: NAME, event_object_table: NAME, action_order: INT4,
         action_condition: VARCHAR, action_statement: VARCHAR, action_orientation: VARCHAR, action_timing: VARCHAR,
@@ -91,10 +91,6 @@ system_views! { "information_schema"
         view_catalog: NAME, view_schema: NAME, view_name: NAME, table_catalog: NAME, table_schema: NAME,
         table_name: NAME
     }
-}
-
-fn empty(_: &SystemContext<'_>, _: &mut Rows) -> Result<()> {
-    Ok(())
 }
 
 pub(super) fn yes_or_no(truth: bool) -> &'static str {
@@ -305,8 +301,10 @@ fn views(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             table_catalog: context.database_name(), table_schema: schema(context, view.schema),
             table_name: &view.name, 
             view_definition: context.deparse(|shown| shown.view_definition(view.oid, false))?.filter(|_| is_owner),
-            check_option: check_option, is_updatable: is_updatable, is_insertable_into: is_updatable, is_trigger_updatable: "NO", is_trigger_deletable: "NO",
-            is_trigger_insertable_into: "NO");
+            check_option: check_option, is_updatable: is_updatable, is_insertable_into: is_updatable,
+            is_trigger_updatable: yes_or_no(view.has_instead_of(crate::catalog::TriggerEvent::Update)),
+            is_trigger_deletable: yes_or_no(view.has_instead_of(crate::catalog::TriggerEvent::Delete)),
+            is_trigger_insertable_into: yes_or_no(view.has_instead_of(crate::catalog::TriggerEvent::Insert)));
     }
     Ok(())
 }

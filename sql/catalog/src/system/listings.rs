@@ -44,7 +44,7 @@ fn pg_tables(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             schemaname: schema(context, table.schema), tablename: &table.name,
             tableowner: context.role_name(table.owner),
             hasindexes: table.primary_key.is_some() || !table.indexes.is_empty(), hasrules: false,
-            hastriggers: !table.foreign_keys.is_empty() || !context.catalog.references_to(table.oid).is_empty(),
+            hastriggers: !table.triggers.is_empty() || !table.foreign_keys.is_empty() || !context.catalog.references_to(table.oid).is_empty(),
             rowsecurity: table.row_security.enabled);
     }
     for view in views().filter(|view| view.is_table()) {

@@ -20,6 +20,7 @@ mod standard_empty;
 mod standard_objects;
 mod standard_routines;
 mod statistics;
+mod triggers;
 mod types;
 mod wanted;
 
@@ -132,6 +133,7 @@ static VIEWS: &[&[SystemView]] = &[
     listings::VIEWS,
     privileges::VIEWS,
     policies::VIEWS,
+    triggers::VIEWS,
     statistics::VIEWS,
     empty::VIEWS,
     extensions::VIEWS,

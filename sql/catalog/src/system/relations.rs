@@ -164,7 +164,7 @@ fn pg_class(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             relpersistence: persistence(context, table.schema),
             relkind: if materialized.is_some() { "m" } else { "r" }, relnatts: table.columns.len() as i16,
             relchecks: table.checks.len() as i16, relhasrules: materialized.is_some(),
-            relhastriggers: !table.foreign_keys.is_empty() || !catalog.references_to(table.oid).is_empty(),
+            relhastriggers: !table.triggers.is_empty() || !table.foreign_keys.is_empty() || !catalog.references_to(table.oid).is_empty(),
             relrowsecurity: table.row_security.enabled, relforcerowsecurity: table.row_security.forced,
             relispopulated: materialized.is_none_or(|view| view.populated), relreplident: "d", relacl: acl_items(acl),
             reloptions: text_array_or_null(&table.options));
@@ -184,7 +184,7 @@ fn pg_class(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         row!(rows,
             oid: view.oid, relname: &view.name, relnamespace: view.schema, reltype: row_type_oid(view.oid),
             relowner: view.owner, reltuples: -1.0f32, relpersistence: persistence(context, view.schema), relkind: "v", relnatts: view.columns.len() as i16,
-            relhasrules: true, relispopulated: true, relreplident: "n", relacl: acl_items(acl),
+            relhasrules: true, relhastriggers: !view.triggers.is_empty(), relispopulated: true, relreplident: "n", relacl: acl_items(acl),
             reloptions: text_array_or_null(&view.options));
     }
     for sequence in context.sequences() {
@@ -398,6 +398,13 @@ fn pg_constraint(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
                 oid: check.oid, conname: &check.name, connamespace: table.schema, contype: "c", convalidated: !check.not_valid,
                 conrelid: table.oid, confupdtype: " ", confdeltype: " ", confmatchtype: " ", conislocal: true,
                 conkey: int2_array(columns), conbin: condition);
+        }
+        for (trigger, constraint) in table.triggers.iter().filter_map(|trigger| Some((trigger, trigger.constraint?))) {
+            row!(rows,
+                oid: constraint.oid, conname: &trigger.name, connamespace: table.schema, contype: "t",
+                condeferrable: constraint.deferral.is_deferrable(), condeferred: constraint.deferral == Deferral::Deferred,
+                convalidated: true, conrelid: table.oid, confupdtype: " ", confdeltype: " ", confmatchtype: " ",
+                conislocal: true, connoinherit: true);
         }
         for key in &table.foreign_keys {
             row!(rows,

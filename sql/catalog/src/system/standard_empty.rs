@@ -78,7 +78,7 @@ system_views! { "information_schema"
         udt_catalog: NAME, udt_schema: NAME, udt_name: NAME, specific_catalog: NAME, specific_schema: NAME,
         specific_name: NAME, group_name: NAME, transform_type: VARCHAR
     }
-    13435 triggered_update_columns = empty {
+    13435 triggered_update_columns = super::triggers::update_columns {
         trigger_catalog: NAME, trigger_schema: NAME, trigger_name: NAME, event_object_catalog: NAME,
         event_object_schema: NAME, event_object_table: NAME, event_object_column: NAME
     }

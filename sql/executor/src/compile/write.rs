@@ -17,7 +17,9 @@ impl Compiler {
     pub(super) fn writer(&mut self, relation: &ResultRelation) -> Result<RowWriter> {
         let checks = relation.checks.iter().map(|(kind, condition)| Ok((kind.clone(), self.expr(condition)?)));
         let checks = checks.collect::<Result<_>>()?;
-        RowWriter::new(relation, self.access(&relation.table), checks, &self.eval)
+        let conditions = relation.triggers.iter().map(|trigger| self.optional(trigger.condition.as_ref()));
+        let conditions = conditions.collect::<Result<_>>()?;
+        RowWriter::new(relation, self.access(&relation.table), checks, conditions, &self.eval)
     }
 
     pub(super) fn insert(&mut self, insert: &plan::Insert, main: bool) -> Result<Arc<dyn Factory>> {

@@ -118,6 +118,7 @@ impl CopyIn {
             CopyFormat::Text | CopyFormat::Csv => Source::Lines(Lines::new(&options)),
             CopyFormat::Parquet => return Err(SqlError::internal("COPY FROM does not read Parquet")),
         };
+        writer.begin_statement(&context)?;
         let sink = Sink {
             columns: columns.collect(),
             buffer: writer.buffer(&context),
@@ -168,6 +169,7 @@ impl CopyIn {
         std::mem::take(&mut self.sink.buffer)
             .finish(&self.sink.context)
             .map_err(|failure| self.sink.at_end(failure))?;
+        self.sink.writer.end_statement(&self.sink.context)?;
         self.sink.context.finish_references()?;
         statement.finish();
         self.sink.context.run_after_statement()?;
@@ -311,8 +313,8 @@ impl Sink {
             };
             self.row.push(value);
         }
-        self.writer.insert(&mut self.row, &mut self.buffer, &self.context).map_err(|failure| self.in_row(failure))?;
-        self.rows += 1;
+        let inserted = self.writer.insert(&mut self.row, &mut self.buffer, &self.context);
+        self.rows += u64::from(inserted.map_err(|failure| self.in_row(failure))?);
         Ok(())
     }
 

@@ -30,8 +30,9 @@ impl Command for DeleteCode {
             for (decoder, value) in self.decoders.iter().zip(&row) {
                 old[decoder.column].clone_from(value);
             }
-            writer.delete(target, &old, cx)?;
-            changes.add(&row, cx)?;
+            if writer.delete(target, &old, cx)? {
+                changes.add(&row, cx)?;
+            }
         }
         Ok(())
     }

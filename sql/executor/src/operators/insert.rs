@@ -55,7 +55,7 @@ impl InsertCode {
         while input.next(cx, &mut source)? {
             cx.poll()?;
             eval_into(&self.values, &source, cx, &mut row)?;
-            let proposed = writer.propose(&mut row, cx)?;
+            let Some(proposed) = writer.propose(&mut row, cx)? else { continue };
             if let Some(action) = &self.conflict
                 && action.resolve(writer, proposed.values(), changes, cx)?
             {
@@ -82,8 +82,9 @@ impl ConflictAction {
         both.extend_from_slice(proposed);
         if passes(update.filter.as_ref(), &both, cx)? {
             let mut new = Row::new();
-            writer.update(target, &both, &update.assignments, &mut new, cx)?;
-            changes.add(&new, cx)?;
+            if writer.update(target, &both, &update.assignments, &mut new, cx)? {
+                changes.add(&new, cx)?;
+            }
         }
         Ok(true)
     }

@@ -47,10 +47,10 @@ impl Command for MergeCode {
         while input.next(cx, &mut row)? {
             cx.poll()?;
             let matched = if row[columns].is_null() { Matched::Gone } else { self.lock(writer, &mut row, cx)? };
-            match matched {
+            let is_written = match matched {
                 Matched::Left => continue,
                 Matched::Row(target, MergeActionCode::Update(assignments)) => {
-                    writer.update(target, &row, assignments, &mut new, cx)?;
+                    writer.update(target, &row, assignments, &mut new, cx)?
                 }
                 Matched::Row(target, _) => writer.delete(target, &row[..columns], cx)?,
                 Matched::Gone => {
@@ -58,10 +58,12 @@ impl Command for MergeCode {
                     let Some(MergeActionCode::Insert(values)) = self.action(false, &row, cx)? else { continue };
                     eval_into(values, &row, cx, &mut new)?;
                     // Not buffered: a later action may free the key that this row collides with.
-                    writer.insert(&mut new, &mut InsertBuffer::None, cx).map_err(|failure| failure.error)?;
+                    writer.insert(&mut new, &mut InsertBuffer::None, cx).map_err(|failure| failure.error)?
                 }
+            };
+            if is_written {
+                changes.add(&row, cx)?;
             }
-            changes.add(&row, cx)?;
         }
         Ok(())
     }

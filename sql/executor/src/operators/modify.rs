@@ -66,7 +66,9 @@ impl<C: Command> Operator for Modify<C> {
         if !self.complete {
             let ModifyCode { command, writer, returning, main, .. } = &*self.code;
             let mut changes = Changes { main: *main, returning: returning.as_deref(), returned: &mut self.returned };
+            writer.begin_statement(cx)?;
             command.run(&mut *self.input, writer, &mut changes, cx)?;
+            writer.end_statement(cx)?;
             self.complete = true;
         }
         let Some(returned) = &self.returned else { return Ok(false) };

@@ -26,7 +26,9 @@ impl Command for UpdateCode {
                 TargetState::Updated(target) if passes(self.recheck.as_ref(), &row, cx)? => target,
                 TargetState::Updated(_) | TargetState::Deleted | TargetState::AlreadyWritten => continue,
             };
-            writer.update(target, &row, &self.assignments, &mut new, cx)?;
+            if !writer.update(target, &row, &self.assignments, &mut new, cx)? {
+                continue;
+            }
             row[..new.len()].swap_with_slice(&mut new);
             changes.add(&row, cx)?;
         }

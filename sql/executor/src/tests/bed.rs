@@ -395,7 +395,13 @@ pub(crate) fn sort_key(expr: Expr) -> SortKey {
 
 pub(crate) fn result_relation(table: &Arc<Table>) -> crate::plan::ResultRelation {
     let table = Arc::clone(table);
-    crate::plan::ResultRelation { table, checks: Vec::new(), references: Vec::new(), referenced: Vec::new() }
+    crate::plan::ResultRelation {
+        table,
+        checks: Vec::new(),
+        references: Vec::new(),
+        referenced: Vec::new(),
+        triggers: Vec::new(),
+    }
 }
 
 pub(crate) fn insert(table: &Arc<Table>, input: Plan, returning: Option<Vec<Expr>>) -> Plan {

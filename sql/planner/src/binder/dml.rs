@@ -89,6 +89,7 @@ impl Binder<'_> {
         let opened = self.open_target(&target, &seen, &scan, &[privilege]);
         let mut namespace = Namespace { items: vec![seen.item.clone()], merged: None };
         let mut input = seen.rows(&scan);
+        self.expand_target_view(&mut input, &scan)?;
         if !others.is_empty() {
             let (rel, names) = self.from(others, parent)?;
             namespace.join(names)?;

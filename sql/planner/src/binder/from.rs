@@ -251,7 +251,7 @@ impl Binder<'_> {
     fn relation(&mut self, name: &QualifiedName, alias: Option<&Alias>) -> Result<(Rel, Namespace)> {
         let (schema, relation_name) = (name.schema(), &name.name);
         if schema.is_none()
-            && let Some(found) = self.cte_reference(relation_name)?
+            && let Some(found) = self.cte_reference(relation_name)?.or_else(|| self.transition_table(relation_name))
         {
             let (rel, columns) = found;
             let visible = alias.map_or(relation_name, |alias| &alias.name.name).clone();
@@ -324,6 +324,15 @@ impl Binder<'_> {
 
     /// A view, expanded in place.
     fn view(&mut self, view: &View) -> Result<(Rel, Vec<(String, Scalar)>)> {
+        let (rel, columns) = self.view_rows(view)?;
+        let mut ids = Vec::with_capacity(columns.len());
+        columns.iter().for_each(|(_, column)| column.for_each_column(&mut |id| ids.push(id)));
+        self.accesses.open(view.oid, ids, &[Privilege::Select]);
+        Ok((rel, columns))
+    }
+
+    /// The rows of a view, whatever the privileges on it.
+    pub(super) fn view_rows(&mut self, view: &View) -> Result<(Rel, Vec<(String, Scalar)>)> {
         if self.views.contains(&view.oid) {
             return Err(SqlError::new(
                 SqlState::INVALID_OBJECT_DEFINITION,
@@ -344,8 +353,6 @@ impl Binder<'_> {
         self.ctes = outside;
         self.recorder = recorder;
         let query = query?;
-        let ids = query.output.iter().map(|output| output.id).collect();
-        self.accesses.open(view.oid, ids, &[Privilege::Select]);
         let columns = view.columns.iter().zip(&query.output);
         let columns = columns.map(|((name, _), output)| (name.clone(), self.columns.scalar(output.id))).collect();
         let rel =

@@ -46,6 +46,7 @@ mod set_operation;
 mod special;
 mod subquery;
 mod table_sample;
+mod trigger;
 mod variables;
 mod window;
 mod with;
@@ -64,6 +65,7 @@ pub use definition::Definer;
 pub(crate) use resolve::{add_int8, equal_operator, unnest};
 pub(crate) use scalar_entry::bind_over_row;
 pub use scalar_entry::{ScalarColumns, bind_scalar};
+pub(crate) use trigger::bind_trigger_condition;
 pub use variables::{Variable, VariableConflict, VariableScope, VariableValues, Variables};
 
 use crate::catalog::{Access, Oid, Table};

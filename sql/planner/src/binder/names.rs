@@ -75,6 +75,7 @@ pub(super) enum Clause {
     Default,
     Check,
     Policy,
+    Trigger,
 }
 
 impl Clause {
@@ -97,6 +98,7 @@ impl Clause {
             Clause::Default => "DEFAULT expressions",
             Clause::Check => "check constraints",
             Clause::Policy => "policy expressions",
+            Clause::Trigger => "trigger WHEN conditions",
         }
     }
 

@@ -133,6 +133,7 @@ impl WriteTarget {
 impl Binder<'_> {
     /// Finds what a statement writes to.
     pub(super) fn find_target(&mut self, name: &QualifiedName, write: Write) -> Result<WriteTarget> {
+        self.refuse_transition_target(name)?;
         let schema = name.schema();
         let found = self.context.catalog.require_relation(schema, &name.name, self.context.search_path);
         let found = found.map_err(|error| self.place(error, name.pos))?;

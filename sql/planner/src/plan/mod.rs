@@ -8,6 +8,7 @@ mod expr;
 mod frame;
 mod part;
 mod point;
+mod trigger;
 mod walk;
 
 use std::sync::Arc;
@@ -18,6 +19,7 @@ pub use constraint::{ForeignKeyLink, PolicyCheck, RowCheck};
 pub use expr::{AggregateCall, Expr, HashedExists, RowNames, SortKey, Subquery, SubqueryKind, row_type};
 pub use frame::{FrameBound, FrameExclusion, FrameUnits, WindowFrame};
 pub use part::{EngineUse, PartOptions, PartPlanner, PlannedPart};
+pub use trigger::PlannedTrigger;
 
 use crate::catalog::terms::TermClass;
 use crate::catalog::{Index, Table};
@@ -354,6 +356,8 @@ pub struct ResultRelation {
     pub references: Vec<ForeignKeyLink>,
     /// Foreign keys whose referenced key the statement may change or delete.
     pub referenced: Vec<ForeignKeyLink>,
+    /// The triggers that may fire: those for insertions, updates and deletions, each by name.
+    pub triggers: Vec<PlannedTrigger>,
 }
 
 /// INSERT.

@@ -43,9 +43,9 @@ impl Plan {
             | Node::Sort { .. }
             | Node::NestedLoopJoin { .. }
             | Node::LockRows { .. } => true,
-            // What is done about rows that refer to a key taken away has no bound.
+            // What is done about rows that refer to a key taken away has no bound, and neither has a trigger.
             Node::Insert(_) | Node::Update(_) | Node::Delete(_) | Node::Merge(_) => {
-                self.result_relation().is_some_and(|target| target.referenced.is_empty())
+                self.result_relation().is_some_and(|target| target.referenced.is_empty() && target.triggers.is_empty())
                     && !self.writes_deferrable_key()
             }
             Node::SystemScan { .. }

@@ -65,6 +65,22 @@ pub trait SystemInformation: Send + Sync {
     fn current_role(&self) -> Oid {
         BOOTSTRAP_ROLE_OID
     }
+    /// Whether `session_replication_role` is `replica`.
+    fn is_replica_session(&self) -> bool {
+        false
+    }
+    /// The number of triggers that are running, one inside the other.
+    fn trigger_depth(&self) -> i32 {
+        0
+    }
+    /// The transition table that a name means in the running trigger function.
+    fn transition_table(&self, name: &str) -> Option<TransitionTable> {
+        None
+    }
+    /// The old or new rows of the running trigger with this OID.
+    fn transition_rows(&self, trigger: Oid, new: bool) -> Result<super::FunctionRows> {
+        Err(SqlError::unsupported("reading a transition table without a session"))
+    }
     /// Whether that role may read a column of a table, or with `None` the whole table.
     fn may_read(&self, table: Oid, column: Option<usize>) -> bool {
         true
@@ -93,6 +109,17 @@ pub trait SystemInformation: Send + Sync {
     fn sequence_position(&self, sequence: Oid) -> Option<SequencePosition> {
         None
     }
+}
+
+/// A transition table of a trigger.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TransitionTable {
+    /// The trigger.
+    pub trigger: Oid,
+    /// The table whose columns it has.
+    pub table: Oid,
+    /// Whether it has the new rows rather than the old ones.
+    pub new: bool,
 }
 
 /// Answers nothing: for contexts without a session.

@@ -97,6 +97,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     session(F::PgRelationIsPublishable, &[T::REGCLASS], T::BOOL),
     session(F::RowSecurityActive, &[T::OID], T::BOOL),
     session(F::RowSecurityActive, &[T::TEXT], T::BOOL),
+    session(F::PgTriggerDepth, &[], T::INT4),
     session(F::PgRelationIsUpdatable, &[T::REGCLASS, T::BOOL], T::INT4),
     session(F::PgColumnIsUpdatable, &[T::REGCLASS, T::INT2, T::BOOL], T::BOOL),
     session(F::PgIsOtherTempSchema, &[T::OID], T::BOOL),

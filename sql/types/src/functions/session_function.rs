@@ -121,6 +121,7 @@ session_functions! {
     PgStatisticsObjIsVisible "pg_statistics_obj_is_visible",
     PgTableIsVisible "pg_table_is_visible",
     PgTableSize "pg_table_size",
+    PgTriggerDepth "pg_trigger_depth",
     PgTablespaceLocation "pg_tablespace_location",
     PgTablespaceSize "pg_tablespace_size",
     PgTerminateBackend "pg_terminate_backend",

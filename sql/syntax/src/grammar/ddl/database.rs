@@ -1,6 +1,6 @@
 //! Databases, schemas and extensions.
 
-use base::error::{Result, SqlError, SqlState};
+use base::error::{Result, SqlState};
 
 use crate::ast::{
     AlterDatabase, AlterExtension, CreateDatabase, CreateExtension, CreateSchema, DatabaseAction, DatabaseOption, Ddl,
@@ -85,8 +85,7 @@ impl Parser<'_> {
     fn schema_element(&mut self) -> Result<Ddl> {
         let start = self.pos();
         if self.at([Kw::Create, Kw::Trigger]) || self.at([Kw::Create, Kw::Constraint, Kw::Trigger]) {
-            let error = SqlError::unsupported("CREATE TRIGGER inside CREATE SCHEMA");
-            return Err(start.mark(error, self.source()));
+            return self.create_trigger().map(Ddl::CreateTrigger);
         }
         let element = if !self.eat(Kw::Create) {
             self.grant_statement()?

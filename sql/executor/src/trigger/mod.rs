@@ -1,0 +1,228 @@
+//! Triggers of the table that a statement writes. The [`StatementRunner`](super::StatementRunner) calls their functions.
+//!
+//! BEFORE and INSTEAD OF triggers run at once, nested in the statement. They see the rows that it has written so far. AFTER triggers
+//! are queued with their rows, and run when the statement and its referential actions have finished.
+
+mod queue;
+
+use std::sync::Arc;
+
+pub use queue::{AfterTriggers, DeferredEvent, EventLog, TransitionTables};
+
+use super::{CompiledExpr, Context};
+use crate::catalog::{Table, Trigger, TriggerEvent, TriggerTiming};
+use crate::error::{Result, SqlError};
+use crate::functions::EvalContext;
+use crate::plan::PlannedTrigger;
+use crate::types::{Datum, Row, RowType};
+
+/// One call of a trigger function. Rows have no dropped columns.
+pub struct TriggerCall<'a> {
+    /// The table, or the view as one.
+    pub table: &'a Table,
+    /// The type of its rows.
+    pub row_type: &'a Arc<RowType>,
+    /// The trigger.
+    pub trigger: &'a Trigger,
+    /// The change that fires it.
+    pub event: TriggerEvent,
+    /// OLD.
+    pub old: Option<&'a [Datum]>,
+    /// NEW.
+    pub new: Option<&'a [Datum]>,
+    /// All rows that the statement has changed, if a trigger has asked for them.
+    pub transition: Option<&'a Arc<TransitionTables>>,
+    /// The context of the statement.
+    pub eval: &'a Arc<EvalContext>,
+}
+
+/// The compiled triggers of a [`ResultRelation`](crate::plan::ResultRelation). Executions share them.
+pub(crate) struct Triggers {
+    table: Arc<Table>,
+    row_type: Arc<RowType>,
+    has_dropped_columns: bool,
+    list: Vec<CompiledTrigger>,
+}
+
+struct CompiledTrigger {
+    position: usize,
+    event: TriggerEvent,
+    condition: Option<CompiledExpr>,
+}
+
+impl Triggers {
+    /// `conditions` are those of the `planned` triggers.
+    pub(super) fn new(table: &Arc<Table>, planned: &[PlannedTrigger], conditions: Vec<Option<CompiledExpr>>) -> Self {
+        let compiled = |(planned, condition): (&PlannedTrigger, _)| CompiledTrigger {
+            position: planned.position,
+            event: planned.event,
+            condition,
+        };
+        Self {
+            table: table.clone(),
+            row_type: table.row_type(),
+            has_dropped_columns: table.columns.iter().any(|column| column.dropped),
+            list: planned.iter().zip(conditions).map(compiled).collect(),
+        }
+    }
+
+    fn definition(&self, trigger: &CompiledTrigger) -> &Trigger {
+        &self.table.triggers[trigger.position]
+    }
+
+    /// The triggers for an event, with their places in the list, that do or do not fire after the change.
+    fn of(
+        &self,
+        event: TriggerEvent,
+        after: bool,
+        for_each_row: bool,
+    ) -> impl Iterator<Item = (usize, &CompiledTrigger)> {
+        self.list.iter().enumerate().filter(move |(_, trigger)| {
+            let definition = self.definition(trigger);
+            trigger.event == event
+                && (definition.timing == TriggerTiming::After) == after
+                && definition.for_each_row == for_each_row
+        })
+    }
+
+    /// Whether a trigger runs before each row is changed.
+    pub(super) fn precede_rows(&self, event: TriggerEvent) -> bool {
+        self.of(event, false, true).next().is_some()
+    }
+
+    /// Whether the WHEN condition holds.
+    fn holds(
+        &self,
+        trigger: &CompiledTrigger,
+        old: Option<&[Datum]>,
+        new: Option<&[Datum]>,
+        cx: &Context,
+    ) -> Result<bool> {
+        let Some(condition) = &trigger.condition else { return Ok(true) };
+        // A condition does not read a row that its event lacks, so the other one can fill its place.
+        let both = [old.or(new).unwrap_or_default(), new.or(old).unwrap_or_default()].concat();
+        Ok(condition.logic(&both, cx)? == Some(true))
+    }
+
+    /// The values of a table row without those of dropped columns.
+    fn live<'a>(&'a self, row: &'a [Datum]) -> impl Iterator<Item = Datum> + 'a {
+        self.table.live_columns().map(|(at, _)| row[at].clone())
+    }
+
+    fn call(
+        &self,
+        trigger: &CompiledTrigger,
+        old: Option<&[Datum]>,
+        new: Option<&[Datum]>,
+        cx: &Context,
+    ) -> Result<Option<Row>> {
+        let narrowed =
+            |row: Option<&[Datum]>| row.filter(|_| self.has_dropped_columns).map(|row| self.live(row).collect::<Row>());
+        let (live_old, live_new) = (narrowed(old), narrowed(new));
+        let call = TriggerCall {
+            table: &self.table,
+            row_type: &self.row_type,
+            trigger: self.definition(trigger),
+            event: trigger.event,
+            old: live_old.as_deref().or(old),
+            new: live_new.as_deref().or(new),
+            transition: None,
+            eval: &cx.exec().eval,
+        };
+        let runner = cx.exec().runner.clone().ok_or_else(|| SqlError::internal("triggers need a session"))?;
+        let returned = runner.call_trigger(&call)?;
+        cx.forget_found_keys();
+        Ok(returned)
+    }
+
+    /// Runs the BEFORE or INSTEAD OF triggers of a row. Each may replace `new`. False if one of them skips the row.
+    pub(super) fn before_row(
+        &self,
+        event: TriggerEvent,
+        old: Option<&[Datum]>,
+        mut new: Option<&mut [Datum]>,
+        cx: &Context,
+    ) -> Result<bool> {
+        for (_, trigger) in self.of(event, false, true) {
+            if !self.holds(trigger, old, new.as_deref(), cx)? {
+                continue;
+            }
+            let Some(returned) = self.call(trigger, old, new.as_deref(), cx)? else { return Ok(false) };
+            if let Some(new) = &mut new {
+                self.table.live_columns().zip(returned).for_each(|((at, _), value)| new[at] = value);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Queues the AFTER triggers of a changed row, and adds it to the transition tables.
+    pub(super) fn after_row(
+        self: &Arc<Self>,
+        event: TriggerEvent,
+        old: Option<&[Datum]>,
+        new: Option<&[Datum]>,
+        cx: &Context,
+    ) -> Result<()> {
+        self.capture(event, old, new, cx)?;
+        for (at, trigger) in self.of(event, true, true) {
+            if self.holds(trigger, old, new, cx)? {
+                let values = old.into_iter().chain(new).flat_map(|row| self.live(row));
+                cx.after_triggers().push_row(self, at, values)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds a changed row to the transition tables that triggers have asked for.
+    pub(super) fn capture(
+        &self,
+        event: TriggerEvent,
+        old: Option<&[Datum]>,
+        new: Option<&[Datum]>,
+        cx: &Context,
+    ) -> Result<()> {
+        let triggers =
+            || self.list.iter().filter(|trigger| trigger.event == event).map(|trigger| self.definition(trigger));
+        let old = old.filter(|_| triggers().any(|trigger| trigger.old_table.is_some()));
+        let new = new.filter(|_| triggers().any(|trigger| trigger.new_table.is_some()));
+        for (is_new, row) in [(false, old), (true, new)] {
+            if let Some(row) = row {
+                cx.after_triggers().capture(self.table.oid, event, is_new, self.live(row).collect())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The events that have statement triggers, in the order in which they begin.
+    fn statement_events(&self) -> Vec<TriggerEvent> {
+        let triggers = self.list.iter().filter(|trigger| !self.definition(trigger).for_each_row);
+        let mut events: Vec<_> = triggers.map(|trigger| trigger.event).collect();
+        events.dedup();
+        events
+    }
+
+    /// Runs the BEFORE triggers of the statement. All parts of a statement and its referential actions count as one.
+    pub(super) fn before_statement(&self, cx: &Context) -> Result<()> {
+        for event in self.statement_events() {
+            let is_first = cx.after_triggers().begin(self.table.oid, event);
+            for (_, trigger) in self.of(event, false, false) {
+                if is_first && self.holds(trigger, None, None, cx)? {
+                    self.call(trigger, None, None, cx)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Queues the AFTER triggers of the statement.
+    pub(super) fn after_statement(self: &Arc<Self>, cx: &Context) -> Result<()> {
+        for event in self.statement_events().into_iter().rev() {
+            for (at, trigger) in self.of(event, true, false) {
+                if self.holds(trigger, None, None, cx)? {
+                    cx.after_triggers().push_statement(self, at);
+                }
+            }
+        }
+        Ok(())
+    }
+}

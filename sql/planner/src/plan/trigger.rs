@@ -1,0 +1,15 @@
+//! The triggers that a statement may fire on one table.
+
+use super::Expr;
+use crate::catalog::TriggerEvent;
+
+/// A trigger that fires for one kind of change that the statement makes.
+#[derive(Clone, Debug)]
+pub struct PlannedTrigger {
+    /// Its position among the triggers of the table.
+    pub position: usize,
+    /// The kind of change.
+    pub event: TriggerEvent,
+    /// WHEN, over all columns of the old row followed by those of the new one.
+    pub condition: Option<Expr>,
+}
