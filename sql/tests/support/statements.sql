@@ -489,6 +489,7 @@ DROP OWNED BY clerk;
 
 = Row-level security
 ALTER TABLE item ENABLE ROW LEVEL SECURITY;
+CREATE POLICY positive ON item AS RESTRICTIVE FOR UPDATE TO CURRENT_USER USING (id > 0) WITH CHECK (id IN (SELECT 1));
 
 = Functions and procedures
 CREATE FUNCTION f() RETURNS int LANGUAGE sql AS 'SELECT 1';
@@ -501,7 +502,8 @@ DO $$ BEGIN IF NOT EXISTS (SELECT FROM item WHERE id = -1) THEN RAISE NOTICE 'no
 DO $$ DECLARE i int; BEGIN END $$;
 
 = Triggers
-CREATE TRIGGER t BEFORE INSERT ON item EXECUTE FUNCTION f();
+CREATE TRIGGER t BEFORE UPDATE OF id ON item FOR EACH ROW WHEN (new.id > 0) EXECUTE FUNCTION suppress_redundant_updates_trigger();
+ALTER TABLE item DISABLE TRIGGER ALL;
 
 = Enumerated types
 CREATE TYPE mood AS ENUM ('sad', 'happy');
