@@ -28,6 +28,8 @@ pub enum Dependent {
     Policy(Oid, Oid),
     /// A trigger, by table or view and trigger.
     Trigger(Oid, Oid),
+    /// A typed table.
+    Typed(Oid),
     /// The type of an attribute, by composite type and position.
     Attribute(Oid, usize),
     /// The base type or the default of a domain, or the subtype of a range type.
@@ -94,7 +96,7 @@ fn of_type(data_type: DataType) -> Option<Dependency> {
 impl Table {
     /// The dependencies of its columns, checks, indexes and query.
     pub fn edges(&self) -> Vec<Edge> {
-        let mut edges = Vec::new();
+        let mut edges = Vec::from_iter(self.of_type.map(|oid| (Dependent::Typed(self.oid), Dependency::Type(oid))));
         for (at, column) in self.live_columns() {
             // The columns of a materialized view follow from its query.
             let typed =

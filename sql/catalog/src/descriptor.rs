@@ -59,6 +59,8 @@ pub struct Table {
     pub privileges: Vec<Grant>,
     /// What makes it a materialized view; none: it is a table.
     pub materialized: Option<Materialized>,
+    /// The composite type that gives a typed table its columns.
+    pub of_type: Option<Oid>,
     /// Number of times that TRUNCATE has emptied it.
     pub truncations: u64,
     /// Number of times that DDL has computed its rows anew.
@@ -98,6 +100,7 @@ impl Table {
             options: Vec::new(),
             privileges: Vec::new(),
             materialized: None,
+            of_type: None,
             truncations: 0,
             rewrites: 0,
             adapted_from: None,

@@ -270,6 +270,8 @@ struct StoredTable {
     privileges: Vec<Grant>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     materialized: Option<Materialized>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    of_type: Option<Oid>,
     #[serde(default, skip_serializing_if = "super::descriptor::is_default")]
     truncations: u64,
     #[serde(default, skip_serializing_if = "super::descriptor::is_default")]
@@ -326,6 +328,7 @@ impl StoredTable {
             options: table.options.clone(),
             privileges: table.privileges.clone(),
             materialized: table.materialized.clone(),
+            of_type: table.of_type,
             truncations: table.truncations,
             rewrites: table.rewrites,
         }
@@ -365,6 +368,7 @@ impl StoredTable {
             options: self.options,
             privileges: self.privileges,
             materialized: self.materialized,
+            of_type: self.of_type,
             truncations: self.truncations,
             rewrites: self.rewrites,
             adapted_from: None,

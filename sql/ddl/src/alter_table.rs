@@ -114,6 +114,7 @@ fn apply(
     use TableAction::*;
     let lock = |work: &mut DdlTransaction<'_>| work.lock_stored(relation, mode);
     let unsupported = |feature: &str| Err(SqlError::unsupported(feature));
+    work.refuse_if_typed(relation, action)?;
     match action {
         Rename(to) => alter_relation::rename(work, relation, to.name.clone(), mode),
         SetSchema(schema) => alter_relation::set_schema(work, relation, &schema.name),
@@ -163,7 +164,10 @@ fn apply(
         SetTablespace(_) => unsupported("a tablespace"),
         AttachPartition { .. } | DetachPartition { .. } => unsupported("table partitioning"),
         Inherit { .. } | InheritConstraint(_) => unsupported("table inheritance"),
-        OfType(_) | Switch(TableSwitch::NotOf) => unsupported("a typed table"),
+        OfType(name) => work.lock_table(relation, mode).and_then(|table| work.set_table_type(&table, Some(name))),
+        Switch(TableSwitch::NotOf) => {
+            work.lock_table(relation, mode).and_then(|table| work.set_table_type(&table, None))
+        }
         ClusterOn(_) => unsupported("ALTER TABLE CLUSTER ON"),
         Switch(TableSwitch::SetWithoutCluster) => unsupported("ALTER TABLE SET WITHOUT CLUSTER"),
         ReplicaIndex(_)
@@ -190,7 +194,12 @@ fn undefined_constraint(table: &Table, name: &str) -> SqlError {
 }
 
 impl DdlTransaction<'_> {
-    fn add_table_column(&mut self, old: &Arc<Table>, definition: &ColumnDefinition, if_not_exists: bool) -> Result<()> {
+    pub(super) fn add_table_column(
+        &mut self,
+        old: &Arc<Table>,
+        definition: &ColumnDefinition,
+        if_not_exists: bool,
+    ) -> Result<()> {
         let name = definition.name.name.clone();
         if old.column(&name).is_some() {
             let message = format!("column \"{name}\" of relation \"{}\" already exists", old.name);

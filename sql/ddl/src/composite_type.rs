@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{AttributeAction, CollationName, Ident, TypeName, TypedColumn};
+use syntax::ast::{AttributeAction, CollationName, ColumnAction, Ident, Qualifiers, TypeName, TypedColumn};
 
 use super::create_table::{column_collation, column_type};
 use super::drop::Target;
 use super::transaction::{DdlTransaction, QualifiedName, duplicate_relation, undefined_relation};
+use super::typed_table::column_definition;
 use crate::catalog::object::{Object, comment_key};
 use crate::catalog::stored::Dependency;
-use crate::catalog::{Attribute, Composite, CustomType, CustomTypeKind, Oid, class, collation};
+use crate::catalog::{Attribute, Composite, CustomType, CustomTypeKind, Oid, Table, class, collation};
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
 
@@ -76,11 +77,17 @@ fn require_free(found: &CustomType, name: &Ident) -> Result<()> {
 }
 
 /// `ALTER TYPE name RENAME ATTRIBUTE from TO to`
-pub(super) fn rename(work: &mut DdlTransaction<'_>, name: &QualifiedName, from: &Ident, to: &Ident) -> Result<()> {
+pub(super) fn rename(
+    work: &mut DdlTransaction<'_>,
+    name: &QualifiedName,
+    (from, to): (&Ident, &Ident),
+    cascade: bool,
+) -> Result<()> {
     let found = work.lock_own_composite(name)?;
     let missing = |_| SqlError::new(SqlState::UNDEFINED_COLUMN, format!("column \"{}\" does not exist", from.name));
     let at = position(&found, from).map_err(missing)?;
     require_free(&found, to)?;
+    work.change_typed_tables(&found, cascade, |work, table| work.rename_column(table, &from.name, to.name.clone()))?;
     work.change_composite(found.oid, |composite| {
         composite.attributes[at].name.clone_from(&to.name);
         Ok(())
@@ -101,6 +108,7 @@ pub(super) fn alter(
     });
     for (action, cascade) in actions {
         let found = work.lock_own_composite(name)?;
+        work.change_typed_tables(&found, *cascade, |work, table| apply_to_table(work, table, action))?;
         match action {
             AttributeAction::Add(column) => {
                 require_free(&found, &column.name)?;
@@ -132,6 +140,23 @@ pub(super) fn alter(
         }
     }
     Ok(())
+}
+
+/// The same change of a typed table.
+fn apply_to_table(work: &mut DdlTransaction<'_>, table: &Arc<Table>, action: &AttributeAction) -> Result<()> {
+    match action {
+        AttributeAction::Add(TypedColumn { name, type_name, collation }) => {
+            let qualifiers = Qualifiers { collation: collation.clone(), constraints: Vec::new() };
+            work.add_table_column(table, &column_definition(name.clone(), type_name.clone(), qualifiers), false)
+        }
+        AttributeAction::Drop { name, .. } if table.column(&name.name).is_none() => Ok(()),
+        AttributeAction::Drop { name, .. } => work.drop_column(table, &name.name, false, true),
+        AttributeAction::SetType { name, data_type, collation } => {
+            let action =
+                ColumnAction::SetType { data_type: data_type.clone(), collation: collation.clone(), using: None };
+            work.alter_column(table, super::alter_table::position(table, &name.name)?, &action)
+        }
+    }
 }
 
 impl DdlTransaction<'_> {

@@ -46,6 +46,9 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTable) -> 
     table.options = table_options(&statement.storage)?;
     work.keep_on_commit(&table, statement.storage.on_commit)?;
     let mut constraints = Vec::new();
+    if let Some(TableOrigin::Type(name)) = &statement.origin {
+        constraints = work.add_typed_columns(&mut table, name, &statement.elements)?;
+    }
     let mut likenesses = Likenesses::default();
     for element in &statement.elements {
         match element {
@@ -55,10 +58,7 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTable) -> 
                 constraints.extend(new.constraints);
             }
             TableElement::Like(like) => likenesses.add_columns(work, &mut table, like.clone())?,
-            TableElement::Constraint(_) => {}
-            TableElement::ColumnOptions(..) => {
-                return Err(SqlError::internal("only derived tables have column options"));
-            }
+            TableElement::Constraint(_) | TableElement::ColumnOptions(..) => {}
         }
     }
     (0..table.columns.len()).try_for_each(|at| work.define_generated(&mut table, at).map(drop))?;
@@ -80,11 +80,10 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTable) -> 
 
 fn refuse_unsupported(statement: &CreateTable) -> Result<()> {
     Err(SqlError::unsupported(match statement.origin {
-        Some(TableOrigin::Type(_)) => "a typed table",
         Some(TableOrigin::Partition { .. }) => "table partitioning",
-        None if statement.partition_by.is_some() => "table partitioning",
+        _ if statement.partition_by.is_some() => "table partitioning",
         None if !statement.inherits.is_empty() => "table inheritance",
-        None => return Ok(()),
+        _ => return Ok(()),
     }))
 }
 

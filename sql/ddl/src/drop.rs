@@ -430,6 +430,7 @@ impl DdlTransaction<'_> {
                 }
                 Dependent::Policy(table, oid) => Target::Policy(table, oid),
                 Dependent::Trigger(relation, oid) => Target::Trigger(relation, oid),
+                Dependent::Typed(table) => Target::Table(table),
                 Dependent::Attribute(oid, at) => Target::Attribute(oid, at),
                 Dependent::Domain(oid) => Target::Type(oid),
                 Dependent::DomainCheck(domain, oid) => {

@@ -68,6 +68,7 @@ mod temporary;
 mod tests;
 mod trigger;
 mod truncate;
+mod typed_table;
 mod upgrade;
 mod using_index;
 mod view;

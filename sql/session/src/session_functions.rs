@@ -235,7 +235,15 @@ pub(super) fn find_relation(catalog: &Catalog, text: &str, search_path: &[String
         [_, _, _] => catalog.relation_by_text(text, search_path),
         _ => None,
     };
-    Ok(relation.map(|relation| relation.oid()))
+    let composite = || {
+        Some(
+            catalog
+                .custom_type(catalog.type_of_text(text, search_path).filter(|found| !found.array)?.custom)?
+                .composite()?
+                .relation,
+        )
+    };
+    Ok(relation.map(|relation| relation.oid()).or_else(composite))
 }
 
 impl SessionContext {

@@ -36,7 +36,7 @@ fn address(dependent: Dependent) -> Address {
         Dependent::Column(table, at) | Dependent::Attribute(table, at) => column(table, at),
         Dependent::Default(table, at) | Dependent::Generated(table, at) => (DEFAULT, derived_oid(table, at as u32), 0),
         Dependent::Check(_, check) | Dependent::DomainCheck(_, check) => (class::CONSTRAINT, check, 0),
-        Dependent::Index(_, index) => relation(index),
+        Dependent::Index(_, oid) | Dependent::Typed(oid) => relation(oid),
         Dependent::Policy(_, policy) => (class::POLICY, policy, 0),
         Dependent::Trigger(_, trigger) => (class::TRIGGER, trigger, 0),
         Dependent::Domain(domain) => (class::TYPE, domain, 0),

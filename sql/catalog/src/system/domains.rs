@@ -1,7 +1,7 @@
 //! Views of `information_schema` about domains.
 
 use super::SystemContext;
-use super::information_schema::{schema, sizes, type_name, visible_tables};
+use super::information_schema::{schema, sizes, type_name, type_schema, visible_tables};
 use super::rows::{Rows, row, system_views};
 use super::types::default_of_domain;
 use crate::error::Result;
@@ -37,7 +37,7 @@ fn domains(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             character_octet_length: sizes.octets, numeric_precision: sizes.precision,
             numeric_precision_radix: sizes.radix, numeric_scale: sizes.scale, datetime_precision: sizes.digits,
             domain_default: default_of_domain(context, domain)?,
-            udt_catalog: database, udt_schema: "pg_catalog", udt_name: domain.data_type.internal_name(context.eval),
+            udt_catalog: database, udt_schema: type_schema(context, found.data_type()), udt_name: domain.data_type.internal_name(context.eval),
             dtd_identifier: "1");
     }
     Ok(())

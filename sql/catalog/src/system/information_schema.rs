@@ -145,6 +145,12 @@ fn add_table(context: &SystemContext<'_>, rows: &mut Rows, named: (&str, &str), 
 fn tables(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for table in visible_tables(context) {
         add_table(context, rows, (schema(context, table.schema), &table.name), "BASE TABLE", true);
+        if let Some(found) = table.of_type.and_then(|oid| context.catalog.custom_type(oid)) {
+            rows.amend("is_typed", crate::types::Datum::text("YES"));
+            rows.amend("user_defined_type_catalog", crate::types::Datum::text(context.database_name()));
+            rows.amend("user_defined_type_schema", crate::types::Datum::text(schema(context, found.schema)));
+            rows.amend("user_defined_type_name", crate::types::Datum::text(&found.name));
+        }
     }
     for view in visible_views(context) {
         let is_insertable = updatable_columns(context, view).contains(&true);

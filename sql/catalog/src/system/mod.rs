@@ -4,6 +4,7 @@
 //! types, and a function from a [`SystemContext`] to rows.
 
 mod cluster;
+mod composites;
 mod depend;
 mod domains;
 mod empty;
@@ -140,6 +141,7 @@ static VIEWS: &[&[SystemView]] = &[
     information_schema::VIEWS,
     standard_routines::VIEWS,
     standard_objects::VIEWS,
+    composites::VIEWS,
     domains::VIEWS,
     standard_empty::VIEWS,
 ];

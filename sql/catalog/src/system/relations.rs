@@ -157,7 +157,7 @@ fn pg_class(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         let materialized = table.materialized.as_ref();
         row!(rows,
             oid: table.oid, relname: &table.name, relnamespace: table.schema, reltype: row_type_oid(table.oid),
-            relowner: table.owner, relam: HEAP,
+            reloftype: table.of_type.unwrap_or(0), relowner: table.owner, relam: HEAP,
             relfilenode: table.oid, relpages: pages as i32,
             reltuples: statistics.map_or(-1.0, |found| found.rows as f32),
             relhasindex: table.primary_key.is_some() || !table.indexes.is_empty(),

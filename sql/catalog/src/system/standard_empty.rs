@@ -1,20 +1,10 @@
-//! Views of `information_schema` that hold nothing here: composite types, foreign tables and so on.
+//! Views of `information_schema` that hold nothing here: foreign tables and so on.
 
 use super::SystemContext;
 use super::rows::{Rows, system_views};
 use crate::error::Result;
 
 system_views! { "information_schema"
-    13245 attributes = empty {
-        udt_catalog: NAME, udt_schema: NAME, udt_name: NAME, attribute_name: NAME, ordinal_position: INT4,
-        attribute_default: VARCHAR, is_nullable: VARCHAR, data_type: VARCHAR, character_maximum_length: INT4,
-        character_octet_length: INT4, character_set_catalog: NAME, character_set_schema: NAME,
-        character_set_name: NAME, collation_catalog: NAME, collation_schema: NAME, collation_name: NAME,
-        numeric_precision: INT4, numeric_precision_radix: INT4, numeric_scale: INT4, datetime_precision: INT4,
-        interval_type: VARCHAR, interval_precision: INT4, attribute_udt_catalog: NAME, attribute_udt_schema: NAME,
-        attribute_udt_name: NAME, scope_catalog: NAME, scope_schema: NAME, scope_name: NAME,
-        maximum_cardinality: INT4, dtd_identifier: NAME, is_derived_reference_attribute: VARCHAR
-    }
     13255 check_constraint_routine_usage = empty {
         constraint_catalog: NAME, constraint_schema: NAME, constraint_name: NAME, specific_catalog: NAME,
         specific_schema: NAME, specific_name: NAME
@@ -85,16 +75,6 @@ system_views! { "information_schema"
     13445 udt_privileges = empty {
         grantor: NAME, grantee: NAME, udt_catalog: NAME, udt_schema: NAME, udt_name: NAME, privilege_type: VARCHAR,
         is_grantable: VARCHAR
-    }
-    13463 user_defined_types = empty {
-        user_defined_type_catalog: NAME, user_defined_type_schema: NAME, user_defined_type_name: NAME,
-        user_defined_type_category: VARCHAR, is_instantiable: VARCHAR, is_final: VARCHAR, ordering_form: VARCHAR,
-        ordering_category: VARCHAR, ordering_routine_catalog: NAME, ordering_routine_schema: NAME,
-        ordering_routine_name: NAME, reference_type: VARCHAR, data_type: VARCHAR, character_maximum_length: INT4,
-        character_octet_length: INT4, character_set_catalog: NAME, character_set_schema: NAME,
-        character_set_name: NAME, collation_catalog: NAME, collation_schema: NAME, collation_name: NAME,
-        numeric_precision: INT4, numeric_precision_radix: INT4, numeric_scale: INT4, datetime_precision: INT4,
-        interval_type: VARCHAR, interval_precision: INT4, source_dtd_identifier: NAME, ref_dtd_identifier: NAME
     }
     13550 user_mapping_options = empty {
         authorization_identifier: NAME, foreign_server_catalog: NAME, foreign_server_name: NAME, option_name: NAME,

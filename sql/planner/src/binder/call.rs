@@ -120,11 +120,7 @@ impl Binder<'_> {
                     format!("set-returning functions are not allowed in {}", scope.clause.name()),
                 ));
             }
-            let mut coerced = Vec::with_capacity(args.len());
-            for (position, arg) in args.into_iter().enumerate() {
-                let to = resolved.args.get(position).copied().unwrap_or(arg.data_type());
-                coerced.push(self.coerce(arg, to, Context::Implicit)?);
-            }
+            let coerced = self.table_arguments(&resolved, args)?;
             let row_type = resolved.row_type();
             let column = match resolved.columns.as_slice() {
                 [single] => self.columns.add(*single, name),

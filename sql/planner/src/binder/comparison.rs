@@ -76,6 +76,7 @@ impl Binder<'_> {
                 if !resolved.function.is_builtin() {
                     return self.distinct_by_call(left, right, resolved, negated);
                 }
+                let (left, right) = self.comparable_rows(left, right)?;
                 let wider = same_type_operator(&resolved.function);
                 let types = wider.as_ref().map_or(&resolved.args[..], FunctionRef::args);
                 let left = self.coerce(left, types[0], Context::Implicit)?;

@@ -12,7 +12,7 @@ use super::row::field_at;
 use super::scalar::Scalar;
 use crate::catalog::stored::identity;
 use crate::catalog::{Catalog, Oid};
-use crate::error::Result;
+use crate::error::{Result, SqlError, SqlState};
 use crate::plan::RowNames;
 use crate::types::cast::{FieldMismatch, cannot_cast_record};
 use crate::types::{BaseType, DataType, RowType};
@@ -81,6 +81,75 @@ impl Binder<'_> {
             );
         }
         Ok(Scalar::Record { fields: converted, names: Some(RowNames::new(to.beneath(), row_type)) })
+    }
+
+    /// The operands of a built-in comparison of two rows. 42804 if their fields are known and cannot be compared.
+    pub(super) fn comparable_rows(&mut self, left: Scalar, right: Scalar) -> Result<(Scalar, Scalar)> {
+        let (left_type, right_type) = (left.data_type(), right.data_type());
+        if !left_type.is_record()
+            || !right_type.is_record()
+            || left_type.is_composite() && left_type.same_type(right_type)
+        {
+            return Ok((left, right));
+        }
+        let (Some(left_fields), Some(right_fields)) = (self.row_type(&left), self.row_type(&right)) else {
+            return Ok((left, right));
+        };
+        if left_fields.columns.len() != right_fields.columns.len() {
+            let message = "cannot compare record types with different numbers of columns";
+            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
+        }
+        let (left, right) = (self.typed_like(left, &right_fields)?, self.typed_like(right, &left_fields)?);
+        let (Some(left_fields), Some(right_fields)) = (self.row_type(&left), self.row_type(&right)) else {
+            return Ok((left, right));
+        };
+        let is_integer =
+            |of: DataType| !of.array && matches!(of.base, BaseType::Int2 | BaseType::Int4 | BaseType::Int8);
+        for (number, (&(_, a), &(_, b))) in (1..).zip(left_fields.columns.iter().zip(&right_fields.columns)) {
+            if !(resolve::is_relabelling(a, b) || resolve::is_relabelling(b, a) || is_integer(a) && is_integer(b)) {
+                let (a, b) = (a.name(&self.context.eval), b.name(&self.context.eval));
+                let message = format!("cannot compare dissimilar column types {a} and {b} at record column {number}");
+                return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
+            }
+        }
+        Ok((left, right))
+    }
+
+    /// Gives the untyped fields of `ROW(…)` the types of another row's fields.
+    fn typed_like(&mut self, row: Scalar, other: &RowType) -> Result<Scalar> {
+        let Scalar::Record { fields, names: None } = row else { return Ok(row) };
+        let typed = |(field, (_, wanted)): (Scalar, &(String, DataType))| match field.data_type().is_unknown() {
+            true => self.coerce(field, wanted.bare(), Context::Implicit),
+            false => Ok(field),
+        };
+        Ok(Scalar::Record {
+            fields: fields.into_iter().zip(&other.columns).map(typed).collect::<Result<_>>()?,
+            names: None,
+        })
+    }
+
+    /// The arguments of a set-returning function, coerced.
+    pub(super) fn table_arguments(
+        &mut self,
+        resolved: &resolve::ResolvedTable,
+        given: Vec<Scalar>,
+    ) -> Result<Vec<Scalar>> {
+        let mut args = Vec::with_capacity(given.len());
+        for (position, arg) in given.into_iter().enumerate() {
+            let to = resolved.args.get(position).copied().unwrap_or(arg.data_type());
+            let arg = self.coerce(arg, to, Context::Implicit)?;
+            args.push(super::row::settled_row(self, arg)?);
+        }
+        if let Some(model) = args.first_mut().filter(|model| model.data_type().is_composite())
+            && resolved.function.needs_model_row()
+        {
+            let data_type = model.data_type().beneath();
+            let row_type = self.fields_of(data_type)?;
+            let fields = row_type.columns.iter().map(|(_, of)| Scalar::null(*of)).collect();
+            let nulls = Scalar::Record { fields, names: Some(RowNames::new(data_type, row_type)) };
+            *model = Scalar::Coalesce { args: vec![model.clone(), nulls], data_type };
+        }
+        Ok(args)
     }
 
     /// The entry of FROM for a function's `columns`, of which the last may be its ordinality. A value of a named row type is

@@ -217,6 +217,8 @@ impl Binder<'_> {
             return self.compare_rows(operator, left.clone(), right.clone());
         }
         let resolved = self.resolve_operator(operator, Some(left.data_type()), right.data_type())?;
+        let (left, right) =
+            if resolved.function.is_builtin() { self.comparable_rows(left, right)? } else { (left, right) };
         self.call(resolved, vec![left, right])
     }
 

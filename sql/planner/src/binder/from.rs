@@ -429,7 +429,7 @@ impl Binder<'_> {
             None => Scope { namespace: &empty, parent: None, level: &level, clause: Clause::From },
         };
         if let Some(args) = &args
-            && is_record_function(&function_name)
+            && is_record_function(&function_name, !definitions.is_empty())
             && !ordinality
         {
             return self.record_function(&function_name, args, definitions, alias, &scope);
@@ -458,11 +458,7 @@ impl Binder<'_> {
             let call = self.call(resolved, bound)?;
             return self.value_in_from(call, ordinality, visible, alias);
         };
-        let mut args = Vec::with_capacity(bound.len());
-        for (position, arg) in bound.into_iter().enumerate() {
-            let to = resolved.args.get(position).copied().unwrap_or(arg.data_type());
-            args.push(self.coerce(arg, to, resolve::Context::Implicit)?);
-        }
+        let args = self.table_arguments(&resolved, bound)?;
         let single = resolved.columns.len() == 1;
         let mut ids = Vec::new();
         let mut columns = Vec::new();

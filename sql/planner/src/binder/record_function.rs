@@ -1,5 +1,5 @@
 //! Record-returning functions in FROM: `json_to_recordset(…) AS t (a int, b text)` and
-//! `json_populate_recordset(NULL::table, …)`.
+//! `json_populate_recordset(NULL::record, …) AS t (a int, b text)`.
 //!
 //! Each gives JSON objects; their members become columns by [`crate::functions::member_function`].
 
@@ -10,7 +10,6 @@ use super::logical::Rel;
 use super::names::{Namespace, Scope};
 use super::resolve;
 use super::scalar::Scalar;
-use crate::catalog::Oid;
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::Overloads;
 use crate::types::{DataType, Datum};
@@ -19,9 +18,10 @@ use crate::types::{DataType, Datum};
 type Wanted = Vec<(String, DataType, Scalar)>;
 
 /// Whether the columns come from the query.
-pub(super) fn is_record_function(name: &str) -> bool {
+pub(super) fn is_record_function(name: &str, has_definitions: bool) -> bool {
     let rest = name.strip_prefix("jsonb_").or_else(|| name.strip_prefix("json_"));
-    matches!(rest, Some("to_record" | "to_recordset" | "populate_record" | "populate_recordset"))
+    matches!(rest, Some("to_record" | "to_recordset"))
+        || has_definitions && matches!(rest, Some("populate_record" | "populate_recordset"))
 }
 
 impl Binder<'_> {
@@ -33,9 +33,9 @@ impl Binder<'_> {
         alias: Option<&Alias>,
         scope: &Scope<'_>,
     ) -> Result<(Rel, Namespace)> {
-        let ((wanted, relation), from) = match (name.contains("populate"), exprs) {
-            (true, [base, from]) => (self.columns_of_base(base, scope)?, from),
-            (false, [from]) => ((self.defined_columns(definitions)?, None), from),
+        let (wanted, from) = match (name.contains("populate"), exprs) {
+            (true, [base, from]) => (self.columns_of_base(base, definitions, scope)?, from),
+            (false, [from]) => (self.defined_columns(definitions)?, from),
             _ => {
                 let message = format!("function {name} does not exist with {} arguments", exprs.len());
                 return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message));
@@ -78,21 +78,29 @@ impl Binder<'_> {
         }
         let visible = alias.map_or_else(|| name.to_owned(), |alias| alias.name.name.clone());
         let names = self.listed(visible, None, columns, alias)?;
-        self.record_populated(relation);
         Ok((rel.mapped(computed), names))
     }
 
-    /// The columns of `NULL::table`, or of a row, with the relation that they are of.
-    fn columns_of_base(&mut self, base: &Expr, scope: &Scope<'_>) -> Result<(Wanted, Option<Oid>)> {
+    /// The columns of a definition list, with the fields of an anonymous row where the object has no members.
+    fn columns_of_base(&mut self, base: &Expr, definitions: &[TypedColumn], scope: &Scope<'_>) -> Result<Wanted> {
         let row = self.expr(base, scope)?;
-        let types = self.row_type(&row);
+        let row = self.settle(row)?;
+        if row.data_type() != DataType::RECORD {
+            let message = "a column definition list is redundant for a function returning a named composite type";
+            return Err(self.place(SqlError::new(SqlState::SYNTAX_ERROR, message), base.start()));
+        }
+        let mut wanted = self.defined_columns(definitions)?;
+        if matches!(row, Scalar::Literal { value: Datum::Null, .. }) {
+            return Ok(wanted);
+        }
         let fields = self.all_fields(row).map_err(|error| self.place(error, base.start()))?;
-        let relation = types.as_ref().and_then(|row_type| row_type.relation);
-        let types = types.map(|row_type| row_type.columns.clone()).unwrap_or_default();
-        Ok((
-            fields.into_iter().zip(types).map(|((name, value), (_, data_type))| (name, data_type, value)).collect(),
-            relation,
-        ))
+        let mut pairs = fields.iter().zip(&wanted);
+        if fields.len() != wanted.len() || !pairs.all(|((_, field), (_, to, _))| field.data_type().same_type(*to)) {
+            let message = "function return row and query-specified return row do not match";
+            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
+        }
+        wanted.iter_mut().zip(fields).for_each(|((.., missing), (_, field))| *missing = field);
+        Ok(wanted)
     }
 
     /// `AS t (a int, b text)`

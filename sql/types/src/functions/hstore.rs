@@ -4,11 +4,13 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value};
 
-use super::define::{array, jsonb, scalar, string};
-use super::{FunctionRows, ScalarFunction, TableFunction};
+use super::define::{array, jsonb, scalar, string, typed};
+use super::json_member::model_row;
+use super::{EvalContext, FunctionRows, ScalarFunction, TableFunction};
 use crate::error::{Result, SqlError, SqlState};
 use crate::types::{Array, BaseType, DataType as T, Datum, hstore, json};
 
+const ELEMENT: T = T::new(BaseType::AnyElement);
 const TEXTS: T = T::array_of(BaseType::Text);
 
 fn map(value: &Datum) -> Result<&Map<String, Value>> {
@@ -87,6 +89,33 @@ fn as_json(value: &Datum) -> Result<Datum> {
     Ok(Datum::Json(text.into()))
 }
 
+/// The fields of a row as pairs.
+fn of_row(context: &EvalContext, args: &[Datum], types: &[T]) -> Result<Datum> {
+    let row = model_row("hstore", &args[0], types[0], context)?;
+    let pair = |(field, (name, data_type)): (&Datum, &(String, T))| {
+        let shown =
+            (!field.is_null()).then(|| crate::types::text::to_string(field, *data_type, context)).transpose()?;
+        Ok((name.clone(), shown.map_or(Value::Null, Value::String)))
+    };
+    datum(row.values.iter().zip(&row.row_type.columns).map(pair).collect::<Result<_>>()?)
+}
+
+/// A row with the fields replaced that an hstore has keys for.
+fn populate_record(context: &EvalContext, args: &[Datum], types: &[T]) -> Result<Datum> {
+    let mut row = model_row("populate_record", &args[0], types[0], context)?;
+    if args[1].is_null() {
+        return Ok(args[0].clone());
+    }
+    for (field, (name, data_type)) in row.values.iter_mut().zip(&row.row_type.columns) {
+        if let Some(value) = map(&args[1])?.get(name) {
+            *field =
+                value.as_str().map_or(Ok(Datum::Null), |text| crate::types::text::parse(text, *data_type, context))?;
+        }
+        context.check_domain(field, *data_type)?;
+    }
+    Ok(Datum::Record(Arc::new(row)))
+}
+
 macro_rules! twice {
     ($($name:literal $symbol:literal $args:expr, $result:expr, $eval:expr;)*) => {
         /// Those that have an operator and a function.
@@ -137,6 +166,9 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("hstore", &[T::TEXT, T::TEXT], T::HSTORE, |_, args| with_key(&args[0], &args[1])).nullable(),
     scalar("hstore", &[TEXTS], T::HSTORE, |_, args| of_pairs(&args[0])),
     scalar("hstore", &[TEXTS, TEXTS], T::HSTORE, |_, args| of_columns(&args[0], &args[1])).nullable(),
+    typed("hstore", &[T::RECORD], T::HSTORE, of_row).nullable(),
+    typed("populate_record", &[ELEMENT, T::HSTORE], ELEMENT, populate_record).nullable(),
+    typed("#=", &[ELEMENT, T::HSTORE], ELEMENT, populate_record).nullable().infix(),
     scalar("akeys", &[T::HSTORE], TEXTS, |_, args| texts(map(&args[0])?.keys().map(Datum::text).collect())),
     scalar("avals", &[T::HSTORE], TEXTS, |_, args| {
         texts(map(&args[0])?.values().map(|item| text(Some(item))).collect())

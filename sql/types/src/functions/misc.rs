@@ -24,6 +24,14 @@ fn stale_row() -> SqlError {
     SqlError::new(SqlState::DATATYPE_MISMATCH, "a row has fewer fields than its type")
 }
 
+/// Whether two rows have identical fields, which is stricter than equal ones.
+fn same_image(args: &[Datum]) -> crate::error::Result<bool> {
+    match args {
+        [Datum::Record(left), Datum::Record(right)] => Ok(crate::types::rows_identical(&left.values, &right.values)),
+        _ => Err(super::define::unexpected(&args[0])),
+    }
+}
+
 /// `SET row.field = value`: the row, which may be NULL, the field's position, and its new value.
 static WITH_FIELD: ScalarFunction = typed("with field", &[T::RECORD, T::INT4, ANY], ANY, |context, args, types| {
     let mut record = match &args[0] {
@@ -67,6 +75,8 @@ impl FunctionRef {
 /// The signatures.
 #[expect(clippy::disallowed_methods, reason = "gen_random_uuid() is random by definition")]
 pub static FUNCTIONS: &[ScalarFunction] = &[
+    scalar("*=", &[T::RECORD, T::RECORD], T::BOOL, |_, args| same_image(args).map(Datum::Bool)).infix(),
+    scalar("*<>", &[T::RECORD, T::RECORD], T::BOOL, |_, args| same_image(args).map(|same| Datum::Bool(!same))).infix(),
     scalar("gen_random_uuid", &[], T::UUID, |_, _| Ok(Datum::Uuid(Arc::new(uuid::Uuid::new_v4().into_bytes()))))
         .volatile(),
     typed("pg_typeof", &[ANY], T::REGTYPE, |_, _, types| Ok(Datum::Oid(types[0].declared_oid()))).nullable(),
