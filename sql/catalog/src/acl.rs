@@ -85,6 +85,8 @@ pub enum Securable {
     Sequence,
     Schema,
     Database,
+    /// Functions, procedures and aggregates.
+    Function,
 }
 
 impl Securable {
@@ -97,6 +99,7 @@ impl Securable {
             Self::Sequence => Privileges::of(&[Select, Update, Usage]),
             Self::Schema => Privileges::of(&[Usage, Create]),
             Self::Database => Privileges::of(&[Create, Connect, Temporary]),
+            Self::Function => Privileges::of(&[Execute]),
         }
     }
 
@@ -104,6 +107,7 @@ impl Securable {
     const fn of_public(self) -> Privileges {
         match self {
             Self::Database => Privileges::of(&[Privilege::Connect, Privilege::Temporary]),
+            Self::Function => Privileges::of(&[Privilege::Execute]),
             _ => Privileges::NONE,
         }
     }
@@ -116,6 +120,7 @@ impl Securable {
             Self::Sequence => "sequence",
             Self::Schema => "schema",
             Self::Database => "database",
+            Self::Function => "function",
         }
     }
 }

@@ -241,9 +241,9 @@ impl Catalog {
 
 impl Privilege {
     /// All, in the order in which an `aclitem` has their letters.
-    pub const ALL: [Privilege; 11] = {
+    pub const ALL: [Privilege; 12] = {
         use Privilege::*;
-        [Insert, Select, Update, Delete, Truncate, References, Trigger, Usage, Create, Temporary, Connect]
+        [Insert, Select, Update, Delete, Truncate, References, Trigger, Execute, Usage, Create, Temporary, Connect]
     };
 
     /// Its letter in an `aclitem`.
@@ -260,6 +260,7 @@ impl Privilege {
             Privilege::Create => 'C',
             Privilege::Temporary => 'T',
             Privilege::Connect => 'c',
+            Privilege::Execute => 'X',
         }
     }
 
@@ -277,6 +278,7 @@ impl Privilege {
             Privilege::Create => "CREATE",
             Privilege::Temporary => "TEMPORARY",
             Privilege::Connect => "CONNECT",
+            Privilege::Execute => "EXECUTE",
         }
     }
 

@@ -26,6 +26,12 @@ pub enum Dependent {
     Index(Oid, Oid),
     /// A policy, by table and policy.
     Policy(Oid, Oid),
+    /// The signature, the defaults or the bound body of a routine.
+    Function(Oid),
+    /// An operator.
+    Operator(Oid),
+    /// A cast.
+    Cast(Oid),
     /// A trigger, by table or view and trigger.
     Trigger(Oid, Oid),
     /// A typed table.
@@ -71,7 +77,11 @@ pub(super) fn referenced(edges: Vec<Edge>) -> impl Iterator<Item = Oid> {
     edges.into_iter().filter_map(|(_, dependency)| key(&dependency))
 }
 
-fn add<'a>(edges: &mut Vec<Edge>, dependent: Dependent, definitions: impl IntoIterator<Item = &'a Definition>) {
+pub(super) fn add<'a>(
+    edges: &mut Vec<Edge>,
+    dependent: Dependent,
+    definitions: impl IntoIterator<Item = &'a Definition>,
+) {
     let dependencies = definitions.into_iter().flat_map(Definition::dependencies);
     edges.extend(dependencies.map(|dependency| (dependent, dependency.clone())));
 }
@@ -86,7 +96,7 @@ fn add_triggers(edges: &mut Vec<Edge>, relation: Oid, triggers: &[super::Trigger
     }
 }
 
-fn of_type(data_type: DataType) -> Option<Dependency> {
+pub(super) fn of_type(data_type: DataType) -> Option<Dependency> {
     match data_type.custom {
         0 => Dependency::of_type_name(data_type.base.info().name),
         custom => Some(Dependency::Type(custom)),
@@ -165,6 +175,7 @@ impl Catalog {
         self.tables()
             .flat_map(|table| table.edges())
             .chain(views)
+            .chain(self.routine_edges())
             .chain(self.custom_types().flat_map(|custom| custom.edges()))
     }
 
@@ -181,6 +192,7 @@ impl Catalog {
     fn dependents_where(&self, key: Oid, matches: impl Fn(&Dependency) -> bool) -> Vec<Dependent> {
         let edges = self.dependents.of(key).flat_map(|row| {
             let edges = self.table(row).map(|table| table.edges()).or_else(|| self.view(row).map(|view| view.edges()));
+            let edges = edges.or_else(|| self.edges_of_routine(row));
             edges.or_else(|| self.custom_type(row).map(|custom| custom.edges())).unwrap_or_default()
         });
         let mut found = Vec::new();

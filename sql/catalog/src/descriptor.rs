@@ -161,6 +161,7 @@ pub enum Privilege {
     Create,
     Temporary,
     Connect,
+    Execute,
 }
 
 /// Privileges of one role on one object.

@@ -65,6 +65,20 @@ pub fn call(
         (F::PgGetSerialSequence, [Datum::Text(table), Datum::Text(column)]) => {
             text(call.serial_sequence(table, column)?)
         }
+        (
+            F::PgGetFunctiondef
+            | F::PgGetFunctionSqlbody
+            | F::PgGetFunctionResult
+            | F::PgGetFunctionArguments
+            | F::PgGetFunctionIdentityArguments,
+            [Datum::Oid(oid)],
+        ) if let Some(found) = catalog.function(*oid) => text(deparser.show_function(function, found)?),
+        (F::PgFunctionIsVisible, [Datum::Oid(oid)]) if let Some(found) = catalog.function(*oid) => {
+            Ok(Datum::Bool(catalog.is_function_visible(found, search_path)))
+        }
+        (F::PgOperatorIsVisible, [Datum::Oid(oid)]) if let Some(found) = catalog.operator(*oid) => {
+            Ok(Datum::Bool(catalog.is_operator_visible(found, search_path)))
+        }
         (F::PgGetFunctiondef, [Datum::Oid(oid)]) if super::system::function_signature(*oid).is_some() => {
             Err(SqlError::unsupported("the definition of a built-in function"))
         }
@@ -173,7 +187,7 @@ pub fn call(
             Ok(catalog.role_by_name(&unquoted(name)).map_or(Datum::Null, |role| Datum::Oid(role.oid)))
         }
         (F::ToRegproc, [Datum::Text(name)]) => {
-            Ok(super::system::function_by_name(name).map_or(Datum::Null, Datum::Oid))
+            Ok(catalog.only_function(name, search_path).map_or(Datum::Null, Datum::Oid))
         }
         (F::PgEncodingToChar, [Datum::Int4(number)]) => Ok(Datum::text(encoding::name_of(*number).unwrap_or_default())),
         (F::PgCharToEncoding, [Datum::Text(name)]) => Ok(Datum::Int4(encoding::number_of(name).unwrap_or(-1))),
@@ -207,6 +221,9 @@ fn comment_class(name: &str) -> Option<Oid> {
         "pg_trigger" => Some(class::TRIGGER),
         "pg_extension" => Some(class::EXTENSION),
         "pg_type" => Some(class::TYPE),
+        "pg_proc" => Some(class::FUNCTION),
+        "pg_operator" => Some(class::OPERATOR),
+        "pg_cast" => Some(class::CAST),
         "pg_database" => Some(class::DATABASE),
         "pg_authid" => Some(class::ROLE),
         _ => None,

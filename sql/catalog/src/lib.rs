@@ -26,12 +26,14 @@ mod definition;
 mod dependents;
 mod derived;
 mod descriptor;
+mod function;
 pub mod information_functions;
 mod long_value;
 mod lookup;
 mod manager;
 pub mod object;
 pub mod older_snapshot;
+mod operator;
 mod pinned;
 mod policy;
 mod predefined;
@@ -40,6 +42,8 @@ pub mod progress;
 mod relation;
 mod rights;
 mod routine;
+mod routine_definition;
+mod routine_names;
 mod row_type;
 pub mod sequence;
 mod shared_map;
@@ -62,14 +66,17 @@ pub use descriptor::{
     FIRST_USER_OID, ForeignKey, ForeignKeyAction, Grant, Identity, Index, IndexColumn, IndexExpression, IndexMethod,
     Materialized, Membership, Oid, PrimaryKey, Privilege, Role, Schema, Sequence, Table, TableStatistics, View,
 };
+pub use function::{Aggregate, AggregateMode, Function, Language, Parameter, ParameterMode, RoutineKind, SqlBody};
 pub use long_value::{LONG_BYTES, may_be_long};
 pub use manager::{CatalogChanges, CatalogManager, POSTGRES_DATABASE_OID, TEMPLATE_DATABASE_OID, is_initialized};
+pub use operator::{Cast, CastMethod, Operator, OperatorHints};
 pub use policy::{Policy, PolicyCommand, RowSecurity};
 pub use predefined::{
     CHECKPOINT_OID, DATABASE_OWNER_OID, READ_ALL_STATS_OID, SIGNAL_BACKEND_OID, WRITE_SERVER_FILES_OID, is_predefined,
 };
 pub use relation::{Relation, TableIndex};
 pub use rights::{Access, denied};
+pub use routine::VisibleFunctions;
 pub use row_type::{Attribute, Composite};
 pub use sequence::{SequencePosition, SequenceSession, Sequences};
 pub use snapshot::{Catalog, INFORMATION_SCHEMA_OID, PG_CATALOG_OID, PUBLIC_SCHEMA_OID, split_qualified_name};
@@ -87,6 +94,12 @@ pub mod class {
 
     /// `pg_type`
     pub const TYPE: Oid = 1247;
+    /// `pg_proc`
+    pub const FUNCTION: Oid = 1255;
+    /// `pg_operator`
+    pub const OPERATOR: Oid = 2617;
+    /// `pg_cast`
+    pub const CAST: Oid = 2605;
     /// `pg_class`
     pub const RELATION: Oid = 1259;
     /// `pg_authid`

@@ -49,19 +49,33 @@ impl TypeLookup for Catalog {
         Catalog::type_of_oid(self, oid)
     }
 
-    fn function_by_name(&self, text: &str) -> Result<Oid> {
-        system::function_by_name(text)
+    fn function_by_name(&self, text: &str, search_path: &[String]) -> Result<Oid> {
+        self.only_function(text, search_path)
     }
 
-    fn function_by_signature(&self, name: &str, args: &[Oid]) -> Option<Oid> {
-        system::function_by_signature(name, args)
+    fn function_by_signature(
+        &self,
+        schema: Option<&str>,
+        name: &str,
+        args: &[DataType],
+        search_path: &[String],
+    ) -> Option<Oid> {
+        let defined = self.function_with_arguments(schema, name, args, search_path).map(|function| function.oid);
+        defined.or_else(|| {
+            self.visible_functions(schema, name, search_path).builtins_at?;
+            system::function_by_signature(name, &args.iter().map(|arg| arg.oid()).collect::<Vec<_>>())
+        })
     }
 
-    fn function_name(&self, oid: Oid) -> Option<String> {
-        system::function_name(oid)
+    fn function_name(&self, oid: Oid, search_path: &[String]) -> Option<String> {
+        self.unique_function_name(oid, search_path)
     }
 
-    fn function_signature(&self, oid: Oid) -> Option<String> {
-        system::function_signature(oid)
+    fn function_signature(&self, oid: Oid, search_path: &[String]) -> Option<String> {
+        Catalog::function_signature(self, oid, search_path)
+    }
+
+    fn operator_name(&self, oid: Oid, with_operands: bool, search_path: &[String]) -> Option<String> {
+        Catalog::operator_name(self, oid, with_operands, search_path)
     }
 }

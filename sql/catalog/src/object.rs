@@ -43,12 +43,18 @@ pub enum ObjectKind {
     Comment = 9,
     Extension = 10,
     Type = 11,
+    Function = 20,
+    Operator = 21,
+    Cast = 22,
 }
 
 impl ObjectKind {
-    const ALL: [ObjectKind; 11] = {
+    const ALL: [ObjectKind; 14] = {
         use ObjectKind::*;
-        [Counters, Database, Role, Schema, Statistics, Table, View, Sequence, Comment, Extension, Type]
+        [
+            Counters, Database, Role, Schema, Statistics, Table, View, Sequence, Comment, Extension, Type, Function,
+            Operator, Cast,
+        ]
     };
 
     /// Whether rows of this kind can hold definitions.
@@ -122,6 +128,9 @@ pub enum Object {
     },
     Extension(Extension),
     Type(CustomType),
+    Function(super::Function),
+    Operator(super::Operator),
+    Cast(super::Cast),
 }
 
 impl Object {
@@ -139,6 +148,9 @@ impl Object {
             Object::Comment { class, object, sub, .. } => comment_key(database, *class, *object, *sub),
             Object::Extension(object) => ObjectKey::new(ObjectKind::Extension, database, object.oid),
             Object::Type(object) => ObjectKey::new(ObjectKind::Type, database, object.oid),
+            Object::Function(object) => ObjectKey::new(ObjectKind::Function, database, object.oid),
+            Object::Operator(object) => ObjectKey::new(ObjectKind::Operator, database, object.oid),
+            Object::Cast(object) => ObjectKey::new(ObjectKind::Cast, database, object.oid),
         }
     }
 
@@ -178,6 +190,9 @@ impl Object {
             Object::Comment { text, .. } => serde_json::to_vec(text),
             Object::Extension(object) => serde_json::to_vec(object),
             Object::Type(object) => serde_json::to_vec(object),
+            Object::Function(object) => serde_json::to_vec(object),
+            Object::Operator(object) => serde_json::to_vec(object),
+            Object::Cast(object) => serde_json::to_vec(object),
         };
         let body = body.map_err(|error| SqlError::internal(format!("catalog row cannot be encoded: {error}")))?;
         if body.len() > MAX_BODY_BYTES {
@@ -231,6 +246,9 @@ pub fn decode_row(key: ObjectKey, bytes: &[u8]) -> Result<Object> {
         }
         ObjectKind::Extension => Object::Extension(parse(key, body)?),
         ObjectKind::Type => Object::Type(parse(key, body)?),
+        ObjectKind::Function => Object::Function(parse(key, body)?),
+        ObjectKind::Operator => Object::Operator(parse(key, body)?),
+        ObjectKind::Cast => Object::Cast(parse(key, body)?),
     })
 }
 

@@ -64,7 +64,7 @@ impl Call<'_> {
         Ok(Some(answer.map_or(Datum::Null, Datum::Bool)))
     }
 
-    /// The same for functions, types, languages and tablespaces. GRANT and REVOKE refuse those, so they keep their defaults.
+    /// The same for functions, types, languages and tablespaces. Only user-defined functions can lose their default privileges.
     pub(super) fn has_fixed_privilege(&self, function: F, args: &[Datum], context: &EvalContext) -> Result<Datum> {
         let (role, object, privileges) = match args {
             [object, Datum::Text(privileges)] => (self.caller, object, privileges),
@@ -84,7 +84,16 @@ impl Call<'_> {
         // The object's one privilege, and whether PUBLIC has it; `None` if there is no such object.
         let (privilege, is_public) = match function {
             F::HasFunctionPrivilege => {
-                let name = function_name(oid_as(DataType::REGPROCEDURE)?);
+                let oid = oid_as(DataType::REGPROCEDURE)?;
+                if let Some(found) = self.catalog.function(oid) {
+                    let (catalog, kind) = (self.catalog, Securable::Function);
+                    let has = |asked: &Asked| match asked.with_option {
+                        true => catalog.has_option(role, kind, found.owner, &found.privileges, asked),
+                        false => catalog.may_execute(role, found),
+                    };
+                    return Ok(Datum::Bool(asked(kind, privileges)?.iter().any(has)));
+                }
+                let name = function_name(oid);
                 ("EXECUTE", name.map(|name| !RESTRICTED_FUNCTIONS.iter().any(|known| name.ends_with(known))))
             }
             F::HasTypePrivilege => {

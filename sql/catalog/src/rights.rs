@@ -183,6 +183,17 @@ impl Catalog {
         }
     }
 
+    /// Whether `role` may call a routine.
+    pub fn may_execute(&self, role: Oid, function: &super::Function) -> bool {
+        function.privileges.is_empty()
+            || self.allows(role, Securable::Function, function.owner, &function.privileges, Privilege::Execute)
+    }
+
+    /// 42501 unless [`Catalog::may_execute`].
+    pub fn require_execute(&self, role: Oid, function: &super::Function) -> Result<()> {
+        if self.may_execute(role, function) { Ok(()) } else { Err(denied(function.kind.noun(), &function.name)) }
+    }
+
     /// Whether `role` may do this with a database.
     pub fn has_database_privilege(&self, role: Oid, database: &Database, privilege: Privilege) -> bool {
         self.allows(role, Securable::Database, database.owner, &database.privileges, privilege)

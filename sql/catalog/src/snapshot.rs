@@ -181,6 +181,9 @@ impl Catalog {
                 self.dependents.add(custom.oid, referenced(custom.edges()));
                 self.custom_types.insert(custom.oid, Arc::new(custom));
             }
+            Object::Function(function) => self.insert_function(function),
+            Object::Operator(operator) => self.insert_operator(operator),
+            Object::Cast(cast) => self.insert_cast(cast),
             Object::Extension(extension) => _ = self.extensions.insert(extension.oid, Arc::new(extension)),
             Object::Comment { class, object, sub, text } => {
                 self.comments.insert((class, object, sub), Arc::from(text));
@@ -238,6 +241,7 @@ impl Catalog {
                     }
                 }
             }
+            ObjectKind::Function | ObjectKind::Operator | ObjectKind::Cast => self.remove_routine(oid),
             ObjectKind::Extension => _ = self.extensions.remove(&oid),
             ObjectKind::Type => {
                 if let Some(custom) = self.custom_types.remove(&oid) {

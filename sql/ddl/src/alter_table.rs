@@ -436,6 +436,7 @@ impl DdlTransaction<'_> {
             Dependent::Query(oid) => Target::of(&self.catalog.relation_by_oid(oid)?),
             Dependent::Policy(table, policy) => Some(Target::Policy(table, policy)),
             Dependent::Trigger(table, trigger) => Some(Target::Trigger(table, trigger)),
+            Dependent::Function(oid) => Some(Target::Function(oid)),
             _ => None,
         };
         self.catalog.dependents_on(&Dependency::Column(table.oid, column)).into_iter().filter_map(reader).collect()

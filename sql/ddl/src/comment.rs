@@ -58,6 +58,10 @@ pub(super) fn comment(work: &mut DdlTransaction<'_>, Comment { kind, object, tex
             work.require_superuser_or(|by| by.create_role, "permission denied to comment on role")?;
             (class::ROLE, role.oid, 0)
         }
+        ObjectKind::Function | ObjectKind::Procedure | ObjectKind::Routine | ObjectKind::Aggregate => {
+            let signature = super::routine::signature_of(object)?;
+            (class::FUNCTION, work.lock_own_function(*kind, signature, TableLockMode::ShareUpdateExclusive)?.oid, 0)
+        }
         ObjectKind::Extension => {
             let extension = super::extension::find(work, &name_of(object)?.name)?;
             work.require_owner(extension.owner, "extension", &extension.name)?;

@@ -101,7 +101,7 @@ pub(super) fn refuse_system_column(name: &str) -> Result<()> {
 /// Appends a column, checking its name, its type and the limit.
 pub(super) fn add_column(table: &mut Table, column: Column) -> Result<()> {
     refuse_system_column(&column.name)?;
-    if column.data_type.base.is_polymorphic()
+    if column.data_type.base.is_signature_only()
         || column.data_type.base == BaseType::Void
         || column.data_type.is_pseudo_record()
     {

@@ -24,6 +24,10 @@ pub(super) enum Target {
     /// A type that users have made.
     Type(Oid),
     Extension(Oid),
+    /// A function, procedure or aggregate.
+    Function(Oid),
+    Operator(Oid),
+    Cast(Oid),
     /// An index that belongs to no constraint, by table and index.
     Index(Oid, Oid),
     /// A column, by table and position.
@@ -59,6 +63,7 @@ impl Target {
     pub fn oid(self) -> Oid {
         match self {
             Target::Schema(oid) | Target::Table(oid) | Target::View(oid) | Target::Sequence(oid) => oid,
+            Target::Function(oid) | Target::Operator(oid) | Target::Cast(oid) => oid,
             Target::Type(oid) | Target::Extension(oid) | Target::Index(_, oid) => oid,
             Target::ForeignKey(_, oid)
             | Target::Policy(_, oid)
@@ -119,6 +124,9 @@ pub(super) fn drop(work: &mut DdlTransaction<'_>, statement: &DropObjects) -> Re
             Kind::Index => name().and_then(|name| drop_index(work, &name, statement)).map(|()| None)?,
             Kind::Policy => super::policy::find_root(work, object, if_exists)?,
             Kind::Trigger => super::trigger::find_root(work, object, if_exists)?,
+            Kind::Function | Kind::Procedure | Kind::Routine | Kind::Aggregate => {
+                super::routine::find_root(work, kind, object, if_exists)?
+            }
             Kind::Schema => name().and_then(|name| find_schema(work, &name.name, if_exists))?,
             Kind::Extension => name().and_then(|name| super::extension::find_root(work, &name.name, if_exists))?,
             Kind::Type | Kind::Domain => {
@@ -321,6 +329,9 @@ impl DdlTransaction<'_> {
                         | Target::View(oid)
                         | Target::Sequence(oid)
                         | Target::Type(oid)
+                        | Target::Function(oid)
+                        | Target::Operator(oid)
+                        | Target::Cast(oid)
                         | Target::Column(oid, _)
                         | Target::Attribute(oid, _)
                         | Target::Index(oid, _)
@@ -358,6 +369,10 @@ impl DdlTransaction<'_> {
                 found.extend(sequences.map(|s| (Target::Sequence(s.oid), false)));
                 let types = catalog.custom_types().filter(|found| inside(found.schema));
                 found.extend(types.map(|custom| (Target::Type(custom.oid), false)));
+                let functions = catalog.functions().filter(|function| inside(function.schema));
+                found.extend(functions.map(|function| (Target::Function(function.oid), false)));
+                let operators = catalog.operators().filter(|operator| inside(operator.schema));
+                found.extend(operators.map(|operator| (Target::Operator(operator.oid), false)));
                 let extensions = catalog.extensions().filter(|extension| inside(extension.schema));
                 found.extend(extensions.map(|extension| (Target::Extension(extension.oid), false)));
             }
@@ -377,6 +392,7 @@ impl DdlTransaction<'_> {
                 others.sort_by_key(|(target, _)| target.oid());
                 found.extend(others);
             }
+            Target::Function(oid) | Target::Operator(oid) | Target::Cast(oid) => found.extend(users(oid)),
             Target::View(oid) | Target::Sequence(oid) => found.extend(users(oid)),
             Target::Type(oid) => {
                 let used =
@@ -432,6 +448,9 @@ impl DdlTransaction<'_> {
                 Dependent::Trigger(relation, oid) => Target::Trigger(relation, oid),
                 Dependent::Typed(table) => Target::Table(table),
                 Dependent::Attribute(oid, at) => Target::Attribute(oid, at),
+                Dependent::Function(oid) => Target::Function(oid),
+                Dependent::Operator(oid) => Target::Operator(oid),
+                Dependent::Cast(oid) => Target::Cast(oid),
                 Dependent::Domain(oid) => Target::Type(oid),
                 Dependent::DomainCheck(domain, oid) => {
                     (!dependents.contains(&Dependent::Domain(domain))).then_some(Target::DomainCheck(domain, oid))?
@@ -542,6 +561,21 @@ impl DdlTransaction<'_> {
                 let found = self.catalog.extensions().find(|extension| extension.oid == oid);
                 format!("extension {}", found.map_or("", |extension| &extension.name))
             }
+            Target::Function(oid) => {
+                format!(
+                    "function {}",
+                    self.catalog.function_signature(oid, self.context.search_path).unwrap_or_default()
+                )
+            }
+            Target::Operator(oid) => {
+                format!(
+                    "operator {}",
+                    self.catalog.operator_name(oid, true, self.context.search_path).unwrap_or_default()
+                )
+            }
+            Target::Cast(oid) => self.catalog.cast(oid).map_or_else(String::new, |cast| {
+                format!("cast from {} to {}", cast.source.name(self.context.eval), cast.target.name(self.context.eval))
+            }),
             Target::Type(oid) => format!("type {}", self.shown_type(oid)),
             Target::Attribute(oid, at) => {
                 let name = self.catalog.attribute_name(oid, at).unwrap_or_default();
@@ -637,6 +671,18 @@ impl DdlTransaction<'_> {
                 self.put(Object::Type(custom))
             }
             Target::Attribute(oid, at) => self.drop_attribute(oid, at),
+            Target::Function(oid) => {
+                self.delete_comments(class::FUNCTION, oid)?;
+                self.delete(ObjectKind::Function, oid)
+            }
+            Target::Operator(oid) => {
+                self.delete_comments(class::OPERATOR, oid)?;
+                self.delete(ObjectKind::Operator, oid)
+            }
+            Target::Cast(oid) => {
+                self.delete_comments(class::CAST, oid)?;
+                self.delete(ObjectKind::Cast, oid)
+            }
             Target::Type(oid) => {
                 if let Some(relation) =
                     self.catalog.custom_type(oid).and_then(|found| Some(found.composite()?.relation))

@@ -44,6 +44,7 @@ mod evaluate;
 mod expression;
 mod extension;
 mod foreign_key;
+mod function;
 mod index;
 mod like;
 mod lock_level;
@@ -59,9 +60,11 @@ mod progress;
 mod recluster;
 mod relabel;
 mod role;
+mod routine;
 mod row_type;
 mod schema;
 mod sequence;
+mod signature;
 mod stored_settings;
 mod temporary;
 #[cfg(test)]
@@ -205,6 +208,8 @@ fn dispatch(statement: &Ddl, work: &mut DdlTransaction<'_>) -> Result<CommandTag
         Ddl::CreateRole(create) => role::create(work, create),
         Ddl::CreateType(create) => custom_type::create(work, create),
         Ddl::CreateDomain(create) => domain::create(work, create),
+        Ddl::CreateRoutine(create) => function::create(work, create),
+        Ddl::AlterRoutine(alter) => function::alter(work, alter),
         Ddl::CreateExtension(create) => extension::create(work, create),
         Ddl::AlterTable(alter) => alter_table::alter(work, alter),
         Ddl::AlterType(alter) => custom_type::alter_definition(work, alter),
@@ -244,6 +249,9 @@ fn alter_object(work: &mut DdlTransaction<'_>, AlterObject { kind, object, actio
         (ObjectKind::Schema, _) => schema::alter(work, &name_of(object)?.name, action),
         (ObjectKind::Database, _) => database::alter_object(work, &name_of(object)?.name, action),
         (ObjectKind::Type | ObjectKind::Domain, _) => custom_type::alter(work, *kind, name_of(object)?, action),
+        (ObjectKind::Function | ObjectKind::Procedure | ObjectKind::Routine | ObjectKind::Aggregate, _) => {
+            routine::alter(work, *kind, object, action)
+        }
         (ObjectKind::Role, ast::ObjectAction::Rename(to)) => role::rename(work, &name_of(object)?.name, &to.name),
         _ => Err(SqlError::unsupported(format!("ALTER {}", kind.sql()))),
     }

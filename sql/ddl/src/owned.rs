@@ -9,8 +9,8 @@ use super::transaction::DdlTransaction;
 use crate::catalog::acl::{Privileges, Securable, grants_of_new_owner};
 use crate::catalog::object::Object;
 use crate::catalog::{
-    Catalog, CustomType, DATABASE_OWNER_OID, Database, Grant, Oid, Privilege, Relation, Role, Schema, Sequence, Table,
-    View, is_predefined,
+    Catalog, CustomType, DATABASE_OWNER_OID, Database, Function, Grant, Oid, Operator, Privilege, Relation, Role,
+    Schema, Sequence, Table, View, is_predefined,
 };
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
@@ -38,6 +38,12 @@ pub(super) fn reassign(work: &mut DdlTransaction<'_>, statement: &ReassignOwned)
         for custom in work.catalog.custom_types().filter(|custom| custom.owner == role).cloned().collect::<Vec<_>>() {
             work.put(Object::Type(CustomType { owner: to.oid, ..CustomType::clone(&custom) }))?;
         }
+        for function in work.catalog.functions().filter(|found| found.owner == role).cloned().collect::<Vec<_>>() {
+            work.give_function(&function, to.oid)?;
+        }
+        for operator in work.catalog.operators().filter(|found| found.owner == role).cloned().collect::<Vec<_>>() {
+            work.put(Object::Operator(Operator { owner: to.oid, ..Operator::clone(&operator) }))?;
+        }
         for schema in work.catalog.schemas().filter(|schema| schema.owner == role).cloned().collect::<Vec<_>>() {
             work.give_schema(&schema, to.oid)?;
         }
@@ -58,6 +64,10 @@ pub(super) fn drop(work: &mut DdlTransaction<'_>, statement: &DropOwned) -> Resu
     let relations_owned = relations(&work.catalog).filter(|relation| owned(relation.owner()));
     targets.extend(relations_owned.filter_map(|relation| Target::of(&relation)));
     targets.extend(work.catalog.custom_types().filter(|custom| owned(custom.owner)).map(|c| Target::Type(c.oid)));
+    targets
+        .extend(work.catalog.functions().filter(|found| owned(found.owner)).map(|found| Target::Function(found.oid)));
+    targets
+        .extend(work.catalog.operators().filter(|found| owned(found.owner)).map(|found| Target::Operator(found.oid)));
     work.drop_targets(targets, statement.cascade)?;
     work.remove_from_policies(&roles)?;
     let granted = |grants: &[Grant]| grants.iter().any(|grant| owned(grant.grantee));
@@ -69,6 +79,12 @@ pub(super) fn drop(work: &mut DdlTransaction<'_>, statement: &DropOwned) -> Resu
         work.lock(relation.oid(), TableLockMode::AccessExclusive)?;
         let privileges = without(relation.privileges());
         work.put_with_privileges(relation, privileges)?;
+    }
+    for function in work.catalog.functions().filter(|found| granted(&found.privileges)).cloned().collect::<Vec<_>>() {
+        work.put(Object::Function(Function {
+            privileges: without(&function.privileges),
+            ..Function::clone(&function)
+        }))?;
     }
     for schema in work.catalog.schemas().filter(|schema| granted(&schema.privileges)).cloned().collect::<Vec<_>>() {
         work.put(Object::Schema(Schema { privileges: without(&schema.privileges), ..Schema::clone(&schema) }))?;
@@ -189,6 +205,15 @@ impl DdlTransaction<'_> {
             for custom in catalog.custom_types().filter(|custom| custom.owner == role) {
                 let name = catalog.custom_type_name(custom.oid, self.context.search_path).unwrap_or_default();
                 found.push(format!("owner of type {name}"));
+            }
+            for function in catalog.functions().filter(|it| it.owner == role || granted(&it.privileges, false)) {
+                let what = if function.owner == role { "owner of" } else { "privileges for" };
+                let name = catalog.function_signature(function.oid, self.context.search_path).unwrap_or_default();
+                found.push(format!("{what} function {name}"));
+            }
+            for operator in catalog.operators().filter(|operator| operator.owner == role) {
+                let name = catalog.operator_name(operator.oid, true, self.context.search_path).unwrap_or_default();
+                found.push(format!("owner of operator {name}"));
             }
             for schema in catalog.schemas() {
                 if schema.owner == role && role != DATABASE_OWNER_OID {

@@ -5,10 +5,11 @@ use syntax::ast::{self, GrantTarget, Ident, ObjectAddress, ObjectClass, ObjectKi
 
 use super::constraint::names;
 use super::name_of;
+use super::routine::{Found, signature_of};
 use super::transaction::{DdlTransaction, QualifiedName, qualified, undefined_relation};
 use crate::catalog::acl::{Acl, AclChange, PUBLIC_ROLE, Privileges, Securable};
 use crate::catalog::object::Object;
-use crate::catalog::{Catalog, Database, Grant, Oid, Privilege, Relation, Schema, denied};
+use crate::catalog::{Catalog, Database, Function, Grant, Oid, Privilege, Relation, RoutineKind, Schema, denied};
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
 
@@ -28,19 +29,26 @@ enum Target {
     Relation(QualifiedName, Securable),
     Schema(String),
     Database(String),
+    Function(Oid),
 }
 
-fn target(work: &DdlTransaction<'_>, kind: ObjectKind, object: &ObjectAddress) -> Result<Target> {
+fn target(work: &mut DdlTransaction<'_>, kind: ObjectKind, object: &ObjectAddress) -> Result<Target> {
     Ok(match kind {
         ObjectKind::Table => Target::Relation(qualified(name_of(object)?, work)?, Securable::Relation),
         ObjectKind::Sequence => Target::Relation(qualified(name_of(object)?, work)?, Securable::Sequence),
+        ObjectKind::Function | ObjectKind::Procedure | ObjectKind::Routine => {
+            match work.find_routine(kind, signature_of(object)?)? {
+                Found::Defined(function) => Target::Function(function.oid),
+                Found::Builtin(_) => return Err(SqlError::unsupported("a privilege on a built-in function")),
+            }
+        }
         ObjectKind::Schema => Target::Schema(name_of(object)?.name.clone()),
         ObjectKind::Database => Target::Database(name_of(object)?.name.clone()),
         other => return Err(SqlError::unsupported(format!("a privilege on a {}", other.noun()))),
     })
 }
 
-/// ON ALL TABLES IN SCHEMA and its kin. There are no functions of users that it could mean.
+/// ON ALL TABLES IN SCHEMA and its kin.
 fn all_in_schemas(
     work: &DdlTransaction<'_>,
     class: ObjectClass,
@@ -69,7 +77,16 @@ fn all_in_schemas(
                 let sequences = work.catalog.sequences();
                 sequences.for_each(|sequence| add(sequence.schema, &sequence.name, Securable::Sequence));
             }
-            _ => {}
+            _ => {
+                let is_meant = |function: &Function| match class {
+                    ObjectClass::Functions => function.kind != RoutineKind::Procedure,
+                    ObjectClass::Procedures => function.kind == RoutineKind::Procedure,
+                    _ => class == ObjectClass::Routines,
+                };
+                let functions =
+                    work.catalog.functions().filter(|function| function.schema == oid && is_meant(function));
+                found.extend(functions.map(|function| Target::Function(function.oid)));
+            }
         }
     }
     Ok(found)
@@ -179,6 +196,17 @@ impl Change {
                 let mut stored = schema.grants().to_vec();
                 self.change(work, &subject, &mut stored, None, wanted, all)?;
                 work.put(Object::Schema(Schema { privileges: stored, ..Schema::clone(&schema) }))
+            }
+            Target::Function(oid) => {
+                work.lock(oid, TableLockMode::ShareUpdateExclusive)?;
+                work.refresh()?;
+                let Some(function) = work.catalog.function(oid).cloned() else { return Ok(()) };
+                let (kind, owner) = (Securable::Function, function.owner);
+                let subject = Subject { kind, owner, word: function.kind.noun(), name: &function.name };
+                let (wanted, all) = self.wanted(kind)?;
+                let mut stored = function.privileges.clone();
+                self.change(work, &subject, &mut stored, None, wanted, all)?;
+                work.put(Object::Function(Function { privileges: stored, ..Function::clone(&function) }))
             }
             Target::Database(name) => {
                 let oid = work.catalog.database_by_name(&name).map(|database| database.oid).ok_or_else(|| {
@@ -336,6 +364,7 @@ impl Change {
             GrantTarget::Future(ObjectClass::Tables) => Securable::Relation,
             GrantTarget::Future(ObjectClass::Sequences) => Securable::Sequence,
             GrantTarget::Future(ObjectClass::Schemas) => Securable::Schema,
+            GrantTarget::Future(ObjectClass::Functions | ObjectClass::Routines) => Securable::Function,
             GrantTarget::Future(other) => {
                 return Err(SqlError::unsupported(format!(
                     "ALTER DEFAULT PRIVILEGES on {}",

@@ -149,6 +149,10 @@ impl<'a> DdlTransaction<'a> {
                 let known = self.catalog.sequence(sequence.oid).is_some();
                 (known, Securable::Sequence, sequence.owner, sequence.schema, &mut sequence.privileges)
             }
+            Object::Function(function) => {
+                let known = self.catalog.function(function.oid).is_some();
+                (known, Securable::Function, function.owner, function.schema, &mut function.privileges)
+            }
             Object::Schema(schema) => {
                 let known = self.catalog.schema(schema.oid).is_some();
                 (known, Securable::Schema, schema.owner, 0, &mut schema.privileges)

@@ -234,7 +234,7 @@ impl Compiler {
                 })
             }
             plan::Node::FunctionScan { function, args, ordinality } => Arc::new(FunctionScanCode {
-                function: function.clone(),
+                function: self.called(function),
                 args: self.exprs(args)?,
                 ordinality: *ordinality,
             }),
@@ -252,7 +252,7 @@ impl Compiler {
                     Ok(match item {
                         plan::ProjectSetItem::Scalar(expr) => ProjectSetItemCode::Scalar(self.expr(expr)?),
                         plan::ProjectSetItem::Set { function, args, row_type } => ProjectSetItemCode::Set {
-                            function: function.clone(),
+                            function: self.called(function),
                             args: self.exprs(args)?,
                             row_type: row_type.clone(),
                         },
@@ -386,7 +386,7 @@ impl Compiler {
             Some((SortOrder::new(&call.order_by, positions, width), keys))
         };
         Ok(AggregateFunctionCode {
-            function: call.function.clone(),
+            function: self.called(&call.function),
             args: self.exprs(&call.args)?,
             types: call.args.iter().map(Expr::data_type).collect(),
             distinct: call.distinct,

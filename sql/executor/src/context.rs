@@ -11,7 +11,7 @@ use super::memory::Reservation;
 use super::operators::CteState;
 use super::references::References;
 use crate::error::{Result, SqlError, SqlState};
-use crate::functions::EvalContext;
+use crate::functions::{EvalContext, Volatility};
 use crate::store::Statement;
 use crate::table::WriteContext;
 use crate::types::{Datum, Row};
@@ -24,6 +24,8 @@ pub(super) struct Shape {
     pub(super) subqueries: usize,
     pub(super) ctes: usize,
     pub(super) lists: usize,
+    /// The greatest volatility of the user-defined functions that it calls, if it calls any.
+    pub(super) routines: Option<Volatility>,
 }
 
 /// State of one execution. Operators share it by reference; what changes sits in cells.
@@ -46,10 +48,15 @@ pub(crate) struct Context {
     pub(super) references: References,
     /// Rows that searches may still read.
     pub(super) allowance: Cell<u32>,
+    /// Whether it calls a VOLATILE routine, which may read and write any table.
+    pub(super) calls_volatile_routine: bool,
 }
 
 impl Context {
-    pub(super) fn new(exec: ExecContext, shape: &Shape, instrumented: bool) -> Self {
+    pub(super) fn new(mut exec: ExecContext, shape: &Shape, instrumented: bool) -> Self {
+        if shape.routines.is_some() {
+            Arc::make_mut(&mut exec.eval).statement = Some(exec.statement.clone());
+        }
         Self {
             charged: RefCell::new(Some(Reservation::new(&exec.hash_memory))),
             eval: Arc::clone(&exec.eval),
@@ -63,6 +70,7 @@ impl Context {
             measured: instrumented.then(RefCell::default),
             references: References::default(),
             allowance: Cell::new(u32::MAX),
+            calls_volatile_routine: shape.routines == Some(Volatility::Volatile),
         }
     }
 
@@ -81,6 +89,7 @@ impl Context {
             measured: None,
             references: References::default(),
             allowance: Cell::new(u32::MAX),
+            calls_volatile_routine: shape.routines == Some(Volatility::Volatile),
         }
     }
 

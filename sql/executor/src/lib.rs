@@ -49,6 +49,7 @@ mod row_writer;
 mod rows;
 mod runner;
 mod scroll;
+mod spool;
 pub mod table;
 mod trigger;
 mod uniqueness;
@@ -74,6 +75,7 @@ pub(crate) use row_writer::{InsertBuffer, RowWriter};
 use rows::{RowBuffer, RowPosition};
 pub use runner::StatementRunner;
 pub use scroll::{Keep, Scroll, Scrolled};
+pub use spool::Spool;
 pub use trigger::{AfterTriggers, DeferredEvent, EventLog, TransitionTables, TriggerCall};
 
 use crate::catalog::Catalog;
@@ -134,6 +136,11 @@ impl Prepared {
     /// Whether any part of the plan writes rows: the execution is then to be run with [`Execution::run_out`].
     pub fn writes_rows(&self) -> bool {
         self.writes_rows
+    }
+
+    /// Whether it calls user-defined functions.
+    pub fn calls_routines(&self) -> bool {
+        self.shape.routines.is_some()
     }
 
     /// The plan.

@@ -177,8 +177,8 @@ impl RowWriter {
 
     /// A buffer for a statement that does nothing to the table but insert, and may insert many rows.
     pub(crate) fn buffer(&self, cx: &Context) -> InsertBuffer {
-        // A trigger may read or write the table.
-        if self.triggers.is_some() || self.is_view {
+        // A trigger or a function may read or write the table.
+        if self.triggers.is_some() || self.is_view || cx.calls_volatile_routine {
             return InsertBuffer::None;
         }
         // A row may refer to an earlier one, which must then be in the table.

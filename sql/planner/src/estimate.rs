@@ -79,7 +79,7 @@ impl Planner<'_> {
                 cast::cast(&value, expr.data_type(), *to, *explicit, &self.context.eval).ok()
             }
             Scalar::Call { function, args, .. }
-                if !function.is_session() && function.volatility() != Volatility::Volatile =>
+                if function.is_builtin() && !function.is_session() && function.volatility() != Volatility::Volatile =>
             {
                 let values = args.iter().map(|arg| self.known_value(arg)).collect::<Option<Vec<Datum>>>()?;
                 if function.is_strict() && values.iter().any(Datum::is_null) {

@@ -61,6 +61,10 @@ pub struct SessionContext {
     pub(super) has_exported: AtomicBool,
     /// Whether the running transaction has done more than point work.
     pub(super) heavy: AtomicBool,
+    /// Whether a statement is running on a socket thread.
+    pub(super) is_quick: AtomicBool,
+    /// Whether a SECURITY DEFINER routine is running.
+    pub(super) in_security_definer: AtomicBool,
     /// Whether it has written or locked something: others may wait for its end.
     pub(super) holds_locks: AtomicBool,
     /// The tables of each query that stays open beside other statements.
@@ -106,6 +110,8 @@ impl SessionContext {
             cursors: Default::default(),
             has_exported: AtomicBool::new(false),
             heavy: AtomicBool::new(false),
+            is_quick: AtomicBool::new(false),
+            in_security_definer: AtomicBool::new(false),
             holds_locks: AtomicBool::new(false),
             tables_in_use: Mutex::default(),
             running_triggers: Mutex::default(),
@@ -294,6 +300,7 @@ impl SessionContext {
             extra_float_digits: typed.extra_float_digits,
             escapes_bytea: typed.escapes_bytea,
             known_catalog: OnceLock::new(),
+            statement: None,
             session: self.clone(),
         })
     }

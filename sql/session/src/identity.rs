@@ -48,6 +48,10 @@ impl SessionContext {
         let definition = Definition::find(name);
         let names_role = definition.is_some_and(|found| matches!(found.name, "role" | "session_authorization"));
         let mode = definition.filter(|found| found.is_transaction_mode());
+        if names_role && self.in_security_definer.load(std::sync::atomic::Ordering::Relaxed) {
+            let message = format!("cannot set parameter \"{name}\" within security-definer function");
+            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+        }
         if let Some(restriction) = &mut *self.restriction.lock() {
             if names_role || mode.is_some() {
                 let message = format!("cannot set parameter \"{name}\" within security-restricted operation");

@@ -59,6 +59,7 @@ mod plan_dependencies;
 mod portal;
 mod prepared;
 mod recovery;
+mod routines;
 mod runner;
 mod session_functions;
 mod signals;

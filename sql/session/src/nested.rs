@@ -3,6 +3,7 @@
 //! Each call has one [`Nested`]. Its statements are planned once and kept as [`NestedStatement`]s; variables are their parameters.
 //! A call that no running statement surrounds, a DO or CALL of the client, also has the session. Only there can a transaction end.
 
+mod call;
 mod transaction;
 mod utility;
 
@@ -12,11 +13,12 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use syntax::ast::ParsedStatement;
 
+pub(crate) use self::call::procedure_columns;
 use super::cursor::Fetching;
 use super::prepared::{CachedPlan, is_plannable};
 use super::runner::{Runner, Savepoint, Source};
 use super::{Prepared, Session};
-use crate::binder::Variables;
+use crate::binder::{Variables, procedure_query};
 use crate::catalog::{Catalog, Oid, PREPARED_STATEMENTS_VIEW};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::Execution;
@@ -41,12 +43,20 @@ pub(crate) struct NestedStatement {
     types: Vec<DataType>,
     variables: Arc<Variables>,
     prepared: Mutex<Option<Arc<Prepared>>>,
+    /// The query that evaluates the arguments of a CALL.
+    arguments: Option<Box<NestedStatement>>,
 }
 
 impl NestedStatement {
     /// `types` are those of the parameters that `variables` name. It is planned when it is first used.
     pub fn new(parsed: ParsedStatement, types: Vec<DataType>, variables: Arc<Variables>) -> Self {
-        Self { parsed, types, variables, prepared: Mutex::default() }
+        let arguments = match &parsed.ast {
+            syntax::ast::Statement::Call(call) => {
+                Some(Box::new(Self::new(parsed.part(procedure_query(call)), types.clone(), Arc::clone(&variables))))
+            }
+            _ => None,
+        };
+        Self { parsed, types, variables, prepared: Mutex::default(), arguments }
     }
 
     /// Its parameters with these values.

@@ -27,6 +27,8 @@ pub(super) struct PlanEnvironment {
 pub(super) struct PlanningReads {
     /// Names in regclass literals, and what they meant.
     pub names: Vec<(Box<str>, Option<Oid>)>,
+    /// The names under which user-defined functions were found.
+    pub functions: Vec<Box<str>>,
     /// Types that users have made.
     pub types: bool,
     /// Something else of the catalog.
@@ -42,6 +44,8 @@ pub(super) struct PlanDependencies {
     reads: PlanningReads,
     /// The version of the types that users have made, if any was read.
     types: Option<u64>,
+    /// See [`Catalog::routines_version`].
+    routines: u64,
     /// The last catalog that was compared and found to hold the same.
     equal_catalog: Mutex<Weak<Catalog>>,
 }
@@ -82,7 +86,8 @@ impl PlanDependencies {
         };
         let keeps_types = planned.tables.iter().filter_map(|(oid, _)| catalog.table(*oid)).any(computes);
         let types = (reads.types || keeps_types).then(|| catalog.types_version());
-        Self { environment, relations, reads, types, equal_catalog: Mutex::new(Arc::downgrade(catalog)) }
+        let routines = catalog.routines_version(&reads.functions);
+        Self { environment, relations, reads, types, routines, equal_catalog: Mutex::new(Arc::downgrade(catalog)) }
     }
 
     /// Whether planning with this catalog, in this environment, would read the same as it did.
@@ -97,6 +102,7 @@ impl PlanDependencies {
         let path = &environment.search_path;
         let same = !self.reads.catalog
             && self.types.is_none_or(|version| version == catalog.types_version())
+            && self.routines == catalog.routines_version(&self.reads.functions)
             && self.relations.iter().all(|used| UsedRelation::observe(used.oid, catalog, path) == *used)
             && self.reads.names.iter().all(|(name, oid)| {
                 super::session_functions::find_relation(catalog, name, path).is_ok_and(|found| found == *oid)

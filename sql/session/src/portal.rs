@@ -314,7 +314,9 @@ impl Session {
     pub fn fetch_quickly(&mut self, name: &str, limit: &mut u64, sink: &mut dyn RowSink) -> Result<Option<Fetched>> {
         let before = *limit;
         self.allowance = MAX_QUICK_ROWS;
+        self.context.is_quick.store(true, Ordering::Relaxed);
         let fetched = self.fetch(name, limit, sink);
+        self.context.is_quick.store(false, Ordering::Relaxed);
         self.allowance = u32::MAX;
         match fetched {
             Err(error) if error.is_beyond_allowance() => {

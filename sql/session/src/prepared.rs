@@ -85,9 +85,10 @@ pub(super) struct CachedPlan {
 
 impl CachedPlan {
     fn new(planned: PlannedStatement, dependencies: Arc<PlanDependencies>, eval: &Arc<EvalContext>) -> Result<Self> {
+        let compiled = Arc::new(executor::Prepared::new(planned.plan.clone(), eval)?);
         Ok(Self {
-            compiled: Arc::new(executor::Prepared::new(planned.plan.clone(), eval)?),
-            point: planned.plan.is_point(),
+            point: planned.plan.is_point() && !compiled.calls_routines(),
+            compiled,
             bulk: planned.plan.is_bulk(),
             locks_rows: planned.plan.locks_rows(),
             lists_session: planned.relations.iter().any(|view| crate::catalog::SESSION_VIEWS.contains(view)),
@@ -177,6 +178,7 @@ pub(super) fn inner_query(parsed: &ParsedStatement) -> Option<ParsedStatement> {
     let dml = match &parsed.ast {
         Statement::Explain(explain) => plannable(&explain.statement)?.clone(),
         Statement::Declare(declare) => Dml::Query(declare.query.clone()),
+        Statement::Call(call) => crate::binder::procedure_query(call),
         Statement::Dml(dml) if current_of(dml).is_some() => with_filter(dml, None),
         _ => return None,
     };
@@ -365,6 +367,8 @@ impl Session {
                 // WHERE CURRENT OF.
                 if matches!(parsed.ast, Statement::Dml(_)) {
                     columns = plan.columns();
+                } else if matches!(parsed.ast, Statement::Call(_)) {
+                    columns = crate::nested::procedure_columns(&*plan.procedure()?);
                 }
                 plan.planned.parameters.clone()
             }

@@ -13,12 +13,28 @@ use crate::catalog::{
 use crate::engine::EngineTable;
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::define::string;
-use crate::functions::{EvalContext, SessionFunction as F, SessionFunctions};
+use crate::functions::{EvalContext, FunctionRows, Routine, SessionFunction as F, SessionFunctions};
 use crate::interrupt::InterruptReason;
 use crate::session::{DEFINITIONS, Kind, Scope};
 use crate::types::{Array, BaseType, DataType, Datum, Inet, TypeLookup};
 
 impl SessionFunctions for SessionContext {
+    fn call_routine(self: Arc<Self>, routine: &Routine, args: &[Datum], context: &EvalContext) -> Result<Datum> {
+        self.call_function(routine, args, context)
+    }
+
+    fn open_routine(self: Arc<Self>, routine: &Routine, args: &[Datum], context: &EvalContext) -> Result<FunctionRows> {
+        self.open_function(routine, args, context)
+    }
+
+    fn validate_function(self: Arc<Self>, oid: u32) -> Result<()> {
+        self.check_function(oid)
+    }
+
+    fn functions_were_read(&self, name: &str) {
+        self.note_read(|reads| reads.functions.push(name.into()));
+    }
+
     fn call(&self, function: F, args: &[Datum], context: &EvalContext) -> Result<Datum> {
         match (function, args) {
             (F::Nextval, [Datum::Oid(oid)]) => {

@@ -119,7 +119,7 @@ impl Session {
                 let parsed = named.and_then(|named| named.prepared.parsed.as_ref());
                 parsed.map_or(StatementClass::Other, |parsed| self.class_of(&parsed.ast))
             }
-            Statement::Ddl(_) | Statement::CreateRoutine(_) | Statement::AlterRoutine(_) => StatementClass::Definition,
+            Statement::Ddl(_) => StatementClass::Definition,
             _ => StatementClass::Other,
         }
     }

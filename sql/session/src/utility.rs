@@ -8,11 +8,12 @@ use syntax::ast::{
 };
 
 use super::current_of::current_of;
-use super::nested::{Nested, Parameters};
+use super::nested::{Nested, NestedStatement, Parameters};
 use super::prepared::{is_plannable, text_column};
 use super::runner::Runner;
 use super::settings::assignment;
 use super::{Definition, Fetched, Prepared, Scope, Session, SessionContext, Severity};
+use crate::binder::Variables;
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor;
 use crate::plan::OutputColumn;
@@ -127,9 +128,15 @@ impl Session {
                 }
                 done(&self.runner()?.run_command(parsed)?)
             }
-            Statement::Call(_) => Err(SqlError::unsupported("CALL")),
-            Statement::CreateRoutine(create) => Err(SqlError::unsupported(format!("CREATE {}", create.kind.sql()))),
-            Statement::AlterRoutine(alter) => Err(SqlError::unsupported(format!("ALTER {}", alter.kind.sql()))),
+            Statement::Call(_) => {
+                let variables = Arc::new(Variables::of_arguments("", &vec![None; types.len()]));
+                let statement = NestedStatement::new(parsed.clone(), types.to_vec(), variables);
+                let mut row = Row::new();
+                match Nested::in_session(self, parsed)?.call(&statement, parameters.clone())?.1.next(&mut row)? {
+                    true => Ok(Utility::Rows { rows: vec![row], tag: "CALL".to_owned() }),
+                    false => done("CALL"),
+                }
+            }
             Statement::Unsupported(statement) => Err(statement.error()),
         }
     }

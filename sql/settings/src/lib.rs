@@ -17,6 +17,7 @@ pub mod assignment;
 pub mod definitions;
 mod limited;
 mod logging;
+mod saved;
 mod values;
 
 #[cfg(test)]
@@ -27,6 +28,7 @@ use std::sync::Arc;
 
 pub use definitions::{Context, DEFINITIONS, Definition, Effect, Kind, Unit};
 pub use logging::{LogSettings, StatementClass};
+pub use saved::SavedSetting;
 pub use values::isolation;
 
 use crate::catalog::Oid;
@@ -252,7 +254,10 @@ impl Settings {
     fn assign(&mut self, position: usize, text: Arc<str>, apply: Option<values::Apply>) {
         apply.into_iter().for_each(|apply| apply(&mut self.current.typed));
         let text = values::combined(&DEFINITIONS[position], &self.current.typed).map_or(text, Arc::from);
-        if DEFINITIONS[position].report && self.current.texts[position] != text {
+        if DEFINITIONS[position].report
+            && self.current.texts[position] != text
+            && !self.changed_reports.contains(&position)
+        {
             self.changed_reports.push(position);
         }
         self.changes += 1;
@@ -383,6 +388,8 @@ impl Settings {
                 before.custom.entry_ref(name).or_default();
             }
             self.restore(*before);
+            // The first change may have been made while another role had replaced the session's.
+            self.choose_role();
         }
         true
     }

@@ -13,7 +13,7 @@ pub use record::{FieldMismatch, cannot_cast_record};
 use super::{BaseType, Category, DataType};
 
 /// Where a conversion is asked for. Each context allows what those before it allow.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub enum CastContext {
     /// Anywhere in an expression.
     Implicit,

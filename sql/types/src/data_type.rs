@@ -94,6 +94,26 @@ pub enum BaseType {
     AnyCompatible = 5077,
     /// Pseudo-type of signatures: an array of what [`BaseType::AnyCompatible`] stands for.
     AnyCompatibleArray = 5078,
+    /// Pseudo-type of signatures: [`BaseType::AnyElement`], if that is no array.
+    AnyNonArray = 2776,
+    /// Pseudo-type of signatures: a range of what [`BaseType::AnyElement`] stands for.
+    AnyRange = 3831,
+    /// Pseudo-type of signatures: the multirange of what [`BaseType::AnyRange`] stands for.
+    AnyMultirange = 4537,
+    /// As [`BaseType::AnyNonArray`], in the family of [`BaseType::AnyCompatible`].
+    AnyCompatibleNonArray = 5079,
+    /// As [`BaseType::AnyRange`], in the family of [`BaseType::AnyCompatible`].
+    AnyCompatibleRange = 5080,
+    /// As [`BaseType::AnyMultirange`], in the family of [`BaseType::AnyCompatible`].
+    AnyCompatibleMultirange = 4538,
+    /// Pseudo-type: the result of a trigger function.
+    Trigger = 2279,
+    /// Pseudo-type: the result of an event trigger function.
+    EventTrigger = 3838,
+    /// Pseudo-type of the input and output functions of types.
+    Cstring = 2275,
+    /// Pseudo-type of functions that cannot be called from SQL.
+    Internal = 2281,
 }
 
 /// A type as a column or an expression has it: base, whether an array of it, and PostgreSQL's `typmod`.
@@ -226,5 +246,5 @@ shorthands! {
     TSTZRANGE = TstzRange, DATERANGE = DateRange, INT8RANGE = Int8Range, INT4MULTIRANGE = Int4Multirange,
     NUMMULTIRANGE = NumMultirange, TSMULTIRANGE = TsMultirange, TSTZMULTIRANGE = TstzMultirange,
     DATEMULTIRANGE = DateMultirange, INT8MULTIRANGE = Int8Multirange,
-    OIDVECTOR = OidVector, INT2VECTOR = Int2Vector, PG_NODE_TREE = PgNodeTree,
+    OIDVECTOR = OidVector, INT2VECTOR = Int2Vector, PG_NODE_TREE = PgNodeTree, TRIGGER = Trigger,
 }

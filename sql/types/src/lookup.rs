@@ -33,11 +33,19 @@ pub trait TypeLookup: Any + Send + Sync {
     /// The type of an OID, built in or user-defined.
     fn type_of_oid(&self, oid: u32) -> Option<DataType>;
     /// The only function of a name, for `regproc` input. 42883, 42725.
-    fn function_by_name(&self, text: &str) -> Result<u32>;
-    /// The function with a name and the OIDs of its argument types, for `regprocedure` input.
-    fn function_by_signature(&self, name: &str, args: &[u32]) -> Option<u32>;
+    fn function_by_name(&self, text: &str, search_path: &[String]) -> Result<u32>;
+    /// The function with a name and these argument types, for `regprocedure` input.
+    fn function_by_signature(
+        &self,
+        schema: Option<&str>,
+        name: &str,
+        args: &[DataType],
+        search_path: &[String],
+    ) -> Option<u32>;
     /// `regproc` output.
-    fn function_name(&self, oid: u32) -> Option<String>;
+    fn function_name(&self, oid: u32, search_path: &[String]) -> Option<String>;
     /// `regprocedure` output.
-    fn function_signature(&self, oid: u32) -> Option<String>;
+    fn function_signature(&self, oid: u32, search_path: &[String]) -> Option<String>;
+    /// `regoper` output; with the operands' types, `regoperator` output.
+    fn operator_name(&self, oid: u32, with_operands: bool, search_path: &[String]) -> Option<String>;
 }

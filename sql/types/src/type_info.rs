@@ -158,6 +158,16 @@ types! {{
     AnyEnum "anyenum" "anyenum" 4 Pseudo false 0
     AnyCompatible "anycompatible" "anycompatible" 4 Pseudo false 0
     AnyCompatibleArray "anycompatiblearray" "anycompatiblearray" -1 Pseudo false 0
+    AnyNonArray "anynonarray" "anynonarray" 4 Pseudo false 0
+    AnyRange "anyrange" "anyrange" -1 Pseudo false 0
+    AnyMultirange "anymultirange" "anymultirange" -1 Pseudo false 0
+    AnyCompatibleNonArray "anycompatiblenonarray" "anycompatiblenonarray" 4 Pseudo false 0
+    AnyCompatibleRange "anycompatiblerange" "anycompatiblerange" -1 Pseudo false 0
+    AnyCompatibleMultirange "anycompatiblemultirange" "anycompatiblemultirange" -1 Pseudo false 0
+    Trigger "trigger" "trigger" 4 Pseudo false 0
+    EventTrigger "event_trigger" "event_trigger" 4 Pseudo false 0
+    Cstring "cstring" "cstring" -2 Pseudo false 1263
+    Internal "internal" "internal" 8 Pseudo false 0
 }
 extensions {
     Macaddr extension::macaddr::MACADDR,
@@ -186,7 +196,23 @@ impl BaseType {
     /// Stands for other types in signatures.
     pub fn is_polymorphic(self) -> bool {
         use BaseType::*;
-        matches!(self, Any | AnyArray | AnyElement | AnyEnum | AnyCompatible | AnyCompatibleArray)
+        matches!(self, Any | AnyArray | AnyElement | AnyEnum | AnyNonArray | AnyRange | AnyMultirange)
+            || self.is_compatible_family()
+    }
+
+    /// Whether it is a polymorphic type whose arguments are converted to their common type.
+    pub fn is_compatible_family(self) -> bool {
+        use BaseType::*;
+        matches!(
+            self,
+            AnyCompatible | AnyCompatibleArray | AnyCompatibleNonArray | AnyCompatibleRange | AnyCompatibleMultirange
+        )
+    }
+
+    /// Whether it is a pseudo-type that occurs only in signatures, and has no values.
+    pub fn is_signature_only(self) -> bool {
+        use BaseType::*;
+        self.is_polymorphic() || matches!(self, Trigger | EventTrigger | Cstring | Internal)
     }
 }
 

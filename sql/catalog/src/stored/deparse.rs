@@ -11,7 +11,7 @@ use super::equivalents::Equivalents;
 use super::markers::Unmark;
 use super::using::ShowUsing;
 use super::{Definition, Dependency, identity, names};
-use crate::catalog::{Catalog, Table};
+use crate::catalog::{Catalog, Function, Table};
 use crate::error::Result;
 use crate::functions::EvalContext;
 use crate::types::{DataType, text};
@@ -84,6 +84,24 @@ impl Deparser<'_> {
         Ok(query)
     }
 
+    /// A statement of the bound body of a routine; with `only_value`, the one expression of its select list.
+    pub(crate) fn body_statement(
+        &self,
+        definition: &Definition,
+        function: &Function,
+        only_value: bool,
+    ) -> Result<String> {
+        let mut query = self.named_query(definition)?;
+        query.walk_mut(&mut Shown { deparser: *self })?;
+        query.walk_mut(&mut ParameterNames { function, is_qualified: false })?;
+        let mut out = Printer::new(Style { parenthesizes: true, of_domain: false, indents: true });
+        match &query.body {
+            QueryBody::Select(select) if only_value && let [value] = select.targets.as_slice() => out.node(&value.expr),
+            _ => out.node(&query),
+        };
+        Ok(out.finish())
+    }
+
     fn tree(&self, definition: &Definition, table: Option<&Table>) -> Result<Expr> {
         let mut expr = definition.unmarked(table, true)?;
         if definition.is_bound() {
@@ -112,6 +130,31 @@ impl Deparser<'_> {
             return None;
         }
         text::to_string(&value, data_type, self.eval).ok()
+    }
+}
+
+/// Shows the parameters of a routine by their names. A column of the same name would hide an unqualified one.
+struct ParameterNames<'a> {
+    function: &'a Function,
+    is_qualified: bool,
+}
+
+impl VisitorMut for ParameterNames<'_> {
+    fn select(&mut self, select: &mut Select) -> Result<()> {
+        self.is_qualified |= !select.from.is_empty();
+        Ok(())
+    }
+
+    fn expr(&mut self, expr: &mut Expr) -> Result<()> {
+        if let ExprKind::Parameter(number) = expr.kind
+            && let Some(parameter) = (number as usize).checked_sub(1).and_then(|at| self.function.inputs().nth(at))
+            && !parameter.name.is_empty()
+        {
+            let qualifier = self.is_qualified.then(|| Ident::new(&self.function.name));
+            let parts = qualifier.into_iter().chain([Ident::new(&parameter.name)]).collect();
+            expr.kind = ExprKind::Column(ast::ColumnRef { parts, star: false });
+        }
+        Ok(())
     }
 }
 
@@ -196,11 +239,26 @@ impl VisitorMut for Shown<'_> {
     }
 
     fn function(&mut self, FunctionName(name): &mut FunctionName) -> Result<()> {
+        let Deparser { catalog, search_path, .. } = self.deparser;
+        if let Some(found) = name.schema().and_then(identity::routine_of).and_then(|oid| catalog.function(oid)) {
+            let is_found = catalog.is_function_visible(found, search_path);
+            *name = QualifiedName::new(catalog.schema_name(found.schema).filter(|_| !is_found), &found.name);
+            return Ok(());
+        }
         let extension = Dependency::of_function(name);
         if name.is_system() {
             name.qualifiers.clear();
         }
         self.qualify(name, extension);
+        Ok(())
+    }
+
+    fn operator(&mut self, ast::OperatorName(name): &mut ast::OperatorName) -> Result<()> {
+        let Deparser { catalog, search_path, .. } = self.deparser;
+        if let Some(found) = name.schema().and_then(identity::routine_of).and_then(|oid| catalog.operator(oid)) {
+            let is_found = catalog.is_operator_visible(found, search_path);
+            *name = QualifiedName::new(catalog.schema_name(found.schema).filter(|_| !is_found), &found.name);
+        }
         Ok(())
     }
 

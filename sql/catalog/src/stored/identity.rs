@@ -30,6 +30,16 @@ pub fn relation_of(name: &QualifiedName) -> Option<Oid> {
     if name.qualifiers == ["#"] { name.name.parse().ok() } else { None }
 }
 
+/// The identity of a user-defined function or operator. It stands in the place of the schema.
+pub fn routine(oid: Oid) -> String {
+    format!("#{oid}")
+}
+
+/// The inverse of [`routine`].
+pub fn routine_of(schema: &str) -> Option<Oid> {
+    number(schema)
+}
+
 /// The identity of the column at a position.
 pub fn column(relation: Oid, position: usize) -> Ident {
     Ident::new(format!("#{relation}.{}", position + 1))

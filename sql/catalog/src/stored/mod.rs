@@ -13,8 +13,9 @@
 //! | implicit cast | `"#cast"(operand::type)`, for display only |
 //! | output name in ORDER BY and GROUP BY | the position or the column |
 //! | enum, domain | `"#16400"` |
-//! | function | `pg_catalog.name`; its typed arguments select the signature |
-//! | operator | its symbol; built-in operators come first, whatever the search path has |
+//! | built-in function | `pg_catalog.name`; its typed arguments select the signature |
+//! | built-in operator | its symbol, whatever the search path has |
+//! | user-defined function, operator | `"#16400".name`, `OPERATOR("#16400".===)`; the name is not read |
 //! | string constant | a cast of its value's text in UTC and ISO style; OIDs for `regclass` and the like |
 //! | label of an enum | `"#label"('16401')::"#16400"` |
 //!
@@ -74,6 +75,12 @@ pub enum Dependency {
     PrimaryKey(Oid),
     /// A function, type or operator class of the extension of this name.
     Extension(String),
+    /// A user-defined function or aggregate.
+    Function(Oid),
+    /// A user-defined operator.
+    Operator(Oid),
+    /// A user-defined cast.
+    Cast(Oid),
 }
 
 impl Dependency {
@@ -81,6 +88,7 @@ impl Dependency {
     pub fn object(&self) -> Option<Oid> {
         match *self {
             Self::Relation(oid) | Self::Column(oid, _) | Self::Regclass(oid) => Some(oid),
+            Self::Function(oid) | Self::Operator(oid) | Self::Cast(oid) => Some(oid),
             Self::Attributes(oid) | Self::PrimaryKey(oid) => Some(oid),
             Self::Type(oid) => Some(crate::relation_of_type(oid).map_or(oid, |(relation, _)| relation)),
             Self::OwnColumn(_) | Self::Extension(_) => None,
@@ -93,8 +101,11 @@ impl Dependency {
         matches!(name, "citext" | "hstore").then(|| Self::Extension(name.to_owned()))
     }
 
-    /// The extension that has a function of this name.
+    /// The user-defined function of an identity, or the extension that has a function of this name.
     fn of_function(name: &ast::QualifiedName) -> Option<Self> {
+        if let Some(oid) = name.schema().and_then(identity::routine_of) {
+            return Some(Self::Function(oid));
+        }
         // pg_catalog has a function of this name too, which comes first.
         if name.name == "gen_random_uuid" && name.schema().is_none_or(|schema| schema == "pg_catalog") {
             return None;
@@ -129,6 +140,13 @@ impl Definition {
     /// The objects that it refers to.
     pub fn dependencies(&self) -> &[Dependency] {
         &self.dependencies
+    }
+
+    /// Whether evaluating it may run a user-defined function.
+    pub fn calls_routines(&self) -> bool {
+        let calls =
+            |on: &Dependency| matches!(on, Dependency::Function(_) | Dependency::Operator(_) | Dependency::Cast(_));
+        self.dependencies.iter().any(calls)
     }
 
     /// The relations that a query reads.
@@ -210,6 +228,7 @@ impl Identities {
         let oids = text.split(['{', '}', ',']).filter_map(|digits| digits.parse::<Oid>().ok());
         self.0.extend(oids.filter(|oid| *oid >= FIRST_USER_OID).filter_map(|oid| match type_name {
             "regclass" => Some(Dependency::Regclass(oid)),
+            "regproc" | "regprocedure" => Some(Dependency::Function(oid)),
             "regtype" => Some(Dependency::Type(element_of_array(oid).unwrap_or(oid))),
             _ => None,
         }));
@@ -229,6 +248,11 @@ impl Visitor for Identities {
 
     fn function(&mut self, name: &FunctionName) -> Result<()> {
         self.0.extend(Dependency::of_function(&name.0));
+        Ok(())
+    }
+
+    fn operator(&mut self, name: &ast::OperatorName) -> Result<()> {
+        self.0.extend(name.0.schema().and_then(identity::routine_of).map(Dependency::Operator));
         Ok(())
     }
 

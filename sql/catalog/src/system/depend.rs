@@ -39,6 +39,9 @@ fn address(dependent: Dependent) -> Address {
         Dependent::Index(_, oid) | Dependent::Typed(oid) => relation(oid),
         Dependent::Policy(_, policy) => (class::POLICY, policy, 0),
         Dependent::Trigger(_, trigger) => (class::TRIGGER, trigger, 0),
+        Dependent::Function(oid) => (class::FUNCTION, oid, 0),
+        Dependent::Operator(oid) => (class::OPERATOR, oid, 0),
+        Dependent::Cast(oid) => (class::CAST, oid, 0),
         Dependent::Domain(domain) => (class::TYPE, domain, 0),
     }
 }
@@ -65,6 +68,9 @@ fn referenced(catalog: &Catalog, dependent: Dependent, dependency: &Dependency) 
             (class::TYPE, catalog.table(table)?.columns[at].data_type.declared_oid(), 0)
         }
         (&Dependency::Type(oid), _) => (class::TYPE, oid, 0),
+        (&Dependency::Function(oid), _) => (class::FUNCTION, oid, 0),
+        (&Dependency::Operator(oid), _) => (class::OPERATOR, oid, 0),
+        (&Dependency::Cast(oid), _) => (class::CAST, oid, 0),
         (&Dependency::PrimaryKey(table), _) => {
             (class::CONSTRAINT, catalog.table(table)?.primary_key.as_ref()?.constraint_oid, 0)
         }
@@ -114,6 +120,12 @@ pub(super) fn pg_depend(context: &SystemContext<'_>, rows: &mut Rows) -> Result<
             add(own, relation(owner.oid()), "a");
             trigger.constraint.iter().for_each(|constraint| add((class::CONSTRAINT, constraint.oid, 0), own, "i"));
         }
+    }
+    for function in catalog.functions() {
+        add((class::FUNCTION, function.oid, 0), (class::SCHEMA, function.schema, 0), "n");
+    }
+    for operator in catalog.operators() {
+        add((class::OPERATOR, operator.oid, 0), (class::SCHEMA, operator.schema, 0), "n");
     }
     catalog.tables().for_each(|table| add_parts(table, &mut add));
     for (dependent, dependency) in catalog.edges() {

@@ -23,11 +23,13 @@ mod standard_routines;
 mod statistics;
 mod triggers;
 mod types;
+mod user_routines;
 mod wanted;
 
 pub(super) use cluster::{DEFAULT_TABLESPACE, TABLESPACES};
 pub use relations::SEQUENCE_COLUMNS;
-pub(super) use routines::{function_arguments, function_result};
+pub use routines::{JOIN_ESTIMATORS, RESTRICTION_ESTIMATORS};
+pub(super) use routines::{builtin_operator, function_arguments, function_result};
 pub use routines::{function_by_name, function_by_signature, function_name, function_signature};
 pub(super) use types::{LANGUAGES, PSEUDO_TYPES};
 pub use wanted::{RelationKey, wanted_relations};

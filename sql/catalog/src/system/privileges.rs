@@ -18,6 +18,7 @@ fn pg_default_acl(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             let letter = match defaults.kind {
                 Securable::Sequence => "S",
                 Securable::Schema => "n",
+                Securable::Function => "f",
                 _ => "r",
             };
             // A schema's list holds additions only: it has no owner's entry.

@@ -45,6 +45,34 @@ system_views! { "pg_catalog"
 /// `pg_language.oid` of `internal`.
 const INTERNAL_LANGUAGE: u32 = 12;
 
+/// The functions that RESTRICT of CREATE OPERATOR can name.
+pub const RESTRICTION_ESTIMATORS: &[(u32, &str)] = &[
+    (101, "eqsel"),
+    (102, "neqsel"),
+    (103, "scalarltsel"),
+    (104, "scalargtsel"),
+    (336, "scalarlesel"),
+    (337, "scalargesel"),
+    (139, "areasel"),
+    (1300, "positionsel"),
+    (1302, "contsel"),
+    (5040, "matchingsel"),
+];
+
+/// The functions that JOIN of CREATE OPERATOR can name.
+pub const JOIN_ESTIMATORS: &[(u32, &str)] = &[
+    (105, "eqjoinsel"),
+    (106, "neqjoinsel"),
+    (107, "scalarltjoinsel"),
+    (108, "scalargtjoinsel"),
+    (386, "scalarlejoinsel"),
+    (398, "scalargejoinsel"),
+    (140, "areajoinsel"),
+    (1301, "positionjoinsel"),
+    (1303, "contjoinsel"),
+    (5041, "matchingjoinsel"),
+];
+
 /// What `pg_proc` has a row of. Types are OIDs, as some of these functions take types that no value here has.
 pub(super) struct Routine {
     pub oid: u32,
@@ -170,6 +198,14 @@ static ROUTINES: LazyLock<Vec<Routine>> = LazyLock::new(|| {
         let name = format!("fmgr_{language}_validator");
         all.push(Routine::new(oid, name, vec![DataType::OID.oid()], DataType::VOID.oid()));
     }
+    all.extend(
+        RESTRICTION_ESTIMATORS
+            .iter()
+            .map(|(oid, name)| Routine::new(*oid, *name, vec![INTERNAL, 26, INTERNAL, 23], DataType::FLOAT8.oid())),
+    );
+    all.extend(JOIN_ESTIMATORS.iter().map(|(oid, name)| {
+        Routine::new(*oid, *name, vec![INTERNAL, 26, INTERNAL, 21, INTERNAL], DataType::FLOAT8.oid())
+    }));
     all.push(Routine::new(6179, "array_subscript_handler", vec![INTERNAL], INTERNAL));
     all.push(Routine::new(2597, "domain_in", vec![CSTRING, 26, 23], DataType::new(BaseType::Any).oid()));
     all.push(Routine::new(2598, "domain_recv", vec![INTERNAL, 26, 23], DataType::new(BaseType::Any).oid()));
@@ -195,7 +231,7 @@ pub(super) fn operators() -> impl Iterator<Item = (&'static ScalarFunction, Oper
     operators.filter_map(|function| Some((function, operator_oids(function.name, function.args)?)))
 }
 
-fn pg_proc(_: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_proc(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for routine in ROUTINES.iter() {
         let volatility = match routine.volatility {
             Volatility::Immutable => "i",
@@ -219,7 +255,7 @@ fn pg_proc(_: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             prorettype: routine.result, proargtypes: oid_vector(routine.args.iter().copied()), proallargtypes: types,
             proargmodes: modes, proargnames: names, prosrc: &*routine.name);
     }
-    Ok(())
+    super::user_routines::add_functions(context, rows)
 }
 
 /// The operator that answers the same with its operands exchanged.
@@ -243,7 +279,13 @@ fn negator(symbol: &str) -> Option<&'static str> {
     })
 }
 
-fn pg_operator(_: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+/// The built-in operator of an OID.
+pub(crate) fn builtin_operator(oid: u32) -> Option<&'static ScalarFunction> {
+    operators().find(|(_, found)| found.oid == oid).map(|(function, _)| function)
+}
+
+fn pg_operator(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    super::user_routines::add_operators(context, rows);
     for (function, found) in operators() {
         let (kind, left, right) = match function.args {
             [right] => ("l", None, right),
@@ -268,7 +310,8 @@ fn pg_operator(_: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-fn pg_aggregate(_: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_aggregate(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    super::user_routines::add_aggregates(context, rows);
     for routine in ROUTINES.iter().filter(|routine| routine.kind == "a") {
         let (kind, direct) = match &*routine.name {
             "percentile_cont" | "percentile_disc" => ("o", 1i16),

@@ -46,16 +46,8 @@ system_views! { "pg_catalog"
 const FIRST_CAST_OID: u32 = 10_034;
 
 /// Pseudo-types of functions that cannot be called from SQL, by OID, name and length: no value here has them.
-pub const PSEUDO_TYPES: &[(u32, &str, i16)] = &[
-    (CSTRING, "cstring", -2),
-    (INTERNAL, "internal", 8),
-    (TABLE_HANDLER, "table_am_handler", 4),
-    (INDEX_HANDLER, "index_am_handler", 4),
-    (CSTRING_ARRAY, "_cstring", -1),
-    (2279, "trigger", 4),
-    (3838, "event_trigger", 4),
-    (2776, "anynonarray", 4),
-];
+pub const PSEUDO_TYPES: &[(u32, &str, i16)] =
+    &[(TABLE_HANDLER, "table_am_handler", 4), (INDEX_HANDLER, "index_am_handler", 4)];
 pub(super) const CSTRING: u32 = 2275;
 pub(super) const CSTRING_ARRAY: u32 = 1263;
 pub(super) const INTERNAL: u32 = 2281;
@@ -70,7 +62,6 @@ pub(super) fn type_name(oid: u32) -> String {
     match DataType::from_oid(oid) {
         Some(DataType { base: BaseType::Any, array: false, .. }) => "\"any\"".to_owned(),
         Some(data_type) => data_type.builtin_name(),
-        None if oid == CSTRING_ARRAY => "cstring[]".to_owned(),
         None => pseudo.map_or_else(|| "???".to_owned(), |(_, name, _)| (*name).to_owned()),
     }
 }
@@ -114,8 +105,8 @@ fn pg_type(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         }
     }
     for (oid, name, length) in PSEUDO_TYPES.iter().copied() {
-        let (schema, owner, array) = (PG_CATALOG_OID, 10, if oid == CSTRING { CSTRING_ARRAY } else { 0 });
-        let (kind, category, element) = if oid == CSTRING_ARRAY { ("b", 'A', CSTRING) } else { ("p", 'P', 0) };
+        let (schema, owner, array) = (PG_CATALOG_OID, 10, 0);
+        let (kind, category, element) = ("p", 'P', 0);
         let found = TypeRow { oid, name, schema, owner, kind, category, length, relation: 0, element, array };
         add_row(rows, &found, type_functions(name));
     }
@@ -271,7 +262,7 @@ fn pg_collation(_: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 /// Pairs of types of which one can be cast to the other.
 pub(super) fn casts() -> impl Iterator<Item = (DataType, DataType)> {
     let types =
-        || TYPES.iter().map(|info| DataType::new(info.base)).filter(|data_type| !data_type.base.is_polymorphic());
+        || TYPES.iter().map(|info| DataType::new(info.base)).filter(|data_type| !data_type.base.is_signature_only());
     let pairs = types().flat_map(move |from| types().map(move |to| (from, to)));
     pairs.filter(|(from, to)| from != to && cast_context(*from, *to).is_some())
 }
@@ -282,7 +273,8 @@ pub(super) fn cast_function(from: DataType, to: DataType) -> Option<u32> {
     function_oid(&name, &[from]).or_else(|| function_oid(&name, &[from, DataType::INT4, DataType::BOOL]))
 }
 
-fn pg_cast(_: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_cast(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    super::user_routines::add_casts(context, rows);
     for ((from, to), oid) in casts().zip(FIRST_CAST_OID..) {
         let letter = match cast_context(from, to) {
             Some(CastContext::Implicit) => "i",

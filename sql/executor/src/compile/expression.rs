@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::{Compiler, Scope};
 use crate::error::{Result, SqlError};
 use crate::executor::expr::{Arithmetic, CompiledExpr, ConstantList, ListSource, SubqueryCode, SubqueryQuestion};
-use crate::functions::{FunctionRef, Intrinsic, Volatility, operand};
+use crate::functions::{Builtin, FunctionRef, Intrinsic, Volatility, operand};
 use crate::plan::{Expr, Node, Plan, Subquery, SubqueryKind};
 use crate::types::{BaseType, DataType, Datum};
 
@@ -86,10 +86,19 @@ impl Compiler {
     }
 
     /// The answer of a subquery that calls a volatile function is not remembered.
-    fn note_call(&mut self, function: &FunctionRef) {
+    fn note_call<F: Builtin>(&mut self, function: &FunctionRef<F>) {
+        if !function.is_builtin() {
+            self.shape.routines = self.shape.routines.max(Some(function.volatility()));
+        }
         if function.volatility() == Volatility::Volatile {
             self.scopes.iter_mut().for_each(|scope| scope.unstable = true);
         }
+    }
+
+    /// An aggregate or a set-returning function that the plan calls.
+    pub(super) fn called<F: Builtin>(&mut self, function: &FunctionRef<F>) -> FunctionRef<F> {
+        self.note_call(function);
+        function.clone()
     }
 
     fn call(&mut self, function: &FunctionRef, args: &[Expr]) -> Result<CompiledExpr> {

@@ -45,6 +45,7 @@ pub(crate) fn eval_context() -> Arc<EvalContext> {
         extra_float_digits: 1,
         escapes_bytea: false,
         known_catalog: Default::default(),
+        statement: None,
         session: Arc::new(NoSession),
     })
 }

@@ -5,6 +5,7 @@ use syntax::ast::{self, Expr, OrderBy};
 use super::logical::SetCall;
 use super::names::{Clause, Scope};
 use super::resolve::{self, Context};
+use super::routine_call::{Meaning, PROCEDURE_MARK};
 use super::scalar::{Aggregate, ColumnId, Order, Scalar};
 use super::{Binder, order};
 use crate::error::{Result, SqlError, SqlState};
@@ -15,6 +16,8 @@ use crate::types::{BaseType, DataType};
 /// The parts of a call.
 pub(super) struct Call<'a> {
     pub name: &'a str,
+    /// The position of the name.
+    pub pos: ast::Pos,
     pub overloads: Overloads<'a>,
     /// In the order of the signature. The value of WITHIN GROUP is the last one.
     pub args: &'a [&'a Expr],
@@ -33,42 +36,47 @@ impl Binder<'_> {
     pub(super) fn function(&mut self, function: &ast::Call, scope: &Scope<'_>) -> Result<Scalar> {
         let pos = function.name.0.pos;
         let place = |binder: &Self, error| binder.place(error, pos);
+        let name = &function.name.0.name;
+        if name == PROCEDURE_MARK
+            && let [ast::Argument { value: Expr { kind: ast::ExprKind::Call(call), pos }, .. }] =
+                function.args.as_slice()
+        {
+            return self.procedure_call(call, scope).map_err(|error| self.place(error, *pos));
+        }
+        let (mut overloads, mut bound) = (Overloads::builtin(name).naming(&self.context.eval), None);
+        if let Some(visible) = self.user_functions(&function.name.0) {
+            let meaning = match function.over.is_some() || function.within_group {
+                true => Ok(Meaning::Aggregate(Vec::new())),
+                false => self.resolve_call(function, &visible, scope),
+            };
+            let written: Vec<&Expr> = function.args.iter().map(|arg| &arg.value).collect();
+            match meaning.map_err(|error| self.place_call(error, &written, pos))? {
+                Meaning::Routine(call) => return self.routine_value(call, scope).map_err(|error| place(self, error)),
+                Meaning::Builtin(args) => bound = args,
+                Meaning::Aggregate(args) => {
+                    overloads = self.overloads(function.name.0.schema(), name);
+                    bound = Some(args).filter(|args| !args.is_empty());
+                }
+            }
+        }
         let args = self.call_arguments(function).map_err(|error| place(self, error))?;
         let ast::Call { distinct, star, ref order_by, .. } = *function;
         let filter = function.filter.as_ref();
-        let name = &function.name.0.name;
-        let overloads = self.overloads(function.name.0.schema(), name);
-        let call = Call { name, overloads, args: &args, distinct, order_by, star, filter };
+        let call = Call { name, pos, overloads, args: &args, distinct, order_by, star, filter };
         if let Some(over) = &function.over {
             return self.window_call(&call, over, scope).map_err(|error| place(self, error));
         }
-        // Where an aggregate shares its name with other functions, the arguments decide which is meant.
-        let mut is_aggregate = call.overloads.has(FunctionKind::Aggregate);
-        let mut bound = None;
-        if is_aggregate && call.overloads.has_routines() {
-            let args = bound.insert(self.args(call.args, scope)?);
-            let types: Vec<DataType> = args.iter().map(Scalar::data_type).collect();
-            is_aggregate = call.overloads.kind(&types).map_err(|error| place(self, error))? == FunctionKind::Aggregate;
-        }
-        if is_aggregate {
+        if call.overloads.has(FunctionKind::Aggregate) {
             return self.aggregate(&call, bound, scope).map_err(|error| place(self, error));
         }
-        if resolve::is_window_function(call.name) && !call.overloads.has_routines() {
+        if resolve::is_window_function(call.name) {
             let error = SqlError::new(
                 SqlState::WRONG_OBJECT_TYPE,
                 format!("window function {} requires an OVER clause", call.name),
             );
             return Err(place(self, error));
         }
-        if distinct || !order_by.is_empty() || function.filter.is_some() || star {
-            let what = match (star, distinct, order_by.is_empty()) {
-                (true, ..) => format!("{}(*) specified, but {} is not an aggregate function", call.name, call.name),
-                (_, true, _) => format!("DISTINCT specified, but {} is not an aggregate function", call.name),
-                (_, _, false) => format!("ORDER BY specified, but {} is not an aggregate function", call.name),
-                _ => format!("FILTER specified, but {} is not an aggregate function", call.name),
-            };
-            return Err(place(self, SqlError::new(SqlState::WRONG_OBJECT_TYPE, what)));
-        }
+        require_plain_call(function).map_err(|error| place(self, error))?;
         let bound = bound.map_or_else(|| self.args(call.args, scope), Ok)?;
         self.plain_call(&call, bound, scope).map_err(|error| {
             let missing =
@@ -205,7 +213,7 @@ impl Binder<'_> {
             ));
         }
         let types: Vec<DataType> = args.iter().map(Scalar::data_type).collect();
-        let resolved = call.overloads.aggregate(&types)?;
+        let resolved = self.typed_aggregate(call.overloads.aggregate(&types)?, &types, call.pos)?;
         let mut coerced = Vec::with_capacity(args.len());
         for (position, arg) in args.into_iter().enumerate() {
             let to = resolved.args.get(position).copied().unwrap_or(arg.data_type());
@@ -240,6 +248,20 @@ impl Binder<'_> {
             data_type: resolved.result,
         })
     }
+}
+
+/// 42809 for the clauses of an aggregate in the call of another function.
+pub(super) fn require_plain_call(call: &ast::Call) -> Result<()> {
+    let name = &call.name.0.name;
+    let clause = match call {
+        _ if call.star => format!("{name}(*)"),
+        _ if call.distinct => "DISTINCT".to_owned(),
+        _ if !call.order_by.is_empty() => "ORDER BY".to_owned(),
+        _ if call.filter.is_some() => "FILTER".to_owned(),
+        _ => return Ok(()),
+    };
+    let message = format!("{clause} specified, but {name} is not an aggregate function");
+    Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
 }
 
 /// Refuses window and set-returning calls in an argument that was bound before its call was known to be an aggregate.

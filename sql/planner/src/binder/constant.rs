@@ -15,7 +15,8 @@ impl Binder<'_> {
 /// Evaluates an immutable call of literals.
 pub(crate) fn fold(scalar: Scalar, eval: &EvalContext) -> Scalar {
     let Scalar::Call { function, args, data_type } = &scalar else { return scalar };
-    if function.volatility() != Volatility::Immutable || function.is_session() {
+    // The planner runs no user-defined code.
+    if function.volatility() != Volatility::Immutable || function.is_session() || !function.is_builtin() {
         return scalar;
     }
     let mut values = Vec::with_capacity(args.len());

@@ -10,6 +10,7 @@ use super::logical::{Rel, Scan, SetCall, WindowCall};
 use super::names::{Clause, Item, ItemColumns, Level, Namespace, Scope};
 use super::record_function::is_record_function;
 use super::resolve;
+use super::routine_call::Meaning;
 use super::scalar::{ColumnId, Scalar};
 use crate::catalog::{Privilege, Relation, View};
 use crate::error::{Result, SqlError, SqlState};
@@ -414,6 +415,26 @@ impl Binder<'_> {
             ast::ExprKind::Call(call) if !call.star && !call.distinct && call.order_by.is_empty() => Some(call),
             _ => None,
         };
+        let (empty, level) = (Namespace::default(), Level::default());
+        let scope = match lateral {
+            Some(lateral) => lateral.in_clause(Clause::From),
+            None => Scope { namespace: &empty, parent: None, level: &level, clause: Clause::From },
+        };
+        let visible = alias.map_or_else(|| function_name.clone(), |alias| alias.name.name.clone());
+        let mut bound = None;
+        if let Some((call, functions)) = call.and_then(|call| Some((call, self.user_functions(&call.name.0)?))) {
+            match self.resolve_call(call, &functions, &scope).map_err(|error| self.place(error, expr.pos))? {
+                Meaning::Routine(call) => {
+                    let entry = self.routine_in_from(call, definitions, ordinality, visible, alias);
+                    return entry.map_err(|error| self.place(error, expr.pos));
+                }
+                Meaning::Aggregate(_) => {
+                    let message = "aggregate functions are not allowed in functions in FROM";
+                    return Err(self.place(SqlError::new(SqlState::GROUPING_ERROR, message), expr.pos));
+                }
+                Meaning::Builtin(args) => bound = args,
+            }
+        }
         let args =
             call.map(|call| self.call_arguments(call)).transpose().map_err(|error| self.place(error, expr.pos))?;
         if args.as_ref().is_some_and(Vec::is_empty)
@@ -423,11 +444,6 @@ impl Binder<'_> {
                 alias.cloned().unwrap_or_else(|| Alias { name: ast::Ident::new(function_name), columns: Vec::new() });
             return self.relation(&QualifiedName::system(view, expr.pos), Some(&called));
         }
-        let (empty, level) = (Namespace::default(), Level::default());
-        let scope = match lateral {
-            Some(lateral) => lateral.in_clause(Clause::From),
-            None => Scope { namespace: &empty, parent: None, level: &level, clause: Clause::From },
-        };
         if let Some(args) = &args
             && is_record_function(&function_name, !definitions.is_empty())
             && !ordinality
@@ -438,16 +454,15 @@ impl Binder<'_> {
             let message = "a column definition list is only allowed for functions returning \"record\"";
             return Err(self.place(SqlError::new(SqlState::SYNTAX_ERROR, message), expr.pos));
         }
-        let visible = alias.map_or_else(|| function_name.clone(), |alias| alias.name.name.clone());
         let Some(args) = args else {
             let value = self.expr(expr, &scope)?;
             let value = self.settle(value)?;
             return self.value_in_from(value, ordinality, visible, alias);
         };
-        let bound = self.args(&args, &scope)?;
-        let overloads = self.overloads(call.and_then(|call| call.name.0.schema()), &function_name);
-        // Syntax, as in PostgreSQL, unless the call names a schema without the built-in function.
-        if function_name == "unnest" && bound.len() > 1 && overloads.has_builtins() {
+        let bound = bound.map_or_else(|| self.args(&args, &scope), Ok)?;
+        let overloads = Overloads::builtin(&function_name).naming(&self.context.eval);
+        // Syntax, as in PostgreSQL.
+        if function_name == "unnest" && bound.len() > 1 {
             return self.side_by_side(bound, ordinality, visible, alias);
         }
         let types: Vec<DataType> = bound.iter().map(Scalar::data_type).collect();

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use super::scalar::{Aggregate, ColumnId, Order, Scalar, SubqueryKind};
 use crate::catalog::{Index, SystemView, Table};
-use crate::functions::TableFunctionRef;
+use crate::functions::{TableFunctionRef, Volatility};
 use crate::plan::RowCheck;
 use crate::plan::{JoinKind, SetOperation, WindowFrame};
 use crate::store::{RowLockMode, WaitPolicy};
@@ -421,8 +421,13 @@ impl Rel {
 
     /// Whether any expression in the tree is volatile.
     pub fn is_volatile(&self) -> bool {
-        let mut volatile = false;
-        self.for_each_scalar_deep(&mut |scalar| volatile = volatile || scalar.is_volatile());
+        let mut volatile = match self {
+            Rel::Function { function, .. } => function.volatility() == Volatility::Volatile,
+            Rel::ProjectSet { sets, .. } => sets.iter().any(|set| set.function.volatility() == Volatility::Volatile),
+            _ => false,
+        };
+        self.for_each_scalar(&mut |scalar| volatile = volatile || scalar.is_volatile());
+        self.for_each_input(&mut |input| volatile = volatile || input.is_volatile());
         volatile
     }
 

@@ -74,6 +74,7 @@ pub(super) enum Clause {
     Filter,
     Default,
     Check,
+    Call,
     Policy,
     Trigger,
 }
@@ -97,6 +98,7 @@ impl Clause {
             Clause::Filter => "FILTER",
             Clause::Default => "DEFAULT expressions",
             Clause::Check => "check constraints",
+            Clause::Call => "CALL arguments",
             Clause::Policy => "policy expressions",
             Clause::Trigger => "trigger WHEN conditions",
         }

@@ -1,10 +1,11 @@
 //! Lookup of the functions and operators that a statement names. The catalog gives the candidates along the search path.
 
-use syntax::ast::OperatorName;
+use syntax::ast::{OperatorName, Pos};
 
 use super::Binder;
 use super::resolve::Resolved;
 use super::scalar::Scalar;
+use crate::catalog::stored::identity;
 use crate::error::Result;
 use crate::functions::Overloads;
 use crate::types::DataType;
@@ -14,24 +15,26 @@ use crate::types::DataType;
 pub(super) struct Operator<'a> {
     pub schema: Option<&'a str>,
     pub symbol: &'a str,
+    /// The position of the name; none where other syntax implies the operator.
+    pub pos: Pos,
 }
 
 impl<'a> Operator<'a> {
     /// An operator that the binder makes up, and that the search path must not redirect.
     pub fn builtin(symbol: &'a str) -> Self {
-        Self { schema: Some("pg_catalog"), symbol }
+        Self { schema: Some("pg_catalog"), symbol, pos: Pos::NONE }
     }
 }
 
 impl<'a> From<&'a str> for Operator<'a> {
     fn from(symbol: &'a str) -> Self {
-        Self { schema: None, symbol }
+        Self { schema: None, symbol, pos: Pos::NONE }
     }
 }
 
 impl<'a> From<&'a OperatorName> for Operator<'a> {
     fn from(name: &'a OperatorName) -> Self {
-        Self { schema: name.0.schema(), symbol: &name.0.name }
+        Self { schema: name.0.schema(), symbol: &name.0.name, pos: name.0.pos }
     }
 }
 
@@ -54,23 +57,32 @@ impl<'c> Binder<'c> {
         left: Option<DataType>,
         right: DataType,
     ) -> Result<Resolved> {
-        let Operator { schema, symbol } = operator.into();
-        // An operator that is created later must not change the meaning of a definition.
-        if self.in_stored
-            && schema.is_none()
-            && let Ok(resolved) = Overloads::builtin(symbol).operator(left, right)
-        {
+        let Operator { schema, symbol, pos } = operator.into();
+        let resolved = self.operators(schema, symbol).operator(left, right)?;
+        self.record_routine(pos, resolved.function.as_routine().and_then(|routine| routine.operator))?;
+        if resolved.function.is_builtin() {
             return Ok(resolved);
         }
-        let mut overloads = self.overloads(schema, symbol);
-        // The operators of extensions are built in, and are named with the extension's schema.
-        overloads.push_builtins();
-        overloads.operator(left, right)
+        self.typed_operator(resolved, schema, &left.into_iter().chain([right]).collect::<Vec<_>>())
+    }
+
+    /// The candidates for an operator. In a view or a constraint, one without an identity is built in.
+    fn operators<'n>(&self, schema: Option<&str>, symbol: &'n str) -> Overloads<'n>
+    where
+        'c: 'n,
+    {
+        let context = self.context;
+        let overloads = match schema.and_then(identity::routine_of) {
+            Some(_) => self.routine_catalog(schema).operator_overloads(schema, symbol, &[]),
+            None if self.in_stored => Overloads::builtin(symbol),
+            None => context.catalog.operator_overloads(schema, symbol, context.search_path),
+        };
+        overloads.naming(&context.eval)
     }
 
     /// Whether `left symbol item` is a built-in operator for every item, so that the values may be compared without a call.
     pub(super) fn compares_by_builtins(&self, symbol: &str, left: &Scalar, items: &[Scalar]) -> bool {
-        let overloads = self.overloads(None, symbol);
+        let overloads = self.operators(None, symbol);
         let is_builtin = |item: &Scalar| {
             let resolved = self.resolve_operator(symbol, Some(left.data_type()), item.data_type());
             resolved.is_ok_and(|resolved| resolved.function.is_builtin())

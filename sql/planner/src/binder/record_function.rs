@@ -104,7 +104,7 @@ impl Binder<'_> {
     }
 
     /// `AS t (a int, b text)`
-    fn defined_columns(&mut self, definitions: &[TypedColumn]) -> Result<Wanted> {
+    pub(super) fn defined_columns(&mut self, definitions: &[TypedColumn]) -> Result<Wanted> {
         if definitions.is_empty() {
             let message = "a column definition list is required for functions returning \"record\"";
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));

@@ -85,6 +85,7 @@ impl Columns {
                 Some(Arc::new(RowType::anonymous(fields.iter().map(Scalar::data_type))))
             }
             Scalar::Column { id, .. } => self.rows.get(id).cloned(),
+            Scalar::Call { function, .. } if let Some(routine) = function.as_routine() => routine.row_type.clone(),
             Scalar::Parameter { index, .. } => self.parameter_rows.get(index).cloned(),
             Scalar::Literal { value: Datum::Record(record), .. } => Some(record.row_type.clone()),
             Scalar::Case { branches, otherwise, .. } => {

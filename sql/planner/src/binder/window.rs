@@ -109,7 +109,7 @@ impl Binder<'_> {
         // Its arguments may hold aggregates of the level: sum(sum(x)) OVER ().
         let args = if call.star { Vec::new() } else { self.args(call.args, scope)? };
         let types: Vec<DataType> = args.iter().map(Scalar::data_type).collect();
-        let resolved = call.overloads.aggregate(&types)?;
+        let resolved = self.typed_aggregate(call.overloads.aggregate(&types)?, &types, call.pos)?;
         let mut coerced = Vec::with_capacity(args.len());
         for (position, arg) in args.into_iter().enumerate() {
             let to = resolved.args.get(position).copied().unwrap_or(arg.data_type());

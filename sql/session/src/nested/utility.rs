@@ -34,7 +34,7 @@ impl Nested<'_> {
                 return Err(SqlError::unsupported(format!("{} as a statement of a routine", command_name(parsed))));
             }
             Statement::Do(code) => self.inner(true).run_do(code, &parsed.source)?,
-            Statement::Call(_) => return Err(SqlError::unsupported("CALL")),
+            Statement::Call(_) => return self.call(statement, values.clone()).map(|(_, rows)| rows),
             Statement::Ddl(ddl) => return self.run_ddl(ddl, parsed, parameters),
             Statement::Lock(_)
             | Statement::SetConstraints { .. }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use base::store::TableLockMode;
 
 use super::{
-    AlterRoutine, Call, CopyStatement, CreateRoutine, Ddl, DeclareCursor, Dml, Expr, Fetch, Ident, QualifiedName,
-    RelationRef, Set, TransactionControl, TypeName, Unsupported, UtilityOption,
+    Call, CopyStatement, Ddl, DeclareCursor, Dml, Expr, Fetch, Ident, QualifiedName, RelationRef, Set,
+    TransactionControl, TypeName, Unsupported, UtilityOption,
 };
 
 /// One statement of a query string.
@@ -73,8 +73,6 @@ pub enum Statement {
     Checkpoint,
     Call(Box<Call>),
     Do(Do),
-    CreateRoutine(Box<CreateRoutine>),
-    AlterRoutine(Box<AlterRoutine>),
     /// A statement that is known by its first keywords only. It is refused when it runs, so that a failed transaction block
     /// answers it like any other.
     Unsupported(Box<Unsupported>),

@@ -93,10 +93,10 @@ impl Parser<'_> {
         let kind = if self.at_offset(1, [Kw::Or, Kw::Replace]) { 3 } else { 1 };
         Ok(match (self.keyword(), self.keyword_at(kind)) {
             (Some(Kw::Create), Some(Kw::Function | Kw::Procedure)) => {
-                Statement::CreateRoutine(Box::new(self.create_routine()?))
+                Statement::Ddl(Box::new(Ddl::CreateRoutine(self.create_routine()?)))
             }
             (Some(Kw::Alter), Some(Kw::Function | Kw::Procedure | Kw::Routine)) => {
-                Statement::AlterRoutine(Box::new(self.alter_routine()?))
+                Statement::Ddl(Box::new(Ddl::AlterRoutine(self.alter_routine()?)))
             }
             (Some(Kw::Create), Some(Kw::Trigger | Kw::Constraint)) => {
                 Statement::Ddl(Box::new(Ddl::CreateTrigger(self.create_trigger()?)))

@@ -51,8 +51,6 @@ impl Print for Statement {
                 Some(language) => out.text("DO LANGUAGE ").string(language).text(" ").string(&code.body),
                 None => out.text("DO ").string(&code.body),
             },
-            Self::CreateRoutine(create) => out.node(create),
-            Self::AlterRoutine(alter) => out.node(alter),
             Self::Unsupported(statement) => out.node(statement),
         };
     }

@@ -56,6 +56,7 @@ impl EvalContext {
             extra_float_digits: 1,
             escapes_bytea: false,
             known_catalog: OnceLock::new(),
+            statement: None,
             session: Arc::new(NoSession { types }),
         }
     }

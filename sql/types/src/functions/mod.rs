@@ -40,6 +40,7 @@ mod operators;
 mod overloads;
 mod parse_datetime;
 pub mod pattern;
+mod polymorphic;
 mod privileges;
 mod range;
 mod reference;
@@ -66,9 +67,10 @@ pub use operators::datetime::{add_intervals, date_to_timestamp, scale_interval};
 pub use operators::other::{concatenate_arrays, with_element};
 pub use operators::text::like;
 pub use overloads::Overloads;
+pub use polymorphic::Polymorphic;
 pub use reference::{AggregateRef, Builtin, FunctionKind, FunctionRef, Signature, TableFunctionRef};
 pub use resolve::{Resolved, common_type};
-pub use routine::{Routine, RoutineBody, RoutineCall};
+pub use routine::{AggregateSteps, Routine, RoutineBody};
 pub use session::IDENTITY_NEXT;
 pub use session_function::SessionFunction;
 
@@ -104,6 +106,8 @@ pub struct EvalContext {
     pub known_catalog: OnceLock<Option<Arc<dyn TypeLookup>>>,
     /// What needs the session, the catalog or the store (nextval, current_user, pg_get_indexdef …).
     pub session: Arc<dyn SessionFunctions>,
+    /// The running statement, if it calls routines: STABLE and IMMUTABLE ones read through it.
+    pub statement: Option<base::store::Statement>,
 }
 
 impl EvalContext {
@@ -133,6 +137,20 @@ pub enum DateOrder {
 pub trait SessionFunctions: Send + Sync {
     /// Calls the function. Arguments have the types of the signature.
     fn call(&self, function: SessionFunction, args: &[Datum], context: &EvalContext) -> Result<Datum>;
+    /// Runs a function of the catalog that returns one value.
+    fn call_routine(self: Arc<Self>, routine: &Routine, _args: &[Datum], _context: &EvalContext) -> Result<Datum> {
+        Err(crate::error::SqlError::unsupported(format!("calling {}() outside of a session", routine.name)))
+    }
+    /// Runs a function of the catalog for rows.
+    fn open_routine(self: Arc<Self>, routine: &Routine, _args: &[Datum], _: &EvalContext) -> Result<FunctionRows> {
+        Err(crate::error::SqlError::unsupported(format!("calling {}() outside of a session", routine.name)))
+    }
+    /// Checks the body of a routine that has just been created.
+    fn validate_function(self: Arc<Self>, _oid: u32) -> Result<()> {
+        Ok(())
+    }
+    /// Told when the binder has found functions of the catalog under a name: the plan depends on all of that name.
+    fn functions_were_read(&self, _name: &str) {}
     /// Name → OID for regclass input; None when there is no such relation.
     fn relation_oid(&self, name: &str) -> Result<Option<u32>>;
     /// OID → name for regclass output, qualified where the search path would not find it.
@@ -174,7 +192,7 @@ pub trait SessionFunctions: Send + Sync {
 }
 
 /// Volatility, as in `pg_proc.provolatile`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 #[allow(missing_docs)]
 pub enum Volatility {
     Immutable,

@@ -68,13 +68,13 @@ impl<'a> Overloads<'a> {
                 }
     }
 
-    /// The kind of the candidate that fits the arguments best. 42883, 42725.
-    pub fn kind(&self, args: &[DataType]) -> Result<FunctionKind> {
+    /// The routine that fits the arguments best; `None` if a built-in function does. 42883, 42725.
+    pub fn choose(&self, args: &[DataType]) -> Result<Option<Arc<Routine>>> {
         let builtins = (registry::aggregates(self.name).iter().map(AnyKind::of))
             .chain(registry::table_functions(self.name).iter().map(AnyKind::of))
             .chain(registry::functions(self.name).iter().map(AnyKind::of));
-        let all = self.visible(builtins, |routine| Some(AnyKind(routine.kind(), routine.signature())));
-        Ok(resolve::function(&all, self.name, args, self.names)?.function.0)
+        let all = self.visible(builtins, |routine| Some(AnyKind(Some(routine), routine.signature())));
+        Ok(resolve::function(&all, self.name, args, self.names)?.function.0.cloned())
     }
 
     /// Resolves a call of a scalar function. 42883, 42725.
@@ -94,7 +94,7 @@ impl<'a> Overloads<'a> {
 
     /// Resolves a call of a set-returning function; `None` if the call means a function of another kind. 42883.
     pub fn table_function(&self, args: &[DataType]) -> Result<Option<Resolved<TableFunctionRef>>> {
-        if !self.has(FunctionKind::Table) || self.has_routines() && self.kind(args)? != FunctionKind::Table {
+        if !self.has(FunctionKind::Table) {
             return Ok(None);
         }
         let resolved =
@@ -140,11 +140,11 @@ fn has_same_arguments(a: Signature<'_>, b: Signature<'_>) -> bool {
 
 /// A candidate in a selection among functions of all kinds.
 #[derive(Clone)]
-struct AnyKind<'a>(FunctionKind, Signature<'a>);
+struct AnyKind<'a>(Option<&'a Arc<Routine>>, Signature<'a>);
 
 impl<'a> AnyKind<'a> {
     fn of<F: Builtin>(function: &'a FunctionRef<F>) -> Self {
-        Self(F::KIND, function.signature())
+        Self(None, function.signature())
     }
 }
 

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use super::intrinsic::{QUICK_FUNCTIONS, QUICK_OPERATORS};
+use super::routine::UserAggregate;
 use super::{
     AggregateFunction, AggregateState, Body, Comparison, EvalContext, FunctionRows, Intrinsic, Routine, RoutineBody,
     ScalarFunction, TableFunction, Volatility, oids,
 };
 use crate::error::Result;
-use crate::types::{DataType, Datum};
+use crate::types::{DataType, Datum, Record, RowType};
 
 /// The ways in which a function is called.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -164,6 +165,14 @@ impl<F: Builtin> FunctionRef<F> {
         matches!(self.0, Target::Builtin { .. })
     }
 
+    /// The call, unless the function is built in.
+    pub fn as_routine(&self) -> Option<&Arc<Routine>> {
+        match &self.0 {
+            Target::Builtin { .. } => None,
+            Target::Routine(routine) => Some(routine),
+        }
+    }
+
     /// Whether it refers to this built-in function.
     pub fn is(&self, builtin: &F) -> bool {
         matches!(self.0, Target::Builtin { function, .. } if std::ptr::eq(function, builtin))
@@ -181,7 +190,7 @@ impl<F: Builtin> FunctionRef<F> {
     pub fn is_quick(&self) -> bool {
         match &self.0 {
             Target::Builtin { quick, .. } => *quick,
-            Target::Routine(routine) => routine.quick,
+            Target::Routine(_) => false,
         }
     }
 
@@ -204,10 +213,7 @@ impl FunctionRef {
                 Body::Typed(eval) => eval(context, args, types),
                 Body::Session(function) => context.session.call(function, args, context),
             },
-            Target::Routine(routine) => match &routine.body {
-                RoutineBody::Scalar(call) => call(context, args),
-                _ => wrong_kind(routine),
-            },
+            Target::Routine(routine) => call_routine(routine, context, args),
         }
     }
 
@@ -242,7 +248,7 @@ impl AggregateRef {
         match &self.0 {
             Target::Builtin { function, .. } => (function.state)(),
             Target::Routine(routine) => match &routine.body {
-                RoutineBody::Aggregate(state) => state(),
+                RoutineBody::Aggregate(Some(steps)) => Box::new(UserAggregate::new(steps)),
                 _ => wrong_kind(routine),
             },
         }
@@ -254,9 +260,11 @@ impl TableFunctionRef {
     pub fn columns(&self) -> Vec<(&str, DataType)> {
         match &self.0 {
             Target::Builtin { function, .. } => function.columns.to_vec(),
-            Target::Routine(routine) => match &routine.body {
-                RoutineBody::Table { columns, .. } => columns.iter().map(|(name, of)| (name.as_str(), *of)).collect(),
-                _ => wrong_kind(routine),
+            Target::Routine(routine) => match (&routine.body, &routine.row_type) {
+                (RoutineBody::Table { expands: true }, Some(row_type)) => {
+                    row_type.columns.iter().map(|(name, of)| (name.as_str(), *of)).collect()
+                }
+                _ => vec![(routine.name.as_str(), routine.result)],
             },
         }
     }
@@ -265,14 +273,20 @@ impl TableFunctionRef {
     pub fn open(&self, context: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
         match &self.0 {
             Target::Builtin { function, .. } => (function.open)(context, args),
-            Target::Routine(routine) => match &routine.body {
-                RoutineBody::Table { .. } if routine.strict && args.iter().any(Datum::is_null) => {
-                    Ok(Box::new(std::iter::empty()))
-                }
-                RoutineBody::Table { open, .. } => open(context, args),
-                _ => wrong_kind(routine),
-            },
+            Target::Routine(routine) => Arc::clone(&context.session).open_routine(routine, args, context),
         }
+    }
+}
+
+#[inline(never)]
+fn call_routine(routine: &Routine, context: &EvalContext, args: &[Datum]) -> Result<Datum> {
+    match &routine.body {
+        RoutineBody::Scalar => Arc::clone(&context.session).call_routine(routine, args, context),
+        RoutineBody::Builtin(function) => function.call(context, args, &routine.args),
+        RoutineBody::Procedure { .. } => {
+            Ok(Record::datum(&Arc::new(RowType::anonymous(routine.args.iter().copied())), args.to_vec()))
+        }
+        _ => wrong_kind(routine),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Overload resolution: candidate selection as in PostgreSQL's manual, "Type Conversion", chapters 10.2 (operators),
 //! 10.3 (functions) and 10.5 (UNION, CASE and related constructs).
 
-use super::{Builtin, FunctionRef, Signature};
+use super::{Builtin, FunctionRef, Polymorphic, Signature};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
 use crate::types::cast::{CastContext, can_cast};
@@ -147,7 +147,7 @@ fn candidate<'f, F: Overload>(function: &'f F, given: &[DataType]) -> Option<Can
     let positions: Option<Vec<DataType>> = (0..given.len()).map(declared).collect();
     let declared = positions?;
     let bindings = Polymorphic::bind(&declared, given)?;
-    if bindings.element.is_none() && declared.iter().any(|declared| declared.base == BaseType::AnyEnum) {
+    if !bindings.knows_element() && declared.iter().any(|declared| declared.base == BaseType::AnyEnum) {
         // Untyped arguments do not tell which enum is meant.
         return None;
     }
@@ -163,57 +163,6 @@ fn accepts(want: DataType, given: DataType) -> bool {
         return true;
     }
     want.same_type(given) || given.is_unknown() || can_cast(given, want, CastContext::Implicit)
-}
-
-/// What the polymorphic types of a signature stand for in a call.
-struct Polymorphic {
-    element: Option<DataType>,
-}
-
-impl Polymorphic {
-    fn bind(declared: &[DataType], given: &[DataType]) -> Option<Self> {
-        let mut element: Option<DataType> = None;
-        for (want, given) in declared.iter().zip(given) {
-            if given.is_unknown() {
-                continue;
-            }
-            let offered = match want.base {
-                BaseType::AnyArray | BaseType::AnyCompatibleArray => Some(given.element()?.bare()),
-                BaseType::AnyElement | BaseType::AnyCompatible => Some(given.bare()),
-                BaseType::AnyEnum if given.is_enum() => Some(given.bare()),
-                BaseType::AnyEnum => return None,
-                _ => None,
-            };
-            let Some(offered) = offered else { continue };
-            element = Some(match element {
-                None => offered,
-                Some(known) if known.same_type(offered) => known,
-                // The "compatible" family takes the common type; the plain one wants the same.
-                Some(known) if matches!(want.base, BaseType::AnyCompatible | BaseType::AnyCompatibleArray) => {
-                    unify(&[known, offered]).ok()?
-                }
-                Some(_) => return None,
-            });
-        }
-        Some(Self { element })
-    }
-
-    fn fill(&self, want: DataType, given: DataType) -> DataType {
-        match want.base {
-            BaseType::Any => {
-                if given.is_unknown() {
-                    DataType::TEXT
-                } else {
-                    given
-                }
-            }
-            BaseType::AnyElement | BaseType::AnyEnum | BaseType::AnyCompatible => {
-                self.element.unwrap_or(DataType::TEXT)
-            }
-            BaseType::AnyArray | BaseType::AnyCompatibleArray => self.element.unwrap_or(DataType::TEXT).to_array(),
-            _ => want,
-        }
-    }
 }
 
 impl<F: Overload> Candidate<'_, F> {
@@ -339,7 +288,7 @@ pub fn common_type(types: &[DataType], construct: &str, context: &EvalContext) -
 }
 
 /// The common type, or the two types that do not match.
-fn unify(types: &[DataType]) -> Result<DataType, (DataType, DataType)> {
+pub(super) fn unify(types: &[DataType]) -> Result<DataType, (DataType, DataType)> {
     let Some(first) = types.first() else { return Ok(DataType::TEXT) };
     if types.iter().all(|data_type| data_type == first) && !first.is_unknown() {
         return Ok(*first);

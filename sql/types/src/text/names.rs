@@ -34,8 +34,8 @@ pub(super) fn parse_object(text: &str, base: BaseType, context: &EvalContext) ->
     }
     match base {
         BaseType::Regtype => type_by_name(trimmed, context).map(DataType::declared_oid),
-        BaseType::Regproc => catalog(context)?.function_by_name(trimmed),
-        BaseType::Regprocedure => function_with_arguments(trimmed, catalog(context)?),
+        BaseType::Regproc => catalog(context)?.function_by_name(trimmed, &search_path(context)),
+        BaseType::Regprocedure => function_with_arguments(trimmed, context),
         BaseType::Regclass => context.session.relation_oid(trimmed)?.ok_or_else(|| {
             let message = format!("relation \"{trimmed}\" does not exist");
             SqlError::new(SqlState::UNDEFINED_TABLE, message)
@@ -55,17 +55,27 @@ fn catalog(context: &EvalContext) -> Result<&dyn TypeLookup> {
     context.types().ok_or_else(|| SqlError::unsupported("looking up a function without a catalog"))
 }
 
+fn search_path(context: &EvalContext) -> Vec<String> {
+    context.session.system_information().search_path()
+}
+
 /// `name(type, …)`
-fn function_with_arguments(text: &str, catalog: &dyn TypeLookup) -> Result<u32> {
+fn function_with_arguments(text: &str, context: &EvalContext) -> Result<u32> {
     let syntax = |message: &str| SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message);
     let (name, args) = text.split_once('(').ok_or_else(|| syntax("expected a left parenthesis"))?;
     let args = args.trim_end().strip_suffix(')').ok_or_else(|| syntax("expected a right parenthesis"))?;
-    let args = args.split(',').map(str::trim).filter(|name| !name.is_empty());
-    let args: Vec<u32> = args.map(|name| DataType::from_name(name).map(DataType::oid)).collect::<Result<_>>()?;
-    let parts = split_qualified_name(name)?;
-    let found = match parts.as_slice() {
-        [name] => catalog.function_by_signature(name, &args),
-        [schema, name] if schema == "pg_catalog" => catalog.function_by_signature(name, &args),
+    // A comma within parentheses belongs to a type modifier.
+    let mut depth = 0;
+    let separates = |letter: char| {
+        depth += i32::from(letter == '(') - i32::from(letter == ')');
+        letter == ',' && depth == 0
+    };
+    let args = args.split(separates).map(str::trim).filter(|name| !name.is_empty());
+    let args: Vec<DataType> = args.map(|name| type_by_name(name, context)).collect::<Result<_>>()?;
+    let (catalog, path) = (catalog(context)?, search_path(context));
+    let found = match split_qualified_name(name)?.as_slice() {
+        [name] => catalog.function_by_signature(None, name, &args, &path),
+        [schema, name] => catalog.function_by_signature(Some(schema), name, &args, &path),
         _ => None,
     };
     let missing = || SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("function \"{text}\" does not exist"));
@@ -77,8 +87,14 @@ pub(super) fn format_object(oid: u32, base: BaseType, context: &EvalContext, out
         _ if oid == 0 && base != BaseType::Oid && base != BaseType::Xid => Some("-".into()),
         BaseType::Regclass => context.session.relation_name(oid),
         BaseType::Regtype => type_of_oid(oid, context).map(|found| found.name(context)),
-        BaseType::Regproc => context.types().and_then(|catalog| catalog.function_name(oid)),
-        BaseType::Regprocedure => context.types().and_then(|catalog| catalog.function_signature(oid)),
+        BaseType::Regproc => context.types().and_then(|catalog| catalog.function_name(oid, &search_path(context))),
+        BaseType::Regprocedure => {
+            context.types().and_then(|catalog| catalog.function_signature(oid, &search_path(context)))
+        }
+        BaseType::Regoper | BaseType::Regoperator => {
+            let with_operands = base == BaseType::Regoperator;
+            context.types().and_then(|catalog| catalog.operator_name(oid, with_operands, &search_path(context)))
+        }
         BaseType::Regnamespace | BaseType::Regrole => context.session.object_name(base, oid),
         _ => None,
     };

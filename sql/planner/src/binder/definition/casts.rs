@@ -117,14 +117,15 @@ impl Binder<'_> {
         let args = call.args.iter().map(|arg| &arg.value);
         let types = args.clone().map(|arg| self.type_of(arg)).collect::<Option<Vec<_>>>()?;
         let overloads = self.overloads(call.name.0.schema(), &call.name.0.name);
-        let types = match overloads.kind(&types).ok()? {
-            FunctionKind::Scalar => {
+        let types = match overloads.choose(&types).ok()? {
+            Some(routine) => {
+                let called = *self.recorder.as_ref()?.routines.borrow().get(&number(call.name.0.pos)?)?;
+                return (called == Some(routine.oid)).then(|| paired(args, parameters(&routine.args, &routine.args)));
+            }
+            None if overloads.has(FunctionKind::Scalar) => {
                 overloads.function(&types).map(|found| parameters(found.function.args(), &found.args))
             }
-            FunctionKind::Aggregate => {
-                overloads.aggregate(&types).map(|found| parameters(found.function.args(), &found.args))
-            }
-            FunctionKind::Table => return None,
+            None => overloads.aggregate(&types).map(|found| parameters(found.function.args(), &found.args)),
         };
         Some(paired(args, types.ok()?))
     }

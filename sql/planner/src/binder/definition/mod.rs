@@ -16,9 +16,11 @@ use syntax::{Print, VisitorMut, Walk};
 pub(super) use recorder::{EntryId, Recorder};
 
 use super::logical::Scan;
+use super::names::{Clause, Level, Namespace, Scope};
+use super::scalar::Scalar;
 use super::{Binder, ScalarColumns};
 use crate::catalog::stored::{Definition, condition_query};
-use crate::catalog::{Oid, Table};
+use crate::catalog::{Function, Oid, Table};
 use crate::error::{Result, SqlError, SqlState};
 use crate::planner::PlanContext;
 use crate::types::DataType;
@@ -36,6 +38,18 @@ impl Definer {
     /// Binds the query of a view.
     pub fn query(self, query: &ast::Query, context: &PlanContext<'_>) -> Result<Definition> {
         self.define(query.clone(), context, |binder, query| binder.query(query, None, true).map(drop))
+    }
+
+    /// Binds a query of a routine's body. The context has the types of its arguments as parameter hints.
+    pub fn body(self, query: &ast::Query, function: &Function, context: &PlanContext<'_>) -> Result<Definition> {
+        let value = |(index, input): (usize, &crate::catalog::Parameter)| Scalar::Parameter {
+            index,
+            data_type: input.data_type,
+        };
+        let arguments = Namespace::of_arguments(function, function.inputs().enumerate().map(value));
+        let level = Level::default();
+        let scope = Scope { namespace: &arguments, parent: None, level: &level, clause: Clause::Where };
+        self.define(query.clone(), context, |binder, query| binder.query(query, Some(&scope), true).map(drop))
     }
 
     /// Binds an expression, as [`super::bind_scalar`] does. Columns of an unnamed relation are stored by name.
@@ -84,8 +98,9 @@ impl Definer {
                 }
                 return Err(located(error, &written, context, bind));
             }
-            if !binder.parameters.is_empty() {
-                return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, "there is no parameter $1"));
+            if binder.parameters.len() > context.parameter_hints.len() {
+                let message = format!("there is no parameter ${}", binder.parameters.len());
+                return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, message));
             }
             let recorder = binder.recorder.ok_or_else(|| SqlError::internal("the binder has lost its recorder"))?;
             tree.walk_mut(&mut rewrite::Rewrite { recorder: &recorder, context })?;
@@ -147,6 +162,16 @@ impl Numbering {
 }
 
 impl VisitorMut for Numbering {
+    fn function(&mut self, name: &mut ast::FunctionName) -> Result<()> {
+        name.0.pos = self.next();
+        Ok(())
+    }
+
+    fn operator(&mut self, name: &mut ast::OperatorName) -> Result<()> {
+        name.0.pos = self.next();
+        Ok(())
+    }
+
     fn from_item(&mut self, item: &mut FromItem) -> Result<()> {
         match item {
             FromItem::Relation { relation, .. } => relation.name.pos = self.next(),

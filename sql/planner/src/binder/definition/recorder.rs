@@ -96,6 +96,8 @@ pub struct Recorder {
     /// The alias of a join whose whole row is read. Binding ends there, and is repeated with a subquery in the join's place.
     pub(super) joined_row: Option<String>,
     pub(super) implied: Vec<Dependency>,
+    /// The user-defined function or operator that each name means; `None` for a built-in one.
+    pub(super) routines: std::cell::RefCell<HashMap<usize, Option<Oid>>>,
 }
 
 /// Chooses the stored aliases, outer levels first.
@@ -196,7 +198,13 @@ impl Recorder {
             casts: HashMap::new(),
             joined_row: None,
             implied: Vec::new(),
+            routines: Default::default(),
         })
+    }
+
+    /// The role that creates the definition.
+    pub(in crate::binder) fn role(&self) -> Oid {
+        self.definer.role
     }
 
     /// The syntax of a column of FROM, or of what USING makes of two.
@@ -207,6 +215,7 @@ impl Recorder {
                 self.entries.get_mut(&origin.entry)?.needs_column_list |= origin.is_renamed;
                 origin.reference.clone()
             }
+            Scalar::Parameter { index, .. } => ExprKind::Parameter((*index + 1).try_into().ok()?).into(),
             Scalar::Cast { expr, to, .. } => {
                 let to = Box::new(identity::type_name(*to));
                 ExprKind::Cast { operand: Box::new(self.syntax_of(expr)?), to }.into()
@@ -352,6 +361,16 @@ impl Binder<'_> {
             recorder
                 .implied
                 .extend(self.context.catalog.objects_in([data_type]).into_iter().map(Dependency::Attributes));
+        }
+    }
+
+    /// Notes the user-defined function or operator that the name at `pos` means.
+    pub(in crate::binder) fn record_routine(&self, pos: Pos, oid: Option<Oid>) -> Result<()> {
+        let Some(recorder) = &self.recorder else { return Ok(()) };
+        match number(pos).map(|number| *recorder.routines.borrow_mut().entry(number).or_insert(oid)) {
+            Some(known) if known != oid => Err(unstorable("comparing rows by a user-defined operator")),
+            None if oid.is_some() => Err(unstorable("a user-defined operator that IN, CASE or other syntax implies")),
+            _ => Ok(()),
         }
     }
 

@@ -147,6 +147,12 @@ impl Rewrite<'_> {
         Ok(())
     }
 
+    /// Gives the name of a user-defined function or operator its identity. False for a built-in one.
+    fn identify(&self, name: &mut syntax::ast::QualifiedName) -> bool {
+        let oid = number(name.pos).and_then(|number| *self.recorder.routines.borrow().get(&number)?);
+        oid.map(|oid| name.qualifiers = vec![identity::routine(oid)]).is_some()
+    }
+
     /// The stored form of a string constant, if the binder gave it a type.
     fn constant(&self, expr: &Expr) -> Result<Option<Expr>> {
         let readings = number(expr.pos).and_then(|number| self.recorder.constants.get(&number));
@@ -294,6 +300,9 @@ impl VisitorMut for Rewrite<'_> {
     }
 
     fn function(&mut self, FunctionName(name): &mut FunctionName) -> Result<()> {
+        if self.identify(name) {
+            return Ok(());
+        }
         // This function is in pg_catalog and in an extension: the schema tells which of them is meant.
         let is_of_extension =
             name.name == "gen_random_uuid" && name.schema().is_some_and(|schema| schema != "pg_catalog");
@@ -302,6 +311,11 @@ impl VisitorMut for Rewrite<'_> {
         } else if !name.name.starts_with('#') && name.schema() != Some("information_schema") {
             name.qualifiers = vec!["pg_catalog".to_owned()];
         }
+        Ok(())
+    }
+
+    fn operator(&mut self, name: &mut syntax::ast::OperatorName) -> Result<()> {
+        self.identify(&mut name.0);
         Ok(())
     }
 

@@ -65,6 +65,8 @@ pub enum Ddl {
     CreateRole(CreateRole),
     CreateType(CreateType),
     CreateDomain(CreateDomain),
+    CreateRoutine(super::CreateRoutine),
+    AlterRoutine(super::AlterRoutine),
     CreateExtension(CreateExtension),
     CreateCollation(CreateCollation),
     AlterTable(AlterTable),
@@ -103,6 +105,8 @@ impl Ddl {
             | Self::MoveAll(MoveAll { kind, .. })
             | Self::AlterObject(AlterObject { kind, .. }) => return of_kind("ALTER", *kind),
             Self::Drop(drop) => return of_kind("DROP", drop.kind),
+            Self::CreateRoutine(create) => return of_kind("CREATE", create.kind),
+            Self::AlterRoutine(alter) => return of_kind("ALTER", alter.kind),
             Self::CreateTable(_) => "CREATE TABLE",
             Self::CreateTableAs(create) if create.materialized => "CREATE MATERIALIZED VIEW",
             Self::CreateTableAs(_) => "CREATE TABLE AS",

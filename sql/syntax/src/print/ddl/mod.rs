@@ -25,6 +25,8 @@ impl Print for Ddl {
             Self::CreateRole(statement) => statement.print(out),
             Self::CreateType(statement) => statement.print(out),
             Self::CreateDomain(statement) => statement.print(out),
+            Self::CreateRoutine(statement) => statement.print(out),
+            Self::AlterRoutine(statement) => statement.print(out),
             Self::CreateExtension(statement) => statement.print(out),
             Self::CreateCollation(statement) => statement.print(out),
             Self::AlterTable(statement) => statement.print(out),

@@ -1,0 +1,35 @@
+//! [`Spool`]: the result of a set-returning routine.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use super::rows::{RowBuffer, RowPosition};
+use crate::error::Result;
+use crate::types::Row;
+
+/// Rows that are written and then read once. Those beyond a limit go to a temporary file.
+pub struct Spool {
+    rows: RowBuffer,
+    position: RowPosition,
+}
+
+impl Spool {
+    /// An empty one that keeps `limit_bytes` in memory.
+    pub fn new(limit_bytes: usize, directory: &Arc<Path>) -> Self {
+        Self { rows: RowBuffer::new(limit_bytes, directory), position: RowPosition::default() }
+    }
+
+    /// Appends a row.
+    pub fn push(&mut self, row: Row) -> Result<()> {
+        self.rows.push(row)
+    }
+}
+
+impl Iterator for Spool {
+    type Item = Result<Row>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let mut row = Row::new();
+        self.position.next(&self.rows, &mut row).map(|found| found.then_some(row)).transpose()
+    }
+}

@@ -1,0 +1,147 @@
+//! Calls of user-defined routines: privileges, the frame that a routine runs in, and the dispatch by language.
+
+mod frame;
+mod sql_body;
+mod sql_result;
+
+use std::sync::Arc;
+
+use super::SessionContext;
+use super::nested::{Nested, Snapshot};
+use super::runner::Runner;
+use crate::catalog::{Catalog, Function, Language, Oid};
+use crate::error::{Result, SqlError, SqlState};
+use crate::executor::Spool;
+use crate::functions::{EvalContext, FunctionRows, Routine, RoutineBody, Volatility};
+use crate::types::{Datum, Row};
+
+/// One call of a routine.
+pub(crate) struct Invocation<'a> {
+    pub function: &'a Arc<Function>,
+    /// The types of this call.
+    pub call: &'a Routine,
+    /// The values of the input parameters.
+    pub args: &'a [Datum],
+    /// The caller's context.
+    pub eval: &'a EvalContext,
+}
+
+/// Takes each value of a set.
+pub(crate) type Emit<'a> = &'a mut dyn FnMut(Datum) -> Result<()>;
+
+impl Runner {
+    /// Runs a routine for a running statement. The result has the type of the call, and a row is a [`Datum::Record`]. The values
+    /// of a set go to `emit` instead.
+    pub fn invoke(&self, invocation: &Invocation<'_>, emit: Emit<'_>) -> Result<Datum> {
+        let snapshot = match invocation.function.volatility {
+            Volatility::Volatile => Snapshot::PerStatement,
+            _ => Snapshot::Caller(invocation.eval.statement.clone()),
+        };
+        self.context.in_routine(invocation.function, || {
+            Nested::new(self.clone(), invocation.eval, snapshot).run_routine(invocation, emit)
+        })
+    }
+}
+
+impl Nested<'_> {
+    /// Runs the body of a routine, within its frame.
+    pub fn run_routine(&mut self, invocation: &Invocation<'_>, emit: Emit<'_>) -> Result<Datum> {
+        match invocation.function.language {
+            Language::Sql => sql_body::call(self, invocation, emit),
+            Language::Plpgsql => Err(SqlError::unsupported("calling a function in PL/pgSQL")),
+            Language::Internal => Err(SqlError::internal("an aggregate is called as a function")),
+        }
+    }
+
+    /// Checks the body of a routine.
+    fn validate_routine(&mut self, function: &Arc<Function>) -> Result<()> {
+        match function.language {
+            Language::Sql => sql_body::validate(self, function),
+            Language::Plpgsql => Err(SqlError::unsupported("LANGUAGE plpgsql")),
+            Language::Internal => Ok(()),
+        }
+    }
+}
+
+fn dropped(name: &str) -> SqlError {
+    SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("function {name} does not exist any more"))
+}
+
+impl SessionContext {
+    /// The runner for a routine that an expression calls.
+    fn routine_runner(self: Arc<Self>) -> Result<Runner> {
+        // A socket thread runs no user-defined code: the statement starts again elsewhere.
+        if self.is_quick.load(std::sync::atomic::Ordering::Relaxed) {
+            return Err(SqlError::beyond_allowance());
+        }
+        let outside = || SqlError::unsupported("calling a function outside of a transaction");
+        Ok(Runner { transaction: self.transaction().ok_or_else(outside)?, context: self })
+    }
+
+    /// The current version of the routine that a call means. 42501 without the privilege to run it.
+    pub(crate) fn callable(&self, call: &Routine) -> Result<Arc<Function>> {
+        let catalog: Arc<Catalog> = self.catalog()?;
+        let function = catalog.function(call.oid).ok_or_else(|| dropped(&call.name))?;
+        if !function.privileges.is_empty() {
+            catalog.require_execute(self.role(), function)?;
+        }
+        Ok(Arc::clone(function))
+    }
+
+    /// Runs a function for one value.
+    pub(super) fn call_function(self: Arc<Self>, call: &Routine, args: &[Datum], eval: &EvalContext) -> Result<Datum> {
+        let function = self.callable(call)?;
+        let mut no_set = |_| Err(SqlError::internal("a function without SETOF returns a set"));
+        self.routine_runner()?.invoke(&Invocation { function: &function, call, args, eval }, &mut no_set)
+    }
+
+    /// Runs a function to its end, and keeps its rows.
+    pub(super) fn open_function(
+        self: Arc<Self>,
+        call: &Routine,
+        args: &[Datum],
+        eval: &EvalContext,
+    ) -> Result<FunctionRows> {
+        let function = self.callable(call)?;
+        let work_mem_bytes = self.settings.lock().typed().work_mem_bytes;
+        let mut rows = Spool::new(work_mem_bytes, &self.server.temporary_directory);
+        let mut emit = |value: Datum| rows.push(row_of(value, call)?);
+        let value = match function.strict && args.iter().any(Datum::is_null) {
+            true => Datum::Null,
+            false => self.routine_runner()?.invoke(&Invocation { function: &function, call, args, eval }, &mut emit)?,
+        };
+        if !function.returns_set {
+            emit(value)?;
+        }
+        Ok(Box::new(rows))
+    }
+
+    /// Checks the body of a new routine, unless `check_function_bodies` is off.
+    pub(super) fn check_function(self: Arc<Self>, oid: Oid) -> Result<()> {
+        let function = self.catalog()?.function(oid).cloned().ok_or_else(|| dropped(&oid.to_string()))?;
+        if function.body.is_none() && self.settings.lock().raw("check_function_bodies") != "on" {
+            return Ok(());
+        }
+        let runner = Arc::clone(&self).routine_runner()?;
+        self.with_settings(&function.settings, || {
+            Nested::new(runner, &self.eval_context(), Snapshot::PerStatement).validate_routine(&function)
+        })
+    }
+}
+
+/// The row that a function scan makes of a value.
+fn row_of(value: Datum, call: &Routine) -> Result<Row> {
+    let (RoutineBody::Table { expands: true }, Some(row_type)) = (&call.body, &call.row_type) else {
+        return Ok(vec![value]);
+    };
+    match value {
+        Datum::Null => Ok(vec![Datum::Null; row_type.columns.len()]),
+        Datum::Record(record) if record.values.len() == row_type.columns.len() => {
+            Ok(Arc::unwrap_or_clone(record).values)
+        }
+        _ => Err(SqlError::new(
+            SqlState::DATATYPE_MISMATCH,
+            "function return row and query-specified return row do not match",
+        )),
+    }
+}

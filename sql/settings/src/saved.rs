@@ -1,0 +1,48 @@
+//! [`SavedSetting`]: the value that the SET clause of a routine replaces while the routine runs.
+
+use std::sync::Arc;
+
+use super::{Settings, definitions};
+
+/// A setting before a SET LOCAL that is to be undone.
+pub struct SavedSetting {
+    /// The position of its definition, or else its name.
+    key: Result<usize, String>,
+    text: Arc<str>,
+    /// Whether an earlier SET LOCAL was in effect.
+    was_local: bool,
+}
+
+impl Settings {
+    /// Notes a setting that is about to be changed with [`super::Scope::Local`].
+    pub fn save(&self, name: &str) -> SavedSetting {
+        let key = definitions::position(name).ok_or_else(|| name.to_ascii_lowercase());
+        let (text, was_local) = match &key {
+            Ok(at) => (self.current.texts[*at].clone(), self.after_transaction.contains_key(at)),
+            Err(name) => (
+                self.current.custom.get(name).cloned().unwrap_or_default(),
+                self.custom_after_transaction.contains_key(name),
+            ),
+        };
+        SavedSetting { key, text, was_local }
+    }
+
+    /// Undoes the change. A SET without LOCAL that has followed it stays in effect.
+    pub fn restore_saved(&mut self, SavedSetting { key, text, was_local }: SavedSetting) {
+        match key {
+            Ok(at) if self.after_transaction.contains_key(&at) => {
+                if !was_local {
+                    self.after_transaction.remove(&at);
+                }
+                self.assign_checked(at, text);
+            }
+            Err(name) if self.custom_after_transaction.contains_key(&name) => {
+                if !was_local {
+                    self.custom_after_transaction.remove(&name);
+                }
+                self.current.custom.insert(name, text);
+            }
+            _ => {}
+        }
+    }
+}
