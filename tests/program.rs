@@ -21,6 +21,7 @@ mod crash;
 mod differential;
 mod drivers;
 mod dump;
+mod dump_views;
 mod encryption;
 mod faults_branches;
 mod faults_disk;
