@@ -21,11 +21,12 @@ fn attempt(address: SocketAddr, database: &str, statements: impl Iterator<Item =
     psql_text(address, &["-q", "-v", "ON_ERROR_STOP=0", "-d", database], &script);
 }
 
-/// The name of each view, followed by its sorted rows.
+/// The name of each view, followed by its sorted rows. It has none if it fails, as with a subquery of several rows.
 fn rows(address: SocketAddr, database: &str) -> String {
-    let script = "SELECT format('SELECT %L', viewname), format('SELECT whole::text FROM views.%I whole ORDER BY 1', viewname)
+    let script =
+        "SELECT format('SELECT %L', viewname), format('SELECT whole::text FROM views.%I whole ORDER BY 1', viewname)
         FROM pg_views WHERE schemaname = 'views' ORDER BY substr(viewname, 2)::int \\gexec";
-    psql_text(address, &["-qAt", "-d", database], script)
+    psql_text(address, &["-qAt", "-v", "ON_ERROR_STOP=0", "-d", database], script)
 }
 
 #[test]

@@ -85,11 +85,12 @@ impl Deparser<'_> {
         };
         let columns: Vec<_> = (0..index.columns().len()).map(column).collect::<Result<_>>()?;
         let method = index.index.as_ref().map_or(IndexMethod::BTree, |index| index.method).name();
+        let visible = self.catalog.relation_name(table.oid, self.search_path).filter(|_| pretty);
         let mut text = format!(
             "CREATE {}INDEX {} ON {} USING {method} ({})",
             if index.unique() { "UNIQUE " } else { "" },
             quote_identifier(index.name()),
-            self.catalog.qualified_name(table.schema, &table.name),
+            visible.unwrap_or_else(|| self.catalog.qualified_name(table.schema, &table.name)),
             columns.join(", ")
         );
         text.push_str(&included(table, index.included()));

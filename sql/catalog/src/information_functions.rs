@@ -206,7 +206,11 @@ pub fn call(
 /// The pretty form of what a column of type `pg_node_tree` holds: a list of deparsed expressions.
 fn without_parentheses(expressions: &str) -> String {
     match syntax::parse_expression(&format!("ARRAY[{expressions}]")).map(|list| list.kind) {
-        Ok(syntax::ast::ExprKind::Array(list)) => list.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "),
+        Ok(syntax::ast::ExprKind::Array(list)) => {
+            let mut out = syntax::Printer::new(syntax::Style { indents: true, ..syntax::Style::default() });
+            out.list(&list);
+            out.finish()
+        }
         _ => expressions.to_owned(),
     }
 }

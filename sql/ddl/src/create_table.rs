@@ -292,7 +292,11 @@ impl DdlTransaction<'_> {
     pub fn define_generated(&mut self, table: &mut Table, at: usize) -> Result<Option<BoundExpr>> {
         let data_type = table.columns[at].data_type;
         let Some(written) = &table.columns[at].generated else { return Ok(None) };
-        let definition = self.define_over(&written.expression(None)?, table, Some(data_type.beneath()))?;
+        // The positions in this tree are those of the pending text, not of the statement.
+        let (written, source) = (written.expression(None)?, std::mem::take(&mut self.source));
+        let definition = self.define_over(&written, table, Some(data_type.beneath()));
+        self.source = source;
+        let definition = definition?;
         for other in definition.columns().map(|at| &table.columns[at]) {
             if other.generated.is_some() {
                 let message = format!("cannot use generated column \"{}\" in column generation expression", other.name);

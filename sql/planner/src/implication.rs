@@ -6,7 +6,7 @@ use super::column_set::ColumnSet;
 use super::simplify::{comparison, rejects_null};
 use crate::binder::scalar::Scalar;
 use crate::functions::Comparison;
-use crate::types::Datum;
+use crate::types::{DataType, Datum};
 
 /// Whether every row that meets all of `known` meets `wanted`.
 pub(crate) fn implies(known: &[Scalar], wanted: &Scalar) -> bool {
@@ -19,7 +19,33 @@ pub(crate) fn implies(known: &[Scalar], wanted: &Scalar) -> bool {
     }
 }
 
+/// `= ANY (ARRAY[…])` or `<> ALL (ARRAY[…])` of constants as the IN list that it stands for. A dump has the first for the second.
+fn as_list(predicate: &Scalar) -> Option<Scalar> {
+    let Scalar::Quantified { expr, operator, array, all } = predicate else { return None };
+    let Scalar::ArrayLiteral { elements, .. } = &**array else { return None };
+    let is_text =
+        |scalar: &Scalar| [DataType::TEXT, DataType::VARCHAR].iter().any(|text| scalar.data_type().same_type(*text));
+    let expr = match &**expr {
+        Scalar::Cast { expr: inner, to, .. } if *to == DataType::TEXT && is_text(inner) => &**inner,
+        other => other,
+    };
+    let constant = |element: &Scalar| {
+        let fits = element.data_type().same_type(expr.data_type()) || is_text(element) && is_text(expr);
+        let value = literal(element).filter(|_| fits)?.clone();
+        Some(Scalar::Literal { value, data_type: expr.data_type().bare() })
+    };
+    let list = elements.iter().map(constant).collect::<Option<_>>()?;
+    let comparison = if *all { Comparison::NotEqual } else { Comparison::Equal };
+    (operator.comparison() == Some(comparison)).then(|| Scalar::InList {
+        expr: Box::new(expr.clone()),
+        list,
+        negated: *all,
+    })
+}
+
 fn one_implies(known: &Scalar, wanted: &Scalar) -> bool {
+    let (known_list, wanted_list) = (as_list(known), as_list(wanted));
+    let (known, wanted) = (known_list.as_ref().unwrap_or(known), wanted_list.as_ref().unwrap_or(wanted));
     if known.same(wanted) {
         return true;
     }

@@ -61,7 +61,7 @@ impl Deparser<'_> {
 
     /// The WHEN condition of a trigger.
     pub fn trigger_condition(&self, definition: &Definition, pretty: bool) -> Result<String> {
-        let mut out = Printer::new(Style { parenthesizes: !pretty, ..Style::default() });
+        let mut out = Printer::new(Style { parenthesizes: !pretty, of_domain: false, indents: true });
         out.node(&self.condition(definition)?.expr);
         Ok(out.finish())
     }
@@ -160,21 +160,25 @@ impl VisitorMut for ParameterNames<'_> {
 
 /// Makes a query give its columns the names that the view has now.
 fn name_outputs(query: &mut Query, columns: &[&str], is_bound: bool) {
-    let mut first = &mut *query;
-    let is_named = loop {
-        match &mut first.body {
-            QueryBody::SetOperation { left, .. } => first = left,
-            // A bound query refers to its outputs by position, so that they can be renamed in place.
-            QueryBody::Select(select) if is_bound => {
-                let targets = select.targets.iter_mut().zip(columns);
-                targets.for_each(|(target, name)| target.alias = Some(Ident::new(*name)));
-                break true;
+    let (mut open, mut is_named) = (vec![&mut *query], None);
+    // The sides of set operations from left to right. The first one names the result.
+    while let Some(side) = open.pop() {
+        let names_columns = match &mut side.body {
+            QueryBody::SetOperation { left, right, .. } => {
+                open.extend([&mut **right, &mut **left]);
+                continue;
             }
-            QueryBody::Select(_) => break true,
-            QueryBody::Values(_) => break (1..).zip(columns).all(|(at, name)| **name == format!("column{at}")),
-        }
-    };
-    if !is_named {
+            // A bound query refers to its outputs by position, so that they can be renamed in place.
+            QueryBody::Select(select) => {
+                let targets = select.targets.iter_mut().zip(columns).filter(|_| is_bound);
+                targets.for_each(|(target, name)| target.alias = Some(Ident::new(*name)));
+                true
+            }
+            QueryBody::Values(_) => (1..).zip(columns).all(|(at, name)| **name == format!("column{at}")),
+        };
+        is_named.get_or_insert(names_columns);
+    }
+    if is_named == Some(false) {
         let names: Vec<Ident> = columns.iter().map(|name| Ident::new(*name)).collect();
         let targets = names.iter().map(|name| Target { expr: Expr::column(name.clone()), alias: None }).collect();
         let alias = Some(Alias { name: Ident::new("query"), columns: names });

@@ -8,8 +8,8 @@ use syntax::{Print, Visitor, VisitorMut, Walk};
 
 use super::{identity, markers};
 use crate::error::Result;
-use crate::functions::{FunctionKind, Overloads};
-use crate::types::DataType;
+use crate::functions::{EvalContext, FunctionKind, Overloads};
+use crate::types::{DataType, text};
 
 /// Replaces the forms in a bound definition whose markers have been removed.
 pub(super) struct Equivalents;
@@ -131,6 +131,12 @@ fn bare_constant(text: &str, type_name: &str) -> Option<Literal> {
     })
 }
 
+/// The text of a constant as its type prints it.
+fn canonical(written: &str, data_type: DataType) -> Result<String> {
+    let eval = EvalContext::detached();
+    text::to_string(&text::parse(written, data_type, &eval)?, data_type, &eval)
+}
+
 fn equivalent(expr: &mut Expr) -> Result<Option<Expr>> {
     let quoted = |text: String, data_type| cast(Literal::String(text).into(), data_type);
     // A key of ORDER BY or GROUP BY, where an integer is a position and a list in parentheses is no row.
@@ -172,12 +178,17 @@ fn equivalent(expr: &mut Expr) -> Result<Option<Expr>> {
         ExprKind::Literal(Literal::Integer(value)) if *value < 0 || i32::try_from(*value).is_err() => {
             quoted(value.to_string(), if i32::try_from(*value).is_ok() { DataType::INT4 } else { DataType::INT8 })
         }
-        ExprKind::Literal(Literal::Numeric(digits)) if digits.starts_with('-') => {
-            quoted(digits.clone(), DataType::NUMERIC)
+        ExprKind::Literal(Literal::Numeric(digits)) => {
+            let digits = canonical(digits, DataType::NUMERIC)?;
+            bare_constant(&digits, "numeric").map_or_else(|| quoted(digits, DataType::NUMERIC), Expr::from)
         }
+        ExprKind::Literal(Literal::Bits(digits)) => quoted(canonical(digits, DataType::BIT)?, DataType::BIT),
         ExprKind::Cast { operand, to } if to.modifiers.is_empty() => match &operand.kind {
             ExprKind::Literal(Literal::String(text)) if !is_key && to.array_bounds.is_empty() => {
                 return Ok(bare_constant(text, &to.name.name).map(Expr::from));
+            }
+            ExprKind::Literal(Literal::Integer(0..=0x7FFF_FFFF)) if !is_key && to.to_sql() == "integer" => {
+                markers::take(operand)
             }
             ExprKind::Array(elements) if uniform_type(elements).is_some_and(|name| name + "[]" == to.to_sql()) => {
                 markers::take(operand)
@@ -229,6 +240,16 @@ impl VisitorMut for Equivalents {
     fn expr(&mut self, expr: &mut Expr) -> Result<()> {
         if let Some(equivalent) = equivalent(expr)? {
             *expr = equivalent;
+        }
+        // The outputs of a subquery in an expression need no names.
+        if let ExprKind::Exists(query)
+        | ExprKind::Subquery(query)
+        | ExprKind::ArrayQuery(query)
+        | ExprKind::InQuery { query, .. }
+        | ExprKind::QuantifiedQuery { query, .. } = &mut expr.kind
+            && let QueryBody::Select(select) = &mut query.body
+        {
+            select.targets.iter_mut().for_each(|target| _ = target.alias.take_if(|alias| alias.name == "?column?"));
         }
         Ok(())
     }

@@ -177,7 +177,9 @@ impl Definition {
 
     fn unmarked(&self, table: Option<&Table>, shows_casts: bool) -> Result<Expr> {
         let mut expr = syntax::parse_expression(&self.text)?;
-        expr.walk_mut(&mut markers::Unmark { shows_casts })?;
+        if self.is_bound() {
+            expr.walk_mut(&mut markers::Unmark { shows_casts })?;
+        }
         if let Some(table) = table.filter(|_| self.is_bound()) {
             names::of_expression(&mut expr, table)?;
         }
@@ -187,8 +189,8 @@ impl Definition {
     /// The query, with current names. Every relation has its schema.
     pub fn query(&self, catalog: &Catalog) -> Result<Box<Query>> {
         let mut query = syntax::parse_query(&self.text)?;
-        query.walk_mut(&mut markers::Unmark { shows_casts: false })?;
         if self.is_bound() {
+            query.walk_mut(&mut markers::Unmark { shows_casts: false })?;
             names::of_query(&mut query, catalog, None)?;
         }
         Ok(query)

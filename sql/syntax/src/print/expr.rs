@@ -205,6 +205,7 @@ impl Print for Expr {
             QuantifiedQuery { left, op, all, query } => out.quantifier(left, op, *all).node(query).text(")"),
             Cast { operand, to }
                 if out.style.parenthesizes
+                    && !matches!(&operand.kind, Array(elements) if elements.is_empty())
                     && !matches!(operand.as_literal(), Some(self::Literal::String(_) | self::Literal::Null)) =>
             {
                 out.text("(").node(operand).text(")::").node(to)

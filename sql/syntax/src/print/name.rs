@@ -110,7 +110,9 @@ impl Print for TypeName {
                 out.text(" to ").node(&last);
             }
         }
-        out.parenthesized_clause("", &self.modifiers).text(after);
+        let comma = if out.style.indents { "," } else { ", " };
+        out.text_if(!self.modifiers.is_empty(), "(").separated(comma, &self.modifiers, |out, value| value.print(out));
+        out.text_if(!self.modifiers.is_empty(), ")").text(after);
         for bound in &self.array_bounds {
             out.text("[").text(&bound.map(|bound| bound.to_string()).unwrap_or_default()).text("]");
         }

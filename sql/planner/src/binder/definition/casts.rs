@@ -13,15 +13,19 @@ use crate::binder::resolve::{self, Context};
 use crate::binder::scalar::Scalar;
 use crate::error::Result;
 use crate::functions::FunctionKind;
-use crate::types::DataType;
+use crate::types::{BaseType, DataType};
 
 /// Operands with the types that they are converted to.
 type Casts<'e> = Vec<(&'e Expr, DataType)>;
 
-/// The types of the parameters that are not polymorphic, from the declared and the resolved ones.
+/// The types of the parameters that are not polymorphic, from the declared and the resolved ones. `"any"` stays as it is.
 fn parameters(declared: &[DataType], resolved: &[DataType]) -> Vec<Option<DataType>> {
-    let is_fixed = |at: usize| declared.get(at).or(declared.last()).is_some_and(|of| !resolve::is_polymorphic(*of));
-    resolved.iter().enumerate().map(|(at, to)| is_fixed(at).then_some(*to)).collect()
+    let parameter = |(at, to): (usize, &DataType)| match *declared.get(at).or(declared.last())? {
+        any if any.base == BaseType::Any => Some(any),
+        open if resolve::is_polymorphic(open) => None,
+        _ => Some(*to),
+    };
+    resolved.iter().enumerate().map(parameter).collect()
 }
 
 fn paired<'e>(operands: impl IntoIterator<Item = &'e Expr>, types: Vec<Option<DataType>>) -> Casts<'e> {
@@ -46,10 +50,22 @@ impl Binder<'_> {
     pub(in crate::binder) fn record_type(&mut self, expr: &Expr, scalar: &Scalar) {
         let Some(own) = number(expr.pos).filter(|_| self.recorder.is_some()) else { return };
         let mut casts = self.operand_types(expr, scalar).unwrap_or_default();
+        casts.iter().for_each(|(operand, to)| self.retype_constant(operand, *to));
         casts.retain(|(operand, to)| self.is_shown(operand, *to));
         let Some(recorder) = &mut self.recorder else { return };
         recorder.types.insert(own, scalar.data_type());
         recorder.casts.extend(casts.into_iter().filter_map(|(operand, to)| Some((number(operand.pos)?, to.bare()))));
+    }
+
+    /// Gives a string constant the type that PostgreSQL reads it as, where the binder took another with the same values.
+    fn retype_constant(&mut self, operand: &Expr, to: DataType) {
+        let (Some(recorder), Some(own)) = (&mut self.recorder, number(operand.pos)) else { return };
+        let Some([(read_as, _)]) = recorder.constants.get_mut(&own).map(Vec::as_mut_slice) else { return };
+        if to.base == BaseType::Any && *read_as == DataType::TEXT {
+            recorder.constants.remove(&own);
+        } else if (read_as.base, read_as.custom, to.base) == (BaseType::Varchar, 0, BaseType::Text) {
+            read_as.base = BaseType::Text;
+        }
     }
 
     fn type_of(&self, expr: &Expr) -> Option<DataType> {
@@ -111,7 +127,7 @@ impl Binder<'_> {
     }
 
     fn argument_types<'e>(&self, call: &'e Call) -> Option<Casts<'e>> {
-        if call.variadic || call.within_group || call.args.iter().any(|arg| arg.name.is_some()) {
+        if call.sql_syntax || call.variadic || call.within_group || call.args.iter().any(|arg| arg.name.is_some()) {
             return None;
         }
         let args = call.args.iter().map(|arg| &arg.value);
@@ -124,6 +140,9 @@ impl Binder<'_> {
             }
             None if overloads.has(FunctionKind::Scalar) => {
                 overloads.function(&types).map(|found| parameters(found.function.args(), &found.args))
+            }
+            None if let Ok(Some(found)) = overloads.table_function(&types) => {
+                Ok(parameters(found.function.args(), &found.args))
             }
             None => overloads.aggregate(&types).map(|found| parameters(found.function.args(), &found.args)),
         };

@@ -96,7 +96,7 @@ impl Definer {
                 if joins.found {
                     continue;
                 }
-                return Err(located(error, &written, context, bind));
+                return Err(if numbering.is_stored { error } else { located(error, &written, context, bind) });
             }
             if binder.parameters.len() > context.parameter_hints.len() {
                 let message = format!("there is no parameter ${}", binder.parameters.len());
