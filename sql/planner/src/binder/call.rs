@@ -2,6 +2,7 @@
 
 use syntax::ast::{self, Expr, OrderBy};
 
+use super::builtin_form::BuiltinForm;
 use super::logical::SetCall;
 use super::names::{Clause, Scope};
 use super::resolve::{self, Context};
@@ -9,7 +10,6 @@ use super::routine_call::{Meaning, PROCEDURE_MARK};
 use super::scalar::{Aggregate, ColumnId, Order, Scalar};
 use super::{Binder, order};
 use crate::error::{Result, SqlError, SqlState};
-use crate::functions::aggregates::ordered_set::ORDERED_SET;
 use crate::functions::{FunctionKind, Intrinsic, Overloads};
 use crate::types::{BaseType, DataType};
 
@@ -46,6 +46,8 @@ impl Binder<'_> {
         let (mut overloads, mut bound) = (Overloads::builtin(name).naming(&self.context.eval), None);
         if let Some(visible) = self.user_functions(&function.name.0) {
             let meaning = match function.over.is_some() || function.within_group {
+                // Only built-in aggregates are of ordered sets.
+                true if function.within_group => Ok(Meaning::Builtin(None)),
                 true => Ok(Meaning::Aggregate(Vec::new())),
                 false => self.resolve_call(function, &visible, scope),
             };
@@ -69,7 +71,7 @@ impl Binder<'_> {
         if call.overloads.has(FunctionKind::Aggregate) {
             return self.aggregate(&call, bound, scope).map_err(|error| place(self, error));
         }
-        if resolve::is_window_function(call.name) {
+        if let Some(BuiltinForm::Window(..)) = BuiltinForm::of(name, &call.overloads) {
             let error = SqlError::new(
                 SqlState::WRONG_OBJECT_TYPE,
                 format!("window function {} requires an OVER clause", call.name),
@@ -99,8 +101,8 @@ impl Binder<'_> {
             return Err(SqlError::unsupported("VARIADIC in a call"));
         }
         let mut args = super::named_args::positional(&name.name, &function.args)?;
-        let ordered_set =
-            ORDERED_SET.contains(&name.name.as_str()) && (function.within_group || !overloads.has_routines());
+        let ordered_set = matches!(BuiltinForm::of(&name.name, &overloads), Some(BuiltinForm::OrderedSet))
+            && (function.within_group || !overloads.has_routines());
         if ordered_set || function.within_group {
             args.push(within_group(&name.name, ordered_set, function)?);
         }

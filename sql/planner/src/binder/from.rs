@@ -5,10 +5,10 @@ use std::sync::Arc;
 use syntax::ast::{self, Alias, FromItem, JoinCondition, QualifiedName};
 
 use super::Binder;
+use super::builtin_form::BuiltinForm;
 use super::derived_locks::{derived, tables_below};
 use super::logical::{Rel, Scan, SetCall, WindowCall};
 use super::names::{Clause, Item, ItemColumns, Level, Namespace, Scope};
-use super::record_function::is_record_function;
 use super::resolve;
 use super::routine_call::Meaning;
 use super::scalar::{ColumnId, Scalar};
@@ -29,18 +29,6 @@ fn no_lateral(error: SqlError) -> SqlError {
     let detail = "The combining JOIN type must be INNER or LEFT for a LATERAL reference.";
     SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message).with_detail(detail)
 }
-
-/// Functions that PostgreSQL's views are made of, and the views, which tell the same here.
-const VIEW_FUNCTIONS: &[(&str, &str)] = &[
-    ("pg_show_all_settings", "pg_settings"),
-    ("pg_lock_status", "pg_locks"),
-    ("pg_cursor", "pg_cursors"),
-    ("pg_prepared_statement", "pg_prepared_statements"),
-    ("pg_timezone_names", "pg_timezone_names"),
-    ("pg_timezone_abbrevs", "pg_timezone_abbrevs"),
-    ("pg_available_extensions", "pg_available_extensions"),
-    ("pg_available_extension_versions", "pg_available_extension_versions"),
-];
 
 impl Binder<'_> {
     /// A FROM list.
@@ -421,9 +409,15 @@ impl Binder<'_> {
             None => Scope { namespace: &empty, parent: None, level: &level, clause: Clause::From },
         };
         let visible = alias.map_or_else(|| function_name.clone(), |alias| alias.name.name.clone());
+        let form = call
+            .and_then(|call| BuiltinForm::of(&function_name, &self.overloads(call.name.0.schema(), &function_name)));
         let mut bound = None;
         if let Some((call, functions)) = call.and_then(|call| Some((call, self.user_functions(&call.name.0)?))) {
-            match self.resolve_call(call, &functions, &scope).map_err(|error| self.place(error, expr.pos))? {
+            let meaning = match self.resolve_call(call, &functions, &scope) {
+                Err(error) if error.state() == SqlState::UNDEFINED_FUNCTION && form.is_some() => Meaning::Builtin(None),
+                meaning => meaning.map_err(|error| self.place(error, expr.pos))?,
+            };
+            match meaning {
                 Meaning::Routine(call) => {
                     let entry = self.routine_in_from(call, definitions, ordinality, visible, alias);
                     return entry.map_err(|error| self.place(error, expr.pos));
@@ -438,14 +432,17 @@ impl Binder<'_> {
         let args =
             call.map(|call| self.call_arguments(call)).transpose().map_err(|error| self.place(error, expr.pos))?;
         if args.as_ref().is_some_and(Vec::is_empty)
-            && let Some((_, view)) = VIEW_FUNCTIONS.iter().find(|(function, _)| *function == function_name)
+            && let Some(BuiltinForm::View(view)) = form
         {
             let called =
                 alias.cloned().unwrap_or_else(|| Alias { name: ast::Ident::new(function_name), columns: Vec::new() });
             return self.relation(&QualifiedName::system(view, expr.pos), Some(&called));
         }
         if let Some(args) = &args
-            && is_record_function(&function_name, !definitions.is_empty())
+            && matches!(
+                (&form, definitions),
+                (Some(BuiltinForm::ToRecord), _) | (Some(BuiltinForm::PopulateRecord), [_, ..])
+            )
             && !ordinality
         {
             return self.record_function(&function_name, args, definitions, alias, &scope);

@@ -6,6 +6,7 @@
 //! reference is just a column of another level.
 
 mod access;
+mod builtin_form;
 mod call;
 mod coerce;
 mod collation;

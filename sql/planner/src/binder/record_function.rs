@@ -17,13 +17,6 @@ use crate::types::{DataType, Datum};
 /// A column with its type and what it is where the object has no such member.
 type Wanted = Vec<(String, DataType, Scalar)>;
 
-/// Whether the columns come from the query.
-pub(super) fn is_record_function(name: &str, has_definitions: bool) -> bool {
-    let rest = name.strip_prefix("jsonb_").or_else(|| name.strip_prefix("json_"));
-    matches!(rest, Some("to_record" | "to_recordset"))
-        || has_definitions && matches!(rest, Some("populate_record" | "populate_recordset"))
-}
-
 impl Binder<'_> {
     pub(super) fn record_function(
         &mut self,

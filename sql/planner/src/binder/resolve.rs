@@ -34,10 +34,6 @@ pub(super) fn builtin_operator(symbol: &str, left: Option<DataType>, right: Data
     Overloads::builtin(symbol).operator(left, right)
 }
 
-pub(super) fn is_window_function(name: &str) -> bool {
-    super::window::plain_function(name).is_some()
-}
-
 /// `None` when the call means a function of another kind.
 pub(super) fn table_function(overloads: &Overloads<'_>, args: &[DataType]) -> Result<Option<ResolvedTable>> {
     let Some(resolved) = overloads.table_function(args)? else { return Ok(None) };

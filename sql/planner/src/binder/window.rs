@@ -2,6 +2,7 @@
 
 use syntax::ast::{self, Ident, Over, Window};
 
+use super::builtin_form::BuiltinForm;
 use super::call::Call;
 use super::logical::{WindowCall, WindowFunction};
 use super::names::{Clause, Level, Scope};
@@ -81,8 +82,11 @@ impl Binder<'_> {
         let frame = self.frame(spec, &order_by, scope)?;
         let window =
             |function, args, data_type| WindowCall { function, args, partition_by, order_by, frame, data_type };
-        if let Some((plain, result)) = plain_function(call.name)
-            .filter(|_| call.overloads.has_builtins() && !call.overloads.has(FunctionKind::Aggregate))
+        // The arguments may hold aggregates of the level: sum(sum(x)) OVER ().
+        let args = self.args(call.args, scope)?;
+        let types: Vec<DataType> = args.iter().map(Scalar::data_type).collect();
+        if let Some(BuiltinForm::Window(plain, result)) = BuiltinForm::of(call.name, &call.overloads)
+            && !(call.overloads.has_routines() && call.overloads.aggregate(&types).is_ok())
         {
             if call.filter.is_some() {
                 return Err(SqlError::new(
@@ -90,7 +94,6 @@ impl Binder<'_> {
                     "FILTER is not implemented for non-aggregate window functions",
                 ));
             }
-            let args = self.args(call.args, scope)?;
             let (args, result) = self.window_args(call.name, &plain, args, result)?;
             return Ok(window(WindowFunction::Plain(plain), args, result));
         }
@@ -106,9 +109,6 @@ impl Binder<'_> {
                 "aggregate ORDER BY is not implemented for window functions",
             ));
         }
-        // Its arguments may hold aggregates of the level: sum(sum(x)) OVER ().
-        let args = if call.star { Vec::new() } else { self.args(call.args, scope)? };
-        let types: Vec<DataType> = args.iter().map(Scalar::data_type).collect();
         let resolved = self.typed_aggregate(call.overloads.aggregate(&types)?, &types, call.pos)?;
         let mut coerced = Vec::with_capacity(args.len());
         for (position, arg) in args.into_iter().enumerate() {
