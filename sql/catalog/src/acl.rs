@@ -87,6 +87,8 @@ pub enum Securable {
     Database,
     /// Functions, procedures and aggregates.
     Function,
+    /// Types and domains.
+    Type,
 }
 
 impl Securable {
@@ -100,6 +102,7 @@ impl Securable {
             Self::Schema => Privileges::of(&[Usage, Create]),
             Self::Database => Privileges::of(&[Create, Connect, Temporary]),
             Self::Function => Privileges::of(&[Execute]),
+            Self::Type => Privileges::of(&[Usage]),
         }
     }
 
@@ -108,6 +111,7 @@ impl Securable {
         match self {
             Self::Database => Privileges::of(&[Privilege::Connect, Privilege::Temporary]),
             Self::Function => Privileges::of(&[Privilege::Execute]),
+            Self::Type => Privileges::of(&[Privilege::Usage]),
             _ => Privileges::NONE,
         }
     }
@@ -121,6 +125,7 @@ impl Securable {
             Self::Schema => "schema",
             Self::Database => "database",
             Self::Function => "function",
+            Self::Type => "type",
         }
     }
 }

@@ -38,7 +38,7 @@ pub enum Dependent {
     Typed(Oid),
     /// The type of an attribute, by composite type and position.
     Attribute(Oid, usize),
-    /// The base type or the default of a domain, or the subtype of a range type.
+    /// The base type or the default of a domain, or the definition of a range type.
     Domain(Oid),
     /// A CHECK constraint, by domain and constraint.
     DomainCheck(Oid, Oid),
@@ -152,7 +152,10 @@ impl CustomType {
             CustomTypeKind::Domain(domain) => domain,
             CustomTypeKind::Enum(_) | CustomTypeKind::Multirange(_) => return Vec::new(),
             CustomTypeKind::Range(range) => {
-                return Vec::from_iter(of_type(range.subtype).map(|subtype| (Dependent::Domain(self.oid), subtype)));
+                let difference =
+                    (range.difference >= super::FIRST_USER_OID).then_some(Dependency::Function(range.difference));
+                let dependencies = of_type(range.subtype).into_iter().chain(difference);
+                return dependencies.map(|dependency| (Dependent::Domain(self.oid), dependency)).collect();
             }
             CustomTypeKind::Composite(composite) => {
                 let types = composite.live_attributes().filter_map(|(at, own)| Some((at, of_type(own.data_type)?)));

@@ -88,7 +88,7 @@ impl RoutineKind {
 pub enum Language {
     Sql,
     Plpgsql,
-    /// That of aggregates, which have no body.
+    /// That of aggregates and of the constructors of range types, which have no body.
     Internal,
 }
 
@@ -215,6 +215,11 @@ impl Function {
         self.inputs()
             .map(|parameter| parameter.data_type.declared_oid())
             .eq(types.iter().map(|given| given.declared_oid()))
+    }
+
+    /// The range or multirange type whose constructor it is.
+    pub fn constructed_type(&self) -> Option<Oid> {
+        (self.language == Language::Internal && self.kind == RoutineKind::Function).then_some(self.result.custom)
     }
 
     /// Whether the types of its arguments are decided by each call.

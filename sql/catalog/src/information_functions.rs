@@ -94,7 +94,7 @@ pub fn call(
         (F::PgGetFunctionArguments, [Datum::Oid(oid)]) => text(super::system::function_arguments(*oid, true)),
         (F::PgGetFunctionIdentityArguments, [Datum::Oid(oid)]) => text(super::system::function_arguments(*oid, false)),
         (F::PgTableIsVisible, [Datum::Oid(oid)]) => {
-            let known = catalog.relation_by_oid(*oid).is_some();
+            let known = catalog.relation_by_oid(*oid).is_some() || catalog.composite_of_relation(*oid).is_some();
             Ok(if known { Datum::Bool(catalog.is_visible(*oid, search_path)) } else { Datum::Null })
         }
         (F::PgTypeIsVisible, [Datum::Oid(oid)]) if !super::privilege_functions::is_type(*oid, context) => {

@@ -64,7 +64,7 @@ impl Call<'_> {
         Ok(Some(answer.map_or(Datum::Null, Datum::Bool)))
     }
 
-    /// The same for functions, types, languages and tablespaces. Only user-defined functions can lose their default privileges.
+    /// The same for functions, types, languages and tablespaces. Only user-defined ones can lose their default privileges.
     pub(super) fn has_fixed_privilege(&self, function: F, args: &[Datum], context: &EvalContext) -> Result<Datum> {
         let (role, object, privileges) = match args {
             [object, Datum::Text(privileges)] => (self.caller, object, privileges),
@@ -80,7 +80,6 @@ impl Call<'_> {
                 Err(SqlError::internal(format!("{object:?} is no OID")))
             }
         };
-        let mut owner = BOOTSTRAP_ROLE_OID;
         // The object's one privilege, and whether PUBLIC has it; `None` if there is no such object.
         let (privilege, is_public) = match function {
             F::HasFunctionPrivilege => {
@@ -98,9 +97,16 @@ impl Call<'_> {
             }
             F::HasTypePrivilege => {
                 let oid = oid_as(DataType::REGTYPE)?;
-                let found = text::type_of_oid(oid, context);
-                owner =
-                    found.and_then(|found| self.catalog.custom_type(found.custom)).map_or(owner, |custom| custom.owner);
+                if let Some(found) =
+                    text::type_of_oid(oid, context).and_then(|found| self.catalog.custom_type(found.custom))
+                {
+                    let (catalog, kind) = (self.catalog, Securable::Type);
+                    let has = |asked: &Asked| match asked.with_option {
+                        true => catalog.has_option(role, kind, found.owner, &found.privileges, asked),
+                        false => catalog.may_use_type(role, found),
+                    };
+                    return Ok(Datum::Bool(asked(kind, privileges)?.iter().any(has)));
+                }
                 ("USAGE", is_type(oid, context).then_some(true))
             }
             F::HasLanguagePrivilege => {
@@ -116,7 +122,7 @@ impl Call<'_> {
             needs_option &= with_option;
         }
         Ok(is_public.map_or(Datum::Null, |is_public| {
-            Datum::Bool(is_public && !needs_option || self.catalog.acts_as(role, owner))
+            Datum::Bool(is_public && !needs_option || self.catalog.acts_as(role, BOOTSTRAP_ROLE_OID))
         }))
     }
 

@@ -183,6 +183,12 @@ impl Catalog {
         }
     }
 
+    /// Whether `role` may use a type in the definition of an object.
+    pub fn may_use_type(&self, role: Oid, found: &super::CustomType) -> bool {
+        found.privileges.is_empty()
+            || self.allows(role, Securable::Type, found.owner, &found.privileges, Privilege::Usage)
+    }
+
     /// Whether `role` may call a routine.
     pub fn may_execute(&self, role: Oid, function: &super::Function) -> bool {
         function.privileges.is_empty()

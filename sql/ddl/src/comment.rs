@@ -80,9 +80,17 @@ pub(super) fn comment(work: &mut DdlTransaction<'_>, Comment { kind, object, tex
             let (name, relation) = super::name_on_relation(object, work)?;
             (class::TRIGGER, super::trigger::find(&lock(work, &relation)?, name)?.oid, 0)
         }
+        ObjectKind::Constraint if let ObjectAddress::OnDomain { name, domain } = object => {
+            let domain = qualified(domain, work)?;
+            let found = work.lock_own_domain(&domain)?;
+            let check = found.domain().and_then(|own| own.checks.iter().find(|check| check.name == name.name));
+            let message =
+                format!("constraint \"{}\" for domain {} does not exist", name.name, work.shown_type(found.oid));
+            (class::CONSTRAINT, check.ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, message))?.oid, 0)
+        }
         ObjectKind::Constraint => {
             let ObjectAddress::OnRelation { name, relation } = object else {
-                return Err(SqlError::unsupported("COMMENT ON CONSTRAINT of a domain"));
+                return Err(SqlError::internal("a constraint is of a table or a domain"));
             };
             let table = qualified(relation, work)?;
             (class::CONSTRAINT, constraint(work, &table, &name.name)?, 0)

@@ -7,14 +7,15 @@ use syntax::ast::{self, AlterType, CreateType, ObjectAction, ObjectKind, TypeAct
 use super::drop::{Target, missing};
 use super::transaction::{DdlTransaction, QualifiedName, duplicate_type, qualified};
 use super::{composite_type, enum_type};
+use crate::catalog::acl::{Securable, grants_of_new_owner};
 use crate::catalog::object::Object;
-use crate::catalog::{CustomType, Oid, Relation};
+use crate::catalog::{CustomType, CustomTypeKind, Oid, Relation};
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
 use crate::types::DataType;
 
 /// 42704.
-fn undefined_type(name: &QualifiedName) -> SqlError {
+pub(super) fn undefined_type(name: &QualifiedName) -> SqlError {
     SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type \"{name}\" does not exist"))
 }
 
@@ -90,7 +91,7 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateType) -> R
     match &statement.definition {
         TypeDefinition::Enum(labels) => enum_type::create(work, name, labels),
         TypeDefinition::Composite(attributes) => composite_type::create(work, name, attributes),
-        TypeDefinition::Range(_) => Err(SqlError::unsupported("a range type")),
+        TypeDefinition::Range(attributes) => super::range_type::create(work, name, attributes),
         TypeDefinition::Shell => Err(SqlError::unsupported("a shell type")),
         TypeDefinition::Base(_) => Err(SqlError::unsupported("a base type")),
     }
@@ -122,6 +123,9 @@ pub(super) fn alter(
     match action {
         ObjectAction::Rename(to) => {
             work.lock_name(old.schema, &to.name)?;
+            if old.composite().is_some() && work.catalog.relation_in(old.schema, &to.name).is_some() {
+                return Err(super::transaction::duplicate_relation(&to.name));
+            }
             work.require_new_type_name(old.schema, &to.name)?;
             new.name.clone_from(&to.name);
         }
@@ -139,6 +143,7 @@ pub(super) fn alter(
             new.owner = work.role(role)?.oid;
             if old.owner != new.owner {
                 work.require_new_owner(new.owner, old.schema)?;
+                new.privileges = grants_of_new_owner(Securable::Type, &old.privileges, old.owner, new.owner);
             }
         }
         other => return Err(SqlError::internal(format!("a type has no action {other:?}"))),
@@ -161,6 +166,9 @@ pub(super) fn find_root(
     if let Some(found) = work.find_type(name) {
         if domains && found.domain().is_none() {
             return Err(not_domain());
+        }
+        if let CustomTypeKind::Multirange(range) = found.kind {
+            return Err(work.part_of_type(&format!("type {}", work.shown_type(found.oid)), range));
         }
         // The owner of the schema may drop what others have put there.
         let schema_owner = work.catalog.schema(found.schema).map(|schema| schema.owner);

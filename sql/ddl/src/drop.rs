@@ -395,6 +395,12 @@ impl DdlTransaction<'_> {
             Target::Function(oid) | Target::Operator(oid) | Target::Cast(oid) => found.extend(users(oid)),
             Target::View(oid) | Target::Sequence(oid) => found.extend(users(oid)),
             Target::Type(oid) => {
+                if let Some(types) = catalog.range_types(oid) {
+                    let constructors = catalog.functions().filter(|function| function.constructed_type() == Some(oid));
+                    found.extend(constructors.map(|function| (Target::Function(function.oid), true)));
+                    let is_range = types.range.custom == oid;
+                    found.push((Target::Type(if is_range { types.multirange } else { types.range }.custom), is_range));
+                }
                 let used =
                     |column: &Column, array| column.data_type.custom == oid && is_array(column.data_type) == array;
                 for array in [true, false] {
@@ -688,6 +694,11 @@ impl DdlTransaction<'_> {
                     self.catalog.custom_type(oid).and_then(|found| Some(found.composite()?.relation))
                 {
                     self.delete_comments(class::RELATION, relation)?;
+                }
+                let checks =
+                    self.catalog.custom_type(oid).and_then(|found| found.domain()).map(|domain| &domain.checks);
+                for check in checks.into_iter().flatten().map(|check| check.oid).collect::<Vec<_>>() {
+                    self.delete_comments(class::CONSTRAINT, check)?;
                 }
                 self.delete_comments(class::TYPE, oid)?;
                 self.delete(ObjectKind::Type, oid)

@@ -57,6 +57,7 @@ mod owned;
 mod policy;
 mod privilege;
 mod progress;
+mod range_type;
 mod recluster;
 mod relabel;
 mod role;

@@ -21,6 +21,11 @@ impl Likenesses {
     /// Adds the columns of a source: always with NOT NULL, the rest where it is asked for.
     pub fn add_columns(&mut self, work: &mut DdlTransaction<'_>, table: &mut Table, like: TableLike) -> Result<()> {
         let name = qualified(&like.source, work)?;
+        if work.find_type(&name).is_some_and(|found| found.composite().is_some()) {
+            return work.type_of_table(&like.source)?.1.into_iter().try_for_each(|own| {
+                add_column(table, Column { collation: own.collation, ..Column::new(own.name, own.data_type) })
+            });
+        }
         let found = work.find(&name)?.ok_or_else(|| undefined_relation(&name))?;
         work.catalog.require_privilege(work.context.role, found.oid(), Privilege::Select)?;
         let source = match found {

@@ -36,7 +36,8 @@ pub(super) fn reassign(work: &mut DdlTransaction<'_>, statement: &ReassignOwned)
             work.give_relation(relation, to.oid)?;
         }
         for custom in work.catalog.custom_types().filter(|custom| custom.owner == role).cloned().collect::<Vec<_>>() {
-            work.put(Object::Type(CustomType { owner: to.oid, ..CustomType::clone(&custom) }))?;
+            let privileges = grants_of_new_owner(Securable::Type, &custom.privileges, role, to.oid);
+            work.put(Object::Type(CustomType { owner: to.oid, privileges, ..CustomType::clone(&custom) }))?;
         }
         for function in work.catalog.functions().filter(|found| found.owner == role).cloned().collect::<Vec<_>>() {
             work.give_function(&function, to.oid)?;
@@ -79,6 +80,9 @@ pub(super) fn drop(work: &mut DdlTransaction<'_>, statement: &DropOwned) -> Resu
         work.lock(relation.oid(), TableLockMode::AccessExclusive)?;
         let privileges = without(relation.privileges());
         work.put_with_privileges(relation, privileges)?;
+    }
+    for custom in work.catalog.custom_types().filter(|found| granted(&found.privileges)).cloned().collect::<Vec<_>>() {
+        work.put(Object::Type(CustomType { privileges: without(&custom.privileges), ..CustomType::clone(&custom) }))?;
     }
     for function in work.catalog.functions().filter(|found| granted(&found.privileges)).cloned().collect::<Vec<_>>() {
         work.put(Object::Function(Function {
@@ -205,6 +209,9 @@ impl DdlTransaction<'_> {
             for custom in catalog.custom_types().filter(|custom| custom.owner == role) {
                 let name = catalog.custom_type_name(custom.oid, self.context.search_path).unwrap_or_default();
                 found.push(format!("owner of type {name}"));
+            }
+            for custom in catalog.custom_types().filter(|it| it.owner != role && granted(&it.privileges, false)) {
+                found.push(format!("privileges for type {}", custom.name));
             }
             for function in catalog.functions().filter(|it| it.owner == role || granted(&it.privileges, false)) {
                 let what = if function.owner == role { "owner of" } else { "privileges for" };

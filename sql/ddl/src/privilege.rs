@@ -9,7 +9,9 @@ use super::routine::{Found, signature_of};
 use super::transaction::{DdlTransaction, QualifiedName, qualified, undefined_relation};
 use crate::catalog::acl::{Acl, AclChange, PUBLIC_ROLE, Privileges, Securable};
 use crate::catalog::object::Object;
-use crate::catalog::{Catalog, Database, Function, Grant, Oid, Privilege, Relation, RoutineKind, Schema, denied};
+use crate::catalog::{
+    Catalog, CustomType, Database, Function, Grant, Oid, Privilege, Relation, RoutineKind, Schema, denied,
+};
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
 
@@ -30,6 +32,7 @@ enum Target {
     Schema(String),
     Database(String),
     Function(Oid),
+    Type(Oid),
 }
 
 fn target(work: &mut DdlTransaction<'_>, kind: ObjectKind, object: &ObjectAddress) -> Result<Target> {
@@ -40,6 +43,24 @@ fn target(work: &mut DdlTransaction<'_>, kind: ObjectKind, object: &ObjectAddres
             match work.find_routine(kind, signature_of(object)?)? {
                 Found::Defined(function) => Target::Function(function.oid),
                 Found::Builtin(_) => return Err(SqlError::unsupported("a privilege on a built-in function")),
+            }
+        }
+        ObjectKind::Type | ObjectKind::Domain => {
+            let name = name_of(object)?;
+            let found = work.custom_type_of(&ast::TypeName::new(name.clone()));
+            let name = qualified(name, work)?;
+            work.require_usage(&name)?;
+            match work.find_type(&name) {
+                Some(custom) if kind == ObjectKind::Type || custom.domain().is_some() => Target::Type(custom.oid),
+                Some(_) => {
+                    return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is not a domain")));
+                }
+                None if found.is_some() || crate::types::DataType::from_name(&name.name).is_ok() => {
+                    return Err(SqlError::unsupported(
+                        "a privilege on a built-in type, an array type or a table's row type",
+                    ));
+                }
+                None => return Err(super::custom_type::undefined_type(&name)),
             }
         }
         ObjectKind::Schema => Target::Schema(name_of(object)?.name.clone()),
@@ -196,6 +217,16 @@ impl Change {
                 let mut stored = schema.grants().to_vec();
                 self.change(work, &subject, &mut stored, None, wanted, all)?;
                 work.put(Object::Schema(Schema { privileges: stored, ..Schema::clone(&schema) }))
+            }
+            Target::Type(oid) => {
+                work.lock(oid, TableLockMode::ShareUpdateExclusive)?;
+                work.refresh()?;
+                let Some(found) = work.catalog.custom_type(oid).cloned() else { return Ok(()) };
+                let subject = Subject { kind: Securable::Type, owner: found.owner, word: "type", name: &found.name };
+                let (wanted, all) = self.wanted(Securable::Type)?;
+                let mut stored = found.privileges.clone();
+                self.change(work, &subject, &mut stored, None, wanted, all)?;
+                work.put(Object::Type(CustomType { privileges: stored, ..CustomType::clone(&found) }))
             }
             Target::Function(oid) => {
                 work.lock(oid, TableLockMode::ShareUpdateExclusive)?;
@@ -363,6 +394,7 @@ impl Change {
         let kind = match &statement.target {
             GrantTarget::Future(ObjectClass::Tables) => Securable::Relation,
             GrantTarget::Future(ObjectClass::Sequences) => Securable::Sequence,
+            GrantTarget::Future(ObjectClass::Types) => Securable::Type,
             GrantTarget::Future(ObjectClass::Schemas) => Securable::Schema,
             GrantTarget::Future(ObjectClass::Functions | ObjectClass::Routines) => Securable::Function,
             GrantTarget::Future(other) => {

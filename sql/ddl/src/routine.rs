@@ -196,6 +196,9 @@ pub(super) fn find_root(
             Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{}\" is an aggregate function", found.name))
                 .with_hint("Use DROP AGGREGATE to drop aggregate functions."))
         }
+        Ok(Found::Defined(found)) if let Some(whole) = found.constructed_type() => {
+            Err(work.part_of_type(&work.describe(Target::Function(found.oid)), whole))
+        }
         Ok(Found::Defined(_)) => {
             let check = |work: &DdlTransaction<'_>, it: &Function| {
                 work.require_may_drop(it.owner, it.schema, &kind.noun(), &it.name)

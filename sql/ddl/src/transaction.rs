@@ -149,6 +149,10 @@ impl<'a> DdlTransaction<'a> {
                 let known = self.catalog.sequence(sequence.oid).is_some();
                 (known, Securable::Sequence, sequence.owner, sequence.schema, &mut sequence.privileges)
             }
+            Object::Type(custom) => {
+                let known = self.catalog.custom_type(custom.oid).is_some();
+                (known, Securable::Type, custom.owner, custom.schema, &mut custom.privileges)
+            }
             Object::Function(function) => {
                 let known = self.catalog.function(function.oid).is_some();
                 (known, Securable::Function, function.owner, function.schema, &mut function.privileges)
@@ -331,8 +335,9 @@ impl<'a> DdlTransaction<'a> {
 
     /// 42710 when a schema has a type of this name: a relation's rows have a type too.
     pub fn require_free_type_name(&self, schema: Oid, name: &str) -> Result<()> {
-        if self.catalog.custom_type_in(schema, name).is_none() {
-            return Ok(());
+        let Some(found) = self.catalog.custom_type_in(schema, name) else { return Ok(()) };
+        if found.composite().is_some() {
+            return Err(duplicate_relation(name));
         }
         let hint = "A relation has an associated type of the same name, so you must use a name that doesn't conflict with \
                     any existing type.";
@@ -393,6 +398,11 @@ impl<'a> DdlTransaction<'a> {
         built_in_type(name).or_else(|error| {
             let Some(found) = self.custom_type_of(name) else { return Err(self.place(error, name.name.pos)) };
             self.require_usage(&qualified(&name.name, self)?)?;
+            if let Some(custom) = self.catalog.custom_type(found.custom)
+                && !self.catalog.may_use_type(self.context.role, custom)
+            {
+                return Err(crate::catalog::denied("type", &self.shown_type(custom.oid)));
+            }
             found.defining_object().map_or(Ok(()), |object| self.lock(object, TableLockMode::AccessShare))?;
             self.refresh()?;
             self.custom_type_of(name).filter(|again| again.same_type(found)).ok_or(error)

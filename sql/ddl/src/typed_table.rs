@@ -19,7 +19,7 @@ pub(super) fn column_definition(name: Ident, data_type: TypeName, qualifiers: Qu
 
 impl DdlTransaction<'_> {
     /// The composite type of a name, locked against changes, with its attributes.
-    fn type_of_table(&mut self, name: &ast::QualifiedName) -> Result<(Oid, Vec<Attribute>)> {
+    pub fn type_of_table(&mut self, name: &ast::QualifiedName) -> Result<(Oid, Vec<Attribute>)> {
         let data_type = self.data_type(&TypeName::new(name.clone()))?;
         let found = self.catalog.custom_type(data_type.custom).filter(|_| !data_type.array);
         let Some(composite) = found.and_then(|found| found.composite()) else {

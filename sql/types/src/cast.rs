@@ -117,6 +117,7 @@ fn catalog_cast(from: BaseType, to: BaseType) -> Option<CastContext> {
         (Int4 | Int8 | Numeric, Money) | (Money, Numeric) => Assignment,
         (Json, Jsonb) | (Jsonb, Json) => Assignment,
         (Jsonb, Bool | Numeric | Float4 | Float8 | Int2 | Int4 | Int8) => Explicit,
+        (Range, Multirange) => Explicit,
         (from, to) if to.range_of_multirange() == Some(from) => Explicit,
         _ => crate::extension::Cast::find(from, to)?.context,
     })

@@ -45,6 +45,12 @@ impl EvalContext {
         self.types().and_then(|catalog| catalog.range_types(data_type.base_oid())).ok_or_else(|| dropped(data_type))
     }
 
+    /// The catalog, if one of these is a user-defined range type. Otherwise a plan must not come to depend on it.
+    #[inline]
+    pub fn types_for_ranges(&self, given: &[DataType]) -> Option<&dyn TypeLookup> {
+        if given.iter().any(|data_type| data_type.base.is_custom_range()) { self.types() } else { None }
+    }
+
     /// Tests a value against the rules of its domain, or of its elements' domain, if it has one: 23502, 23514.
     pub fn check_domain(&self, value: &Datum, data_type: DataType) -> Result<()> {
         if data_type.has_domain() { self.session.check_domain(value, data_type.declared_oid(), self) } else { Ok(()) }

@@ -246,5 +246,6 @@ shorthands! {
     TSTZRANGE = TstzRange, DATERANGE = DateRange, INT8RANGE = Int8Range, INT4MULTIRANGE = Int4Multirange,
     NUMMULTIRANGE = NumMultirange, TSMULTIRANGE = TsMultirange, TSTZMULTIRANGE = TstzMultirange,
     DATEMULTIRANGE = DateMultirange, INT8MULTIRANGE = Int8Multirange,
+    ANYELEMENT = AnyElement, ANYRANGE = AnyRange, ANYMULTIRANGE = AnyMultirange,
     OIDVECTOR = OidVector, INT2VECTOR = Int2Vector, PG_NODE_TREE = PgNodeTree, TRIGGER = Trigger,
 }

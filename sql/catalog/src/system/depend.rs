@@ -123,6 +123,9 @@ pub(super) fn pg_depend(context: &SystemContext<'_>, rows: &mut Rows) -> Result<
     }
     for function in catalog.functions() {
         add((class::FUNCTION, function.oid, 0), (class::SCHEMA, function.schema, 0), "n");
+        if let Some(oid) = function.constructed_type() {
+            add((class::FUNCTION, function.oid, 0), (class::TYPE, oid, 0), "i");
+        }
     }
     for operator in catalog.operators() {
         add((class::OPERATOR, operator.oid, 0), (class::SCHEMA, operator.schema, 0), "n");

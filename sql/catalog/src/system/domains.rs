@@ -31,9 +31,10 @@ fn domains(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for found in context.catalog.custom_types() {
         let Some(domain) = found.domain() else { continue };
         let sizes = sizes(domain.data_type);
+        let kind = if domain.data_type.is_domain() { "USER-DEFINED".to_owned() } else { type_name(domain.data_type) };
         row!(rows,
             domain_catalog: database, domain_schema: schema(context, found.schema), domain_name: &found.name,
-            data_type: type_name(domain.data_type), character_maximum_length: sizes.characters,
+            data_type: kind, character_maximum_length: sizes.characters,
             character_octet_length: sizes.octets, numeric_precision: sizes.precision,
             numeric_precision_radix: sizes.radix, numeric_scale: sizes.scale, datetime_precision: sizes.digits,
             domain_default: default_of_domain(context, domain)?,

@@ -19,6 +19,7 @@ fn pg_default_acl(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
                 Securable::Sequence => "S",
                 Securable::Schema => "n",
                 Securable::Function => "f",
+                Securable::Type => "T",
                 _ => "r",
             };
             // A schema's list holds additions only: it has no owner's entry.

@@ -3,7 +3,8 @@
 use super::SystemContext;
 use super::operator_classes::operator_class;
 use super::relations::{by_value, type_layout};
-use super::rows::{Rows, ToDatum, row, system_views};
+use super::rows::{Rows, ToDatum, acl_items, row, system_views};
+use crate::catalog::acl::Securable;
 use crate::catalog::{CustomTypeKind, Domain, Oid, PG_CATALOG_OID, collation, row_array_oid, row_type_oid};
 use crate::error::Result;
 use crate::functions::oids::{TypeFunctions, function_oid, type_functions};
@@ -162,6 +163,8 @@ fn add_custom_types(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
                 typarray: if is_array { 0 } else { array.oid() }, typinput: functions.input,
                 typoutput: functions.output, typreceive: functions.receive, typsend: functions.send,
                 typalign: align, typstorage: storage, typtypmod: -1i32, typcollation: collation);
+            let acl = context.catalog.acl_items(Securable::Type, found.owner, &found.privileges, None);
+            rows.amend("typacl", acl_items(acl.filter(|_| !is_array)));
             let Some(domain) = found.domain().filter(|_| !is_array) else { continue };
             let base = domain.data_type;
             let default = default_of_domain(context, domain)?;

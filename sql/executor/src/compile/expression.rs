@@ -55,8 +55,8 @@ impl Compiler {
             Expr::InList { expr, list, negated } => self.in_list(expr, list, *negated)?,
             Expr::Quantified { expr, operator, array, all } => self.any_or_all(expr, operator, array, *all)?,
             Expr::ArrayLiteral { elements, data_type } => {
-                let element_type = DataType { array: false, ..*data_type };
-                let nested = elements.iter().any(|element| element.data_type().array);
+                let element_type = data_type.element().unwrap_or(*data_type);
+                let nested = !element_type.array && elements.iter().any(|element| element.data_type().array);
                 CompiledExpr::Array { elements: self.exprs(elements)?.into(), element_type, nested }
             }
             Expr::Subscript { array, indexes, .. } => {

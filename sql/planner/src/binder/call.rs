@@ -152,6 +152,7 @@ impl Binder<'_> {
             Err(error) => {
                 // `int4('1')`, `text(x)`: a type's name called with one argument is a cast.
                 if let [arg] = args.as_slice()
+                    && !arg.data_type().is_record()
                     && let Some(to) = resolve::type_of_call(name)
                     && (arg.data_type().is_unknown() || resolve::can_cast(arg.data_type(), to, Context::Explicit))
                 {

@@ -40,7 +40,12 @@ impl Binder<'_> {
         }
         if to.base == BaseType::Record && to.custom != 0 && !from.same_type(to) {
             self.depends_on_type(to);
-            if !matches!(scalar, Scalar::Parameter { .. } | Scalar::Literal { value: Datum::Null, .. }) {
+            let lists_fields = match &scalar {
+                Scalar::Record { names, .. } => names.as_ref().is_none_or(|names| names.row_type.relation.is_none()),
+                Scalar::Literal { value, .. } => !value.is_null(),
+                other => other.data_type().is_pseudo_record(),
+            };
+            if lists_fields {
                 self.record_attributes_of(to);
             }
             match scalar {

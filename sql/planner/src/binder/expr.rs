@@ -21,13 +21,14 @@ impl Binder<'_> {
         if expr.pos.is_stored() || self.recorder.is_some() {
             return self.expr_of_definition(expr, scope);
         }
-        self.nested(|binder| binder.expr_inner(expr, scope))
+        self.nested(|binder| binder.expr_inner(expr, scope).or_else(|error| binder.retry_notation(expr, error, scope)))
     }
 
     fn expr_of_definition(&mut self, expr: &Expr, scope: &Scope<'_>) -> Result<Scalar> {
         let outside = self.in_stored;
         self.in_stored |= expr.pos.is_stored();
-        let bound = self.nested(|binder| binder.expr_inner(expr, scope));
+        let bound = self
+            .nested(|binder| binder.expr_inner(expr, scope).or_else(|error| binder.retry_notation(expr, error, scope)));
         let bound = bound.inspect(|scalar| self.record_type(expr, scalar));
         self.in_stored = outside;
         bound
@@ -446,10 +447,7 @@ impl Binder<'_> {
             bound.push(self.expr(element, scope)?);
         }
         let (elements, element) = self.unify(bound, "ARRAY")?;
-        Ok(Scalar::ArrayLiteral {
-            elements,
-            data_type: if element.array { element.beneath() } else { element.array_type() },
-        })
+        Ok(Scalar::ArrayLiteral { elements, data_type: element.array_type() })
     }
 
     fn literal(&self, literal: &Literal) -> Result<Scalar> {

@@ -26,6 +26,7 @@ pub mod logical;
 mod merge;
 mod named_args;
 mod names;
+mod notation;
 mod operand;
 mod order;
 mod output_names;

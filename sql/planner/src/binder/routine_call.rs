@@ -49,15 +49,17 @@ fn reference<F: Builtin>(routine: Routine) -> Result<FunctionRef<F>> {
 }
 
 /// The types that these arguments give to the polymorphic types among the declared ones.
-fn polymorphic(declared: &[DataType], given: &[DataType]) -> Result<Polymorphic> {
+fn polymorphic(declared: &[DataType], given: &[DataType], catalog: &Catalog) -> Result<Polymorphic> {
     let mismatch = || SqlError::new(SqlState::DATATYPE_MISMATCH, "polymorphic arguments are not all alike");
-    Polymorphic::bind(declared, given).ok_or_else(mismatch)
+    Polymorphic::bind(declared, given, Some(catalog)).ok_or_else(mismatch)
 }
 
 /// A scalar function, built in or user-defined, for arguments of these types.
 pub(super) fn scalar_function(catalog: &Catalog, oid: Oid, given: &[DataType]) -> Result<FunctionRef> {
     match catalog.function(oid) {
-        Some(found) => reference(resolved_call(found, &polymorphic(&found.argument_types(), given)?, catalog)?),
+        Some(found) => {
+            reference(resolved_call(found, &polymorphic(&found.argument_types(), given, catalog)?, catalog)?)
+        }
         None => catalog.scalar_function(oid).ok_or_else(|| SqlError::internal(format!("function {oid} is missing"))),
     }
 }
@@ -188,11 +190,13 @@ impl<'c> Binder<'c> {
         given: &[DataType],
     ) -> Result<Resolved<FunctionRef>> {
         let Some(declared) = resolved.function.as_routine() else { return Ok(resolved) };
-        let (catalog, types) = (self.routine_catalog(schema), polymorphic(&declared.args, given)?);
+        let catalog = self.routine_catalog(schema);
+        let types = polymorphic(&declared.args, given, catalog)?;
         let args: Vec<DataType> = declared.args.iter().map(|arg| types.resolve(*arg)).collect::<Result<_>>()?;
         let routine = match catalog.function(declared.oid) {
             Some(function) => {
-                let typed = resolved_call(function, &polymorphic(&function.argument_types(), &args)?, catalog)?;
+                let typed =
+                    resolved_call(function, &polymorphic(&function.argument_types(), &args, catalog)?, catalog)?;
                 Routine { name: declared.name.clone(), operator: declared.operator, ..typed }
             }
             None => Routine { args: args.clone(), result: resolved.result, ..Routine::clone(declared) },
@@ -213,7 +217,7 @@ impl<'c> Binder<'c> {
         };
         let mode = &function.aggregate.as_ref().ok_or_else(|| SqlError::internal("an aggregate has no steps"))?.steps;
         self.record_routine(pos, Some(function.oid))?;
-        let actual = polymorphic(&function.argument_types(), given)?;
+        let actual = polymorphic(&function.argument_types(), given, catalog)?;
         let routine = resolved_call(function, &actual, catalog)?;
         let types: Vec<DataType> =
             std::iter::once(actual.resolve(mode.state_type)?).chain(routine.args.clone()).collect();

@@ -222,9 +222,10 @@ impl<'c> Binder<'c> {
             declared.push(parameter.data_type);
         }
         let given: Vec<DataType> = args.iter().map(Scalar::data_type).collect();
-        let types = Polymorphic::bind(&declared, &given).ok_or_else(|| {
-            SqlError::new(SqlState::DATATYPE_MISMATCH, "arguments declared \"anyelement\" are not all alike")
-        })?;
+        let types =
+            Polymorphic::bind(&declared, &given, self.context.eval.types_for_ranges(&given)).ok_or_else(|| {
+                SqlError::new(SqlState::DATATYPE_MISMATCH, "arguments declared \"anyelement\" are not all alike")
+            })?;
         let routine = resolved_call(function, &types, self.routine_catalog(call.name.0.schema()))?;
         self.depends_on_type(routine.result);
         let mut values: Vec<Vec<Scalar>> = vec![Vec::new(); function.parameters.len()];

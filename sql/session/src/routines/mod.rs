@@ -49,6 +49,9 @@ impl Nested<'_> {
         match invocation.function.language {
             Language::Sql => sql_body::call(self, invocation, emit),
             Language::Plpgsql => Err(SqlError::unsupported("calling a function in PL/pgSQL")),
+            Language::Internal if invocation.function.constructed_type().is_some() => {
+                crate::functions::construct_range(invocation.call.result, invocation.args, invocation.eval)
+            }
             Language::Internal => Err(SqlError::internal("an aggregate is called as a function")),
         }
     }

@@ -142,6 +142,13 @@ fn convert(value: &Datum, from: DataType, to: DataType, explicit: bool, context:
         },
         // An hstore is an object already.
         B::Jsonb if matches!(value, Datum::Jsonb(_)) => Ok(value.clone()),
+        B::Multirange if from.base == B::Range => match context.range_types(to)?.range.same_type(from) {
+            true => Ok(value.clone()),
+            false => {
+                let message = format!("cannot cast type {} to {}", from.name(context), to.name(context));
+                Err(SqlError::new(SqlState::CANNOT_COERCE, message))
+            }
+        },
         base if base.range_of_multirange() == Some(from.base) => Ok(value.clone()),
         B::Any | B::AnyElement | B::AnyCompatible => Ok(value.clone()),
         _ => through_text(value, from, to, context),

@@ -68,6 +68,7 @@ pub use operators::other::{concatenate_arrays, with_element};
 pub use operators::text::like;
 pub use overloads::Overloads;
 pub use polymorphic::Polymorphic;
+pub use range::construct_range;
 pub use reference::{AggregateRef, Builtin, FunctionKind, FunctionRef, Signature, TableFunctionRef};
 pub use resolve::{Resolved, common_type};
 pub use routine::{AggregateSteps, Routine, RoutineBody};

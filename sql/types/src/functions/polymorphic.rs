@@ -2,7 +2,7 @@
 
 use super::resolve::unify;
 use crate::error::{Result, SqlError, SqlState};
-use crate::types::{BaseType, DataType, TYPES};
+use crate::types::{BaseType, DataType, RangeTypes, TYPES, TypeLookup};
 
 /// The types that the two families, `anyelement` and `anycompatible`, stand for. They are independent of each other.
 #[derive(Clone, Copy, Debug, Default)]
@@ -14,29 +14,33 @@ pub struct Polymorphic {
 #[derive(Clone, Copy, Debug, Default)]
 struct Family {
     element: Option<DataType>,
-    range: Option<DataType>,
+    range: Option<RangeTypes>,
     /// Whether the signature has the family's `nonarray` type.
     refuses_arrays: bool,
 }
 
-/// The subtype of a range type; `None` for any other type.
-fn subtype_of(range: DataType) -> Option<DataType> {
-    range.base.range_subtype().filter(|_| !range.array && range_of(range).is_none())
-}
-
-/// The range type of a multirange type.
-fn range_of(multirange: DataType) -> Option<DataType> {
-    multirange.base.range_of_multirange().filter(|_| !multirange.array).map(DataType::new)
-}
-
-/// The multirange type of a range type.
-fn multirange_of(range: DataType) -> Option<DataType> {
-    TYPES.iter().map(|info| DataType::new(info.base)).find(|multirange| range_of(*multirange) == Some(range))
+/// The types that belong to a range or multirange type; `None` for any other type.
+fn range_types(given: DataType, catalog: Option<&dyn TypeLookup>) -> Option<RangeTypes> {
+    if given.array {
+        return None;
+    }
+    if given.base.is_custom_range() || matches!(given.base, BaseType::AnyRange | BaseType::AnyMultirange) {
+        // Without the catalog only signatures of this one type fit, such as the comparisons.
+        let open = DataType::new(BaseType::AnyElement);
+        let is_multirange = matches!(given.base, BaseType::Multirange | BaseType::AnyMultirange);
+        let (range, multirange) = if is_multirange { (open, given) } else { (given, open) };
+        let known = catalog.and_then(|catalog| catalog.range_types(given.base_oid()));
+        return Some(known.unwrap_or(RangeTypes { range, multirange, subtype: open }));
+    }
+    let (subtype, range) = (given.base.range_subtype()?, given.base.range_of_multirange().unwrap_or(given.base));
+    let multirange = TYPES.iter().find(|info| info.base.range_of_multirange() == Some(range))?.base;
+    Some(RangeTypes { range: DataType::new(range), multirange: DataType::new(multirange), subtype })
 }
 
 impl Polymorphic {
-    /// Matches the types of arguments with the declared ones. `None` if they contradict each other.
-    pub fn bind(declared: &[DataType], given: &[DataType]) -> Option<Self> {
+    /// Matches the types of arguments with the declared ones. `None` if they contradict each other. The catalog is
+    /// needed for user-defined range types.
+    pub fn bind(declared: &[DataType], given: &[DataType], catalog: Option<&dyn TypeLookup>) -> Option<Self> {
         use BaseType::*;
         let mut found = Self::default();
         for (want, given) in declared.iter().zip(given).filter(|(want, _)| want.base.is_polymorphic()) {
@@ -46,10 +50,13 @@ impl Polymorphic {
             let offered = match want.base {
                 _ if given.is_unknown() => continue,
                 Any => continue,
-                AnyArray | AnyCompatibleArray => given.element()?.bare(),
+                // An element that is an array needs its domain, to have an array type.
+                AnyArray | AnyCompatibleArray => given.element().map(|of| if of.array { of } else { of.bare() })?,
                 AnyEnum if !given.is_enum() => return None,
-                AnyRange | AnyCompatibleRange => family.take_range(given.bare())?,
-                AnyMultirange | AnyCompatibleMultirange => family.take_range(range_of(given.bare())?)?,
+                AnyRange | AnyCompatibleRange => family.take_range(given.bare(), catalog, |types| types.range)?,
+                AnyMultirange | AnyCompatibleMultirange => {
+                    family.take_range(given.bare(), catalog, |types| types.multirange)?
+                }
                 _ => given.bare(),
             };
             family.element = Some(match family.element {
@@ -67,6 +74,11 @@ impl Polymorphic {
         self.simple.element.is_some()
     }
 
+    /// Whether an argument has decided `anyrange`.
+    pub(super) fn knows_range(&self) -> bool {
+        self.simple.range.is_some()
+    }
+
     /// The type that a declared one stands for, with text for what no argument has decided. `given` is the argument's type.
     pub(super) fn fill(&self, want: DataType, given: DataType) -> DataType {
         use BaseType::*;
@@ -77,9 +89,12 @@ impl Polymorphic {
             AnyElement | AnyEnum | AnyNonArray | AnyCompatible | AnyCompatibleNonArray => {
                 family.element.unwrap_or(DataType::TEXT)
             }
-            AnyArray | AnyCompatibleArray => family.element.unwrap_or(DataType::TEXT).to_array(),
-            AnyRange | AnyCompatibleRange => family.range.unwrap_or(want),
-            AnyMultirange | AnyCompatibleMultirange => family.range.and_then(multirange_of).unwrap_or(want),
+            AnyArray | AnyCompatibleArray => match family.element.unwrap_or(DataType::TEXT) {
+                element if element.array => element.array_type(),
+                element => element.to_array(),
+            },
+            AnyRange | AnyCompatibleRange => family.range.map_or(want, |types| types.range),
+            AnyMultirange | AnyCompatibleMultirange => family.range.map_or(want, |types| types.multirange),
             _ => want,
         }
     }
@@ -98,7 +113,9 @@ impl Polymorphic {
         match (declared.base, family.element) {
             (base, None) if !base.is_compatible_family() => undecided(""),
             _ if found.base.is_polymorphic() => undecided(&format!("{} ", declared.builtin_name())),
-            (BaseType::AnyArray | BaseType::AnyCompatibleArray, Some(element)) if element.array => {
+            (BaseType::AnyArray | BaseType::AnyCompatibleArray, Some(element))
+                if element.array && !element.is_domain() =>
+            {
                 let message = format!("could not find array type for data type {}", element.builtin_name());
                 Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message))
             }
@@ -108,15 +125,20 @@ impl Polymorphic {
 }
 
 impl Family {
-    /// Notes the family's range type, and returns its subtype.
-    fn take_range(&mut self, range: DataType) -> Option<DataType> {
-        subtype_of(range).filter(|_| self.range.get_or_insert(range).same_type(range))
+    /// Notes the family's range type, if `given` is the `wanted` one of its types. Returns its subtype.
+    fn take_range(
+        &mut self,
+        given: DataType,
+        catalog: Option<&dyn TypeLookup>,
+        wanted: fn(&RangeTypes) -> DataType,
+    ) -> Option<DataType> {
+        let types = range_types(given, catalog).filter(|types| wanted(types).same_type(given))?;
+        wanted(self.range.get_or_insert(types)).same_type(given).then(|| types.subtype.bare())
     }
 
     fn is_consistent(&self) -> bool {
         let Some(element) = self.element else { return true };
         // A range is not converted, so its subtype must be the common type.
-        !(self.refuses_arrays && element.array)
-            && self.range.and_then(subtype_of).is_none_or(|subtype| subtype.same_type(element))
+        !(self.refuses_arrays && element.array) && self.range.is_none_or(|types| types.subtype.same_type(element))
     }
 }

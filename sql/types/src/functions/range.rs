@@ -21,7 +21,7 @@ fn datum(value: Ranges) -> Result<Datum> {
 }
 
 /// `int4range(1, 5, '[]')`; NULL is no bound.
-fn construct(subtype: T, args: &[Datum]) -> Result<Datum> {
+fn construct(range: T, subtype: T, args: &[Datum]) -> Result<Datum> {
     let flags = match args.get(2) {
         None => "[)",
         Some(Datum::Null) => {
@@ -45,7 +45,7 @@ fn construct(subtype: T, args: &[Datum]) -> Result<Datum> {
         value if included => Bound::Included(value.clone()),
         value => Bound::Excluded(value.clone()),
     };
-    let span = Span::new(bound(&args[0], lower_included), bound(&args[1], upper_included))?;
+    let span = Span::of_type(range.base, bound(&args[0], lower_included), bound(&args[1], upper_included))?;
     datum(Ranges { subtype, spans: span.into_iter().collect() })
 }
 
@@ -56,6 +56,23 @@ fn collect(subtype: T, args: &[Datum]) -> Result<Datum> {
         spans.extend(ranges(arg)?.spans.iter().cloned());
     }
     datum(Ranges::new(subtype, spans))
+}
+
+/// The constructor of a user-defined range or multirange type.
+pub fn construct_range(result: T, args: &[Datum], context: &EvalContext) -> Result<Datum> {
+    let subtype = context.range_subtype(result)?;
+    match args {
+        _ if !result.base.is_multirange() => construct(result, subtype, args),
+        [Datum::Array(members)] if members.dimensions.len() > 1 => {
+            let message = "multiranges cannot be constructed from multidimensional arrays";
+            Err(SqlError::new(SqlState::CARDINALITY_VIOLATION, message))
+        }
+        [Datum::Array(members)] if members.elements.iter().any(Datum::is_null) => {
+            Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "multirange values cannot contain null members"))
+        }
+        [Datum::Array(members)] => collect(subtype, &members.elements),
+        _ => collect(subtype, args),
+    }
 }
 
 /// A range made of others: it cannot have a gap.
@@ -153,16 +170,17 @@ fn difference(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     datum(ranges(&args[0])?.difference(ranges(&args[1])?))
 }
 
-/// The same for each range type, its multirange type and the type of its bounds.
+/// The same for each range type, its multirange type and the type of its bounds. User-defined types share polymorphic
+/// signatures, and have their constructors in the catalog.
 macro_rules! range_types {
-    ($($functions:ident $range:ident $multirange:ident $subtype:ident $name:literal $multirange_name:literal;)*) => {
+    ($($functions:ident $range:ident $multirange:ident $subtype:ident $($name:literal $multirange_name:literal)?;)*) => {
         $(pub static $functions: &[ScalarFunction] = &[
-            scalar($name, &[T::$subtype, T::$subtype], T::$range, |_, args| construct(T::$subtype, args)).nullable(),
-            scalar($name, &[T::$subtype, T::$subtype, T::TEXT], T::$range, |_, args| construct(T::$subtype, args))
+            $(scalar($name, &[T::$subtype, T::$subtype], T::$range, |_, args| construct(T::$range, T::$subtype, args)).nullable(),
+            scalar($name, &[T::$subtype, T::$subtype, T::TEXT], T::$range, |_, args| construct(T::$range, T::$subtype, args))
                 .nullable(),
             scalar($multirange_name, &[], T::$multirange, |_, args| collect(T::$subtype, args)),
-            scalar($multirange_name, &[T::$range], T::$multirange, |_, args| collect(T::$subtype, args)).variadic(),
-            scalar("multirange", &[T::$range], T::$multirange, |_, args| collect(T::$subtype, args)),
+            scalar($multirange_name, &[T::$range], T::$multirange, |_, args| collect(T::$subtype, args)).variadic(),)?
+            scalar("multirange", &[T::$range], T::$multirange, |_, args| Ok(args[0].clone())),
             scalar("@>", &[T::$range, T::$subtype], T::BOOL, contains_value).infix(),
             scalar("@>", &[T::$multirange, T::$subtype], T::BOOL, contains_value).infix(),
             scalar("<@", &[T::$subtype, T::$range], T::BOOL, value_is_contained).infix(),
@@ -238,4 +256,5 @@ range_types! {
     DATE DATERANGE DATEMULTIRANGE DATE "daterange" "datemultirange";
     TIMESTAMP TSRANGE TSMULTIRANGE TIMESTAMP "tsrange" "tsmultirange";
     TIMESTAMPTZ TSTZRANGE TSTZMULTIRANGE TIMESTAMPTZ "tstzrange" "tstzmultirange";
+    USER_DEFINED ANYRANGE ANYMULTIRANGE ANYELEMENT;
 }

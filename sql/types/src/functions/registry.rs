@@ -50,6 +50,7 @@ static TOPICS: &[&[ScalarFunction]] = &[
     super::range::DATE,
     super::range::TIMESTAMP,
     super::range::TIMESTAMPTZ,
+    super::range::USER_DEFINED,
     super::regexp::FUNCTIONS,
     super::session::FUNCTIONS,
     super::string::FUNCTIONS,

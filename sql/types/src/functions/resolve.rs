@@ -40,7 +40,7 @@ pub(super) fn function<F: Overload>(
     args: &[DataType],
     names: Option<&EvalContext>,
 ) -> Result<Resolved<F>> {
-    match select(candidates, args) {
+    match select(candidates, args, names) {
         Selection::One(resolved) => Ok(resolved),
         Selection::None => Err(undefined_function(name, args, names)),
         Selection::Ambiguous => Err(SqlError::new(
@@ -66,7 +66,7 @@ pub(super) fn operator(
         [left, right] if right.is_unknown() && !left.is_unknown() => vec![*left, *left],
         _ => given.clone(),
     };
-    if let Some(resolved) = exact(candidates, &assumed) {
+    if let Some(resolved) = exact(candidates, &assumed, names) {
         return Ok(resolved);
     }
     let shown = || match given.as_slice() {
@@ -76,9 +76,11 @@ pub(super) fn operator(
     };
     // An untyped operand of || is text rather than an array, whatever stands beside it.
     let untyped = given.iter().any(|data_type| data_type.is_unknown());
-    let concatenation =
-        is_text_concatenation(symbol, &given).then(|| exact(candidates, &[DataType::TEXT, DataType::TEXT])).flatten();
-    let selection = if untyped && concatenation.is_some() { Selection::None } else { select(candidates, &given) };
+    let concatenation = is_text_concatenation(symbol, &given)
+        .then(|| exact(candidates, &[DataType::TEXT, DataType::TEXT], None))
+        .flatten();
+    let selection =
+        if untyped && concatenation.is_some() { Selection::None } else { select(candidates, &given, names) };
     match selection {
         Selection::One(resolved) => Ok(resolved),
         Selection::None if let Some(resolved) = concatenation => Ok(resolved),
@@ -128,17 +130,21 @@ struct Candidate<'f, F> {
     result: DataType,
 }
 
-fn exact<F: Overload>(functions: &[F], given: &[DataType]) -> Option<Resolved<F>> {
+fn exact<F: Overload>(functions: &[F], given: &[DataType], names: Option<&EvalContext>) -> Option<Resolved<F>> {
     functions.iter().find_map(|function| {
-        let candidate = candidate(function, given)?;
+        let candidate = candidate(function, given, names)?;
         let same = candidate.wants.iter().zip(given).all(|(want, given)| want.same_type(*given));
         same.then(|| candidate.resolved(given))
     })
 }
 
 /// The argument types of the candidate for `given`, polymorphic types resolved; `None` if it does not match.
-fn candidate<'f, F: Overload>(function: &'f F, given: &[DataType]) -> Option<Candidate<'f, F>> {
-    let Signature { args, variadic, result, .. } = function.signature();
+fn candidate<'f, F: Overload>(
+    function: &'f F,
+    given: &[DataType],
+    names: Option<&EvalContext>,
+) -> Option<Candidate<'f, F>> {
+    let Signature { args, variadic, result, operator, .. } = function.signature();
     let arity_fits = if variadic { given.len() + 1 >= args.len() } else { args.len() == given.len() };
     if !arity_fits {
         return None;
@@ -146,9 +152,14 @@ fn candidate<'f, F: Overload>(function: &'f F, given: &[DataType]) -> Option<Can
     let declared = |position: usize| args.get(position).or(args.last()).copied();
     let positions: Option<Vec<DataType>> = (0..given.len()).map(declared).collect();
     let declared = positions?;
-    let bindings = Polymorphic::bind(&declared, given)?;
-    if !bindings.knows_element() && declared.iter().any(|declared| declared.base == BaseType::AnyEnum) {
-        // Untyped arguments do not tell which enum is meant.
+    let bindings = Polymorphic::bind(&declared, given, names.and_then(|context| context.types_for_ranges(given)))?;
+    let is_open = |declared: &DataType| match declared.base {
+        BaseType::AnyEnum => !bindings.knows_element(),
+        BaseType::AnyRange | BaseType::AnyMultirange => operator && !bindings.knows_range(),
+        _ => false,
+    };
+    if declared.iter().any(is_open) {
+        // Untyped arguments do not tell which enum or range is meant.
         return None;
     }
     let wants: Vec<DataType> = declared.iter().zip(given).map(|(want, given)| bindings.fill(*want, *given)).collect();
@@ -189,12 +200,12 @@ impl<F: Overload> Candidate<'_, F> {
 }
 
 /// Postgres' `func_select_candidate`.
-fn select<F: Overload>(functions: &[F], given: &[DataType]) -> Selection<F> {
-    if let Some(resolved) = exact(functions, given) {
+fn select<F: Overload>(functions: &[F], given: &[DataType], names: Option<&EvalContext>) -> Selection<F> {
+    if let Some(resolved) = exact(functions, given, names) {
         return Selection::One(resolved);
     }
     let mut candidates: Vec<Candidate<'_, F>> =
-        functions.iter().filter_map(|function| candidate(function, given)).collect();
+        functions.iter().filter_map(|function| candidate(function, given, names)).collect();
     // Variadic forms count only when no fixed one fits.
     if candidates.iter().any(|candidate| !candidate.function.signature().variadic) {
         candidates.retain(|candidate| !candidate.function.signature().variadic);

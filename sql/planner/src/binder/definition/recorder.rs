@@ -78,6 +78,8 @@ pub struct Recorder {
     pub(super) positions: HashMap<usize, usize>,
     pub(super) stars: HashMap<usize, Star>,
     pub(super) fields: HashMap<usize, Ident>,
+    /// Expressions as they were written, and in the notation that was bound.
+    pub(super) notations: HashMap<usize, (ExprKind, ExprKind)>,
     /// The equalities of USING and NATURAL.
     pub(super) joins: HashMap<usize, Vec<(Ident, Expr)>>,
     /// Those of the join that is being bound.
@@ -189,6 +191,7 @@ impl Recorder {
             positions: HashMap::new(),
             stars: HashMap::new(),
             fields: HashMap::new(),
+            notations: HashMap::new(),
             joins: HashMap::new(),
             equalities: Vec::new(),
             populated: None,
@@ -371,6 +374,13 @@ impl Binder<'_> {
             Some(known) if known != oid => Err(unstorable("comparing rows by a user-defined operator")),
             None if oid.is_some() => Err(unstorable("a user-defined operator that IN, CASE or other syntax implies")),
             _ => Ok(()),
+        }
+    }
+
+    /// Notes that a call means a field, or a field a call.
+    pub(in crate::binder) fn record_notation(&mut self, written: &Expr, bound: ExprKind) {
+        if let Some(recorder) = &mut self.recorder {
+            recorder.notations.extend(number(written.pos).map(|number| (number, (written.kind.clone(), bound))));
         }
     }
 

@@ -262,6 +262,9 @@ impl VisitorMut for Rewrite<'_> {
 
     fn expr(&mut self, expr: &mut Expr) -> Result<()> {
         let Some(own) = number(expr.pos) else { return Ok(()) };
+        if let Some((_, bound)) = self.recorder.notations.get(&own).filter(|(written, _)| *written == expr.kind) {
+            expr.kind.clone_from(bound);
+        }
         match &mut expr.kind {
             ExprKind::Column(_) => {
                 let position = self.recorder.positions.get(&own).map(|at| Literal::Integer(*at as i64 + 1).into());

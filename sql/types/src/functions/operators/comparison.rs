@@ -90,6 +90,18 @@ macro_rules! comparisons {
             operator("<=", &[ANY_ENUM, ANY_ENUM], DataType::BOOL, less_equal),
             operator(">", &[ANY_ENUM, ANY_ENUM], DataType::BOOL, greater),
             operator(">=", &[ANY_ENUM, ANY_ENUM], DataType::BOOL, greater_equal),
+            operator("=", &[DataType::ANYRANGE, DataType::ANYRANGE], DataType::BOOL, equal),
+            operator("<>", &[DataType::ANYRANGE, DataType::ANYRANGE], DataType::BOOL, not_equal),
+            operator("<", &[DataType::ANYRANGE, DataType::ANYRANGE], DataType::BOOL, less),
+            operator("<=", &[DataType::ANYRANGE, DataType::ANYRANGE], DataType::BOOL, less_equal),
+            operator(">", &[DataType::ANYRANGE, DataType::ANYRANGE], DataType::BOOL, greater),
+            operator(">=", &[DataType::ANYRANGE, DataType::ANYRANGE], DataType::BOOL, greater_equal),
+            operator("=", &[DataType::ANYMULTIRANGE, DataType::ANYMULTIRANGE], DataType::BOOL, equal),
+            operator("<>", &[DataType::ANYMULTIRANGE, DataType::ANYMULTIRANGE], DataType::BOOL, not_equal),
+            operator("<", &[DataType::ANYMULTIRANGE, DataType::ANYMULTIRANGE], DataType::BOOL, less),
+            operator("<=", &[DataType::ANYMULTIRANGE, DataType::ANYMULTIRANGE], DataType::BOOL, less_equal),
+            operator(">", &[DataType::ANYMULTIRANGE, DataType::ANYMULTIRANGE], DataType::BOOL, greater),
+            operator(">=", &[DataType::ANYMULTIRANGE, DataType::ANYMULTIRANGE], DataType::BOOL, greater_equal),
         ];
     };
 }
