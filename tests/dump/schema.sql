@@ -74,3 +74,13 @@ CREATE TABLE app.parcel (
 );
 CREATE INDEX parcel_paid ON app.parcel (state) WHERE state = 'it''s paid'::app.state;
 INSERT INTO app.parcel VALUES (1, 'it''s paid', '{S,M}', 5), (2, 'new', NULL, DEFAULT);
+CREATE DOMAIN app.light AS app.weight CHECK (VALUE < 100);
+CREATE TYPE app.box AS (width int, gone int, weight app.light, state app.state);
+ALTER TYPE app.box DROP ATTRIBUTE gone;
+COMMENT ON COLUMN app.box.width IS 'in centimetres';
+CREATE TYPE app.limits AS RANGE (SUBTYPE = float8);
+CREATE TABLE app.boxes OF app.box (width PRIMARY KEY);
+CREATE TABLE app.pallet (top app.box, rest app.box[], weights app.light[], source app.parcel, temperature app.limits);
+CREATE VIEW app.tops AS SELECT (top).width FROM app.pallet;
+INSERT INTO app.boxes VALUES (10, 2, 'new');
+INSERT INTO app.pallet SELECT '(1,2,"it''s paid")', '{"(3,,)",NULL}', '{4,5}', parcel, '(0,8]' FROM app.parcel WHERE id = 1;

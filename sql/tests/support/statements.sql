@@ -516,6 +516,15 @@ DROP TYPE mood CASCADE;
 
 = Composite types
 CREATE TYPE pair AS (a int, b int);
+CREATE TABLE paired (p pair, others pair[]);
+UPDATE paired SET p.a = (p).b, others[1].b = 2;
+ALTER TYPE pair ADD ATTRIBUTE c text, DROP ATTRIBUTE b;
+CREATE TABLE typed OF pair (a PRIMARY KEY);
+GRANT USAGE ON TYPE pair TO PUBLIC;
+
+= User-defined ranges
+CREATE TYPE floatrange AS RANGE (SUBTYPE = float8);
+SELECT floatrange(1, 2.5) && '[2,3)', floatmultirange();
 
 = Domains
 CREATE DOMAIN positive AS int DEFAULT 1 NOT NULL CHECK (VALUE > 0);

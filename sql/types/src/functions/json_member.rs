@@ -132,7 +132,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
 ];
 
 /// The functions that make a row of each object in an array.
-pub static TABLE_FUNCTIONS: &[TableFunction] = &[
+pub static TABLE_FUNCTIONS: [TableFunction; 2] = [
     TableFunction {
         name: "json_populate_recordset",
         args: &[ELEMENT, T::JSON],

@@ -77,7 +77,7 @@ static TABLE_FUNCTIONS: &[&[TableFunction]] = &[
     super::check::TABLE_FUNCTIONS,
     super::hstore::TABLE_FUNCTIONS,
     super::json::TABLE_FUNCTIONS,
-    super::json_member::TABLE_FUNCTIONS,
+    &super::json_member::TABLE_FUNCTIONS,
     super::jsonpath::TABLE_FUNCTIONS,
     super::misc::TABLE_FUNCTIONS,
     super::regexp::TABLE_FUNCTIONS,
