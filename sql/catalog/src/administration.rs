@@ -24,7 +24,6 @@ pub fn call(function: F, args: &[Datum], catalog: &Catalog, context: &EvalContex
             _ => Datum::Null,
         }),
         (F::PgGetFunctionArgDefault | F::PgGetStatisticsobjdef, _) => Ok(Datum::Null),
-        (F::PgTsParserIsVisible | F::PgTsDictIsVisible | F::PgTsTemplateIsVisible, _) => Ok(Datum::Null),
         (F::PgRelationSize, [Datum::Oid(oid), Datum::Text(fork)]) if &**fork != "main" => match &**fork {
             // Trees have no other forks.
             "fsm" | "vm" | "init" => size(catalog.relation_by_oid(*oid).map(|_| 0.0)),

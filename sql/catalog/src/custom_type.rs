@@ -220,6 +220,9 @@ impl Catalog {
             (found.oid, self.row_version(ObjectKind::Type, found.oid)).hash(&mut hasher);
             self.schema_name(found.schema).hash(&mut hasher);
         }
+        for found in self.text_search_objects() {
+            (self.row_version(ObjectKind::TextSearch, found.oid), self.schema_name(found.schema)).hash(&mut hasher);
+        }
         hasher.finish()
     }
 }

@@ -9,7 +9,7 @@ use super::{
     TableIndex,
 };
 use crate::error::Result;
-use crate::functions::extensions::EXTENSIONS;
+use crate::functions::extensions::extension_of_type;
 
 use crate::types::text::quote_identifier;
 
@@ -98,16 +98,7 @@ impl Deparser<'_> {
         if index.nulls_not_distinct {
             text.push_str(" NULLS NOT DISTINCT");
         }
-        if !index.options.is_empty() {
-            let options: Vec<_> = index
-                .options
-                .iter()
-                .map(|option| {
-                    option.split_once('=').map_or(option.clone(), |(name, value)| format!("{name}='{value}'"))
-                })
-                .collect();
-            _ = write!(text, " WITH ({})", options.join(", "));
-        }
+        text.push_str(&storage_parameters(index));
         if let Some(predicate) = &index.predicate {
             _ = write!(text, " WHERE {}", self.expression(predicate, Some(table), pretty)?);
         }
@@ -116,8 +107,10 @@ impl Deparser<'_> {
 
     /// The name of an operator class, with the schema of its extension if that is not in the search path.
     fn operator_class_name(&self, class: &str) -> String {
-        let owner = EXTENSIONS.iter().find(|available| available.has_operator_class(class));
-        match owner.and_then(|owner| self.extension_schema(owner.name)) {
+        let owner =
+            super::OperatorClass::all().iter().find(|known| known.name == class).and_then(|known| known.extension);
+        let owner = owner.or((class == "citext_pattern_ops").then_some("citext"));
+        match owner.and_then(|owner| self.extension_schema(owner)) {
             Some(schema) => format!("{}.{class}", quote_identifier(schema)),
             None => class.to_owned(),
         }
@@ -154,6 +147,7 @@ impl Deparser<'_> {
                 let text = format!("PRIMARY KEY ({})", column_list(table, columns.iter().copied()));
                 text + &included(table, include)
             }
+            Constraint::Unique(_, index) if index.is_exclusion() => self.exclusion_definition(index, pretty)?,
             Constraint::Unique(table, index) => {
                 let kind = match (index.primary, index.nulls_not_distinct) {
                     (true, _) => "PRIMARY KEY",
@@ -169,6 +163,28 @@ impl Deparser<'_> {
                 format!("CHECK ({}){}", self.expression(&check.expression, *table, pretty)?, not_valid(check.not_valid))
             }
         })
+    }
+
+    /// `EXCLUDE USING gist (a WITH =, b WITH &&)`.
+    fn exclusion_definition(&self, definition: &super::Index, pretty: bool) -> Result<String> {
+        let missing = || crate::error::SqlError::internal("the index of a constraint is not in the catalog");
+        let index = self.catalog.index_by_oid(definition.oid).ok_or_else(missing)?;
+        let element = |(at, symbol): (usize, &String)| {
+            let class = index.class(at).map(|class| self.operator_class_name(class));
+            let key = self.index_column(&index, at, pretty)? + &index_column_options(&index, at, class);
+            let owner = extension_of_type(index.attribute(&definition.columns[at]).1.base.info().name);
+            Ok(match owner.and_then(|owner| self.extension_schema(owner)) {
+                Some(schema) => format!("{key} WITH OPERATOR({}.{symbol})", quote_identifier(schema)),
+                None => format!("{key} WITH {symbol}"),
+            })
+        };
+        let elements: Vec<_> = definition.exclusion.iter().enumerate().map(element).collect::<Result<_>>()?;
+        let mut text = format!("EXCLUDE USING {} ({})", definition.method.name(), elements.join(", "));
+        text.extend([included(&index.table, &definition.include), storage_parameters(definition)]);
+        if let Some(predicate) = &definition.predicate {
+            _ = write!(text, " WHERE ({})", self.expression(predicate, Some(&index.table), pretty)?);
+        }
+        Ok(text + definition.deferral.sql())
     }
 
     /// The referenced table is qualified where the search path would not find it.
@@ -328,6 +344,14 @@ fn index_column_options(index: &TableIndex, at: usize, class: Option<String>) ->
         (true, false) => " DESC NULLS LAST",
     });
     text
+}
+
+/// ` WITH (…)` of an index.
+fn storage_parameters(index: &super::Index) -> String {
+    let shown =
+        |option: &String| option.split_once('=').map_or(option.clone(), |(name, value)| format!("{name}='{value}'"));
+    let options: Vec<_> = index.options.iter().map(shown).collect();
+    if options.is_empty() { String::new() } else { format!(" WITH ({})", options.join(", ")) }
 }
 
 /// ` INCLUDE (…)` of an index or a constraint.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::stored::{Definition, Dependency};
 use super::{Catalog, CustomType, CustomTypeKind, Oid, Relation, Sequence, Table, View};
-use crate::functions::extensions::EXTENSIONS;
+use crate::OperatorClass;
 use crate::shared_map::SharedMap;
 use crate::types::DataType;
 
@@ -125,10 +125,8 @@ impl Table {
         for index in &self.indexes {
             let dependent = Dependent::Index(self.oid, index.oid);
             add(&mut edges, dependent, index.definitions());
-            for (_, class) in &index.classes {
-                let owner = EXTENSIONS.iter().find(|extension| extension.has_operator_class(class));
-                edges.extend(owner.map(|owner| (dependent, Dependency::Extension(owner.name.to_owned()))));
-            }
+            let owners = (0..index.columns.len()).filter_map(|at| OperatorClass::of_column(index, self, at)?.extension);
+            edges.extend(owners.map(|owner| (dependent, Dependency::Extension(owner.to_owned()))));
         }
         add(&mut edges, Dependent::Query(self.oid), self.materialized.iter().map(|view| &view.query));
         edges

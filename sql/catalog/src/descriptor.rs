@@ -128,9 +128,9 @@ impl Table {
         self.live_columns().find(|(_, column)| column.name == name).map(|(position, _)| position)
     }
 
-    /// Whether it has a UNIQUE or PRIMARY KEY constraint that may be checked at commit.
+    /// Whether it has a constraint on keys that is checked at the end of the statement or later.
     pub fn has_deferrable_key(&self) -> bool {
-        self.indexes.iter().any(|index| index.deferral.is_deferrable())
+        self.indexes.iter().any(|index| index.is_checked_later())
     }
 
     /// Whether it has a primary key, deferrable or not.
@@ -302,6 +302,9 @@ pub struct Index {
     /// Of a deferrable PRIMARY KEY constraint. Any other primary key is the table's own order.
     #[serde(default, skip_serializing_if = "is_default")]
     pub primary: bool,
+    /// Of an EXCLUDE constraint: the symbol of a built-in operator for each column.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub exclusion: Vec<String>,
     /// Its expressions and condition, bound when they are first needed.
     #[serde(skip)]
     pub program: super::Derived,
@@ -333,6 +336,8 @@ pub enum IndexMethod {
     Brin,
     /// Inverted: an entry for each term of a value, see `table::terms`.
     Gin,
+    /// Inverted, too.
+    Gist,
 }
 
 impl IndexMethod {
@@ -343,6 +348,7 @@ impl IndexMethod {
             Self::Hash | Self::OrderedHash => "hash",
             Self::Brin => "brin",
             Self::Gin => "gin",
+            Self::Gist => "gist",
         }
     }
 }
@@ -353,9 +359,19 @@ impl Index {
         self.predicate.is_none() && self.expressions.is_empty()
     }
 
+    /// Whether it is that of an EXCLUDE constraint.
+    pub fn is_exclusion(&self) -> bool {
+        !self.exclusion.is_empty()
+    }
+
+    /// Whether its constraint is checked after rows have been written: it is deferrable, or an EXCLUDE constraint.
+    pub fn is_checked_later(&self) -> bool {
+        self.deferral.is_deferrable() || self.is_exclusion()
+    }
+
     /// Whether it is searched by the columns' whole values; an inverted index is searched by terms.
     pub fn is_by_value(&self) -> bool {
-        self.method != IndexMethod::Gin
+        !matches!(self.method, IndexMethod::Gin | IndexMethod::Gist)
     }
 
     /// Type of one of its columns or expressions.

@@ -112,8 +112,12 @@ pub fn call(
             | F::PgCollationIsVisible,
             [Datum::Oid(_)],
         ) => Ok(Datum::Bool(true)),
+        (
+            F::PgTsConfigIsVisible | F::PgTsDictIsVisible | F::PgTsParserIsVisible | F::PgTsTemplateIsVisible,
+            [Datum::Oid(oid)],
+        ) => Ok(catalog.text_search_visibility(function, *oid, search_path).map_or(Datum::Null, Datum::Bool)),
         // There are no such objects.
-        (F::PgConversionIsVisible | F::PgStatisticsObjIsVisible | F::PgTsConfigIsVisible, _) => Ok(Datum::Null),
+        (F::PgConversionIsVisible | F::PgStatisticsObjIsVisible, _) => Ok(Datum::Null),
         (F::PgRelationIsPublishable, [Datum::Oid(oid)]) => {
             let table =
                 catalog.table(*oid).filter(|table| table.materialized.is_none() && !catalog.is_temporary(table.schema));
@@ -145,6 +149,12 @@ pub fn call(
             Ok(Datum::Bool(catalog.is_temporary(*oid) && call.temporary_schema() != Some(*oid)))
         }
         (F::PgMyTempSchema, []) => Ok(Datum::Oid(call.temporary_schema().unwrap_or(0))),
+        (F::ObjDescription, [Datum::Oid(oid @ ..super::FIRST_USER_OID), Datum::Text(class)])
+            if class.starts_with("pg_ts_") =>
+        {
+            let mut built_in = super::system::text_search::descriptions();
+            text(built_in.find(|found| (Some(found.0), found.1) == (comment_class(class), *oid)).map(|found| found.2))
+        }
         (F::ObjDescription, [Datum::Oid(oid), Datum::Text(class)]) => {
             text(comment_class(class).and_then(|class| catalog.comment(class, *oid, 0)).map(str::to_owned))
         }
@@ -223,6 +233,10 @@ fn comment_class(name: &str) -> Option<Oid> {
         "pg_constraint" => Some(class::CONSTRAINT),
         "pg_policy" => Some(class::POLICY),
         "pg_trigger" => Some(class::TRIGGER),
+        "pg_ts_config" => Some(class::TEXT_SEARCH_CONFIGURATION),
+        "pg_ts_dict" => Some(class::TEXT_SEARCH_DICTIONARY),
+        "pg_ts_parser" => Some(class::TEXT_SEARCH_PARSER),
+        "pg_ts_template" => Some(class::TEXT_SEARCH_TEMPLATE),
         "pg_extension" => Some(class::EXTENSION),
         "pg_type" => Some(class::TYPE),
         "pg_proc" => Some(class::FUNCTION),

@@ -34,6 +34,7 @@ mod manager;
 pub mod object;
 pub mod older_snapshot;
 mod operator;
+mod operator_class;
 mod pinned;
 mod policy;
 mod predefined;
@@ -52,6 +53,7 @@ pub mod stored;
 pub mod system;
 mod temporary;
 pub mod terms;
+mod text_search;
 mod trigger;
 pub mod updatable;
 mod version;
@@ -70,6 +72,7 @@ pub use function::{Aggregate, AggregateMode, Function, Language, Parameter, Para
 pub use long_value::{LONG_BYTES, may_be_long};
 pub use manager::{CatalogChanges, CatalogManager, POSTGRES_DATABASE_OID, TEMPLATE_DATABASE_OID, is_initialized};
 pub use operator::{Cast, CastMethod, Operator, OperatorHints};
+pub use operator_class::OperatorClass;
 pub use policy::{Policy, PolicyCommand, RowSecurity};
 pub use predefined::{
     CHECKPOINT_OID, DATABASE_OWNER_OID, READ_ALL_STATS_OID, SIGNAL_BACKEND_OID, WRITE_SERVER_FILES_OID, is_predefined,
@@ -85,6 +88,7 @@ pub use system::{
     SESSION_VIEWS, Setting, StatementTotals, SystemContext, SystemInformation, SystemView,
 };
 pub use temporary::{OnCommit, TEMPORARY_SCHEMA_PREFIX, TemporaryObjects};
+pub use text_search::text_search_class;
 pub use trigger::{BuiltinTrigger, Firing, Trigger, TriggerConstraint, TriggerEvent, TriggerTiming};
 pub use version::RelationVersion;
 
@@ -110,6 +114,14 @@ pub mod class {
     pub const TRIGGER: Oid = 2620;
     /// `pg_database`
     pub const DATABASE: Oid = 1262;
+    /// `pg_ts_dict`
+    pub const TEXT_SEARCH_DICTIONARY: Oid = 3600;
+    /// `pg_ts_parser`
+    pub const TEXT_SEARCH_PARSER: Oid = 3601;
+    /// `pg_ts_config`
+    pub const TEXT_SEARCH_CONFIGURATION: Oid = 3602;
+    /// `pg_ts_template`
+    pub const TEXT_SEARCH_TEMPLATE: Oid = 3764;
     /// `pg_extension`
     pub const EXTENSION: Oid = 3079;
     /// `pg_constraint`

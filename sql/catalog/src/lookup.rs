@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::{Catalog, EnumLabel, Oid, system};
 use crate::error::Result;
 use crate::functions::EvalContext;
+use crate::types::text_search::objects::{TextSearchKind, TextSearchObject};
 use crate::types::{DataType, RangeTypes, RowType, TypeLookup};
 
 impl Catalog {
@@ -27,6 +28,18 @@ impl TypeLookup for Catalog {
 
     fn qualified_type_name(&self, oid: Oid, search_path: &[String]) -> Option<String> {
         self.custom_type_name(oid, search_path)
+    }
+
+    fn text_search_object(&self, oid: Oid) -> Option<&TextSearchObject> {
+        Catalog::text_search_object(self, oid).map(|object| &**object)
+    }
+
+    fn text_search_oid(&self, kind: TextSearchKind, schema: Option<&str>, name: &str, path: &[String]) -> Option<Oid> {
+        self.text_search_object_named(kind, schema, name, path).map(|object| object.oid)
+    }
+
+    fn text_search_name(&self, object: &TextSearchObject, search_path: &[String]) -> String {
+        Catalog::text_search_name(self, object, search_path)
     }
 
     fn enum_labels(&self, oid: Oid) -> &[EnumLabel] {

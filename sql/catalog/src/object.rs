@@ -17,6 +17,7 @@ use super::{
 use crate::error::{Result, SqlError, SqlState};
 use crate::types::DataType;
 use crate::types::codec::Shape;
+use crate::types::text_search::objects::TextSearchObject;
 
 /// Version of the rows' format.
 const FORMAT_VERSION: u8 = 2;
@@ -46,14 +47,15 @@ pub enum ObjectKind {
     Function = 20,
     Operator = 21,
     Cast = 22,
+    TextSearch = 40,
 }
 
 impl ObjectKind {
-    const ALL: [ObjectKind; 14] = {
+    const ALL: [ObjectKind; 15] = {
         use ObjectKind::*;
         [
             Counters, Database, Role, Schema, Statistics, Table, View, Sequence, Comment, Extension, Type, Function,
-            Operator, Cast,
+            Operator, Cast, TextSearch,
         ]
     };
 
@@ -127,6 +129,7 @@ pub enum Object {
         text: String,
     },
     Extension(Extension),
+    TextSearch(TextSearchObject),
     Type(CustomType),
     Function(super::Function),
     Operator(super::Operator),
@@ -146,6 +149,7 @@ impl Object {
             Object::View(object) => ObjectKey::new(ObjectKind::View, database, object.oid),
             Object::Sequence(object) => ObjectKey::new(ObjectKind::Sequence, database, object.oid),
             Object::Comment { class, object, sub, .. } => comment_key(database, *class, *object, *sub),
+            Object::TextSearch(object) => ObjectKey::new(ObjectKind::TextSearch, database, object.oid),
             Object::Extension(object) => ObjectKey::new(ObjectKind::Extension, database, object.oid),
             Object::Type(object) => ObjectKey::new(ObjectKind::Type, database, object.oid),
             Object::Function(object) => ObjectKey::new(ObjectKind::Function, database, object.oid),
@@ -188,6 +192,7 @@ impl Object {
             Object::View(object) => serde_json::to_vec(object),
             Object::Sequence(object) => serde_json::to_vec(object),
             Object::Comment { text, .. } => serde_json::to_vec(text),
+            Object::TextSearch(object) => serde_json::to_vec(object),
             Object::Extension(object) => serde_json::to_vec(object),
             Object::Type(object) => serde_json::to_vec(object),
             Object::Function(object) => serde_json::to_vec(object),
@@ -244,6 +249,7 @@ pub fn decode_row(key: ObjectKey, bytes: &[u8]) -> Result<Object> {
         ObjectKind::Comment => {
             Object::Comment { class: key.oid, object: key.object, sub: key.sub, text: parse(key, body)? }
         }
+        ObjectKind::TextSearch => Object::TextSearch(parse(key, body)?),
         ObjectKind::Extension => Object::Extension(parse(key, body)?),
         ObjectKind::Type => Object::Type(parse(key, body)?),
         ObjectKind::Function => Object::Function(parse(key, body)?),

@@ -57,9 +57,14 @@ impl TableIndex {
         own.map(|(_, collation)| *collation).or_else(of_column).unwrap_or(of_type)
     }
 
+    /// Whether it is that of an EXCLUDE constraint.
+    pub fn is_exclusion(&self) -> bool {
+        self.index.as_ref().is_some_and(|index| index.is_exclusion())
+    }
+
     /// UNIQUE, which a primary key is.
     pub fn unique(&self) -> bool {
-        self.index.as_ref().is_none_or(|index| index.unique || index.deferral.is_deferrable())
+        self.index.as_ref().is_none_or(|index| index.unique || index.deferral.is_deferrable() && !index.is_exclusion())
     }
 
     /// Whether it is the index of a primary key.

@@ -21,6 +21,7 @@ use crate::shared_map::SharedMap;
 use crate::store::{Direction, KeyRange, Statement, Store};
 use crate::types::text::quote_identifier;
 pub use crate::types::text::split_qualified_name;
+use crate::types::text_search::objects::TextSearchObject;
 
 /// `pg_namespace.oid` of `pg_catalog`.
 pub const PG_CATALOG_OID: Oid = 11;
@@ -41,6 +42,7 @@ pub struct Catalog {
     tables: SharedMap<Oid, Arc<Table>>,
     views: SharedMap<Oid, Arc<View>>,
     sequences: SharedMap<Oid, Arc<Sequence>>,
+    text_search_objects: SharedMap<Oid, Arc<TextSearchObject>>,
     extensions: SharedMap<Oid, Arc<Extension>>,
     custom_types: SharedMap<Oid, Arc<CustomType>>,
     pub(crate) routines: super::routine::Routines,
@@ -184,6 +186,7 @@ impl Catalog {
             Object::Function(function) => self.insert_function(function),
             Object::Operator(operator) => self.insert_operator(operator),
             Object::Cast(cast) => self.insert_cast(cast),
+            Object::TextSearch(object) => _ = self.text_search_objects.insert(object.oid, Arc::new(object)),
             Object::Extension(extension) => _ = self.extensions.insert(extension.oid, Arc::new(extension)),
             Object::Comment { class, object, sub, text } => {
                 self.comments.insert((class, object, sub), Arc::from(text));
@@ -242,6 +245,7 @@ impl Catalog {
                 }
             }
             ObjectKind::Function | ObjectKind::Operator | ObjectKind::Cast => self.remove_routine(oid),
+            ObjectKind::TextSearch => _ = self.text_search_objects.remove(&oid),
             ObjectKind::Extension => _ = self.extensions.remove(&oid),
             ObjectKind::Type => {
                 if let Some(custom) = self.custom_types.remove(&oid) {
@@ -330,6 +334,8 @@ collections! {
     role, roles: Role;
     /// The schema of this OID; built-in ones are not among them.
     schema, schemas: Schema;
+    /// The text search configuration or dictionary of this OID, if users have made it.
+    text_search_object, text_search_objects: TextSearchObject;
     /// The extension of this OID.
     extension, extensions: Extension;
     /// The type of this OID, if users have made it.

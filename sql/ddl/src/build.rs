@@ -107,10 +107,7 @@ impl DdlTransaction<'_> {
     /// 55006 while a deferred UNIQUE or PRIMARY KEY constraint is violated: its pending checks name keys as they are stored now.
     pub fn refuse_pending_duplicates(&self, table: &Table) -> Result<()> {
         for index in table.indexes.iter().filter(|index| index.deferral.is_deferrable()) {
-            if IndexAccess::new(table, index, self.context.eval)
-                .find_duplicate(&self.run_context(&self.statement(), table), KeyRange::ALL)?
-                .is_some()
-            {
+            if self.first_violation(table, index)?.is_some() {
                 let message = format!("cannot ALTER TABLE \"{}\" because it has pending trigger events", table.name);
                 return Err(SqlError::new(SqlState::OBJECT_IN_USE, message));
             }
@@ -118,19 +115,24 @@ impl DdlTransaction<'_> {
         Ok(())
     }
 
-    /// 23505 if the new index of a deferrable constraint has duplicates.
+    /// 23505 or 23P01 if the rows violate the constraint of a new index that accepts any rows.
     pub fn validate_deferrable(&self, table: &Table, index: &Arc<Index>) -> Result<()> {
-        if !index.deferral.is_deferrable() {
+        if !index.is_checked_later() {
             return Ok(());
         }
         self.next_step_at_newest()?;
-        let access = IndexAccess::new(table, index, self.context.eval);
-        match access.find_duplicate(&self.run_context(&self.statement(), table), KeyRange::ALL)? {
-            None => Ok(()),
-            Some(values) => {
-                Err(self.not_unique(access.violation(table, &values, self.context.eval), &access.index().name))
-            }
+        self.first_violation(table, index)?.map_or(Ok(()), Err)
+    }
+
+    fn first_violation(&self, table: &Table, index: &Arc<Index>) -> Result<Option<SqlError>> {
+        let (statement, eval) = (self.statement(), self.context.eval);
+        let context = self.run_context(&statement, table);
+        if index.is_exclusion() {
+            return crate::table::Exclusion::new(table, index, eval)?.first_violation(&context, eval);
         }
+        let access = IndexAccess::new(table, index, eval);
+        let values = access.find_duplicate(&context, KeyRange::ALL)?;
+        Ok(values.map(|values| self.not_unique(access.violation(table, &values, eval), &index.name)))
     }
 
     /// Writes rows of `old` into the trees of `new`, which this transaction has made and which are empty.

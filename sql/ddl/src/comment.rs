@@ -62,6 +62,10 @@ pub(super) fn comment(work: &mut DdlTransaction<'_>, Comment { kind, object, tex
             let signature = super::routine::signature_of(object)?;
             (class::FUNCTION, work.lock_own_function(*kind, signature, TableLockMode::ShareUpdateExclusive)?.oid, 0)
         }
+        ObjectKind::TextSearchConfiguration | ObjectKind::TextSearchDictionary => {
+            let found = work.lock_own_text_search(*kind, name_of(object)?)?;
+            (crate::catalog::text_search_class(found.kind()), found.oid, 0)
+        }
         ObjectKind::Extension => {
             let extension = super::extension::find(work, &name_of(object)?.name)?;
             work.require_owner(extension.owner, "extension", &extension.name)?;

@@ -25,6 +25,7 @@ pub(super) struct NewConstraint {
 pub(super) enum ConstraintKind {
     PrimaryKey(NewKey),
     Unique(NewKey),
+    Exclusion(Box<ast::Exclusion>, Deferral),
     Check(Box<Expr>),
     ForeignKey(NewForeignKey),
 }
@@ -61,7 +62,7 @@ impl NewConstraint {
             ast::ConstraintKind::ForeignKey(key) => {
                 ConstraintKind::ForeignKey(NewForeignKey::new(key, column, deferral)?)
             }
-            ast::ConstraintKind::Exclusion(_) => return Err(SqlError::unsupported("an EXCLUDE constraint")),
+            ast::ConstraintKind::Exclusion(written) => ConstraintKind::Exclusion(Box::new(written.clone()), deferral),
             ast::ConstraintKind::NotNull(_) => return Err(SqlError::unsupported("NOT NULL as a table constraint")),
             ast::ConstraintKind::UsingIndex { .. } => {
                 let message = "cannot use an existing index in CREATE TABLE";
@@ -187,6 +188,9 @@ impl DdlTransaction<'_> {
                 self.check_condition(&expression, table)?;
                 let name = self.check_name(table, constraint.name, column)?;
                 table.checks.push(Check { oid: self.allocate_oid()?, name, expression, not_valid: false });
+            }
+            ConstraintKind::Exclusion(written, deferral) => {
+                self.attach_exclusion(table, constraint.name, &written, deferral)?
             }
             ConstraintKind::ForeignKey(new) => self.attach_foreign_key(table, constraint.name, new)?,
         }

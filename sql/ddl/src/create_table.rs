@@ -66,7 +66,7 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTable) -> 
     // Keys first, so that a generated CHECK name never takes a key's.
     constraints.sort_by_key(|constraint| match constraint.kind {
         ConstraintKind::PrimaryKey(..) => 0,
-        ConstraintKind::Unique(..) => 1,
+        ConstraintKind::Unique(..) | ConstraintKind::Exclusion(..) => 1,
         ConstraintKind::Check(..) => 2,
         ConstraintKind::ForeignKey(_) => 3,
     });

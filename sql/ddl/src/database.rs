@@ -236,6 +236,7 @@ pub(super) fn drop(work: &mut DdlTransaction<'_>, statement: &DropDatabase) -> R
     keys.extend(inside.views().map(|view| (ObjectKind::View, view.oid)));
     keys.extend(inside.schemas().map(|schema| (ObjectKind::Schema, schema.oid)));
     keys.extend(inside.extensions().map(|extension| (ObjectKind::Extension, extension.oid)));
+    keys.extend(inside.text_search_objects().map(|object| (ObjectKind::TextSearch, object.oid)));
     keys.extend(inside.custom_types().map(|custom| (ObjectKind::Type, custom.oid)));
     work.forget_defaults_where(|defaults| defaults.database == database.oid)?;
     for (kind, oid) in keys {

@@ -13,6 +13,7 @@ use crate::catalog::{Column, CustomType, CustomTypeKind, Dependent, Oid, Relatio
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
 use crate::types::DataType;
+use crate::types::text_search::dictionary::Template;
 
 /// Something that a DROP takes away.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,6 +29,8 @@ pub(super) enum Target {
     Function(Oid),
     Operator(Oid),
     Cast(Oid),
+    /// A text search configuration or dictionary.
+    TextSearch(Oid),
     /// An index that belongs to no constraint, by table and index.
     Index(Oid, Oid),
     /// A column, by table and position.
@@ -64,6 +67,7 @@ impl Target {
         match self {
             Target::Schema(oid) | Target::Table(oid) | Target::View(oid) | Target::Sequence(oid) => oid,
             Target::Function(oid) | Target::Operator(oid) | Target::Cast(oid) => oid,
+            Target::TextSearch(oid) => oid,
             Target::Type(oid) | Target::Extension(oid) | Target::Index(_, oid) => oid,
             Target::ForeignKey(_, oid)
             | Target::Policy(_, oid)
@@ -126,6 +130,9 @@ pub(super) fn drop(work: &mut DdlTransaction<'_>, statement: &DropObjects) -> Re
             Kind::Trigger => super::trigger::find_root(work, object, if_exists)?,
             Kind::Function | Kind::Procedure | Kind::Routine | Kind::Aggregate => {
                 super::routine::find_root(work, kind, object, if_exists)?
+            }
+            Kind::TextSearchConfiguration | Kind::TextSearchDictionary => {
+                name().and_then(|name| super::text_search::find_root(work, kind, &name, if_exists))?
             }
             Kind::Schema => name().and_then(|name| find_schema(work, &name.name, if_exists))?,
             Kind::Extension => name().and_then(|name| super::extension::find_root(work, &name.name, if_exists))?,
@@ -328,6 +335,7 @@ impl DdlTransaction<'_> {
                         if let Target::Table(oid)
                         | Target::View(oid)
                         | Target::Sequence(oid)
+                        | Target::TextSearch(oid)
                         | Target::Type(oid)
                         | Target::Function(oid)
                         | Target::Operator(oid)
@@ -373,11 +381,20 @@ impl DdlTransaction<'_> {
                 found.extend(functions.map(|function| (Target::Function(function.oid), false)));
                 let operators = catalog.operators().filter(|operator| inside(operator.schema));
                 found.extend(operators.map(|operator| (Target::Operator(operator.oid), false)));
+                found.extend(self.text_search_targets(|object| inside(object.schema)));
                 let extensions = catalog.extensions().filter(|extension| inside(extension.schema));
                 found.extend(extensions.map(|extension| (Target::Extension(extension.oid), false)));
             }
+            Target::TextSearch(oid) => {
+                found.extend(self.text_search_targets(|other| other.uses(oid)));
+                found.extend(users(oid));
+            }
             Target::Extension(oid) => {
                 if let Some(extension) = catalog.extension(oid) {
+                    let template = Template::ALL.into_iter().find(|template| template.name() == extension.name);
+                    found.extend(
+                        self.text_search_targets(|object| template.is_some_and(|own| object.has_template(own))),
+                    );
                     found
                         .extend(self.targets_of(catalog.dependents_on(&Dependency::Extension(extension.name.clone()))));
                 }
@@ -549,6 +566,7 @@ impl DdlTransaction<'_> {
                 let kind = self.catalog.relation_by_oid(oid).map_or("relation", |relation| relation.kind_name());
                 format!("{kind} {}", self.shown_name(oid))
             }
+            Target::TextSearch(oid) => self.describe_text_search(oid),
             Target::ForeignKey(table, key) => self.describe_foreign_key((table, key)),
             Target::Policy(table, policy) => self.describe_policy(table, policy),
             Target::Trigger(relation, trigger) => self.describe_trigger(relation, trigger),
@@ -656,6 +674,7 @@ impl DdlTransaction<'_> {
                 self.remove_index(&mut table, index)?;
                 self.put_table(table)
             }
+            Target::TextSearch(oid) => self.drop_text_search(oid),
             Target::ForeignKey(table, key) => self.drop_foreign_key(table, key),
             Target::Policy(table, policy) => self.drop_policy(table, policy),
             Target::Trigger(relation, trigger) => self.drop_trigger(relation, trigger),

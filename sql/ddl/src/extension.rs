@@ -52,12 +52,15 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateExtension)
     work.require_superuser_or(|_| may_create && available.is_trusted(), &refusal)?;
     let schema = match &statement.schema {
         Some(schema) => work.schema(&schema.name)?,
-        None if available.functions.is_empty() => PG_CATALOG_OID,
+        None if name == "plpgsql" => PG_CATALOG_OID,
         None => work.creation_schema(&QualifiedName { schema: None, name: name.clone() })?,
     };
     let (oid, owner, version) = (work.allocate_oid()?, work.context.role, available.version.to_owned());
-    work.put(Object::Extension(Extension { oid, name, owner, schema, version }))?;
-    Ok(())
+    let extension = Extension { oid, name, owner, schema, version };
+    if extension.name == "unaccent" {
+        super::text_search::create_unaccent(work, &extension)?;
+    }
+    work.put(Object::Extension(extension))
 }
 
 /// The extension that DROP EXTENSION names, locked.

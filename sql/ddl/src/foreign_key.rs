@@ -90,7 +90,9 @@ fn key_index(parent: &Table, columns: &[usize]) -> Result<Oid> {
         return Ok(key.oid);
     }
     let deferrable = |index: &&Arc<Index>| {
-        index.deferral.is_deferrable() && same(&mut index.columns.iter().map(|column| column.column))
+        index.deferral.is_deferrable()
+            && !index.is_exclusion()
+            && same(&mut index.columns.iter().map(|column| column.column))
     };
     if parent.indexes.iter().any(|index| deferrable(&index)) {
         let kind = if parent.indexes.iter().any(|index| index.primary) { "primary key" } else { "unique constraint" };

@@ -6,16 +6,18 @@ use super::constraint::MAX_KEY_COLUMNS;
 use super::options::{self, OptionTarget};
 use super::transaction::{DdlTransaction, duplicate_relation, qualified};
 use crate::catalog::stored::Definition;
-use crate::catalog::{Index, IndexColumn, IndexExpression, IndexMethod, Privilege, Table};
+use crate::catalog::{Index, IndexColumn, IndexExpression, IndexMethod, OperatorClass, Privilege, Table};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
 use crate::store::TableLockMode;
-use crate::table::{TermClass, require_immutable};
+use crate::table::require_immutable;
 use crate::types::{BaseType, DataType};
 
 /// 42704 for types without an order.
 pub(super) fn require_indexable(data_type: DataType, eval: &EvalContext) -> Result<()> {
-    if !matches!(data_type.base, BaseType::Json | BaseType::Jsonpath) && !data_type.is_pseudo_record() {
+    if !matches!(data_type.base, BaseType::Json | BaseType::Lquery | BaseType::Ltxtquery | BaseType::Jsonpath)
+        && !data_type.is_pseudo_record()
+    {
         return Ok(());
     }
     let message =
@@ -30,7 +32,7 @@ const NO_CLASS_HINT: &str =
 pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateIndex) -> Result<()> {
     let method = index_method(statement.method.as_ref())?;
     require_btree(method, statement.unique, "unique indexes")?;
-    require_btree(method, !statement.include.is_empty(), "included columns")?;
+    require_btree(method, !statement.include.is_empty() && method != IndexMethod::Gist, "included columns")?;
     require_btree(method, method == IndexMethod::Hash && statement.keys.len() > 1, "multicolumn indexes")?;
     let options = options::checked(OptionTarget::Index(method), options::written(&statement.options))?;
     options::require_default_tablespace(statement.tablespace.as_ref())?;
@@ -54,15 +56,7 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateIndex) -> 
         work.add_index_column(&table, column, &mut index)?;
     }
     index.include = statement.include.iter().map(|element| included_column(&table, element)).collect::<Result<_>>()?;
-    if index.columns.len() + index.include.len() > MAX_KEY_COLUMNS {
-        let message = format!("cannot use more than {MAX_KEY_COLUMNS} columns in an index");
-        return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message));
-    }
-    if let Some(predicate) = &statement.predicate {
-        let condition = work.define_over(predicate, &table, None)?;
-        require_immutable(&work.bind_condition(&condition, &table, "WHERE")?, "index predicate")?;
-        index.predicate = Some(condition);
-    }
+    work.finish_index(&table, statement.predicate.as_ref(), &mut index)?;
     let name = match &statement.name {
         Some(name) => {
             let name = name.name.clone();
@@ -105,12 +99,13 @@ fn require_btree(method: IndexMethod, used: bool, feature: &str) -> Result<()> {
     Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
 }
 
-fn index_method(name: Option<&Ident>) -> Result<IndexMethod> {
+pub(super) fn index_method(name: Option<&Ident>) -> Result<IndexMethod> {
     match name.map_or("btree", |name| &name.name) {
         "btree" => Ok(IndexMethod::BTree),
         "hash" => Ok(IndexMethod::Hash),
         "brin" => Ok(IndexMethod::Brin),
         "gin" => Ok(IndexMethod::Gin),
+        "gist" => Ok(IndexMethod::Gist),
         other => Err(SqlError::unsupported(format!("index method \"{other}\""))),
     }
 }
@@ -133,31 +128,10 @@ fn included_column(table: &Table, element: &IndexElement) -> Result<usize> {
     Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, format!("including column does not support {refused}")))
 }
 
-fn position(table: &Table, column: &Ident) -> Result<usize> {
+pub(super) fn position(table: &Table, column: &Ident) -> Result<usize> {
     let name = &column.name;
     let missing = || SqlError::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"));
     table.column(name).ok_or_else(missing)
-}
-
-/// The operator class of a column of an inverted index; `None`: the default one of its type.
-fn term_class(class: Option<&str>, data_type: DataType, eval: &EvalContext) -> Result<Option<String>> {
-    let Some(class) = class else {
-        if TermClass::find(None, data_type).is_some() {
-            return Ok(None);
-        }
-        let message =
-            format!("data type {} has no default operator class for access method \"gin\"", data_type.name(eval));
-        return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message).with_hint(NO_CLASS_HINT));
-    };
-    if TermClass::find(Some(class), data_type).is_some() {
-        return Ok((!matches!(class, "array_ops" | "jsonb_ops")).then(|| class.to_owned()));
-    }
-    if matches!(class, "array_ops" | "jsonb_ops" | "jsonb_path_ops" | "gin_trgm_ops") {
-        let message = format!("operator class \"{class}\" does not accept data type {}", data_type.name(eval));
-        return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
-    }
-    let message = format!("operator class \"{class}\" does not exist for access method \"gin\"");
-    Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message))
 }
 
 /// Operator classes that order as the default ones do: text compares by bytes here.
@@ -169,6 +143,8 @@ fn operator_class(class: &str, data_type: DataType, eval: &EvalContext) -> Resul
         "text_ops" | "varchar_ops" if text => Ok(None),
         "text_pattern_ops" | "varchar_pattern_ops" if text => Ok(Some(class.to_owned())),
         "bpchar_pattern_ops" if data_type.base == BaseType::Bpchar => Ok(Some(class.to_owned())),
+        "citext_pattern_ops" if data_type.base == BaseType::Citext => Ok(Some(class.to_owned())),
+        "range_ops" if data_type.category() == crate::types::Category::Range => Ok(None),
         "array_ops" if data_type.array => Ok(None),
         "enum_ops" if data_type.is_enum() => Ok(None),
         _ => {
@@ -190,14 +166,60 @@ impl DdlTransaction<'_> {
         }
         for (at, column) in index.columns.iter().enumerate() {
             let data_type = index.data_type(table, column);
-            if index.method == IndexMethod::Gin {
+            if !index.is_by_value() {
                 let class = index.classes.iter().find(|(of, _)| *of == at);
-                term_class(class.map(|(_, class)| class.as_str()), data_type, self.context.eval)?;
+                self.inverted_class(index.method, class.map(|(_, class)| class.as_str()), data_type)?;
             } else {
                 require_indexable(data_type, self.context.eval)?;
             }
         }
+        self.check_exclusion_operators(table, &index)?;
         Ok(index)
+    }
+
+    /// Checks the number of columns of a new index, and adds its condition.
+    pub fn finish_index(
+        &mut self,
+        table: &Table,
+        predicate: Option<&syntax::ast::Expr>,
+        index: &mut Index,
+    ) -> Result<()> {
+        if index.columns.len() + index.include.len() > MAX_KEY_COLUMNS {
+            let message = format!("cannot use more than {MAX_KEY_COLUMNS} columns in an index");
+            return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message));
+        }
+        if let Some(predicate) = predicate {
+            let condition = self.define_over(predicate, table, None)?;
+            require_immutable(&self.bind_condition(&condition, table, "WHERE")?, "index predicate")?;
+            index.predicate = Some(condition);
+        }
+        Ok(())
+    }
+
+    /// The operator class of a column of an inverted index, if it is not the default one of its type.
+    fn inverted_class(&self, method: IndexMethod, name: Option<&str>, data_type: DataType) -> Result<Option<String>> {
+        let exists =
+            |class: &&OperatorClass| class.extension.is_none_or(|name| self.catalog.extension_schema(name).is_some());
+        let (default, eval) = (OperatorClass::default_for(method, data_type).filter(exists), self.context.eval);
+        let Some(name) = name else {
+            let message = format!(
+                "data type {} has no default operator class for access method \"{}\"",
+                data_type.name(eval),
+                method.name()
+            );
+            return default
+                .map(|_| None)
+                .ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, message).with_hint(NO_CLASS_HINT));
+        };
+        let Some(class) = OperatorClass::named(method, name).filter(exists) else {
+            let message = format!("operator class \"{name}\" does not exist for access method \"{}\"", method.name());
+            return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
+        };
+        if !class.accepts(data_type) {
+            let message = format!("operator class \"{name}\" does not accept data type {}", data_type.name(eval));
+            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
+        }
+        Ok(default.is_none_or(|default| default.oid != class.oid).then(|| name.to_owned()))
     }
 
     /// The type of an index expression, which must be immutable.
@@ -208,8 +230,9 @@ impl DdlTransaction<'_> {
     }
 
     /// Adds a column or an expression. NULLs stand last, or first in a descending column, unless said otherwise.
-    fn add_index_column(&mut self, table: &Table, key: &IndexElement, index: &mut Index) -> Result<()> {
-        if !key.class_options.is_empty() {
+    pub fn add_index_column(&mut self, table: &Table, key: &IndexElement, index: &mut Index) -> Result<()> {
+        // `siglen` is the size of a GiST signature: a tuning hint that means nothing for an inverted index.
+        if key.class_options.iter().any(|option| index.method != IndexMethod::Gist || option.name.name != "siglen") {
             return Err(SqlError::unsupported("an option of an operator class"));
         }
         let (expr, collation) = match &key.expr.kind {
@@ -232,8 +255,8 @@ impl DdlTransaction<'_> {
         require_btree(index.method, key.nulls_first.is_some(), "NULLS FIRST/LAST options")?;
         key.class.iter().try_for_each(|class| self.require_named_schema(class))?;
         let class = key.class.as_ref().map(|class| class.name.as_str());
-        let class = if index.method == IndexMethod::Gin {
-            term_class(class, data_type, self.context.eval)?
+        let class = if !index.is_by_value() {
+            self.inverted_class(index.method, class, data_type)?
         } else {
             require_indexable(data_type, self.context.eval)?;
             class.map(|class| operator_class(class, data_type, self.context.eval)).transpose()?.flatten()

@@ -41,6 +41,7 @@ mod drop;
 
 mod enum_type;
 mod evaluate;
+mod exclusion;
 mod expression;
 mod extension;
 mod foreign_key;
@@ -70,6 +71,7 @@ mod stored_settings;
 mod temporary;
 #[cfg(test)]
 mod tests;
+mod text_search;
 mod trigger;
 mod truncate;
 mod typed_table;
@@ -212,6 +214,8 @@ fn dispatch(statement: &Ddl, work: &mut DdlTransaction<'_>) -> Result<CommandTag
         Ddl::CreateRoutine(create) => function::create(work, create),
         Ddl::AlterRoutine(alter) => function::alter(work, alter),
         Ddl::CreateExtension(create) => extension::create(work, create),
+        Ddl::CreateTextSearch(create) => text_search::create(work, create),
+        Ddl::AlterTextSearch(alter) => text_search::alter(work, alter),
         Ddl::AlterTable(alter) => alter_table::alter(work, alter),
         Ddl::AlterType(alter) => custom_type::alter_definition(work, alter),
         Ddl::AlterDomain(alter) => domain::alter(work, alter),
@@ -247,6 +251,9 @@ fn dispatch(statement: &Ddl, work: &mut DdlTransaction<'_>) -> Result<CommandTag
 /// RENAME TO, OWNER TO and SET SCHEMA of anything but a relation.
 fn alter_object(work: &mut DdlTransaction<'_>, AlterObject { kind, object, action, .. }: &AlterObject) -> Result<()> {
     match (kind, action) {
+        (ObjectKind::TextSearchConfiguration | ObjectKind::TextSearchDictionary, _) => {
+            text_search::alter_object(work, *kind, name_of(object)?, action)
+        }
         (ObjectKind::Schema, _) => schema::alter(work, &name_of(object)?.name, action),
         (ObjectKind::Database, _) => database::alter_object(work, &name_of(object)?.name, action),
         (ObjectKind::Type | ObjectKind::Domain, _) => custom_type::alter(work, *kind, name_of(object)?, action),

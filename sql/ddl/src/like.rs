@@ -121,7 +121,13 @@ impl DdlTransaction<'_> {
             let columns: Vec<IndexColumn> = index.columns.iter().map(column).collect();
             let include = index.include.iter().map(|at| position(*at)).collect();
             let names: Vec<String> = columns.iter().map(|column| index.attribute_name(table, column)).collect();
-            let suffix = if index.constraint { "key" } else { "idx" };
+            let suffix = if index.is_exclusion() {
+                "excl"
+            } else if index.constraint {
+                "key"
+            } else {
+                "idx"
+            };
             let mut copied = Index {
                 name: self.index_name(table, None, if index.primary { &[] } else { &names }, suffix)?,
                 oid: self.allocate_oid()?,

@@ -46,6 +46,7 @@ fn values_of(target: OptionTarget, name: &str) -> Option<Values> {
         (Table, name) => return vacuum_values(name.strip_prefix("toast.").unwrap_or(name)),
         (Column, "n_distinct" | "n_distinct_inherited") => Real(-1.0, f64::MAX),
         (Index(Brin), "pages_per_range") => Integer(1, 131_072),
+        (Index(IndexMethod::Gist), "buffering") => Words(&["auto", "on", "off"], r#""on", "off", and "auto""#),
         (Index(Gin), "gin_pending_list_limit") => Integer(64, i32::MAX),
         (View, "check_option") => Words(&["local", "cascaded"], r#""local" and "cascaded""#),
         _ => return None,

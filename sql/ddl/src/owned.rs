@@ -14,6 +14,7 @@ use crate::catalog::{
 };
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
+use crate::types::text_search::objects::TextSearchObject;
 
 /// `REASSIGN OWNED BY role, … TO role`: everything of theirs in this database, and their databases.
 pub(super) fn reassign(work: &mut DdlTransaction<'_>, statement: &ReassignOwned) -> Result<()> {
@@ -45,6 +46,11 @@ pub(super) fn reassign(work: &mut DdlTransaction<'_>, statement: &ReassignOwned)
         for operator in work.catalog.operators().filter(|found| found.owner == role).cloned().collect::<Vec<_>>() {
             work.put(Object::Operator(Operator { owner: to.oid, ..Operator::clone(&operator) }))?;
         }
+        for object in
+            work.catalog.text_search_objects().filter(|object| object.owner == role).cloned().collect::<Vec<_>>()
+        {
+            work.put(Object::TextSearch(TextSearchObject { owner: to.oid, ..TextSearchObject::clone(&object) }))?;
+        }
         for schema in work.catalog.schemas().filter(|schema| schema.owner == role).cloned().collect::<Vec<_>>() {
             work.give_schema(&schema, to.oid)?;
         }
@@ -69,6 +75,8 @@ pub(super) fn drop(work: &mut DdlTransaction<'_>, statement: &DropOwned) -> Resu
         .extend(work.catalog.functions().filter(|found| owned(found.owner)).map(|found| Target::Function(found.oid)));
     targets
         .extend(work.catalog.operators().filter(|found| owned(found.owner)).map(|found| Target::Operator(found.oid)));
+    let searches = work.text_search_targets(|object| owned(object.owner) && object.extension.is_none());
+    targets.extend(searches.into_iter().map(|(target, _)| target));
     work.drop_targets(targets, statement.cascade)?;
     work.remove_from_policies(&roles)?;
     let granted = |grants: &[Grant]| grants.iter().any(|grant| owned(grant.grantee));
@@ -221,6 +229,12 @@ impl DdlTransaction<'_> {
             for operator in catalog.operators().filter(|operator| operator.owner == role) {
                 let name = catalog.operator_name(operator.oid, true, self.context.search_path).unwrap_or_default();
                 found.push(format!("owner of operator {name}"));
+            }
+            for object in
+                catalog.text_search_objects().filter(|object| object.owner == role && object.extension.is_none())
+            {
+                let name = catalog.text_search_name(object, self.context.search_path);
+                found.push(format!("owner of {} {name}", object.kind().noun()));
             }
             for schema in catalog.schemas() {
                 if schema.owner == role && role != DATABASE_OWNER_OID {

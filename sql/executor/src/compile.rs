@@ -223,16 +223,14 @@ impl Compiler {
                     output: self.output(table, output, filter.as_ref())?,
                 })
             }
-            plan::Node::InvertedScan { table, index, column, class, operator, value, output, filter } => {
-                Arc::new(InvertedScanCode {
-                    output: self.output(table, output, filter.as_ref())?,
-                    index: IndexAccess::new(table, index, &self.eval),
-                    column: *column,
-                    class: *class,
-                    operator: *operator,
-                    value: self.expr(value)?,
-                })
-            }
+            plan::Node::InvertedScan { table, index, conditions, output, filter } => Arc::new(InvertedScanCode {
+                output: self.output(table, output, filter.as_ref())?,
+                index: IndexAccess::new(table, index, &self.eval),
+                conditions: conditions
+                    .iter()
+                    .map(|condition| Ok(condition.with_value(self.expr(&condition.value)?)))
+                    .collect::<Result<_>>()?,
+            }),
             plan::Node::FunctionScan { function, args, ordinality } => Arc::new(FunctionScanCode {
                 function: self.called(function),
                 args: self.exprs(args)?,

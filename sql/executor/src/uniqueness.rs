@@ -1,10 +1,10 @@
-//! Deferrable UNIQUE and PRIMARY KEY constraints. Their indexes accept duplicates, which are checked when the statement
-//! or the transaction ends (`session::deferred`).
+//! Deferrable UNIQUE and PRIMARY KEY constraints, and EXCLUDE constraints. Their indexes accept any keys, which are checked when
+//! the statement or the transaction ends (`session::deferred`).
 
 use super::Context;
 use crate::error::Result;
 use crate::store::{RowLockMode, WaitPolicy};
-use crate::table::{TableAccess, stored_key};
+use crate::table::{IndexAccess, TableAccess, stored_key};
 use crate::types::{Datum, Row};
 
 impl Context {
@@ -19,6 +19,10 @@ impl Context {
     fn note_keys(&self, access: &TableAccess, old: Option<&[Datum]>, row: &[Datum]) -> Result<()> {
         for position in access.deferrable() {
             let index = &access.indexes()[*position];
+            if index.index().is_exclusion() {
+                self.note_excluded(index, old, row)?;
+                continue;
+            }
             let (mut key, mut before) = (Vec::new(), Vec::new());
             // Without the row's own key: what rows with the same values have in common.
             index.full_key(row, &[], &mut key)?;
@@ -40,5 +44,17 @@ impl Context {
             self.references.keep_unique(kept, self.exec())?;
         }
         Ok(())
+    }
+
+    fn note_excluded(&self, index: &IndexAccess, old: Option<&[Datum]>, row: &[Datum]) -> Result<()> {
+        let Some(values) = index.excluded_values(row)? else { return Ok(()) };
+        let key = index.excluded_key(&values)?;
+        if let Some(before) = old.map(|old| index.excluded_values(old)).transpose()?.flatten()
+            && index.excluded_key(&before)? == key
+        {
+            return Ok(());
+        }
+        index.lock_excluded(&values, self.statement())?;
+        self.references.keep_unique(vec![Datum::Oid(index.index().oid), Datum::Bytea(key.into())], self.exec())
     }
 }

@@ -216,6 +216,8 @@ impl Planner<'_> {
             Intrinsic::Contains
             | Intrinsic::ContainedBy
             | Intrinsic::Overlaps
+            | Intrinsic::SubnetOrEqual
+            | Intrinsic::SupernetOrEqual
             | Intrinsic::HasKey
             | Intrinsic::HasAnyKey
             | Intrinsic::HasAllKeys => CONTAINS,
@@ -223,6 +225,11 @@ impl Planner<'_> {
             | Intrinsic::ILike
             | Intrinsic::RegexMatch
             | Intrinsic::RegexIMatch
+            | Intrinsic::Matches
+            | Intrinsic::SimilarWordIn
+            | Intrinsic::HasSimilarWord
+            | Intrinsic::StrictlySimilarWordIn
+            | Intrinsic::HasStrictlySimilarWord
             | Intrinsic::Similar => MATCH,
             Intrinsic::NotLike | Intrinsic::NotILike | Intrinsic::NotRegexMatch | Intrinsic::NotRegexIMatch => {
                 1.0 - MATCH

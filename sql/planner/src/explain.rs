@@ -311,10 +311,14 @@ impl Explainer<'_> {
                 let only = if *covered { " Only" } else { "" };
                 format!("Index{only} Scan{direction} using {index} on {}", relation(table, output))
             }
-            Node::InvertedScan { table, index, column, operator, value, filter, output, .. } => {
-                let column = index.column_name(table, &index.columns[*column], self.eval);
-                let operator = operator.symbol().expect("indexes are searched by operators");
-                properties.push(("Index Cond", format!("({column} {operator} {})", text(value))));
+            Node::InvertedScan { table, index, conditions, filter, output } => {
+                let shown = conditions.iter().map(|condition| {
+                    let column = index.column_name(table, &index.columns[condition.column], self.eval);
+                    let operator = condition.operator.symbol().expect("indexes are searched by operators");
+                    format!("({column} {operator} {})", text(&condition.value))
+                });
+                let all = shown.collect::<Vec<_>>().join(" AND ");
+                properties.push(("Index Cond", if conditions.len() > 1 { format!("({all})") } else { all }));
                 properties.extend(filter.iter().map(|filter| ("Filter", text(filter))));
                 format!("Index Scan using {} on {}", index.name, relation(table, output))
             }

@@ -1,4 +1,4 @@
-//! Searches by inverted (GIN) indexes: `tags @> '{a}'`, `document ? 'key'`, `name LIKE '%part%'`.
+//! Searches by inverted indexes (GIN and GiST): `tags @> '{a}'`, `document ? 'key'`, `name LIKE '%part%'`.
 
 use std::sync::Arc;
 
@@ -10,21 +10,17 @@ use super::search::Searching;
 use super::special_indexes::over;
 use crate::binder::logical::Scan;
 use crate::binder::scalar::Scalar;
+use crate::catalog::Index;
 use crate::catalog::terms::TermClass;
-use crate::catalog::{Index, IndexMethod};
 use crate::error::Result;
 use crate::functions::EvalContext;
-use crate::functions::Intrinsic;
-use crate::plan::Node;
+use crate::plan::{Node, TermCondition};
 use crate::types::{BaseType, DataType};
 
-/// A predicate that an index answers by terms.
+/// The predicates that an index answers by terms.
 pub(super) struct InvertedSearch {
     index: Arc<Index>,
-    column: usize,
-    class: TermClass,
-    operator: Intrinsic,
-    value: Scalar,
+    conditions: Vec<TermCondition<Scalar>>,
     pub cost: f64,
 }
 
@@ -35,33 +31,34 @@ impl Planner<'_> {
             return None;
         }
         let Searching { scan, predicates, outside, .. } = searching;
-        let usable = |index: &&Arc<Index>| index.valid && index.method == IndexMethod::Gin;
+        let usable = |index: &&Arc<Index>| index.valid && !index.is_by_value();
         let mut best: Option<InvertedSearch> = None;
         for index in scan.table.indexes.iter().filter(usable) {
             let Some(keys) = indexed_values(scan, index, predicates, &self.context.eval) else { continue };
             let Some(classes) = TermClass::of_index(index, &scan.table) else { continue };
+            let (mut conditions, mut found) = (Vec::new(), rows);
             for predicate in predicates {
                 let Scalar::Call { function, args, .. } = predicate else { continue };
-                let [left, right] = args.as_slice() else { continue };
-                let (operator, own, value) = match function.intrinsic() {
-                    Some(Intrinsic::ContainedBy) => (Intrinsic::Contains, right, left),
-                    Some(operator @ (Intrinsic::Overlaps | Intrinsic::EQUAL)) if outside(left) => {
-                        (operator, right, left)
-                    }
-                    Some(operator) => (operator, left, right),
-                    None => continue,
-                };
-                let column = (0..keys.len()).find(|at| {
-                    classes[*at].answers(operator) && is_key(own, &keys[*at], value.data_type()) && outside(value)
+                let ([left, right], Some(operator)) = (args.as_slice(), function.intrinsic()) else { continue };
+                let exchanged = operator.commutator().map(|operator| (operator, right, left));
+                let mut forms = std::iter::once((operator, left, right)).chain(exchanged);
+                let condition = forms.find_map(|(operator, own, value)| {
+                    let value_type = value.data_type();
+                    let fits = |at: &usize| {
+                        classes[*at].answers(operator, keys[*at].data_type(), value_type) && is_key(own, &keys[*at])
+                    };
+                    let column = (0..keys.len()).find(fits).filter(|_| outside(value))?;
+                    Some(TermCondition { column, class: classes[column], operator, value: value.clone(), value_type })
                 });
-                let Some(column) = column else { continue };
-                let found = (rows * self.selectivity(predicate)).max(1.0);
-                let each = cost::ROW + cost::LOOKUP + cost::OPERATOR * predicates.len() as f64;
-                let cost = 2.0 * cost::LOOKUP + found * each;
-                if best.as_ref().is_none_or(|best| cost < best.cost) {
-                    let (index, value) = (index.clone(), value.clone());
-                    best = Some(InvertedSearch { index, column, class: classes[column], operator, value, cost });
+                if condition.is_some() {
+                    found *= self.selectivity(predicate);
                 }
+                conditions.extend(condition);
+            }
+            let each = cost::ROW + cost::LOOKUP + cost::OPERATOR * predicates.len() as f64;
+            let cost = 2.0 * cost::LOOKUP + found.max(1.0) * each;
+            if !conditions.is_empty() && best.as_ref().is_none_or(|best| cost < best.cost) {
+                best = Some(InvertedSearch { index: index.clone(), conditions, cost });
             }
         }
         best
@@ -78,10 +75,12 @@ impl Planner<'_> {
     ) -> Result<Physical> {
         let (layout, output) = self.scan_output(scan, predicates.iter(), demand);
         let filter = self.lower_conjunction(predicates, &layout)?;
-        let InvertedSearch { index, column, class, operator, value, cost } = search;
-        let value = self.lower(&value, &[])?;
+        let InvertedSearch { index, conditions, cost } = search;
+        let conditions =
+            conditions.iter().map(|condition| Ok(condition.with_value(self.lower(&condition.value, &[])?)));
+        let conditions = conditions.collect::<Result<_>>()?;
         let table = scan.table.clone();
-        let node = Node::InvertedScan { table, index, column, class, operator, value, output, filter };
+        let node = Node::InvertedScan { table, index, conditions, output, filter };
         Ok(self.physical(node, layout, rows, cost::LOOKUP, cost))
     }
 }
@@ -102,15 +101,14 @@ fn indexed_values(scan: &Scan, index: &Index, predicates: &[Scalar], eval: &Eval
     Some(index.columns.iter().map(value).collect())
 }
 
-/// Whether a side of a predicate is an indexed value, as it is or as text for varchar, and the other side has terms of the
-/// same kind.
-fn is_key(side: &Scalar, key: &Scalar, other: DataType) -> bool {
-    let text = |t: DataType| matches!(t.base, BaseType::Text | BaseType::Varchar);
-    let alike = |a: DataType, b: DataType| a.same_type(b) || a.array == b.array && text(a) && text(b);
-    let side = match side {
-        Scalar::Cast { expr, to, .. } if alike(expr.data_type(), *to) => expr,
-        side => side,
+/// Whether a side of a predicate is an indexed value, as it is or under a cast that keeps its terms.
+fn is_key(side: &Scalar, key: &Scalar) -> bool {
+    use BaseType::{Cidr, Inet, Text, Varchar};
+    let keeps_terms = |from: DataType, to: DataType| {
+        let is_relabelled = matches!((from.base, to.base), (Text | Varchar, Text | Varchar) | (Cidr, Inet));
+        (from.same_type(to) || from.array == to.array && is_relabelled)
+            && (to.modifier < 0 || to.modifier == from.modifier)
     };
-    // The keys of `?|` are an array beside a document.
-    side.same(key) && (!key.data_type().array || alike(other, key.data_type()))
+    side.same(key)
+        || matches!(side, Scalar::Cast { expr, to, .. } if keeps_terms(expr.data_type(), *to) && expr.same(key))
 }

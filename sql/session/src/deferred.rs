@@ -12,7 +12,7 @@ use crate::catalog::{Deferral, ForeignKeyAction, Oid};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::{DeletedKeys, TakenKey};
 use crate::store::KeyRange;
-use crate::table::{IndexAccess, RunContext};
+use crate::table::{Exclusion, IndexAccess, RunContext};
 use crate::types::DataType;
 
 /// Deferred constraints of the running transaction.
@@ -101,9 +101,10 @@ impl Runner {
         self.check_unique(&mut at_once, None).map(drop)
     }
 
-    /// 23505 for the first key that two rows have. Answers with the keys of other constraints than `only`.
+    /// 23505 or 23P01 for the first key that two rows conflict on. Answers with the keys of other constraints than `only`.
     fn check_unique(&self, keys: &mut DeletedKeys, only: Option<&[Oid]>) -> Result<DeletedKeys> {
         let (mut others, mut open, mut statement) = (self.no_keys(), None, None);
+        let mut exclusion = None;
         let transaction = &self.transaction;
         while let Some((index, key)) = keys.next_unique()? {
             let catalog = self.context.catalog()?;
@@ -117,10 +118,6 @@ impl Runner {
                 Some(statement) => statement,
                 None => statement.insert(transaction.begin_statement_at_newest()?),
             };
-            if open.as_ref().is_none_or(|open: &IndexAccess| open.index().oid != index) {
-                open = Some(IndexAccess::new(&found.table, definition, &self.context.eval_context()));
-            }
-            let access = open.as_ref().expect("made above");
             let work_mem_bytes = self.context.settings.lock().typed().work_mem_bytes;
             let context = RunContext {
                 statement,
@@ -129,6 +126,23 @@ impl Runner {
                 temporary_directory: &self.context.server.temporary_directory,
                 on_entry: &|| Ok(()),
             };
+            if definition.is_exclusion() {
+                let (constraint, eval) =
+                    match exclusion.take().filter(|(open, _): &(Exclusion, _)| open.index().index().oid == index) {
+                        Some(open) => open,
+                        None => {
+                            let eval = self.context.eval_context();
+                            (Exclusion::new(&found.table, definition, &eval)?, eval)
+                        }
+                    };
+                constraint.check_written(&context, &key, &eval)?;
+                exclusion = Some((constraint, eval));
+                continue;
+            }
+            if open.as_ref().is_none_or(|open: &IndexAccess| open.index().oid != index) {
+                open = Some(IndexAccess::new(&found.table, definition, &self.context.eval_context()));
+            }
+            let access = open.as_ref().expect("made above");
             if let Some(values) = access.find_duplicate(&context, KeyRange::prefix(key))? {
                 return Err(access.violation(&found.table, &values, &self.context.eval_context()));
             }

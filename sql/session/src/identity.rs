@@ -7,6 +7,7 @@ use super::settings::{Definition, SettingRole, assignment};
 use super::{Scope, SessionContext, SettingContext, Settings};
 use crate::catalog::{Catalog, Oid, Privilege};
 use crate::error::{Result, SqlError, SqlState};
+use crate::types::text_search::objects::DEFAULT_SETTING;
 
 /// A security-restricted operation in progress: expressions that another role has defined run with that role's rights.
 #[derive(Default)]
@@ -70,6 +71,10 @@ impl SessionContext {
             Some(value) if names_role => {
                 let catalog = self.catalog()?;
                 set_role(&mut self.settings.lock(), &catalog, self.login_role, name, value, scope)
+            }
+            Some(value) if name.eq_ignore_ascii_case(DEFAULT_SETTING) => {
+                let qualified = self.catalog()?.configuration_setting(value, &self.search_path())?;
+                self.settings.lock().set(name, &qualified, scope)
             }
             Some(value) => self.settings.lock().set(name, value, scope),
         }

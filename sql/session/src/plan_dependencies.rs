@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 
 use crate::catalog::{Catalog, Oid, RelationVersion, Table};
 use crate::planner::PlannedStatement;
+use crate::types::BaseType;
 
 /// What planning reads of a session beside the catalog. Sessions with equal environments share plans.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -78,9 +79,13 @@ impl PlanDependencies {
         reads.catalog |= tables.any(|table| table.row_security.enabled);
         let oids = planned.tables.iter().map(|(oid, _)| *oid).chain(planned.relations.iter().copied());
         let relations = oids.map(|oid| UsedRelation::observe(oid, catalog, &environment.search_path)).collect();
-        // Compiled index expressions and generated columns keep the catalog in which they look up the types of columns.
+        // Compiled index expressions and generated columns keep the catalog in which they look up types and text search objects.
         let computes = |table: &Arc<Table>| {
-            table.columns.iter().any(|column| column.data_type.custom != 0)
+            (catalog.text_search_objects().next().is_some()
+                || table
+                    .columns
+                    .iter()
+                    .any(|column| column.data_type.custom != 0 || column.data_type.base == BaseType::Regconfig))
                 && (table.indexes.iter().any(|index| !index.is_plain())
                     || table.columns.iter().any(|column| column.generated.is_some()))
         };

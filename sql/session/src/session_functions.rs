@@ -181,6 +181,10 @@ impl SessionFunctions for SessionContext {
         crate::table::check_domain_by_oid(value, domain, context)
     }
 
+    fn notice(&self, notice: SqlError) {
+        self.notify(super::Severity::Notice, notice);
+    }
+
     fn clock_was_read(&self) {
         self.note_read(|reads| reads.clock = true);
     }

@@ -244,6 +244,12 @@ const OWN: &[Definition] = &[
         "20",
         "Time to wait for a lock before checking for a deadlock.",
     )),
+    user(
+        "default_text_search_config",
+        Kind::Text,
+        "pg_catalog.english",
+        "Text search configuration of calls that name none.",
+    ),
     user("default_transaction_deferrable", Kind::Bool, "off", "Whether new transactions are deferrable."),
     user("default_transaction_isolation", ISOLATION, "read committed", "Isolation level of new transactions."),
     reported(user("default_transaction_read_only", Kind::Bool, "off", "Whether new transactions are read-only.")),
@@ -301,6 +307,9 @@ const OWN: &[Definition] = &[
     internal("max_identifier_length", "63", "Longest identifier, bytes."),
     internal("max_index_keys", "32", "Most columns of an index."),
     internal("max_prepared_transactions", "0", "There is no PREPARE TRANSACTION."),
+    user("pg_trgm.similarity_threshold", Kind::Real, "0.3", "Least similarity at which the operator % is true."),
+    user("pg_trgm.strict_word_similarity_threshold", Kind::Real, "0.5", "The same for <<% and %>>."),
+    user("pg_trgm.word_similarity_threshold", Kind::Real, "0.6", "The same for <% and %>."),
     user(
         "plan_cache_mode",
         Kind::Enum(&["auto", "force_generic_plan", "force_custom_plan"]),

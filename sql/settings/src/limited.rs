@@ -65,12 +65,6 @@ pub const LIMITED: &[Definition] = &[
     )),
     superuser(limited("pg_stat_statements.track_planning", Kind::Bool, &["off"], "Planning is not timed separately.")),
     superuser(limited("pg_stat_statements.track_utility", Kind::Bool, &["on"], "Utility statements are counted.")),
-    limited(
-        "pg_trgm.similarity_threshold",
-        Kind::Real,
-        &["0.3"],
-        "The threshold of the % operator is fixed; compare similarity() for another.",
-    ),
     limited("quote_all_identifiers", Kind::Bool, &["off"], "Identifiers are quoted only where necessary."),
     reported(limited("standard_conforming_strings", Kind::Bool, &["on"], "Backslashes in '…' are ordinary.")),
     limited(

@@ -79,6 +79,11 @@ pub fn check(definition: &Definition, value: &str) -> Result<(String, Option<App
             if !number.is_finite() || number < 0.0 {
                 return Err(invalid(definition, value));
             }
+            if number > 1.0 && definition.name.ends_with("similarity_threshold") {
+                let message =
+                    format!("{number} is outside the valid range for parameter \"{}\" (0 .. 1)", definition.name);
+                return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+            }
             number.to_string()
         }
         Kind::Enum(words) => check_word(definition, words, value)?,

@@ -92,9 +92,8 @@ fn decode_bare(bytes: &[u8], data_type: DataType, context: &EvalContext) -> Resu
             }
             None => return Err(malformed(data_type)),
         },
-        Oid | Xid | Regproc | Regprocedure | Regoper | Regoperator | Regclass | Regtype | Regnamespace | Regrole => {
-            Datum::Oid(u32::from_be_bytes(fixed(bytes, data_type)?))
-        }
+        Oid | Xid | Regproc | Regprocedure | Regoper | Regoperator | Regclass | Regtype | Regnamespace | Regrole
+        | Regconfig | Regdictionary => Datum::Oid(u32::from_be_bytes(fixed(bytes, data_type)?)),
         PgLsn => Datum::PgLsn(u64::from_be_bytes(fixed(bytes, data_type)?)),
         Timetz => {
             let (us, west) = bytes.split_first_chunk::<8>().ok_or_else(|| malformed(data_type))?;

@@ -126,5 +126,17 @@ fn catalog_cast(from: BaseType, to: BaseType) -> Option<CastContext> {
 /// oid and the types that print an OID as a name.
 fn is_object(base: BaseType) -> bool {
     use BaseType::*;
-    matches!(base, Oid | Regproc | Regprocedure | Regoper | Regoperator | Regclass | Regtype | Regnamespace | Regrole)
+    matches!(
+        base,
+        Oid | Regproc
+            | Regprocedure
+            | Regoper
+            | Regoperator
+            | Regclass
+            | Regtype
+            | Regnamespace
+            | Regrole
+            | Regconfig
+            | Regdictionary
+    )
 }

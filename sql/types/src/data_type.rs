@@ -80,6 +80,10 @@ pub enum BaseType {
     DateMultirange = 4535,
     Int8Multirange = 4536,
     PgLsn = 3220,
+    Tsvector = 3614,
+    Tsquery = 3615,
+    Regconfig = 3734,
+    Regdictionary = 3769,
     Jsonb = 3802,
     Jsonpath = 4072,
     Regnamespace = 4089,
@@ -90,6 +94,10 @@ pub enum BaseType {
     Citext = 9100,
     /// Of the extension hstore.
     Hstore = 9102,
+    /// This and the next two are of the extension ltree.
+    Ltree = 9104,
+    Lquery = 9106,
+    Ltxtquery = 9108,
     /// Pseudo-type of signatures: the common type of all arguments that stand for it.
     AnyCompatible = 5077,
     /// Pseudo-type of signatures: an array of what [`BaseType::AnyCompatible`] stands for.

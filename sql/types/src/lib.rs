@@ -29,6 +29,7 @@ mod interval_fields;
 pub mod json;
 pub mod jsonpath;
 mod lookup;
+pub mod ltree;
 mod money;
 mod network;
 pub mod numeric;
@@ -37,6 +38,7 @@ pub mod range;
 mod row_type;
 mod search_key;
 pub mod text;
+pub mod text_search;
 pub(crate) mod tid;
 mod type_info;
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::{DataType, EnumLabel, RowType};
 use crate::error::Result;
+use crate::text_search::objects::{TextSearchKind, TextSearchObject};
 
 /// A user-defined range type with its companions.
 #[derive(Clone, Copy, Debug)]
@@ -22,6 +23,12 @@ pub trait TypeLookup: Any + Send + Sync {
     fn type_name(&self, oid: u32) -> Option<&str>;
     /// The name of a user-defined type as SQL must write it: quoted if needed, and qualified if the path does not find it.
     fn qualified_type_name(&self, oid: u32, search_path: &[String]) -> Option<String>;
+    /// The text search configuration or dictionary of an OID, if users have made it.
+    fn text_search_object(&self, oid: u32) -> Option<&TextSearchObject>;
+    /// The configuration or dictionary of a name, built in or not.
+    fn text_search_oid(&self, kind: TextSearchKind, schema: Option<&str>, name: &str, path: &[String]) -> Option<u32>;
+    /// The name of a configuration or dictionary as SQL must write it.
+    fn text_search_name(&self, object: &TextSearchObject, search_path: &[String]) -> String;
     /// The labels of an enum, in order; empty for any other OID.
     fn enum_labels(&self, oid: u32) -> &[EnumLabel];
     /// The fields of a named row type, or of a domain over one.

@@ -4,6 +4,7 @@ use super::extension::{self, ExtensionType};
 use super::{BaseType, DataType, DomainScope, IntervalFields, custom};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
+use crate::functions::extensions::extension_of_type;
 
 /// Type categories as in `pg_type.typcategory`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -155,6 +156,8 @@ types! {{
     Jsonpath "jsonpath" "jsonpath" -1 UserDefined false 4073
     Regnamespace "regnamespace" "regnamespace" 4 Numeric false 4090
     Regrole "regrole" "regrole" 4 Numeric false 4097
+    Regconfig "regconfig" "regconfig" 4 Numeric false 3735
+    Regdictionary "regdictionary" "regdictionary" 4 Numeric false 3770
     AnyEnum "anyenum" "anyenum" 4 Pseudo false 0
     AnyCompatible "anycompatible" "anycompatible" 4 Pseudo false 0
     AnyCompatibleArray "anycompatiblearray" "anycompatiblearray" -1 Pseudo false 0
@@ -172,6 +175,11 @@ types! {{
 extensions {
     Macaddr extension::macaddr::MACADDR,
     Macaddr8 extension::macaddr::MACADDR8,
+    Tsvector extension::text_search::TSVECTOR,
+    Tsquery extension::text_search::TSQUERY,
+    Ltree extension::ltree::LTREE,
+    Lquery extension::ltree::LQUERY,
+    Ltxtquery extension::ltree::LTXTQUERY,
 }}
 
 /// Properties common to all user-defined types of a kind; their names stand in the catalog.
@@ -385,7 +393,7 @@ impl DataType {
         let mut text = lower.strip_prefix("pg_catalog.").unwrap_or(&lower).trim();
         // Types of extensions are found in whatever schema these were created.
         if let Some((_, name)) =
-            text.split_once('.').filter(|(_, name)| name.starts_with("citext") || name.starts_with("hstore"))
+            text.split_once('.').filter(|(_, name)| extension_of_type(name.trim_end_matches("[]")).is_some())
         {
             text = name;
         }

@@ -41,7 +41,7 @@ pub use names::{UniqueNames, entries};
 
 use super::{Catalog, FIRST_USER_OID, Oid, Table};
 use crate::error::Result;
-use crate::functions::extensions::EXTENSIONS;
+use crate::functions::extensions::{EXTENSIONS, extension_of_type};
 use crate::types::custom::element_of_array;
 
 /// A query or an expression as the catalog stores it.
@@ -73,6 +73,8 @@ pub enum Dependency {
     Attributes(Oid),
     /// The primary key of a table, which lets a grouped query select columns that it does not group by.
     PrimaryKey(Oid),
+    /// A text search configuration or dictionary.
+    TextSearch(Oid),
     /// A function, type or operator class of the extension of this name.
     Extension(String),
     /// A user-defined function or aggregate.
@@ -90,15 +92,16 @@ impl Dependency {
             Self::Relation(oid) | Self::Column(oid, _) | Self::Regclass(oid) => Some(oid),
             Self::Function(oid) | Self::Operator(oid) | Self::Cast(oid) => Some(oid),
             Self::Attributes(oid) | Self::PrimaryKey(oid) => Some(oid),
+            Self::TextSearch(oid) => Some(oid),
             Self::Type(oid) => Some(crate::relation_of_type(oid).map_or(oid, |(relation, _)| relation)),
             Self::OwnColumn(_) | Self::Extension(_) => None,
         }
     }
 
-    /// The extension that has a built-in type of this name. Each type of an extension has the extension's name.
+    /// The extension that has a built-in type of this name.
     pub fn of_type_name(name: &str) -> Option<Self> {
         let name = name.strip_prefix('_').unwrap_or(name);
-        matches!(name, "citext" | "hstore").then(|| Self::Extension(name.to_owned()))
+        extension_of_type(name).map(|extension| Self::Extension(extension.to_owned()))
     }
 
     /// The user-defined function of an identity, or the extension that has a function of this name.
@@ -229,6 +232,7 @@ impl Identities {
     fn add_objects(&mut self, text: &str, type_name: &str) {
         let oids = text.split(['{', '}', ',']).filter_map(|digits| digits.parse::<Oid>().ok());
         self.0.extend(oids.filter(|oid| *oid >= FIRST_USER_OID).filter_map(|oid| match type_name {
+            "regconfig" | "regdictionary" => Some(Dependency::TextSearch(oid)),
             "regclass" => Some(Dependency::Regclass(oid)),
             "regproc" | "regprocedure" => Some(Dependency::Function(oid)),
             "regtype" => Some(Dependency::Type(element_of_array(oid).unwrap_or(oid))),

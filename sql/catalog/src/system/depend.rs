@@ -13,6 +13,10 @@ use crate::error::Result;
 const REWRITE: Oid = 2618;
 /// `pg_attrdef`
 const DEFAULT: Oid = 2604;
+/// `pg_opclass`
+const OPERATOR_CLASS: Oid = 2616;
+/// `pg_opfamily`
+const OPERATOR_FAMILY: Oid = 2753;
 
 /// Catalog, object and sub-object.
 type Address = (Oid, Oid, i32);
@@ -74,6 +78,9 @@ fn referenced(catalog: &Catalog, dependent: Dependent, dependency: &Dependency) 
         (&Dependency::PrimaryKey(table), _) => {
             (class::CONSTRAINT, catalog.table(table)?.primary_key.as_ref()?.constraint_oid, 0)
         }
+        (&Dependency::TextSearch(oid), _) => {
+            (crate::catalog::text_search_class(catalog.text_search_object(oid)?.kind()), oid, 0)
+        }
         (Dependency::Extension(name), _) => {
             (class::EXTENSION, catalog.extensions().find(|extension| extension.name == *name)?.oid, 0)
         }
@@ -89,6 +96,15 @@ pub(super) fn pg_depend(context: &SystemContext<'_>, rows: &mut Rows) -> Result<
                 deptype: deptype);
         }
     };
+    for (found, ..) in super::operator_classes::inverted_classes(catalog) {
+        if let Some(extension) = found.extension.and_then(|name| catalog.extension_named(name)) {
+            add((OPERATOR_CLASS, found.oid, 0), (class::EXTENSION, extension.oid, 0), "e");
+            add((OPERATOR_FAMILY, found.family, 0), (class::EXTENSION, extension.oid, 0), "e");
+        }
+    }
+    for (from, to, deptype) in super::text_search::dependencies(catalog) {
+        add((from.0, from.1, 0), (to.0, to.1, 0), deptype);
+    }
     for sequence in catalog.sequences() {
         if let Some((table, at)) = sequence.owned_by {
             add(relation(sequence.oid), column(table, at), if sequence.identity { "i" } else { "a" });
@@ -150,6 +166,7 @@ fn add_parts(table: &Arc<Table>, add: &mut dyn FnMut(Address, Address, &'static 
                 index
                     .columns()
                     .iter()
+                    .filter(|key| key.expression().is_none())
                     .for_each(|key| add((class::CONSTRAINT, constraint, 0), column(table.oid, key.column), "a"));
             }
             None => add(relation(index.oid()), relation(table.oid), "a"),

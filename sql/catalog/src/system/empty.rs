@@ -72,19 +72,6 @@ system_views! { "pg_catalog"
     1214 pg_shdepend = empty {
         dbid: OID, classid: OID, objid: OID, objsubid: INT4, refclassid: OID, refobjid: OID, deptype: INTERNAL_CHAR
     }
-    3602 pg_ts_config = empty {
-        oid: OID, cfgname: NAME, cfgnamespace: OID, cfgowner: OID, cfgparser: OID
-    }
-    3600 pg_ts_dict = empty {
-        oid: OID, dictname: NAME, dictnamespace: OID, dictowner: OID, dicttemplate: OID, dictinitoption: TEXT
-    }
-    3601 pg_ts_parser = empty {
-        oid: OID, prsname: NAME, prsnamespace: OID, prsstart: REGPROC, prstoken: REGPROC, prsend: REGPROC,
-        prsheadline: REGPROC, prslextype: REGPROC
-    }
-    3764 pg_ts_template = empty {
-        oid: OID, tmplname: NAME, tmplnamespace: OID, tmplinit: REGPROC, tmpllexize: REGPROC
-    }
     2995 pg_largeobject_metadata = empty {
         oid: OID, lomowner: OID, lomacl: TEXT_ARRAY
     }
@@ -175,9 +162,6 @@ system_views! { "pg_catalog"
     }
     6102 pg_subscription_rel = empty {
         srsubid: OID, srrelid: OID, srsubstate: INTERNAL_CHAR, srsublsn: PG_LSN
-    }
-    3603 pg_ts_config_map = empty {
-        mapcfg: OID, maptokentype: INT4, mapseqno: INT4, mapdict: OID
     }
 }
 

@@ -329,7 +329,7 @@ fn view_table_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
 
 fn table_constraints(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for table in visible_tables(context) {
-        let keys = indexes_of(table).filter(|index| index.constraint_oid().is_some());
+        let keys = indexes_of(table).filter(|index| index.constraint_oid().is_some() && !index.is_exclusion());
         let keys =
             keys.map(|index| (index.name().to_owned(), if index.is_primary() { "PRIMARY KEY" } else { "UNIQUE" }));
         let checks = table.checks.iter().map(|check| (check.name.clone(), "CHECK"));
@@ -358,7 +358,7 @@ fn table_constraints(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()>
 
 fn key_column_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for table in visible_tables(context) {
-        for index in indexes_of(table).filter(|index| index.constraint_oid().is_some()) {
+        for index in indexes_of(table).filter(|index| index.constraint_oid().is_some() && !index.is_exclusion()) {
             for (at, column) in index.columns().iter().enumerate() {
                 row!(rows,
                     constraint_catalog: context.database_name(), constraint_schema: schema(context, table.schema),
@@ -395,7 +395,7 @@ fn constraint_column_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Resu
         for (_, key) in context.catalog.references_to(table.oid) {
             key.parent_columns.iter().for_each(|column| add(&key.name, &table.columns[*column].name));
         }
-        for index in indexes_of(table).filter(|index| index.constraint_oid().is_some()) {
+        for index in indexes_of(table).filter(|index| index.constraint_oid().is_some() && !index.is_exclusion()) {
             index.columns().iter().for_each(|column| add(index.name(), &table.columns[column.column].name));
         }
         for check in &table.checks {

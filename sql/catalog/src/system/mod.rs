@@ -21,6 +21,7 @@ mod standard_empty;
 mod standard_objects;
 mod standard_routines;
 mod statistics;
+pub(crate) mod text_search;
 mod triggers;
 mod types;
 mod user_routines;
@@ -133,6 +134,7 @@ static VIEWS: &[&[SystemView]] = &[
     cluster::VIEWS,
     routines::VIEWS,
     operator_classes::VIEWS,
+    text_search::VIEWS,
     listings::VIEWS,
     privileges::VIEWS,
     policies::VIEWS,

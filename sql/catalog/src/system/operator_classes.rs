@@ -3,7 +3,7 @@
 use super::SystemContext;
 use super::routines::operators;
 use super::rows::{Rows, row, system_views};
-use crate::catalog::{Oid, PG_CATALOG_OID};
+use crate::catalog::{Catalog, IndexMethod, Oid, OperatorClass, PG_CATALOG_OID};
 use crate::error::Result;
 use crate::functions::oids::operator_oids;
 use crate::types::{BaseType, DataType, TYPES};
@@ -30,6 +30,9 @@ const BTREE: Oid = 403;
 
 /// `pg_am.oid` of inverted indexes.
 const GIN: Oid = 2742;
+
+/// `pg_am.oid` of GiST.
+pub(super) const GIST: Oid = 783;
 
 type Class = (Oid, &'static str, Oid, &'static str, &'static str);
 
@@ -63,6 +66,8 @@ const CLASSES: &[Class] = &[
     (10_065, "uuid_ops", 2968, "uuid_ops", "uuid"),
     (10_067, "pg_lsn_ops", 3253, "pg_lsn_ops", "pg_lsn"),
     (10_069, "enum_ops", 3522, "enum_ops", "anyenum"),
+    (10_071, "tsvector_ops", 3626, "tsvector_ops", "tsvector"),
+    (10_074, "tsquery_ops", 3683, "tsquery_ops", "tsquery"),
     (10_088, "jsonb_ops", 4033, "jsonb_ops", "jsonb"),
 ];
 
@@ -104,45 +109,40 @@ pub(super) fn operator_class(data_type: DataType, named: Option<&str>) -> Oid {
     classes().find(|(_, found)| *found == base).map_or(0, |(class, _)| class.0)
 }
 
-/// Operator classes of inverted indexes: OID and name, OID and name of the family, type, and whether it is the default.
-const TERM_CLASSES: &[(Oid, &str, Oid, &str, BaseType, bool)] = &[
-    (10_064, "array_ops", 2745, "array_ops", BaseType::AnyArray, true),
-    (10_090, "jsonb_ops", 4036, "jsonb_ops", BaseType::Jsonb, true),
-    (10_091, "jsonb_path_ops", 4037, "jsonb_path_ops", BaseType::Jsonb, false),
-    (10_099, "gin_trgm_ops", 10_098, "gin_trgm_ops", BaseType::Text, false),
-];
-
-/// `pg_opclass.oid` of a column of an inverted index.
-pub(super) fn term_class(named: Option<&str>, data_type: DataType) -> Oid {
-    let default = if data_type.array { "array_ops" } else { "jsonb_ops" };
-    let name = named.unwrap_or(default);
-    TERM_CLASSES.iter().find(|class| class.1 == name).map_or(0, |class| class.0)
+/// The classes of inverted indexes that exist, each with the OIDs of its method and its schema.
+pub(super) fn inverted_classes(catalog: &Catalog) -> impl Iterator<Item = (&'static OperatorClass, Oid, Oid)> {
+    OperatorClass::all().iter().filter_map(|class| {
+        let schema = class.extension.map_or(Some(PG_CATALOG_OID), |name| catalog.extension_schema(name))?;
+        Some((class, if class.method == IndexMethod::Gin { GIN } else { GIST }, schema))
+    })
 }
 
 fn pg_am(_: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     row!(rows, oid: 2u32, amname: "heap", amhandler: 3u32, amtype: "t");
-    for (oid, name, handler) in [(BTREE, "btree", 330u32), (405, "hash", 331), (GIN, "gin", 333), (3580, "brin", 335)] {
+    for (oid, name, handler) in
+        [(BTREE, "btree", 330u32), (405, "hash", 331), (GIST, "gist", 332), (GIN, "gin", 333), (3580, "brin", 335)]
+    {
         row!(rows, oid: oid, amname: name, amhandler: handler, amtype: "i");
     }
     Ok(())
 }
 
-fn pg_opclass(_: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_opclass(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     let defaults = classes().map(|class| (class, true));
     for (((oid, name, family, ..), base), default) in defaults.chain(named_classes().map(|class| (class, false))) {
         row!(rows,
             oid: *oid, opcmethod: BTREE, opcname: *name, opcnamespace: PG_CATALOG_OID, opcowner: 10u32,
             opcfamily: *family, opcintype: base as u32, opcdefault: default);
     }
-    for (oid, name, family, _, base, default) in TERM_CLASSES {
+    for (class, method, schema) in inverted_classes(context.catalog) {
         row!(rows,
-            oid: *oid, opcmethod: GIN, opcname: *name, opcnamespace: PG_CATALOG_OID, opcowner: 10u32,
-            opcfamily: *family, opcintype: *base as u32, opcdefault: *default);
+            oid: class.oid, opcmethod: method, opcname: &class.name, opcnamespace: schema, opcowner: 10u32,
+            opcfamily: class.family, opcintype: class.input_oid(), opcdefault: class.is_default);
     }
     Ok(())
 }
 
-fn pg_opfamily(_: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_opfamily(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     let mut seen = Vec::new();
     for ((_, _, family, name, _), _) in classes().chain(named_classes()) {
         if !seen.contains(family) {
@@ -151,8 +151,8 @@ fn pg_opfamily(_: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
                 oid: *family, opfmethod: BTREE, opfname: *name, opfnamespace: PG_CATALOG_OID, opfowner: 10u32);
         }
     }
-    for (_, _, family, name, ..) in TERM_CLASSES {
-        row!(rows, oid: *family, opfmethod: GIN, opfname: *name, opfnamespace: PG_CATALOG_OID, opfowner: 10u32);
+    for (class, method, schema) in inverted_classes(context.catalog) {
+        row!(rows, oid: class.family, opfmethod: method, opfname: &class.name, opfnamespace: schema, opfowner: 10u32);
     }
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use super::SystemContext;
 use super::depend::pg_depend;
-use super::operator_classes::{operator_class, term_class};
+use super::operator_classes::{GIST, operator_class};
 use super::rows::{
     Rows, ToDatum, acl_items, int2_array, int2_vector, oid_vector, row, system_views, text_array_or_null,
 };
@@ -133,6 +133,7 @@ fn access_method(index: &TableIndex) -> Oid {
         IndexMethod::Hash | IndexMethod::OrderedHash => HASH,
         IndexMethod::Brin => BRIN,
         IndexMethod::Gin => GIN,
+        IndexMethod::Gist => GIST,
     }
 }
 
@@ -357,11 +358,12 @@ fn pg_index(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
                 indnatts: (columns.len() + index.included().len()) as i16,
                 indnkeyatts: columns.len() as i16, indisunique: index.unique(), indisprimary: index.is_primary(),
                 indnullsnotdistinct: definition.is_some_and(|index| index.nulls_not_distinct),
-                indimmediate: !index.deferral().is_deferrable(), indisclustered: false, indisvalid: valid, indisready: true,
+                indimmediate: !index.deferral().is_deferrable(), indisexclusion: index.is_exclusion(),
+                indisclustered: false, indisvalid: valid, indisready: true,
                 indislive: true, indkey: int2_vector(columns.iter().map(attribute).chain(included)),
                 indcollation: oid_vector((0..columns.len()).map(|at| index.collation(at, type_layout(data_type(&columns[at])).2))),
                 indclass: oid_vector((0..columns.len()).map(|at| match definition.filter(|index| !index.is_by_value()) {
-                    Some(_) => term_class(index.class(at), data_type(&columns[at])),
+                    Some(inverted) => crate::OperatorClass::of_column(inverted, table, at).map_or(0, |class| class.oid),
                     None => operator_class(data_type(&columns[at]), index.class(at)),
                 })),
                 indoption: int2_vector(columns.iter().map(option)), indexprs: expressions,
@@ -369,6 +371,20 @@ fn pg_index(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// `pg_constraint.conexclop`
+fn exclusion_operators(index: &TableIndex) -> crate::types::Datum {
+    let Some(definition) = index.index.as_ref().filter(|definition| definition.is_exclusion()) else {
+        return crate::types::Datum::Null;
+    };
+    super::rows::oid_array(definition.columns.iter().zip(&definition.exclusion).map(|(column, symbol)| {
+        let data_type = index.attribute(column).1;
+        let resolved = crate::functions::Overloads::builtin(symbol).operator(Some(data_type), data_type).ok();
+        resolved
+            .and_then(|found| crate::functions::oids::operator_oids(symbol, found.function.args()))
+            .map_or(0, |found| found.oid)
+    }))
 }
 
 fn pg_constraint(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
@@ -386,10 +402,13 @@ fn pg_constraint(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             let Some(oid) = index.constraint_oid() else { continue };
             row!(rows,
                 oid: oid, conname: index.name(), connamespace: table.schema,
-                contype: if index.is_primary() { "p" } else { "u" }, condeferrable: index.deferral().is_deferrable(),
+                conexclop: exclusion_operators(&index),
+                contype: if index.is_primary() { "p" } else if index.is_exclusion() { "x" } else { "u" },
+                condeferrable: index.deferral().is_deferrable(),
                 condeferred: index.deferral() == Deferral::Deferred, convalidated: true, conrelid: table.oid,
                 conindid: index.oid(), confupdtype: " ", confdeltype: " ", confmatchtype: " ", conislocal: true,
-                connoinherit: true, conkey: int2_array(index.columns().iter().map(|column| column.column as i16 + 1)));
+                connoinherit: true,
+                conkey: int2_array(index.columns().iter().map(|key| key.expression().map_or(key.column as i16 + 1, |_| 0))));
         }
         for check in &table.checks {
             let columns: Vec<i16> = check.expression.columns().map(|at| at as i16 + 1).collect();
@@ -455,6 +474,9 @@ fn pg_description(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     if !context.catalog.comments().any(|(class, object, ..)| (class, object) == (class::SCHEMA, PUBLIC_SCHEMA_OID)) {
         row!(rows,
             objoid: PUBLIC_SCHEMA_OID, classoid: class::SCHEMA, objsubid: 0i32, description: "standard public schema");
+    }
+    for (class, object, text) in super::text_search::descriptions() {
+        row!(rows, objoid: object, classoid: class, objsubid: 0i32, description: text);
     }
     for (class, object, sub, text) in context.catalog.comments().filter(|(class, ..)| !is_shared(*class)) {
         row!(rows, objoid: object, classoid: class, objsubid: sub, description: text);

@@ -87,7 +87,7 @@ fn data_type_privileges(context: &SystemContext<'_>, rows: &mut Rows) -> Result<
 
 fn constraint_table_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for table in visible_tables(context) {
-        let keys = indexes_of(table).filter(|index| index.constraint_oid().is_some());
+        let keys = indexes_of(table).filter(|index| index.constraint_oid().is_some() && !index.is_exclusion());
         let keys = keys.map(|index| (index.name().to_owned(), table.schema));
         // A foreign key uses the table that it refers to.
         let foreign = context.catalog.references_to(table.oid);

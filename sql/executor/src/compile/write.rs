@@ -94,6 +94,7 @@ impl Compiler {
         let arbiters = match &action.arbiter {
             None => access.unique_keys().collect(),
             Some(None) => vec![UniqueKey::Primary],
+            Some(Some(index)) if index.is_exclusion() => Vec::new(),
             Some(Some(index)) => {
                 let position = access.indexes().iter().position(|known| known.index().oid == index.oid);
                 let position = position.ok_or_else(|| SqlError::internal("ON CONFLICT names another table's index"))?;
@@ -107,6 +108,10 @@ impl Compiler {
                 filter: self.optional(update.filter.as_ref())?,
             }),
         };
-        Ok(ConflictAction { arbiters, update })
+        let is_arbiter =
+            |oid| action.arbiter.as_ref().is_none_or(|named| named.as_ref().is_some_and(|index| index.oid == oid));
+        let exclusions = access.table().indexes.iter().filter(|index| index.is_exclusion() && is_arbiter(index.oid));
+        let exclusions = exclusions.map(|index| crate::table::Exclusion::new(access.table(), index, &self.eval));
+        Ok(ConflictAction { arbiters, exclusions: exclusions.collect::<Result<_>>()?, update })
     }
 }

@@ -8,7 +8,7 @@ use crate::error::{Result, SqlError, SqlState};
 use crate::executor::row_writer::{Assignments, TargetRow};
 use crate::executor::{CompiledExpr, Context, InsertBuffer, RowWriter};
 use crate::store::{LockedRow, RowLockMode, WaitPolicy};
-use crate::table::{Entry, TableAccess, UniqueKey};
+use crate::table::{Entry, Exclusion, RunContext, TableAccess, UniqueKey};
 use crate::types::{Datum, Row};
 
 pub(crate) struct InsertCode {
@@ -21,6 +21,8 @@ pub(crate) struct InsertCode {
 /// ON CONFLICT: which unique keys arbitrate, and what is done.
 pub(crate) struct ConflictAction {
     pub(crate) arbiters: Vec<UniqueKey>,
+    /// Further arbiters of DO NOTHING.
+    pub(crate) exclusions: Vec<Exclusion>,
     /// `None` is DO NOTHING.
     pub(crate) update: Option<ConflictUpdateCode>,
 }
@@ -74,7 +76,9 @@ impl ConflictAction {
         let conflict = || self.conflicting_key(writer.access(), proposed, cx);
         let Some(update) = &self.update else {
             // DO NOTHING leaves the existing row unlocked.
-            return Ok(!cx.statement().keep_locks_if(&mut || Ok(conflict()?.is_none()))?);
+            return Ok(!cx.statement().keep_locks_if(&mut || {
+                Ok(conflict()?.is_none() && !self.is_excluded(writer.access(), proposed, cx)?)
+            })?);
         };
         let Some((arbiter, key)) = conflict()? else { return Ok(false) };
         let mut both = Row::with_capacity(2 * proposed.len());
@@ -87,6 +91,27 @@ impl ConflictAction {
             }
         }
         Ok(true)
+    }
+
+    /// Whether the row conflicts with another by an exclusion constraint.
+    fn is_excluded(&self, access: &TableAccess, row: &[Datum], cx: &Context) -> Result<bool> {
+        for exclusion in &self.exclusions {
+            let context = RunContext {
+                statement: cx.statement(),
+                table: access.table(),
+                work_mem_bytes: cx.exec().work_mem_bytes,
+                temporary_directory: cx.temporary_directory(),
+                on_entry: &|| cx.poll(),
+            };
+            if let Some(holder) = exclusion.arbitrate(&context, row, cx.eval())? {
+                if !cx.statement().options().isolation.is_by_statement() {
+                    // A row that the snapshot does not show must not decide what happens: 40001.
+                    cx.statement().lock_row(access.tree(), &holder, RowLockMode::KeyShare, WaitPolicy::Block)?;
+                }
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// The first arbiter that the row runs into, with the key it has there. All keys met are locked.

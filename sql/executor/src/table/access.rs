@@ -63,7 +63,7 @@ impl TableAccess {
             key,
             indexes: table.indexes.iter().map(|index| IndexAccess::new(table, index, eval)).collect(),
             generated: GeneratedColumns::new(table, eval),
-            deferrable: (0..table.indexes.len()).filter(|at| table.indexes[*at].deferral.is_deferrable()).collect(),
+            deferrable: (0..table.indexes.len()).filter(|at| table.indexes[*at].is_checked_later()).collect(),
             table: Arc::clone(table),
         }
     }
@@ -103,7 +103,7 @@ impl TableAccess {
         Ok(true)
     }
 
-    /// Positions in [`TableAccess::indexes`] of those whose UNIQUE or PRIMARY KEY constraint is deferrable.
+    /// Positions in [`TableAccess::indexes`] of those whose constraint is deferrable, or is an EXCLUDE constraint.
     pub fn deferrable(&self) -> &[usize] {
         &self.deferrable
     }

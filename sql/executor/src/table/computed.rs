@@ -124,7 +124,15 @@ fn is_immutable_cast(from: DataType, to: DataType) -> bool {
     let moment = |data_type: DataType| matches!(data_type.base, Date | Time | Timestamp | Timestamptz | Interval);
     let zoned = |data_type: DataType| data_type.base == Timestamptz;
     let named = |data_type: DataType| {
-        matches!(data_type.base, BaseType::Regclass | BaseType::Regproc | BaseType::Regtype | BaseType::Enum)
+        matches!(
+            data_type.base,
+            BaseType::Regclass
+                | BaseType::Regconfig
+                | BaseType::Regdictionary
+                | BaseType::Regproc
+                | BaseType::Regtype
+                | BaseType::Enum
+        )
     };
     if from.same_type(to) {
         return true;

@@ -222,7 +222,7 @@ impl IndexAccess {
     ) -> Result<()> {
         let Some(values) = self.values(row)? else { return Ok(()) };
         for (at, (class, value)) in self.terms.iter().flatten().zip(&values).enumerate() {
-            for term in class.terms(value)? {
+            for term in class.terms(value, self.columns[at].data_type)? {
                 entry.clear();
                 put_term(at, &term, entry);
                 entry.extend_from_slice(row_key);
@@ -231,6 +231,12 @@ impl IndexAccess {
             }
         }
         Ok(())
+    }
+
+    /// XX001 for an entry whose row does not exist.
+    #[cold]
+    pub(crate) fn dangling_entry(&self) -> SqlError {
+        SqlError::new(SqlState::DATA_CORRUPTED, format!("index \"{}\" has an entry without a row", self.index.name))
     }
 
     /// 23505 for a row whose entry another row has.

@@ -24,12 +24,14 @@ mod codec;
 mod computed;
 mod constraint;
 mod domain;
+mod exclusion;
 mod foreign_key;
 mod index;
 mod loader;
 mod long_key;
 mod long_value;
 mod row_id;
+mod term_search;
 
 #[cfg(test)]
 mod tests;
@@ -45,6 +47,7 @@ pub use codec::{ColumnDecoder, decode_columns};
 pub use computed::require_immutable;
 pub use constraint::{RowCheck, check_not_null, check_violation, format_row_values, row_check_violation};
 pub use domain::{check_domain, check_domain_by_oid};
+pub use exclusion::Exclusion;
 pub use foreign_key::{ForeignKeyAccess, Wanted};
 pub use index::{Entry, IndexAccess};
 pub(crate) use index::{KeyColumn, ValueRange, key_range};
@@ -54,8 +57,8 @@ pub(crate) use long_key::{IndexCursor, stored_key};
 pub use long_value::LongValueSink;
 pub use long_value::{LoadingLongValues, LongValueLoader, LongValues};
 pub use row_id::RowIds;
+pub(crate) use term_search::{RowKeys, TermReader};
 pub use terms::TermClass;
-pub(crate) use terms::{TermSearch, put_term};
 
 /// Longest key that a tree takes, bytes.
 pub use storage::page::MAX_KEY_BYTES;

@@ -31,6 +31,16 @@ impl Binder<'_> {
             None => None,
             Some(wanted) => Some(self.arbiter(wanted, target)?),
         };
+        let named = arbiter.iter().flatten();
+        if named.clone().any(|index| index.is_exclusion()) && !matches!(clause.action, ConflictAction::Nothing) {
+            let message = "ON CONFLICT DO UPDATE not supported with exclusion constraints";
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+        }
+        if named.chain(table.indexes.iter().filter(|_| arbiter.is_none())).any(|index| index.deferral.is_deferrable()) {
+            let message =
+                "ON CONFLICT does not support deferrable unique constraints/exclusion constraints as arbiters";
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+        }
         // Whether there is a conflict tells something of the key's columns.
         if let Some(arbiter) = &arbiter {
             let key = table.primary_key.iter().flat_map(|key| key.columns.iter().copied());
@@ -76,7 +86,7 @@ impl Binder<'_> {
                 if table.primary_key.as_ref().is_some_and(|key| key.name == name) {
                     return Ok(None);
                 }
-                let index = table.indexes.iter().find(|index| index.unique && index.constraint && index.name == name);
+                let index = table.indexes.iter().find(|index| index.constraint && index.name == name);
                 index.cloned().map(Some).ok_or_else(|| {
                     SqlError::new(
                         SqlState::UNDEFINED_OBJECT,

@@ -81,6 +81,8 @@ pub(super) fn is_relabelling(from: DataType, to: DataType) -> bool {
                 | BaseType::Regoperator
                 | BaseType::Regnamespace
                 | BaseType::Regrole
+                | BaseType::Regconfig
+                | BaseType::Regdictionary
         )
     };
     if from.base == BaseType::Cidr && to.base == BaseType::Inet {
@@ -107,6 +109,8 @@ pub(super) fn cast_is_immutable(from: DataType, to: DataType) -> bool {
                     | BaseType::Regoperator
                     | BaseType::Regnamespace
                     | BaseType::Regrole
+                    | BaseType::Regconfig
+                    | BaseType::Regdictionary
             )
             && !data_type.array
             || matches!(data_type.base, BaseType::Uuid | BaseType::Bytea)

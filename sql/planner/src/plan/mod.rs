@@ -53,6 +53,26 @@ pub struct OutputColumn {
     pub origin: Option<(u32, i16)>,
 }
 
+/// A predicate that an inverted index answers: `column operator value`.
+#[derive(Clone, Debug)]
+#[allow(missing_docs)]
+pub struct TermCondition<V> {
+    /// Position in the index.
+    pub column: usize,
+    pub class: TermClass,
+    pub operator: Intrinsic,
+    pub value: V,
+    pub value_type: DataType,
+}
+
+impl<V> TermCondition<V> {
+    /// The same condition with its value in another form.
+    pub fn with_value<W>(&self, value: W) -> TermCondition<W> {
+        let Self { column, class, operator, value_type, .. } = *self;
+        TermCondition { column, class, operator, value, value_type }
+    }
+}
+
 /// Which columns of a table a scan puts out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScanOutput {
@@ -150,11 +170,8 @@ pub enum Node {
     InvertedScan {
         table: Arc<Table>,
         index: Arc<Index>,
-        /// Position in the index.
-        column: usize,
-        class: TermClass,
-        operator: Intrinsic,
-        value: Expr,
+        /// All must hold.
+        conditions: Vec<TermCondition<Expr>>,
         output: ScanOutput,
         filter: Option<Expr>,
     },

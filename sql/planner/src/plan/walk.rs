@@ -136,7 +136,9 @@ impl Plan {
                 range(keys, visit);
                 filter.iter().for_each(visit);
             }
-            Node::InvertedScan { value, filter, .. } => std::iter::once(value).chain(filter).for_each(visit),
+            Node::InvertedScan { conditions, filter, .. } => {
+                conditions.iter().map(|condition| &condition.value).chain(filter).for_each(visit)
+            }
             Node::FunctionScan { args, .. } => args.iter().for_each(visit),
             Node::Filter { predicate, .. } => visit(predicate),
             Node::Project { exprs, .. } => exprs.iter().for_each(visit),

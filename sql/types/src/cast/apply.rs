@@ -122,7 +122,9 @@ fn convert(value: &Datum, from: DataType, to: DataType, explicit: bool, context:
         | B::Regclass
         | B::Regtype
         | B::Regnamespace
-        | B::Regrole => match value {
+        | B::Regrole
+        | B::Regconfig
+        | B::Regdictionary => match value {
             Datum::Oid(_) => Ok(value.clone()),
             Datum::Int2(value) => Ok(Datum::Oid(i32::from(*value) as u32)),
             Datum::Int4(value) => Ok(Datum::Oid(*value as u32)),

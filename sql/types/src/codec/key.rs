@@ -281,7 +281,9 @@ fn take(reader: &mut KeyReader<'_>, data_type: DataType) -> Result<Datum> {
         | B::Regclass
         | B::Regtype
         | B::Regnamespace
-        | B::Regrole => Datum::Oid(reader.take_u32().map_err(malformed)?),
+        | B::Regrole
+        | B::Regconfig
+        | B::Regdictionary => Datum::Oid(reader.take_u32().map_err(malformed)?),
         base if let Some(of) = base.extension() => of.datum((of.order.take_key)(reader).map_err(malformed)?),
         base => match base.range_subtype() {
             Some(subtype) => return super::range::take_key(reader, subtype),

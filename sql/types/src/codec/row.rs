@@ -43,7 +43,7 @@ pub fn column_width(data_type: DataType) -> ColumnWidth {
         Bool => ColumnWidth::Fixed(1),
         Int2 => ColumnWidth::Fixed(2),
         Int4 | Float4 | Date | Oid | Xid | Regproc | Regprocedure | Regoper | Regoperator | Regclass | Regtype
-        | Regnamespace | Regrole => ColumnWidth::Fixed(4),
+        | Regnamespace | Regrole | Regconfig | Regdictionary => ColumnWidth::Fixed(4),
         Int8 | Float8 | Time | Timestamp | Timestamptz | PgLsn | Enum | Money => ColumnWidth::Fixed(8),
         Interval | Uuid => ColumnWidth::Fixed(16),
         Timetz => ColumnWidth::Fixed(12),
@@ -237,7 +237,9 @@ pub fn decode_value(data_type: DataType, bytes: &[u8]) -> Result<Datum> {
         | BaseType::Regclass
         | BaseType::Regtype
         | BaseType::Regnamespace
-        | BaseType::Regrole => Ok(Datum::Oid(u32::from_le_bytes(fixed(bytes)?))),
+        | BaseType::Regrole
+        | BaseType::Regconfig
+        | BaseType::Regdictionary => Ok(Datum::Oid(u32::from_le_bytes(fixed(bytes)?))),
         BaseType::PgLsn => Ok(Datum::PgLsn(u64::from_le_bytes(fixed(bytes)?))),
         BaseType::Enum => Ok(Datum::Enum(u64::from_le_bytes(fixed(bytes)?))),
         BaseType::Timetz => {

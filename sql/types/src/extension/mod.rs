@@ -4,9 +4,11 @@
 //! through its table, so a new type is one file in this directory. Its name goes into [`BaseType`] and into the list
 //! `extensions` in `type_info.rs`. `macaddr.rs` is an example.
 
+pub(crate) mod ltree;
 pub(crate) mod macaddr;
 #[cfg(test)]
 mod tests;
+pub mod text_search;
 
 use std::cmp::Ordering;
 use std::fmt;

@@ -23,19 +23,36 @@ pub struct AvailableExtension {
 }
 
 impl AvailableExtension {
-    /// Whether an operator class belongs to the extension.
-    pub fn has_operator_class(&self, class: &str) -> bool {
-        (self.name, class) == ("pg_trgm", "gin_trgm_ops")
-    }
-
     /// Whether a role with CREATE on the database may create it. The others need a superuser.
     pub fn is_trusted(&self) -> bool {
         self.name != "pg_stat_statements"
     }
 }
 
+/// The name of the extension that has a type of this name.
+pub fn extension_of_type(name: &str) -> Option<&'static str> {
+    match name {
+        "citext" => Some("citext"),
+        "hstore" => Some("hstore"),
+        "ltree" | "lquery" | "ltxtquery" => Some("ltree"),
+        _ => None,
+    }
+}
+
 /// All of them.
 pub static EXTENSIONS: &[AvailableExtension] = &[
+    AvailableExtension {
+        name: "btree_gin",
+        version: "1.3",
+        comment: "support for indexing common datatypes in GIN",
+        functions: &[],
+    },
+    AvailableExtension {
+        name: "btree_gist",
+        version: "1.7",
+        comment: "support for indexing common datatypes in GiST",
+        functions: &[],
+    },
     AvailableExtension {
         name: "citext",
         version: "1.6",
@@ -61,16 +78,22 @@ pub static EXTENSIONS: &[AvailableExtension] = &[
         ],
     },
     AvailableExtension {
+        name: "ltree",
+        version: "1.2",
+        comment: "data type for hierarchical tree-like structures",
+        functions: &["index", "lca", "ltree2text", "nlevel", "subltree", "subpath", "text2ltree"],
+    },
+    AvailableExtension {
         name: "pgcrypto",
         version: "1.3",
         comment: "cryptographic functions",
-        functions: &["digest", "gen_random_bytes", "gen_random_uuid", "hmac"],
+        functions: &["crypt", "digest", "gen_random_bytes", "gen_random_uuid", "gen_salt", "hmac"],
     },
     AvailableExtension {
         name: "pg_trgm",
         version: "1.6",
         comment: "text similarity measurement and index searching based on trigrams",
-        functions: &["show_trgm", "similarity"],
+        functions: &["set_limit", "show_limit", "show_trgm", "similarity", "strict_word_similarity", "word_similarity"],
     },
     AvailableExtension {
         name: "pg_stat_statements",
@@ -79,6 +102,12 @@ pub static EXTENSIONS: &[AvailableExtension] = &[
         functions: &["pg_stat_statements_reset"],
     },
     AvailableExtension { name: "plpgsql", version: "1.0", comment: "PL/pgSQL procedural language", functions: &[] },
+    AvailableExtension {
+        name: "unaccent",
+        version: "1.1",
+        comment: "text search dictionary that removes accents",
+        functions: &["unaccent"],
+    },
     AvailableExtension {
         name: "uuid-ossp",
         version: "1.1",
@@ -146,7 +175,7 @@ fn fill_randomly(bytes: &mut [u8]) {
     rand::rng().fill_bytes(bytes);
 }
 
-fn random_bytes() -> [u8; 16] {
+pub(super) fn random_bytes() -> [u8; 16] {
     let mut bytes = [0; 16];
     fill_randomly(&mut bytes);
     bytes

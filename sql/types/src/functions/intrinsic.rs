@@ -79,6 +79,17 @@ pub enum Intrinsic {
     NotRegexIMatch,
     /// `%` of trigrams.
     Similar,
+    SimilarWordIn,
+    HasSimilarWord,
+    StrictlySimilarWordIn,
+    HasStrictlySimilarWord,
+    /// `@@`
+    Matches,
+    /// `<<`, named after its meaning for networks, like the next three.
+    Subnet,
+    Supernet,
+    SubnetOrEqual,
+    SupernetOrEqual,
     Contains,
     ContainedBy,
     Overlaps,
@@ -118,6 +129,16 @@ const OPERATORS: &[(&str, Intrinsic)] = &[
     ("*", Intrinsic::Multiply),
     ("%", Intrinsic::Modulo),
     ("%", Intrinsic::Similar),
+    ("<%", Intrinsic::SimilarWordIn),
+    ("%>", Intrinsic::HasSimilarWord),
+    ("<<%", Intrinsic::StrictlySimilarWordIn),
+    ("%>>", Intrinsic::HasStrictlySimilarWord),
+    ("@@", Intrinsic::Matches),
+    ("@@@", Intrinsic::Matches),
+    ("<<", Intrinsic::Subnet),
+    (">>", Intrinsic::Supernet),
+    ("<<=", Intrinsic::SubnetOrEqual),
+    (">>=", Intrinsic::SupernetOrEqual),
     ("||", Intrinsic::Concatenate),
     ("~~", Intrinsic::Like),
     ("!~~", Intrinsic::NotLike),
@@ -144,6 +165,22 @@ impl Intrinsic {
     /// The symbol of an operator; `None` for a function.
     pub fn symbol(self) -> Option<&'static str> {
         OPERATORS.iter().find(|(_, tag)| *tag == self).map(|(symbol, _)| *symbol)
+    }
+
+    /// The predicate that gives the same result with the operands exchanged, if it has one.
+    pub fn commutator(self) -> Option<Self> {
+        let pairs = [
+            (Self::Contains, Self::ContainedBy),
+            (Self::SimilarWordIn, Self::HasSimilarWord),
+            (Self::StrictlySimilarWordIn, Self::HasStrictlySimilarWord),
+            (Self::Subnet, Self::Supernet),
+            (Self::SubnetOrEqual, Self::SupernetOrEqual),
+        ];
+        match self {
+            Self::Compare(comparison) => Some(Self::Compare(comparison.commutator())),
+            Self::Overlaps | Self::Similar | Self::Matches => Some(self),
+            _ => pairs.into_iter().flat_map(|(a, b)| [(a, b), (b, a)]).find(|pair| pair.0 == self).map(|pair| pair.1),
+        }
     }
 
     /// The tag of a built-in binary operator. `is_predicate`: its result is boolean.

@@ -12,6 +12,7 @@ mod binary_string;
 mod bits;
 mod check;
 mod citext;
+mod crypt;
 mod datetime;
 pub mod define;
 mod detached;
@@ -51,9 +52,10 @@ mod routine;
 mod series;
 mod session;
 mod session_function;
-mod string;
+pub(crate) mod string;
 mod string_format;
 pub mod trigram;
+pub(crate) mod unaccent;
 
 use std::sync::{Arc, OnceLock};
 
@@ -166,6 +168,8 @@ pub trait SessionFunctions: Send + Sync {
     }
     /// Told when a value depended on the time of the transaction (`'now'`, `'today'`): a plan that holds it is not kept.
     fn clock_was_read(&self) {}
+    /// Sends a NOTICE to the client, if there is one.
+    fn notice(&self, _notice: crate::error::SqlError) {}
     /// Name → OID of a schema (regnamespace) or a role (regrole).
     fn object_oid(&self, _kind: BaseType, _name: &str) -> Result<Option<u32>> {
         Ok(None)

@@ -40,6 +40,8 @@ static TOPICS: &[&[ScalarFunction]] = &[
     super::math::FUNCTIONS,
     super::misc::FUNCTIONS,
     super::trigram::FUNCTIONS,
+    super::unaccent::FUNCTIONS,
+    super::crypt::FUNCTIONS,
     super::money::FUNCTIONS,
     super::network::FUNCTIONS,
     super::privileges::FUNCTIONS,
@@ -84,6 +86,7 @@ static TABLE_FUNCTIONS: &[&[TableFunction]] = &[
     super::series::TABLE_FUNCTIONS,
     super::session::TABLE_FUNCTIONS,
     super::citext::TABLE_FUNCTIONS,
+    crate::text_search::functions::TABLE_FUNCTIONS,
 ];
 
 type ByName<T> = HashMap<&'static str, Vec<FunctionRef<T>>>;

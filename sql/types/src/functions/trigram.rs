@@ -6,47 +6,117 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::ScalarFunction;
-use super::define::{scalar, string};
+use super::define::{float8, scalar, string};
+use super::{EvalContext, Intrinsic, ScalarFunction, SessionFunction};
+use crate::error::{Result, SqlError};
 use crate::types::{Array, BaseType, DataType as T, Datum};
-
-/// Texts at least so similar match by `%`: `pg_trgm.similarity_threshold`, which cannot be changed here.
-const THRESHOLD: f32 = 0.3;
 
 /// Three characters.
 pub type Trigram = [char; 3];
 
 /// The signatures.
 pub static FUNCTIONS: &[ScalarFunction] = &[
-    scalar("similarity", &[T::TEXT, T::TEXT], T::FLOAT4, |_, args| {
-        Ok(Datum::Float4(similarity(string(&args[0])?, string(&args[1])?)))
+    scalar("similarity", TEXTS, T::FLOAT4, |_, args| Measure::Whole.of(&args[0], &args[1]).map(Datum::Float4)),
+    scalar("word_similarity", TEXTS, T::FLOAT4, |_, args| Measure::Word.of(&args[0], &args[1]).map(Datum::Float4)),
+    scalar("strict_word_similarity", TEXTS, T::FLOAT4, |_, args| {
+        Measure::StrictWord.of(&args[0], &args[1]).map(Datum::Float4)
     }),
+    scalar("show_limit", &[], T::FLOAT4, |context, _| Ok(Datum::Float4(Measure::Whole.threshold(context)? as f32)))
+        .stable(),
+    scalar("set_limit", &[T::FLOAT4], T::FLOAT4, |context, args| {
+        let value = Datum::text((float8(&args[0])? as f32).to_string());
+        let setting = [Datum::text(Measure::Whole.setting()), value, Datum::Bool(false)];
+        context.session.call(SessionFunction::SetConfig, &setting, context).map(|_| args[0].clone())
+    })
+    .volatile(),
     scalar("show_trgm", &[T::TEXT], T::array_of(BaseType::Text), |_, args| {
         let found = trigrams(string(&args[0])?);
         let texts = found.iter().map(|trigram| Datum::text(trigram.iter().collect::<String>()));
         Ok(Datum::Array(Arc::new(Array::one_dimensional(T::TEXT, texts.collect()))))
     }),
-    scalar("%", &[T::TEXT, T::TEXT], T::BOOL, |_, args| {
-        Ok(Datum::Bool(similarity(string(&args[0])?, string(&args[1])?) >= THRESHOLD))
-    })
-    .infix(),
-    scalar("<->", &[T::TEXT, T::TEXT], T::FLOAT4, |_, args| {
-        Ok(Datum::Float4(1.0 - similarity(string(&args[0])?, string(&args[1])?)))
-    })
-    .infix(),
+    scalar("%", TEXTS, T::BOOL, |context, args| Measure::Whole.suffices(&args[0], &args[1], context)).infix().stable(),
+    scalar("<%", TEXTS, T::BOOL, |context, args| Measure::Word.suffices(&args[0], &args[1], context)).infix().stable(),
+    scalar("%>", TEXTS, T::BOOL, |context, args| Measure::Word.suffices(&args[1], &args[0], context)).infix().stable(),
+    scalar("<<%", TEXTS, T::BOOL, |context, args| Measure::StrictWord.suffices(&args[0], &args[1], context))
+        .infix()
+        .stable(),
+    scalar("%>>", TEXTS, T::BOOL, |context, args| Measure::StrictWord.suffices(&args[1], &args[0], context))
+        .infix()
+        .stable(),
+    scalar("<->", TEXTS, T::FLOAT4, |_, args| Measure::Whole.distance(&args[0], &args[1])).infix(),
+    scalar("<<->", TEXTS, T::FLOAT4, |_, args| Measure::Word.distance(&args[0], &args[1])).infix(),
+    scalar("<->>", TEXTS, T::FLOAT4, |_, args| Measure::Word.distance(&args[1], &args[0])).infix(),
+    scalar("<<<->", TEXTS, T::FLOAT4, |_, args| Measure::StrictWord.distance(&args[0], &args[1])).infix(),
+    scalar("<->>>", TEXTS, T::FLOAT4, |_, args| Measure::StrictWord.distance(&args[1], &args[0])).infix(),
 ];
+
+const TEXTS: &[T] = &[T::TEXT, T::TEXT];
+
+/// The ways in which the similarity of two texts is measured.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Measure {
+    /// Of the whole texts.
+    Whole,
+    /// Of the first text and the most similar stretch of the second.
+    Word,
+    /// The same with a stretch of whole words.
+    StrictWord,
+}
+
+impl Measure {
+    /// The measure that an operator compares with its threshold.
+    pub fn of_operator(operator: Intrinsic) -> Option<Self> {
+        match operator {
+            Intrinsic::Similar => Some(Self::Whole),
+            Intrinsic::SimilarWordIn | Intrinsic::HasSimilarWord => Some(Self::Word),
+            Intrinsic::StrictlySimilarWordIn | Intrinsic::HasStrictlySimilarWord => Some(Self::StrictWord),
+            _ => None,
+        }
+    }
+
+    fn setting(self) -> &'static str {
+        match self {
+            Self::Whole => "pg_trgm.similarity_threshold",
+            Self::Word => "pg_trgm.word_similarity_threshold",
+            Self::StrictWord => "pg_trgm.strict_word_similarity_threshold",
+        }
+    }
+
+    /// The least similarity at which its operators are true.
+    pub fn threshold(self, context: &EvalContext) -> Result<f64> {
+        let value = context.session.system_information().setting(self.setting())?;
+        value.parse().map_err(|_| SqlError::internal(format!("{} is {value}", self.setting())))
+    }
+
+    fn of(self, a: &Datum, b: &Datum) -> Result<f32> {
+        let (a, b) = (string(a)?, string(b)?);
+        Ok(if self == Self::Whole { similarity(a, b) } else { word_similarity(a, b, self == Self::StrictWord) })
+    }
+
+    fn suffices(self, a: &Datum, b: &Datum, context: &EvalContext) -> Result<Datum> {
+        Ok(Datum::Bool(f64::from(self.of(a, b)?) >= self.threshold(context)?))
+    }
+
+    fn distance(self, a: &Datum, b: &Datum) -> Result<Datum> {
+        Ok(Datum::Float4(1.0 - self.of(a, b)?))
+    }
+}
+
+fn words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|char: char| !char.is_alphanumeric()).filter(|word| !word.is_empty())
+}
 
 /// The trigrams of a text.
 pub fn trigrams(text: &str) -> BTreeSet<Trigram> {
     let mut found = BTreeSet::new();
-    for word in text.split(|char: char| !char.is_alphanumeric()).filter(|word| !word.is_empty()) {
+    for word in words(text) {
         add(word, true, true, &mut found);
     }
     found
 }
 
 /// Adds the trigrams of a word. `starts`, `ends`: whether the word is known to start and to end here.
-fn add(word: &str, starts: bool, ends: bool, found: &mut BTreeSet<Trigram>) {
+fn add(word: &str, starts: bool, ends: bool, found: &mut impl Extend<Trigram>) {
     let blanks = |known: bool, count| std::iter::repeat_n(' ', if known { count } else { 0 });
     let padded: Vec<char> =
         blanks(starts, 2).chain(word.chars().flat_map(char::to_lowercase)).chain(blanks(ends, 1)).collect();
@@ -99,6 +169,41 @@ fn similarity(a: &str, b: &str) -> f32 {
     let shared = a.intersection(&b).count();
     let all = a.len() + b.len() - shared;
     if all == 0 { 0.0 } else { shared as f32 / all as f32 }
+}
+
+/// The similarity of `word` and the best stretch of the trigrams of `text`. As in PostgreSQL the search is greedy: the stretch is
+/// extended at its end, and its beginning moves on whenever that makes it more similar.
+fn word_similarity(word: &str, text: &str, whole_words: bool) -> f32 {
+    let (wanted, mut sequence, mut starts) = (trigrams(word), Vec::new(), Vec::new());
+    for word in words(text) {
+        add(word, true, true, &mut sequence);
+        starts.push(true);
+        starts.resize(sequence.len(), false);
+    }
+    let is_wanted: Vec<bool> = sequence.iter().map(|trigram| wanted.contains(trigram)).collect();
+    let Some(mut start) = (0..sequence.len()).find(|at| whole_words || is_wanted[*at]) else { return 0.0 };
+    // For each trigram of the stretch, whether it is its last occurrence there.
+    let (mut is_last, mut latest) = (vec![true; sequence.len()], hashbrown::HashMap::new());
+    let mut best = 0.0f32;
+    for end in start..sequence.len() {
+        if let Some(earlier) = latest.insert(sequence[end], end) {
+            is_last[earlier] = false;
+        }
+        if !if whole_words { starts.get(end + 1).is_none_or(|next| *next) } else { is_wanted[end] } {
+            continue;
+        }
+        let (mut shared, mut others, mut highest) = (0, 0, 0.0);
+        for at in (start..=end).rev() {
+            shared += usize::from(is_last[at] && is_wanted[at]);
+            others += usize::from(is_last[at] && !is_wanted[at]);
+            let similarity = shared as f32 / (wanted.len() + others) as f32;
+            if similarity >= highest && (starts[at] || !whole_words) {
+                (highest, start) = (similarity, at);
+            }
+        }
+        best = best.max(highest);
+    }
+    best
 }
 
 #[cfg(test)]

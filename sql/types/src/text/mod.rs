@@ -78,9 +78,8 @@ fn parse_bare(text: &str, data_type: DataType, context: &EvalContext) -> Result<
         Jsonb => Datum::Jsonb(Arc::new(json::parse_jsonb(checked(text)?)?)),
         Oid => Datum::Oid(numbers::parse_oid(text, "oid")?),
         Xid => Datum::Oid(numbers::parse_oid(text, "xid")?),
-        Regclass | Regtype | Regproc | Regprocedure | Regoper | Regoperator | Regnamespace | Regrole => {
-            Datum::Oid(names::parse_object(text, data_type.base, context)?)
-        }
+        Regclass | Regtype | Regproc | Regprocedure | Regoper | Regoperator | Regnamespace | Regrole | Regconfig
+        | Regdictionary => Datum::Oid(names::parse_object(text, data_type.base, context)?),
         PgLsn => Datum::PgLsn(text.parse::<storage::Lsn>().map_err(|_| invalid_input("pg_lsn", text))?.0),
         OidVector | Int2Vector => array::parse_vector(text, data_type, context)?,
         Timetz => {

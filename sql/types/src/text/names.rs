@@ -6,6 +6,7 @@ use super::keywords::{KeywordKind, keyword_kind};
 use super::numbers::parse_oid;
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
+use crate::text_search::objects::{self, TextSearchKind};
 use crate::types::{BaseType, DataType, TypeLookup};
 
 /// A built-in type by a name that may be in quotes: `int4`, `"pg_catalog"."int4"`.
@@ -40,6 +41,8 @@ pub(super) fn parse_object(text: &str, base: BaseType, context: &EvalContext) ->
             let message = format!("relation \"{trimmed}\" does not exist");
             SqlError::new(SqlState::UNDEFINED_TABLE, message)
         }),
+        BaseType::Regconfig => objects::oid_of(TextSearchKind::Configuration, trimmed, context),
+        BaseType::Regdictionary => objects::oid_of(TextSearchKind::Dictionary, trimmed, context),
         BaseType::Regnamespace => context.session.object_oid(base, trimmed)?.ok_or_else(|| {
             SqlError::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{trimmed}\" does not exist"))
         }),
@@ -95,6 +98,8 @@ pub(super) fn format_object(oid: u32, base: BaseType, context: &EvalContext, out
             let with_operands = base == BaseType::Regoperator;
             context.types().and_then(|catalog| catalog.operator_name(oid, with_operands, &search_path(context)))
         }
+        BaseType::Regconfig => objects::name_of(TextSearchKind::Configuration, oid, context),
+        BaseType::Regdictionary => objects::name_of(TextSearchKind::Dictionary, oid, context),
         BaseType::Regnamespace | BaseType::Regrole => context.session.object_name(base, oid),
         _ => None,
     };

@@ -35,6 +35,7 @@ mod maintenance;
 mod object;
 mod role;
 mod table;
+mod text_search;
 
 pub use alter_table::*;
 pub use constraint::*;
@@ -44,6 +45,7 @@ pub use maintenance::*;
 pub use object::*;
 pub use role::*;
 pub use table::*;
+pub use text_search::*;
 
 /// A node that is a choice among fixed sequences of words.
 pub trait Phrase: Copy + 'static {
@@ -69,6 +71,8 @@ pub enum Ddl {
     AlterRoutine(super::AlterRoutine),
     CreateExtension(CreateExtension),
     CreateCollation(CreateCollation),
+    CreateTextSearch(CreateTextSearch),
+    AlterTextSearch(AlterTextSearch),
     AlterTable(AlterTable),
     MoveAll(MoveAll),
     AlterType(AlterType),
@@ -104,6 +108,8 @@ impl Ddl {
             Self::AlterTable(AlterTable { kind, .. })
             | Self::MoveAll(MoveAll { kind, .. })
             | Self::AlterObject(AlterObject { kind, .. }) => return of_kind("ALTER", *kind),
+            Self::CreateTextSearch(create) => return of_kind("CREATE", create.kind),
+            Self::AlterTextSearch(alter) => return of_kind("ALTER", alter.kind),
             Self::Drop(drop) => return of_kind("DROP", drop.kind),
             Self::CreateRoutine(create) => return of_kind("CREATE", create.kind),
             Self::AlterRoutine(alter) => return of_kind("ALTER", alter.kind),

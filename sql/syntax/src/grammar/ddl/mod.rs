@@ -10,6 +10,7 @@ mod object;
 mod relation;
 mod role;
 mod table;
+mod text_search;
 
 use base::error::{Result, SqlError};
 
@@ -53,6 +54,7 @@ impl Parser<'_> {
             Some(Kw::Domain) => Self::create_domain,
             Some(Kw::Extension) => Self::create_extension,
             Some(Kw::Collation) => Self::create_collation,
+            Some(Kw::Text) if self.at_text_search() => Self::create_text_search,
             _ if self.at_create_relation() => Self::create_relation,
             _ => return Ok(None),
         };
@@ -101,6 +103,7 @@ impl Parser<'_> {
             ObjectKind::Type | ObjectKind::Domain => Self::alter_type_or_domain,
             ObjectKind::Database => Self::alter_database,
             ObjectKind::Extension => Self::alter_extension,
+            ObjectKind::TextSearchConfiguration | ObjectKind::TextSearchDictionary => Self::alter_text_search,
             ObjectKind::Schema | ObjectKind::Collation => Self::alter_object,
             _ if self.ends_in_object_action(kind) => Self::alter_object,
             _ => return Ok(None),

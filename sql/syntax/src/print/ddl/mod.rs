@@ -8,6 +8,7 @@ mod maintenance;
 mod object;
 mod role;
 mod table;
+mod text_search;
 
 use super::{Print, Printer};
 use crate::ast::{Ddl, Persistence};
@@ -29,6 +30,8 @@ impl Print for Ddl {
             Self::AlterRoutine(statement) => statement.print(out),
             Self::CreateExtension(statement) => statement.print(out),
             Self::CreateCollation(statement) => statement.print(out),
+            Self::CreateTextSearch(statement) => statement.print(out),
+            Self::AlterTextSearch(statement) => statement.print(out),
             Self::AlterTable(statement) => statement.print(out),
             Self::MoveAll(statement) => statement.print(out),
             Self::AlterType(statement) => statement.print(out),

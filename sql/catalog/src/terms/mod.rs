@@ -1,27 +1,36 @@
-//! Terms: the keys of an inverted (GIN) index. A value has many: the elements of an array, the keys and values of a
-//! jsonb document, the trigrams of a text.
+//! Terms: the keys of an inverted index, which GIN and GiST both are. A value may have many: the elements of an array, the keys
+//! and values of a jsonb document, the trigrams of a text, the lexemes of a document.
 //!
 //! A search by terms may find too many rows, because a term does not say where in the document it stands and long ones
 //! are hashed. So the condition is tested again on every row that is found. It never finds too few.
+
+mod interval;
+mod search;
 
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 use storage::key::{KeyOrder, KeyReader, MalformedKey, put_bytes};
 
-use crate::catalog::{Index, IndexMethod, Table};
+pub use search::TermSearch;
+
+use crate::catalog::{Index, OperatorClass, Table};
 use crate::error::{Result, SqlError, SqlState};
-use crate::functions::Intrinsic;
 use crate::functions::trigram::{self, Trigram};
+use crate::store::KeyRange;
 use crate::types::codec::encode_key;
-use crate::types::{BaseType, DataType, Datum};
+use crate::types::text_search::{Query, Vector};
+use crate::types::{DataType, Datum};
 
 /// A longer term is kept as its beginning and a hash.
 const MAX_TERM_BYTES: usize = 64;
 
+/// The length of that beginning.
+const KEPT_BYTES: usize = 48;
+
 /// A term, as it stands in an index.
 pub type Term = Vec<u8>;
 
-/// How the values of an indexed column are taken apart. The names are those of PostgreSQL's operator classes.
+/// How the values of an indexed column are taken apart. Each [`OperatorClass`] has one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TermClass {
     /// `array_ops`: elements that are not NULL.
@@ -32,68 +41,29 @@ pub enum TermClass {
     JsonbPath,
     /// `gin_trgm_ops`: trigrams of a text.
     Trigrams,
-}
-
-/// Which terms a row must have.
-#[derive(Debug, PartialEq, Eq)]
-pub enum TermSearch {
-    /// No row matches.
-    Nothing,
-    /// All of these.
-    All(Vec<Term>),
-    /// One of these.
-    Any(Vec<Term>),
-    /// Terms do not decide: every row may match.
-    Everything,
-}
-
-impl TermSearch {
-    fn all(terms: Vec<Term>) -> Self {
-        if terms.is_empty() { Self::Everything } else { Self::All(terms) }
-    }
-
-    fn any(terms: Vec<Term>) -> Self {
-        if terms.is_empty() { Self::Nothing } else { Self::Any(terms) }
-    }
+    /// The lexemes of a `tsvector`.
+    Lexemes,
+    /// The lexemes of a `tsquery`.
+    Operands,
+    /// One term for the extent of a range or multirange.
+    Range,
+    /// One term for the addresses of a network.
+    Network,
+    /// An `ltree` as it is stored, or each in an array.
+    Path,
+    /// `btree_gin` and `btree_gist`: the value as a key. Integers of all sizes have the same terms.
+    Scalar,
 }
 
 impl TermClass {
-    /// The class of an operator class, or the default one of a type.
-    pub fn find(class: Option<&str>, data_type: DataType) -> Option<Self> {
-        let text = !data_type.array && matches!(data_type.base, BaseType::Text | BaseType::Varchar);
-        match class {
-            None | Some("array_ops") if data_type.array => Some(Self::Array),
-            None | Some("jsonb_ops") if data_type == DataType::JSONB => Some(Self::Jsonb),
-            Some("jsonb_path_ops") if data_type == DataType::JSONB => Some(Self::JsonbPath),
-            Some("gin_trgm_ops") if text => Some(Self::Trigrams),
-            _ => None,
-        }
-    }
-
     /// Those of an index's columns; `None`: it is no inverted index.
     pub fn of_index(index: &Index, table: &Table) -> Option<Vec<Self>> {
-        let class = |at: usize| {
-            let named = index.classes.iter().find(|(of, _)| *of == at).map(|(_, class)| class.as_str());
-            Self::find(named, index.data_type(table, &index.columns[at])).unwrap_or(Self::Array)
-        };
-        (index.method == IndexMethod::Gin).then(|| (0..index.columns.len()).map(class).collect())
+        let class = |at: usize| OperatorClass::of_column(index, table, at).map_or(Self::Array, |class| class.terms);
+        (!index.is_by_value()).then(|| (0..index.columns.len()).map(class).collect())
     }
 
-    /// Whether a search by an operator, the column on its left, can use the index.
-    pub fn answers(self, operator: Intrinsic) -> bool {
-        match self {
-            Self::Array => matches!(operator, Intrinsic::Contains | Intrinsic::Overlaps | Intrinsic::EQUAL),
-            Self::Jsonb => matches!(
-                operator,
-                Intrinsic::Contains | Intrinsic::HasKey | Intrinsic::HasAnyKey | Intrinsic::HasAllKeys
-            ),
-            Self::JsonbPath => operator == Intrinsic::Contains,
-            Self::Trigrams => matches!(operator, Intrinsic::Like | Intrinsic::ILike | Intrinsic::Similar),
-        }
-    }
-
-    /// The terms of a value in ascending order, each once.
-    pub fn terms(self, value: &Datum) -> Result<Vec<Term>> {
+    /// The terms of a value of a type in ascending order, each once.
+    pub fn terms(self, value: &Datum, data_type: DataType) -> Result<Vec<Term>> {
         let mut terms = Vec::new();
         match (self, value) {
             (Self::Array, Datum::Array(array)) => {
@@ -105,34 +75,44 @@ impl TermClass {
             }
             (Self::Jsonb, Datum::Jsonb(document)) => add_keys_and_values(document, true, &mut terms),
             (Self::JsonbPath, Datum::Jsonb(document)) => add_paths(document, &mut Vec::new(), &mut terms),
-            (Self::Trigrams, Datum::Text(text)) => terms.extend(trigram::trigrams(text).iter().map(of_trigram)),
-            _ => {}
+            (_, Datum::Null) | (Self::Array | Self::Jsonb | Self::JsonbPath, _) => {}
+            (Self::Trigrams, text) => {
+                terms.extend(trigram::trigrams(text.as_str().unwrap_or_default()).iter().map(of_trigram))
+            }
+            (Self::Lexemes, _) => terms.extend(Vector::new(stored_bytes(value)).lexemes().map(Vec::from)),
+            (Self::Operands, _) => {
+                terms.extend(Query(stored_bytes(value)).operands().map(|operand| operand.lexeme.into()))
+            }
+            (Self::Range | Self::Network, _) => {
+                terms.push(
+                    interval::Interval::of(value).map_or_else(|| interval::EMPTY.into(), interval::Interval::term),
+                );
+            }
+            (Self::Path, Datum::Array(paths)) => {
+                terms.extend(paths.elements.iter().map(|path| stored_bytes(path).into()))
+            }
+            (Self::Path, _) => terms.push(stored_bytes(value).into()),
+            (Self::Scalar, _) => {
+                let mut term = Term::new();
+                match *value {
+                    Datum::Int2(number) => {
+                        encode_key(&Datum::Int8(number.into()), DataType::INT8, KeyOrder::ASCENDING, &mut term)
+                    }
+                    Datum::Int4(number) => {
+                        encode_key(&Datum::Int8(number.into()), DataType::INT8, KeyOrder::ASCENDING, &mut term)
+                    }
+                    _ => encode_key(value, data_type, KeyOrder::ASCENDING, &mut term),
+                }?;
+                terms.push(term);
+            }
         }
         Ok(distinct(terms))
     }
+}
 
-    /// The rows that an operator asks for with `value` on its right.
-    pub fn search(self, operator: Intrinsic, value: &Datum) -> Result<TermSearch> {
-        Ok(match (self, operator, value) {
-            (_, _, Datum::Null) => TermSearch::Nothing,
-            // NULL equals no element.
-            (Self::Array, Intrinsic::Contains, Datum::Array(array)) if array.elements.iter().any(Datum::is_null) => {
-                TermSearch::Nothing
-            }
-            (Self::Array, Intrinsic::Overlaps, _) => TermSearch::any(self.terms(value)?),
-            (Self::Jsonb, Intrinsic::HasKey, Datum::Text(key)) => TermSearch::All(vec![limited(key_term(key))]),
-            (Self::Jsonb, Intrinsic::HasAnyKey | Intrinsic::HasAllKeys, Datum::Array(keys)) => {
-                let terms = distinct(keys.elements.iter().filter_map(Datum::as_str).map(key_term).collect());
-                if operator == Intrinsic::HasAnyKey { TermSearch::any(terms) } else { TermSearch::all(terms) }
-            }
-            (Self::Trigrams, Intrinsic::Like | Intrinsic::ILike, Datum::Text(pattern)) => {
-                TermSearch::all(trigram::of_pattern(pattern).iter().map(of_trigram).collect())
-            }
-            // Similar texts share some trigrams.
-            (Self::Trigrams, _, _) => TermSearch::any(self.terms(value)?),
-            _ => TermSearch::all(self.terms(value)?),
-        })
-    }
+/// The stored form of a value of an extension type; empty for NULL.
+fn stored_bytes(value: &Datum) -> &[u8] {
+    if let Datum::Extension(value) = value { &value.bytes } else { &[] }
 }
 
 fn of_trigram(trigram: &Trigram) -> Term {
@@ -149,8 +129,8 @@ fn distinct(terms: Vec<Term>) -> Vec<Term> {
 fn limited(mut term: Term) -> Term {
     if term.len() > MAX_TERM_BYTES {
         let hash = Sha256::digest(&term);
-        term.truncate(MAX_TERM_BYTES - 16);
-        term.extend_from_slice(&hash[..16]);
+        term.truncate(KEPT_BYTES);
+        term.extend_from_slice(&hash[..MAX_TERM_BYTES - KEPT_BYTES]);
     }
     term
 }
@@ -211,6 +191,18 @@ pub fn put_term(column: usize, term: &[u8], out: &mut Vec<u8>) {
     put_bytes(out, term);
 }
 
+/// The entries of a [`TermSearch::Range`].
+pub fn entries_between(column: usize, from: &[u8], to: &[u8]) -> KeyRange {
+    let [from, to] = [from, to].map(|bound| {
+        let mut beginning = Vec::new();
+        put_term(column, bound, &mut beginning);
+        // Without the terminator.
+        beginning.truncate(beginning.len() - 2);
+        KeyRange::prefix(beginning.into())
+    });
+    KeyRange { lower: from.lower, upper: to.upper }
+}
+
 /// The key of the row that an entry stands for.
 pub fn row_key(entry: &[u8]) -> Result<&[u8]> {
     let damaged = |error: MalformedKey| SqlError::new(SqlState::DATA_CORRUPTED, error.to_string());
@@ -225,6 +217,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
+    use crate::functions::{EvalContext, Intrinsic};
     use crate::types::json;
 
     fn jsonb(text: &str) -> Datum {
@@ -233,12 +226,17 @@ mod tests {
 
     /// Whether a search finds a document by its terms alone.
     fn finds(class: TermClass, operator: Intrinsic, document: &Datum, value: &Datum) -> bool {
-        let terms = class.terms(document).expect("documents have terms");
-        match class.search(operator, value).expect("values can be searched for") {
-            TermSearch::Nothing => false,
-            TermSearch::All(wanted) => wanted.iter().all(|term| terms.contains(term)),
-            TermSearch::Any(wanted) => wanted.iter().any(|term| terms.contains(term)),
-            TermSearch::Everything => true,
+        let terms = class.terms(document, DataType::JSONB).expect("documents have terms");
+        let search = class.search(operator, value, DataType::JSONB, &EvalContext::detached());
+        passes(&search.expect("values can be searched for"), &terms)
+    }
+
+    fn passes(search: &TermSearch, terms: &[Term]) -> bool {
+        match search {
+            TermSearch::Term(term) => terms.contains(term),
+            TermSearch::Range(from, to) => terms.iter().any(|term| term >= from && (term < to || term.starts_with(to))),
+            TermSearch::All(parts) => parts.iter().all(|part| passes(part, terms)),
+            TermSearch::Any(parts) => parts.iter().any(|part| passes(part, terms)),
         }
     }
 

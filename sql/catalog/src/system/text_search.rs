@@ -1,0 +1,126 @@
+//! System catalogs of full-text search: configurations, dictionaries, templates and the parser.
+
+use types::text_search::dictionary::Template;
+use types::text_search::objects::{PARSER_OID, TextSearchObject, built_in};
+
+use super::SystemContext;
+use super::rows::{Rows, row, system_views};
+use crate::catalog::{Catalog, Oid, PG_CATALOG_OID, class, text_search_class};
+use crate::error::Result;
+
+system_views! { "pg_catalog"
+    3602 pg_ts_config = pg_ts_config {
+        oid: OID, cfgname: NAME, cfgnamespace: OID, cfgowner: OID, cfgparser: OID
+    }
+    3603 pg_ts_config_map = pg_ts_config_map {
+        mapcfg: OID, maptokentype: INT4, mapseqno: INT4, mapdict: OID
+    }
+    3600 pg_ts_dict = pg_ts_dict {
+        oid: OID, dictname: NAME, dictnamespace: OID, dictowner: OID, dicttemplate: OID, dictinitoption: TEXT
+    }
+    3601 pg_ts_parser = pg_ts_parser {
+        oid: OID, prsname: NAME, prsnamespace: OID, prsstart: REGPROC, prstoken: REGPROC, prsend: REGPROC,
+        prsheadline: REGPROC, prslextype: REGPROC
+    }
+    3764 pg_ts_template = pg_ts_template {
+        oid: OID, tmplname: NAME, tmplnamespace: OID, tmplinit: REGPROC, tmpllexize: REGPROC
+    }
+}
+
+/// The functions that these catalogs refer to. They cannot be called.
+pub(super) const SUPPORT_FUNCTIONS: &[(Oid, &str)] = &[
+    (3717, "prsd_start"),
+    (3718, "prsd_nexttoken"),
+    (3719, "prsd_end"),
+    (3720, "prsd_headline"),
+    (3721, "prsd_lextype"),
+    (3725, "dsimple_init"),
+    (3726, "dsimple_lexize"),
+    (13_148, "dsnowball_init"),
+    (13_149, "dsnowball_lexize"),
+    (9601, "unaccent_init"),
+    (9602, "unaccent_lexize"),
+];
+
+fn pg_ts_config(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for object in context.catalog.all_text_search_objects().filter(|object| object.mappings().is_some()) {
+        row!(rows,
+            oid: object.oid, cfgname: &object.name, cfgnamespace: object.schema, cfgowner: object.owner,
+            cfgparser: PARSER_OID);
+    }
+    Ok(())
+}
+
+fn pg_ts_config_map(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for object in context.catalog.all_text_search_objects() {
+        for (token, dictionaries) in object.mappings().into_iter().flatten() {
+            for (number, dictionary) in (1i32..).zip(dictionaries) {
+                row!(rows, mapcfg: object.oid, maptokentype: i32::from(*token), mapseqno: number, mapdict: *dictionary);
+            }
+        }
+    }
+    Ok(())
+}
+
+fn pg_ts_dict(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for object in context.catalog.all_text_search_objects() {
+        let Some(dictionary) = object.dictionary() else { continue };
+        let options =
+            dictionary.options.iter().map(|(name, value)| format!("{name} = '{}'", value.replace('\'', "''")));
+        let options = options.reduce(|list, option| format!("{list}, {option}"));
+        row!(rows,
+            oid: object.oid, dictname: &object.name, dictnamespace: object.schema, dictowner: object.owner,
+            dicttemplate: dictionary.template as u32, dictinitoption: options);
+    }
+    Ok(())
+}
+
+fn pg_ts_parser(_: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    row!(rows,
+        oid: PARSER_OID, prsname: "default", prsnamespace: PG_CATALOG_OID, prsstart: 3717u32, prstoken: 3718u32,
+        prsend: 3719u32, prsheadline: 3720u32, prslextype: 3721u32);
+    Ok(())
+}
+
+fn pg_ts_template(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for (template, init) in Template::ALL.into_iter().zip([3725u32, 13_148, 9601]) {
+        let Some(schema) = context.catalog.template_schema(template) else { continue };
+        row!(rows,
+            oid: template as u32, tmplname: template.name(), tmplnamespace: schema, tmplinit: init, tmpllexize: init + 1);
+    }
+    Ok(())
+}
+
+/// The comments on the built-in objects: catalog, object and text.
+pub(crate) fn descriptions() -> impl Iterator<Item = (Oid, Oid, String)> {
+    const SIMPLE: &str = "simple dictionary: just lower case and check for stopword";
+    let text = |object: &TextSearchObject| match (object.name.as_str(), object.mappings()) {
+        ("simple", Some(_)) => "simple configuration".to_owned(),
+        ("simple", None) => SIMPLE.to_owned(),
+        (language, Some(_)) => format!("configuration for {language} language"),
+        (name, None) => format!("snowball stemmer for {} language", name.trim_end_matches("_stem")),
+    };
+    let others = [
+        (class::TEXT_SEARCH_PARSER, PARSER_OID, "default word parser"),
+        (class::TEXT_SEARCH_TEMPLATE, Template::Simple as u32, SIMPLE),
+        (class::TEXT_SEARCH_TEMPLATE, Template::Snowball as u32, "snowball stemmer"),
+    ];
+    let objects = built_in().iter().map(move |object| (text_search_class(object.kind()), object.oid, text(object)));
+    objects.chain(others.map(|(class, oid, text)| (class, oid, text.to_owned())))
+}
+
+/// The rows of `pg_depend` for users' objects: both catalogs and objects, and the type of the dependency.
+pub(super) fn dependencies(catalog: &Catalog) -> Vec<((Oid, Oid), (Oid, Oid), &'static str)> {
+    let unaccent = (class::TEXT_SEARCH_TEMPLATE, Template::Unaccent as u32);
+    let extension = catalog.extension_named(Template::Unaccent.name());
+    let mut found = Vec::from_iter(extension.map(|extension| (unaccent, (class::EXTENSION, extension.oid), "e")));
+    for object in catalog.text_search_objects() {
+        let own = (text_search_class(object.kind()), object.oid);
+        found.push((own, (class::SCHEMA, object.schema), "n"));
+        found.extend(object.extension.map(|extension| (own, (class::EXTENSION, extension), "e")));
+        found.extend(object.has_template(Template::Unaccent).then_some((own, unaccent, "n")));
+        let used = catalog.text_search_objects().filter(|other| object.uses(other.oid));
+        found.extend(used.map(|other| (own, (class::TEXT_SEARCH_DICTIONARY, other.oid), "n")));
+    }
+    found
+}

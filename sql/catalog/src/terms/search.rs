@@ -1,0 +1,163 @@
+//! Translation of an operator and a value into the terms that a row must have.
+
+use super::interval::{EMPTY, Interval};
+use super::{KEPT_BYTES, Term, TermClass, distinct, key_term, limited, of_trigram, stored_bytes};
+use crate::error::Result;
+use crate::functions::trigram::{self, Measure};
+use crate::functions::{Comparison, EvalContext, Intrinsic as I};
+use crate::types::text_search::{Node, Operator, Query};
+use crate::types::{BaseType, Category, DataType, Datum, ltree};
+
+/// The terms that a row must have.
+#[derive(Debug, PartialEq, Eq)]
+pub enum TermSearch {
+    /// This one.
+    Term(Term),
+    /// One that is not less than the first bytes, and is less than the second or begins with them.
+    Range(Vec<u8>, Vec<u8>),
+    /// All of these. Without any, terms do not decide and every row may match.
+    All(Vec<TermSearch>),
+    /// One of these. Without any, no row matches.
+    Any(Vec<TermSearch>),
+}
+
+impl TermSearch {
+    /// Every row may match.
+    pub const EVERYTHING: Self = Self::All(Vec::new());
+    /// No row matches.
+    pub const NOTHING: Self = Self::Any(Vec::new());
+
+    fn all(terms: Vec<Term>) -> Self {
+        Self::All(terms.into_iter().map(Self::Term).collect())
+    }
+
+    fn any(terms: Vec<Term>) -> Self {
+        Self::Any(terms.into_iter().map(Self::Term).collect())
+    }
+
+    /// Long terms keep their order only in their first bytes.
+    fn range(from: &[u8], to: &[u8]) -> Self {
+        let [from, to] = [from, to].map(|bound| bound[..bound.len().min(KEPT_BYTES)].to_vec());
+        Self::Range(from, to)
+    }
+
+    fn prefix(prefix: &[u8]) -> Self {
+        if prefix.is_empty() { Self::EVERYTHING } else { Self::range(prefix, prefix) }
+    }
+
+    fn compared(comparison: Comparison, term: Term) -> Self {
+        match comparison {
+            Comparison::Equal => Self::Term(term),
+            Comparison::NotEqual => Self::EVERYTHING,
+            Comparison::Less | Comparison::LessOrEqual => Self::range(&[], &term),
+            Comparison::Greater | Comparison::GreaterOrEqual => Self::range(&term, &[]),
+        }
+    }
+
+    /// The lexemes that a query needs. Negations, weights and distances are left to the recheck.
+    fn of_query(query: Query<'_>) -> Result<Self> {
+        base::stack::check()?;
+        let is_union = match query.node() {
+            Node::Empty => return Ok(Self::NOTHING),
+            Node::Not(_) => return Ok(Self::EVERYTHING),
+            Node::Operand(operand) if operand.prefix => return Ok(Self::prefix(operand.lexeme)),
+            Node::Operand(operand) => return Ok(Self::Term(limited(operand.lexeme.to_vec()))),
+            Node::Binary(operator, ..) => operator == Operator::Or,
+        };
+        let (mut parts, mut open) = (Vec::new(), vec![query]);
+        while let Some(next) = open.pop() {
+            match next.node() {
+                Node::Binary(operator, left, right) if (operator == Operator::Or) == is_union => {
+                    open.extend([right, left]);
+                }
+                _ => parts.push(Self::of_query(next)?),
+            }
+        }
+        Ok(if is_union { Self::Any(parts) } else { Self::All(parts) })
+    }
+}
+
+/// Whether equal values of two types have equal terms.
+fn are_alike(a: DataType, b: DataType) -> bool {
+    use BaseType::{Cidr, Inet, Int2, Int4, Int8, Text, Varchar};
+    let among = |group: &[BaseType]| a.array == b.array && group.contains(&a.base) && group.contains(&b.base);
+    a.same_type(b) || among(&[Text, Varchar]) || !a.array && (among(&[Int2, Int4, Int8]) || among(&[Inet, Cidr]))
+}
+
+impl TermClass {
+    /// Whether an index on a column of one type can be searched by an operator that has a value of another on its right.
+    pub fn answers(self, operator: I, column: DataType, value: DataType) -> bool {
+        let is = |base: BaseType| value.base == base && !value.array;
+        let is_ordering = matches!(operator, I::Compare(_)) && operator != I::NOT_EQUAL;
+        match self {
+            Self::Array => matches!(operator, I::Contains | I::Overlaps | I::EQUAL) && are_alike(column, value),
+            Self::Jsonb => matches!(operator, I::Contains | I::HasKey | I::HasAnyKey | I::HasAllKeys),
+            Self::JsonbPath | Self::Operands => operator == I::Contains,
+            Self::Trigrams => {
+                value.category() == Category::String
+                    && (matches!(operator, I::Like | I::ILike | I::EQUAL) || Measure::of_operator(operator).is_some())
+            }
+            Self::Lexemes => operator == I::Matches,
+            Self::Range => matches!(operator, I::Overlaps | I::Contains | I::ContainedBy | I::EQUAL),
+            Self::Network => {
+                matches!(
+                    operator,
+                    I::Overlaps | I::EQUAL | I::Subnet | I::Supernet | I::SubnetOrEqual | I::SupernetOrEqual
+                )
+            }
+            Self::Path => match operator {
+                I::Contains | I::ContainedBy => is(BaseType::Ltree),
+                I::RegexMatch => is(BaseType::Lquery),
+                _ => is_ordering && is(BaseType::Ltree),
+            },
+            Self::Scalar => is_ordering && are_alike(column, value),
+        }
+    }
+
+    /// The rows that an operator that the class [answers](Self::answers) asks for, with `value` on its right.
+    pub fn search(self, operator: I, value: &Datum, data_type: DataType, eval: &EvalContext) -> Result<TermSearch> {
+        let terms = || self.terms(value, data_type);
+        Ok(match (self, operator, value) {
+            (_, _, Datum::Null) => TermSearch::NOTHING,
+            // NULL equals no element.
+            (Self::Array, I::Contains, Datum::Array(array)) if array.elements.iter().any(Datum::is_null) => {
+                TermSearch::NOTHING
+            }
+            (Self::Array, I::Overlaps, _) => TermSearch::any(terms()?),
+            (Self::Jsonb, I::HasKey, Datum::Text(key)) => TermSearch::Term(limited(key_term(key))),
+            (Self::Jsonb, I::HasAnyKey | I::HasAllKeys, Datum::Array(keys)) => {
+                let terms = distinct(keys.elements.iter().filter_map(Datum::as_str).map(key_term).collect());
+                if operator == I::HasAnyKey { TermSearch::any(terms) } else { TermSearch::all(terms) }
+            }
+            (Self::Trigrams, I::Like | I::ILike, pattern) => TermSearch::all(
+                trigram::of_pattern(pattern.as_str().unwrap_or_default()).iter().map(of_trigram).collect(),
+            ),
+            // Texts that are similar at all share a trigram.
+            (Self::Trigrams, ..) if let Some(measure) = Measure::of_operator(operator) => {
+                if measure.threshold(eval)? > 0.0 { TermSearch::any(terms()?) } else { TermSearch::EVERYTHING }
+            }
+            (Self::Lexemes, ..) => TermSearch::of_query(Query(stored_bytes(value)))?,
+            (Self::Range | Self::Network, _, _) if operator != I::EQUAL => {
+                let empty = (operator == I::ContainedBy).then(|| TermSearch::Term(EMPTY.to_vec()));
+                match Interval::of(value) {
+                    None if operator == I::Contains => TermSearch::EVERYTHING,
+                    interval => TermSearch::Any(interval.map(Interval::overlapping).into_iter().chain(empty).collect()),
+                }
+            }
+            (Self::Path, I::Contains, _) => {
+                // Those of a long path would take quadratic space.
+                let (path, mut found) = (stored_bytes(value), Vec::new());
+                let short = ltree::ancestors(path).take_while(|ancestor| ancestor.len() < KEPT_BYTES);
+                found.extend(short.map(|ancestor| TermSearch::Term(ancestor.to_vec())));
+                found.extend((path.len() >= KEPT_BYTES).then(|| TermSearch::prefix(path)));
+                TermSearch::Any(found)
+            }
+            (Self::Path, I::ContainedBy, _) => TermSearch::prefix(stored_bytes(value)),
+            (Self::Path, I::RegexMatch, _) => TermSearch::prefix(&ltree::literal_prefix(stored_bytes(value))),
+            (Self::Path | Self::Scalar, I::Compare(comparison), _) => {
+                TermSearch::All(terms()?.into_iter().map(|term| TermSearch::compared(comparison, term)).collect())
+            }
+            _ => TermSearch::all(terms()?),
+        })
+    }
+}

@@ -1,0 +1,124 @@
+//! Lookup of text search configurations, dictionaries and templates, built in or made by users.
+
+use types::text_search::dictionary::Template;
+use types::text_search::objects::{self, TextSearchKind, TextSearchObject};
+
+use super::{Catalog, Oid, PG_CATALOG_OID, TEMPORARY_SCHEMA_PREFIX, class};
+use crate::error::{Result, SqlError, SqlState};
+use crate::functions::SessionFunction as F;
+use crate::types::text::quote_identifier;
+
+/// The system catalog of a kind.
+pub fn text_search_class(kind: TextSearchKind) -> Oid {
+    match kind {
+        TextSearchKind::Configuration => class::TEXT_SEARCH_CONFIGURATION,
+        TextSearchKind::Dictionary => class::TEXT_SEARCH_DICTIONARY,
+    }
+}
+
+impl Catalog {
+    /// The schemas in which an object other than a relation or a type is looked for, in order.
+    pub fn searched_schemas<'a>(
+        &'a self,
+        schema: Option<&'a str>,
+        search_path: &'a [String],
+    ) -> impl Iterator<Item = Oid> {
+        let implied = (!search_path.iter().any(|schema| schema == "pg_catalog")).then_some("pg_catalog");
+        let path = search_path.iter().map(String::as_str).filter(|name| !name.starts_with(TEMPORARY_SCHEMA_PREFIX));
+        let path = implied.into_iter().chain(path).filter(move |_| schema.is_none());
+        schema.into_iter().chain(path).filter_map(|name| self.schema_oid(name))
+    }
+
+    /// The built-in objects, then the others.
+    pub fn all_text_search_objects(&self) -> impl Iterator<Item = &TextSearchObject> {
+        let built_in: &[TextSearchObject] = objects::built_in();
+        built_in.iter().chain(self.text_search_objects().map(|object| &**object))
+    }
+
+    /// The object of an OID, which may be built in.
+    pub fn any_text_search_object(&self, oid: Oid) -> Option<&TextSearchObject> {
+        self.text_search_object(oid).map(|object| &**object).or_else(|| objects::built_in_by_oid(oid))
+    }
+
+    /// The object of a name in a schema.
+    pub fn text_search_object_in(&self, kind: TextSearchKind, schema: Oid, name: &str) -> Option<&TextSearchObject> {
+        self.all_text_search_objects()
+            .find(|object| object.schema == schema && object.name == name && object.kind() == kind)
+    }
+
+    /// The object of a name: in `schema`, or else along the path.
+    pub fn text_search_object_named(
+        &self,
+        kind: TextSearchKind,
+        schema: Option<&str>,
+        name: &str,
+        search_path: &[String],
+    ) -> Option<&TextSearchObject> {
+        self.searched_schemas(schema, search_path).find_map(|schema| self.text_search_object_in(kind, schema, name))
+    }
+
+    /// Whether the path finds an object by its name alone.
+    pub fn is_text_search_object_visible(&self, object: &TextSearchObject, search_path: &[String]) -> bool {
+        let found = self.text_search_object_named(object.kind(), None, &object.name, search_path);
+        found.is_some_and(|found| found.oid == object.oid)
+    }
+
+    /// The result of `pg_ts_config_is_visible` and its kin; `None` if there is no such object.
+    pub(crate) fn text_search_visibility(&self, function: F, oid: Oid, search_path: &[String]) -> Option<bool> {
+        let kind = match function {
+            F::PgTsConfigIsVisible => TextSearchKind::Configuration,
+            F::PgTsDictIsVisible => TextSearchKind::Dictionary,
+            F::PgTsParserIsVisible => return (oid == objects::PARSER_OID).then_some(true),
+            _ => {
+                let own = self.template_schema(Template::ALL.into_iter().find(|template| *template as u32 == oid)?)?;
+                return Some(self.searched_schemas(None, search_path).any(|schema| schema == own));
+            }
+        };
+        let object = self.any_text_search_object(oid).filter(|object| object.kind() == kind)?;
+        Some(self.is_text_search_object_visible(object, search_path))
+    }
+
+    /// An object's name with its schema, quoted where needed.
+    pub fn qualified_text_search_name(&self, object: &TextSearchObject) -> String {
+        let schema = self.schema_name(object.schema).unwrap_or_default();
+        format!("{}.{}", quote_identifier(schema), quote_identifier(&object.name))
+    }
+
+    /// An object's name, qualified if the path does not find it.
+    pub fn text_search_name(&self, object: &TextSearchObject, search_path: &[String]) -> String {
+        match self.is_text_search_object_visible(object, search_path) {
+            true => quote_identifier(&object.name),
+            false => self.qualified_text_search_name(object),
+        }
+    }
+
+    /// The value to store for `default_text_search_config`: the qualified name. 22023 if there is no such configuration.
+    pub fn configuration_setting(&self, value: &str, search_path: &[String]) -> Result<String> {
+        let mut parts = super::split_qualified_name(value).unwrap_or_default();
+        let (name, schema) = (parts.pop().filter(|_| parts.len() < 2), parts.pop());
+        let kind = TextSearchKind::Configuration;
+        let found = name.and_then(|name| self.text_search_object_named(kind, schema.as_deref(), &name, search_path));
+        found.map(|found| self.qualified_text_search_name(found)).ok_or_else(|| {
+            let message = format!("invalid value for parameter \"{}\": \"{value}\"", objects::DEFAULT_SETTING);
+            SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
+        })
+    }
+
+    /// The schema of a template; `None` if its extension has not been created.
+    pub fn template_schema(&self, template: Template) -> Option<Oid> {
+        match template {
+            Template::Simple | Template::Snowball => Some(PG_CATALOG_OID),
+            Template::Unaccent => self.extension_named(template.name()).map(|extension| extension.schema),
+        }
+    }
+
+    /// The schema of an extension's objects; `None` if they do not exist.
+    pub fn extension_schema(&self, name: &str) -> Option<Oid> {
+        self.extension_named(name).map(|extension| extension.schema)
+    }
+
+    /// The extension of a name, if it has been created.
+    pub fn extension_named(&self, name: &str) -> Option<&std::sync::Arc<super::Extension>> {
+        self.extensions().find(|extension| extension.name == name)
+    }
+}

@@ -1,0 +1,279 @@
+//! EXCLUDE constraints: no two rows for which all operators of the constraint are true.
+//!
+//! The index accepts any rows. A writer locks the values of the columns that are compared by `=`, so rows that can conflict are
+//! written by one transaction at a time. When the statement ends, or the transaction if the constraint is deferred, the index is
+//! searched at the newest snapshot.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use sha2::{Digest, Sha256};
+use storage::key::KeyReader;
+
+use super::constraint::may_read_key;
+use super::{
+    ColumnDecoder, IndexAccess, IndexCursor, RowCodec, RowKeys, RunContext, TermClass, TermReader, format_row_values,
+};
+use crate::catalog::{Index, Table};
+use crate::error::{Result, SqlError, SqlState};
+use crate::functions::{EvalContext, FunctionRef, Overloads};
+use crate::store::{Direction, KeyRange, LockedRow, RowLockMode, Statement, WaitPolicy};
+use crate::types::codec::{decode_key, encode_key};
+use crate::types::{Datum, Row};
+
+impl IndexAccess {
+    /// The values of a row that can conflict with others; `None` if one is NULL or the constraint's condition is not met.
+    pub(crate) fn excluded_values(&self, row: &[Datum]) -> Result<Option<Row>> {
+        Ok(self.values(row)?.filter(|values| !values.iter().any(Datum::is_null)))
+    }
+
+    /// Some of the values as a key: those whose operators pass a test.
+    fn key_of(&self, values: &[Datum], test: impl Fn(&str) -> bool) -> Result<Vec<u8>> {
+        let mut key = Vec::new();
+        for ((column, value), operator) in self.columns().iter().zip(values).zip(&self.index().exclusion) {
+            if test(operator) {
+                encode_key(value, column.data_type, column.order, &mut key)?;
+            }
+        }
+        Ok(key)
+    }
+
+    /// The values in the form in which they wait for [`Exclusion::check_written`].
+    pub(crate) fn excluded_key(&self, values: &[Datum]) -> Result<Vec<u8>> {
+        self.key_of(values, |_| true)
+    }
+
+    /// Waits for the other transactions that have written rows which may conflict with these values, and keeps out further ones.
+    pub(crate) fn lock_excluded(&self, values: &[Datum], statement: &Statement) -> Result<()> {
+        if statement.is_own_tree(self.tree()) {
+            return Ok(());
+        }
+        statement.lock_key(self.tree(), &Sha256::digest(self.key_of(values, |operator| operator == "=")?))
+    }
+}
+
+/// The key of a row, and its indexed values.
+type Found = (Bytes, Row);
+
+/// An exclusion constraint, ready to be checked.
+pub struct Exclusion {
+    index: IndexAccess,
+    operators: Vec<FunctionRef>,
+    /// Of an inverted index.
+    classes: Option<Vec<TermClass>>,
+    codec: RowCodec,
+    /// The columns that the index reads.
+    decoders: Vec<ColumnDecoder>,
+}
+
+impl Exclusion {
+    /// The constraint of an index.
+    pub fn new(table: &Table, index: &Arc<Index>, eval: &EvalContext) -> Result<Self> {
+        let (classes, index, codec) =
+            (TermClass::of_index(index, table), IndexAccess::new(table, index, eval), RowCodec::new(table));
+        let operators = index.columns().iter().zip(&index.index().exclusion).map(|(column, symbol)| {
+            Ok(Overloads::builtin(symbol).operator(Some(column.data_type), column.data_type)?.function)
+        });
+        let read: Vec<usize> = (0..table.columns.len()).filter(|column| index.reads(*column)).collect();
+        Ok(Self {
+            operators: operators.collect::<Result<_>>()?,
+            classes,
+            decoders: codec.decoders(&read, &[]),
+            codec,
+            index,
+        })
+    }
+
+    /// Its index.
+    pub fn index(&self) -> &IndexAccess {
+        &self.index
+    }
+
+    fn conflict(&self, a: &[Datum], b: &[Datum], eval: &EvalContext) -> Result<bool> {
+        for (((operator, column), a), b) in self.operators.iter().zip(self.index.columns()).zip(a).zip(b) {
+            if !matches!(operator.call(eval, &[a.clone(), b.clone()], &[column.data_type; 2])?, Datum::Bool(true)) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    fn values_of(&self, stored: &[u8], context: &RunContext<'_>) -> Result<Option<Row>> {
+        let (reader, mut row) = (self.codec.reader(stored)?, vec![Datum::Null; context.table.columns.len()]);
+        for decoder in &self.decoders {
+            row[decoder.column] = decoder.read(&reader, context.statement)?;
+        }
+        self.index.excluded_values(&row)
+    }
+
+    /// Visits the rows of the table that can conflict with any, until `visit` returns true.
+    fn scan(&self, context: &RunContext<'_>, visit: &mut dyn FnMut(&[u8], Row) -> Result<bool>) -> Result<()> {
+        let mut cursor = context.statement.scan(context.table.tree, KeyRange::ALL, Direction::Forward)?;
+        while cursor.advance()? {
+            context.statement.interrupt().check()?;
+            if let Some(values) = self.values_of(cursor.value(), context)?
+                && visit(cursor.key(), values)?
+            {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Visits at least the rows that conflict with some values, until `visit` returns true. If any can conflict with them, rows
+    /// with the same values are among those visited.
+    fn search(
+        &self,
+        context: &RunContext<'_>,
+        values: &[Datum],
+        eval: &EvalContext,
+        visit: &mut dyn FnMut(&[u8], Row) -> Result<bool>,
+    ) -> Result<()> {
+        let (index, statement) = (&self.index, context.statement);
+        let poll = || statement.interrupt().check();
+        let mut fetch = |key: &[u8]| {
+            poll()?;
+            let stored = statement.get(context.table.tree, key)?.ok_or_else(|| index.dangling_entry())?;
+            self.values_of(&stored, context)?.map_or(Ok(false), |values| visit(key, values))
+        };
+        let Some(classes) = &self.classes else {
+            let range = match index.is_hashed() {
+                true => index.hash_range(values)?,
+                false => KeyRange::prefix(index.excluded_key(values)?.into()),
+            };
+            let mut cursor = IndexCursor::open(statement, index, range, Direction::Forward)?;
+            while let Some((key, value)) = cursor.next(index, context)?
+                && !fetch(index.row_key(key, value)?)?
+            {}
+            return Ok(());
+        };
+        let mut searches = Vec::new();
+        for (at, (class, column)) in classes.iter().zip(index.columns()).enumerate() {
+            let answered = |operator: &_| class.answers(*operator, column.data_type, column.data_type);
+            if let Some(operator) = self.operators[at].intrinsic().filter(answered) {
+                searches.push((at, class.search(operator, &values[at], column.data_type, eval)?));
+            }
+        }
+        let reader = TermReader { statement, tree: index.tree(), poll: &poll };
+        let Some(mut keys) = RowKeys::open(reader, &searches, context.work_mem_bytes)? else {
+            return self.scan(context, visit);
+        };
+        while let Some(key) = keys.next(reader)?
+            && !fetch(key)?
+        {}
+        Ok(())
+    }
+
+    /// A row that conflicts with some values, other than the one of the key `except`.
+    fn find(
+        &self,
+        context: &RunContext<'_>,
+        values: &[Datum],
+        except: &[u8],
+        eval: &EvalContext,
+    ) -> Result<Option<Found>> {
+        let mut found = None;
+        self.search(context, values, eval, &mut |key, other| {
+            if key != except && self.conflict(values, &other, eval)? {
+                found = Some((Bytes::copy_from_slice(key), other));
+            }
+            Ok(found.is_some())
+        })?;
+        Ok(found)
+    }
+
+    /// A row that has the values of an [`IndexAccess::excluded_key`], and another that conflicts with it.
+    fn find_pair(&self, context: &RunContext<'_>, key: &[u8], eval: &EvalContext) -> Result<Option<(Found, Found)>> {
+        let mut reader = KeyReader::new(key);
+        let values = self.index.columns().iter().map(|column| decode_key(&mut reader, column.data_type, column.order));
+        let (values, mut own, mut other) = (values.collect::<Result<Row>>()?, None, None);
+        self.search(context, &values, eval, &mut |row_key, found| {
+            if own.is_none() && self.index.excluded_key(&found)? == key {
+                own = Some((Bytes::copy_from_slice(row_key), found));
+            } else if other.is_none() && self.conflict(&values, &found, eval)? {
+                other = Some((Bytes::copy_from_slice(row_key), found));
+            }
+            Ok(own.is_some() && other.is_some())
+        })?;
+        Ok(own.zip(other))
+    }
+
+    /// Runs `find` at the newest snapshot until the rows that it returns stay as they are. Another transaction may be about to
+    /// change or delete one, so they are locked, by the statement of `context`.
+    fn settled<T>(
+        context: &RunContext<'_>,
+        find: impl Fn(&RunContext<'_>) -> Result<Option<T>>,
+        keys: impl Fn(&T) -> Vec<&Bytes>,
+    ) -> Result<Option<T>> {
+        loop {
+            context.statement.interrupt().check()?;
+            let newest = context.statement.transaction().begin_statement_at_newest()?;
+            let found = find(&RunContext { statement: &newest, ..*context })?;
+            let mut has_changed = false;
+            for key in found.iter().flat_map(&keys) {
+                let locked = newest.lock_row(context.table.tree, key, RowLockMode::Share, WaitPolicy::Block)?;
+                has_changed |= matches!(locked, LockedRow::Changed(_) | LockedRow::Deleted);
+            }
+            newest.finish();
+            if !has_changed {
+                return Ok(found);
+            }
+        }
+    }
+
+    /// The key of a row that a row which is about to be inserted would conflict with. Its values stay locked.
+    pub(crate) fn arbitrate(
+        &self,
+        context: &RunContext<'_>,
+        row: &[Datum],
+        eval: &EvalContext,
+    ) -> Result<Option<Bytes>> {
+        let Some(values) = self.index.excluded_values(row)? else { return Ok(None) };
+        self.index.lock_excluded(&values, context.statement)?;
+        let found = Self::settled(context, |newest| self.find(newest, &values, &[], eval), |found| vec![&found.0])?;
+        Ok(found.map(|(key, _)| key))
+    }
+
+    /// 23P01 if a row still has values that were written, and conflicts with another. `context` is at the newest snapshot.
+    pub fn check_written(&self, context: &RunContext<'_>, key: &[u8], eval: &EvalContext) -> Result<()> {
+        if self.find_pair(context, key, eval)?.is_none() {
+            return Ok(());
+        }
+        let pair =
+            Self::settled(context, |newest| self.find_pair(newest, key, eval), |pair| vec![&pair.0.0, &pair.1.0])?;
+        pair.map_or(Ok(()), |(own, other)| {
+            let message =
+                format!("conflicting key value violates exclusion constraint \"{}\"", self.index.index().name);
+            Err(self.violation(context.table, message, [&own.1, &other.1], "existing key", eval))
+        })
+    }
+
+    /// The error for a new constraint, 23P01, if any two rows conflict.
+    pub fn first_violation(&self, context: &RunContext<'_>, eval: &EvalContext) -> Result<Option<SqlError>> {
+        let mut error = None;
+        self.scan(context, &mut |key, values| {
+            error = self.find(context, &values, key, eval)?.map(|(_, other)| {
+                let message = format!("could not create exclusion constraint \"{}\"", self.index.index().name);
+                self.violation(context.table, message, [&values, &other], "key", eval)
+            });
+            Ok(error.is_some())
+        })?;
+        Ok(error)
+    }
+
+    #[cold]
+    fn violation(&self, table: &Table, message: String, rows: [&Row; 2], second: &str, eval: &EvalContext) -> SqlError {
+        let index = self.index.index();
+        let names: Vec<_> = index.columns.iter().map(|column| index.column_name(table, column, eval)).collect();
+        let [own, other] = rows.map(|values| {
+            let typed = values.iter().zip(self.index.columns().iter().map(|column| column.data_type));
+            format!("({})=({})", names.join(", "), format_row_values(typed, eval, None))
+        });
+        let detail = match may_read_key(table, index.columns.iter().map(|column| column.column), eval) {
+            true => format!("Key {own} conflicts with {second} {other}."),
+            false => format!("Key conflicts with {second}."),
+        };
+        let error = SqlError::new(SqlState::EXCLUSION_VIOLATION, message).with_detail(detail);
+        error.of_table(table.schema, &table.name).with_constraint(&index.name)
+    }
+}

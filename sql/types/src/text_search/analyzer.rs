@@ -1,0 +1,111 @@
+//! Analysis of a text by a configuration: the parser's tokens go through the dictionaries, and become a vector or a query.
+
+use smallvec::SmallVec;
+
+use super::dictionary::{Lexizer, Outcome};
+use super::objects::{self, Mappings};
+use super::parser::{TokenType, Tokens};
+use super::query_parser::Part;
+use super::vector::{self, MAX_POSITIONS, Position};
+use super::{MAX_LEXEME_BYTES, Operand, Operator};
+use crate::error::{Result, SqlError, SqlState};
+use crate::extension::text_search::TSVECTOR;
+use crate::functions::EvalContext;
+use crate::types::Datum;
+
+/// A configuration with the dictionaries that have been needed so far.
+pub(super) struct Analyzer<'a> {
+    context: &'a EvalContext,
+    mappings: &'a Mappings,
+    lexizers: SmallVec<[(u32, Lexizer); 4]>,
+}
+
+impl<'a> Analyzer<'a> {
+    pub fn new(configuration: u32, context: &'a EvalContext) -> Result<Self> {
+        Ok(Self { context, mappings: objects::mappings(configuration, context)?, lexizers: SmallVec::new() })
+    }
+
+    /// The dictionaries for a type of token.
+    pub fn dictionaries(&self, kind: TokenType) -> &'a [u32] {
+        self.mappings.get(&kind.id()).map_or(&[], Vec::as_slice)
+    }
+
+    pub fn lexizer(&mut self, dictionary: u32) -> Result<Lexizer> {
+        if let Some((_, known)) = self.lexizers.iter().find(|(oid, _)| *oid == dictionary) {
+            return Ok(*known);
+        }
+        let lexizer = objects::dictionary(dictionary, self.context)?.lexizer()?;
+        self.lexizers.push((dictionary, lexizer));
+        Ok(lexizer)
+    }
+
+    /// The result of the first dictionary that recognizes a token; never [`Outcome::Filtered`].
+    pub fn lexize(&mut self, kind: TokenType, token: &str) -> Result<Outcome> {
+        let mut filtered = None;
+        for dictionary in self.dictionaries(kind) {
+            match self.lexizer(*dictionary)?.lexize(filtered.as_deref().unwrap_or(token)) {
+                Outcome::Unknown => {}
+                Outcome::Filtered(word) => filtered = Some(word),
+                Outcome::Lexeme(word) if word.is_empty() => return Ok(Outcome::StopWord),
+                recognized => return Ok(recognized),
+            }
+        }
+        Ok(Outcome::Unknown)
+    }
+
+    /// The tokens of a text. Those that are too long for a lexeme are left out with a notice.
+    pub fn tokens<'t>(&self, text: &'t str) -> impl Iterator<Item = (TokenType, &'t str)> + use<'a, 't> {
+        let context = self.context;
+        Tokens::new(text).filter(move |(_, token)| {
+            if token.len() > MAX_LEXEME_BYTES {
+                let notice = SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "word is too long to be indexed");
+                let detail = format!("Words longer than {} characters are ignored.", MAX_LEXEME_BYTES + 1);
+                context.session.notice(notice.with_detail(detail));
+            }
+            token.len() <= MAX_LEXEME_BYTES
+        })
+    }
+
+    /// Appends the lexemes of a text. `count` is the number of words so far, which includes stop words.
+    pub fn add_words(&mut self, text: &str, count: &mut usize, words: &mut Vec<(String, Position)>) -> Result<()> {
+        for (kind, token) in self.tokens(text) {
+            let outcome = self.lexize(kind, token)?;
+            *count += usize::from(!matches!(outcome, Outcome::Unknown));
+            if let Outcome::Lexeme(lexeme) = outcome {
+                words.push((lexeme, Position::new(*count, 0)));
+            }
+        }
+        Ok(())
+    }
+
+    /// The lexemes of a text joined by an operator, with the weights and the prefix mark given.
+    pub fn query(&mut self, text: &str, operator: Operator, weights: u8, prefix: bool) -> Result<Part> {
+        let (mut words, mut joined, mut last) = (Vec::new(), None::<Part>, 0);
+        self.add_words(text, &mut 0, &mut words)?;
+        for (lexeme, position) in words {
+            let operand = Part::operand(Operand { lexeme: lexeme.as_bytes(), weights, prefix });
+            let operator = match operator {
+                Operator::Phrase(_) => Operator::Phrase((position.number() - last) as u16),
+                other => other,
+            };
+            joined = Some(match joined {
+                Some(left) => left.join(operator, operand)?,
+                None => operand,
+            });
+            last = position.number();
+        }
+        Ok(joined.unwrap_or_default())
+    }
+}
+
+/// The vector of words that [`Analyzer::add_words`] has found.
+pub(super) fn vector_of(words: Vec<(String, Position)>) -> Result<Datum> {
+    Ok(TSVECTOR.datum(vector::build(words, MAX_POSITIONS - 1)?))
+}
+
+/// The `tsvector` of a document that consists of these texts, by the configuration of an OID.
+pub fn document_vector(configuration: u32, texts: &[&str], context: &EvalContext) -> Result<Datum> {
+    let (mut analyzer, mut count, mut words) = (Analyzer::new(configuration, context)?, 0, Vec::new());
+    texts.iter().try_for_each(|text| analyzer.add_words(text, &mut count, &mut words))?;
+    vector_of(words)
+}

@@ -1,0 +1,180 @@
+//! Dictionaries, which turn a token into a lexeme. `stop_words.txt` has the Snowball project's lists: a language, then its words.
+
+use std::sync::LazyLock;
+
+use hashbrown::{HashMap, HashSet};
+use rust_stemmers::{Algorithm, Stemmer};
+use serde::{Deserialize, Serialize};
+
+use super::invalid_parameter;
+use crate::error::{Result, SqlError, SqlState};
+use crate::functions::string::lower;
+use crate::functions::unaccent::unaccent;
+
+/// The languages that have a stemmer, with the OIDs of their configurations. That of the dictionary is one less.
+pub(super) const LANGUAGES: &[(&str, Algorithm, u32)] = &[
+    ("arabic", Algorithm::Arabic, 13_152),
+    ("danish", Algorithm::Danish, 13_160),
+    ("dutch", Algorithm::Dutch, 13_162),
+    ("english", Algorithm::English, 13_164),
+    ("finnish", Algorithm::Finnish, 13_166),
+    ("french", Algorithm::French, 13_168),
+    ("german", Algorithm::German, 13_170),
+    ("greek", Algorithm::Greek, 13_172),
+    ("hungarian", Algorithm::Hungarian, 13_176),
+    ("italian", Algorithm::Italian, 13_182),
+    ("norwegian", Algorithm::Norwegian, 13_188),
+    ("portuguese", Algorithm::Portuguese, 13_190),
+    ("romanian", Algorithm::Romanian, 13_192),
+    ("russian", Algorithm::Russian, 13_194),
+    ("spanish", Algorithm::Spanish, 13_198),
+    ("swedish", Algorithm::Swedish, 13_200),
+    ("tamil", Algorithm::Tamil, 13_202),
+    ("turkish", Algorithm::Turkish, 13_204),
+];
+
+/// Longer words are not stemmed.
+const MAX_STEMMED_BYTES: usize = 1000;
+
+type StopWords = HashSet<&'static str>;
+
+/// The stop words of a language, if it has any.
+pub(super) fn stop_words(language: &str) -> Option<&'static StopWords> {
+    static LISTS: LazyLock<HashMap<&str, StopWords>> = LazyLock::new(|| {
+        let (mut lists, mut language) = (HashMap::<_, StopWords>::new(), "");
+        for line in include_str!("stop_words.txt").lines() {
+            let mut words = line.split_ascii_whitespace();
+            if !line.starts_with(' ') {
+                language = words.next().unwrap_or_default();
+            }
+            lists.entry(language).or_default().extend(words);
+        }
+        lists
+    });
+    LISTS.get(language)
+}
+
+/// The algorithm of a dictionary. The discriminant is `pg_ts_template.oid`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Template {
+    /// Lower case and stop words.
+    Simple = 3727,
+    /// Lower case, stop words and a stemmer.
+    Snowball = 13_150,
+    /// Removes accents and passes the word on to the next dictionary. It belongs to the extension of its name.
+    Unaccent = 9600,
+}
+
+impl Template {
+    /// All of them.
+    pub const ALL: [Self; 3] = [Self::Simple, Self::Snowball, Self::Unaccent];
+
+    /// `pg_ts_template.tmplname`
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Simple => "simple",
+            Self::Snowball => "snowball",
+            Self::Unaccent => "unaccent",
+        }
+    }
+}
+
+/// The definition of a dictionary.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Dictionary {
+    /// Its algorithm.
+    pub template: Template,
+    /// Names in lower case, and values.
+    pub options: Vec<(String, String)>,
+}
+
+/// A dictionary's result for a token.
+pub(super) enum Outcome {
+    /// The next dictionary gets the token.
+    Unknown,
+    /// The next dictionary gets this in the place of the token.
+    Filtered(String),
+    StopWord,
+    Lexeme(String),
+}
+
+/// A dictionary whose options have been read.
+#[derive(Clone, Copy)]
+pub(super) struct Lexizer {
+    template: Template,
+    stop_words: Option<&'static StopWords>,
+    stemmer: Option<Algorithm>,
+    /// Whether words other than stop words are recognized.
+    accepts: bool,
+}
+
+impl Dictionary {
+    /// Checks the options.
+    pub fn validate(&self) -> Result<()> {
+        self.lexizer().map(drop)
+    }
+
+    pub(super) fn lexizer(&self) -> Result<Lexizer> {
+        let template = self.template;
+        let mut lexizer = Lexizer { template, stop_words: None, stemmer: None, accepts: true };
+        for (at, (name, value)) in self.options.iter().enumerate() {
+            let shown = match (template, name.as_str()) {
+                (Template::Simple | Template::Snowball, "stopwords") => {
+                    let missing = || SqlError::unsupported(format!("the stop-word file \"{value}\""));
+                    lexizer.stop_words = Some(stop_words(value).ok_or_else(missing)?);
+                    "StopWords"
+                }
+                (Template::Simple, "accept") => {
+                    let invalid = |_| SqlError::new(SqlState::SYNTAX_ERROR, "accept requires a Boolean value");
+                    lexizer.accepts = crate::text::parse_bool(value).map_err(invalid)?;
+                    "Accept"
+                }
+                (Template::Snowball, "language") => {
+                    let found = LANGUAGES.iter().find(|(known, ..)| known.eq_ignore_ascii_case(value));
+                    let message =
+                        || format!("no Snowball stemmer available for language \"{value}\" and encoding \"UTF8\"");
+                    lexizer.stemmer =
+                        Some(found.ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, message()))?.1);
+                    "Language"
+                }
+                (Template::Unaccent, "rules") if value == "unaccent" => "Rules",
+                (Template::Unaccent, "rules") => {
+                    return Err(SqlError::unsupported(format!("the unaccent rules file \"{value}\"")));
+                }
+                _ => {
+                    let of = match template {
+                        Template::Simple => "simple dictionary",
+                        Template::Snowball => "Snowball",
+                        Template::Unaccent => "Unaccent",
+                    };
+                    return Err(invalid_parameter(format!("unrecognized {of} parameter: \"{name}\"")));
+                }
+            };
+            if self.options[..at].iter().any(|(earlier, _)| earlier == name) {
+                return Err(invalid_parameter(format!("multiple {shown} parameters")));
+            }
+        }
+        match template {
+            Template::Snowball if lexizer.stemmer.is_none() => Err(invalid_parameter("missing Language parameter")),
+            Template::Unaccent if self.options.is_empty() => Err(invalid_parameter("missing Rules parameter")),
+            _ => Ok(lexizer),
+        }
+    }
+}
+
+impl Lexizer {
+    pub fn lexize(&self, token: &str) -> Outcome {
+        if self.template == Template::Unaccent {
+            return Some(unaccent(token)).filter(|plain| plain != token).map_or(Outcome::Unknown, Outcome::Filtered);
+        }
+        let word = lower(token);
+        if word.is_empty() || self.stop_words.is_some_and(|list| list.contains(word.as_str())) {
+            return Outcome::StopWord;
+        }
+        match self.stemmer.filter(|_| word.len() <= MAX_STEMMED_BYTES) {
+            Some(algorithm) => Outcome::Lexeme(Stemmer::create(algorithm).stem(&word).into_owned()),
+            None if self.accepts => Outcome::Lexeme(word),
+            None => Outcome::Unknown,
+        }
+    }
+}

@@ -1,0 +1,359 @@
+//! The default parser, which splits a text into words, numbers, addresses, paths and markup. Each rule takes the longest text
+//! that it can. A hyphenated word and a URL are followed by their parts.
+
+use std::collections::VecDeque;
+
+use icu_normalizer::properties::CanonicalCombiningClassMapBorrowed;
+
+macro_rules! token_types {
+    ($($variant:ident $alias:literal $description:literal)*) => {
+        /// The types of tokens, in the order of their numbers.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[allow(missing_docs)]
+        pub enum TokenType { $($variant,)* }
+
+        /// All types, with their aliases and descriptions.
+        pub const TOKEN_TYPES: &[(TokenType, &str, &str)] = &[$((TokenType::$variant, $alias, $description),)*];
+    };
+}
+
+token_types! {
+    AsciiWord "asciiword" "Word, all ASCII"
+    Word "word" "Word, all letters"
+    NumWord "numword" "Word, letters and digits"
+    Email "email" "Email address"
+    Url "url" "URL"
+    Host "host" "Host"
+    Scientific "sfloat" "Scientific notation"
+    Version "version" "Version number"
+    NumPart "hword_numpart" "Hyphenated word part, letters and digits"
+    Part "hword_part" "Hyphenated word part, all letters"
+    AsciiPart "hword_asciipart" "Hyphenated word part, all ASCII"
+    Blank "blank" "Space symbols"
+    Tag "tag" "XML tag"
+    Protocol "protocol" "Protocol head"
+    NumCompound "numhword" "Hyphenated word, letters and digits"
+    AsciiCompound "asciihword" "Hyphenated word, all ASCII"
+    Compound "hword" "Hyphenated word, all letters"
+    UrlPath "url_path" "URL path"
+    File "file" "File or path name"
+    Decimal "float" "Decimal notation"
+    Signed "int" "Signed integer"
+    Unsigned "uint" "Unsigned integer"
+    Entity "entity" "XML entity"
+}
+
+use TokenType as T;
+
+impl TokenType {
+    /// Its number, from 1.
+    pub fn id(self) -> u8 {
+        self as u8 + 1
+    }
+}
+
+/// A type of token, and the offset of the token's end.
+type Found = (TokenType, usize);
+
+/// The tokens of a text.
+pub struct Tokens<'a> {
+    text: &'a str,
+    at: usize,
+    /// The parts of the last token.
+    parts: VecDeque<(TokenType, &'a str)>,
+    /// Within a `script` or `style` element, where all but tags is blank.
+    in_script: bool,
+    /// No host name begins before this offset. Without it a long run of labels would take quadratic time.
+    no_host_before: usize,
+    /// Whether the rest of the text is known to have no `-->`.
+    no_comment_end: bool,
+}
+
+impl<'a> Iterator for Tokens<'a> {
+    type Item = (TokenType, &'a str);
+
+    fn next(&mut self) -> Option<Self::Item> {
+        if let Some(part) = self.parts.pop_front() {
+            return Some(part);
+        }
+        let (start, first) = (self.at, self.text[self.at..].chars().next()?);
+        let found = match first {
+            '<' => self.tag(start + 1).map(|end| (T::Tag, end)),
+            _ if self.in_script => None,
+            '0'..='9' => Some(self.digits_first(start)),
+            _ if first.is_alphabetic() => Some(self.host_or_email(start).unwrap_or_else(|| self.word(start))),
+            '-' | '+' => self.signed(start),
+            '&' => self.entity(start + 1).map(|end| (T::Entity, end)),
+            '~' | '/' => self.path(start),
+            '.' if matches!(self.byte(start + 1), b'.' | b'/') => self.path(start),
+            _ => None,
+        };
+        let (kind, end) = found.unwrap_or_else(|| {
+            let begins = |next: char| is_alphanumeric(next) || matches!(next, '-' | '+' | '&' | '/');
+            (T::Blank, self.end_of(start + first.len_utf8(), |next| next != '<' && (self.in_script || !begins(next))))
+        });
+        self.at = self.at.max(end);
+        Some((kind, &self.text[start..end]))
+    }
+}
+
+fn is_alphanumeric(character: char) -> bool {
+    character.is_ascii_digit() || character.is_alphabetic()
+}
+
+/// Letters, digits and combining marks.
+fn continues_word(character: char) -> bool {
+    is_alphanumeric(character)
+        || !character.is_ascii() && CanonicalCombiningClassMapBorrowed::new().get_u8(character) != 0
+}
+
+/// The type for a word of ASCII letters, for one of any letters, or for one with digits.
+fn classify(word: &str, [ascii, letters, with_digits]: [TokenType; 3]) -> TokenType {
+    match word.bytes().any(|byte| byte.is_ascii_digit()) {
+        true => with_digits,
+        false if word.is_ascii() => ascii,
+        false => letters,
+    }
+}
+
+fn begins_file_name(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || byte == b'_'
+}
+
+impl<'a> Tokens<'a> {
+    /// Starts at the beginning of a text.
+    pub fn new(text: &'a str) -> Self {
+        Self { text, at: 0, parts: VecDeque::new(), in_script: false, no_host_before: 0, no_comment_end: false }
+    }
+
+    /// The byte at an offset; 0 at the end.
+    fn byte(&self, at: usize) -> u8 {
+        self.text.as_bytes().get(at).copied().unwrap_or(0)
+    }
+
+    /// The offset of the first character from `at` on that fails a test.
+    fn end_of(&self, at: usize, test: impl Fn(char) -> bool) -> usize {
+        self.text[at..].find(|next| !test(next)).map_or(self.text.len(), |length| at + length)
+    }
+
+    /// The end of one digit or more.
+    fn digits(&self, at: usize) -> Option<usize> {
+        self.byte(at).is_ascii_digit().then(|| self.end_of(at, |next| next.is_ascii_digit()))
+    }
+
+    /// The end of a separator and the digits after it.
+    fn digits_after(&self, separator: u8, at: usize) -> Option<usize> {
+        (self.byte(at) == separator).then(|| self.digits(at + 1)).flatten()
+    }
+
+    fn exponent(&self, at: usize) -> Option<Found> {
+        let sign = usize::from(matches!(self.byte(at + 1), b'+' | b'-'));
+        let end = matches!(self.byte(at), b'e' | b'E').then(|| self.digits(at + 1 + sign))??;
+        Some((T::Scientific, end))
+    }
+
+    /// A number whose integer part ends at `at`, if it has a fraction or an exponent.
+    fn fraction(&self, at: usize) -> Option<Found> {
+        let Some(end) = self.digits_after(b'.', at) else { return self.exponent(at) };
+        let further = std::iter::successors(self.digits_after(b'.', end), |end| self.digits_after(b'.', *end));
+        further.last().map(|end| (T::Version, end)).or_else(|| self.exponent(end)).or(Some((T::Decimal, end)))
+    }
+
+    fn signed(&self, start: usize) -> Option<Found> {
+        let end = self.digits(start + 1)?;
+        Some(match self.fraction(end) {
+            Some((T::Version, _)) => (T::Blank, start + 1),
+            found => found.unwrap_or((T::Signed, end)),
+        })
+    }
+
+    fn digits_first(&mut self, start: usize) -> Found {
+        let end = self.end_of(start, |next| next.is_ascii_digit());
+        let found = self.exponent(end).or_else(|| self.host_or_email(start)).or_else(|| self.fraction(end));
+        match found {
+            Some(found) => found,
+            None if self.text[end..].starts_with(continues_word) => self.word(start),
+            None => (self.byte(end) == b'/').then(|| self.path(end)).flatten().unwrap_or((T::Unsigned, end)),
+        }
+    }
+
+    /// A word, or a longer token that begins with one.
+    fn word(&mut self, start: usize) -> Found {
+        let end = self.end_of(start, continues_word);
+        let kind = classify(&self.text[start..end], [T::AsciiWord, T::Word, T::NumWord]);
+        let longer = match (self.byte(end), kind) {
+            (b'-', _) => self.compound(start, end),
+            (_, T::Word) => None,
+            (b'@', _) => self.email(end),
+            (b'/', _) => self.path(end),
+            (b'.', _) if begins_file_name(self.byte(end + 1)) => self.path(end + 1),
+            (b':', T::AsciiWord) if self.text[end..].starts_with("://") => Some((T::Protocol, end + 3)),
+            _ => None,
+        };
+        longer.unwrap_or((kind, end))
+    }
+
+    /// A hyphenated word whose first part ends at `first_end`. A number is not a part.
+    fn compound(&mut self, start: usize, first_end: usize) -> Option<Found> {
+        let (text, mut end) = (self.text, first_end);
+        let continues =
+            |tokens: &Self, at: usize| tokens.byte(at) == b'-' && text[at + 1..].starts_with(is_alphanumeric);
+        while continues(self, end) {
+            let part_end = self.end_of(end + 1, continues_word);
+            if self.digits(end + 1) == Some(part_end) {
+                break;
+            }
+            end = part_end;
+        }
+        if end == first_end {
+            return None;
+        }
+        for part in text[start..end].split('-') {
+            self.parts.extend([(classify(part, [T::AsciiPart, T::Part, T::NumPart]), part), (T::Blank, "-")]);
+        }
+        // The hyphen before such a number is not its sign.
+        if continues(self, end) {
+            self.at = end + 1;
+        } else {
+            self.parts.pop_back();
+        }
+        Some((classify(&text[start..end], [T::AsciiCompound, T::Compound, T::NumCompound]), end))
+    }
+
+    /// Scans ASCII labels that are joined by `.`, `-` or `_`. Returns their end, and that of the longest host name among
+    /// them with its port. A host name ends with a dot and two letters or more.
+    fn labels(&self, start: usize) -> (usize, Option<usize>) {
+        let (mut at, mut host) = (start, None);
+        loop {
+            let end = self.end_of(at, |next| next.is_ascii_alphanumeric());
+            let is_domain = at > start && self.byte(at - 1) == b'.' && end - at >= 2;
+            if is_domain && self.text[at..end].bytes().all(|byte| byte.is_ascii_alphabetic()) {
+                host = Some(self.digits_after(b':', end).unwrap_or(end));
+            }
+            if end == at || !matches!(self.byte(end), b'.' | b'-' | b'_') || !self.byte(end + 1).is_ascii_alphanumeric()
+            {
+                return (end, host);
+            }
+            at = end + 1;
+        }
+    }
+
+    /// An address whose `@` is expected at `at`.
+    fn email(&self, at: usize) -> Option<Found> {
+        let end = (self.byte(at) == b'@').then(|| self.labels(at + 1).1)??;
+        Some((T::Email, end))
+    }
+
+    fn host_or_email(&mut self, start: usize) -> Option<Found> {
+        if start < self.no_host_before {
+            return None;
+        }
+        let (labels_end, host_end) = self.labels(start);
+        if let Some(found) = self.email(labels_end) {
+            return Some(found);
+        }
+        let Some(host_end) = host_end else {
+            self.no_host_before = labels_end;
+            return None;
+        };
+        let in_url = |next: char| next.is_ascii_graphic() && !"\"<>\\^`{|}".contains(next);
+        let end = if self.byte(host_end) == b'/' { self.end_of(host_end, in_url) } else { host_end };
+        if end <= host_end + 1 {
+            return Some((T::Host, host_end));
+        }
+        let text = self.text;
+        self.parts.extend([(T::Host, &text[start..host_end]), (T::UrlPath, &text[host_end..end])]);
+        Some((T::Url, end))
+    }
+
+    /// A file name or a path that continues at `at`, with a slash or with a component.
+    fn path(&self, mut at: usize) -> Option<Found> {
+        let mut longest = None;
+        at += usize::from(self.byte(at) == b'/');
+        loop {
+            if self.text[at..].starts_with("..") {
+                at += 2;
+                if self.text[at..].chars().next().is_none_or(|next| next == '/' || next.is_whitespace()) {
+                    longest = Some(at);
+                }
+            } else {
+                let is_marked = matches!(self.byte(at), b'.' | b'~');
+                at += usize::from(is_marked);
+                if !is_marked && !begins_file_name(self.byte(at)) {
+                    break;
+                }
+                while begins_file_name(self.byte(at)) {
+                    at = self.end_of(at, |next| next.is_ascii_alphanumeric() || matches!(next, '_' | '-'));
+                    longest = Some(at);
+                    at += usize::from(self.byte(at) == b'.' && begins_file_name(self.byte(at + 1)));
+                }
+            }
+            if self.byte(at) != b'/' {
+                break;
+            }
+            at += 1;
+        }
+        longest.map(|end| (T::File, end))
+    }
+
+    /// The end of an XML name.
+    fn name(&self, at: usize) -> Option<usize> {
+        let begins = self.byte(at).is_ascii_alphabetic() || matches!(self.byte(at), b':' | b'_');
+        begins.then(|| self.end_of(at, |next| is_alphanumeric(next) || matches!(next, ':' | '_' | '.' | '-')))
+    }
+
+    /// The end of an entity that continues at `at`, after its `&`.
+    fn entity(&self, at: usize) -> Option<usize> {
+        let end = match self.text.as_bytes()[at..] {
+            [b'#', b'x' | b'X', digit, ..] if digit.is_ascii_hexdigit() => {
+                self.end_of(at + 2, |next| next.is_ascii_hexdigit())
+            }
+            _ => self.digits_after(b'#', at).or_else(|| self.name(at))?,
+        };
+        (self.byte(end) == b';').then_some(end + 1)
+    }
+
+    /// The end of a tag, a declaration or a comment that continues at `at`, after its `<`.
+    fn tag(&mut self, at: usize) -> Option<usize> {
+        let name_start = match self.text.as_bytes()[at..] {
+            [b'!', b'-', b'-', ..] => {
+                let length = if self.no_comment_end { None } else { self.text[at + 3..].find("-->") };
+                self.no_comment_end = length.is_none();
+                return Some(at + 3 + length? + 3);
+            }
+            [b'!', b'D' | b'd', ..] | [b'?', b'x', ..] => return self.attributes(at + 2),
+            [b'/', letter, ..] if letter.is_ascii_alphabetic() => at + 1,
+            _ => at,
+        };
+        let end = self.name(name_start)?;
+        if self.text[end..].starts_with("/>") {
+            return Some(end + 2);
+        }
+        if !self.text[end..].starts_with(|next: char| next == '>' || next.is_whitespace()) {
+            return None;
+        }
+        if ["script", "style"].iter().any(|name| name.eq_ignore_ascii_case(&self.text[name_start..end])) {
+            self.in_script = name_start == at;
+        }
+        self.attributes(end)
+    }
+
+    /// The end of the attributes of a tag, and of its `>`.
+    fn attributes(&self, mut at: usize) -> Option<usize> {
+        loop {
+            at = self.end_of(at, |next| {
+                next.is_ascii_alphanumeric() || next.is_whitespace() || "=-_#/:.&?%~".contains(next)
+            });
+            let quote = match self.byte(at) {
+                b'>' => return Some(at + 1),
+                quote @ (b'\'' | b'"') => quote,
+                _ => return None,
+            };
+            at += 1;
+            while *self.text.as_bytes().get(at)? != quote {
+                at += 1 + usize::from(self.byte(at) == b'\\');
+            }
+            at += 1;
+        }
+    }
+}
