@@ -21,6 +21,7 @@ const CRATES: &[&str] = &[
     "sql/executor",
     "sql/settings",
     "sql/ddl",
+    "sql/plpgsql",
     "sql/session",
     "sql",
     "columnar",
@@ -65,7 +66,10 @@ const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("compute", &["sql", "object_store", "raft", "axum", "datafusion", "arrow"]),
     (
         "failover",
-        &["base", "syntax", "types", "catalog", "planner", "executor", "settings", "ddl", "session", "sql", "rand"],
+        &[
+            "base", "syntax", "types", "catalog", "planner", "executor", "settings", "ddl", "plpgsql", "session",
+            "sql", "rand",
+        ],
     ),
     ("wire", &["storage", "logstore", "pageserver", "datafusion", "arrow"]),
     ("control", &["storage", "logstore", "pageserver", "sql", "compute", "raft", "datafusion", "arrow"]),

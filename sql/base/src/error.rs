@@ -18,14 +18,6 @@ macro_rules! states {
         #[allow(missing_docs)]
         impl SqlState {
             $(pub const $name: SqlState = SqlState($code);)*
-
-            /// The code of a condition as PL/pgSQL names it.
-            pub fn of_condition(name: &str) -> Option<SqlState> {
-                $(if name.eq_ignore_ascii_case(stringify!($name)) {
-                    return Some(SqlState::$name);
-                })*
-                None
-            }
         }
     };
 }
@@ -163,6 +155,13 @@ states! {
     IO_ERROR = "58030",
     UNDEFINED_FILE = "58P01",
     RAISE_EXCEPTION = "P0001",
+    ERROR_IN_ASSIGNMENT = "22005",
+    CASE_NOT_FOUND = "20000",
+    NO_DATA_FOUND = "P0002",
+    TOO_MANY_ROWS = "P0003",
+    ASSERT_FAILURE = "P0004",
+    FUNCTION_EXECUTED_NO_RETURN_STATEMENT = "2F005",
+    STACKED_DIAGNOSTICS_ACCESSED_WITHOUT_ACTIVE_HANDLER = "0Z002",
     INTERNAL_ERROR = "XX000",
     DATA_CORRUPTED = "XX001",
 }
@@ -339,6 +338,13 @@ impl SqlError {
     pub fn in_query(mut self, query: &str, position: u32) -> Self {
         self.0.internal_query = Some((query.to_owned(), position));
         self.without_position()
+    }
+
+    /// Drops the text of the nested statement.
+    #[must_use]
+    pub fn without_query(mut self) -> Self {
+        self.0.internal_query = None;
+        self
     }
 
     /// Adds a line to the context, for a caller of those that it names already.

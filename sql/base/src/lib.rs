@@ -7,6 +7,7 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 pub mod catalog_history;
+mod condition;
 pub mod error;
 pub mod interrupt;
 pub mod priority;

@@ -49,6 +49,7 @@ mod row_writer;
 mod rows;
 mod runner;
 mod scroll;
+mod simple_expr;
 mod spool;
 pub mod table;
 mod trigger;
@@ -75,6 +76,7 @@ pub(crate) use row_writer::{InsertBuffer, RowWriter};
 use rows::{RowBuffer, RowPosition};
 pub use runner::StatementRunner;
 pub use scroll::{Keep, Scroll, Scrolled};
+pub use simple_expr::{Evaluator, SimpleExpr};
 pub use spool::Spool;
 pub use trigger::{AfterTriggers, DeferredEvent, EventLog, TransitionTables, TriggerCall};
 

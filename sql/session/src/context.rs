@@ -14,13 +14,13 @@ use super::{Notice, Server, SessionActivity, Settings, Severity};
 use crate::catalog::{
     Catalog, CatalogChanges, CursorEntry, Oid, PreparedStatementEntry, SequenceSession, TemporaryObjects,
 };
-use crate::error::{Result, SqlError};
+use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
 use crate::interrupt::Interrupt;
 use crate::store::Transaction;
 
-/// Notices kept for a client that does not read them; more are dropped.
-const MAX_NOTICES: usize = 1_000;
+/// Memory for the notices of a statement, which are sent when it ends or pauses. More are dropped.
+const MAX_NOTICE_BYTES: usize = 32 << 20;
 
 /// Shared by everything that runs for a session.
 pub struct SessionContext {
@@ -45,9 +45,13 @@ pub struct SessionContext {
     /// Temporary tables, views and sequences.
     pub temporary: TemporaryObjects,
     state: Mutex<State>,
-    notices: Mutex<Vec<Notice>>,
+    /// With their size in bytes.
+    notices: Mutex<(Vec<Notice>, usize)>,
     /// What `pg_prepared_statements` and `pg_cursors` show, noted when a statement that reads them starts.
     pub(super) listed: Mutex<(Vec<PreparedStatementEntry>, Vec<CursorEntry>)>,
+    /// The running calls of PL/pgSQL.
+    pub(super) call_stack: plpgsql::CallStack,
+    pub(super) instances: super::nested::Instances,
     pub(super) cursors: super::open_cursors::Cursors,
     /// The environment that statements are planned in.
     environment: Mutex<KnownEnvironment>,
@@ -108,6 +112,8 @@ impl SessionContext {
             planning: Mutex::default(),
             listed: Mutex::default(),
             cursors: Default::default(),
+            instances: Default::default(),
+            call_stack: Default::default(),
             has_exported: AtomicBool::new(false),
             heavy: AtomicBool::new(false),
             is_quick: AtomicBool::new(false),
@@ -318,8 +324,8 @@ impl SessionContext {
         }
     }
 
-    /// Keeps a notice for the client, if its severity is asked for.
-    pub fn notify(&self, severity: Severity, notice: SqlError) {
+    /// Whether the client has asked for notices of a severity.
+    pub(super) fn is_sent(&self, severity: Severity) -> bool {
         use super::settings::MessageLevel;
         let level = match severity {
             Severity::Debug => MessageLevel::Debug,
@@ -328,14 +334,31 @@ impl SessionContext {
             Severity::Warning => MessageLevel::Warning,
             Severity::Info | Severity::Error | Severity::Fatal => MessageLevel::Error,
         };
-        let mut notices = self.notices.lock();
-        if level >= self.settings.lock().typed().client_min_messages && notices.len() < MAX_NOTICES {
-            notices.push(Notice { severity, fields: notice.fields().clone() });
+        level >= self.settings.lock().typed().client_min_messages
+    }
+
+    /// Keeps a notice for the client, if its severity is asked for.
+    pub fn notify(&self, severity: Severity, notice: SqlError) {
+        if !self.is_sent(severity) {
+            return;
+        }
+        let (notices, bytes) = &mut *self.notices.lock();
+        if *bytes >= MAX_NOTICE_BYTES {
+            return;
+        }
+        let fields = notice.fields();
+        let texts = [&fields.detail, &fields.hint, &fields.context].into_iter().flatten().chain([&fields.message]);
+        *bytes += size_of::<Notice>() + texts.map(String::len).sum::<usize>();
+        notices.push(Notice { severity, fields: fields.clone() });
+        if *bytes >= MAX_NOTICE_BYTES {
+            let warning =
+                SqlError::new(SqlState::WARNING, "too many notices: the statement's further ones are not sent");
+            notices.push(Notice { severity: Severity::Warning, fields: warning.fields().clone() });
         }
     }
 
     pub(super) fn take_notices(&self) -> Vec<Notice> {
         let mut notices = self.notices.lock();
-        if notices.is_empty() { Vec::new() } else { std::mem::take(&mut notices) }
+        if notices.0.is_empty() { Vec::new() } else { std::mem::take(&mut *notices).0 }
     }
 }

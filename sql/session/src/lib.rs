@@ -43,7 +43,6 @@ mod copy_to;
 mod current_of;
 mod cursor;
 mod deferred;
-mod do_block;
 mod export;
 mod first_password;
 mod foreign_keys;
@@ -251,6 +250,7 @@ impl Session {
         self.copy_in = None;
         self.abort_transaction();
         self.drop_temporary_objects();
+        self.context.instances.clear();
         self.context.unlock_all();
         self.context.stop_listening_to_all();
         self.context.server.activity.leave(self.context.activity.process);

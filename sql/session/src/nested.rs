@@ -4,6 +4,9 @@
 //! A call that no running statement surrounds, a DO or CALL of the client, also has the session. Only there can a transaction end.
 
 mod call;
+mod cursor;
+mod host;
+mod procedural;
 mod transaction;
 mod utility;
 
@@ -14,7 +17,9 @@ use parking_lot::Mutex;
 use syntax::ast::ParsedStatement;
 
 pub(crate) use self::call::procedure_columns;
-use super::cursor::Fetching;
+pub(crate) use self::procedural::{Instances, in_source};
+use super::cursor::{CursorQuery, Fetching};
+use super::plan_dependencies::PlanEnvironment;
 use super::prepared::{CachedPlan, is_plannable};
 use super::runner::{Runner, Savepoint, Source};
 use super::{Prepared, Session};
@@ -45,6 +50,8 @@ pub(crate) struct NestedStatement {
     prepared: Mutex<Option<Arc<Prepared>>>,
     /// The query that evaluates the arguments of a CALL.
     arguments: Option<Box<NestedStatement>>,
+    /// The same as the query of a cursor.
+    cursor: Mutex<Option<Arc<CursorQuery>>>,
 }
 
 impl NestedStatement {
@@ -56,7 +63,7 @@ impl NestedStatement {
             }
             _ => None,
         };
-        Self { parsed, types, variables, prepared: Mutex::default(), arguments }
+        Self { parsed, types, variables, prepared: Mutex::default(), cursor: Mutex::default(), arguments }
     }
 
     /// Its parameters with these values.
@@ -89,6 +96,10 @@ enum Rows {
         _tables: Option<Arc<[Oid]>>,
     },
     Fetch(Fetching),
+    Loop {
+        fetching: Fetching,
+        _pin: cursor::Pin,
+    },
     /// With the number of rows that the statement has processed.
     Listed(VecDeque<Row>, Option<u64>),
 }
@@ -112,7 +123,7 @@ impl NestedRows {
     pub fn next(&mut self, row: &mut Row) -> Result<bool> {
         match &mut self.rows {
             Rows::Plan { source, .. } => source.next(row),
-            Rows::Fetch(fetching) => fetching.next(row),
+            Rows::Fetch(fetching) | Rows::Loop { fetching, .. } => fetching.next(row),
             Rows::Listed(rows, _) => Ok(rows.pop_front().map(|next| *row = next).is_some()),
         }
     }
@@ -121,7 +132,7 @@ impl NestedRows {
     pub fn rows_affected(&self) -> Option<u64> {
         match &self.rows {
             Rows::Plan { source, .. } => source.rows_affected(),
-            Rows::Fetch(_) => None,
+            Rows::Fetch(_) | Rows::Loop { .. } => None,
             Rows::Listed(_, count) => *count,
         }
     }
@@ -136,12 +147,16 @@ pub(crate) struct Nested<'s> {
     session: Option<&'s mut Session>,
     /// Whether the callers allow COMMIT and ROLLBACK.
     may_commit: bool,
+    /// Whether the running statement, such as EXECUTE, forbids them to the procedure that it calls.
+    forbids_commit: bool,
     /// Those of the running blocks with exception handlers, innermost last.
     subtransactions: Vec<Savepoint>,
     /// The count of changes to the settings, and the catalog, that `eval` was made for.
     seen: (u64, Option<Arc<Catalog>>),
     /// Counts the changes of `eval`.
     generation: u64,
+    /// The environment of plans, once it has been asked for in this generation.
+    environment: Option<Arc<PlanEnvironment>>,
 }
 
 impl Nested<'static> {
@@ -154,8 +169,19 @@ impl Nested<'static> {
 impl<'s> Nested<'s> {
     fn with_session(runner: Runner, started_us: i64, snapshot: Snapshot, session: Option<&'s mut Session>) -> Self {
         let seen = (runner.context.settings.lock().changes(), runner.context.catalog().ok());
-        let eval = eval_context(&runner, started_us);
-        Self { runner, eval, snapshot, session, may_commit: false, subtransactions: Vec::new(), seen, generation: 0 }
+        let eval = eval_context(&runner, started_us, &snapshot);
+        Self {
+            runner,
+            eval,
+            snapshot,
+            session,
+            may_commit: false,
+            forbids_commit: false,
+            environment: None,
+            subtransactions: Vec::new(),
+            seen,
+            generation: 0,
+        }
     }
 
     /// For a DO or CALL of the client. Outside a transaction block it may end the transaction.
@@ -167,7 +193,7 @@ impl<'s> Nested<'s> {
 
     /// For a DO or CALL among these statements. Call [`Nested::refresh`] when it has ended.
     pub fn inner(&mut self, may_commit: bool) -> Nested<'_> {
-        let may_commit = may_commit && self.may_commit;
+        let may_commit = may_commit && self.may_commit && !self.forbids_commit;
         let (runner, started_us) = (self.runner.clone(), self.eval.statement_timestamp_us);
         let inner = Nested::with_session(runner, started_us, self.snapshot.clone(), self.session.as_deref_mut());
         Nested { may_commit, ..inner }
@@ -184,14 +210,9 @@ impl<'s> Nested<'s> {
         let context = &self.runner.context;
         let now = (context.settings.lock().changes(), context.catalog().ok());
         if changed || now.0 != self.seen.0 || now.1.as_ref().map(Arc::as_ptr) != self.seen.1.as_ref().map(Arc::as_ptr) {
-            self.eval = eval_context(&self.runner, self.eval.statement_timestamp_us);
-            (self.seen, self.generation) = (now, self.generation + 1);
+            self.eval = eval_context(&self.runner, self.eval.statement_timestamp_us, &self.snapshot);
+            (self.seen, self.generation, self.environment) = (now, self.generation + 1, None);
         }
-    }
-
-    /// A number that changes when plans may have become invalid.
-    pub fn generation(&self) -> u64 {
-        self.generation
     }
 
     /// The statement as it was last prepared; `again` prepares it anew.
@@ -296,9 +317,13 @@ impl<'s> Nested<'s> {
 }
 
 /// The context of expressions now, within a statement of the client that began at `started_us`.
-fn eval_context(runner: &Runner, started_us: i64) -> Arc<EvalContext> {
+fn eval_context(runner: &Runner, started_us: i64, snapshot: &Snapshot) -> Arc<EvalContext> {
     let mut eval = runner.context.eval_context();
-    Arc::make_mut(&mut eval).statement_timestamp_us = started_us;
+    let context = Arc::make_mut(&mut eval);
+    context.statement_timestamp_us = started_us;
+    if let Snapshot::Caller(statement) = snapshot {
+        context.statement.clone_from(statement);
+    }
     eval
 }
 

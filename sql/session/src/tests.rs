@@ -254,7 +254,7 @@ fn nested_statements_name_their_frames_and_stop_at_the_stack_limit() {
     let parsed = session.parse_script("DO $$ BEGIN EXECUTE 'SELECT 1 / 0'; END $$").expect("it is valid").remove(0);
     session.run_statement(parsed).expect("it starts");
     let error = session.fetch_simple(&mut Lines::default()).err().expect("it fails");
-    let context = "SQL statement \"SELECT 1 / 0\"\nPL/pgSQL function inline_code_block";
+    let context = "SQL statement \"SELECT 1 / 0\"\nPL/pgSQL function inline_code_block line 1 at EXECUTE";
     assert_eq!(error.fields().context.as_deref(), Some(context));
     session.statement_failed();
     query(&mut session, "CREATE TABLE code AS SELECT 'DO $$ BEGIN EXECUTE (TABLE code); END $$' AS again");

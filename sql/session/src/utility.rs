@@ -8,7 +8,7 @@ use syntax::ast::{
 };
 
 use super::current_of::current_of;
-use super::nested::{Nested, NestedStatement, Parameters};
+use super::nested::{Nested, NestedStatement, Parameters, in_source};
 use super::prepared::{is_plannable, text_column};
 use super::runner::Runner;
 use super::settings::assignment;
@@ -126,7 +126,7 @@ impl Session {
                     let message = format!("{command} cannot run inside a transaction block");
                     return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
                 }
-                done(&self.runner()?.run_command(parsed)?)
+                done(&self.runner()?.run_command(parsed).map_err(|error| in_source(error, &parsed.source))?)
             }
             Statement::Call(_) => {
                 let variables = Arc::new(Variables::of_arguments("", &vec![None; types.len()]));
@@ -312,8 +312,8 @@ impl Session {
             }
             DiscardTarget::Sequences => self.context.sequences.lock().discard(),
             DiscardTarget::Temporary => self.discard_temporary_objects()?,
-            // Plans are made anew when they must be.
-            DiscardTarget::Plans => {}
+            // Other plans are made anew when they must be.
+            DiscardTarget::Plans => self.context.instances.clear(),
         }
         done(target.command())
     }

@@ -316,6 +316,16 @@ const OWN: &[Definition] = &[
         "auto",
         "Whether statements with parameters are planned for their values: while that pays, never, or always.",
     ),
+    user("plpgsql.check_asserts", Kind::Bool, "on", "Whether ASSERT tests its condition."),
+    user("plpgsql.extra_errors", Kind::Text, "none", "The extra checks of PL/pgSQL that raise an error."),
+    user("plpgsql.extra_warnings", Kind::Text, "none", "The extra checks of PL/pgSQL that send a warning."),
+    user("plpgsql.print_strict_params", Kind::Bool, "off", "Shows the parameters of a query that fails INTO STRICT."),
+    superuser(user(
+        "plpgsql.variable_conflict",
+        Kind::Enum(&["error", "use_variable", "use_column"]),
+        "error",
+        "The meaning of a name that is both a variable of PL/pgSQL and a column.",
+    )),
     user("role", Kind::Text, "none", "The current role."),
     user("row_security", Kind::Bool, "on", "When off, a statement that a policy would restrict fails instead."),
     superuser(user(

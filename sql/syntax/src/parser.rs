@@ -89,24 +89,15 @@ impl<'s> Parser<'s> {
         Ok(Self { source, tokens, next: 0, lexical_error, groups: OnceCell::new(), height: 0, is_stored: false })
     }
 
-    /// Takes `count` tokens, and returns a cursor over them alone with the keyword `first` before them.
-    pub fn split_off(&mut self, first: Kw, count: usize) -> Result<Self> {
-        let empty = |kind: Tk, at: Token| Token { kind, start: at.start, end: at.start };
-        let mut tokens = vec![empty(Tk::Keyword(first), self.token_at(0))];
-        tokens.extend((0..count).map(|_| self.advance()));
-        if self.at(Tk::Error) {
-            return self.unexpected();
-        }
-        tokens.push(empty(Tk::End, self.token_at(0)));
-        Ok(Self {
-            source: self.source,
-            tokens,
-            next: 0,
-            lexical_error: None,
-            groups: OnceCell::new(),
-            height: 0,
-            is_stored: false,
-        })
+    /// A cursor over some of the tokens alone, with the keyword `first` before them.
+    pub fn part(&self, first: Option<Kw>, mut tokens: Vec<Token>) -> Self {
+        let empty = |kind: Tk, offset: u32| Token { kind, start: offset, end: offset };
+        let start = tokens.first().map_or(self.token_at(0).start, |token| token.start);
+        let end = tokens.last().map_or(start, |token| token.end);
+        tokens.splice(0..0, first.map(|keyword| empty(Tk::Keyword(keyword), start)));
+        tokens.push(empty(Tk::End, end));
+        let source = self.source;
+        Self { source, tokens, next: 0, lexical_error: None, groups: OnceCell::new(), height: 0, is_stored: false }
     }
 
     /// The whole query string.
@@ -349,6 +340,12 @@ impl<'s> Parser<'s> {
         }
         let pos = self.pos();
         Ok(Ident { name: unquote::name(self.advance(), self.source)?, pos })
+    }
+
+    /// The token `places` ahead, if it is a word or a quoted name.
+    pub fn label_at(&self, places: usize) -> Option<Ident> {
+        let token = Some(self.token_at(places)).filter(|_| self.is_name_at(places, |_| true))?;
+        Some(Ident { name: unquote::name(token, self.source).ok()?, pos: Pos::new(token.start) })
     }
 
     /// The value of a string constant.

@@ -4,11 +4,6 @@ use super::Nested;
 use crate::error::{Result, SqlError, SqlState};
 
 impl Nested<'_> {
-    /// Whether the transaction may end while these statements run.
-    pub fn may_commit(&self) -> bool {
-        self.may_commit
-    }
-
     /// Notes that a statement runs in the transaction, whose modes are then fixed.
     pub(super) fn note_started(&mut self) -> Result<()> {
         self.session.as_mut().map_or(Ok(()), |session| session.runner().map(drop))

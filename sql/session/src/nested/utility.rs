@@ -123,7 +123,7 @@ fn row_count(tag: &str) -> Option<u64> {
 }
 
 /// The name of a statement's command, for messages.
-fn command_name(parsed: &ParsedStatement) -> String {
+pub(super) fn command_name(parsed: &ParsedStatement) -> String {
     match &parsed.ast {
         Statement::Ddl(statement) => statement.tag().to_string(),
         _ => parsed.text.split(|c: char| !c.is_ascii_alphabetic()).next().unwrap_or_default().to_ascii_uppercase(),

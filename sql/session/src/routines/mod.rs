@@ -48,10 +48,10 @@ impl Nested<'_> {
     pub fn run_routine(&mut self, invocation: &Invocation<'_>, emit: Emit<'_>) -> Result<Datum> {
         match invocation.function.language {
             Language::Sql => sql_body::call(self, invocation, emit),
-            Language::Plpgsql => Err(SqlError::unsupported("calling a function in PL/pgSQL")),
             Language::Internal if invocation.function.constructed_type().is_some() => {
                 crate::functions::construct_range(invocation.call.result, invocation.args, invocation.eval)
             }
+            Language::Plpgsql => self.call_plpgsql(invocation, emit),
             Language::Internal => Err(SqlError::internal("an aggregate is called as a function")),
         }
     }
@@ -60,7 +60,7 @@ impl Nested<'_> {
     fn validate_routine(&mut self, function: &Arc<Function>) -> Result<()> {
         match function.language {
             Language::Sql => sql_body::validate(self, function),
-            Language::Plpgsql => Err(SqlError::unsupported("LANGUAGE plpgsql")),
+            Language::Plpgsql => self.validate_plpgsql(function),
             Language::Internal => Ok(()),
         }
     }

@@ -39,7 +39,7 @@ impl Runner {
         self.context.change_running_triggers(|stack| stack.push(running));
         let returned = match BuiltinTrigger::of(trigger.function) {
             Some(function) => self.call_builtin_trigger(function, call),
-            None => Err(SqlError::unsupported("a trigger function of the catalog")),
+            None => self.call_trigger_function(call),
         };
         self.context.change_running_triggers(|stack| _ = stack.pop());
         returned

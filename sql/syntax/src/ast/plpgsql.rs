@@ -1,23 +1,200 @@
-//! PL/pgSQL, without variables and loops.
+//! PL/pgSQL.
 //!
-//! An expression is a SELECT without its first keyword, so it is kept as a query. Code is stored as the string that it came
-//! in, and these nodes have no printer.
+//! Its grammar depends on what has been declared, so the parser resolves the names of variables and labels. Variables are numbered
+//! from 0 through the whole program. An expression is a SELECT without its first keyword, and is kept as a query. Code is stored as
+//! the string that it came in, and these nodes have no printer.
+
+use std::sync::Arc;
 
 use base::error::SqlState;
 
-use super::ParsedStatement;
+use super::{Ident, ParsedStatement, Pos, QualifiedName, TypeName};
 
-/// `BEGIN statements [EXCEPTION handlers] END`.
-#[derive(Clone, Debug)]
+/// The surroundings of a body.
+#[derive(Clone, Debug, Default)]
+pub struct PlRoutine {
+    /// The routine's name, which is the label of its parameters.
+    pub name: String,
+    /// The names of each variable that exists from the start. These are the first variables of the program.
+    pub variables: Vec<Vec<String>>,
+    /// The result, which decides the form of RETURN.
+    pub result: PlResult,
+    /// `RETURNS SETOF` or `RETURNS TABLE`.
+    pub returns_set: bool,
+}
+
+/// The source of a routine's result.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum PlResult {
+    /// It has none.
+    #[default]
+    Void,
+    /// It is a procedure, with or without output parameters.
+    Procedure,
+    /// The output parameters of a function.
+    Outputs,
+    /// The expression of RETURN.
+    Value,
+}
+
+/// A parsed body.
+#[derive(Debug)]
+pub struct PlProgram {
+    /// All variables.
+    pub variables: Vec<PlVariable>,
+    /// All SQL statements and expressions.
+    pub queries: Vec<PlQuery>,
+    /// The line and the name of each statement, for the context of errors.
+    pub places: Vec<(u32, &'static str)>,
+    /// The outermost block.
+    pub body: PlStatement,
+    /// The value of `#variable_conflict`.
+    pub conflict: Option<&'static str>,
+    /// The value of `#print_strict_params`.
+    pub print_strict_params: Option<bool>,
+    /// The declarations that hide another variable.
+    pub shadowing: Vec<Ident>,
+    /// The text.
+    pub source: Arc<str>,
+}
+
+/// An index into [`PlProgram::variables`].
+pub type PlVariableId = usize;
+
+/// An index into [`PlProgram::queries`].
+pub type PlQueryId = usize;
+
+/// An index into [`PlProgram::places`]. It also identifies a block or loop for EXIT and CONTINUE.
+pub type PlPlace = usize;
+
+/// A variable.
+#[derive(Debug)]
+pub struct PlVariable {
+    /// Its name.
+    pub name: String,
+    /// The place of its declaration; `None` if it has no declaration.
+    pub place: Option<PlPlace>,
+    /// Its type.
+    pub data_type: PlType,
+    /// `CONSTANT`.
+    pub constant: bool,
+    /// `NOT NULL`.
+    pub not_null: bool,
+    /// Its initial value.
+    pub default: Option<PlQueryId>,
+    /// The query of a bound cursor.
+    pub cursor: Option<PlCursor>,
+}
+
+/// The type of a variable.
+#[derive(Debug)]
+pub enum PlType {
+    /// The caller supplies it: see [`PlRoutine::variables`].
+    Given,
+    /// A type name.
+    Named(TypeName),
+    /// `variable%TYPE`.
+    OfVariable(PlTarget),
+    /// `table.column%TYPE`.
+    OfColumn(QualifiedName, String),
+    /// `table%ROWTYPE`.
+    RowOf(QualifiedName),
+    /// One of the three before, with `[]`.
+    ArrayOf(Box<PlType>),
+}
+
+/// `CURSOR [(arguments)] FOR query`.
+#[derive(Debug)]
+pub struct PlCursor {
+    /// The variables that only the query sees.
+    pub arguments: Vec<PlVariableId>,
+    /// The query.
+    pub query: PlQueryId,
+    /// `SCROLL` or `NO SCROLL`, if written.
+    pub scroll: Option<bool>,
+}
+
+/// An SQL statement or an expression.
+#[derive(Debug)]
+pub struct PlQuery {
+    /// The statement. Its positions refer to the whole body, and its text is what errors show.
+    pub parsed: ParsedStatement,
+    /// The position in the body at which that text begins.
+    pub start: Pos,
+    /// What errors call it: `SQL statement`, `SQL expression` or `PL/pgSQL assignment`.
+    pub noun: &'static str,
+    /// The names in it that may mean variables.
+    pub references: Vec<PlReference>,
+}
+
+/// A name in SQL that means a variable, unless it means a column.
+#[derive(Debug, PartialEq)]
+pub struct PlReference {
+    /// The dotted names, up to the field.
+    pub names: Vec<String>,
+    /// The variable or its field.
+    pub target: PlTarget,
+}
+
+/// A variable, or a field of one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PlTarget {
+    /// The variable.
+    pub variable: PlVariableId,
+    /// The field.
+    pub field: Option<String>,
+}
+
+/// A field or a subscript in the target of an assignment.
+#[derive(Debug)]
+#[allow(missing_docs)]
+pub enum PlStep {
+    Field(String),
+    Index(PlQueryId),
+    Slice(Option<PlQueryId>, Option<PlQueryId>),
+}
+
+/// `INTO [STRICT] targets`.
+#[derive(Debug)]
+pub struct PlInto {
+    /// One row variable, or a target for each column.
+    pub targets: Vec<PlTarget>,
+    /// `STRICT`: exactly one row.
+    pub strict: bool,
+}
+
+/// `EXECUTE text [USING values]`.
+#[derive(Debug)]
+pub struct PlDynamic {
+    /// The expression whose value is SQL text.
+    pub text: PlQueryId,
+    /// The values of `$1`, `$2` ….
+    pub using: Vec<PlQueryId>,
+}
+
+/// A source of rows.
+#[derive(Debug)]
+#[allow(missing_docs)]
+pub enum PlRows {
+    Static(PlQueryId),
+    Dynamic(PlDynamic),
+}
+
+/// `[DECLARE variables] BEGIN statements [EXCEPTION handlers] END`.
+#[derive(Debug)]
 pub struct PlBlock {
+    /// The variables that it initialises, in order.
+    pub variables: Vec<PlVariableId>,
     /// The body.
     pub statements: Vec<PlStatement>,
     /// The handlers, of which the first that matches runs.
     pub handlers: Vec<PlHandler>,
+    /// The variable SQLSTATE of the handlers; SQLERRM is the next one.
+    pub sqlstate: PlVariableId,
 }
 
 /// `WHEN condition [OR …] THEN statements`.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct PlHandler {
     /// The errors that it catches.
     pub conditions: Vec<PlCondition>,
@@ -35,10 +212,11 @@ pub enum PlCondition {
 }
 
 impl PlCondition {
-    /// Whether an error belongs to the set. `OTHERS` leaves out a cancellation, and a code that ends in `000` is a whole class.
+    /// Whether an error belongs to the set. `OTHERS` leaves out a cancellation and a failed assertion, and a code that ends in `000`
+    /// is a whole class.
     pub fn matches(&self, state: SqlState) -> bool {
         match self {
-            Self::Others => state != SqlState::QUERY_CANCELED,
+            Self::Others => state != SqlState::QUERY_CANCELED && state != SqlState::ASSERT_FAILURE,
             Self::State(code) => match code.strip_suffix("000") {
                 Some(class) => state.0.starts_with(class),
                 None => state.0 == code,
@@ -48,23 +226,154 @@ impl PlCondition {
 }
 
 /// A statement of PL/pgSQL.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
+pub struct PlStatement {
+    /// Its line and name.
+    pub place: PlPlace,
+    /// The statement.
+    pub kind: PlKind,
+}
+
+/// The forms of [`PlStatement`].
+#[derive(Debug)]
 #[allow(missing_docs)]
-pub enum PlStatement {
-    /// `NULL`.
+pub enum PlKind {
     Null,
-    /// An SQL statement, which must not return rows.
-    Sql(ParsedStatement),
-    /// `PERFORM`: a query whose rows are discarded.
-    Perform(ParsedStatement),
-    /// `EXECUTE`: an expression whose value is SQL text.
-    Execute(ParsedStatement),
-    /// `RAISE level 'format', values`, with one value for each `%`.
-    Raise { level: RaiseLevel, format: String, values: Vec<ParsedStatement> },
-    /// `IF` and each `ELSIF` with their conditions, and `ELSE`.
-    If { branches: Vec<(ParsedStatement, Vec<PlStatement>)>, otherwise: Vec<PlStatement> },
-    /// An inner block.
     Block(PlBlock),
+    Assign {
+        variable: PlVariableId,
+        steps: Vec<PlStep>,
+        value: PlQueryId,
+    },
+    /// `IF` and each `ELSIF` with their conditions, and `ELSE`.
+    If {
+        branches: Vec<(PlQueryId, Vec<PlStatement>)>,
+        otherwise: Vec<PlStatement>,
+    },
+    /// The operand goes into a record variable of one field, [`CASE_FIELD`], which the conditions read.
+    Case {
+        operand: Option<(PlQueryId, PlVariableId)>,
+        branches: Vec<(PlQueryId, Vec<PlStatement>)>,
+        otherwise: Option<Vec<PlStatement>>,
+    },
+    Loop {
+        kind: Box<PlLoop>,
+        body: Vec<PlStatement>,
+    },
+    /// `EXIT` or `CONTINUE`, with the place of its loop or block.
+    Exit {
+        continues: bool,
+        target: PlPlace,
+        condition: Option<PlQueryId>,
+    },
+    Return(Option<PlQueryId>),
+    ReturnNext(Option<PlQueryId>),
+    ReturnQuery(PlRows),
+    Raise(Box<PlRaise>),
+    /// `RAISE` alone, in a handler.
+    Reraise,
+    Assert {
+        condition: PlQueryId,
+        message: Option<PlQueryId>,
+    },
+    Sql {
+        statement: PlQueryId,
+        into: Option<PlInto>,
+    },
+    Execute {
+        statement: PlDynamic,
+        into: Option<PlInto>,
+    },
+    /// A query whose rows are discarded.
+    Perform(PlQueryId),
+    /// `CALL` or `DO`. `targets` has the variable, if any, that each argument names.
+    Call {
+        statement: PlQueryId,
+        targets: Vec<Option<PlTarget>>,
+    },
+    /// `OPEN` of a bound cursor, with the values of its arguments in their order.
+    OpenBound {
+        cursor: PlVariableId,
+        arguments: Vec<PlQueryId>,
+    },
+    Open {
+        cursor: PlVariableId,
+        scroll: Option<bool>,
+        rows: PlRows,
+    },
+    /// `FETCH`, or `MOVE` without targets.
+    Fetch {
+        cursor: PlVariableId,
+        direction: PlDirection,
+        targets: Vec<PlTarget>,
+    },
+    Close(PlVariableId),
+    Diagnostics {
+        stacked: bool,
+        items: Vec<(PlTarget, PlDiagnostic)>,
+    },
+    /// `COMMIT` or `ROLLBACK`.
+    EndTransaction {
+        commit: bool,
+        chain: bool,
+    },
+}
+
+/// The field in which CASE keeps its operand.
+pub const CASE_FIELD: &str = "operand";
+
+/// The head of a loop.
+#[derive(Debug)]
+#[allow(missing_docs)]
+pub enum PlLoop {
+    Endless,
+    While(PlQueryId),
+    Integers {
+        variable: PlVariableId,
+        reverse: bool,
+        from: PlQueryId,
+        to: PlQueryId,
+        step: Option<PlQueryId>,
+    },
+    Rows {
+        targets: Vec<PlTarget>,
+        rows: PlRows,
+    },
+    Cursor {
+        variable: PlVariableId,
+        cursor: PlVariableId,
+        arguments: Vec<PlQueryId>,
+    },
+    /// `FOREACH`. A slice of 0 dimensions is an element.
+    Elements {
+        targets: Vec<PlTarget>,
+        slice: usize,
+        array: PlQueryId,
+    },
+}
+
+/// The direction of FETCH and MOVE.
+#[derive(Clone, Copy, Debug)]
+#[allow(missing_docs)]
+pub enum PlDirection {
+    Fixed(super::FetchDirection),
+    /// One with a count, which an expression gives.
+    Counted(fn(i32) -> super::FetchDirection, PlQueryId),
+}
+
+/// `RAISE [level] [condition | 'format', values] [USING options]`.
+#[derive(Debug)]
+pub struct PlRaise {
+    /// The severity.
+    pub level: RaiseLevel,
+    /// A condition name or an SQLSTATE.
+    pub condition: Option<String>,
+    /// The message, in which each `%` stands for a value.
+    pub format: Option<String>,
+    /// The values.
+    pub values: Vec<PlQueryId>,
+    /// The options, named in capitals.
+    pub options: Vec<(&'static str, PlQueryId)>,
 }
 
 /// The severity of a RAISE.
@@ -77,4 +386,23 @@ pub enum RaiseLevel {
     Notice,
     Warning,
     Exception,
+}
+
+/// An item of GET DIAGNOSTICS.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub enum PlDiagnostic {
+    RowCount,
+    Context,
+    RoutineOid,
+    State,
+    Message,
+    Detail,
+    Hint,
+    ExceptionContext,
+    Column,
+    Constraint,
+    DataType,
+    Table,
+    Schema,
 }

@@ -35,7 +35,10 @@ fn deep_statements_are_refused_not_overrun() {
             parse(&nested(depth)).unwrap_or_else(|error| panic!("{open}: {error}"));
             assert_eq!(parse(&nested(1_000_000)).unwrap_err().state(), SqlState::STATEMENT_TOO_COMPLEX, "{open}");
         }
-        assert_eq!(parse_plpgsql(&"begin ".repeat(1_000_000)).unwrap_err().state(), SqlState::STATEMENT_TOO_COMPLEX);
+        assert_eq!(
+            parse_plpgsql(&"begin ".repeat(1_000_000), &Default::default()).unwrap_err().state(),
+            SqlState::STATEMENT_TOO_COMPLEX
+        );
         // Lists are no nests.
         parse(&format!("select {}true", "a = 1 and ".repeat(100_000))).unwrap();
     });

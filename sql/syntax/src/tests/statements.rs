@@ -1,7 +1,7 @@
 //! The ends of statements, utility statements, routines and PL/pgSQL.
 
 use super::{check, check_same};
-use crate::ast::{PlStatement, Statement};
+use crate::ast::{PlRoutine, Statement};
 use crate::{Print, parse, parse_plpgsql};
 
 fn texts(text: &str) -> Vec<String> {
@@ -120,14 +120,14 @@ fn statements_without_a_tree_are_known_by_name() {
 
 #[test]
 fn plpgsql_expressions_are_queries() {
-    let block = parse_plpgsql("begin if case when a then b end from t then perform 1, 2; end if; end").unwrap();
-    let [PlStatement::If { branches, .. }] = block.statements.as_slice() else { panic!("{block:?}") };
-    let [(condition, statements)] = branches.as_slice() else { panic!("{block:?}") };
-    assert_eq!(condition.ast.to_sql(), "SELECT CASE WHEN a THEN b END FROM t");
-    assert!(matches!(statements.as_slice(), [PlStatement::Perform(query)] if query.text == "SELECT 1, 2"));
+    let parse_plpgsql = |body: &str| parse_plpgsql(body, &PlRoutine::default());
+    let program = parse_plpgsql("begin if case when a then b end from t then perform 1, 2; end if; end").unwrap();
+    let [condition, performed] = program.queries.as_slice() else { panic!("{program:?}") };
+    assert_eq!(condition.parsed.ast.to_sql(), "SELECT CASE WHEN a THEN b END FROM t");
+    assert_eq!(performed.parsed.text, "SELECT 1, 2");
     for (body, message) in [
-        ("begin loop end loop; end", "LOOP in a DO block is not supported"),
-        ("begin execute 'a' using 1; end", "EXECUTE … USING in a DO block is not supported"),
+        ("begin loop end; end", "syntax error at or near \";\""),
+        ("begin if true; end", "missing \"THEN\" at end of SQL expression"),
         ("begin select 1 into a; end", "\"a\" is not a known variable"),
         ("begin if then null; end if; end", "missing expression at or near \"then\""),
         ("begin null;", "syntax error at end of input"),

@@ -12,7 +12,7 @@ use crate::error::{Result, SqlError, SqlState};
 use crate::types::{Array, BaseType, DataType as T, Datum};
 
 const ANY: T = T::new(BaseType::Any);
-const MAX_ELEMENTS: i64 = 134_217_727;
+pub const MAX_ELEMENTS: i64 = 134_217_727;
 
 /// The array, the value, then for each subscript its lower and upper bound, each with whether it was given.
 static ELEMENT: ScalarFunction =

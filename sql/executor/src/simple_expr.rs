@@ -1,0 +1,69 @@
+//! [`SimpleExpr`]: an expression of a routine that reads only its variables, and runs outside of any statement.
+
+use std::sync::Arc;
+
+use super::context::Shape;
+use super::{CompiledExpr, Context, compile};
+use crate::error::Result;
+use crate::functions::EvalContext;
+use crate::plan::Expr;
+use crate::types::Datum;
+
+/// A compiled expression whose columns are variables.
+pub struct SimpleExpr {
+    code: CompiledExpr,
+    shape: Shape,
+    is_pure: bool,
+}
+
+impl SimpleExpr {
+    /// `None` if the expression has a subquery.
+    pub fn new(expr: &Expr, eval: &Arc<EvalContext>) -> Result<Option<Self>> {
+        if any(expr, &|part| matches!(part, Expr::Subquery(_))) {
+            return Ok(None);
+        }
+        let is_pure = !any(expr, &|part| match part {
+            Expr::Call { function, .. } | Expr::Quantified { operator: function, .. } => {
+                !function.is_builtin() || function.is_session()
+            }
+            _ => false,
+        });
+        let (mut codes, shape) = compile::compile_exprs(std::slice::from_ref(expr), eval)?;
+        Ok(codes.pop().map(|code| Self { code, shape, is_pure }))
+    }
+
+    /// Whether it leaves the session and the catalog as they are.
+    #[inline]
+    pub fn is_pure(&self) -> bool {
+        self.is_pure
+    }
+}
+
+fn any(expr: &Expr, test: &dyn Fn(&Expr) -> bool) -> bool {
+    let mut found = test(expr);
+    expr.for_each_child(&mut |child| found = found || any(child, test));
+    found
+}
+
+/// Evaluates the simple expressions of one call.
+pub struct Evaluator {
+    eval: Arc<EvalContext>,
+    /// Serves the expressions that keep no state.
+    context: Context,
+}
+
+impl Evaluator {
+    /// One for the time, settings and catalog of `eval`.
+    pub fn new(eval: &Arc<EvalContext>) -> Self {
+        Self { eval: eval.clone(), context: Context::detached(eval, &Shape::default()) }
+    }
+
+    /// The value of an expression for these values of the variables.
+    #[inline]
+    pub fn evaluate(&self, expr: &SimpleExpr, variables: &[Datum]) -> Result<Datum> {
+        match expr.is_pure && expr.shape.lists == 0 {
+            true => expr.code.eval(variables, &self.context),
+            false => expr.code.eval(variables, &Context::detached(&self.eval, &expr.shape)),
+        }
+    }
+}

@@ -1,0 +1,284 @@
+//! Assignment to variables, to their fields and elements, and of rows to lists of targets.
+
+use std::sync::Arc;
+
+use base::error::{Result, SqlError, SqlState};
+use executor::table::check_domain;
+use planner::plan::OutputColumn;
+use syntax::ast::{PlQueryId, PlStep, PlTarget, PlVariableId};
+use types::functions::EvalContext;
+use types::functions::assign::{array_assignment, member_assignment};
+use types::{Array, BaseType, DataType, Datum, Record, Row, RowType};
+
+use crate::convert::{NULL, convert, fields_of, fit_row};
+use crate::interpreter::{Interpreter, Typed};
+
+/// A field or a subscript whose expressions have been evaluated.
+enum Step<'a> {
+    Field(&'a str),
+    Index(Typed),
+    Slice(Option<Typed>, Option<Typed>),
+}
+
+impl Interpreter<'_> {
+    /// `variable… := value`.
+    #[inline]
+    pub(crate) fn assignment(&mut self, variable: PlVariableId, steps: &[PlStep], value: PlQueryId) -> Result<()> {
+        match steps {
+            [] => self.evaluate(value).and_then(|value| self.assign(variable, value)),
+            [PlStep::Field(field)] => self.evaluate(value).and_then(|value| self.assign_field(variable, field, value)),
+            _ => self.assign_part(variable, steps, value),
+        }
+    }
+
+    /// Gives a variable a value.
+    #[inline]
+    pub(crate) fn assign(&mut self, variable: PlVariableId, (value, from): Typed) -> Result<()> {
+        if from == self.instance.slots[variable].data_type && !matches!(value, Datum::Null | Datum::Record(_)) {
+            self.values[variable] = value;
+            return Ok(());
+        }
+        self.assign_converted(variable, value, from)
+    }
+
+    fn assign_converted(&mut self, variable: PlVariableId, value: Datum, from: DataType) -> Result<()> {
+        let slot = &self.instance.slots[variable];
+        let value = match (&slot.row_type, value) {
+            (Some(row_type), Datum::Record(record)) if record.row_type != *row_type => {
+                self.check_field_count(record.values.len(), row_type.columns.len())?;
+                let row = fit_row(fields_of(&record), row_type, self.eval())?;
+                check_domain(&row, slot.data_type, self.eval()).map(|()| row)?
+            }
+            (_, value) => convert(value, from, slot.data_type, self.eval())?,
+        };
+        let declared = &self.tree.variables[variable];
+        if declared.not_null && value.is_null() {
+            let message = format!("null value cannot be assigned to variable \"{}\" declared NOT NULL", declared.name);
+            return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
+        }
+        self.values[variable] = value;
+        Ok(())
+    }
+
+    pub(crate) fn assign_target(&mut self, target: &PlTarget, value: Typed) -> Result<()> {
+        match &target.field {
+            None => self.assign(target.variable, value),
+            Some(field) => self.assign_field(target.variable, field, value),
+        }
+    }
+
+    fn assign_field(&mut self, variable: PlVariableId, field: &str, (value, from): Typed) -> Result<()> {
+        let (at, to) = self.field(variable, field)?;
+        let (value, slot) = (convert(value, from, to, self.eval())?, &self.instance.slots[variable]);
+        // The rules of a domain may refuse the row, which must then stay as it was.
+        if !slot.data_type.is_domain()
+            && let Datum::Record(record) = &mut self.values[variable]
+            && at < record.values.len()
+        {
+            Arc::make_mut(record).values[at] = value;
+            return Ok(());
+        }
+        let shape = self.shape(variable).expect("it has the field");
+        let row = with_field(&self.values[variable], shape, at, value);
+        check_domain(&row, slot.data_type, self.eval())?;
+        self.values[variable] = row;
+        Ok(())
+    }
+
+    fn assign_part(&mut self, variable: PlVariableId, written: &[PlStep], value: PlQueryId) -> Result<()> {
+        let data_type = self.instance.slots[variable].data_type;
+        if let [PlStep::Index(index)] = written
+            && let Some(element) = data_type.element().filter(|_| data_type.array && !data_type.has_domain())
+        {
+            let (index, value) = (self.evaluate_as(*index, DataType::INT4)?, self.evaluate_as(value, element)?);
+            if let Some(value) = set_in_place(&mut self.values[variable], &index, value) {
+                let steps = [Step::Index((index, DataType::INT4))];
+                self.values[variable] =
+                    with_part(&self.values[variable], data_type, &steps, (value, element), self.eval())?;
+            }
+            return Ok(());
+        }
+        let mut steps = Vec::with_capacity(written.len());
+        for step in written {
+            let mut bound = |bound: &Option<PlQueryId>| bound.map(|bound| self.evaluate(bound)).transpose();
+            steps.push(match step {
+                PlStep::Field(name) => Step::Field(name),
+                PlStep::Slice(lower, upper) => Step::Slice(bound(lower)?, bound(upper)?),
+                PlStep::Index(index) => Step::Index(self.evaluate(*index)?),
+            });
+        }
+        let value = self.evaluate(value)?;
+        if let Some(Step::Field(field)) = steps.first() {
+            self.field(variable, field)?;
+        }
+        self.values[variable] = with_part(&self.values[variable], data_type, &steps, value, self.eval())?;
+        Ok(())
+    }
+
+    /// The variable, if the targets are one whole row.
+    fn row_target(&self, targets: &[PlTarget]) -> Option<PlVariableId> {
+        let [PlTarget { variable, field: None }] = targets else { return None };
+        self.instance.slots[*variable].data_type.is_record().then_some(*variable)
+    }
+
+    /// Assigns a row of a query; one without values stands for NULLs. `shape` is kept from one row to the next.
+    pub(crate) fn assign_row(
+        &mut self,
+        targets: &[PlTarget],
+        columns: &[OutputColumn],
+        row: &mut Row,
+        shape: &mut Option<Arc<RowType>>,
+    ) -> Result<()> {
+        row.resize(columns.len(), Datum::Null);
+        let Some(variable) = self.row_target(targets) else {
+            return self.assign_list(targets, row.drain(..).zip(columns.iter().map(|column| column.data_type)));
+        };
+        let shape = shape.get_or_insert_with(|| self.instance.shape_of(columns));
+        self.assign(variable, (Record::datum(shape, std::mem::take(row)), DataType::RECORD))
+    }
+
+    /// Assigns a value to one target, or its fields to several.
+    pub(crate) fn assign_element(&mut self, targets: &[PlTarget], value: Typed) -> Result<()> {
+        match (targets, &value.0) {
+            ([target], _) => self.assign_target(target, value),
+            (_, Datum::Record(record)) => self.assign_list(targets, fields_of(record).collect::<Vec<_>>().into_iter()),
+            (_, Datum::Null) => self.assign_list(targets, std::iter::repeat_n(NULL, targets.len())),
+            _ => Err(SqlError::new(SqlState::DATATYPE_MISMATCH, "cannot assign non-composite value to a row variable")),
+        }
+    }
+
+    fn assign_list(&mut self, targets: &[PlTarget], mut values: impl ExactSizeIterator<Item = Typed>) -> Result<()> {
+        self.check_field_count(values.len(), targets.len())?;
+        targets.iter().try_for_each(|target| self.assign_target(target, values.next().unwrap_or(NULL)))
+    }
+
+    /// The extra check `strict_multi_assignment`.
+    fn check_field_count(&self, given: usize, wanted: usize) -> Result<()> {
+        if given == wanted {
+            return Ok(());
+        }
+        let Some(level) = self.options().strict_multi_assignment else { return Ok(()) };
+        let error = SqlError::new(
+            SqlState::DATATYPE_MISMATCH,
+            "number of source and target fields in assignment does not match",
+        )
+        .with_detail(format!("strict_multi_assignment check of {} is active.", crate::message::setting_of(level)))
+        .with_hint("Make sure the query returns the exact list of columns.");
+        self.report(level, error)
+    }
+}
+
+/// Sets or appends an element of a list without copying it. Gives the value back where that is not possible.
+fn set_in_place(array: &mut Datum, index: &Datum, value: Datum) -> Option<Datum> {
+    let (Datum::Array(array), Datum::Int4(index)) = (array, index) else { return Some(value) };
+    let [(length, lower)] = array.dimensions[..] else { return Some(value) };
+    match u32::try_from(i64::from(*index) - i64::from(lower)) {
+        Ok(at) if at < length => Arc::make_mut(array).elements[at as usize] = value,
+        Ok(at) if at == length && i64::from(length) < types::functions::assign::MAX_ELEMENTS => {
+            let array = Arc::make_mut(array);
+            array.elements.push(value);
+            array.dimensions[0].0 += 1;
+        }
+        _ => return Some(value),
+    }
+    None
+}
+
+fn with_field(row: &Datum, shape: &Arc<RowType>, at: usize, value: Datum) -> Datum {
+    let mut values = match row {
+        Datum::Record(record) => record.values.clone(),
+        _ => Vec::new(),
+    };
+    values.resize(shape.columns.len(), Datum::Null);
+    values[at] = value;
+    Record::datum(shape, values)
+}
+
+/// `whole`, with the part that `steps` lead to replaced.
+fn with_part(
+    whole: &Datum,
+    data_type: DataType,
+    steps: &[Step<'_>],
+    value: Typed,
+    eval: &EvalContext,
+) -> Result<Datum> {
+    base::stack::check()?;
+    let subscripts = steps.iter().take_while(|step| !matches!(step, Step::Field(_))).count();
+    let changed = match steps {
+        [] => return convert(value.0, value.1, data_type, eval),
+        [Step::Field(field), rest @ ..] => {
+            let refusal = |state, reason: &str| {
+                let message =
+                    format!("cannot assign to field \"{field}\" of type {} because {reason}", data_type.name(eval));
+                SqlError::new(state, message)
+            };
+            let (shape, old) = match whole {
+                Datum::Record(record) => (record.row_type.clone(), record.values.as_slice()),
+                _ if data_type.is_record() => (eval.row_type(data_type)?, &[][..]),
+                _ => return Err(refusal(SqlState::DATATYPE_MISMATCH, "it is not a composite type")),
+            };
+            let at = shape.columns.iter().position(|(name, _)| name == field);
+            let at = at.ok_or_else(|| refusal(SqlState::UNDEFINED_COLUMN, "there is no such column"))?;
+            let part = with_part(old.get(at).unwrap_or(&Datum::Null), shape.columns[at].1, rest, value, eval)?;
+            with_field(whole, &shape, at, part)
+        }
+        _ if data_type.same_type(DataType::JSONB) && subscripts == steps.len() => {
+            with_member(whole, steps, value, eval)?
+        }
+        _ => with_elements(whole, data_type.beneath(), steps.split_at(subscripts), value, eval)?,
+    };
+    check_domain(&changed, data_type, eval).map(|()| changed)
+}
+
+fn with_member(document: &Datum, steps: &[Step<'_>], (value, from): Typed, eval: &EvalContext) -> Result<Datum> {
+    let key = |step: &Step<'_>| match step {
+        Step::Index((key, data_type)) => convert(key.clone(), *data_type, DataType::TEXT, eval),
+        _ => Err(SqlError::new(SqlState::DATATYPE_MISMATCH, "jsonb subscript does not support slices")),
+    };
+    let path = Array::one_dimensional(DataType::TEXT, steps.iter().map(key).collect::<Result<_>>()?);
+    let arguments = [document.clone(), Datum::Array(Arc::new(path)), convert(value, from, DataType::JSONB, eval)?];
+    member_assignment().call(eval, &arguments, &[DataType::JSONB, DataType::array_of(BaseType::Text), DataType::JSONB])
+}
+
+fn with_elements(
+    array: &Datum,
+    data_type: DataType,
+    (subscripts, rest): (&[Step<'_>], &[Step<'_>]),
+    value: Typed,
+    eval: &EvalContext,
+) -> Result<Datum> {
+    let Some(element) = data_type.element() else {
+        let message =
+            format!("cannot subscript type {} because it does not support subscripting", data_type.name(eval));
+        return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
+    };
+    // For each subscript its lower and its upper bound, each with whether it was given. An index is a slice from 1.
+    let (one, mut bounds) = ((Datum::Int4(1), DataType::INT4), Vec::new());
+    for step in subscripts {
+        let (lower, upper) = match step {
+            Step::Slice(lower, upper) => (lower.as_ref(), upper.as_ref()),
+            Step::Index(index) => (Some(&one), Some(index)),
+            Step::Field(_) => return Err(SqlError::internal("a field stands among subscripts")),
+        };
+        for bound in [lower, upper] {
+            let (value, from) = bound.unwrap_or(&one).clone();
+            bounds.extend([convert(value, from, DataType::INT4, eval)?, Datum::Int4(bound.is_some().into())]);
+        }
+    }
+    let is_slice = subscripts.iter().any(|step| matches!(step, Step::Slice(..)));
+    let old = element_at(array, bounds.iter().skip(2).step_by(4)).filter(|_| !is_slice).unwrap_or(&Datum::Null);
+    let part = with_part(old, if is_slice { data_type } else { element }, rest, value, eval)?;
+    let arguments: Vec<Datum> = [array.clone(), part].into_iter().chain(bounds).collect();
+    array_assignment(is_slice).call(eval, &arguments, &[data_type])
+}
+
+fn element_at<'a, 'i>(array: &'a Datum, mut indexes: impl Iterator<Item = &'i Datum>) -> Option<&'a Datum> {
+    let Datum::Array(array) = array else { return None };
+    let mut at = 0;
+    for (length, lower) in &array.dimensions {
+        let Datum::Int4(index) = indexes.next()? else { return None };
+        let offset = u32::try_from(index.checked_sub(*lower)?).ok().filter(|offset| offset < length)?;
+        at = at * *length as usize + offset as usize;
+    }
+    array.elements.get(at)
+}

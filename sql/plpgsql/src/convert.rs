@@ -1,0 +1,73 @@
+//! Conversions of PL/pgSQL: an assignment cast where there is one, and otherwise through text.
+
+use std::sync::Arc;
+
+use base::error::{Result, SqlError, SqlState};
+use executor::table::check_domain;
+use types::cast::{CastContext, can_cast, cast};
+use types::functions::EvalContext;
+use types::{DataType, Datum, Record, RowType, text};
+
+use crate::interpreter::Typed;
+
+/// A value as one of another type.
+#[inline]
+pub(crate) fn convert(value: Datum, from: DataType, to: DataType, eval: &EvalContext) -> Result<Datum> {
+    if from == to { Ok(value) } else { convert_other(value, from, to, eval) }
+}
+
+fn convert_other(value: Datum, from: DataType, to: DataType, eval: &EvalContext) -> Result<Datum> {
+    let beneath = to.beneath();
+    let converted = match &value {
+        Datum::Null => value,
+        Datum::Record(_) if to.is_record() && to.is_pseudo_record() => value,
+        Datum::Record(record) if to.is_record() => fit_row(fields_of(record), &eval.row_type(to)?, eval)?,
+        _ if from.same_type(to) || can_cast(from.beneath(), beneath, CastContext::Assignment) => {
+            cast(&value, from.beneath(), beneath, false, eval)?
+        }
+        _ => {
+            let parsed = text::parse(&text::to_string(&value, from, eval)?, beneath, eval)?;
+            cast(&parsed, beneath.with_modifier(-1), beneath, false, eval)?
+        }
+    };
+    check_domain(&converted, to, eval).map(|()| converted)
+}
+
+/// The fields of a row, with their types.
+pub(crate) fn fields_of(record: &Record) -> impl Iterator<Item = Typed> {
+    record.fields().map(|(value, data_type)| (value.clone(), data_type))
+}
+
+/// A row of a type from values by position. Missing ones are NULL, and further ones are left out.
+pub(crate) fn fit_row(mut values: impl Iterator<Item = Typed>, to: &Arc<RowType>, eval: &EvalContext) -> Result<Datum> {
+    let mut fields = Vec::with_capacity(to.columns.len());
+    for (_, data_type) in &to.columns {
+        let (value, from) = values.next().unwrap_or(NULL);
+        fields.push(convert(value, from, *data_type, eval)?);
+    }
+    Ok(Record::datum(to, fields))
+}
+
+/// NULL, before it has a type.
+pub(crate) const NULL: Typed = (Datum::Null, DataType::UNKNOWN);
+
+/// 42804 with `message` unless a result has the expected columns. Results are not converted.
+pub(crate) fn check_structure(
+    given: impl ExactSizeIterator<Item = DataType>,
+    expected: impl ExactSizeIterator<Item = DataType>,
+    message: &str,
+    eval: &EvalContext,
+) -> Result<()> {
+    let counts = (given.len(), expected.len());
+    let detail = match given.zip(expected).enumerate().find(|(_, (given, expected))| !given.same_type(*expected)) {
+        Some((at, (given, expected))) => {
+            let (given, expected) = (given.name(eval), expected.name(eval));
+            format!("Returned type {given} does not match expected type {expected} in column {}.", at + 1)
+        }
+        None if counts.0 == counts.1 => return Ok(()),
+        None => {
+            format!("Number of returned columns ({}) does not match expected column count ({}).", counts.0, counts.1)
+        }
+    };
+    Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).with_detail(detail))
+}

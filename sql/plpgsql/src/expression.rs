@@ -1,0 +1,291 @@
+//! The plans of a body's SQL, and the evaluation of expressions.
+//!
+//! A plan holds for the shapes that the record variables in it had when it was made. It is made again when one differs.
+
+use std::sync::Arc;
+
+use base::error::{Result, SqlError, SqlState};
+use executor::SimpleExpr;
+use planner::PlannedStatement;
+use planner::binder::{Variable, Variables};
+use planner::plan::{Expr, Node};
+use syntax::ast::{PlQuery, PlQueryId, PlReference, PlVariableId};
+use types::functions::field_function;
+use types::{DataType, Datum, Row, RowType};
+
+use crate::Handle;
+use crate::convert::convert;
+use crate::frame::describe_query;
+use crate::interpreter::{Interpreter, Typed};
+
+/// The origin of a parameter's value: a variable, or the field at a position in it.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) struct Source {
+    pub variable: PlVariableId,
+    pub field: Option<usize>,
+    pub data_type: DataType,
+}
+
+/// A piece of SQL, bound to the variables.
+pub(crate) struct Planned {
+    pub statement: Handle,
+    pub sources: Vec<Source>,
+    /// The record variables that it reads, with their shapes.
+    shapes: Vec<(PlVariableId, Option<Arc<RowType>>)>,
+    simple: Option<Simple>,
+}
+
+/// An expression without tables, compiled over the slots.
+struct Simple {
+    expr: SimpleExpr,
+    data_type: DataType,
+    /// The plan that it was taken from.
+    plan: Handle,
+}
+
+impl Interpreter<'_> {
+    /// The fields of a row variable; `None` for a record without a value, and for any other variable.
+    pub(crate) fn shape(&self, variable: PlVariableId) -> Option<&Arc<RowType>> {
+        match (&self.instance.slots[variable].row_type, &self.values[variable]) {
+            (Some(row_type), _) => Some(row_type),
+            (None, Datum::Record(record)) => Some(&record.row_type),
+            (None, _) => None,
+        }
+    }
+
+    /// The position and the type of a row variable's field.
+    pub(crate) fn field(&self, variable: PlVariableId, field: &str) -> Result<(usize, DataType)> {
+        let name = &self.tree.variables[variable].name;
+        let Some(shape) = self.shape(variable) else {
+            if !self.instance.slots[variable].data_type.is_record() {
+                return Err(SqlError::new(
+                    SqlState::SYNTAX_ERROR,
+                    format!("\"{name}.{field}\" is not a known variable"),
+                ));
+            }
+            let message = format!("record \"{name}\" is not assigned yet");
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                .with_detail("The tuple structure of a not-yet-assigned record is indeterminate."));
+        };
+        match shape.columns.iter().position(|(known, _)| known == field) {
+            Some(at) => Ok((at, shape.columns[at].1)),
+            None => {
+                Err(SqlError::new(SqlState::UNDEFINED_COLUMN, format!("record \"{name}\" has no field \"{field}\"")))
+            }
+        }
+    }
+
+    #[inline]
+    fn has_shapes(&self, planned: &Planned) -> bool {
+        // Comparing equal pointers to a type with `Eq` reads no further.
+        planned.shapes.iter().all(|(variable, shape)| self.shape(*variable) == shape.as_ref())
+    }
+
+    /// Puts a valid plan into `ready`. Only `may_be_simple` SQL is planned at once.
+    #[inline]
+    fn make_ready(&mut self, id: PlQueryId, may_be_simple: bool) -> Result<()> {
+        if self.ready[id].as_ref().is_some_and(|planned| self.has_shapes(planned)) {
+            return Ok(());
+        }
+        let planned = self.validated(id, may_be_simple).map_err(|error| in_query(error, &self.tree.queries[id]))?;
+        self.ready[id] = Some(planned);
+        Ok(())
+    }
+
+    /// A statement, bound to the variables as they are now.
+    pub(crate) fn planned(&mut self, id: PlQueryId) -> Result<Arc<Planned>> {
+        self.make_ready(id, false)?;
+        Ok(self.ready[id].clone().expect("it was made ready"))
+    }
+
+    fn validated(&mut self, id: PlQueryId, may_be_simple: bool) -> Result<Arc<Planned>> {
+        let kept = self.instance.plans[id].lock().clone();
+        let mut planned = match kept.filter(|kept| self.has_shapes(kept)) {
+            None => self.bind(&self.tree.queries[id]),
+            Some(kept) => match &kept.simple {
+                Some(simple) if !self.host.is_current(&simple.plan)? => {
+                    let (statement, sources, shapes) =
+                        (kept.statement.clone(), kept.sources.clone(), kept.shapes.clone());
+                    Planned { statement, sources, shapes, simple: None }
+                }
+                _ => return Ok(kept),
+            },
+        };
+        if may_be_simple {
+            let (statement, plan) = self.host.plan(&planned.statement)?;
+            if let Some(mut expr) = only_expression(&statement).cloned() {
+                self.read_slots(&mut expr, &planned.sources);
+                let data_type = statement.plan.columns[0].data_type;
+                planned.simple = SimpleExpr::new(&expr, self.host.eval())?.map(|expr| Simple { expr, data_type, plan });
+            }
+        }
+        let planned = Arc::new(planned);
+        *self.instance.plans[id].lock() = Some(planned.clone());
+        Ok(planned)
+    }
+
+    /// Gives each variable and field that a piece of SQL may name a parameter.
+    fn bind(&self, query: &PlQuery) -> Planned {
+        let (mut sources, mut shapes, mut entries) = (Vec::<Source>::new(), Vec::new(), Vec::new());
+        for PlReference { names, target } in &query.references {
+            let (variable, data_type) = (target.variable, self.instance.slots[target.variable].data_type);
+            let source = match &target.field {
+                None => Ok(Source { variable, field: None, data_type }),
+                Some(_) if !data_type.is_record() => continue,
+                Some(field) => {
+                    self.field(variable, field).map(|(at, data_type)| Source { variable, field: Some(at), data_type })
+                }
+            };
+            let shape = self.shape(variable).cloned();
+            if data_type.is_pseudo_record() && shapes.iter().all(|(known, _)| *known != variable) {
+                shapes.push((variable, shape.clone()));
+            }
+            let parameter = source.map(|source| {
+                sources.iter().position(|known| *known == source).unwrap_or_else(|| {
+                    sources.push(source);
+                    sources.len() - 1
+                })
+            });
+            entries.push(Variable {
+                names: names.clone(),
+                parameter,
+                row_type: shape.filter(|_| target.field.is_none()),
+            });
+        }
+        let types = sources.iter().map(|source| source.data_type).collect();
+        let variables = Variables { conflict: self.instance.conflict, entries };
+        Planned {
+            statement: self.host.statement(query.parsed.clone(), types, variables),
+            sources,
+            shapes,
+            simple: None,
+        }
+    }
+
+    /// Replaces the parameters of an expression by the slots that they come from.
+    fn read_slots(&self, expr: &mut Expr, sources: &[Source]) {
+        let Expr::Parameter { index, data_type } = *expr else {
+            return expr.for_each_child_mut(&mut |child| self.read_slots(child, sources));
+        };
+        let Source { variable, field, .. } = sources[index];
+        *expr = match field {
+            None => Expr::Column { index: variable, data_type },
+            Some(at) => {
+                let row = Expr::Column { index: variable, data_type: self.instance.slots[variable].data_type };
+                let position = Expr::Literal { value: Datum::Int4(at as i32), data_type: DataType::INT4 };
+                Expr::Call { function: field_function(), args: vec![row, position], data_type }
+            }
+        };
+    }
+
+    /// The values of a statement's parameters.
+    pub(crate) fn parameters(&self, planned: &Planned) -> Arc<[Datum]> {
+        let value = |source: &Source| match (source.field, &self.values[source.variable]) {
+            (None, value) => value.clone(),
+            (Some(at), Datum::Record(record)) => record.values.get(at).cloned().unwrap_or_default(),
+            (Some(_), _) => Datum::Null,
+        };
+        planned.sources.iter().map(value).collect()
+    }
+
+    /// The value of SQL that reads no table; `None` for any other.
+    #[inline]
+    pub(crate) fn evaluate_simple(&mut self, id: PlQueryId) -> Result<Option<Result<Typed>>> {
+        self.make_ready(id, true)?;
+        let Some(simple) = self.ready[id].as_ref().and_then(|planned| planned.simple.as_ref()) else { return Ok(None) };
+        let value = self.evaluator.evaluate(&simple.expr, &self.values).map(|value| (value, simple.data_type));
+        if !simple.expr.is_pure() {
+            self.refresh();
+        }
+        Ok(Some(value))
+    }
+
+    /// The value of an expression.
+    #[inline]
+    pub(crate) fn evaluate(&mut self, id: PlQueryId) -> Result<Typed> {
+        match self.evaluate_simple(id)? {
+            Some(Ok(value)) => Ok(value),
+            Some(Err(error)) => Err(self.in_simple(error, id)),
+            None => self.evaluate_query(id),
+        }
+    }
+
+    /// PostgreSQL computes a constant expression when it plans it, and names the expression only then.
+    #[cold]
+    fn in_simple(&self, error: SqlError, id: PlQueryId) -> SqlError {
+        let is_constant = |planned: &Arc<Planned>| planned.sources.is_empty();
+        match self.ready[id].as_ref().is_some_and(is_constant) && error.fields().context.is_none() {
+            true => in_query(error, &self.tree.queries[id]),
+            false => error,
+        }
+    }
+
+    fn evaluate_query(&mut self, id: PlQueryId) -> Result<Typed> {
+        let (mut rows, origin) = self.start(id)?;
+        let (query, columns) = (&self.tree.queries[id], rows.columns().cloned().unwrap_or_default());
+        let wrong =
+            |state, message: String| SqlError::new(state, message).add_context(format!("query: {}", query.parsed.text));
+        let [column] = &*columns else {
+            let noun = if query.noun.ends_with("assignment") { "assignment source" } else { "query" };
+            return Err(wrong(SqlState::SYNTAX_ERROR, format!("{noun} returned {} columns", columns.len())));
+        };
+        let mut row = Row::new();
+        let value = if self.next_row(&mut *rows, &mut row, &origin)? { row.pop() } else { None };
+        if value.is_some() && self.next_row(&mut *rows, &mut row, &origin)? {
+            return Err(wrong(SqlState::CARDINALITY_VIOLATION, "query returned more than one row".to_owned()));
+        }
+        self.refresh();
+        Ok((value.unwrap_or_default(), column.data_type))
+    }
+
+    /// The value of an expression, converted as by an assignment.
+    #[inline]
+    pub(crate) fn evaluate_as(&mut self, id: PlQueryId, to: DataType) -> Result<Datum> {
+        let (value, from) = self.evaluate(id)?;
+        convert(value, from, to, self.eval())
+    }
+
+    /// Whether a condition is true.
+    #[inline]
+    pub(crate) fn holds(&mut self, id: PlQueryId) -> Result<bool> {
+        Ok(matches!(self.evaluate_as(id, DataType::BOOL)?, Datum::Bool(true)))
+    }
+
+    /// The value of an expression as an integer. `what` names it in the error for NULL.
+    pub(crate) fn integer(&mut self, id: PlQueryId, what: &str) -> Result<i32> {
+        match self.evaluate_as(id, DataType::INT4)? {
+            Datum::Int4(value) => Ok(value),
+            _ => Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, what)),
+        }
+    }
+
+    /// The value of an expression in its type's output format.
+    pub(crate) fn text(&mut self, id: PlQueryId) -> Result<Option<String>> {
+        let (value, data_type) = self.evaluate(id)?;
+        (!value.is_null()).then(|| types::text::to_string(&value, data_type, self.eval())).transpose()
+    }
+}
+
+/// The expression of a query that has one column and reads nothing.
+fn only_expression(statement: &PlannedStatement) -> Option<&Expr> {
+    let exprs = match &statement.plan.node {
+        Node::Values { rows } if rows.len() == 1 => &rows[0],
+        Node::Project { input, exprs } => match &input.node {
+            Node::Values { rows } if rows.len() == 1 && rows[0].is_empty() => exprs,
+            _ => return None,
+        },
+        _ => return None,
+    };
+    exprs.first().filter(|_| exprs.len() == 1 && statement.tables.is_empty() && !statement.writes)
+}
+
+/// Names a piece of the body in an error that it has raised.
+#[cold]
+pub(crate) fn in_query(error: SqlError, query: &PlQuery) -> SqlError {
+    // The errors of `Interpreter::field` are about the variable, and not about a place in the text.
+    let position = error.fields().position.filter(|_| !error.message().starts_with("record \""));
+    match position.zip(query.start.character(&query.parsed.source)) {
+        Some((position, start)) if position >= start => error.in_query(&query.parsed.text, position - start + 1),
+        _ => error.without_position().add_context(describe_query(query)),
+    }
+}

@@ -1,0 +1,90 @@
+//! [`Host`]: the services of the engine that the interpreter uses.
+
+use std::any::Any;
+use std::sync::Arc;
+
+use base::error::{Result, SqlError};
+use base::interrupt::Interrupt;
+use catalog::Catalog;
+use planner::PlannedStatement;
+use planner::binder::Variables;
+use planner::plan::OutputColumn;
+use syntax::ast::{FetchDirection, ParsedStatement, RaiseLevel};
+use types::functions::EvalContext;
+use types::{DataType, Datum, Row};
+
+use crate::CallStack;
+
+/// A statement or a plan of the host, which the interpreter keeps and hands back.
+pub type Handle = Arc<dyn Any + Send + Sync>;
+
+/// The result of a statement.
+pub trait Rows {
+    /// The columns; `None` if the statement returns no rows.
+    fn columns(&self) -> Option<&Arc<[OutputColumn]>>;
+    /// Puts the next row into `row`; false at the end.
+    fn next(&mut self, row: &mut Row) -> Result<bool>;
+    /// The rows that the statement has changed or processed, if these are not the rows that it returns.
+    fn rows_affected(&self) -> Option<u64>;
+}
+
+/// The session and the transaction that one call runs in.
+pub trait Host {
+    /// The context of expressions. It may change with [`Host::refresh`].
+    fn eval(&self) -> &Arc<EvalContext>;
+    /// The session's interrupt.
+    fn interrupt(&self) -> &Arc<Interrupt>;
+    /// The session's running calls.
+    fn call_stack(&self) -> &CallStack;
+    /// The catalog as the transaction sees it.
+    fn catalog(&self) -> Result<Arc<Catalog>>;
+    /// The schemas in which unqualified names are looked up.
+    fn search_path(&self) -> Vec<String>;
+    /// The value of a setting that the server defines.
+    fn setting(&self, name: &str) -> String;
+    /// A number that changes with the session's settings.
+    fn settings_version(&self) -> u64;
+    /// Follows changes of the transaction, the settings and the catalog. Returns a number that starts at 0 and changes with them.
+    fn refresh(&mut self) -> u64;
+
+    /// A statement whose parameters have these types and names. It is planned on first use.
+    fn statement(&self, parsed: ParsedStatement, types: Vec<DataType>, variables: Variables) -> Handle;
+    /// The plan of a query that the current role may run, and its handle.
+    fn plan(&mut self, statement: &Handle) -> Result<(Arc<PlannedStatement>, Handle)>;
+    /// Whether a plan is still valid. An error if the current role may not run it.
+    fn is_current(&mut self, plan: &Handle) -> Result<bool>;
+    /// Starts a statement. A CALL or DO may end the transaction only if `may_commit`.
+    fn run(&mut self, statement: &Handle, values: Arc<[Datum]>, may_commit: bool) -> Result<Box<dyn Rows>>;
+    /// Starts the query of a loop, whose rows outlive the end of the transaction.
+    fn run_for_loop(&mut self, statement: &Handle, values: Arc<[Datum]>) -> Result<Box<dyn Rows>>;
+    /// For each output parameter of a CALL, its quoted name or its number, and the position of the argument that is written for it.
+    fn call_outputs(&mut self, statement: &Handle) -> Result<Vec<(String, Option<usize>)>>;
+
+    /// Opens a cursor, and returns its name. One is chosen if `name` is `None`.
+    fn open_cursor(
+        &mut self,
+        name: Option<&str>,
+        scroll: Option<bool>,
+        statement: &Handle,
+        values: Arc<[Datum]>,
+    ) -> Result<String>;
+    /// Whether a cursor of this name is open.
+    fn has_cursor(&self, cursor: &str) -> bool;
+    /// FETCH. A row is left as it is at the end.
+    fn fetch(&mut self, cursor: &str, direction: FetchDirection) -> Result<Box<dyn Rows>>;
+    /// The remaining rows of a cursor, for a loop. Dropping them closes it.
+    fn loop_over_cursor(&mut self, cursor: &str) -> Result<Box<dyn Rows>>;
+    /// CLOSE.
+    fn close_cursor(&mut self, cursor: &str) -> Result<()>;
+
+    /// Marks the beginning of a block with exception handlers.
+    fn begin_subtransaction(&mut self);
+    /// Ends the innermost subtransaction, and undoes its work unless it is kept.
+    fn end_subtransaction(&mut self, keep: bool);
+    /// COMMIT or ROLLBACK.
+    fn end_transaction(&mut self, commit: bool, chain: bool) -> Result<()>;
+    /// Whether the client or the log takes messages of a level.
+    fn is_reported(&self, level: RaiseLevel) -> bool;
+    /// Sends a message below the level of an error.
+    fn notify(&self, level: RaiseLevel, message: SqlError);
+}

@@ -1,0 +1,221 @@
+//! [`Instance`]: a program with the types of its variables, and the plans of its SQL.
+
+use std::sync::{Arc, Weak};
+
+use base::error::{Result, SqlError, SqlState};
+use catalog::{Catalog, Oid};
+use parking_lot::Mutex;
+use planner::binder::{VariableConflict, data_type_of};
+use planner::plan::OutputColumn;
+use syntax::ast::{PlTarget, PlType, QualifiedName, RaiseLevel};
+use types::{BaseType, DataType, RowType};
+
+use crate::expression::Planned;
+use crate::interpreter::Options;
+use crate::program::{RoutineKind, in_body};
+use crate::trigger::TRIGGER_VARIABLES;
+use crate::{Host, Program};
+
+/// Shapes of records that an instance remembers.
+const MAX_SHAPES: usize = 64;
+
+/// The types that a call gives to a routine.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Types {
+    /// Those of all parameters.
+    pub parameters: Vec<DataType>,
+    /// That of the result; for a trigger function, that of its table's rows.
+    pub result: DataType,
+}
+
+/// The type of a variable.
+#[derive(Clone, PartialEq)]
+pub(crate) struct Slot {
+    pub data_type: DataType,
+    /// The fields of a named row type. A variable of type `record` has those of its value.
+    pub row_type: Option<Arc<RowType>>,
+}
+
+/// See the module.
+pub struct Instance {
+    pub(crate) program: Arc<Program>,
+    /// The routine as the context of an error names it.
+    pub(crate) signature: String,
+    pub(crate) oid: Oid,
+    pub(crate) types: Types,
+    pub(crate) slots: Vec<Slot>,
+    pub(crate) conflict: VariableConflict,
+    /// The last plan of each query.
+    pub(crate) plans: Vec<Mutex<Option<Arc<Planned>>>>,
+    /// The options, and the version of the settings that they were read from.
+    pub(crate) options: Mutex<Option<(u64, Options)>>,
+    /// Equal shapes are one allocation, so that comparing them is cheap.
+    shapes: Mutex<Vec<Arc<RowType>>>,
+    /// The last catalog that gave the variables these types.
+    checked: Mutex<Weak<Catalog>>,
+}
+
+impl Instance {
+    /// Resolves the types of a program's variables. `oid` is 0 for a DO block.
+    pub fn new(program: Arc<Program>, signature: String, oid: Oid, types: Types, host: &dyn Host) -> Result<Self> {
+        let catalog = host.catalog()?;
+        let slots = resolve(&program, &types, host)?;
+        let setting = host.setting("plpgsql.variable_conflict");
+        let conflict = match program.tree.conflict.unwrap_or(&setting) {
+            "use_variable" => VariableConflict::UseVariable,
+            "use_column" => VariableConflict::UseColumn,
+            _ => VariableConflict::Error,
+        };
+        let plans = program.tree.queries.iter().map(|_| Mutex::default()).collect();
+        let (shapes, checked) = (Mutex::default(), Mutex::new(Arc::downgrade(&catalog)));
+        Ok(Self { program, signature, oid, types, slots, conflict, plans, options: Mutex::default(), shapes, checked })
+    }
+
+    /// Whether it was made from this program.
+    pub fn is_of(&self, program: &Arc<Program>) -> bool {
+        Arc::ptr_eq(&self.program, program)
+    }
+
+    /// Whether it was made from this program for these types.
+    pub fn is_for(&self, program: &Arc<Program>, parameters: &[DataType], result: DataType) -> bool {
+        self.is_of(program) && self.types.parameters == parameters && self.types.result == result
+    }
+
+    /// Whether its variables would have the same types in this catalog, which is the host's.
+    pub fn is_current(&self, catalog: &Arc<Catalog>, host: &dyn Host) -> bool {
+        let mut checked = self.checked.lock();
+        let is_same = std::ptr::eq(checked.as_ptr(), Arc::as_ptr(catalog))
+            || resolve(&self.program, &self.types, host).is_ok_and(|slots| slots == self.slots);
+        if is_same && !std::ptr::eq(checked.as_ptr(), Arc::as_ptr(catalog)) {
+            *checked = Arc::downgrade(catalog);
+        }
+        is_same
+    }
+
+    /// Reports the declarations that hide another variable, if the settings ask for that.
+    pub fn check_shadowing(&self, host: &dyn Host) -> Result<()> {
+        let (Some(level), tree) = (Options::level_of("shadowed_variables", host), &self.program.tree) else {
+            return Ok(());
+        };
+        for name in &tree.shadowing {
+            let message = format!("variable \"{}\" shadows a previously defined variable", name.name);
+            let error = name.pos.mark(SqlError::new(SqlState::DUPLICATE_ALIAS, message), &tree.source);
+            match level {
+                RaiseLevel::Exception => return Err(in_body(error, &tree.source)),
+                level => host.notify(level, in_body(error, &tree.source)),
+            }
+        }
+        Ok(())
+    }
+
+    /// The shape of a record with these columns.
+    pub(crate) fn shape_of(&self, columns: &[OutputColumn]) -> Arc<RowType> {
+        let fields = || columns.iter().map(|column| (column.name.as_str(), column.data_type));
+        let mut shapes = self.shapes.lock();
+        let is_same = |shape: &&Arc<RowType>| {
+            shape.columns.len() == columns.len()
+                && shape
+                    .columns
+                    .iter()
+                    .zip(columns)
+                    .all(|(field, column)| field.0 == column.name && field.1 == column.data_type)
+        };
+        if let Some(shape) = shapes.iter().find(is_same) {
+            return shape.clone();
+        }
+        let columns = fields().map(|(name, data_type)| (name.to_owned(), data_type)).collect();
+        let shape = Arc::new(RowType { columns, ..RowType::anonymous([]) });
+        shapes.truncate(MAX_SHAPES - 1);
+        shapes.push(shape.clone());
+        shape
+    }
+}
+
+/// The type of each variable.
+fn resolve(program: &Program, types: &Types, host: &dyn Host) -> Result<Vec<Slot>> {
+    let mut given = types.parameters.clone();
+    given.extend([DataType::BOOL, types.result]);
+    if program.declaration.kind == RoutineKind::Trigger {
+        given.push(types.result);
+        given.extend(TRIGGER_VARIABLES.map(|(_, data_type)| data_type));
+    }
+    let (tree, catalog, search_path) = (&program.tree, host.catalog()?, host.search_path());
+    let mut resolver = Resolver { catalog: &catalog, search_path: &search_path, host, slots: Vec::new() };
+    for (at, variable) in tree.variables.iter().enumerate() {
+        let slot = match &variable.data_type {
+            PlType::Given => resolver.slot(given[at]),
+            written => resolver.data_type(written, &tree.source).and_then(|data_type| {
+                if is_pseudo_type(data_type) && !data_type.is_record() {
+                    let message =
+                        format!("variable \"{}\" has pseudo-type {}", variable.name, data_type.name(host.eval()));
+                    return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+                }
+                resolver.slot(data_type)
+            }),
+        };
+        resolver.slots.push(slot.map_err(|error| match (error.fields().position, variable.place) {
+            (None, Some(place)) => {
+                let (name, line) = (&program.declaration.name, tree.places[place].0);
+                error.add_context(format!("compilation of PL/pgSQL function \"{name}\" near line {line}"))
+            }
+            _ => in_body(error, &tree.source),
+        })?);
+    }
+    Ok(resolver.slots)
+}
+
+fn is_pseudo_type(data_type: DataType) -> bool {
+    data_type.is_pseudo_record()
+        || data_type.base.is_polymorphic()
+        || matches!(data_type.base, BaseType::Void | BaseType::Unknown | BaseType::Any)
+}
+
+struct Resolver<'a> {
+    catalog: &'a Catalog,
+    search_path: &'a [String],
+    host: &'a dyn Host,
+    /// Those of the variables before.
+    slots: Vec<Slot>,
+}
+
+impl Resolver<'_> {
+    fn slot(&self, data_type: DataType) -> Result<Slot> {
+        let is_named = data_type.is_record() && !data_type.is_pseudo_record();
+        Ok(Slot { data_type, row_type: is_named.then(|| self.host.eval().row_type(data_type)).transpose()? })
+    }
+
+    fn data_type(&self, written: &PlType, source: &str) -> Result<DataType> {
+        match written {
+            PlType::Given => Err(SqlError::internal("a declared variable has a type")),
+            PlType::Named(name) => data_type_of(name, self.host.eval(), self.search_path)
+                .map_err(|error| name.name.pos.mark(error, source)),
+            PlType::OfVariable(PlTarget { variable, field: None }) => Ok(self.slots[*variable].data_type),
+            PlType::OfVariable(PlTarget { variable, field: Some(field) }) => {
+                let row = self.slots[*variable].data_type;
+                self.column_type(row, &row.name(self.host.eval()), field)
+            }
+            PlType::OfColumn(relation, column) => self.column_type(self.row_of(relation)?, &relation.name, column),
+            PlType::RowOf(relation) => self.row_of(relation),
+            PlType::ArrayOf(element) => self
+                .data_type(element, source)
+                .map(|element| if element.array { element } else { element.array_type() }),
+        }
+    }
+
+    /// The row type of a relation, or the composite type of that name.
+    fn row_of(&self, name: &QualifiedName) -> Result<DataType> {
+        let named = data_type_of(&syntax::ast::TypeName::new(name.clone()), self.host.eval(), self.search_path);
+        match self.catalog.require_relation(name.schema(), &name.name, self.search_path) {
+            Ok(relation) => Ok(DataType::row_of(relation.oid())),
+            Err(error) => named.ok().filter(|data_type| data_type.is_composite()).ok_or(error),
+        }
+    }
+
+    fn column_type(&self, row: DataType, relation: &str, column: &str) -> Result<DataType> {
+        let row_type = self.host.eval().row_type(row)?;
+        row_type.columns.iter().find(|(name, _)| name == column).map(|(_, data_type)| *data_type).ok_or_else(|| {
+            let message = format!("column \"{column}\" of relation \"{relation}\" does not exist");
+            SqlError::new(SqlState::UNDEFINED_COLUMN, message)
+        })
+    }
+}

@@ -1,0 +1,215 @@
+//! The state of one call, and the choice of a statement's implementation.
+
+use std::sync::Arc;
+
+use base::error::{Result, SqlError};
+use base::interrupt::Interrupt;
+use executor::{Evaluator, TriggerCall};
+use syntax::ast::{PlKind, PlPlace, PlProgram, PlStatement, RaiseLevel};
+use types::functions::EvalContext;
+use types::{DataType, Datum, RowType};
+
+use crate::expression::Planned;
+use crate::frame::Frame;
+use crate::{Host, Instance};
+
+/// The receiver of the values of a set.
+pub type Emit<'a> = &'a mut dyn FnMut(Datum) -> Result<()>;
+
+/// The inputs of one call.
+#[derive(Clone, Copy, Default)]
+pub struct Call<'a> {
+    /// The values of the input parameters.
+    pub arguments: &'a [Datum],
+    /// The fields that a result of a row type must have, where they are known.
+    pub row_type: Option<&'a Arc<RowType>>,
+    /// The event that a trigger function is called for.
+    pub trigger: Option<&'a TriggerCall<'a>>,
+}
+
+/// A value with its type.
+pub(crate) type Typed = (Datum, DataType);
+
+/// The way in which a statement has ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Flow {
+    Next,
+    Exit(PlPlace),
+    Continue(PlPlace),
+    Return,
+}
+
+/// The settings `plpgsql.*` that apply while a body runs.
+#[derive(Clone, Copy)]
+pub(crate) struct Options {
+    pub check_asserts: bool,
+    pub print_strict_params: bool,
+    pub too_many_rows: Option<RaiseLevel>,
+    pub strict_multi_assignment: Option<RaiseLevel>,
+}
+
+impl Options {
+    fn read(host: &dyn Host) -> Self {
+        let is_on = |name| host.setting(name) == "on";
+        Self {
+            check_asserts: is_on("plpgsql.check_asserts"),
+            print_strict_params: is_on("plpgsql.print_strict_params"),
+            too_many_rows: Self::level_of("too_many_rows", host),
+            strict_multi_assignment: Self::level_of("strict_multi_assignment", host),
+        }
+    }
+
+    /// The level at which one of the extra checks reports, if it is enabled.
+    pub fn level_of(check: &str, host: &dyn Host) -> Option<RaiseLevel> {
+        let names = |item: &str| ["all", check].iter().any(|name| item.trim().eq_ignore_ascii_case(name));
+        let levels = [("plpgsql.extra_errors", RaiseLevel::Exception), ("plpgsql.extra_warnings", RaiseLevel::Warning)];
+        let is_listed = |setting: &str| host.setting(setting).split(',').any(names);
+        levels.into_iter().find(|(setting, _)| is_listed(setting)).map(|(_, level)| level)
+    }
+}
+
+/// One running call.
+pub(crate) struct Interpreter<'a> {
+    pub host: &'a mut dyn Host,
+    pub instance: &'a Instance,
+    pub tree: &'a PlProgram,
+    pub frame: &'a Frame,
+    pub interrupt: Arc<Interrupt>,
+    /// The value of each variable.
+    pub values: Vec<Datum>,
+    /// The plans that have been validated in this generation of the host.
+    pub ready: Vec<Option<Arc<Planned>>>,
+    generation: u64,
+    pub evaluator: Evaluator,
+    /// ROW_COUNT.
+    pub row_count: u64,
+    /// The errors whose handlers are running, innermost last.
+    pub caught: Vec<SqlError>,
+    /// Whether the context of the error that is being raised names this call already.
+    pub is_reraised: bool,
+    /// The value of RETURN.
+    pub returned: Option<Typed>,
+    /// See [`Call::row_type`].
+    pub row_type: Option<&'a Arc<RowType>>,
+    pub emit: Emit<'a>,
+}
+
+impl Instance {
+    /// Runs the body. The values of a set go to `emit`, and the result is then NULL.
+    pub fn call(self: &Arc<Self>, host: &mut dyn Host, call: Call<'_>, emit: Emit<'_>) -> Result<Datum> {
+        let values = self.initial_values(call, host)?;
+        let (frame, tree) = (Arc::new(Frame::new(self.clone())), &self.program.tree);
+        host.call_stack().push(frame.clone());
+        let mut interpreter = Interpreter {
+            instance: self,
+            tree,
+            frame: &frame,
+            interrupt: host.interrupt().clone(),
+            values,
+            ready: vec![None; tree.queries.len()],
+            generation: 0,
+            evaluator: Evaluator::new(host.eval()),
+            row_count: 0,
+            caught: Vec::new(),
+            is_reraised: false,
+            returned: None,
+            row_type: call.row_type,
+            emit: &mut *emit,
+            host: &mut *host,
+        };
+        let result = interpreter.statement(&tree.body).and_then(|_| interpreter.result());
+        interpreter.host.call_stack().pop();
+        result.map_err(|error| interpreter.in_context(error))
+    }
+
+    fn initial_values(&self, call: Call<'_>, host: &dyn Host) -> Result<Vec<Datum>> {
+        let (mut values, found) = (vec![Datum::Null; self.slots.len()], self.program.found());
+        let parameters = values.iter_mut().zip(&self.program.declaration.parameters);
+        for ((value, _), argument) in parameters.filter(|(_, parameter)| parameter.is_input).zip(call.arguments) {
+            *value = argument.clone();
+        }
+        values[found] = Datum::Bool(false);
+        if let Some(trigger) = call.trigger {
+            self.set_trigger_variables(trigger, &mut values[found + 1..], host)?;
+        }
+        Ok(values)
+    }
+}
+
+impl Interpreter<'_> {
+    pub fn eval(&self) -> &EvalContext {
+        self.host.eval()
+    }
+
+    pub fn options(&self) -> Options {
+        let (version, mut known) = (self.host.settings_version(), self.instance.options.lock());
+        match *known {
+            Some((read_at, options)) if read_at == version => options,
+            _ => known.insert((version, Options::read(self.host))).1,
+        }
+    }
+
+    /// Follows what other code may have changed. Called after everything that can run any.
+    pub fn refresh(&mut self) {
+        let generation = self.host.refresh();
+        if generation != self.generation {
+            self.ready.fill(None);
+            (self.generation, self.evaluator) = (generation, Evaluator::new(self.host.eval()));
+        }
+    }
+
+    /// Adds the current position to the context of an error.
+    pub fn in_context(&mut self, error: SqlError) -> SqlError {
+        if std::mem::take(&mut self.is_reraised) { error } else { error.add_context(self.frame.describe()) }
+    }
+
+    pub fn set_found(&mut self, found: bool) {
+        self.values[self.instance.program.found()] = Datum::Bool(found);
+    }
+
+    pub fn statements(&mut self, statements: &[PlStatement]) -> Result<Flow> {
+        base::stack::check()?;
+        self.interrupt.check()?;
+        for statement in statements {
+            match self.statement(statement)? {
+                Flow::Next => {}
+                flow => return Ok(flow),
+            }
+        }
+        Ok(Flow::Next)
+    }
+
+    fn statement(&mut self, PlStatement { place, kind }: &PlStatement) -> Result<Flow> {
+        self.frame.enter(*place);
+        let done = match kind {
+            PlKind::Block(block) => return self.block(block, *place),
+            PlKind::If { branches, otherwise } => return self.choose(branches, Some(otherwise)),
+            PlKind::Case { operand, branches, otherwise } => {
+                return self.case(*operand, branches, otherwise.as_deref());
+            }
+            PlKind::Loop { kind, body } => return self.any_loop(kind, body, *place),
+            PlKind::Exit { continues, target, condition } => return self.exit(*continues, *target, *condition),
+            PlKind::Return(value) => return self.return_value(*value),
+            PlKind::Null => Ok(()),
+            PlKind::Assign { variable, steps, value } => self.assignment(*variable, steps, *value),
+            PlKind::ReturnNext(value) => self.return_next(*value),
+            PlKind::ReturnQuery(rows) => self.return_query(rows),
+            PlKind::Raise(raise) => self.raise(raise),
+            PlKind::Reraise => self.reraise(),
+            PlKind::Assert { condition, message } => self.assert(*condition, *message),
+            PlKind::Sql { statement, into } => self.sql(*statement, into.as_ref()),
+            PlKind::Execute { statement, into } => self.execute(statement, into.as_ref()),
+            PlKind::Perform(query) => self.perform(*query),
+            PlKind::Call { statement, targets } => self.call(*statement, targets),
+            PlKind::OpenBound { cursor, arguments } => self.open_bound(*cursor, arguments).map(drop),
+            PlKind::Open { cursor, scroll, rows } => self.open(*cursor, *scroll, rows).map(drop),
+            PlKind::Fetch { cursor, direction, targets } => self.fetch(*cursor, *direction, targets),
+            PlKind::Close(cursor) => self.close(*cursor),
+            PlKind::Diagnostics { stacked, items } => self.diagnostics(*stacked, items),
+            PlKind::EndTransaction { commit, chain } => {
+                self.host.end_transaction(*commit, *chain).map(|()| self.refresh())
+            }
+        };
+        done.map(|()| Flow::Next)
+    }
+}

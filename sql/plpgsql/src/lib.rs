@@ -1,0 +1,32 @@
+//! PL/pgSQL: a tree interpreter for functions, procedures, trigger functions and DO blocks.
+//!
+//! ```text
+//! body ── parse ──▶ Program ── resolve types ──▶ Instance ── call ──▶ value, rows
+//!                   one for each version         one for each session and
+//!                   of a routine                 set of argument types
+//! ```
+//!
+//! - Variables are slots. SQL reads them as parameters, and a statement is planned when it first runs.
+//! - An expression without tables is compiled over the slots, and opens no statement.
+//! - The engine is reached through [`Host`], which the session implements.
+
+mod assign;
+mod control;
+mod convert;
+mod cursor;
+mod expression;
+mod frame;
+mod host;
+mod instance;
+mod interpreter;
+mod message;
+mod program;
+mod result;
+mod sql;
+mod trigger;
+
+pub use frame::CallStack;
+pub use host::{Handle, Host, Rows};
+pub use instance::{Instance, Types};
+pub use interpreter::{Call, Emit};
+pub use program::{Declaration, Parameter, Program, RoutineKind};

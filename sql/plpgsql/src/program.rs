@@ -1,0 +1,109 @@
+//! [`Program`]: the parsed body of a routine, and the layout of the variables that it starts with.
+//!
+//! The slots begin with the parameters, in order. FOUND follows them, then `$0` or the variables of a trigger.
+
+use base::error::{Result, SqlError, SqlState};
+use syntax::ast::{PlProgram, PlResult, PlRoutine, PlVariableId};
+use types::DataType;
+
+use crate::trigger::TRIGGER_VARIABLES;
+
+/// The way in which a body is called.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub enum RoutineKind {
+    Function,
+    Procedure,
+    Trigger,
+}
+
+/// A parameter of a routine.
+#[derive(Clone, Debug)]
+pub struct Parameter {
+    /// Empty if it has none.
+    pub name: String,
+    /// The caller gives it a value.
+    pub is_input: bool,
+    /// It is a part of the result.
+    pub is_output: bool,
+}
+
+/// The head of a routine, as far as parsing depends on it.
+#[derive(Clone, Debug)]
+pub struct Declaration {
+    /// Its name.
+    pub name: String,
+    /// Its kind.
+    pub kind: RoutineKind,
+    /// All parameters, in order.
+    pub parameters: Vec<Parameter>,
+    /// The declared result type.
+    pub result: DataType,
+    /// `RETURNS SETOF` or `RETURNS TABLE`.
+    pub returns_set: bool,
+}
+
+impl Declaration {
+    /// That of a DO block.
+    pub fn inline() -> Self {
+        let (name, kind) = ("inline_code_block".to_owned(), RoutineKind::Function);
+        Self { name, kind, parameters: Vec::new(), result: DataType::VOID, returns_set: false }
+    }
+}
+
+/// A parsed body. Sessions share it.
+pub struct Program {
+    pub(crate) tree: PlProgram,
+    pub(crate) declaration: Declaration,
+    pub(crate) result: PlResult,
+    /// Whether any SQL names each variable.
+    pub(crate) is_read: Vec<bool>,
+}
+
+impl Program {
+    /// Parses a body. An error with a position has the body as its internal query.
+    pub fn parse(body: &str, declaration: Declaration) -> Result<Self> {
+        let parameters = &declaration.parameters;
+        let mut variables = Vec::new();
+        for (at, Parameter { name, .. }) in parameters.iter().enumerate() {
+            if !name.is_empty() && parameters[..at].iter().any(|earlier| earlier.name == *name) {
+                let message = format!("parameter name \"{name}\" used more than once");
+                return Err(SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, message));
+            }
+            variables
+                .push([format!("${}", at + 1), name.clone()].into_iter().filter(|name| !name.is_empty()).collect());
+        }
+        let result = match declaration.kind {
+            RoutineKind::Procedure => PlResult::Procedure,
+            _ if parameters.iter().any(|parameter| parameter.is_output) => PlResult::Outputs,
+            _ if declaration.result == DataType::VOID => PlResult::Void,
+            _ => PlResult::Value,
+        };
+        let mut implicit = vec!["found"];
+        if declaration.kind == RoutineKind::Trigger {
+            implicit.extend(["new", "old"].into_iter().chain(TRIGGER_VARIABLES.map(|(name, _)| name)));
+        } else if result == PlResult::Value && declaration.result.base.is_polymorphic() {
+            implicit.push("$0");
+        }
+        variables.extend(implicit.into_iter().map(|name| vec![name.to_owned()]));
+        let routine =
+            PlRoutine { name: declaration.name.clone(), variables, result, returns_set: declaration.returns_set };
+        let tree = syntax::parse_plpgsql(body, &routine).map_err(|error| in_body(error, body))?;
+        let mut is_read = vec![false; tree.variables.len()];
+        tree.queries.iter().flat_map(|query| &query.references).for_each(|found| is_read[found.target.variable] = true);
+        Ok(Self { tree, declaration, result, is_read })
+    }
+
+    /// The slot of FOUND.
+    pub(crate) fn found(&self) -> PlVariableId {
+        self.declaration.parameters.len()
+    }
+}
+
+/// Makes a position in a body one of an internal query.
+pub(crate) fn in_body(error: SqlError, body: &str) -> SqlError {
+    match error.fields().position {
+        Some(position) => error.in_query(body, position),
+        None => error,
+    }
+}

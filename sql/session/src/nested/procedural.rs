@@ -1,0 +1,176 @@
+//! Calls of PL/pgSQL: DO blocks and routines.
+
+use std::sync::Arc;
+
+use hashbrown::HashMap;
+use parking_lot::Mutex;
+use plpgsql::{Call, Declaration, Emit, Host, Instance, Parameter, Program, RoutineKind, Types};
+use syntax::ast::Do;
+
+use super::{Nested, Snapshot};
+use crate::catalog::{self, Function, Oid};
+use crate::error::{Result, SqlError, SqlState};
+use crate::executor::TriggerCall;
+use crate::functions::Volatility;
+use crate::routines::Invocation;
+use crate::runner::Runner;
+use crate::types::{BaseType, DataType, Datum, Row};
+
+/// Routines whose plans a session keeps.
+const MAX_ROUTINES: usize = 4096;
+/// Sets of argument types for which it keeps those of one routine.
+const MAX_INSTANCES: usize = 16;
+
+/// The instances that a session has called, by routine and result type.
+#[derive(Default)]
+pub(crate) struct Instances(Mutex<HashMap<(Oid, DataType), Vec<Arc<Instance>>>>);
+
+impl Instances {
+    pub fn clear(&self) {
+        self.0.lock().clear();
+    }
+}
+
+fn is_trigger(function: &Function) -> bool {
+    matches!(function.result.base, BaseType::Trigger | BaseType::EventTrigger)
+}
+
+/// The parsed body of this version of a routine.
+fn program_of(function: &Function) -> Result<&Arc<Program>> {
+    function.compiled.get_or_compute(|| {
+        if is_trigger(function) && !function.parameters.is_empty() {
+            let hint = "The arguments of the trigger can be accessed through TG_NARGS and TG_ARGV instead.";
+            let message = "trigger functions cannot have declared arguments";
+            return Err(SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, message).with_hint(hint));
+        }
+        let (kind, result) = match function.result.base {
+            _ if function.kind == catalog::RoutineKind::Procedure => (RoutineKind::Procedure, function.result),
+            BaseType::Trigger => (RoutineKind::Trigger, DataType::RECORD),
+            BaseType::EventTrigger => (RoutineKind::Function, DataType::VOID),
+            _ => (RoutineKind::Function, function.result),
+        };
+        let parameter = |declared: &catalog::Parameter| Parameter {
+            name: declared.name.clone(),
+            is_input: declared.mode.is_input(),
+            is_output: declared.mode.is_output(),
+        };
+        let (name, parameters) = (function.name.clone(), function.parameters.iter().map(parameter).collect());
+        let declaration = Declaration { name, kind, parameters, result, returns_set: function.returns_set };
+        Program::parse(&function.source, declaration).map(Arc::new)
+    })
+}
+
+impl Runner {
+    /// Calls a trigger function of the catalog. Returns the row that a BEFORE or INSTEAD OF trigger has chosen.
+    pub(crate) fn call_trigger_function(&self, call: &TriggerCall<'_>) -> Result<Option<Row>> {
+        let function = self.context.catalog()?.function(call.trigger.function).cloned();
+        let function = function.ok_or_else(|| SqlError::internal("the function of a trigger does not exist"))?;
+        let snapshot = match function.volatility {
+            Volatility::Volatile => Snapshot::PerStatement,
+            _ => Snapshot::Caller(None),
+        };
+        // The result of any other trigger has no effect.
+        let chooses_row = call.trigger.for_each_row && call.trigger.timing != catalog::TriggerTiming::After;
+        let returned = self.context.in_routine(&function, || {
+            let mut nested = Nested::new(self.clone(), call.eval, snapshot);
+            let instance = nested.instance(&function, &[], DataType::row_of(call.table.oid))?;
+            let call = Call { arguments: &[], row_type: chooses_row.then_some(call.row_type), trigger: Some(call) };
+            instance
+                .call(&mut nested, call, &mut |_| Err(SqlError::unsupported("a trigger function that returns a set")))
+        })?;
+        Ok(if let Datum::Record(record) = returned { Some(Arc::unwrap_or_clone(record).values) } else { None })
+    }
+}
+
+impl Nested<'_> {
+    fn new_instance(&self, function: &Function, types: Types) -> Result<Instance> {
+        let signature = self.catalog()?.function_signature(function.oid, &self.search_path());
+        let signature = signature.unwrap_or_else(|| function.name.clone());
+        Instance::new(program_of(function)?.clone(), signature, function.oid, types, self)
+    }
+
+    /// The session's instance of a routine for these types.
+    fn instance(&self, function: &Function, parameters: &[DataType], result: DataType) -> Result<Arc<Instance>> {
+        let (program, key, instances) =
+            (program_of(function)?, (function.oid, result), &self.runner.context.instances.0);
+        let is_wanted = |known: &&Arc<Instance>| known.is_for(program, parameters, result);
+        let known = instances.lock().get(&key).and_then(|known| known.iter().find(is_wanted).cloned());
+        if let Some(known) = known
+            && known.is_current(&self.catalog()?, self)
+        {
+            return Ok(known);
+        }
+        let instance = Arc::new(self.new_instance(function, Types { parameters: parameters.to_vec(), result })?);
+        let mut instances = instances.lock();
+        if instances.len() >= MAX_ROUTINES {
+            instances.clear();
+        }
+        let known = instances.entry(key).or_default();
+        known.retain(|known| known.is_of(program) && !is_wanted(&known));
+        known.truncate(MAX_INSTANCES - 1);
+        known.insert(0, instance.clone());
+        Ok(instance)
+    }
+
+    /// Runs a function or procedure in PL/pgSQL.
+    pub fn call_plpgsql(&mut self, invocation: &Invocation<'_>, emit: Emit<'_>) -> Result<Datum> {
+        let Invocation { function, call, args, .. } = *invocation;
+        if is_trigger(function) {
+            return Err(SqlError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "trigger functions can only be called as triggers",
+            )
+            .add_context(format!("compilation of PL/pgSQL function \"{}\" near line 1", function.name)));
+        }
+        let instance = self.instance(function, &call.parameters, call.result)?;
+        instance.call(self, Call { arguments: args, row_type: call.row_type.as_ref(), trigger: None }, emit)
+    }
+
+    /// Checks the syntax of a body and the types of its variables. Polymorphic types stand for integers.
+    pub fn validate_plpgsql(&self, function: &Function) -> Result<()> {
+        let concrete = |declared: DataType| match declared.base {
+            BaseType::Trigger | BaseType::EventTrigger => DataType::RECORD,
+            BaseType::AnyArray | BaseType::AnyCompatibleArray => DataType::INT4.to_array(),
+            base if base.is_polymorphic() => DataType::INT4,
+            _ => declared,
+        };
+        let parameters = function.parameters.iter().map(|parameter| concrete(parameter.data_type)).collect();
+        self.new_instance(function, Types { parameters, result: concrete(function.result) })?.check_shadowing(self)
+    }
+
+    /// Runs a DO statement of the query string `source`.
+    pub fn run_do(&mut self, code: &Do, source: &str) -> Result<()> {
+        match code.language.as_deref() {
+            None | Some("plpgsql") => {}
+            Some(name @ ("sql" | "internal" | "c")) => {
+                let message = format!("language \"{name}\" does not support inline code execution");
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+            }
+            Some(name) => {
+                return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("language \"{name}\" does not exist")));
+            }
+        }
+        let declaration = Declaration::inline();
+        let (signature, types) = (declaration.name.clone(), Types { parameters: Vec::new(), result: DataType::VOID });
+        let instance = Program::parse(&code.body, declaration)
+            .and_then(|program| Instance::new(Arc::new(program), signature, 0, types, self))
+            .map_err(|error| in_source(error, source))?;
+        Arc::new(instance).call(self, Call::default(), &mut |_| Ok(())).map(drop)
+    }
+}
+
+/// Moves the position of an error in a body to the query string that has the body as a string constant.
+pub(crate) fn in_source(error: SqlError, source: &str) -> SqlError {
+    let Some((body, position)) = &error.fields().internal_query else { return error };
+    let before: String = body.chars().take(*position as usize - 1).collect();
+    let quoted = |text: &str| text.replace('\'', "''");
+    let spellings = [(format!("${body}$"), before.clone()), (format!("'{}'", quoted(body)), quoted(&before))];
+    let found = spellings.iter().find_map(|(constant, before)| {
+        let start = source.find(constant).filter(|start| source.rfind(constant) == Some(*start))?;
+        Some(source[..=start].chars().count() + before.chars().count() + 1)
+    });
+    match found {
+        Some(position) => error.without_query().at(position as u32),
+        None => error,
+    }
+}
