@@ -272,7 +272,7 @@ impl Deparser<'_> {
     pub fn trigger_action(&self, trigger: &Trigger) -> String {
         let function = match BuiltinTrigger::of(trigger.function) {
             Some(builtin) => builtin.name().to_owned(),
-            None => trigger.function.to_string(),
+            None => self.catalog.function_name(trigger.function, self.search_path).unwrap_or_default(),
         };
         let arguments: Vec<_> =
             trigger.arguments.iter().map(|text| format!("'{}'", text.replace('\'', "''"))).collect();

@@ -237,7 +237,8 @@ impl Context {
             found.table_locked = true;
         }
         let exists = reference.is_visible(&**self.statement(), key)?;
-        if exists && found.keys.len() < MAX_REMEMBERED {
+        // A volatile function may delete the key before the next row refers to it.
+        if exists && !self.calls_volatile_routine && found.keys.len() < MAX_REMEMBERED {
             found.keys.insert(key.clone());
         }
         Ok(exists)

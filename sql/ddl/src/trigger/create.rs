@@ -12,8 +12,10 @@ use crate::catalog::{
 };
 use crate::constraint::find_constraint;
 use crate::error::{Result, SqlError, SqlState};
+use crate::functions::oids::function_oid;
 use crate::store::TableLockMode;
 use crate::transaction::{DdlTransaction, qualified, system_relation, undefined_relation};
+use crate::types::DataType;
 
 /// CREATE TRIGGER.
 pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTrigger) -> Result<()> {
@@ -229,5 +231,24 @@ fn function(work: &mut DdlTransaction<'_>, ast::FunctionName(written): &ast::Fun
     if let Some(builtin) = builtin.filter(|_| name.schema.as_deref().is_none_or(|schema| schema == "pg_catalog")) {
         return Ok(builtin as Oid);
     }
-    Err(SqlError::unsupported("a trigger function of the catalog"))
+    work.require_named_schema(written)?;
+    work.require_usage(&name)?;
+    let find = |work: &DdlTransaction<'_>| {
+        work.catalog.function_with_arguments(name.schema.as_deref(), &name.name, &[], work.context.search_path).cloned()
+    };
+    if let Some(found) = find(work) {
+        work.lock(found.oid, TableLockMode::AccessShare)?;
+        work.refresh()?;
+    }
+    match find(work) {
+        Some(found) if found.result == DataType::TRIGGER => {
+            work.catalog.require_execute(work.context.role, &found).map(|()| found.oid)
+        }
+        None if function_oid(&name.name, &[]).is_none() => {
+            Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("function {name}() does not exist")))
+        }
+        _ => {
+            Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, format!("function {name} must return type trigger")))
+        }
+    }
 }

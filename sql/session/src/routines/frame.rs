@@ -12,6 +12,7 @@ impl SessionContext {
     pub(crate) fn in_routine<T>(&self, function: &Function, run: impl FnOnce() -> Result<T>) -> Result<T> {
         crate::stack::check()?;
         self.interrupt.check()?;
+        let run = || self.in_transition_scope(run);
         if !function.security_definer {
             return self.with_settings(&function.settings, run);
         }

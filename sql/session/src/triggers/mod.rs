@@ -23,6 +23,8 @@ pub(crate) struct RunningTrigger {
     /// The names of its transition tables.
     names: Vec<(String, TransitionTable)>,
     transition: Option<Arc<TransitionTables>>,
+    /// The number of routines that are running inside it. Only the first, its function, knows the names.
+    routines: usize,
 }
 
 impl Runner {
@@ -34,8 +36,13 @@ impl Runner {
         let names = [(false, &trigger.old_table), (true, &trigger.new_table)]
             .into_iter()
             .filter_map(|(new, name)| Some((name.clone()?, TransitionTable { trigger: trigger.oid, table, new })));
-        let running =
-            RunningTrigger { oid: trigger.oid, table, names: names.collect(), transition: call.transition.cloned() };
+        let running = RunningTrigger {
+            oid: trigger.oid,
+            table,
+            names: names.collect(),
+            transition: call.transition.cloned(),
+            routines: 0,
+        };
         self.context.change_running_triggers(|stack| stack.push(running));
         let returned = match BuiltinTrigger::of(trigger.function) {
             Some(function) => self.call_builtin_trigger(function, call),
@@ -72,6 +79,17 @@ impl SessionContext {
         }
     }
 
+    /// Runs a routine, which cannot name the transition tables of a trigger function that calls it.
+    pub(crate) fn in_transition_scope<T>(&self, run: impl FnOnce() -> T) -> T {
+        if self.running_triggers.lock().last().is_none_or(|running| running.names.is_empty()) {
+            return run();
+        }
+        self.change_running_triggers(|stack| stack.last_mut().into_iter().for_each(|running| running.routines += 1));
+        let result = run();
+        self.change_running_triggers(|stack| stack.last_mut().into_iter().for_each(|running| running.routines -= 1));
+        result
+    }
+
     /// The tables whose triggers are running.
     pub(crate) fn triggering_tables(&self) -> Vec<Oid> {
         self.running_triggers.lock().iter().map(|running| running.table).collect()
@@ -79,7 +97,8 @@ impl SessionContext {
 
     /// The transition tables that statements can name now.
     pub(crate) fn transition_names(&self) -> Vec<(String, TransitionTable)> {
-        self.running_triggers.lock().last().map(|running| running.names.clone()).unwrap_or_default()
+        let stack = self.running_triggers.lock();
+        stack.last().filter(|running| running.routines <= 1).map(|running| running.names.clone()).unwrap_or_default()
     }
 
     /// The rows of a transition table, as the innermost call of its trigger has them.
