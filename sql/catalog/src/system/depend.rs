@@ -59,7 +59,12 @@ fn referenced(catalog: &Catalog, dependent: Dependent, dependency: &Dependency) 
         (&Dependency::OwnColumn(at), Dependent::Generated(table, _)) => column(table, at),
         (Dependency::OwnColumn(_) | Dependency::Attributes(_), _) => return None,
         (&Dependency::Relation(oid), Dependent::Trigger(..)) => return Some((relation(oid), "a")),
-        (&Dependency::Relation(oid), Dependent::Policy(table, _)) if oid == table => return None,
+        (&Dependency::Relation(oid), Dependent::Policy(table, policy)) => {
+            let policy = catalog.table(table)?.row_security.policies.iter().find(|known| known.oid == policy)?;
+            let mut others = policy.definitions().flat_map(|condition| condition.dependencies());
+            let reads_column = others.any(|other| matches!(other, Dependency::Column(of, _) if *of == oid));
+            (oid != table && !reads_column).then(|| relation(oid))?
+        }
         (&Dependency::Relation(oid), Dependent::Query(view)) => {
             // A dependency on a column stands for that on its relation.
             let view = catalog.relation_by_oid(view)?;

@@ -144,7 +144,10 @@ impl Accesses {
     /// Everything, for the plan.
     pub fn finish(mut self) -> Vec<Access> {
         let caller = std::mem::take(&mut self.caller);
+        // What the statement names is checked before what its views and policies read.
+        let inner: Vec<_> = self.done.extract_if(.., |access| !matches!(access, Access::Schema(_))).collect();
         self.close(caller);
+        self.done.extend(inner);
         self.done
     }
 
