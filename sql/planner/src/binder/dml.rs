@@ -2,11 +2,11 @@
 
 use syntax::ast::{self, Assignment, ColumnTarget, Expr, ExprKind, FromItem};
 
-use super::insert::is_default;
 use super::logical::{Delete, Rel, Scan, Update};
 use super::names::{Clause, Level, Namespace, Scope};
 use super::operand::SharedOperands;
 use super::scalar::{ColumnId, Scalar};
+use super::value_list::{Value, ValueList};
 use super::write_target::{Seen, Write, WriteTarget};
 use super::{Binder, Output, Query};
 use crate::catalog::{PolicyCommand, Privilege, Table};
@@ -109,10 +109,13 @@ impl Binder<'_> {
         let mut assignments: Vec<(usize, Scalar)> = Vec::with_capacity(list.len());
         for assignment in list {
             let (columns, values) = match assignment {
-                Assignment::Single(column, value) => (std::slice::from_ref(column), std::slice::from_ref(value)),
+                Assignment::Single(column, value) => (std::slice::from_ref(column), ValueList::single(value)),
                 Assignment::Multiple(columns, value) => match &value.kind {
-                    ExprKind::Row { fields, .. } if fields.len() == columns.len() => {
-                        (columns.as_slice(), fields.as_slice())
+                    ExprKind::Row { fields, .. }
+                        if let values = self.value_list(fields, scope)?
+                            && values.width == columns.len() =>
+                    {
+                        (columns.as_slice(), values)
                     }
                     _ => {
                         self.assign_subquery(columns, value, target, scope, &mut assignments)?;
@@ -127,7 +130,7 @@ impl Binder<'_> {
                     push_assignment(&mut assignments, position, value, &target.table)?;
                     continue;
                 }
-                if is_default(value) {
+                if value.is_default() {
                     return Err(self.place(super::part::default_for_part(&column.steps), column.column.pos));
                 }
                 // Further parts of a column are set in what the first has made of it.
@@ -135,7 +138,7 @@ impl Binder<'_> {
                     Some(before) => assignments.remove(before).1,
                     None => self.columns.scalar(row.first + position),
                 };
-                let value = self.expr(value, scope)?;
+                let value = self.listed_value(value, scope)?;
                 let whole = self.assign_part(&column.column.name, current, &column.steps, value, scope);
                 assignments.push((position, whole.map_err(|error| self.place(error, column.column.pos))?));
             }
@@ -149,9 +152,15 @@ impl Binder<'_> {
         target.column(name).ok_or_else(|| self.place(target.no_column(name), *pos))?
     }
 
-    fn assigned_value(&mut self, expr: &Expr, table: &Table, position: usize, scope: &Scope<'_>) -> Result<Scalar> {
-        let column = &table.columns[position];
-        if is_default(expr) {
+    fn assigned_value(
+        &mut self,
+        value: Value<'_>,
+        table: &Table,
+        position: usize,
+        scope: &Scope<'_>,
+    ) -> Result<Scalar> {
+        let (column, pos) = (&table.columns[position], value.start());
+        if value.is_default() {
             return self.default_value(table, position);
         }
         if column.generated.is_some() {
@@ -165,10 +174,10 @@ impl Binder<'_> {
                 format!("column \"{}\" can only be updated to DEFAULT", column.name),
             )
             .with_detail(format!("Column \"{}\" is an identity column defined as GENERATED ALWAYS.", column.name));
-            return Err(self.place(error, expr.start()));
+            return Err(self.place(error, pos));
         }
-        let scalar = self.expr(expr, scope)?;
-        self.assign(scalar, table, position).map_err(|error| self.place(error, expr.start()))
+        let scalar = self.listed_value(value, scope)?;
+        self.assign(scalar, table, position).map_err(|error| self.place(error, pos))
     }
 
     /// `(a, b) = (SELECT …)`, and the errors of any source that is neither this nor a row of the right width.

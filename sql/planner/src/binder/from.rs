@@ -448,8 +448,11 @@ impl Binder<'_> {
             return self.record_function(&function_name, args, definitions, alias, &scope);
         }
         if !definitions.is_empty() {
-            let message = "a column definition list is only allowed for functions returning \"record\"";
-            return Err(self.place(SqlError::new(SqlState::SYNTAX_ERROR, message), expr.pos));
+            let (rel, names) = self.function_in_from(expr, &[], ordinality, None, lateral)?;
+            let (rel, columns) = self
+                .define_fields(rel, names.visible(), ordinality, definitions)
+                .map_err(|error| self.place(error, expr.pos))?;
+            return Ok((rel, self.listed(visible, None, columns, alias)?));
         }
         let Some(args) = args else {
             let value = self.expr(expr, &scope)?;

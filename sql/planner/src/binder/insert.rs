@@ -6,6 +6,7 @@ use super::logical::{Insert, Rel, Scan};
 use super::names::{Clause, Item, ItemColumns, Level, Namespace, Scope};
 use super::resolve::Context;
 use super::scalar::Scalar;
+use super::value_list::Value;
 use super::write_target::{Write, WriteTarget};
 use super::{Binder, Query};
 use crate::catalog::{Privilege, Table};
@@ -183,7 +184,8 @@ impl Binder<'_> {
         let (namespace, level) = (Namespace::default(), Level::default());
         let scope = Scope { namespace: &namespace, parent, level: &level, clause: Clause::Values };
         let table = &*target.table;
-        let width = rows.first().map_or(0, Vec::len);
+        let mut first = rows.first().map(|row| self.value_list(row, &scope)).transpose()?;
+        let width = first.as_ref().map_or(0, |values| values.width);
         let positions =
             columns.iter().take(width).map(|column| column.position.ok_or_else(|| target.not_a_column(&column.name)));
         let positions: Vec<usize> = positions.collect::<Result<_>>()?;
@@ -195,7 +197,8 @@ impl Binder<'_> {
         let mut bound: Vec<Vec<Scalar>> = Vec::with_capacity(rows.len());
         for row in rows {
             let pos = row.first().map_or(Pos::NONE, Expr::start);
-            if row.len() != width {
+            let values = first.take().map_or_else(|| self.value_list(row, &scope), Ok)?;
+            if values.width != width {
                 let error = SqlError::new(SqlState::SYNTAX_ERROR, "VALUES lists must all be the same length");
                 return Err(self.place(error, pos));
             }
@@ -209,8 +212,8 @@ impl Binder<'_> {
                 },
             )?;
             let mut fields = Vec::with_capacity(width);
-            for (expr, position) in row.iter().zip(&positions) {
-                fields.push(self.inserted_value(expr, table, *position, overriding, &scope)?);
+            for (value, position) in values.zip(&positions) {
+                fields.push(self.inserted_value(value, table, *position, overriding, &scope)?);
             }
             bound.push(fields);
         }
@@ -234,18 +237,18 @@ impl Binder<'_> {
     /// A value that stands in VALUES for a column.
     pub(super) fn inserted_value(
         &mut self,
-        expr: &Expr,
+        value: Value<'_>,
         table: &Table,
         position: usize,
         overriding: Option<Overriding>,
         scope: &Scope<'_>,
     ) -> Result<Scalar> {
-        let default = is_default(expr);
+        let (default, pos) = (value.is_default(), value.start());
         if default || self.ignores_given(table, position, overriding, default)? {
             return self.default_value(table, position);
         }
-        let scalar = self.expr(expr, scope)?;
-        self.assign(scalar, table, position).map_err(|error| self.place(error, expr.start()))
+        let scalar = self.listed_value(value, scope)?;
+        self.assign(scalar, table, position).map_err(|error| self.place(error, pos))
     }
 
     /// Whether a value given for an identity column is not to be used; an error where it must not be given.

@@ -114,22 +114,23 @@ impl Binder<'_> {
         }
         let mut given = vec![None; table.columns.len()];
         if let Some(row) = row {
-            let message = match row.get(columns.len()) {
-                Some(_) => "INSERT has more expressions than target columns",
-                None if !listed.is_empty() && row.len() < columns.len() => {
+            let scope = scope.in_clause(Clause::Values);
+            let values = self.value_list(row, &scope)?;
+            let message = match values.width {
+                width if width > columns.len() => "INSERT has more expressions than target columns",
+                width if !listed.is_empty() && width < columns.len() => {
                     "INSERT has more target columns than expressions"
                 }
-                None => "",
+                _ => "",
             };
             if !message.is_empty() {
                 let pos = row.get(columns.len()).or(row.first()).map_or(Pos::NONE, Expr::start);
                 let error = SqlError::new(SqlState::SYNTAX_ERROR, message);
                 return Err(self.place(error, pos));
             }
-            let scope = scope.in_clause(Clause::Values);
-            for (expr, column) in row.iter().zip(&columns) {
+            for (value, column) in values.zip(&columns) {
                 let position = column.position.ok_or_else(|| target.not_a_column(&column.name))?;
-                given[position] = Some(self.inserted_value(expr, &table, position, overriding, &scope)?);
+                given[position] = Some(self.inserted_value(value, &table, position, overriding, &scope)?);
             }
             let written: Vec<usize> = columns.iter().filter_map(|column| column.position).collect();
             self.write_columns(target, opened, Write::Insert, &written);

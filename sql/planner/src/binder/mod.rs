@@ -51,6 +51,7 @@ mod special;
 mod subquery;
 mod table_sample;
 mod trigger;
+mod value_list;
 mod variables;
 mod window;
 mod with;

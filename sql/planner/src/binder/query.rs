@@ -145,19 +145,23 @@ impl Binder<'_> {
         parent: Option<&Scope<'_>>,
         settle: bool,
     ) -> Result<Query> {
-        let width = rows.first().map_or(0, Vec::len);
         let (namespace, level) = (Namespace::default(), Level::default());
         let scope = Scope { namespace: &namespace, parent, level: &level, clause: Clause::Values };
-        let mut columns: Vec<Vec<Scalar>> = (0..width).map(|_| Vec::with_capacity(rows.len())).collect();
-        for row in rows {
-            if row.len() != width {
+        let mut columns: Vec<Vec<Scalar>> = Vec::new();
+        for (number, row) in rows.iter().enumerate() {
+            let values = self.value_list(row, &scope)?;
+            if number == 0 {
+                columns.resize_with(values.width, || Vec::with_capacity(rows.len()));
+            }
+            if values.width != columns.len() {
                 let error = SqlError::new(SqlState::SYNTAX_ERROR, "VALUES lists must all be the same length");
                 return Err(self.place(error, row.first().map_or(ast::Pos::NONE, ast::Expr::start)));
             }
-            for (column, expr) in columns.iter_mut().zip(row) {
-                column.push(self.expr(expr, &scope)?);
+            for (column, value) in columns.iter_mut().zip(values) {
+                column.push(self.listed_value(value, &scope)?);
             }
         }
+        let width = columns.len();
         let mut ids = Vec::with_capacity(width);
         let mut output = Vec::with_capacity(width);
         let mut bound_rows: Vec<Vec<Scalar>> = (0..rows.len()).map(|_| Vec::with_capacity(width)).collect();

@@ -96,6 +96,35 @@ impl Binder<'_> {
         Ok(wanted)
     }
 
+    /// The columns of a definition list for a function whose `columns` are an anonymous row and perhaps its ordinality.
+    pub(super) fn define_fields(
+        &mut self,
+        rel: Rel,
+        mut columns: Vec<(String, Scalar)>,
+        ordinality: bool,
+        definitions: &[TypedColumn],
+    ) -> Result<(Rel, Vec<(String, Scalar)>)> {
+        let number = columns.pop_if(|_| ordinality);
+        let row = columns.pop().filter(|(_, row)| columns.is_empty() && row.data_type() == DataType::RECORD);
+        let message = "a column definition list is only allowed for functions returning \"record\"";
+        let (_, row) = row.ok_or_else(|| SqlError::new(SqlState::SYNTAX_ERROR, message))?;
+        let integer = |value: usize| super::expr::integer(value as i64);
+        let mut computed = Vec::with_capacity(definitions.len());
+        for (at, (name, data_type, null)) in self.defined_columns(definitions)?.into_iter().enumerate() {
+            let args = vec![row.clone(), integer(at), integer(definitions.len()), null];
+            let field = Scalar::Call {
+                function: crate::functions::defined_field_function(),
+                args,
+                data_type: data_type.bare(),
+            };
+            let id = self.columns.add(data_type, &name);
+            computed.push((id, self.coerce(field, data_type, resolve::Context::Assignment)?));
+            columns.push((name, self.columns.scalar(id)));
+        }
+        columns.extend(number);
+        Ok((rel.mapped(computed), columns))
+    }
+
     /// `AS t (a int, b text)`
     pub(super) fn defined_columns(&mut self, definitions: &[TypedColumn]) -> Result<Wanted> {
         if definitions.is_empty() {

@@ -24,6 +24,26 @@ fn stale_row() -> SqlError {
     SqlError::new(SqlState::DATATYPE_MISMATCH, "a row has fewer fields than its type")
 }
 
+/// A field of an anonymous row under a column definition list: the row, the field's position, the number of columns, and a NULL
+/// of the column's type.
+static DEFINED_FIELD: ScalarFunction =
+    typed("defined column of", &[T::RECORD, T::INT4, T::INT4, ANY], ANY, |_, args, types| {
+        let [Datum::Record(record), Datum::Int4(at), Datum::Int4(count), _] = args else { return Ok(Datum::Null) };
+        match record.fields().nth(*at as usize) {
+            Some((value, of)) if record.values.len() == *count as usize && of.same_type(types[3]) => Ok(value.clone()),
+            _ => Err(SqlError::new(
+                SqlState::DATATYPE_MISMATCH,
+                "function return row and query-specified return row do not match",
+            )),
+        }
+    })
+    .nullable();
+
+/// The function of a column of a definition list; no call by name reaches it.
+pub fn defined_field_function() -> FunctionRef {
+    FunctionRef::builtin(&DEFINED_FIELD)
+}
+
 /// Whether two rows have identical fields, which is stricter than equal ones.
 fn same_image(args: &[Datum]) -> crate::error::Result<bool> {
     match args {
