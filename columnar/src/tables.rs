@@ -121,6 +121,7 @@ struct TableSource {
     database: u32,
     /// The catalog that the table is from is that of all snapshots since.
     catalog_version: u64,
+    lock_key: u64,
 }
 
 impl Tables {
@@ -422,7 +423,13 @@ impl TableSource {
             return Err(refused(format!("this transaction has created or altered table {}", table.name)));
         }
         let (database, catalog_version) = (context.catalog.database_oid(), context.catalog.version());
-        Ok(TableSource { store: Arc::downgrade(&context.store), table: table.clone(), database, catalog_version })
+        Ok(TableSource {
+            store: Arc::downgrade(&context.store),
+            table: table.clone(),
+            database,
+            catalog_version,
+            lock_key: context.catalog.lock_key(table.oid),
+        })
     }
 
     /// Calls `read` with a statement that sees the newest rows. The keys that commits write from then on are noted, if the store can.
@@ -439,8 +446,7 @@ impl TableSource {
         let options = TransactionOptions { isolation: IsolationLevel::RepeatableRead, read_only: true };
         let transaction = store.begin(options, interrupt)?;
         let in_transaction = || {
-            let is_locked =
-                transaction.lock_table(self.table.oid.into(), TableLockMode::AccessShare, WaitPolicy::Skip)?;
+            let is_locked = transaction.lock_table(self.lock_key, TableLockMode::AccessShare, WaitPolicy::Skip)?;
             let statement = transaction.begin_statement_at_newest()?;
             // A replica has no locks of the primary: its snapshot tells.
             if !is_locked || store.catalog_version() > self.catalog_version {

@@ -17,7 +17,7 @@ use std::time::Duration;
 use bytes::{Buf, BytesMut};
 use sql::error::{Result, SqlError, SqlState};
 use sql::session::{ActivityState, Fetched, Request, SchedulingClass, Session, Severity, TransactionStatus};
-use sql::store::InterruptReason;
+use sql::store::{Interrupt, InterruptReason};
 use sql::syntax::ast::ParsedStatement;
 use sql::table::MAX_ROW_BYTES;
 use sql::types::encoding::Encoding;
@@ -227,6 +227,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                    () = self.interrupted.notified() => match self.session.context().interrupt.reason() {
                        Some(InterruptReason::Shutdown) => Err(End::Fatal(shutdown_error())),
                        Some(InterruptReason::ClientGone) => Err(End::Closed),
+                       Some(InterruptReason::TransactionTimeout) => Err(End::Fatal(Interrupt::transaction_timeout())),
                        // The next message of the COPY fails with it.
         _ if matches!(self.mode, Mode::CopyIn { .. }) => Ok(()),
                        // A cancel that came too late for its statement.
@@ -243,18 +244,28 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     /// Milliseconds that the client may stay silent now (0 is for ever), and what it is told then.
     fn idle_limit(&self) -> (u64, fn() -> SqlError) {
-        let settings = self.session.context().settings.lock();
-        match self.session.transaction_status() {
-            TransactionStatus::Idle => (settings.typed().idle_session_timeout_ms, || {
+        let context = self.session.context();
+        let settings = context.settings.lock();
+        let typed = settings.typed();
+        if self.session.transaction_status() == TransactionStatus::Idle {
+            return (typed.idle_session_timeout_ms, || {
                 SqlError::new(SqlState("57P05"), "terminating connection due to idle-session timeout")
-            }),
-            TransactionStatus::InTransaction | TransactionStatus::Failed => {
-                (settings.typed().idle_in_transaction_session_timeout_ms, || {
-                    let text = "terminating connection due to idle-in-transaction timeout";
-                    SqlError::new(SqlState::IDLE_IN_TRANSACTION_SESSION_TIMEOUT, text)
-                })
-            }
+            });
         }
+        let idle_ms = typed.idle_in_transaction_session_timeout_ms;
+        match self.earlier_transaction_timeout(typed.transaction_timeout_ms, idle_ms) {
+            Some(left_ms) => (left_ms, Interrupt::transaction_timeout),
+            None => (idle_ms, || {
+                let text = "terminating connection due to idle-in-transaction timeout";
+                SqlError::new(SqlState::IDLE_IN_TRANSACTION_SESSION_TIMEOUT, text)
+            }),
+        }
+    }
+
+    /// Milliseconds until the transaction times out, unless another timeout comes first. 0 is no timeout.
+    fn earlier_transaction_timeout(&self, limit_ms: u64, other_ms: u64) -> Option<u64> {
+        let left_ms = (limit_ms > 0).then(|| self.session.context().transaction_time_left_ms(limit_ms))?;
+        (other_ms == 0 || left_ms <= other_ms).then_some(left_ms)
     }
 
     async fn handle(&mut self, message: Frontend<'_>) -> Result<(), End> {
@@ -577,9 +588,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.session.fail_request(error);
         match error.state() {
             _ if self.hooks.interrupt.reason() == Some(InterruptReason::ClientGone) => Err(End::Closed),
-            SqlState::ADMIN_SHUTDOWN | SqlState::DATABASE_DROPPED | SqlState::TRANSACTION_RESOLUTION_UNKNOWN => {
-                Err(End::Fatal(error.clone()))
-            }
+            SqlState::ADMIN_SHUTDOWN
+            | SqlState::TRANSACTION_TIMEOUT
+            | SqlState::DATABASE_DROPPED
+            | SqlState::TRANSACTION_RESOLUTION_UNKNOWN => Err(End::Fatal(error.clone())),
             _ => {
                 backend::error(&mut self.output, Severity::Error, error, self.encoding);
                 Ok(())
@@ -634,15 +646,22 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.session.context().begin_activity(self.session.portal_text(portal));
     }
 
-    /// Raises the statement timeout, if one is set, unless dropped before.
+    /// Raises the statement or transaction timeout, if one is set, unless dropped before.
     fn statement_timer(&self) -> Option<StatementTimer> {
         let context = self.session.context();
-        let limit_ms = context.settings.lock().typed().statement_timeout_ms;
+        let (limit_ms, reason) = {
+            let settings = context.settings.lock();
+            let typed = settings.typed();
+            match self.earlier_transaction_timeout(typed.transaction_timeout_ms, typed.statement_timeout_ms) {
+                Some(left_ms) => (left_ms, InterruptReason::TransactionTimeout),
+                None => (typed.statement_timeout_ms, InterruptReason::StatementTimeout),
+            }
+        };
         (limit_ms > 0).then(|| {
             let interrupt = context.interrupt.clone();
             StatementTimer(tokio::spawn(async move {
                 tokio::time::sleep(Duration::from_millis(limit_ms)).await;
-                interrupt.raise(InterruptReason::StatementTimeout);
+                interrupt.raise(reason);
             }))
         })
     }

@@ -18,8 +18,10 @@ pub enum InterruptReason {
     StatementTimeout = 2,
     /// The server is stopping or the session was terminated.
     Shutdown = 3,
+    /// transaction_timeout passed, which ends the session.
+    TransactionTimeout = 4,
     /// The client has disconnected.
-    ClientGone = 4,
+    ClientGone = 5,
 }
 
 /// A session's interrupt flag. Cheap to poll; a lock wait registers a waker.
@@ -94,6 +96,7 @@ impl Interrupt {
             1 => Some(InterruptReason::UserCancel),
             2 => Some(InterruptReason::StatementTimeout),
             3 => Some(InterruptReason::Shutdown),
+            4 => Some(InterruptReason::TransactionTimeout),
             _ => Some(InterruptReason::ClientGone),
         }
     }
@@ -119,8 +122,14 @@ impl Interrupt {
             1 => SqlError::new(SqlState::QUERY_CANCELED, "canceling statement due to user request"),
             2 => SqlError::new(SqlState::QUERY_CANCELED, "canceling statement due to statement timeout"),
             3 => SqlError::new(SqlState::ADMIN_SHUTDOWN, "terminating connection due to administrator command"),
+            4 => Self::transaction_timeout(),
             _ => SqlError::new(SqlState::CONNECTION_FAILURE, "connection to client lost"),
         }
+    }
+
+    /// The error that ends a session whose transaction has lasted too long.
+    pub fn transaction_timeout() -> SqlError {
+        SqlError::new(SqlState::TRANSACTION_TIMEOUT, "terminating connection due to transaction timeout")
     }
 
     /// Sets what [`Interrupt::raise`] calls besides raising the flag. A waiter sets it, re-checks the

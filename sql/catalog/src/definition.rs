@@ -202,6 +202,9 @@ impl Deparser<'_> {
                 _ = write!(text, " ON {event} {}", action.sql());
             }
         }
+        if !key.set_columns.is_empty() {
+            _ = write!(text, " ({})", column_list(table, key.set_columns.iter().copied()));
+        }
         text + key.deferral.sql() + not_valid(key.not_valid)
     }
 

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use storage::TreeId;
 
 use super::stored::{Definition, Deparser};
+use super::tuning::{ColumnTuning, Locale, TableMarks};
 
 pub use crate::functions::information::BOOTSTRAP_ROLE_OID;
 use crate::types::codec::Shape;
@@ -61,6 +62,8 @@ pub struct Table {
     pub materialized: Option<Materialized>,
     /// The composite type that gives a typed table its columns.
     pub of_type: Option<Oid>,
+    /// The indexes that REPLICA IDENTITY and CLUSTER name.
+    pub marks: TableMarks,
     /// Number of times that TRUNCATE has emptied it.
     pub truncations: u64,
     /// Number of times that DDL has computed its rows anew.
@@ -101,6 +104,7 @@ impl Table {
             privileges: Vec::new(),
             materialized: None,
             of_type: None,
+            marks: TableMarks::default(),
             truncations: 0,
             rewrites: 0,
             adapted_from: None,
@@ -211,6 +215,8 @@ pub struct Column {
     pub identity: Option<Identity>,
     /// COLLATE, where it is not the type's own collation: `pg_collation.oid`.
     pub collation: Option<Oid>,
+    /// Statistics target, storage mode, compression and options.
+    pub tuning: ColumnTuning,
     /// Value of rows written before the column was added.
     pub missing: Datum,
     /// Dropped: kept only so that old rows decode.
@@ -230,6 +236,7 @@ impl Column {
             generated: None,
             identity: None,
             collation: None,
+            tuning: ColumnTuning::default(),
             missing: Datum::Null,
             dropped: false,
             shape: None,
@@ -479,6 +486,9 @@ pub struct ForeignKey {
     pub match_full: bool,
     /// What happens to rows that refer to a deleted one.
     pub on_delete: ForeignKeyAction,
+    /// The columns that ON DELETE SET NULL or SET DEFAULT sets; empty: all of `columns`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub set_columns: Vec<usize>,
     /// What happens to rows that refer to a changed key.
     pub on_update: ForeignKeyAction,
     /// When it is checked.
@@ -681,6 +691,12 @@ pub struct Database {
     pub template: bool,
     /// -1 is no limit.
     pub connection_limit: i32,
+    /// The locale that was asked for, where it is one that orders by bytes.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub locale: Locale,
+    /// Whether it was copied from a template, whose objects have the same OIDs as its own.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub shares_oids: bool,
     /// ALTER DATABASE … SET.
     pub settings: Vec<(String, String)>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -794,6 +810,8 @@ impl Database {
             owner,
             allow_connections: true,
             template: false,
+            locale: Locale::default(),
+            shares_oids: false,
             connection_limit: -1,
             settings: Vec::new(),
             privileges: Vec::new(),

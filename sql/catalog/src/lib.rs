@@ -28,6 +28,7 @@ mod derived;
 mod descriptor;
 mod function;
 pub mod information_functions;
+mod lock_key;
 mod long_value;
 mod lookup;
 mod manager;
@@ -55,6 +56,7 @@ mod temporary;
 pub mod terms;
 mod text_search;
 mod trigger;
+mod tuning;
 pub mod updatable;
 mod version;
 
@@ -90,6 +92,7 @@ pub use system::{
 pub use temporary::{OnCommit, TEMPORARY_SCHEMA_PREFIX, TemporaryObjects};
 pub use text_search::text_search_class;
 pub use trigger::{BuiltinTrigger, Firing, Trigger, TriggerConstraint, TriggerEvent, TriggerTiming};
+pub use tuning::{ColumnTuning, Locale, ReplicaIdentity, TableMarks};
 pub use version::RelationVersion;
 
 /// OIDs of the system catalogs that comments and dependencies refer to.

@@ -299,6 +299,8 @@ struct StoredTable {
     #[serde(default, skip_serializing_if = "super::descriptor::is_default")]
     truncations: u64,
     #[serde(default, skip_serializing_if = "super::descriptor::is_default")]
+    marks: super::TableMarks,
+    #[serde(default, skip_serializing_if = "super::descriptor::is_default")]
     rewrites: u64,
 }
 
@@ -316,6 +318,8 @@ struct StoredColumn {
     generated: Option<Definition>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     collation: Option<Oid>,
+    #[serde(default, skip_serializing_if = "super::descriptor::is_default")]
+    tuning: super::ColumnTuning,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     shape: Option<Shape>,
 }
@@ -333,6 +337,7 @@ impl StoredTable {
             dropped: column.dropped,
             generated: column.generated.clone(),
             collation: column.collation,
+            tuning: column.tuning.clone(),
         };
         Self {
             oid: table.oid,
@@ -354,6 +359,7 @@ impl StoredTable {
             materialized: table.materialized.clone(),
             of_type: table.of_type,
             truncations: table.truncations,
+            marks: table.marks,
             rewrites: table.rewrites,
         }
     }
@@ -370,6 +376,7 @@ impl StoredTable {
                 generated: column.generated,
                 identity: column.identity,
                 collation: column.collation,
+                tuning: column.tuning,
                 dropped: column.dropped,
             })
         };
@@ -394,6 +401,7 @@ impl StoredTable {
             materialized: self.materialized,
             of_type: self.of_type,
             truncations: self.truncations,
+            marks: self.marks,
             rewrites: self.rewrites,
             adapted_from: None,
         })

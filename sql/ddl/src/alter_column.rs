@@ -12,17 +12,17 @@ use super::options::{self, OptionTarget};
 use super::relabel::{same_instants, same_values};
 use super::sequence::{Clauses, SequenceSpec};
 use super::transaction::DdlTransaction;
+use super::tuning;
 use crate::catalog::{Column, Identity, Index, Oid, Table};
 use crate::error::{Result, SqlError, SqlState};
-use crate::functions::EvalContext;
 use crate::store::TableLockMode;
 use crate::types::cast::{CastContext, can_cast};
 use crate::types::text::quote_identifier;
 use crate::types::{BaseType, DataType, Datum};
 
 impl DdlTransaction<'_> {
-    /// Changes a column of a locked table. Statistics targets, storage modes and options are checked and have no effect:
-    /// every column is sampled alike, and long values are always stored out of line.
+    /// Changes a column of a locked table. Statistics targets, storage modes and compression are recorded and have no effect:
+    /// every column is sampled alike, and all long values are stored alike.
     pub(super) fn alter_column(&mut self, old: &Arc<Table>, at: usize, action: &ColumnAction) -> Result<()> {
         let (mut table, column) = (Table::clone(old), &old.columns[at]);
         match action {
@@ -70,18 +70,43 @@ impl DdlTransaction<'_> {
                 let message = format!("statistics target {target} is too low");
                 return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
             }
-            ColumnAction::SetStatistics(_) => return Ok(()),
-            ColumnAction::SetStorage(mode) => return check_storage(column, &mode.name, self.context.eval),
-            ColumnAction::Options { options, reset } => {
-                return options::change(OptionTarget::Column, &mut Vec::new(), options, *reset);
+            ColumnAction::SetStatistics(target) => {
+                table.columns[at].tuning.statistics_target =
+                    target.filter(|target| *target >= 0).map(|target| target.min(10_000));
             }
-            ColumnAction::SetExpression(_) => return Err(SqlError::unsupported("ALTER COLUMN SET EXPRESSION")),
-            ColumnAction::SetCompression(_) => return Err(SqlError::unsupported("a column's COMPRESSION")),
+            ColumnAction::SetStorage(mode) => {
+                tuning::set_storage(&mut table.columns[at], &mode.name, self.context.eval)?
+            }
+            ColumnAction::SetCompression(method) => {
+                tuning::set_compression(&mut table.columns[at], &method.name, self.context.eval)?;
+            }
+            ColumnAction::Options { options, reset } => {
+                options::change(OptionTarget::Column, &mut table.columns[at].tuning.options, options, *reset)?;
+            }
+            ColumnAction::SetExpression(expr) => return self.set_expression(old, at, expr),
             ColumnAction::ForeignOptions(_) => {
                 return Err(SqlError::unsupported("an option for a foreign-data wrapper"));
             }
         }
         self.put_table(table)
+    }
+
+    /// SET EXPRESSION: computes a generated column anew, and validates the constraints that read it.
+    fn set_expression(&mut self, old: &Arc<Table>, at: usize, expr: &ast::Expr) -> Result<()> {
+        if old.columns[at].generated.is_none() {
+            return self.skip_or_refuse(false, column_is(old, at, "not a generated column"));
+        }
+        let is_referenced = self.catalog.references_to(old.oid).iter().any(|(_, key)| key.parent_columns.contains(&at));
+        if is_referenced || old.foreign_keys.iter().any(|key| key.columns.contains(&at)) {
+            return Err(SqlError::unsupported("SET EXPRESSION for a column of a foreign key"));
+        }
+        let mut table = Table::clone(old);
+        table.columns[at].generated = Some(crate::catalog::stored::Definition::pending(expr));
+        let computed = self.define_generated(&mut table, at)?.expect("it is generated");
+        self.rewrite_computed(old, table, vec![(at, computed)])?;
+        let new = super::alter_table::table_of(self, old.oid)?;
+        let mut checks = new.checks.iter().filter(|check| !check.not_valid && check.expression.reads(at));
+        checks.try_for_each(|check| self.validate_check(&new, &check.name, &check.expression))
     }
 
     /// 55000 or, with IF EXISTS, a notice.
@@ -180,6 +205,7 @@ impl DdlTransaction<'_> {
         }
         let mut table = Table::clone(old);
         (table.columns[at].data_type, table.columns[at].collation) = (target, collation);
+        (table.columns[at].tuning.storage, table.columns[at].tuning.compression) = (None, None);
         for position in 0..table.indexes.len() {
             if reads_column(&table.indexes[position], at) {
                 table.indexes[position] = Arc::new(self.retyped_index(&table, &table.indexes[position])?);
@@ -265,17 +291,6 @@ impl DdlTransaction<'_> {
 
 fn column_is(table: &Table, at: usize, what: &str) -> String {
     format!("column \"{}\" of relation \"{}\" is {what}", table.columns[at].name, table.name)
-}
-
-fn check_storage(column: &Column, mode: &str, eval: &EvalContext) -> Result<()> {
-    match mode.to_lowercase().as_str() {
-        "external" | "extended" | "main" if column.data_type.length() > 0 => {
-            let message = format!("column data type {} can only have storage PLAIN", column.data_type.name(eval));
-            Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
-        }
-        "default" | "plain" | "external" | "extended" | "main" => Ok(()),
-        other => Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid storage type \"{other}\""))),
-    }
 }
 
 /// Identity and generated columns have no default to be set or dropped.

@@ -17,7 +17,7 @@ use super::lock_level;
 use super::options::require_heap;
 use super::transaction::{DdlTransaction, QualifiedName, duplicate_relation, qualified};
 use crate::catalog::stored::{Definition, Dependency};
-use crate::catalog::{Check, Dependent, Index, Oid, PrimaryKey, Relation, Table, class};
+use crate::catalog::{Check, Dependent, Index, Oid, PrimaryKey, Relation, ReplicaIdentity, Table, class};
 use crate::error::{Result, SqlError, SqlState};
 use crate::plan::Expr;
 use crate::store::TableLockMode;
@@ -168,11 +168,16 @@ fn apply(
         Switch(TableSwitch::NotOf) => {
             work.lock_table(relation, mode).and_then(|table| work.set_table_type(&table, None))
         }
-        ClusterOn(_) => unsupported("ALTER TABLE CLUSTER ON"),
-        Switch(TableSwitch::SetWithoutCluster) => unsupported("ALTER TABLE SET WITHOUT CLUSTER"),
-        ReplicaIndex(_)
-        | Switch(TableSwitch::ReplicaDefault | TableSwitch::ReplicaFull | TableSwitch::ReplicaNothing) => {
-            unsupported("REPLICA IDENTITY")
+        ClusterOn(index) => lock(work).and_then(|table| work.set_clustered(&table, Some(index))),
+        Switch(TableSwitch::SetWithoutCluster) => lock(work).and_then(|table| work.set_clustered(&table, None)),
+        ReplicaIndex(index) => lock(work).and_then(|table| work.set_replica_index(&table, index)),
+        Switch(switch @ (TableSwitch::ReplicaDefault | TableSwitch::ReplicaFull | TableSwitch::ReplicaNothing)) => {
+            let identity = match switch {
+                TableSwitch::ReplicaFull => ReplicaIdentity::Full,
+                TableSwitch::ReplicaNothing => ReplicaIdentity::Nothing,
+                _ => ReplicaIdentity::Default,
+            };
+            lock(work).and_then(|table| work.set_replica_identity(&table, identity))
         }
         Switch(
             switch @ (TableSwitch::EnableRowSecurity

@@ -28,7 +28,11 @@ pub(super) fn analyze(work: &mut DdlTransaction<'_>, table: &Table, wait: WaitPo
         work.warning(format!("skipping \"{}\" --- only table or database owner can analyze it", table.name));
         return Ok(());
     }
-    if !work.context.transaction.lock_table(u64::from(table.oid), TableLockMode::ShareUpdateExclusive, wait)? {
+    if !work.context.transaction.lock_table(
+        work.catalog.lock_key(table.oid),
+        TableLockMode::ShareUpdateExclusive,
+        wait,
+    )? {
         let message = format!("skipping analyze of \"{}\" --- lock not available", table.name);
         work.warning_of(SqlState::LOCK_NOT_AVAILABLE, message);
         return Ok(());
@@ -93,8 +97,9 @@ fn column_statistics(table: &Table, at: usize, sample: &[Row], rows: f64) -> Col
     values.iter().for_each(|value| *counts.entry(value).or_default() += 1);
     let non_null_rows = rows * (1.0 - found.null_fraction);
     let once = (counts.values().filter(|count| **count == 1).count() + long) as f64;
-    found.distinct =
+    let estimate =
         if unique { non_null_rows } else { distinct(read as f64, (counts.len() + long) as f64, once, non_null_rows) };
+    found.distinct = column.tuning.distinct(rows).unwrap_or(estimate);
     // Such values cannot be read without their column's descriptor.
     if column.shape.is_some() {
         return found;

@@ -27,6 +27,8 @@ pub(super) enum ConstraintKind {
     Unique(NewKey),
     Exclusion(Box<ast::Exclusion>, Deferral),
     Check(Box<Expr>),
+    /// `NOT NULL column`. Like that of a column's definition, it keeps no name.
+    NotNull(String),
     ForeignKey(NewForeignKey),
 }
 
@@ -63,7 +65,14 @@ impl NewConstraint {
                 ConstraintKind::ForeignKey(NewForeignKey::new(key, column, deferral)?)
             }
             ast::ConstraintKind::Exclusion(written) => ConstraintKind::Exclusion(Box::new(written.clone()), deferral),
-            ast::ConstraintKind::NotNull(_) => return Err(SqlError::unsupported("NOT NULL as a table constraint")),
+            // Only a check can be valid for new rows alone.
+            ast::ConstraintKind::NotNull(Some(column)) if constraint.attributes.not_valid => {
+                let operand = Box::new(Expr::column(column.clone()));
+                ConstraintKind::Check(Box::new(
+                    ast::ExprKind::Is { operand, test: ast::Test::Null, negated: true }.into(),
+                ))
+            }
+            ast::ConstraintKind::NotNull(Some(column)) => ConstraintKind::NotNull(column.name.clone()),
             ast::ConstraintKind::UsingIndex { .. } => {
                 let message = "cannot use an existing index in CREATE TABLE";
                 return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
@@ -151,6 +160,10 @@ impl DdlTransaction<'_> {
     /// Puts a constraint into the descriptor of a table whose rows obey it, with new trees for its index.
     pub fn attach_constraint(&mut self, table: &mut Table, constraint: NewConstraint) -> Result<()> {
         match constraint.kind {
+            ConstraintKind::NotNull(column) => {
+                let at = super::alter_table::position(table, &column)?;
+                table.columns[at].not_null = true;
+            }
             ConstraintKind::PrimaryKey(key) => {
                 let deferral = key.deferral;
                 if table.has_primary_key() {

@@ -67,7 +67,7 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTable) -> 
     constraints.sort_by_key(|constraint| match constraint.kind {
         ConstraintKind::PrimaryKey(..) => 0,
         ConstraintKind::Unique(..) | ConstraintKind::Exclusion(..) => 1,
-        ConstraintKind::Check(..) => 2,
+        ConstraintKind::Check(..) | ConstraintKind::NotNull(_) => 2,
         ConstraintKind::ForeignKey(_) => 3,
     });
     for constraint in super::constraint::without_repeated_keys(constraints) {
@@ -178,8 +178,6 @@ impl DdlTransaction<'_> {
         let name = definition.name.name.clone();
         let serial = serial_type(&definition.data_type);
         let refused = [
-            (definition.storage.is_some(), "STORAGE in the definition of a column"),
-            (definition.compression.is_some(), "a column's COMPRESSION"),
             (!definition.foreign_options.is_empty(), "an option for a foreign-data wrapper"),
             (serial.is_some() && !definition.data_type.array_bounds.is_empty(), "an array of serial"),
         ];
@@ -191,6 +189,12 @@ impl DdlTransaction<'_> {
             None => column_type(self, &definition.data_type, &name)?,
         };
         let mut column = Column::new(&name, data_type);
+        if let Some(mode) = &definition.storage {
+            super::tuning::set_storage(&mut column, &mode.name, self.context.eval)?;
+        }
+        if let Some(method) = &definition.compression {
+            super::tuning::set_compression(&mut column, &method.name, self.context.eval)?;
+        }
         if let Some(collation) = &definition.qualifiers.collation {
             column.collation = self.collation_of_column(collation, data_type)?;
         }
@@ -212,10 +216,14 @@ impl DdlTransaction<'_> {
                     }
                     identity = Some((*always, SequenceSpec::of_identity(self, options)?));
                 }
-                ast::ConstraintKind::Generated { stored: false, .. } => {
-                    return Err(SqlError::unsupported("a virtual generated column"));
-                }
-                ast::ConstraintKind::Generated { expr, .. } => {
+                ast::ConstraintKind::Generated { expr, stored } => {
+                    // The expression is immutable, so a stored column has the values of a virtual one.
+                    if !stored {
+                        self.notice(
+                            SqlState::SUCCESSFUL_COMPLETION,
+                            format!("virtual generated column \"{name}\" is stored"),
+                        );
+                    }
                     if column.generated.is_some() {
                         return Err(multiple("generation clauses", table, &name));
                     }

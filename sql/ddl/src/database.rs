@@ -5,13 +5,13 @@ use syntax::ast::{AlterDatabase, CreateDatabase, DatabaseAction, DatabaseOption,
 use super::drop::missing;
 use super::role::{connection_limit, note_option};
 use super::transaction::DdlTransaction;
-use crate::catalog::object::{Object, ObjectKey, ObjectKind};
-use crate::catalog::{Database, Extension, FIRST_USER_OID, Oid, Schema, TEMPLATE_DATABASE_OID, class};
+use crate::catalog::object::{Object, ObjectKind};
+use crate::catalog::{Database, Locale, Schema, TEMPLATE_DATABASE_OID, class};
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
 
-/// Applies the options of CREATE or ALTER DATABASE. Returns whether the template is `template0`.
-fn options(work: &DdlTransaction<'_>, options: &[DatabaseOption], database: &mut Database) -> Result<bool> {
+/// Applies the options of CREATE or ALTER DATABASE. TEMPLATE is left to the caller.
+fn options(work: &DdlTransaction<'_>, options: &[DatabaseOption], database: &mut Database) -> Result<()> {
     const ALTERABLE: &[&str] = &["allow_connections", "connection_limit", "is_template"];
     const AT_CREATION: &[&str] = &[
         "owner",
@@ -22,13 +22,14 @@ fn options(work: &DdlTransaction<'_>, options: &[DatabaseOption], database: &mut
         "lc_ctype",
         "locale_provider",
         "icu_locale",
+        "builtin_locale",
         "tablespace",
         "strategy",
         "collation_version",
         "oid",
     ];
     let is_new = work.catalog.database(database.oid).is_none();
-    let (mut given, mut is_empty) = (Vec::new(), false);
+    let mut given = Vec::new();
     for option in options {
         let name = &option.name.name;
         let mut known = ALTERABLE.iter().chain(AT_CREATION.iter().filter(|_| is_new)).copied();
@@ -66,53 +67,78 @@ fn options(work: &DdlTransaction<'_>, options: &[DatabaseOption], database: &mut
             "owner" => database.owner = work.role_named(&value)?.oid,
             "allow_connections" => database.allow_connections = truth()?,
             "is_template" => database.template = truth()?,
-            "template" if matches!(value.as_str(), "template0" | "template1") => is_empty = value == "template0",
-            "template" => return Err(SqlError::unsupported(format!("template database \"{value}\""))),
+            "template" => {}
             "encoding" if matches!(plain.as_str(), "utf8" | "unicode" | "6") => {}
             "tablespace" if value == "pg_default" => {}
             "tablespace" => return Err(super::options::undefined_tablespace(&value)),
-            "locale_provider" if plain == "libc" => {}
+            "locale_provider" if matches!(plain.as_str(), "libc" | "builtin") => {}
             // Both strategies give the same database.
             "strategy" if matches!(plain.as_str(), "wal_log" | "file_copy") => {}
-            "lc_collate" if matches!(plain.as_str(), "c" | "posix") => {}
-            "locale" | "lc_collate" | "lc_ctype" if plain == "c.utf8" => {}
-            "locale" | "lc_collate" | "lc_ctype" => work.warning_of(
-                SqlState::FEATURE_NOT_SUPPORTED,
-                format!(
-                    "{} \"{value}\" is not supported: the database uses C.UTF-8 and orders text by bytes",
-                    word.to_uppercase()
-                ),
-            ),
+            "locale" | "builtin_locale" | "lc_collate" | "lc_ctype" => {
+                let name = locale(work, word, value)?;
+                let is_given = |other: &str| other != word && options.iter().any(|option| option.name.name == other);
+                if word != "lc_ctype" && !is_given("lc_collate") {
+                    database.locale.collate.clone_from(&name);
+                }
+                if word != "lc_collate" && !is_given("lc_ctype") {
+                    database.locale.ctype = name;
+                }
+            }
             _ => return Err(SqlError::unsupported(format!("{} \"{value}\"", word.replace('_', " ")))),
         }
-    }
-    Ok(is_empty)
-}
-
-/// Copies the schemas of `template1`, with their privileges, and its extensions. 0A000 if it holds anything else.
-fn copy_template(work: &mut DdlTransaction<'_>, database: Oid) -> Result<()> {
-    let template = work.context.manager.committed(TEMPLATE_DATABASE_OID)?;
-    let relations = template.tables().map(|table| table.schema).chain(template.views().map(|view| view.schema));
-    let relations = relations.chain(template.sequences().map(|sequence| sequence.schema));
-    let mut objects = relations.chain(template.custom_types().map(|custom| custom.schema));
-    let mut defaults = template.roles().flat_map(|role| &role.default_privileges);
-    if objects.any(|schema| !template.is_temporary(schema))
-        || defaults.any(|found| found.database == TEMPLATE_DATABASE_OID)
-    {
-        let error = SqlError::unsupported("copying the relations, types or default privileges of \"template1\"");
-        return Err(error.with_hint("Use TEMPLATE template0 for an empty database."));
-    }
-    for schema in template.schemas().filter(|schema| !template.is_temporary(schema.oid)) {
-        work.put_in(database, Object::Schema(Schema::clone(schema)))?;
-    }
-    for extension in template.extensions().filter(|extension| extension.oid >= FIRST_USER_OID) {
-        work.put_in(database, Object::Extension(Extension::clone(extension)))?;
     }
     Ok(())
 }
 
+/// The locale that a database gets for the one that is asked for. A WARNING tells of every difference; 42809 for no locale's name.
+fn locale(work: &DdlTransaction<'_>, option: &str, name: String) -> Result<String> {
+    let option = option.to_uppercase();
+    let warn = |difference: &str| {
+        work.warning_of(SqlState::FEATURE_NOT_SUPPORTED, format!("{option} \"{name}\" {difference}"))
+    };
+    match name.to_lowercase().replace('-', "").as_str() {
+        "c" | "posix" if option != "LC_COLLATE" => {
+            warn("orders by bytes, but case and character classes follow Unicode")
+        }
+        "c" | "posix" | "c.utf8" => {}
+        // `en_US.UTF-8`, or `English_United States.1252` from Windows.
+        _ if name.contains(['_', '-']) || name.is_empty() => {
+            warn("is not supported: the database uses C.UTF-8 and orders text by bytes");
+            return Ok(Locale::default().collate);
+        }
+        _ => return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("invalid locale name: \"{name}\""))),
+    }
+    Ok(name)
+}
+
+/// The database that a new one is a copy of, locked; `None` for `template0`, which stands for an empty one.
+fn template(work: &mut DdlTransaction<'_>, options: &[DatabaseOption]) -> Result<Option<Database>> {
+    let named = options.iter().find(|option| option.name.name == "template").and_then(|option| option.value.as_ref());
+    let oid = match named.map(super::options::literal_text) {
+        None if work.catalog.database(TEMPLATE_DATABASE_OID).is_none() => return Ok(None),
+        None => TEMPLATE_DATABASE_OID,
+        Some(name) => match work.catalog.database_by_name(&name) {
+            Some(found) => found.oid,
+            None if name == "template0" => return Ok(None),
+            None => {
+                let message = format!("template database \"{name}\" does not exist");
+                return Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, message));
+            }
+        },
+    };
+    work.lock(oid, TableLockMode::Share)?;
+    work.refresh()?;
+    let dropped = || SqlError::new(SqlState::INVALID_CATALOG_NAME, "the template database was dropped meanwhile");
+    let found = work.catalog.database(oid).ok_or_else(dropped)?;
+    if !found.template && !work.catalog.acts_as(work.context.role, found.owner) {
+        let message = format!("permission denied to copy database \"{}\"", found.name);
+        return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+    }
+    Ok(Some(Database::clone(found)))
+}
+
 /// 55006 unless the sessions in a database end within a few seconds. `force` terminates them.
-fn require_unused(work: &DdlTransaction<'_>, database: &Database, force: bool) -> Result<()> {
+pub(super) fn require_unused(work: &DdlTransaction<'_>, database: &Database, force: bool) -> Result<()> {
     let sessions = match work.context.eval.session.vacate_database(database.oid, force)? {
         0 => return Ok(()),
         1 => "is 1 other session".to_owned(),
@@ -131,16 +157,17 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateDatabase) 
         return Err(duplicate(&name));
     }
     let mut database = Database::new(work.allocate_oid()?, name, work.context.role);
-    let is_empty = options(work, &statement.options, &mut database)?;
-    work.require_new_owner(database.owner, 0)?;
-    let oid = database.oid;
-    work.put(Object::Database(database))?;
-    if is_empty || work.catalog.database(TEMPLATE_DATABASE_OID).is_none() {
-        work.put_in(oid, Object::Schema(Schema::public()))?;
-    } else {
-        copy_template(work, oid)?;
+    let template = template(work, &statement.options)?;
+    if let Some(template) = &template {
+        database.locale = template.locale.clone();
     }
-    Ok(())
+    options(work, &statement.options, &mut database)?;
+    work.require_new_owner(database.owner, 0)?;
+    match template {
+        Some(template) => database.shares_oids = super::template::copy(work, &template, database.oid)?,
+        None => work.put_in(database.oid, Object::Schema(Schema::public()))?,
+    }
+    work.put(Object::Database(database))
 }
 
 fn duplicate(name: &str) -> SqlError {
@@ -224,29 +251,16 @@ pub(super) fn drop(work: &mut DdlTransaction<'_>, statement: &DropDatabase) -> R
     require_unused(work, &database, statement.force)?;
     let inside = work.context.manager.committed(database.oid)?;
     let transaction = work.context.transaction;
-    let mut keys: Vec<(ObjectKind, Oid)> = Vec::new();
     for table in inside.tables() {
         table.trees().try_for_each(|tree| transaction.drop_tree(tree))?;
-        keys.extend([(ObjectKind::Table, table.oid), (ObjectKind::Statistics, table.oid)]);
     }
     for sequence in inside.sequences() {
         work.statement().delete(inside.counters(), &crate::catalog::sequence::key(sequence))?;
-        keys.push((ObjectKind::Sequence, sequence.oid));
     }
-    keys.extend(inside.views().map(|view| (ObjectKind::View, view.oid)));
-    keys.extend(inside.schemas().map(|schema| (ObjectKind::Schema, schema.oid)));
-    keys.extend(inside.extensions().map(|extension| (ObjectKind::Extension, extension.oid)));
-    keys.extend(inside.text_search_objects().map(|object| (ObjectKind::TextSearch, object.oid)));
-    keys.extend(inside.custom_types().map(|custom| (ObjectKind::Type, custom.oid)));
     work.forget_defaults_where(|defaults| defaults.database == database.oid)?;
-    for (kind, oid) in keys {
-        work.delete_key(ObjectKey::new(kind, database.oid, oid))?;
-    }
-    for (class, object, sub, _) in inside.comments() {
-        let key = crate::catalog::object::comment_key(database.oid, class, object, sub);
-        if key.database != 0 {
-            work.delete_key(key)?;
-        }
+    work.next_step_at_newest()?;
+    for (key, _) in super::template::catalog_rows(work, database.oid)? {
+        work.delete_key(key)?;
     }
     work.delete_comments(class::DATABASE, database.oid)?;
     work.delete(ObjectKind::Database, database.oid)?;

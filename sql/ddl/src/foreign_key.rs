@@ -23,6 +23,7 @@ pub(super) struct NewForeignKey {
     parent_columns: Vec<String>,
     match_full: bool,
     on_delete: ForeignKeyAction,
+    set_columns: Vec<String>,
     on_update: ForeignKeyAction,
     deferral: Deferral,
 }
@@ -33,15 +34,13 @@ impl NewForeignKey {
         if key.columns.period.is_some() || key.parent_columns.period.is_some() {
             return Err(SqlError::unsupported("a foreign key with PERIOD"));
         }
-        if !key.set_columns.is_empty() {
-            return Err(SqlError::unsupported(format!("a column list after ON DELETE {}", key.on_delete.sql())));
-        }
         Ok(Self {
             columns: column.map_or_else(|| names(&key.columns.names), |column| vec![column.to_owned()]),
             parent: key.parent.clone(),
             parent_columns: names(&key.parent_columns.names),
             match_full: key.match_full,
             on_delete: action(key.on_delete),
+            set_columns: names(&key.set_columns),
             on_update: action(key.on_update),
             deferral,
         })
@@ -198,6 +197,17 @@ impl DdlTransaction<'_> {
         if columns.len() != parent_columns.len() {
             return Err(invalid("number of referencing and referenced columns for foreign key disagree"));
         }
+        let mut set_columns = Vec::new();
+        for (at, name) in positions(table, &new.set_columns)?.into_iter().zip(&new.set_columns) {
+            if !columns.contains(&at) {
+                let message =
+                    format!("column \"{name}\" referenced in ON DELETE SET action must be part of foreign key");
+                return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
+            }
+            if !set_columns.contains(&at) {
+                set_columns.push(at);
+            }
+        }
         let parent_index = key_index(&parent, &parent_columns)?;
         let taken: Vec<String> = table.foreign_keys.iter().map(|key| key.name.clone()).collect();
         let name = match name {
@@ -221,6 +231,7 @@ impl DdlTransaction<'_> {
             parent_index,
             match_full: new.match_full,
             on_delete: new.on_delete,
+            set_columns,
             on_update: new.on_update,
             deferral: new.deferral,
             not_valid: false,

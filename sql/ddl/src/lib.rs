@@ -68,12 +68,14 @@ mod schema;
 mod sequence;
 mod signature;
 mod stored_settings;
+mod template;
 mod temporary;
 #[cfg(test)]
 mod tests;
 mod text_search;
 mod trigger;
 mod truncate;
+mod tuning;
 mod typed_table;
 mod upgrade;
 mod using_index;
@@ -177,6 +179,18 @@ pub fn execute_with(
     })
 }
 
+/// The WHERE clause of COPY FROM, over a row of the table. Generated columns have no value yet.
+pub fn bind_copy_filter(filter: &ast::Expr, table: &catalog::Table, context: &DdlContext<'_>) -> Result<plan::Expr> {
+    in_statement(context, |work| {
+        let definition = work.define_over(filter, table, None)?;
+        if definition.columns().any(|at| table.columns[at].generated.is_some()) {
+            let message = "generated columns are not supported in COPY FROM WHERE conditions";
+            return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
+        }
+        work.bind_condition(&definition, table, "WHERE")
+    })
+}
+
 /// Runs DDL as one statement: on an error, transaction and changes are as they were before.
 fn in_statement<T>(context: &DdlContext<'_>, run: impl FnOnce(&mut DdlTransaction<'_>) -> Result<T>) -> Result<T> {
     let transaction = context.transaction;
@@ -241,9 +255,8 @@ fn dispatch(statement: &Ddl, work: &mut DdlTransaction<'_>) -> Result<CommandTag
         Ddl::AlterPolicy(alter) => policy::alter(work, alter),
         Ddl::CreateTrigger(create) => trigger::create(work, create),
         Ddl::MoveAll(_) => Err(SqlError::unsupported("moving relations to another tablespace")),
-        Ddl::CreateCollation(_) | Ddl::AlterExtension(_) | Ddl::Cluster(_) => {
-            Err(SqlError::unsupported(statement.tag()))
-        }
+        Ddl::Cluster(cluster) => tuning::cluster(work, cluster),
+        Ddl::CreateCollation(_) | Ddl::AlterExtension(_) => Err(SqlError::unsupported(statement.tag())),
     }?;
     Ok(CommandTag(statement.tag()))
 }

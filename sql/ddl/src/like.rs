@@ -49,6 +49,11 @@ impl Likenesses {
                 default: column.default.clone().filter(|_| like.includes(LikeOption::Defaults)),
                 generated: generated.as_ref().map(Definition::pending),
                 collation: column.collation,
+                tuning: crate::catalog::ColumnTuning {
+                    storage: column.tuning.storage.filter(|_| like.includes(LikeOption::Storage)),
+                    compression: column.tuning.compression.filter(|_| like.includes(LikeOption::Compression)),
+                    ..Default::default()
+                },
                 ..Column::new(&column.name, column.data_type)
             };
             if let Some(identity) = column.identity.filter(|_| like.includes(LikeOption::Identity))

@@ -16,13 +16,21 @@ pub(super) fn execute(work: &mut DdlTransaction<'_>, statement: &GrantRole) -> R
         match option.name.as_str() {
             "admin" if *value == grant => {}
             "admin" => return Err(SqlError::unsupported("WITH ADMIN FALSE")),
+            // Dumps of PostgreSQL 16 and later write out what a membership has anyway.
+            "set" if grant && *value => {}
+            "inherit"
+                if grant
+                    && statement
+                        .members
+                        .iter()
+                        .all(|member| work.role(member).is_ok_and(|member| member.inherit == *value)) => {}
             name @ ("inherit" | "set") => {
                 return Err(SqlError::unsupported(format!("the {} option of a membership", name.to_uppercase())));
             }
             name => return Err(SqlError::new(SqlState::SYNTAX_ERROR, format!("unrecognized role option \"{name}\""))),
         }
     }
-    let admin = !statement.options.is_empty();
+    let admin = statement.options.iter().any(|(option, _)| option.name == "admin");
     let grantor =
         statement.grantor.as_ref().map_or(Ok(work.context.role), |role| work.role(role).map(|role| role.oid))?;
     if grant && grantor != work.context.role {

@@ -167,7 +167,17 @@ impl Change {
             return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, "grant options can only be granted to roles"));
         }
         let item = |given: &ast::Privilege| (given.name.as_ref().map(|name| name.name.clone()), names(&given.columns));
-        let items = statement.privileges.iter().map(item).collect();
+        let mut items: Vec<_> = statement.privileges.iter().map(item).collect();
+        // Dumps of PostgreSQL 17 and later list it among the others.
+        let is_maintain = |(word, _): &(Option<String>, Vec<String>)| word.as_deref() == Some("maintain");
+        if items.iter().all(is_maintain) {
+            return Err(SqlError::unsupported("the MAINTAIN privilege"));
+        }
+        if grant && items.iter().any(is_maintain) {
+            let message = "MAINTAIN was not granted: only the owner of a table maintains it".to_owned();
+            work.warning_of(SqlState::PRIVILEGE_NOT_GRANTED, message);
+        }
+        items.retain(|item| !is_maintain(item));
         Ok(Self { items, grantees, grant, with_option, option_only, cascade: statement.cascade })
     }
 

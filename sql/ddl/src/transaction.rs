@@ -201,7 +201,7 @@ impl<'a> DdlTransaction<'a> {
 
     /// Locks an object by OID until the transaction ends.
     pub fn lock(&self, oid: Oid, mode: TableLockMode) -> Result<()> {
-        self.context.transaction.lock_table(u64::from(oid), mode, WaitPolicy::Block).map(drop)
+        self.context.transaction.lock_table(self.catalog.lock_key(oid), mode, WaitPolicy::Block).map(drop)
     }
 
     /// Locks a name that is to be taken, and reads the catalog again: two sessions creating the same name

@@ -232,7 +232,7 @@ impl Context {
             reference.lock(self.write_context(), key, RowLockMode::Share, WaitPolicy::Block)?;
             found.locks += 1;
         } else if !found.table_locked {
-            let table = u64::from(reference.parent().oid);
+            let table = self.exec().catalog.lock_key(reference.parent().oid);
             self.statement().lock_table(table, TableLockMode::Share, WaitPolicy::Block)?;
             found.table_locked = true;
         }

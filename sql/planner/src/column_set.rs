@@ -106,10 +106,13 @@ fn define(rel: &Rel, set: &mut ColumnSet) {
             let width = insert.table.columns.len();
             (insert.row_first..=insert.row_first + width).for_each(|id| set.insert(id));
             (insert.excluded_first..=insert.excluded_first + width).for_each(|id| set.insert(id));
+            insert.on_conflict.iter().for_each(|conflict| set.insert(conflict.updated));
         }
         Rel::Update(update) => (update.target.first..=update.target.key()).for_each(|id| set.insert(id)),
         Rel::Delete(delete) => (delete.target.first..=delete.target.key()).for_each(|id| set.insert(id)),
-        Rel::Merge(merge) => (merge.target.first..=merge.target.key()).for_each(|id| set.insert(id)),
+        Rel::Merge(merge) => {
+            (merge.target.first..=merge.target.key()).chain([merge.action]).for_each(|id| set.insert(id))
+        }
         _ => {}
     }
     rel.for_each_input(&mut |input| define(input, set));

@@ -46,7 +46,7 @@ impl Planner<'_> {
         let input = self.plan_rel(&insert.input, &Demand::all(&wanted))?;
         let values = self.lower_all(&insert.values, &input.layout)?;
         let width = insert.table.columns.len();
-        let row: Vec<ColumnId> = (insert.row_first..insert.row_first + width).collect();
+        let mut row: Vec<ColumnId> = (insert.row_first..insert.row_first + width).collect();
         let on_conflict = match &insert.on_conflict {
             None => None,
             Some(conflict) => {
@@ -66,6 +66,7 @@ impl Planner<'_> {
         let assigned: Vec<usize> =
             assigned.flat_map(|(assignments, _)| assignments.iter().map(|(at, _)| *at)).collect();
         let target = self.result_relation(&insert.table, &insert.checks, &row, Writes::Insert(&assigned))?;
+        row.extend(insert.on_conflict.as_ref().map(|conflict| conflict.updated));
         let (returning, layout) = self.lower_returning(insert.returning.as_deref(), &row)?;
         let estimate = Estimate::of(&input.plan);
         let node = Node::Insert(Box::new(plan::Insert { target, input: input.plan, values, on_conflict, returning }));
@@ -126,6 +127,7 @@ impl Planner<'_> {
                 MergeAction::Insert(values) => values.iter().for_each(|scalar| want(scalar, &mut others)),
             }
         }
+        merge.returning.iter().flatten().for_each(|(_, scalar)| want(scalar, &mut others));
         self.keep_available(&merge.input, &mut others);
         let table = merge.target.table.clone();
         let output = target_layout(&merge.target, 0..table.columns.len(), others);
@@ -146,14 +148,18 @@ impl Planner<'_> {
         let (events, assigned) = merge_events(merge);
         let row: Vec<ColumnId> = merge.target.columns().collect();
         let estimate = Estimate::of(&input);
+        let with_action = [&output[..], &[merge.action]].concat();
+        let (returning, layout) = self.lower_returning(merge.returning.as_deref(), &with_action)?;
         let node = Node::Merge(Box::new(plan::Merge {
             alias: Arc::from(merge.target.alias.as_str()),
             input,
             recheck: self.lower_conjunction(&merge.recheck, &output)?,
             clauses,
+            by_source: merge.by_source,
+            returning,
             target: self.result_relation(&table, &merge.checks, &row, Writes::Merge(&events, &assigned))?,
         }));
-        Ok(self.written(node, Vec::new(), estimate))
+        Ok(self.written(node, layout, estimate))
     }
 
     /// The rules for the rows that a statement writes. `checks` read the columns `row`.

@@ -143,17 +143,18 @@ fn entry(lock: &LockStatus, catalogs: &[std::sync::Arc<Catalog>]) -> LockEntry {
             let (database, relation) = table.unzip();
             LockEntry { kind: "tuple".to_owned(), database, relation, ..entry }
         }
-        LockTarget::Table(oid) => {
-            let oid = oid as u32;
+        LockTarget::Table(key) => {
+            let oid = key as u32;
             let relation = |catalog: &&std::sync::Arc<Catalog>| {
-                catalog.relation_by_oid(oid).is_some_and(|found| !matches!(found, Relation::System(_)))
+                catalog.lock_key(oid) == key
+                    && catalog.relation_by_oid(oid).is_some_and(|found| !matches!(found, Relation::System(_)))
             };
             if let Some(catalog) = catalogs.iter().find(relation) {
                 let (database, relation) = (Some(catalog.database_oid()), Some(oid));
                 return LockEntry { kind: "relation".to_owned(), database, relation, ..entry };
             }
             let catalog = &catalogs[0];
-            let schema = catalogs.iter().find(|catalog| catalog.schema(oid).is_some());
+            let schema = catalogs.iter().find(|catalog| catalog.lock_key(oid) == key && catalog.schema(oid).is_some());
             let (database, of) = match schema {
                 Some(catalog) => (catalog.database_oid(), class::SCHEMA),
                 None if catalog.database(oid).is_some() => (0, class::DATABASE),

@@ -119,7 +119,6 @@ impl Server {
             }),
         });
         self.activity.enter(activity.clone(), role, database)?;
-        let database = database.oid;
         let context = Arc::new(SessionContext::new(self.clone(), settings, activity, login_role, database));
         context.settings_changed();
         invalid.into_iter().for_each(|error| context.notify(Severity::Warning, error));

@@ -71,6 +71,9 @@ pub struct SessionContext {
     pub(super) in_security_definer: AtomicBool,
     /// Whether it has written or locked something: others may wait for its end.
     pub(super) holds_locks: AtomicBool,
+    /// See [`crate::catalog::Database::lock_space`].
+    pub(super) lock_space: u64,
+    pub(super) generator: crate::functions::Generator,
     /// The tables of each query that stays open beside other statements.
     pub(super) tables_in_use: Mutex<Vec<Weak<[Oid]>>>,
     /// The triggers that are running, innermost last.
@@ -103,8 +106,9 @@ impl SessionContext {
         settings: Settings,
         activity: Arc<SessionActivity>,
         login_role: SettingRole,
-        database: Oid,
+        database: &crate::catalog::Database,
     ) -> Self {
+        let (database, lock_space) = (database.oid, database.lock_space());
         let now = Arc::new(PlanEnvironment { database, ..PlanEnvironment::default() });
         let environment = KnownEnvironment { changes: u64::MAX, has_temporary: false, rights: None, now };
         Self {
@@ -119,6 +123,8 @@ impl SessionContext {
             is_quick: AtomicBool::new(false),
             in_security_definer: AtomicBool::new(false),
             holds_locks: AtomicBool::new(false),
+            generator: Default::default(),
+            lock_space,
             tables_in_use: Mutex::default(),
             running_triggers: Mutex::default(),
             announcements: Mutex::default(),
@@ -173,6 +179,13 @@ impl SessionContext {
         let number = server.catalogs.transactions().allocate(&*server.store, counters)?;
         self.state.lock().transaction_number = Some(number);
         Ok(number)
+    }
+
+    /// Milliseconds until the current transaction has lasted `limit_ms`, and at least 1. One that has not begun has them all.
+    pub fn transaction_time_left_ms(&self, limit_ms: u64) -> u64 {
+        let started_us = self.activity.now.lock().transaction_started_us;
+        let elapsed_ms = started_us.map_or(0, |started_us| ((self.server.clock)() - started_us).max(0) as u64 / 1000);
+        limit_ms.saturating_sub(elapsed_ms).max(1)
     }
 
     pub(super) fn begin_transaction(&self, transaction: Arc<dyn Transaction>) {

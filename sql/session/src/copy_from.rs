@@ -37,9 +37,6 @@ impl Session {
                     .with_hint("Use COPY FROM STDIN or COPY TO STDOUT, such as psql's \\copy does."));
             }
         }
-        if statement.filter.is_some() {
-            return Err(SqlError::unsupported("COPY with WHERE"));
-        }
         let options = CopyOptions::of(&statement.options, statement.from)?;
         let binary = matches!(options.format, CopyFormat::Binary | CopyFormat::Parquet);
         self.runner()?.context.note_work(true, !to);
@@ -52,12 +49,17 @@ impl Session {
             self.copy_in = Some(CopyInProgress::Out(Box::new(copy)));
             Ok(Utility::Fetched(Fetched::CopyOut { columns, binary }))
         } else {
-            let columns = self.start_copy_in(source, options)?;
+            let columns = self.start_copy_in(source, statement.filter.as_ref(), options)?;
             Ok(Utility::Fetched(Fetched::CopyIn { columns, binary }))
         }
     }
 
-    fn start_copy_in(&mut self, source: &CopyRelation, options: CopyOptions) -> Result<usize> {
+    fn start_copy_in(
+        &mut self,
+        source: &CopyRelation,
+        filter: Option<&syntax::ast::Expr>,
+        options: CopyOptions,
+    ) -> Result<usize> {
         let CopyRelation::Table { name: table_name, columns } = source else {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "COPY query cannot be used with FROM"));
         };
@@ -85,7 +87,11 @@ impl Session {
         let Node::Insert(insert) = &plan.planned.plan.node else {
             return Err(SqlError::internal("an INSERT was not planned as one"));
         };
-        let target = CopyTarget::of_insert(insert, positions);
+        let mut target = CopyTarget::of_insert(insert, positions);
+        if let Some(filter) = filter {
+            target.filter =
+                Some(runner.with_ddl(|context| ddl::bind_copy_filter(filter, &insert.target.table, context))?);
+        }
         let statement = runner.transaction.begin_statement()?;
         let context = runner.exec_context(statement.handle(), Arc::from([]), eval)?;
         let copy = CopyIn::begin(target, options, context)?;
@@ -105,7 +111,11 @@ impl Session {
             || transaction.options().read_only
             || self.context.tables_in_use().contains(&table.oid)
             || !catalog.has_privilege(self.context.role(), table.oid, Privilege::Truncate)
-            || !transaction.lock_table(u64::from(table.oid), TableLockMode::AccessExclusive, WaitPolicy::Skip)?
+            || !transaction.lock_table(
+                self.context.lock_space | u64::from(table.oid),
+                TableLockMode::AccessExclusive,
+                WaitPolicy::Skip,
+            )?
             || !Arc::ptr_eq(&catalog, &self.context.catalog()?)
         {
             return Ok(false);

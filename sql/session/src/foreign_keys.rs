@@ -191,12 +191,12 @@ fn statement(
             let set = list(", ", &|at, name| format!("{name} = ${}", width + at + 1));
             format!("UPDATE {table} SET {set} WHERE {filter}")
         }
-        ForeignKeyAction::SetNull => {
-            let set = list(", ", &|_, name| format!("{name} = NULL"));
-            format!("UPDATE {table} SET {set} WHERE {filter}")
-        }
-        ForeignKeyAction::SetDefault => {
-            let set = list(", ", &|_, name| format!("{name} = DEFAULT"));
+        ForeignKeyAction::SetNull | ForeignKeyAction::SetDefault => {
+            let (key, value) =
+                (access.constraint(), if action == ForeignKeyAction::SetNull { "NULL" } else { "DEFAULT" });
+            let is_set = |column: &usize| update || key.set_columns.is_empty() || key.set_columns.contains(column);
+            let set = names.iter().zip(&key.columns).filter(|(_, column)| is_set(column));
+            let set = set.map(|(name, _)| format!("{name} = {value}")).collect::<Vec<_>>().join(", ");
             format!("UPDATE {table} SET {set} WHERE {filter}")
         }
     }

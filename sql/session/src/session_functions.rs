@@ -145,6 +145,10 @@ impl SessionFunctions for SessionContext {
             }
             (F::PgNotificationQueueUsage, []) => Ok(Datum::Float8(self.notification_usage())),
             (F::PgSleep, [Datum::Float8(seconds)]) => self.sleep(*seconds),
+            (F::PgSleepFor, [Datum::Interval(length)]) => self.sleep(length.span_us() as f64 / 1e6),
+            (F::PgSleepUntil, [Datum::Timestamptz(end)]) => {
+                self.sleep(end.saturating_sub((self.server.clock)()) as f64 / 1e6)
+            }
             (F::InetClientAddr, []) => Ok(client_of(&self.activity).0.map_or(Datum::Null, Datum::Inet)),
             (F::InetClientPort, []) => Ok(client_of(&self.activity).1.map_or(Datum::Null, Datum::Int4)),
             (F::InetServerAddr, []) => Ok(Inet::with_port(&self.activity.server).0.map_or(Datum::Null, Datum::Inet)),
@@ -183,6 +187,10 @@ impl SessionFunctions for SessionContext {
 
     fn notice(&self, notice: SqlError) {
         self.notify(super::Severity::Notice, notice);
+    }
+
+    fn generator(&self) -> Option<&crate::functions::Generator> {
+        Some(&self.generator)
     }
 
     fn clock_was_read(&self) {

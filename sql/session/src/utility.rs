@@ -119,6 +119,12 @@ impl Session {
                 Nested::in_session(self, parsed)?.run_do(code, &parsed.source)?;
                 done("DO")
             }
+            Statement::Ddl(statement)
+                if let Ddl::CreateTableAs(create) = &**statement
+                    && let RowSource::Execute(execute) = &create.source =>
+            {
+                done(&self.create_table_as_execute(create, execute, parsed)?)
+            }
             Statement::Ddl(statement) => {
                 if self.transaction_status() == super::TransactionStatus::InTransaction
                     && let Some(command) = ddl::forbidden_in_block(statement)
@@ -173,6 +179,26 @@ impl Session {
         let plan = self.runner()?.locked_plan(&prepared, &values)?;
         self.named_statement(&execute.name.name)?.runs.note(&plan);
         Ok(Utility::Running(self.start_locked_plan(&plan, values)?))
+    }
+
+    /// CREATE TABLE AS EXECUTE: the prepared query, with the values as constants. Returns the command tag.
+    fn create_table_as_execute(
+        &mut self,
+        create: &syntax::ast::CreateTableAs,
+        execute: &Execute,
+        parsed: &ParsedStatement,
+    ) -> Result<String> {
+        let (prepared, values) = self.executed(execute, parsed)?;
+        let Some(ParsedStatement { ast: Statement::Dml(Dml::Query(query)), source, .. }) = &prepared.parsed else {
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, "prepared statement is not a SELECT"));
+        };
+        let mut create = create.clone();
+        create.source = RowSource::Query(query.clone());
+        let names = crate::binder::Variables::of_arguments("", &vec![None; values.len()]);
+        let given =
+            crate::binder::VariableValues { variables: &names, types: &prepared.parameters, values: &values, source };
+        let statement = Ddl::CreateTableAs(create);
+        Ok(self.runner()?.with_ddl(|context| ddl::execute_with(&statement, "", Some(given), context))?.0)
     }
 
     /// The statement that an EXECUTE names, and the values that it gives.

@@ -371,6 +371,7 @@ const OWN: &[Definition] = &[
     ),
     user("transaction_isolation", ISOLATION, "read committed", "Isolation level of the current transaction."),
     user("transaction_read_only", Kind::Bool, "off", "Whether the current transaction is read-only."),
+    timeout("transaction_timeout", "Ends a session whose transaction lasts so long (25P04). 0 is never."),
     user(
         "work_mem",
         Kind::Integer { min: 64, max: 16 * 1024 * 1024, unit: Unit::Kilobytes },
@@ -407,6 +408,7 @@ pub const UNREAD_BY_PLANNING: &[&str] = &[
     "transaction_deferrable",
     "transaction_isolation",
     "transaction_read_only",
+    "transaction_timeout",
 ];
 
 /// Position of a setting in [`DEFINITIONS`], by name without case.

@@ -83,6 +83,7 @@ struct Values {
 #[allow(missing_docs)]
 pub struct Typed {
     pub statement_timeout_ms: u64,
+    pub transaction_timeout_ms: u64,
     pub lock_timeout_ms: u64,
     pub idle_in_transaction_session_timeout_ms: u64,
     pub idle_session_timeout_ms: u64,

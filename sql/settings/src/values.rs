@@ -19,6 +19,7 @@ pub type Apply = Box<dyn FnOnce(&mut Typed)>;
 pub fn defaults() -> Typed {
     Typed {
         statement_timeout_ms: 0,
+        transaction_timeout_ms: 0,
         lock_timeout_ms: 0,
         idle_in_transaction_session_timeout_ms: 0,
         idle_session_timeout_ms: 0,
@@ -130,6 +131,7 @@ fn apply(name: &str, text: &str) -> Option<Apply> {
             let value = unsigned();
             Box::new(move |typed| typed.lock_timeout_ms = value)
         }
+        "transaction_timeout" => field(unsigned(), |typed| &mut typed.transaction_timeout_ms),
         "deadlock_timeout" => field(unsigned(), |typed| &mut typed.deadlock_timeout_ms),
         "bytea_output" => field(text == "escape", |typed| &mut typed.escapes_bytea),
         "tcp_keepalives_idle" => field(unsigned(), |typed| &mut typed.tcp.keepalive_idle_s),

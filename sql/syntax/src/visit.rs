@@ -143,6 +143,7 @@ walk! {
         Self::Collate { operand, collation } => [operand, collation],
         Self::Case { operand, branches, otherwise } => [operand, branches, otherwise],
         Self::Call(call) => [call],
+        Self::Json(call) => [call],
         Self::ArrayQuery(query) | Self::Subquery(query) | Self::Exists(query) => [query],
     }
     impl for Step {
@@ -151,6 +152,21 @@ walk! {
         Self::Slice(lower, upper) => [lower, upper],
     }
     impl for Call { Self { name, args, order_by, filter, over, .. } => [name, args, order_by, filter, over], }
+    impl for JsonCall {
+        Self { args, query, passing, returning, options, order_by, filter, over, table, .. } =>
+            [args, query, passing, returning, options, order_by, filter, over, table],
+    }
+    impl for JsonValue { Self { expr, .. } => [expr], }
+    impl for (JsonValue, Ident) { (value, _) => [value], }
+    impl for JsonReturning { Self { type_name, .. } => [type_name], }
+    impl for JsonOptions { Self { on_empty, on_error, .. } => [on_empty, on_error], }
+    impl for JsonBehavior { Self::Default(value) => [value], _ => [], }
+    impl for JsonTablePath { Self { columns, .. } => [columns], }
+    impl for JsonColumn {
+        Self::Ordinality(_) => [],
+        Self::Value { returning, options, .. } => [returning, options],
+        Self::Nested(path) => [path],
+    }
     impl for Argument { Self { value, .. } => [value], }
     impl for Over { Self::Named(_) => [], Self::Window(window) => [window], }
     impl for Window { Self { partition_by, order_by, frame, .. } => [partition_by, order_by, frame], }
@@ -164,7 +180,8 @@ walk! {
         Self { with, body, order_by, limit, offset, .. } => [with, body, order_by, limit, offset],
     }
     impl for With { Self { ctes, .. } => [ctes], }
-    impl for Cte { Self { body, .. } => [body], }
+    impl for Cte { Self { body, cycle, .. } => [body, cycle], }
+    impl for CycleClause { Self { values, .. } => [values], }
     impl for QueryBody {
         Self::Select(select) => [select],
         Self::Values(rows) => [rows],

@@ -146,7 +146,7 @@ fn pg_database(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             datacl: acl_items(acl), oid: database.oid, datname: &database.name, datdba: database.owner, encoding: UTF8,
             datlocprovider: "c", datistemplate: database.template, datallowconn: database.allow_connections,
             datconnlimit: database.connection_limit, datfrozenxid: 716u32, datminmxid: 1u32,
-            dattablespace: DEFAULT_TABLESPACE, datcollate: "C.UTF-8", datctype: "C.UTF-8");
+            dattablespace: DEFAULT_TABLESPACE, datcollate: &database.locale.collate, datctype: &database.locale.ctype);
     }
     Ok(())
 }
@@ -388,7 +388,8 @@ fn pg_stat_database(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
         let (committed, rolled_back) = context.information().transactions(database.oid).unzip();
         row!(rows,
             datid: database.oid, datname: &database.name, numbackends: connected as i32, xact_commit: committed,
-            xact_rollback: rolled_back, conflicts: 0i64);
+            xact_rollback: rolled_back, stats_reset: context.started());
+        rows.zero_counters(&["checksum_failures"]);
     }
     Ok(())
 }

@@ -102,6 +102,12 @@ impl SystemContext<'_> {
         show(super::stored::Deparser { catalog: self.catalog, search_path: &self.search_path(), eval: self.eval })
     }
 
+    /// The time at which the server began to count; null without a session.
+    fn started(&self) -> crate::types::Datum {
+        let function = crate::functions::SessionFunction::PgPostmasterStartTime;
+        self.eval.session.call(function, &[], self.eval).unwrap_or_default()
+    }
+
     /// Settings and identity of the session.
     pub fn information(&self) -> &dyn SystemInformation {
         self.eval.session.system_information()

@@ -167,7 +167,7 @@ fn pg_class(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             relchecks: table.checks.len() as i16, relhasrules: materialized.is_some(),
             relhastriggers: !table.triggers.is_empty() || !table.foreign_keys.is_empty() || !catalog.references_to(table.oid).is_empty(),
             relrowsecurity: table.row_security.enabled, relforcerowsecurity: table.row_security.forced,
-            relispopulated: materialized.is_none_or(|view| view.populated), relreplident: "d", relacl: acl_items(acl),
+            relispopulated: materialized.is_none_or(|view| view.populated), relreplident: table.marks.replica_identity.letter(), relacl: acl_items(acl),
             reloptions: text_array_or_null(&table.options));
         for index in indexes_of(table) {
             let options = index.index.as_ref().map_or(&[][..], |index| &index.options);
@@ -261,9 +261,11 @@ fn add_attribute(rows: &mut Rows, relation: Oid, number: i16, column: &Column, a
     };
     row!(rows,
         attrelid: relation, attname: name, atttypid: if column.dropped { 0 } else { data_type.declared_oid() },
-        attstattarget: -1i32, attlen: data_type.length(), attnum: number, attndims: i32::from(data_type.array),
+        attstattarget: column.tuning.statistics_target.unwrap_or(-1), attlen: data_type.length(), attnum: number, attndims: i32::from(data_type.array),
         attcacheoff: -1i32, atttypmod: if data_type.has_domain() { -1 } else { data_type.modifier }, attbyval: by_value(data_type), attalign: align,
-        attstorage: storage, attnotnull: column.not_null, atthasdef: column.default.is_some() || column.generated.is_some(),
+        attstorage: column.tuning.storage.map_or_else(|| storage.to_owned(), String::from),
+        attcompression: column.tuning.compression.map_or_else(String::new, String::from),
+        attoptions: text_array_or_null(&column.tuning.options), attnotnull: column.not_null, atthasdef: column.default.is_some() || column.generated.is_some(),
         atthasmissing: !column.missing.is_null(),
         attidentity: column.identity.map_or("", |identity| if identity.always { "a" } else { "d" }),
         attgenerated: if column.generated.is_some() { "s" } else { "" },
@@ -359,7 +361,8 @@ fn pg_index(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
                 indnkeyatts: columns.len() as i16, indisunique: index.unique(), indisprimary: index.is_primary(),
                 indnullsnotdistinct: definition.is_some_and(|index| index.nulls_not_distinct),
                 indimmediate: !index.deferral().is_deferrable(), indisexclusion: index.is_exclusion(),
-                indisclustered: false, indisvalid: valid, indisready: true,
+                indisclustered: table.marks.clustered == Some(index.oid()),
+                indisreplident: table.marks.replica_identity == crate::catalog::ReplicaIdentity::Index(index.oid()), indisvalid: valid, indisready: true,
                 indislive: true, indkey: int2_vector(columns.iter().map(attribute).chain(included)),
                 indcollation: oid_vector((0..columns.len()).map(|at| index.collation(at, type_layout(data_type(&columns[at])).2))),
                 indclass: oid_vector((0..columns.len()).map(|at| match definition.filter(|index| !index.is_by_value()) {
@@ -433,6 +436,10 @@ fn pg_constraint(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
                 confupdtype: key.on_update.letter(), confdeltype: key.on_delete.letter(),
                 confmatchtype: if key.match_full { "f" } else { "s" }, conislocal: true, connoinherit: true,
                 conkey: int2_array(key.columns.iter().map(|column| *column as i16 + 1)),
+                confdelsetcols: match key.set_columns.as_slice() {
+                    [] => Datum::Null,
+                    columns => int2_array(columns.iter().map(|column| *column as i16 + 1)),
+                },
                 confkey: int2_array(key.parent_columns.iter().map(|column| *column as i16 + 1)));
         }
     }

@@ -82,6 +82,18 @@ impl Rows {
         self.rows.push(row);
     }
 
+    /// Sets the counters of the last row that have no value to 0, as PostgreSQL shows those that it does not track.
+    pub fn zero_counters(&mut self, except: &[&str]) {
+        let values = self.rows.last_mut().expect("a row has been added").iter_mut().zip(self.columns);
+        for (value, (_, data_type)) in values.filter(|(value, (name, _))| value.is_null() && !except.contains(name)) {
+            match data_type.base {
+                BaseType::Int8 => *value = Datum::Int8(0),
+                BaseType::Float8 => *value = Datum::Float8(0.0),
+                _ => {}
+            }
+        }
+    }
+
     /// Whether the view has this column.
     pub fn has(&self, name: &str) -> bool {
         self.columns.iter().any(|column| column.0 == name)

@@ -170,17 +170,17 @@ fn all_sequences(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 }
 
 /// There is no background writer to count anything: pages are never written back.
-fn pg_stat_bgwriter(_: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_stat_bgwriter(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     row!(rows,
         checkpoints_timed: 0i64, checkpoints_req: 0i64, checkpoint_write_time: 0.0f64, checkpoint_sync_time: 0.0f64,
         buffers_checkpoint: 0i64, buffers_clean: 0i64, maxwritten_clean: 0i64, buffers_backend: 0i64,
-        buffers_backend_fsync: 0i64, buffers_alloc: 0i64);
+        buffers_backend_fsync: 0i64, buffers_alloc: 0i64, stats_reset: context.started());
     Ok(())
 }
 
 /// No `archive_command` runs: the log service archives by itself.
-fn pg_stat_archiver(_: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    row!(rows, archived_count: 0i64, failed_count: 0i64);
+fn pg_stat_archiver(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    row!(rows, archived_count: 0i64, failed_count: 0i64, stats_reset: context.started());
     Ok(())
 }
 

@@ -55,9 +55,10 @@ impl Compiler {
         let command = MergeCode {
             recheck: self.optional(merge.recheck.as_ref())?,
             decoders: access.codec().all_decoders(&[]),
+            by_source: merge.by_source,
             clauses: merge.clauses.iter().map(|clause| self.merge_clause(&access, clause)).collect::<Result<_>>()?,
         };
-        self.modify(command, &merge.target, &merge.input, None, main)
+        self.modify(command, &merge.target, &merge.input, merge.returning.as_deref(), main)
     }
 
     fn modify(

@@ -25,13 +25,15 @@ pub struct CopyTarget {
     /// For every column of the table (dropped ones included) its value over a row of the fields, as in
     /// [`crate::plan::Insert::values`]: the field, or the default.
     pub values: Vec<Expr>,
+    /// WHERE, over a row of those values.
+    pub filter: Option<Expr>,
 }
 
 impl CopyTarget {
     /// The target of an INSERT of one row of parameters into the same columns, as the planner has bound it.
     pub fn of_insert(insert: &crate::plan::Insert, columns: Vec<usize>) -> Self {
         let values = insert.values.iter().cloned().map(field_of_parameter).collect();
-        Self { relation: insert.target.clone(), columns, values }
+        Self { relation: insert.target.clone(), columns, values, filter: None }
     }
 }
 
@@ -82,6 +84,7 @@ struct Sink {
     options: CopyOptions,
     context: Context,
     values: Vec<Value>,
+    filter: Option<CompiledExpr>,
     /// What the next line is.
     header: Header,
     /// The end marker has been met; what follows is ignored.
@@ -107,7 +110,9 @@ impl CopyIn {
             force_not_null: force_not_null[field],
             force_null: force_null[field],
         });
-        let (writer, codes, context) = compile_writer(&target.relation, &target.values, context)?;
+        let exprs: Vec<Expr> = target.values.iter().chain(&target.filter).cloned().collect();
+        let (writer, mut codes, context) = compile_writer(&target.relation, &exprs, context)?;
+        let filter = target.filter.as_ref().and_then(|_| codes.pop());
         let values = target.values.iter().zip(codes).map(|(expr, code)| match expr {
             Expr::Column { index, .. } => Value::Field(*index),
             _ => Value::Computed(code),
@@ -121,7 +126,9 @@ impl CopyIn {
         writer.begin_statement(&context)?;
         let sink = Sink {
             columns: columns.collect(),
-            buffer: writer.buffer(&context),
+            // The line of a held-back row is known by the number of rows before it.
+            buffer: if filter.is_some() { InsertBuffer::None } else { writer.buffer(&context) },
+            filter,
             writer,
             header: options.header,
             options,
@@ -312,6 +319,11 @@ impl Sink {
                 Value::Computed(code) => code.eval(&self.fields, &self.context)?,
             };
             self.row.push(value);
+        }
+        if let Some(filter) = &self.filter
+            && filter.logic(&self.row, &self.context)? != Some(true)
+        {
+            return Ok(());
         }
         let inserted = self.writer.insert(&mut self.row, &mut self.buffer, &self.context);
         self.rows += u64::from(inserted.map_err(|failure| self.in_row(failure))?);

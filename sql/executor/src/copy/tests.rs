@@ -29,6 +29,7 @@ fn target(table: &Arc<Table>, columns: &[usize]) -> CopyTarget {
     CopyTarget {
         relation: result_relation(table),
         columns: columns.to_vec(),
+        filter: None,
         values: (0..table.columns.len()).map(value).collect(),
     }
 }

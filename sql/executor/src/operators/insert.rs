@@ -64,6 +64,10 @@ impl InsertCode {
                 continue;
             }
             writer.insert_proposed(proposed, buffer, cx).map_err(|failure| failure.error)?;
+            if self.conflict.is_some() {
+                // RETURNING reads whether the row was updated.
+                row.push(Datum::Bool(false));
+            }
             changes.add(&row, cx)?;
         }
         Ok(())
@@ -85,8 +89,9 @@ impl ConflictAction {
         let target = lock_existing(writer.access(), arbiter, key, &mut both, cx)?;
         both.extend_from_slice(proposed);
         if passes(update.filter.as_ref(), &both, cx)? {
-            let mut new = Row::new();
+            let mut new = Row::with_capacity(proposed.len() + 1);
             if writer.update(target, &both, &update.assignments, &mut new, cx)? {
+                new.push(Datum::Bool(true));
                 changes.add(&new, cx)?;
             }
         }

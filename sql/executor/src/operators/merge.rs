@@ -15,6 +15,8 @@ pub(crate) struct MergeCode {
     /// Read a changed row anew.
     pub(crate) decoders: Vec<ColumnDecoder>,
     pub(crate) clauses: Vec<MergeClauseCode>,
+    /// Whether there are clauses for NOT MATCHED BY SOURCE.
+    pub(crate) by_source: bool,
 }
 
 pub(crate) struct MergeClauseCode {
@@ -36,6 +38,8 @@ enum Matched<'a> {
     Row(TargetRow, &'a MergeActionCode),
     /// It is gone or meets the condition no more: the source's row matches nothing.
     Gone,
+    /// Locked, and meets the condition no more: neither row matches anything.
+    Separated(TargetRow),
     /// Nothing is to be done with it.
     Left,
 }
@@ -43,29 +47,74 @@ enum Matched<'a> {
 impl Command for MergeCode {
     fn run(&self, input: &mut dyn Operator, writer: &RowWriter, changes: &mut Changes<'_>, cx: &Context) -> Result<()> {
         let columns = self.decoders.len();
-        let (mut row, mut new) = (Row::new(), Row::new());
+        let mut row = Row::new();
+        let mut output = Output { writer, changes, columns, new: Row::new() };
         while input.next(cx, &mut row)? {
             cx.poll()?;
             let matched = if row[columns].is_null() { Matched::Gone } else { self.lock(writer, &mut row, cx)? };
-            let is_written = match matched {
+            match matched {
                 Matched::Left => continue,
-                Matched::Row(target, MergeActionCode::Update(assignments)) => {
-                    writer.update(target, &row, assignments, &mut new, cx)?
+                Matched::Row(target, action) => {
+                    output.change(target, action, &mut row, cx)?;
+                    continue;
                 }
-                Matched::Row(target, _) => writer.delete(target, &row[..columns], cx)?,
-                Matched::Gone => {
-                    row[..=columns].fill(Datum::Null);
-                    let Some(MergeActionCode::Insert(values)) = self.action(false, &row, cx)? else { continue };
-                    eval_into(values, &row, cx, &mut new)?;
-                    // Not buffered: a later action may free the key that this row collides with.
-                    writer.insert(&mut new, &mut InsertBuffer::None, cx).map_err(|failure| failure.error)?
+                Matched::Separated(target) => {
+                    let mut alone = row.clone();
+                    alone[columns + 1..].fill(Datum::Null);
+                    if let Some(action) = self.change_anew(writer, &target, &alone, cx)? {
+                        output.change(target, action, &mut alone, cx)?;
+                    }
                 }
-            };
-            if is_written {
-                changes.add(&row, cx)?;
+                Matched::Gone => {}
+            }
+            row[..=columns].fill(Datum::Null);
+            if let Some(MergeActionCode::Insert(values)) = self.action(false, &row, cx)? {
+                output.insert(values, &mut row, cx)?;
             }
         }
         Ok(())
+    }
+}
+
+/// The destination of the actions: the table, and the statement's count and RETURNING list.
+struct Output<'a, 'c> {
+    writer: &'a RowWriter,
+    changes: &'a mut Changes<'c>,
+    /// Number of the table's columns.
+    columns: usize,
+    /// The written row; empty after DELETE.
+    new: Row,
+}
+
+impl Output<'_, '_> {
+    fn change(&mut self, target: TargetRow, action: &MergeActionCode, row: &mut Row, cx: &Context) -> Result<()> {
+        if let MergeActionCode::Update(assignments) = action {
+            let is_written = self.writer.update(target, row, assignments, &mut self.new, cx)?;
+            return self.report("UPDATE", is_written, row, cx);
+        }
+        let is_written = self.writer.delete(target, &row[..self.columns], cx)?;
+        self.new.clear();
+        self.report("DELETE", is_written, row, cx)
+    }
+
+    fn insert(&mut self, values: &[CompiledExpr], row: &mut Row, cx: &Context) -> Result<()> {
+        eval_into(values, row, cx, &mut self.new)?;
+        // Not buffered: a later action may free the key that this row collides with.
+        let is_written =
+            self.writer.insert(&mut self.new, &mut InsertBuffer::None, cx).map_err(|failure| failure.error)?;
+        self.report("INSERT", is_written, row, cx)
+    }
+
+    /// Counts and returns a row, unless a trigger has skipped it.
+    fn report(&mut self, action: &str, is_written: bool, row: &mut Row, cx: &Context) -> Result<()> {
+        if !is_written {
+            return Ok(());
+        }
+        if self.changes.returns_rows() {
+            row[..self.new.len()].swap_with_slice(&mut self.new);
+            row.push(Datum::text(action));
+        }
+        self.changes.add(row, cx)
     }
 }
 
@@ -89,18 +138,30 @@ impl MergeCode {
         }))
     }
 
+    /// The action for a locked row that another transaction has updated. DELETE strengthens the lock.
+    fn change_anew(
+        &self,
+        writer: &RowWriter,
+        target: &TargetRow,
+        row: &[Datum],
+        cx: &Context,
+    ) -> Result<Option<&MergeActionCode>> {
+        let Some((action, mode)) = self.change(row, cx)? else { return Ok(None) };
+        if mode == RowLockMode::Exclusive {
+            cx.statement().lock_row(writer.access().tree(), &target.key, mode, WaitPolicy::Block)?;
+        }
+        Ok(Some(action))
+    }
+
     /// Locks the row of the table that `row` matches and brings its columns up to date.
     fn lock(&self, writer: &RowWriter, row: &mut Row, cx: &Context) -> Result<Matched<'_>> {
         let Some((action, mode)) = self.change(row, cx)? else { return Ok(Matched::Left) };
         match writer.lock(&self.decoders, row, mode, cx)? {
             TargetState::Unchanged(target) => Ok(Matched::Row(target, action)),
-            TargetState::Updated(target) if passes(self.recheck.as_ref(), row, cx)? => {
-                let Some((action, mode)) = self.change(row, cx)? else { return Ok(Matched::Left) };
-                if mode == RowLockMode::Exclusive {
-                    cx.statement().lock_row(writer.access().tree(), &target.key, mode, WaitPolicy::Block)?;
-                }
-                Ok(Matched::Row(target, action))
-            }
+            TargetState::Updated(target) if passes(self.recheck.as_ref(), row, cx)? => Ok(self
+                .change_anew(writer, &target, row, cx)?
+                .map_or(Matched::Left, |action| Matched::Row(target, action))),
+            TargetState::Updated(target) if self.by_source => Ok(Matched::Separated(target)),
             TargetState::Updated(_) | TargetState::Deleted => Ok(Matched::Gone),
             TargetState::AlreadyWritten => {
                 let message = "MERGE command cannot affect row a second time";

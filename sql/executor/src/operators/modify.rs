@@ -33,6 +33,11 @@ pub(in crate::executor) struct Changes<'a> {
 }
 
 impl Changes<'_> {
+    /// Whether the statement has RETURNING.
+    pub(super) fn returns_rows(&self) -> bool {
+        self.returning.is_some()
+    }
+
     /// Counts a changed row; RETURNING reads `row`.
     pub(super) fn add(&mut self, row: &[Datum], cx: &Context) -> Result<()> {
         if self.main {

@@ -12,7 +12,7 @@ use super::{Binder, bind_over_row};
 use crate::catalog::{Index, Table, collation};
 use crate::error::{Result, SqlError, SqlState};
 use crate::planner::implies;
-use crate::types::{BaseType, DataType};
+use crate::types::{BaseType, DataType, Datum};
 
 impl Binder<'_> {
     pub(super) fn on_conflict(
@@ -74,7 +74,16 @@ impl Binder<'_> {
                 Some((assignments, filter))
             }
         };
-        Ok(OnConflict { arbiter, update })
+        Ok(OnConflict { arbiter, update, updated: self.columns.add(DataType::BOOL, "updated") })
+    }
+
+    /// `xmax` of a row that INSERT returns: 0 for a new row, and the transaction's number for one that DO UPDATE has locked.
+    pub(super) fn inserted_xmax(&mut self, conflict: Option<&OnConflict>) -> Result<Scalar> {
+        let zero = Scalar::Literal { value: Datum::Oid(0), data_type: DataType::XID };
+        let Some(conflict) = conflict.filter(|conflict| conflict.update.is_some()) else { return Ok(zero) };
+        let number = self.named("pg_current_xact_id", Vec::new())?;
+        let branches = vec![(self.columns.scalar(conflict.updated), self.named("xid", vec![number])?)];
+        Ok(Scalar::Case { branches, otherwise: Some(Box::new(zero)), data_type: DataType::XID })
     }
 
     /// The unique index that a conflict target means; `None` is the primary key.

@@ -13,7 +13,7 @@ use super::{Binder, constant};
 use crate::catalog::stored::identity;
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::Intrinsic;
-use crate::types::{DataType, Datum};
+use crate::types::{BaseType, DataType, Datum};
 
 impl Binder<'_> {
     /// Binds an expression.
@@ -60,6 +60,7 @@ impl Binder<'_> {
             ExprKind::Default => Err(SqlError::new(SqlState::SYNTAX_ERROR, "DEFAULT is not allowed in this context")),
             ExprKind::CurrentOf(_) => Err(SqlError::unsupported("WHERE CURRENT OF in this statement")),
             ExprKind::Unsupported(form) => Err(form.error()),
+            ExprKind::Json(call) => self.json_call(call, pos, scope),
             ExprKind::Value { function, precision } => self.value_function(*function, *precision),
             ExprKind::Indirection { base, steps } => return self.access(base, steps, scope),
             ExprKind::Binary { .. } => return self.binary(expr, scope),
@@ -93,7 +94,7 @@ impl Binder<'_> {
             ExprKind::Call(call) => return self.function(call, scope),
             ExprKind::Special { form, args } => return self.special_form(*form, args, scope),
             ExprKind::Row { fields, .. } => return self.row_constructor(fields, scope),
-            ExprKind::Array(elements) => return self.array(elements, scope),
+            ExprKind::Array(elements) => self.array(elements, scope),
             ExprKind::ArrayQuery(query) => return self.array_subquery(query, pos, scope),
             ExprKind::Subquery(query) => return self.scalar_subquery(query, pos, scope),
             ExprKind::Exists(query) => return self.exists(query, false, scope),
@@ -217,6 +218,14 @@ impl Binder<'_> {
         {
             return self.compare_rows(operator, left.clone(), right.clone());
         }
+        // `xmax = 0`: the number is taken as a transaction id, so that both operands compare and hash alike.
+        let right = match left.data_type().base == BaseType::Xid && right.data_type().same_type(DataType::INT4) {
+            true => super::coerce::fold_cast(
+                Scalar::Cast { expr: Box::new(right), to: DataType::XID, explicit: true },
+                &self.context.eval,
+            ),
+            false => right,
+        };
         let resolved = self.resolve_operator(operator, Some(left.data_type()), right.data_type())?;
         let (left, right) =
             if resolved.function.is_builtin() { self.comparable_rows(left, right)? } else { (left, right) };
@@ -307,7 +316,10 @@ impl Binder<'_> {
                 return Ok(Scalar::IsNull { expr: Box::new(self.settle(operand)?), negated });
             }
             (Test::Document, _) => return Err(SqlError::unsupported("IS DOCUMENT")),
-            (Test::Json { .. }, _) => return Err(SqlError::unsupported("IS JSON")),
+            (Test::Json { kind, unique_keys }, _) => {
+                let test = self.json_test(operand, kind, unique_keys, scope)?;
+                return Ok(if negated { constant::not(test) } else { test });
+            }
             (Test::True, false) => "IS TRUE",
             (Test::True, true) => "IS NOT TRUE",
             (Test::False, false) => "IS FALSE",

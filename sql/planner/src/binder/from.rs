@@ -76,13 +76,8 @@ impl Binder<'_> {
                         names,
                     );
                 }
-                FromItem::Subquery { lateral: is_lateral, query, alias, pos } => {
-                    break self.subquery_in_from(
-                        query,
-                        alias.as_ref(),
-                        *pos,
-                        if *is_lateral { lateral } else { parent },
-                    )?;
+                FromItem::Subquery { lateral: is_lateral, query, alias, .. } => {
+                    break self.subquery_in_from(query, alias.as_ref(), if *is_lateral { lateral } else { parent })?;
                 }
                 FromItem::Functions(functions) => break self.functions_in_from(functions, lateral)?,
                 FromItem::Unsupported(item) => return Err(self.place(item.error(), item.pos)),
@@ -195,17 +190,12 @@ impl Binder<'_> {
         &mut self,
         query: &ast::Query,
         alias: Option<&Alias>,
-        pos: ast::Pos,
         around: Option<&Scope<'_>>,
     ) -> Result<(Rel, Namespace)> {
-        let Some(alias) = alias else {
-            let error = SqlError::new(SqlState::SYNTAX_ERROR, "subquery in FROM must have an alias")
-                .with_hint("For example, FROM (SELECT ...) [AS] foo.");
-            return Err(self.place(error, pos));
-        };
+        let name = alias.map_or_else(String::new, |alias| alias.name.name.clone());
         let query = self.derived_table(query, around)?;
         let columns: Vec<_> = query.output.into_iter().map(|o| (o.name, self.columns.scalar(o.id))).collect();
-        Ok(derived(query.rel, self.listed(alias.name.name.clone(), None, columns, Some(alias))?))
+        Ok(derived(query.rel, self.listed(name, None, columns, alias)?))
     }
 
     /// A namespace of one entry with these columns, renamed by the alias' column list.
@@ -399,6 +389,11 @@ impl Binder<'_> {
         lateral: Option<&Scope<'_>>,
     ) -> Result<(Rel, Namespace)> {
         let function_name = super::output_names::output_name(expr);
+        if let ast::ExprKind::Json(call) = &expr.kind
+            && let Some(table) = &call.table
+        {
+            return self.json_table(call, table, alias, lateral).map_err(|error| self.place(error, expr.pos));
+        }
         let call = match &expr.kind {
             ast::ExprKind::Call(call) if !call.star && !call.distinct && call.order_by.is_empty() => Some(call),
             _ => None,

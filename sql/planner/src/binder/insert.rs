@@ -48,13 +48,16 @@ impl Binder<'_> {
             None => Vec::new(),
         };
         self.write_columns(&target, opened, Write::Insert, &written);
-        let namespace = Namespace { items: vec![seen.item], merged: None };
+        let mut namespace = Namespace { items: vec![seen.item], merged: None };
         let mut checks = self.checks(&row)?;
         checks.extend(seen.checks);
         let on_conflict = match &insert.on_conflict {
             None => None,
             Some(clause) => Some(self.on_conflict(clause, &target, (&row, &namespace), excluded_first, parent)?),
         };
+        if !insert.returning.targets.is_empty() {
+            namespace.items[0].xmax = Some(Box::new(self.inserted_xmax(on_conflict.as_ref())?));
+        }
         let (returning, output) = self.returning(&insert.returning, &namespace, parent)?;
         if let Some(subject) = self.subject(&row, target.view_owner())? {
             let selects = self.reads_row(&row) || self.reads_row(&Scan { first: excluded_first, ..row.clone() });

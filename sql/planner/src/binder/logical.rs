@@ -206,6 +206,8 @@ pub struct OnConflict {
     pub arbiter: Option<Option<Arc<Index>>>,
     /// DO UPDATE; none is DO NOTHING.
     pub update: Option<ConflictUpdate>,
+    /// For RETURNING: whether the row was updated rather than inserted.
+    pub updated: ColumnId,
 }
 
 /// UPDATE.
@@ -240,6 +242,13 @@ pub struct Merge {
     pub input: Rel,
     pub recheck: Vec<Scalar>,
     pub clauses: Vec<MergeClause>,
+    /// Whether the input has target rows without a source row. Clauses for them are `matched` ones, and the conditions of all
+    /// clauses then test for the source row.
+    pub by_source: bool,
+    /// Over the written row, the source and `action`.
+    pub returning: Option<Vec<(ColumnId, Scalar)>>,
+    /// The value of `merge_action()`.
+    pub action: ColumnId,
     /// Over the target's columns, which stand for the new row.
     pub checks: Vec<(RowCheck, Scalar)>,
 }
@@ -357,6 +366,7 @@ macro_rules! visit_scalars {
             Rel::Merge(merge) => {
                 merge.recheck.$iter().for_each(&mut *$visit);
                 merge.checks.$iter().for_each(|(_, check)| $visit(check));
+                merge.returning.$iter().flatten().for_each(|(_, expr)| $visit(expr));
                 for clause in merge.clauses.$iter() {
                     clause.condition.$iter().for_each(&mut *$visit);
                     match &$($mut)? clause.action {
@@ -488,7 +498,7 @@ impl Rel {
             Rel::Insert(insert) => insert.returning.iter().flatten().for_each(|(id, _)| visit(*id)),
             Rel::Update(update) => update.returning.iter().flatten().for_each(|(id, _)| visit(*id)),
             Rel::Delete(delete) => delete.returning.iter().flatten().for_each(|(id, _)| visit(*id)),
-            Rel::Merge(_) => {}
+            Rel::Merge(merge) => merge.returning.iter().flatten().for_each(|(id, _)| visit(*id)),
         }
     }
 }

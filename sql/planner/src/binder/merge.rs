@@ -4,21 +4,16 @@ use syntax::ast::{self, ColumnTarget, Expr, MergeWhen, Overriding, Pos};
 
 use super::logical::{Merge, MergeAction, MergeClause, Rel, Scan};
 use super::names::{Clause, Level, Namespace, Scope};
-use super::scalar::ColumnId;
+use super::scalar::{ColumnId, Scalar};
 use super::write_target::{Write, WriteTarget};
-use super::{Binder, Query};
+use super::{Binder, Query, constant};
 use crate::catalog::Privilege;
 use crate::error::{Result, SqlError, SqlState};
 use crate::plan::JoinKind;
+use crate::types::DataType;
 
 impl Binder<'_> {
     pub(super) fn merge(&mut self, merge: &ast::Merge, parent: Option<&Scope<'_>>) -> Result<Query> {
-        if !merge.returning.targets.is_empty() {
-            return Err(SqlError::unsupported("MERGE with RETURNING"));
-        }
-        if merge.clauses.iter().any(|clause| clause.when == MergeWhen::NotMatchedBySource) {
-            return Err(SqlError::unsupported("WHEN NOT MATCHED BY SOURCE"));
-        }
         let ast::WriteTarget { relation, alias } = &merge.target;
         let target = self.find_target(&relation.name, Write::Merge)?;
         let visible = alias.as_ref().map_or_else(|| target.name().to_owned(), |alias| alias.name.clone());
@@ -31,7 +26,7 @@ impl Binder<'_> {
         }
         let opened = self.open_target(&target, &seen, &scan, &changes);
 
-        let (source, source_names) = self.from(std::slice::from_ref(&merge.source), parent)?;
+        let (mut source, mut source_names) = self.from(std::slice::from_ref(&merge.source), parent)?;
         if source_names.items.iter().any(|item| item.alias == visible) {
             return Err(SqlError::new(
                 SqlState::DUPLICATE_ALIAS,
@@ -39,31 +34,66 @@ impl Binder<'_> {
             )
             .with_detail("The name is used both as MERGE target table and data source."));
         }
-        let mut both = Namespace { items: vec![seen.item], merged: None };
-        both.join(source_names.clone())?;
+        let by_source = merge.clauses.iter().any(|clause| clause.when == MergeWhen::NotMatchedBySource);
+        let mut source_marker = None;
+        if by_source {
+            let id = *source_marker.insert(self.columns.add(DataType::BOOL, "present"));
+            source = self.mark_absent(source, &mut source_names).mapped(vec![(id, Scalar::bool(true))]);
+        }
+        let target_names = Namespace { items: vec![seen.item], merged: None };
+        let mut both = source_names.clone();
+        both.join(target_names.clone())?;
         let level = Level::default();
         let scope = Scope { namespace: &both, parent, level: &level, clause: Clause::On };
         let on = self.conjuncts(&merge.condition, &scope, "JOIN/ON")?;
         let source_scope = Scope { namespace: &source_names, ..scope };
-        let clauses = self.merge_clauses(merge, (&target, &scan, opened), &scope, &source_scope)?;
+        let target_scope = Scope { namespace: &target_names, ..scope };
+        let mut clauses =
+            self.merge_clauses(merge, (&target, &scan, opened), [&scope, &source_scope, &target_scope])?;
+        let mut recheck = on.clone();
+        if let Some(id) = source_marker {
+            let lacks_source =
+                |lacks: bool| Scalar::IsNull { expr: Box::new(self.columns.scalar(id)), negated: !lacks };
+            for (clause, written) in clauses.iter_mut().zip(&merge.clauses) {
+                let applies = lacks_source(written.when == MergeWhen::NotMatchedBySource);
+                clause.condition = Some(constant::and([applies].into_iter().chain(clause.condition.take()).collect()));
+            }
+            recheck = vec![constant::or(vec![lacks_source(true), constant::and(recheck)])];
+        }
+        let action = self.columns.add(DataType::TEXT, "merge_action");
+        let outer_action = self.merge_action.replace(action);
+        let returned = self.returning(&merge.returning, &both, parent);
+        self.merge_action = outer_action;
+        let (returning, output) = returned?;
         // Rows that match nothing matter only where something is done with them.
         let unmatched = clauses.iter().any(|clause| !clause.matched);
-        let kind = if unmatched { JoinKind::Left } else { JoinKind::Inner };
+        let kind = match (unmatched, by_source) {
+            (false, false) => JoinKind::Inner,
+            (true, false) => JoinKind::Left,
+            (false, true) => JoinKind::Right,
+            (true, true) => JoinKind::Full,
+        };
         let right = Box::new(Rel::Scan(scan.clone()));
-        let input = Rel::Join { kind, left: Box::new(source), right, on: on.clone() };
+        let input = Rel::Join { kind, left: Box::new(source), right, on };
         let checks = self.checks(&scan)?;
-        let returns = !merge.returning.targets.is_empty();
-        let mut merge = Merge { target: scan, input, recheck: on, clauses, checks };
+        let returns = returning.is_some();
+        let mut merge = Merge { target: scan, input, recheck, clauses, by_source, returning, action, checks };
         self.add_merge_policies(&mut merge, target.view_owner(), returns)?;
-        Ok(Query { rel: Rel::Merge(Box::new(merge)), output: Vec::new() })
+        Ok(Query { rel: Rel::Merge(Box::new(merge)), output })
+    }
+
+    /// `MERGE_ACTION()`.
+    pub(super) fn merge_action_call(&self) -> Result<Scalar> {
+        let message = "MERGE_ACTION() can only be used in the RETURNING list of a MERGE command";
+        let id = self.merge_action.ok_or_else(|| SqlError::new(SqlState::SYNTAX_ERROR, message))?;
+        Ok(self.columns.scalar(id))
     }
 
     fn merge_clauses(
         &mut self,
         merge: &ast::Merge,
         (target, scan, opened): (&WriteTarget, &Scan, ColumnId),
-        both: &Scope<'_>,
-        source: &Scope<'_>,
+        [both, source, target_alone]: [&Scope<'_>; 3],
     ) -> Result<Vec<MergeClause>> {
         for (at, clause) in merge.clauses.iter().enumerate() {
             let hides = |earlier: &ast::MergeClause| earlier.when == clause.when && earlier.condition.is_none();
@@ -74,8 +104,12 @@ impl Binder<'_> {
         }
         let mut clauses: Vec<MergeClause> = Vec::with_capacity(merge.clauses.len());
         for clause in &merge.clauses {
-            let matched = clause.when == MergeWhen::Matched;
-            let scope = if matched { both } else { source };
+            let matched = clause.when != MergeWhen::NotMatched;
+            let scope = match clause.when {
+                MergeWhen::Matched => both,
+                MergeWhen::NotMatched => source,
+                MergeWhen::NotMatchedBySource => target_alone,
+            };
             let condition = match &clause.condition {
                 Some(condition) => Some(self.condition(condition, &scope.in_clause(Clause::Where), "WHEN")?),
                 None => None,

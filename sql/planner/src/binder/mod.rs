@@ -44,10 +44,12 @@ mod rows_from;
 mod same;
 pub mod scalar;
 mod scalar_entry;
+mod search_cycle;
 mod select;
 mod sequence;
 mod set_operation;
 mod special;
+mod sql_json;
 mod subquery;
 mod table_sample;
 mod trigger;
@@ -244,6 +246,8 @@ pub struct Binder<'c> {
     in_stored: bool,
     /// Present while a definition is bound for the catalog.
     recorder: Option<Box<definition::Recorder>>,
+    /// The column of `MERGE_ACTION()`, while the RETURNING list of a MERGE is bound.
+    merge_action: Option<ColumnId>,
 }
 
 impl<'c> Binder<'c> {
@@ -268,6 +272,7 @@ impl<'c> Binder<'c> {
             at_top_level: false,
             in_stored: false,
             recorder: None,
+            merge_action: None,
         }
     }
 

@@ -38,6 +38,8 @@ pub(super) struct Item {
     pub tables_below: Vec<Scan>,
     /// Its mark while a definition is bound.
     pub entry: Option<super::definition::EntryId>,
+    /// The value of `xmax`, which only the RETURNING list of an INSERT knows.
+    pub xmax: Option<Box<Scalar>>,
 }
 
 #[derive(Clone, Debug)]
@@ -156,6 +158,7 @@ impl Item {
             row: None,
             tables_below: Vec::new(),
             entry: None,
+            xmax: None,
         }
     }
 
@@ -211,6 +214,7 @@ impl Item {
             (Some(_), "xmin") if matches!(self.columns, ItemColumns::Listed(_)) => {
                 Ok(Some(Scalar::Literal { value: Datum::Oid(FROZEN_TRANSACTION), data_type: DataType::XID }))
             }
+            (Some(_), "xmax") if let Some(xmax) = &self.xmax => Ok(Some(Scalar::clone(xmax))),
             (Some(_), "ctid" | "xmin" | "xmax" | "cmin" | "cmax") => {
                 Err(SqlError::unsupported(format!("system column {name}")))
             }

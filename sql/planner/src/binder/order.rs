@@ -17,6 +17,10 @@ pub(super) fn key(expr: Scalar, item: &OrderBy, eval: &EvalContext) -> Result<Or
         Direction::Default | Direction::Ascending => false,
         Direction::Descending => true,
         Direction::Using(op) if matches!(op.0.name.as_str(), "<" | ">") => op.0.name == ">",
+        // Text is ordered by its bytes, as these operators compare it.
+        Direction::Using(op) if matches!(op.0.name.as_str(), "~<~" | "~>~") && has_pattern_order(expr.data_type()) => {
+            op.0.name == "~>~"
+        }
         Direction::Using(op) => return Err(SqlError::unsupported(format!("ORDER BY with USING {op}"))),
     };
     Ok(Order { expr, descending, nulls_first: item.nulls_first.unwrap_or(descending) })
@@ -25,6 +29,10 @@ pub(super) fn key(expr: Scalar, item: &OrderBy, eval: &EvalContext) -> Result<Or
 /// 42883 unless values of the type can be grouped, as GROUP BY, DISTINCT, PARTITION BY and set operations need.
 pub(super) fn require_equality(data_type: DataType, eval: &EvalContext) -> Result<()> {
     if is_comparable(data_type) { Ok(()) } else { Err(no_operator("equality", data_type, eval)) }
+}
+
+fn has_pattern_order(data_type: DataType) -> bool {
+    !data_type.array && matches!(data_type.base, BaseType::Text | BaseType::Varchar | BaseType::Bpchar | BaseType::Name)
 }
 
 fn is_comparable(data_type: DataType) -> bool {

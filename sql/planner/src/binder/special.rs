@@ -14,11 +14,7 @@ use crate::types::DataType;
 pub(super) fn missing_syntax(call: &Call) -> Option<&'static str> {
     Some(match (call.name.0.name.as_str(), call.args.len()) {
         _ if !call.sql_syntax => return None,
-        ("is_normalized", _) => "IS NORMALIZED",
-        ("normalize", _) => "NORMALIZE",
         ("pg_collation_for", _) => "COLLATION FOR",
-        ("overlaps", _) => "OVERLAPS with these types",
-        ("timezone", 1) => "AT LOCAL",
         _ => return None,
     })
 }
@@ -42,6 +38,7 @@ impl Binder<'_> {
                 self.null_if(left, right)
             }
             SpecialForm::Grouping => self.grouping_call(args, scope),
+            SpecialForm::MergeAction => self.merge_action_call(),
         }
     }
 

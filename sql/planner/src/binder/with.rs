@@ -6,6 +6,7 @@ use syntax::{Visitor, Walk};
 use super::logical::{Cte, Rel};
 use super::names::Scope;
 use super::scalar::{ColumnId, Scalar};
+use super::search_cycle::Traversal;
 use super::{Binder, Query, recursion};
 use crate::error::{Result, SqlError, SqlState};
 use crate::types::DataType;
@@ -22,6 +23,8 @@ pub(super) struct CteEntry {
     output: Vec<ColumnId>,
     /// Its recursive term is being bound: a reference reads the working table.
     working: bool,
+    /// The columns that SEARCH and CYCLE add to the working table.
+    traversal: Option<Traversal>,
 }
 
 impl Binder<'_> {
@@ -56,19 +59,19 @@ impl Binder<'_> {
             }
             let refused = match cte.body {
                 Dml::Query(_) => None,
-                Dml::Merge(_) => Some("MERGE not supported in WITH query"),
                 _ => (!is_top_level)
                     .then_some("WITH clause containing a data-modifying statement must be at the top level"),
             };
             if let Some(message) = refused {
                 return Err(self.place(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message), cte.name.pos));
             }
-            if let Some(clause) = &cte.search_or_cycle {
-                return Err(self.place(clause.error(), clause.pos));
-            }
             let id = self.next_cte;
             self.next_cte += 1;
             let recursive = with.recursive && mentions(&cte.body, &name)?;
+            if !recursive && (cte.search.is_some() || cte.cycle.is_some()) {
+                let error = SqlError::new(SqlState::SYNTAX_ERROR, "WITH query is not recursive");
+                return Err(self.place(error, cte.name.pos));
+            }
             let bound = if recursive {
                 self.recursive(cte, id, &name, parent)?
             } else {
@@ -76,7 +79,14 @@ impl Binder<'_> {
                 let query = self.with_own_columns(query);
                 let columns = self.cte_columns(cte, &query)?;
                 let output: Vec<ColumnId> = query.output.iter().map(|output| output.id).collect();
-                self.ctes.push(CteEntry { name: name.clone(), id, columns, output: output.clone(), working: false });
+                self.ctes.push(CteEntry {
+                    name: name.clone(),
+                    id,
+                    columns,
+                    output: output.clone(),
+                    working: false,
+                    traversal: None,
+                });
                 let materialized = cte.materialized == Some(true);
                 Cte { id, name, query: query.rel, output, recursive: None, materialized }
             };
@@ -142,18 +152,24 @@ impl Binder<'_> {
             })
             .collect();
         let columns = self.cte_columns(cte, &base)?;
-        let columns: Vec<_> = columns.into_iter().zip(&types).map(|((name, _), t)| (name, *t)).collect();
-        let (query, output) = self.convert_output(base, &types, "UNION")?;
+        let mut columns: Vec<_> = columns.into_iter().zip(&types).map(|((name, _), t)| (name, *t)).collect();
+        let (query, mut output) = self.convert_output(base, &types, "UNION")?;
+        let traversal = self.traversal(cte, right, &columns).map_err(|error| self.place(error, cte.name.pos))?;
+        let query = match &traversal {
+            Some(traversal) => self.begin_traversal(traversal, query, &mut output, &mut columns)?,
+            None => query,
+        };
         self.ctes.push(CteEntry {
             name: name.to_owned(),
             id,
             columns: columns.clone(),
             output: output.clone(),
             working: true,
+            traversal,
         });
         let term = self.query(right, parent, false)?;
         recursion::check_term(&term.rel, id, name)?;
-        if term.output.len() != output.len() {
+        if term.output.len() != types.len() {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "each UNION query must have the same number of columns"));
         }
         for (position, (column, base)) in term.output.iter().zip(&types).enumerate() {
@@ -171,9 +187,19 @@ impl Binder<'_> {
                 .with_hint("Cast the output of the non-recursive term to the correct type."));
             }
         }
-        let (term, term_output) = self.convert_output(term, &types, "UNION")?;
+        let (mut term, mut term_output) = self.convert_output(term, &types, "UNION")?;
+        if let Some(traversal) = self.ctes[outer].traversal.take() {
+            term = self.continue_traversal(&traversal, term, &mut term_output)?;
+        }
         self.ctes.truncate(outer);
-        self.ctes.push(CteEntry { name: name.to_owned(), id, columns, output: output.clone(), working: false });
+        self.ctes.push(CteEntry {
+            name: name.to_owned(),
+            id,
+            columns,
+            output: output.clone(),
+            working: false,
+            traversal: None,
+        });
         if !all {
             types.iter().copied().try_for_each(|of| super::order::require_equality(of, &self.context.eval))?;
         }
@@ -200,11 +226,16 @@ impl Binder<'_> {
 
     /// The CTE of a name, when one is in scope.
     pub(super) fn cte_reference(&mut self, name: &str) -> Result<Option<Named>> {
-        let Some(entry) = self.ctes.iter().rev().find(|entry| entry.name == name) else { return Ok(None) };
+        let Some(at) = self.ctes.iter().rposition(|entry| entry.name == name) else { return Ok(None) };
+        let entry = &self.ctes[at];
         let (id, columns, output) = (entry.id, entry.columns.clone(), entry.output.clone());
         let ids: Vec<ColumnId> = columns.iter().map(|(name, data_type)| self.columns.add(*data_type, name)).collect();
         self.copy_rows(&output, &ids);
-        let named = columns.into_iter().zip(&ids).map(|((name, _), id)| (name, self.columns.scalar(*id))).collect();
+        let mut named: Vec<_> =
+            columns.into_iter().zip(&ids).map(|((name, _), id)| (name, self.columns.scalar(*id))).collect();
+        if let Some(traversal) = &mut self.ctes[at].traversal {
+            traversal.read_working_table(&mut named);
+        }
         Ok(Some((Rel::Cte { id, name: name.to_owned(), columns: ids }, named)))
     }
 }

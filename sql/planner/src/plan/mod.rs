@@ -452,6 +452,10 @@ pub struct Merge {
     pub recheck: Option<Expr>,
     /// The first that fits a row and whose condition holds is done.
     pub clauses: Vec<MergeClause>,
+    /// Whether matched clauses also apply to a target row whose source columns are NULL (NOT MATCHED BY SOURCE).
+    pub by_source: bool,
+    /// Over an input row with the written columns, followed by the name of the action.
+    pub returning: Option<Vec<Expr>>,
 }
 
 /// WHEN \[NOT\] MATCHED AND condition THEN action, over an input row.

@@ -193,6 +193,7 @@ impl Plan {
             }
             Node::Merge(merge) => {
                 merge.recheck.iter().for_each(&mut *visit);
+                merge.returning.iter().flatten().for_each(&mut *visit);
                 for clause in &merge.clauses {
                     clause.condition.iter().for_each(&mut *visit);
                     match &clause.action {

@@ -194,7 +194,11 @@ impl Runner {
                 catalog.require_access(self.context.role(), &plan.planned.access)?;
             }
             for &(table, mode) in &plan.planned.tables {
-                transaction.lock_table(u64::from(table), mode, crate::store::WaitPolicy::Block)?;
+                transaction.lock_table(
+                    self.context.lock_space | u64::from(table),
+                    mode,
+                    crate::store::WaitPolicy::Block,
+                )?;
             }
             if Arc::ptr_eq(&self.context.catalog()?, &catalog) {
                 return self.plan_for_snapshot(prepared, plan, &catalog).map(Some);

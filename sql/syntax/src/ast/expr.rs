@@ -78,7 +78,9 @@ pub enum ExprKind {
     Default,
     /// `CURRENT OF cursor`, as the whole condition of an UPDATE or DELETE.
     CurrentOf(Ident),
-    /// An SQL/JSON or XML form.
+    /// A function of SQL/JSON.
+    Json(Box<super::JsonCall>),
+    /// An XML form.
     Unsupported(Box<Unsupported>),
 }
 
@@ -152,6 +154,7 @@ pub enum SpecialForm {
     Least,
     NullIf,
     Grouping,
+    MergeAction,
 }
 
 impl SpecialForm {
@@ -163,6 +166,7 @@ impl SpecialForm {
             Self::Least => "least",
             Self::NullIf => "nullif",
             Self::Grouping => "grouping",
+            Self::MergeAction => "merge_action",
         }
     }
 }

@@ -10,11 +10,11 @@ pub enum FromItem {
     Relation { relation: RelationRef, alias: Option<Alias>, sample: Option<Box<TableSample>> },
     /// `[LATERAL] (SELECT …)`.
     Subquery { lateral: bool, query: Box<Query>, alias: Option<Alias>, pos: Pos },
-    /// A function, or `ROWS FROM (…)`.
+    /// A function, `JSON_TABLE`, or `ROWS FROM (…)`.
     Functions(Box<FromFunctions>),
     /// A join.
     Join(Box<Join>),
-    /// `JSON_TABLE` or `XMLTABLE`.
+    /// `XMLTABLE`.
     Unsupported(Box<Unsupported>),
 }
 

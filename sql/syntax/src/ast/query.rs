@@ -1,6 +1,6 @@
 //! Queries: SELECT, VALUES, set operations and WITH.
 
-use super::{Dml, Expr, FromItem, Ident, OperatorName, Pos, QualifiedName, Unsupported, Window};
+use super::{Dml, Expr, FromItem, Ident, OperatorName, Pos, QualifiedName, Window};
 
 /// A query with the clauses that apply to its whole result. Clauses after a query in parentheses join those inside.
 #[derive(Clone, Debug, PartialEq)]
@@ -244,6 +244,32 @@ pub struct Cte {
     pub materialized: Option<bool>,
     /// The statement.
     pub body: Dml,
-    /// The `SEARCH` and `CYCLE` clauses.
-    pub search_or_cycle: Option<Box<Unsupported>>,
+    /// `SEARCH`.
+    pub search: Option<Box<SearchClause>>,
+    /// `CYCLE`.
+    pub cycle: Option<Box<CycleClause>>,
+}
+
+/// `SEARCH {DEPTH | BREADTH} FIRST BY columns SET sequence`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SearchClause {
+    /// `BREADTH FIRST`.
+    pub breadth_first: bool,
+    /// The columns that order the rows.
+    pub columns: Vec<Ident>,
+    /// The added column to sort by.
+    pub sequence: Ident,
+}
+
+/// `CYCLE columns SET mark [TO value DEFAULT value] USING path`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct CycleClause {
+    /// The columns that identify a row.
+    pub columns: Vec<Ident>,
+    /// The added column that tells whether a row closes a cycle.
+    pub mark: Ident,
+    /// The constants that the mark has with a cycle and without one.
+    pub values: Option<(Expr, Expr)>,
+    /// The added column with the rows that were visited.
+    pub path: Ident,
 }

@@ -201,11 +201,7 @@ impl Parser<'_> {
         use JsonKind::*;
         let kinds = [(Kw::Value, Value), (Kw::Array, Array), (Kw::Object, Object), (Kw::Scalar, Scalar)];
         let kind = self.eat_one_of(&kinds).unwrap_or(Value);
-        let unique_keys = self.eat([Kw::With, Kw::Unique]);
-        if unique_keys || self.eat([Kw::Without, Kw::Unique]) {
-            self.eat(Kw::Keys);
-        }
-        Test::Json { kind, unique_keys }
+        Test::Json { kind, unique_keys: self.json_uniqueness() }
     }
 
     /// `[NOT] IN`, `BETWEEN`, `LIKE`, `ILIKE` or `SIMILAR TO`.

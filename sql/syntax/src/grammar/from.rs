@@ -2,7 +2,9 @@
 
 use base::error::Result;
 
-use crate::ast::{Alias, Expr, FromFunctions, FromItem, Join, JoinCondition, JoinKind, TableSample, TypedColumn};
+use crate::ast::{
+    Alias, Expr, FromFunctions, FromItem, Join, JoinCondition, JoinKind, JsonFunction, TableSample, TypedColumn,
+};
 use crate::keyword::Kw;
 use crate::parser::Parser;
 use crate::token::Tk;
@@ -74,12 +76,16 @@ impl Parser<'_> {
             join.alias = self.alias()?;
             return Ok(FromItem::Join(join));
         }
-        if self.at_offset(1, Tk::LParen)
-            && let Some(feature) = self.eat_one_of(&[(Kw::JsonTable, "JSON_TABLE"), (Kw::Xmltable, "XMLTABLE")])
-        {
+        if self.at_offset(1, Tk::LParen) && self.eat(Kw::JsonTable) {
+            let functions = vec![(self.json_call(JsonFunction::Table, false, pos)?, Vec::new())];
+            let (alias, definitions) = (self.alias()?, Vec::new());
+            let item = FromFunctions { lateral, rows_from: false, functions, ordinality: false, alias, definitions };
+            return Ok(FromItem::Functions(Box::new(item)));
+        }
+        if self.at_offset(1, Tk::LParen) && self.eat(Kw::Xmltable) {
             self.skip_arguments()?;
             self.alias()?;
-            return Ok(FromItem::Unsupported(Box::new(self.unsupported(feature, start))));
+            return Ok(FromItem::Unsupported(Box::new(self.unsupported("XMLTABLE", start))));
         }
         if lateral || self.at([Kw::Rows, Kw::From]) || self.at_call() {
             return self.table_functions(lateral);

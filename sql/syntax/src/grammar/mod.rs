@@ -7,6 +7,7 @@ mod ddl;
 mod dml;
 mod expr;
 mod from;
+mod json;
 mod name;
 mod operand;
 mod option;

@@ -3,8 +3,8 @@
 use base::error::{Result, SqlError, SqlState};
 
 use crate::ast::{
-    ColumnRef, Cte, Direction, Expr, ExprKind, FromItem, Grouping, Literal, LockStrength, LockWait, Locking, OrderBy,
-    Persistence, Pos, Query, QueryBody, Select, SelectInto, SetOperator, Target, Unsupported, With,
+    ColumnRef, Cte, CycleClause, Direction, Expr, ExprKind, FromItem, Grouping, Literal, LockStrength, LockWait,
+    Locking, OrderBy, Persistence, Pos, Query, QueryBody, SearchClause, Select, SelectInto, SetOperator, Target, With,
 };
 use crate::keyword::Kw;
 use crate::parser::Parser;
@@ -48,33 +48,30 @@ impl Parser<'_> {
             self.eat(Kw::Materialized).then_some(true)
         };
         let body = self.parenthesized(Self::dml)?;
-        Ok(Cte { name, columns, materialized, body, search_or_cycle: self.search_or_cycle()? })
+        let (search, cycle) =
+            (self.after(Kw::Search, Self::search_clause)?, self.after(Kw::Cycle, Self::cycle_clause)?);
+        Ok(Cte { name, columns, materialized, body, search, cycle })
     }
 
-    fn search_or_cycle(&mut self) -> Result<Option<Box<Unsupported>>> {
-        let pos = self.pos();
-        let searches = self.eat(Kw::Search);
-        if searches {
-            self.expect_one_of(&[(Kw::Depth, ()), (Kw::Breadth, ())])?;
-            self.expect([Kw::First, Kw::By])?;
-            self.list(Self::ident)?;
-            self.expect(Kw::Set)?;
-            self.ident()?;
-        }
-        let cycles = self.eat(Kw::Cycle);
-        if cycles {
-            self.list(Self::ident)?;
-            self.expect(Kw::Set)?;
-            self.ident()?;
-            if self.after(Kw::To, Self::operand)?.is_some() {
-                self.expect(Kw::Default)?;
-                self.operand()?;
-            }
-            self.expect(Kw::Using)?;
-            self.ident()?;
-        }
-        let feature = if searches { "the SEARCH clause of WITH" } else { "the CYCLE clause of WITH" };
-        Ok((searches || cycles).then(|| Box::new(self.unsupported(feature, pos))))
+    fn search_clause(&mut self) -> Result<Box<SearchClause>> {
+        let breadth_first = self.expect_one_of(&[(Kw::Depth, false), (Kw::Breadth, true)])?;
+        self.expect([Kw::First, Kw::By])?;
+        let columns = self.list(Self::ident)?;
+        self.expect(Kw::Set)?;
+        Ok(Box::new(SearchClause { breadth_first, columns, sequence: self.ident()? }))
+    }
+
+    fn cycle_clause(&mut self) -> Result<Box<CycleClause>> {
+        let columns = self.list(Self::ident)?;
+        self.expect(Kw::Set)?;
+        let mark = self.ident()?;
+        let values = self.after(Kw::To, |parser| {
+            let found = parser.operand()?;
+            parser.expect(Kw::Default)?;
+            Ok((found, parser.operand()?))
+        })?;
+        self.expect(Kw::Using)?;
+        Ok(Box::new(CycleClause { columns, mark, values, path: self.ident()? }))
     }
 
     /// A chain of set operations, or only of INTERSECT, which binds tighter.

@@ -38,8 +38,8 @@ fn value_function(keyword: Kw) -> Option<ValueFunction> {
 }
 
 impl Kw {
-    /// Whether the keyword before a parenthesis is a function of SQL/JSON or SQL/XML, or MERGE_ACTION. None is supported.
-    pub(crate) fn is_unsupported_function(self) -> bool {
+    /// Whether the keyword before a parenthesis is a function of SQL/JSON or SQL/XML, or MERGE_ACTION.
+    pub(crate) fn is_function_syntax(self) -> bool {
         use Kw::*;
         matches!(self, JsonArray | JsonArrayagg | JsonExists | JsonObjectagg | JsonQuery | JsonScalar | JsonSerialize)
             || matches!(self, JsonValue | MergeAction | Xmlconcat | Xmlelement | Xmlexists | Xmlforest | Xmlparse)
@@ -59,7 +59,7 @@ impl Parser<'_> {
             Coalesce | Greatest | Least | Nullif | Grouping | Extract | Normalize => opens,
             Overlay | Position | Substring | Treat | Trim => opens,
             Json | JsonObject => opens && self.has_json_clauses(),
-            _ => value_function(keyword).is_some() || opens && keyword.is_unsupported_function(),
+            _ => value_function(keyword).is_some() || opens && keyword.is_function_syntax(),
         }
     }
 
@@ -76,8 +76,10 @@ impl Parser<'_> {
                 Tk::Keyword(Kw::Value | Kw::Format) if follows_operand => return true,
                 _ => {}
             }
-            follows_operand = matches!(kind, Tk::LParen | Tk::RBracket | Tk::String | Tk::Integer | Tk::Parameter)
-                || self.is_name_at(places, |category| category.names_column());
+            follows_operand = matches!(
+                kind,
+                Tk::Keyword(Kw::Null) | Tk::LParen | Tk::RBracket | Tk::String | Tk::Integer | Tk::Parameter
+            ) || self.is_name_at(places, |category| category.names_column());
             places = if kind == Tk::LParen { self.past_parentheses(places) } else { places + 1 };
         }
         end == 2 && self.at(Kw::JsonObject)
@@ -95,11 +97,15 @@ impl Parser<'_> {
             let precision = if has_precision { Some(self.parenthesized(Self::unsigned_integer)?) } else { None };
             return Ok(Expr::new(ExprKind::Value { function, precision }, pos));
         }
-        if keyword.is_unsupported_function() || matches!(keyword, Kw::Json | Kw::JsonObject) {
+        if let Some(function) = super::json::json_function(keyword) {
+            return self.json_call(function, has_clauses, pos);
+        }
+        if keyword == Kw::MergeAction {
+            self.expect([Tk::LParen, Tk::RParen])?;
+            return Ok(Expr::new(ExprKind::Special { form: SpecialForm::MergeAction, args: Vec::new() }, pos));
+        }
+        if keyword.is_function_syntax() {
             self.skip_arguments()?;
-            if has_clauses && matches!(keyword, Kw::JsonArrayagg | Kw::JsonObjectagg) {
-                self.call_clauses(&mut Call::new(QualifiedName::system(keyword.as_str(), pos), Vec::new()))?;
-            }
             let call = self.unsupported(keyword.as_str().to_ascii_uppercase(), pos);
             return Ok(Expr::new(ExprKind::Unsupported(Box::new(call)), pos));
         }

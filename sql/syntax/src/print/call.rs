@@ -16,11 +16,18 @@ impl Print for Call {
         }
         out.clause(if self.within_group { ") WITHIN GROUP (ORDER BY " } else { " ORDER BY " }, &self.order_by)
             .text(")");
-        out.optional(" FILTER (WHERE ", &self.filter).text_if(self.filter.is_some(), ")");
-        match &self.over {
-            Some(Over::Named(name)) => out.text(" OVER ").node(name),
-            Some(Over::Window(window)) => out.text(" OVER ").node(window),
-            None => out,
+        out.filter_and_window(&self.filter, &self.over);
+    }
+}
+
+impl Printer {
+    /// The clauses after the arguments of an aggregate or window function.
+    pub(super) fn filter_and_window(&mut self, filter: &Option<Expr>, over: &Option<Over>) {
+        self.optional(" FILTER (WHERE ", filter).text_if(filter.is_some(), ")");
+        match over {
+            Some(Over::Named(name)) => self.text(" OVER ").node(name),
+            Some(Over::Window(window)) => self.text(" OVER ").node(window),
+            None => self,
         };
     }
 }

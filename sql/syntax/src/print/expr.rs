@@ -91,6 +91,7 @@ impl Printer {
             ExprKind::Call(call) => {
                 level(expr) == Level::Operand && !call.within_group && call.filter.is_none() && call.over.is_none()
             }
+            ExprKind::Json(call) => call.filter.is_none() && call.over.is_none(),
             kind => matches!(kind, ExprKind::Special { .. }),
         };
         let is_bare = is_call || expr.as_name().is_some();
@@ -225,6 +226,7 @@ impl Print for Expr {
                 out.case_line().text("END")
             }
             Call(call) => out.node(call),
+            Json(call) => out.node(call),
             Special { form, args } => out.text(&form.name().to_ascii_uppercase()).parenthesized(args),
             Value { function, precision } => {
                 out.text(&function.name().to_ascii_uppercase());

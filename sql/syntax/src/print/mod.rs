@@ -5,6 +5,7 @@ mod copy;
 mod ddl;
 mod dml;
 mod expr;
+mod json;
 mod name;
 mod policy;
 mod query;

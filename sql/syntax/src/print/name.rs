@@ -50,7 +50,7 @@ impl Print for FunctionName {
             None => out.node(&self.0),
             // Before a parenthesis these unreserved keywords begin other things.
             Some(Kw::Operator | Kw::Cube | Kw::Rollup | Kw::JsonTable) => out.quoted(name, '"'),
-            Some(keyword) if keyword.is_unsupported_function() => out.quoted(name, '"'),
+            Some(keyword) if keyword.is_function_syntax() => out.quoted(name, '"'),
             Some(_) if out.style.indents => out.name(name),
             Some(_) => out.name_as(name, Category::names_function),
         };

@@ -130,7 +130,28 @@ impl Print for Cte {
             Some(true) => " AS MATERIALIZED (",
             Some(false) => " AS NOT MATERIALIZED (",
         });
-        out.break_line().node(&self.body).break_line().text(")").optional(" ", &self.search_or_cycle);
+        out.break_line().node(&self.body).break_line().text(")");
+        if let Some(search) = &self.search {
+            out.text(if search.breadth_first { " SEARCH BREADTH" } else { " SEARCH DEPTH" }).text(" FIRST BY ");
+            out.list(&search.columns).text(" SET ").node(&search.sequence);
+        }
+        if let Some(cycle) = &self.cycle {
+            out.text(" CYCLE ").list(&cycle.columns).text(" SET ").node(&cycle.mark);
+            // The grammar takes `type 'text'` here, and no other cast.
+            for (keyword, value) in
+                cycle.values.iter().flat_map(|(found, other)| [(" TO ", found), (" DEFAULT ", other)])
+            {
+                match &value.kind {
+                    ExprKind::Cast { operand, to }
+                        if matches!(operand.as_literal(), Some(crate::ast::Literal::String(_))) =>
+                    {
+                        out.text(keyword).node(to).text(" ").node(operand)
+                    }
+                    _ => out.text(keyword).operand(value),
+                };
+            }
+            out.text(" USING ").node(&cycle.path);
+        }
     }
 }
 

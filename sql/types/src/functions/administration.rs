@@ -1,6 +1,6 @@
 //! Functions that pg_dump and administration tools call: access control lists as text, options, keywords, sizes.
 
-use super::define::{int4, scalar, session, string, unexpected};
+use super::define::{int4, numeric, scalar, session, string, unexpected};
 use super::{EvalContext, FunctionRows, ScalarFunction, SessionFunction as F, TableFunction};
 use crate::error::{Result, SqlError, SqlState};
 use crate::types::text::keywords::{KeywordKind, is_bare_label, keywords};
@@ -46,8 +46,30 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("pg_jit_available", &[], T::BOOL, |_, _| Ok(Datum::Bool(false))).volatile(),
     scalar("pg_wal_lsn_diff", &[T::PG_LSN, T::PG_LSN], T::NUMERIC, |_, args| lsn_difference(args)),
     scalar("-", &[T::PG_LSN, T::PG_LSN], T::NUMERIC, |_, args| lsn_difference(args)).infix(),
+    scalar("+", &[T::PG_LSN, T::NUMERIC], T::PG_LSN, |_, args| lsn_moved(&args[0], numeric(&args[1])?, "add NaN to"))
+        .infix(),
+    scalar("+", &[T::NUMERIC, T::PG_LSN], T::PG_LSN, |_, args| lsn_moved(&args[1], numeric(&args[0])?, "add NaN to"))
+        .infix(),
+    scalar("-", &[T::PG_LSN, T::NUMERIC], T::PG_LSN, |_, args| {
+        lsn_moved(&args[0], &numeric(&args[1])?.neg(), "subtract NaN from")
+    })
+    .infix(),
+    scalar("pg_lsn", &[T::NUMERIC], T::PG_LSN, |_, args| {
+        lsn_moved(&Datum::PgLsn(0), numeric(&args[0])?, "convert NaN to")
+    }),
     scalar("pg_size_bytes", &[T::TEXT], T::INT8, |_, args| size_bytes(string(&args[0])?).map(Datum::Int8)),
 ];
+
+/// A position so many bytes further. `of_nan` names the operation in the error for NaN.
+fn lsn_moved(lsn: &Datum, bytes: &Numeric, of_nan: &str) -> Result<Datum> {
+    let Datum::PgLsn(lsn) = lsn else { return Err(unexpected(lsn)) };
+    if bytes.is_nan() {
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("cannot {of_nan} pg_lsn")));
+    }
+    let moved =
+        Numeric::new((*lsn).into(), 0).add(bytes)?.round(0).small().and_then(|(whole, _)| u64::try_from(whole).ok());
+    moved.map(Datum::PgLsn).ok_or_else(|| SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "pg_lsn out of range"))
+}
 
 fn lsn_difference(args: &[Datum]) -> Result<Datum> {
     let [Datum::PgLsn(left), Datum::PgLsn(right)] = args else { return Err(unexpected(&args[0])) };

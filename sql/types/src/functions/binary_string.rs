@@ -16,16 +16,8 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("sha256", &[T::BYTEA], T::BYTEA, |_, args| Ok(bytes(&sha2::Sha256::digest(bytea(&args[0])?)))),
     scalar("sha384", &[T::BYTEA], T::BYTEA, |_, args| Ok(bytes(&sha2::Sha384::digest(bytea(&args[0])?)))),
     scalar("sha512", &[T::BYTEA], T::BYTEA, |_, args| Ok(bytes(&sha2::Sha512::digest(bytea(&args[0])?)))),
-    scalar("convert_from", &[T::BYTEA, T::NAME], T::TEXT, |_, args| {
-        let bytes = bytea(&args[0])?;
-        match encoding(string(&args[1])?, "source")?.decode(bytes)? {
-            Some(text) => Ok(Datum::text(text)),
-            None => crate::types::binary::decode(bytes, T::TEXT, &super::EvalContext::detached()),
-        }
-    }),
-    scalar("convert_to", &[T::TEXT, T::NAME], T::BYTEA, |_, args| {
-        Ok(bytes(&encoding(string(&args[1])?, "destination")?.encode(string(&args[0])?)?))
-    }),
+    scalar("convert_from", &[T::BYTEA, T::NAME], T::TEXT, |_, args| convert_from(bytea(&args[0])?, string(&args[1])?)),
+    scalar("convert_to", &[T::TEXT, T::NAME], T::BYTEA, |_, args| convert_to(string(&args[0])?, string(&args[1])?)),
     scalar("encode", &[T::BYTEA, T::TEXT], T::TEXT, |_, args| encode(bytea(&args[0])?, string(&args[1])?)),
     scalar("decode", &[T::TEXT, T::TEXT], T::BYTEA, |_, args| decode(string(&args[0])?, string(&args[1])?)),
     scalar("get_byte", &[T::BYTEA, T::INT4], T::INT4, |_, args| {
@@ -48,7 +40,18 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     }),
 ];
 
-fn index_error(index: i64, length: usize) -> SqlError {
+pub(super) fn convert_from(bytes: &bytes::Bytes, source: &str) -> Result<Datum> {
+    match encoding(source, "source")?.decode(bytes)? {
+        Some(text) => Ok(Datum::text(text)),
+        None => crate::types::binary::decode(bytes, T::TEXT, &super::EvalContext::detached()),
+    }
+}
+
+pub(super) fn convert_to(text: &str, destination: &str) -> Result<Datum> {
+    Ok(bytes(&encoding(destination, "destination")?.encode(text)?))
+}
+
+pub(super) fn index_error(index: i64, length: usize) -> SqlError {
     let message = format!("index {index} out of valid range, 0..{}", length as i64 - 1);
     SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message)
 }

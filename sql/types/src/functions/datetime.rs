@@ -2,6 +2,7 @@
 
 pub(super) mod extract;
 pub(super) mod make;
+pub(super) mod periods;
 pub(super) mod truncate;
 
 use super::define::{float8, int4, interval, scalar, string, unexpected};

@@ -206,6 +206,7 @@ impl Intrinsic {
             "array_agg" | "string_agg" | "json_agg" | "jsonb_agg" | "json_object_agg" | "jsonb_object_agg" => {
                 Self::Collect
             }
+            _ if name.starts_with("json") && name.contains("_agg_") => Self::Collect,
             "mode" | "percentile_cont" | "percentile_disc" => Self::OrderedSet,
             _ => return None,
         })
@@ -251,6 +252,8 @@ pub(super) const QUICK_FUNCTIONS: &[&str] = &[
     "substring",
     "transaction_timestamp",
     "upper",
+    "uuidv4",
+    "uuidv7",
     "version",
 ];
 

@@ -23,9 +23,6 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
         json::format_pretty(jsonb(&args[0])?, 0, &mut out);
         Ok(Datum::text(out))
     }),
-    scalar("jsonb_strip_nulls", &[T::JSONB], T::JSONB, |_, args| {
-        Ok(Datum::Jsonb(Arc::new(strip_nulls(jsonb(&args[0])?))))
-    }),
 ];
 
 macro_rules! table_functions {
@@ -91,17 +88,6 @@ fn array_length(value: &Value) -> Result<Datum> {
         Value::Array(items) => Ok(Datum::Int4(items.len() as i32)),
         Value::Object(_) => Err(invalid("cannot get array length of a non-array")),
         _ => Err(invalid("cannot get array length of a scalar")),
-    }
-}
-
-fn strip_nulls(value: &Value) -> Value {
-    match value {
-        Value::Array(items) => Value::Array(items.iter().map(strip_nulls).collect()),
-        Value::Object(map) => {
-            let kept = map.iter().filter(|(_, item)| !item.is_null());
-            Value::Object(kept.map(|(key, item)| (key.clone(), strip_nulls(item))).collect())
-        }
-        scalar => scalar.clone(),
     }
 }
 

@@ -211,6 +211,11 @@ fn populate(mut row: Record, object: &Object<'_>, context: &EvalContext) -> Resu
     Ok(Datum::Record(Arc::new(row)))
 }
 
+/// An item of a document as an array or a row.
+pub(super) fn convert_item(item: &Value, to: T, context: &EvalContext) -> Result<Datum> {
+    convert(Node::Parsed(item), to, &Datum::Null, "", context)
+}
+
 /// The member `key` as a value of a type. A row takes its other fields from `base`.
 fn convert(node: Node<'_>, to: T, base: &Datum, key: &str, context: &EvalContext) -> Result<Datum> {
     if node.is_null() {

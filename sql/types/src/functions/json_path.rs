@@ -203,13 +203,13 @@ fn without_index(from: &Value, index: i32) -> Result<Datum> {
 }
 
 #[derive(Clone, Copy, PartialEq)]
-enum Edit {
+pub(super) enum Edit {
     Replace,
     Insert { after: bool },
     Delete,
 }
 
-fn delete_path(from: &Datum, path_argument: &Datum) -> Result<Datum> {
+pub(super) fn delete_path(from: &Datum, path_argument: &Datum) -> Result<Datum> {
     let from = jsonb(from)?;
     let steps = path(path_argument)?;
     if !from.is_object() && !from.is_array() {
@@ -220,7 +220,7 @@ fn delete_path(from: &Datum, path_argument: &Datum) -> Result<Datum> {
     Ok(document(edited))
 }
 
-fn set(args: &[Datum], create: bool, kind: Edit) -> Result<Datum> {
+pub(super) fn set(args: &[Datum], create: bool, kind: Edit) -> Result<Datum> {
     let missing = array(&args[1])?.elements.iter().position(Datum::is_null);
     if let Some(at) = missing {
         let message = format!("path element at position {} is null", at + 1);

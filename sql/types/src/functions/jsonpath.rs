@@ -109,7 +109,7 @@ pub fn path_pattern(pattern: &str, flags: &str) -> Result<Arc<Pattern>> {
 }
 
 /// The items that a path leads to; with `silent`, those before the first error.
-fn found(args: &[Datum], silent: bool) -> Result<Vec<Value>> {
+pub(super) fn found(args: &[Datum], silent: bool) -> Result<Vec<Value>> {
     let mut items = Vec::new();
     evaluate(args, silent, |path, root, variables| run::run(path, root, variables, &mut items))?;
     Ok(items)
@@ -141,7 +141,7 @@ fn is_suppressible(error: &SqlError) -> bool {
     state.starts_with("22") && error.state() != SqlState::INVALID_PARAMETER_VALUE
 }
 
-fn exists(args: &[Datum], silent: bool) -> Result<Datum> {
+pub(super) fn exists(args: &[Datum], silent: bool) -> Result<Datum> {
     Ok(evaluate(args, silent, run::exists)?.map_or(Datum::Null, Datum::Bool))
 }
 

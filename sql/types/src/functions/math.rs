@@ -46,8 +46,19 @@ pub static FLOAT_FUNCTIONS: &[ScalarFunction] = float_functions! {
     "atanh" => |x| if x.abs() > 1.0 { Err(input_range()) } else { Ok(x.atanh()) },
     "sind" => |x| angle(x).map(sine_of_degrees),
     "cosd" => |x| angle(x).map(cosine_of_degrees),
+    "cotd" => |x| angle(x).map(|x| cosine_of_degrees(x) / sine_of_degrees(x) + 0.0),
+    "asind" => |x| if x.abs() > 1.0 { Err(input_range()) } else { Ok(in_degrees(x.asin())) },
+    "acosd" => |x| if x.abs() > 1.0 { Err(input_range()) } else { Ok(in_degrees(x.acos())) },
+    "atand" => |x| Ok(in_degrees(x.atan())),
     "tand" => |x| angle(x).map(|x| sine_of_degrees(x) / cosine_of_degrees(x)),
 };
+
+/// An angle in degrees. Multiples of 15 are exact, although their radians are not.
+fn in_degrees(radians: f64) -> f64 {
+    let degrees = radians.to_degrees();
+    let multiple = (degrees / 15.0).round() * 15.0;
+    if (degrees - multiple).abs() <= multiple.abs() * f64::EPSILON { multiple } else { degrees }
+}
 
 /// `asinh` or `acosh`. Both are ln(2x) for large arguments, at which the standard library's formulas overflow.
 fn inverse_hyperbolic(x: f64, function: fn(f64) -> f64) -> f64 {
@@ -55,7 +66,6 @@ fn inverse_hyperbolic(x: f64, function: fn(f64) -> f64) -> f64 {
 }
 
 /// All others.
-#[expect(clippy::disallowed_methods, reason = "random() is random by definition")]
 pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("abs", &[T::INT2], T::INT2, |_, args| match args[0] {
         Datum::Int2(value) => value.checked_abs().map(Datum::Int2).ok_or_else(|| integer_range("smallint")),
@@ -115,7 +125,9 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
         Ok(Datum::Float8(float8(&args[0])?.atan2(float8(&args[1])?)))
     }),
     scalar("pi", &[], T::FLOAT8, |_, _| Ok(Datum::Float8(std::f64::consts::PI))),
-    scalar("random", &[], T::FLOAT8, |_, _| Ok(Datum::Float8(rand::random::<f64>()))).volatile(),
+    scalar("atan2d", &[T::FLOAT8, T::FLOAT8], T::FLOAT8, |_, args| {
+        Ok(Datum::Float8(in_degrees(float8(&args[0])?.atan2(float8(&args[1])?))))
+    }),
     scalar("gcd", &[T::INT4, T::INT4], T::INT4, |_, args| {
         i32::try_from(gcd(int8(&args[0])?, int8(&args[1])?)).map(Datum::Int4).map_err(|_| integer_range("integer"))
     }),

@@ -1,4 +1,4 @@
-//! Miscellaneous functions: UUIDs, types and NULLs of arguments, fields of rows.
+//! Miscellaneous functions: types and NULLs of arguments, fields of rows.
 
 use std::sync::Arc;
 
@@ -93,12 +93,10 @@ impl FunctionRef {
 }
 
 /// The signatures.
-#[expect(clippy::disallowed_methods, reason = "gen_random_uuid() is random by definition")]
 pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("*=", &[T::RECORD, T::RECORD], T::BOOL, |_, args| same_image(args).map(Datum::Bool)).infix(),
     scalar("*<>", &[T::RECORD, T::RECORD], T::BOOL, |_, args| same_image(args).map(|same| Datum::Bool(!same))).infix(),
-    scalar("gen_random_uuid", &[], T::UUID, |_, _| Ok(Datum::Uuid(Arc::new(uuid::Uuid::new_v4().into_bytes()))))
-        .volatile(),
+    scalar("xid", &[T::INT8], T::XID, |_, args| Ok(Datum::Oid(super::define::int8(&args[0])? as u32))),
     typed("pg_typeof", &[ANY], T::REGTYPE, |_, _, types| Ok(Datum::Oid(types[0].declared_oid()))).nullable(),
     scalar("num_nulls", &[ANY], T::INT4, |_, args| {
         Ok(Datum::Int4(args.iter().filter(|value| value.is_null()).count() as i32))

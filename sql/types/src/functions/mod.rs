@@ -7,9 +7,11 @@ mod administration;
 mod advisory;
 pub mod aggregates;
 pub mod array;
+mod array_order;
 pub mod assign;
 mod binary_string;
 mod bits;
+mod byte_string;
 mod check;
 mod citext;
 mod crypt;
@@ -25,10 +27,12 @@ mod golden_tests;
 mod hash;
 mod hstore;
 pub mod information;
+mod input;
 mod intrinsic;
 mod json;
 mod json_build;
 mod json_member;
+mod json_nulls;
 mod json_path;
 mod jsonpath;
 mod math;
@@ -43,6 +47,7 @@ mod parse_datetime;
 pub mod pattern;
 mod polymorphic;
 mod privileges;
+mod random;
 mod range;
 mod reference;
 mod regexp;
@@ -52,10 +57,13 @@ mod routine;
 mod series;
 mod session;
 mod session_function;
+pub mod sql_json;
 pub(crate) mod string;
 mod string_format;
 pub mod trigram;
 pub(crate) mod unaccent;
+mod unicode;
+mod uuids;
 
 use std::sync::{Arc, OnceLock};
 
@@ -71,6 +79,7 @@ pub use operators::text::like;
 pub use overloads::Overloads;
 pub use polymorphic::Polymorphic;
 pub use range::construct_range;
+pub use random::Generator;
 pub use reference::{AggregateRef, Builtin, FunctionKind, FunctionRef, Signature, TableFunctionRef};
 pub use resolve::{Resolved, common_type};
 pub use routine::{AggregateSteps, Routine, RoutineBody};
@@ -165,6 +174,10 @@ pub trait SessionFunctions: Send + Sync {
     /// Tests a value against the constraints of a domain, or of the elements of an array type: 23502, 23514.
     fn check_domain(&self, _value: &Datum, _domain: u32, _context: &EvalContext) -> Result<()> {
         Err(crate::error::SqlError::unsupported("checking a domain without a session"))
+    }
+    /// The session's generator of random numbers, which `setseed` starts.
+    fn generator(&self) -> Option<&Generator> {
+        None
     }
     /// Told when a value depended on the time of the transaction (`'now'`, `'today'`): a plan that holds it is not kept.
     fn clock_was_read(&self) {}

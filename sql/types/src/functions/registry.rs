@@ -16,11 +16,14 @@ static TOPICS: &[&[ScalarFunction]] = &[
     super::advisory::FUNCTIONS,
     super::advisory::UNLOCK_ALL,
     super::array::FUNCTIONS,
+    super::array_order::FUNCTIONS,
     super::binary_string::FUNCTIONS,
+    super::byte_string::FUNCTIONS,
     super::hash::FUNCTIONS,
     super::bits::FUNCTIONS,
     super::datetime::CLOCK,
     super::datetime::MOMENTS,
+    super::datetime::periods::FUNCTIONS,
     super::datetime::extract::FUNCTIONS,
     super::datetime::make::FUNCTIONS,
     super::datetime::truncate::FUNCTIONS,
@@ -29,12 +32,16 @@ static TOPICS: &[&[ScalarFunction]] = &[
     super::format_datetime::FUNCTIONS,
     super::format_number::FUNCTIONS,
     super::parse_datetime::FUNCTIONS,
+    super::input::FUNCTIONS,
+    super::unicode::FUNCTIONS,
+    super::uuids::FUNCTIONS,
     super::hstore::BOTH,
     super::hstore::FUNCTIONS,
     super::json::FUNCTIONS,
     super::json_build::FUNCTIONS,
     super::json_member::FUNCTIONS,
     super::json_path::FUNCTIONS,
+    super::json_nulls::FUNCTIONS,
     super::jsonpath::FUNCTIONS,
     super::math::FLOAT_FUNCTIONS,
     super::math::FUNCTIONS,
@@ -46,6 +53,7 @@ static TOPICS: &[&[ScalarFunction]] = &[
     super::network::FUNCTIONS,
     super::privileges::FUNCTIONS,
     super::privileges::MEMBERSHIP,
+    super::random::FUNCTIONS,
     super::range::INT4,
     super::range::INT8,
     super::range::NUMERIC,
@@ -71,12 +79,15 @@ static AGGREGATES: &[&[AggregateFunction]] = &[
     super::aggregates::collect::AGGREGATES,
     super::aggregates::ordered_set::AGGREGATES,
     super::aggregates::json::AGGREGATES,
+    super::aggregates::json::VARIANTS,
+    super::aggregates::ranges::AGGREGATES,
 ];
 
 static TABLE_FUNCTIONS: &[&[TableFunction]] = &[
     super::administration::TABLE_FUNCTIONS,
     super::array::TABLE_FUNCTIONS,
     super::check::TABLE_FUNCTIONS,
+    super::input::TABLE_FUNCTIONS,
     super::hstore::TABLE_FUNCTIONS,
     super::json::TABLE_FUNCTIONS,
     &super::json_member::TABLE_FUNCTIONS,
@@ -101,6 +112,16 @@ fn by_name<T: Builtin>(groups: &'static [&'static [T]], name: impl Fn(&T) -> Opt
     names
 }
 
+/// The name that a function is called by. An operator has that of its function in `pg_proc`, unless a function has it itself.
+fn callable_name(function: &ScalarFunction) -> Option<&'static str> {
+    static OWN: LazyLock<hashbrown::HashSet<&str>> = LazyLock::new(|| names().into_iter().flatten().collect());
+    match function.operator {
+        true => Some(super::oids::operator_oids(function.name, function.args)?.function_name)
+            .filter(|name| !OWN.contains(name)),
+        false => Some(function.name),
+    }
+}
+
 macro_rules! lookups {
     ($($(#[$doc:meta])* $name:ident: $type:ty = $groups:expr, $key:expr;)*) => {
         $($(#[$doc])*
@@ -113,7 +134,7 @@ macro_rules! lookups {
 
 lookups! {
     /// Scalar functions of a name.
-    functions: ScalarFunction = &SCALARS, |function| (!function.operator).then_some(function.name);
+    functions: ScalarFunction = &SCALARS, callable_name;
     /// Operators of a symbol.
     operators: ScalarFunction = &SCALARS, |function| function.operator.then_some(function.name);
     /// Aggregates of a name.

@@ -42,6 +42,8 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     session(F::PgCurrentXactId, &[], T::INT8),
     session(F::PgCurrentXactIdIfAssigned, &[], T::INT8).volatile(),
     session(F::PgSleep, &[T::FLOAT8], T::VOID).volatile(),
+    session(F::PgSleepFor, &[T::INTERVAL], T::VOID).volatile(),
+    session(F::PgSleepUntil, &[T::TIMESTAMPTZ], T::VOID).volatile(),
     session(F::PgCancelBackend, &[T::INT4], T::BOOL).volatile(),
     session(F::PgTerminateBackend, &[T::INT4], T::BOOL).volatile(),
     session(F::PgTerminateBackend, &[T::INT4, T::INT8], T::BOOL).volatile(),

@@ -117,6 +117,8 @@ session_functions! {
     PgReloadConf "pg_reload_conf",
     PgSequenceLastValue "pg_sequence_last_value",
     PgSleep "pg_sleep",
+    PgSleepFor "pg_sleep_for",
+    PgSleepUntil "pg_sleep_until",
     PgStatStatementsReset "pg_stat_statements_reset",
     PgStatisticsObjIsVisible "pg_statistics_obj_is_visible",
     PgTableIsVisible "pg_table_is_visible",

@@ -121,6 +121,7 @@ impl Visitor for Aliases {
             let Some(number) = entry_number(item) else { continue };
             let alias = match (item, written_name(item)) {
                 (FromItem::Relation { alias: None, .. }, _) => identity::entry(number),
+                (FromItem::Subquery { alias: None, .. }, _) => self.0.take("unnamed_subquery"),
                 (_, name) if name.starts_with('#') => self.0.take("entry"),
                 (_, name) => self.0.take(&name),
             };

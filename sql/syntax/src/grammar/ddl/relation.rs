@@ -18,7 +18,7 @@ fn recursive_query(name: &str, columns: &[Ident], query: Box<Query>) -> Box<Quer
         ..Select::default()
     };
     let (name, columns, body) = (Ident::new(name), columns.to_vec(), Dml::Query(query));
-    let cte = Cte { name, columns, materialized: None, body, search_or_cycle: None };
+    let cte = Cte { name, columns, materialized: None, body, search: None, cycle: None };
     let with = Some(With { recursive: true, ctes: vec![cte], pos: Pos::NONE });
     Box::new(Query { with, ..Query::new(QueryBody::Select(Box::new(select)), Pos::NONE) })
 }

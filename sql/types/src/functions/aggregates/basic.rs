@@ -342,6 +342,7 @@ macro_rules! table {
                 aggregate("min", &[$ordered], $ordered, min),
                 aggregate("max", &[$ordered], $ordered, max),
             )*
+            aggregate("any_value", &[ELEMENT], ELEMENT, || Box::new(First(Datum::Null))),
             aggregate("bool_and", &[DataType::BOOL], DataType::BOOL, and),
             aggregate("every", &[DataType::BOOL], DataType::BOOL, and),
             aggregate("bool_or", &[DataType::BOOL], DataType::BOOL, or),
@@ -359,8 +360,34 @@ table! {
         DataType::INT2; DataType::INT4; DataType::INT8; DataType::FLOAT4; DataType::FLOAT8; DataType::NUMERIC;
         DataType::TEXT; DataType::BPCHAR; DataType::CITEXT; DataType::DATE; DataType::TIME; DataType::TIMESTAMP;
         DataType::TIMESTAMPTZ; DataType::INTERVAL; DataType::OID; DataType::TID; DataType::PG_LSN;
-        DataType::TIMETZ; DataType::INET; DataType::MONEY;
+        DataType::TIMETZ; DataType::INET; DataType::MONEY; DataType::BYTEA;
         DataType::new(BaseType::AnyArray); DataType::new(BaseType::AnyEnum);
     }
     bits { INT2; INT4; INT8; }
+}
+
+const ELEMENT: DataType = DataType::new(BaseType::AnyElement);
+
+/// `any_value`: the first value that is not null.
+struct First(Datum);
+
+impl AggregateState for First {
+    fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
+        if self.0.is_null() {
+            self.0.clone_from(&args[0]);
+        }
+        Ok(())
+    }
+
+    fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
+        Ok(self.0.clone())
+    }
+
+    fn resumable(&self) -> bool {
+        true
+    }
+
+    fn memory_bytes(&self) -> usize {
+        64 + self.0.heap_bytes()
+    }
 }

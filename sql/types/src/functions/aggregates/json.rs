@@ -145,6 +145,70 @@ impl AggregateState for Members {
     }
 }
 
+/// The variants `_strict`, which leave out null values, and `_unique`, which refuse a key that comes twice.
+struct Checked {
+    inner: Box<dyn AggregateState>,
+    skips_nulls: bool,
+    /// The keys so far, if they must be unique.
+    keys: Option<hashbrown::HashSet<String>>,
+    key_type: DataType,
+    /// The result if every row is left out, and whether there was a row.
+    empty: fn() -> Datum,
+    has_rows: bool,
+}
+
+/// A variant of the aggregate at a position among the signatures.
+fn checked(plain: usize, skips_nulls: bool, unique_keys: bool) -> Box<dyn AggregateState> {
+    let empty: [fn() -> Datum; 4] = [
+        || Datum::Json("[]".into()),
+        || Datum::Jsonb(Arc::new(Value::Array(Vec::new()))),
+        || Datum::Json("{  }".into()),
+        || Datum::Jsonb(Arc::new(json::object(Vec::new()))),
+    ];
+    let (inner, keys) = ((AGGREGATES[plain].state)(), unique_keys.then(Default::default));
+    Box::new(Checked { inner, skips_nulls, keys, key_type: DataType::TEXT, empty: empty[plain], has_rows: false })
+}
+
+impl AggregateState for Checked {
+    fn declare(&mut self, types: &[DataType]) {
+        self.key_type = types[0];
+        self.inner.declare(types);
+    }
+
+    fn update(&mut self, context: &EvalContext, args: &[Datum]) -> Result<()> {
+        self.has_rows = true;
+        if let Some(keys) = &mut self.keys {
+            super::super::sql_json::note_key(keys, &name(context, &args[0], self.key_type)?)?;
+        }
+        if self.skips_nulls && args.last().is_some_and(Datum::is_null) {
+            Ok(())
+        } else {
+            self.inner.update(context, args)
+        }
+    }
+
+    fn finish(&mut self, context: &EvalContext) -> Result<Datum> {
+        let result = self.inner.finish(context)?;
+        Ok(if result.is_null() && self.has_rows { (self.empty)() } else { result })
+    }
+
+    fn memory_bytes(&self) -> usize {
+        self.inner.memory_bytes() + self.keys.as_ref().map_or(0, |keys| 64 * keys.len())
+    }
+}
+
+/// The variants of [`AGGREGATES`].
+pub const VARIANTS: &[AggregateFunction] = &[
+    aggregate("json_agg_strict", &[ANY], DataType::JSON, || checked(0, true, false)),
+    aggregate("json_object_agg_strict", &[ANY, ANY], DataType::JSON, || checked(2, true, false)),
+    aggregate("json_object_agg_unique", &[ANY, ANY], DataType::JSON, || checked(2, false, true)),
+    aggregate("json_object_agg_unique_strict", &[ANY, ANY], DataType::JSON, || checked(2, true, true)),
+    aggregate("jsonb_agg_strict", &[ANY], DataType::JSONB, || checked(1, true, false)),
+    aggregate("jsonb_object_agg_strict", &[ANY, ANY], DataType::JSONB, || checked(3, true, false)),
+    aggregate("jsonb_object_agg_unique", &[ANY, ANY], DataType::JSONB, || checked(3, false, true)),
+    aggregate("jsonb_object_agg_unique_strict", &[ANY, ANY], DataType::JSONB, || checked(3, true, true)),
+];
+
 /// The signatures.
 pub const AGGREGATES: &[AggregateFunction] = &[
     aggregate("json_agg", &[ANY], DataType::JSON, || Box::new(List(String::new(), DataType::TEXT))),

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::super::operators::mistyped;
-use super::super::{AggregateFunction, AggregateState, EvalContext};
+use super::super::{AggregateFunction, AggregateState, EvalContext, add_intervals, scale_interval};
 use super::aggregate;
 use crate::error::{Result, SqlError, SqlState};
 use crate::types::{Array, BaseType, DataType, Datum};
@@ -58,6 +58,10 @@ impl OrderedSet {
         match (&self.values[low], &self.values[high]) {
             (Datum::Float8(below), Datum::Float8(above)) if low != high => {
                 Ok(Datum::Float8(below + (place - place.floor()) * (above - below)))
+            }
+            (Datum::Interval(below), Datum::Interval(above)) if low != high => {
+                let part = scale_interval(&add_intervals(above, &below.negated()?)?, place - place.floor())?;
+                Ok(Datum::Interval(Arc::new(add_intervals(&part, below)?)))
             }
             (value, _) => Ok(value.clone()),
         }
@@ -123,6 +127,12 @@ pub const AGGREGATES: &[AggregateFunction] = &[
         OrderedSet::boxed(Wanted::Continuous)
     }),
     aggregate("percentile_cont", &[FLOATS, DataType::FLOAT8], FLOATS, || OrderedSet::boxed(Wanted::Continuous)),
+    aggregate("percentile_cont", &[DataType::FLOAT8, DataType::INTERVAL], DataType::INTERVAL, || {
+        OrderedSet::boxed(Wanted::Continuous)
+    }),
+    aggregate("percentile_cont", &[FLOATS, DataType::INTERVAL], DataType::array_of(BaseType::Interval), || {
+        OrderedSet::boxed(Wanted::Continuous)
+    }),
     aggregate("percentile_disc", &[DataType::FLOAT8, ELEMENT], ELEMENT, || OrderedSet::boxed(Wanted::Discrete)),
     aggregate("percentile_disc", &[FLOATS, ELEMENT], ARRAY, || OrderedSet::boxed(Wanted::Discrete)),
     aggregate("mode", &[ELEMENT], ELEMENT, || OrderedSet::boxed(Wanted::Mode)),

@@ -1,0 +1,97 @@
+//! Functions that examine text as input: `pg_input_is_valid`, `pg_input_error_info` and `parse_ident`.
+
+use std::sync::Arc;
+
+use super::define::{boolean, scalar, string};
+use super::{EvalContext, ScalarFunction, TableFunction};
+use crate::error::{Result, SqlError, SqlState};
+use crate::types::{Array, BaseType, DataType as T, Datum, text};
+
+const TEXTS: T = T::array_of(BaseType::Text);
+
+/// The signatures.
+pub static FUNCTIONS: &[ScalarFunction] = &[
+    scalar("pg_input_is_valid", &[T::TEXT, T::TEXT], T::BOOL, |context, args| {
+        Ok(Datum::Bool(input_error(context, args)?.is_none()))
+    })
+    .stable(),
+    scalar("parse_ident", &[T::TEXT], TEXTS, parse_ident),
+    scalar("parse_ident", &[T::TEXT, T::BOOL], TEXTS, parse_ident),
+];
+
+/// The ones with several columns.
+pub static TABLE_FUNCTIONS: &[TableFunction] = &[TableFunction {
+    name: "pg_input_error_info",
+    args: &[T::TEXT, T::TEXT],
+    columns: &[("message", T::TEXT), ("detail", T::TEXT), ("hint", T::TEXT), ("sql_error_code", T::TEXT)],
+    open: |context, args| {
+        let error = if args.iter().any(Datum::is_null) { None } else { input_error(context, args)? };
+        let fields = error.as_ref().map(|error| {
+            [
+                Some(error.message()),
+                error.fields().detail.as_deref(),
+                error.fields().hint.as_deref(),
+                Some(error.state().0),
+            ]
+        });
+        let row = fields.unwrap_or_default().map(|field| field.map_or(Datum::Null, Datum::text));
+        Ok(Box::new(std::iter::once(Ok(Vec::from(row)))))
+    },
+}];
+
+/// The error of reading the first argument as the type that the second names. Errors that are not about the value are raised.
+fn input_error(context: &EvalContext, args: &[Datum]) -> Result<Option<SqlError>> {
+    let to = text::type_by_name(string(&args[1])?, context)?;
+    let read = text::parse(string(&args[0])?, to, context).and_then(|value| context.check_domain(&value, to));
+    match read {
+        Err(error) if !["22", "23", "3F", "42"].iter().any(|class| error.state().0.starts_with(class)) => Err(error),
+        read => Ok(read.err()),
+    }
+}
+
+fn parse_ident(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+    let (whole, strict) = (string(&args[0])?, args.get(1).map_or(Ok(true), boolean)?);
+    let invalid =
+        || SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("string is not a valid identifier: \"{whole}\""));
+    let begins_word = |first: char| first.is_ascii_alphabetic() || first == '_' || !first.is_ascii();
+    let (mut parts, mut rest) = (Vec::new(), whole.trim_ascii_start());
+    loop {
+        let end = if rest.starts_with('"') {
+            let end = quoted_length(rest).ok_or_else(|| invalid().with_detail("String has unclosed double quotes."))?;
+            if end == 2 {
+                return Err(invalid().with_detail("Quoted identifier must not be empty."));
+            }
+            parts.push(Datum::text(rest[1..end - 1].replace("\"\"", "\"")));
+            end
+        } else if rest.starts_with(begins_word) {
+            let end = rest
+                .find(|next: char| !begins_word(next) && !next.is_ascii_digit() && next != '$')
+                .unwrap_or(rest.len());
+            parts.push(Datum::text(rest[..end].to_ascii_lowercase()));
+            end
+        } else if rest.starts_with('.') {
+            return Err(invalid().with_detail("No valid identifier before \".\"."));
+        } else {
+            return Err(if parts.is_empty() {
+                invalid()
+            } else {
+                invalid().with_detail("No valid identifier after \".\".")
+            });
+        };
+        rest = rest[end..].trim_ascii_start();
+        match rest.strip_prefix('.') {
+            Some(after) => rest = after.trim_ascii_start(),
+            None if strict && !rest.is_empty() => return Err(invalid()),
+            None => return Ok(Datum::Array(Arc::new(Array::one_dimensional(T::TEXT, parts)))),
+        }
+    }
+}
+
+/// The length of the quoted identifier that the text begins with, quotes included.
+fn quoted_length(text: &str) -> Option<usize> {
+    let mut end = 0;
+    while text[end..].starts_with('"') {
+        end += text[end + 1..].find('"')? + 2;
+    }
+    Some(end)
+}
