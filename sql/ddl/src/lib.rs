@@ -172,6 +172,8 @@ pub fn execute_with(
         let message = format!("cannot execute {} in a read-only transaction", statement.tag());
         return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
     }
+    // PostgreSQL 15 gives no positions in the definition of a domain.
+    let source = if matches!(statement, Ddl::CreateDomain(_) | Ddl::AlterDomain(_)) { "" } else { source };
     let variables = variables.filter(|_| matches!(statement, Ddl::CreateTableAs(create) if !create.materialized));
     in_statement(context, |work| {
         let (context, catalog, step) = (work.context, work.catalog.clone(), work.step);

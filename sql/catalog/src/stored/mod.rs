@@ -5,7 +5,7 @@
 //! | written | stored |
 //! |---|---|
 //! | relation | `"#"."16400"`; a system view by schema and name |
-//! | entry of FROM | an alias that is unique in the query; `"#7"` for a relation that had none |
+//! | entry of FROM | an alias that hides no other; `"#7"` for a relation that had none |
 //! | column of a relation | `alias."#16400.3"`: OID and attribute number |
 //! | column of the definition's own table | `"#0.3"` |
 //! | `*` | the columns that it stood for |
@@ -37,7 +37,7 @@ use syntax::{Print, Visitor, Walk};
 
 pub use condition::{Condition, condition_query, has_subquery};
 pub use deparse::Deparser;
-pub use names::{UniqueNames, entries};
+pub use names::{UniqueNames, entries, own_entries};
 
 use super::{Catalog, FIRST_USER_OID, Oid, Table};
 use crate::error::Result;

@@ -1,7 +1,9 @@
 //! Replacement of the identities of relations, FROM entries and columns by their current names.
 
 use hashbrown::{HashMap, HashSet};
-use syntax::ast::{ColumnRef, Expr, ExprKind, FromItem, Ident, QualifiedName, Query, Select, Step, TypeName};
+use syntax::ast::{
+    ColumnRef, Expr, ExprKind, FromItem, Ident, QualifiedName, Query, QueryBody, Select, Step, TypeName,
+};
 use syntax::{Visitor, VisitorMut, Walk};
 
 use super::identity;
@@ -14,6 +16,8 @@ use crate::types::text::MAX_NAME_BYTES;
 pub struct UniqueNames {
     /// Each name with the last suffix that was tried for it.
     taken: HashMap<String, usize>,
+    /// For each open level, the names that it has taken: as they were asked for, and as they were given.
+    levels: Vec<Vec<(String, String)>>,
 }
 
 impl UniqueNames {
@@ -27,7 +31,23 @@ impl UniqueNames {
             unique = name[..name.floor_char_boundary(MAX_NAME_BYTES - suffix.len())].to_owned() + &suffix;
         }
         self.taken.insert(unique.clone(), 0);
+        if let Some(level) = self.levels.last_mut() {
+            level.push((name.to_owned(), unique.clone()));
+        }
         unique
+    }
+
+    /// Opens a query level. Its names differ from those around it, so that it hides none.
+    pub fn enter(&mut self) {
+        self.levels.push(Vec::new());
+    }
+
+    /// Closes a query level, and frees its names for those beside it.
+    pub fn leave(&mut self) {
+        for (asked, given) in self.levels.pop().unwrap_or_default() {
+            self.taken.remove(&given);
+            self.taken.entry(asked).and_modify(|last| *last = 0);
+        }
     }
 }
 
@@ -54,19 +74,50 @@ pub(super) fn of_query(query: &mut Query, catalog: &Catalog, search_path: Option
     let mut found = Aliases::default();
     query.walk(&mut found)?;
     let source = Source::Query { catalog, search_path, ctes: found.ctes };
-    let mut aliases = HashMap::new();
-    for (alias, relation) in found.unnamed {
-        aliases.insert(alias, found.written.take(&source.relation(&relation)?.name));
-    }
+    let taken = found.written.into_iter().map(|alias| (alias, 0)).collect();
+    let mut unnamed =
+        Unnamed { source: &source, names: UniqueNames { taken, levels: Vec::new() }, given: HashMap::new() };
+    query.walk(&mut unnamed)?;
+    let aliases = unnamed.given;
     query.walk_mut(&mut Names { source, aliases })
 }
 
-/// The aliases of a query, outer levels first.
+/// The entries of a query's own FROM.
+pub fn own_entries(query: &Query) -> Vec<&FromItem> {
+    if let QueryBody::Select(select) = &query.body { entries(&select.from) } else { Vec::new() }
+}
+
+/// Names the entries that are called after their relations.
+struct Unnamed<'s, 'a> {
+    source: &'s Source<'a>,
+    names: UniqueNames,
+    given: HashMap<String, String>,
+}
+
+impl Visitor for Unnamed<'_, '_> {
+    fn query(&mut self, query: &Query) -> Result<()> {
+        self.names.enter();
+        for entry in own_entries(query) {
+            if let FromItem::Relation { relation, alias: Some(alias), .. } = entry
+                && identity::is_entry(&alias.name.name)
+            {
+                self.given
+                    .insert(alias.name.name.clone(), self.names.take(&self.source.relation(&relation.name)?.name));
+            }
+        }
+        Ok(())
+    }
+
+    fn after_query(&mut self, _: &Query) -> Result<()> {
+        self.names.leave();
+        Ok(())
+    }
+}
+
+/// The names that a query gives to its entries and common table expressions.
 #[derive(Default)]
 struct Aliases {
-    written: UniqueNames,
-    /// Entries that are called after their relations.
-    unnamed: Vec<(String, QualifiedName)>,
+    written: HashSet<String>,
     ctes: HashSet<String>,
 }
 
@@ -79,16 +130,12 @@ impl Visitor for Aliases {
     fn select(&mut self, select: &Select) -> Result<()> {
         for entry in entries(&select.from) {
             let alias = match entry {
-                FromItem::Relation { relation, alias: Some(alias), .. } if identity::is_entry(&alias.name.name) => {
-                    self.unnamed.push((alias.name.name.clone(), relation.name.clone()));
-                    None
-                }
                 FromItem::Relation { alias, .. } | FromItem::Subquery { alias, .. } => alias.as_ref(),
                 FromItem::Functions(functions) => functions.alias.as_ref(),
                 FromItem::Join(_) | FromItem::Unsupported(_) => None,
             };
             if let Some(alias) = alias {
-                self.written.take(&alias.name.name);
+                self.written.insert(alias.name.name.clone());
             }
         }
         Ok(())

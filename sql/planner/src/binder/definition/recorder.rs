@@ -18,7 +18,7 @@ use crate::binder::names::{Found, Item, ItemColumns, Namespace, Scope};
 use crate::binder::output_names::output_name;
 use crate::binder::scalar::{ColumnId, Scalar};
 use crate::binder::select;
-use crate::catalog::stored::{Dependency, UniqueNames, entries, identity};
+use crate::catalog::stored::{Dependency, UniqueNames, identity, own_entries};
 use crate::catalog::{FIRST_USER_OID, Oid, Privilege, Relation};
 use crate::error::{Result, SqlError};
 use crate::functions::{DateOrder, EvalContext};
@@ -66,7 +66,6 @@ pub(super) enum Star {
 pub struct Recorder {
     pub(super) definer: Definer,
     pub(super) entries: HashMap<usize, Entry>,
-    aliases: UniqueNames,
     /// The names in `USING (…) AS name`.
     using_aliases: Vec<String>,
     origins: HashMap<ColumnId, Origin>,
@@ -116,8 +115,14 @@ impl Visitor for Aliases {
         Ok(())
     }
 
-    fn select(&mut self, select: &Select) -> Result<()> {
-        for item in entries(&select.from) {
+    fn after_query(&mut self, _: &ast::Query) -> Result<()> {
+        self.0.leave();
+        Ok(())
+    }
+
+    fn query(&mut self, query: &ast::Query) -> Result<()> {
+        self.0.enter();
+        for item in own_entries(query) {
             let Some(number) = entry_number(item) else { continue };
             let alias = match (item, written_name(item)) {
                 (FromItem::Relation { alias: None, .. }, _) => identity::entry(number),
@@ -184,7 +189,6 @@ impl Recorder {
         Ok(Self {
             definer,
             entries: aliases.1,
-            aliases: aliases.0,
             using_aliases: aliases.2,
             origins: HashMap::new(),
             own_columns: Vec::new(),
@@ -253,7 +257,7 @@ impl Recorder {
             targets.push(ast::Target { expr: self.column(field)?, alias: Some(plain_name(name)?) });
         }
         let query = |select| Box::new(ast::Query::new(ast::QueryBody::Select(Box::new(select)), Pos::NONE));
-        let name = Ident::new(self.aliases.take(&item.alias));
+        let name = Ident::new(&item.alias);
         let whole = ExprKind::Special { form: SpecialForm::Coalesce, args: vec![reference(vec![name.clone()], true)] };
         let alias = Some(ast::Alias { name, columns: Vec::new() });
         let columns = query(Select { targets, ..Select::default() });
