@@ -18,6 +18,7 @@ pub(crate) struct Routines {
     functions: SharedMap<Oid, Arc<Function>>,
     operators: SharedMap<Oid, Arc<Operator>>,
     casts: SharedMap<Oid, Arc<Cast>>,
+    cast_count: usize,
     /// The names of functions and the symbols of operators, each with an OID.
     names: SharedMap<(Arc<str>, Oid), ()>,
     /// The functions that have the name of a built-in one.
@@ -54,7 +55,7 @@ impl Catalog {
 
     pub(crate) fn insert_cast(&mut self, cast: Cast) {
         self.dependents.add(cast.oid, referenced(cast.edges()));
-        self.routines.casts.insert(cast.oid, Arc::new(cast));
+        self.routines.cast_count += usize::from(self.routines.casts.insert(cast.oid, Arc::new(cast)).is_none());
     }
 
     /// Removes the function, operator or cast of an OID.
@@ -67,7 +68,7 @@ impl Catalog {
             routines.names.remove(&(Arc::from(name), oid));
         }
         routines.namesakes.remove(&oid);
-        routines.casts.remove(&oid);
+        routines.cast_count -= usize::from(routines.casts.remove(&oid).is_some());
     }
 }
 
@@ -101,6 +102,12 @@ impl Catalog {
     /// All of them, by OID.
     pub fn casts(&self) -> impl Iterator<Item = &Arc<Cast>> {
         self.routines.casts.values()
+    }
+
+    /// Whether there is a user-defined cast.
+    #[inline]
+    pub fn has_casts(&self) -> bool {
+        self.routines.cast_count > 0
     }
 
     /// The user-defined cast between two types. Domains count as their base types.

@@ -67,6 +67,7 @@ impl DdlTransaction<'_> {
             table,
             work_mem_bytes: self.context.work_mem_bytes,
             temporary_directory: &self.context.temporary_directory,
+            eval: self.context.eval,
             on_entry: &|| Ok(()),
         }
     }
@@ -230,6 +231,7 @@ impl DdlTransaction<'_> {
 
 /// Entries of an index being built.
 struct IndexBuilder {
+    eval: Arc<crate::functions::EvalContext>,
     access: IndexAccess,
     sorter: EntrySorter,
     entry: Vec<u8>,
@@ -237,12 +239,13 @@ struct IndexBuilder {
 
 impl IndexBuilder {
     fn new(work: &DdlTransaction<'_>, table: &Table, index: &Arc<Index>) -> Self {
-        Self { access: IndexAccess::new(table, index, work.context.eval), sorter: work.sorter(), entry: Vec::new() }
+        let eval = Arc::clone(work.context.eval);
+        Self { access: IndexAccess::new(table, index, &eval), eval, sorter: work.sorter(), entry: Vec::new() }
     }
 
     fn add(&mut self, key: &[u8], row: &Row) -> Result<()> {
         let sorter = &mut self.sorter;
-        self.access.for_each_entry(row, key, &mut self.entry, &mut |stands, entry| {
+        self.access.for_each_entry(&self.eval, row, key, &mut self.entry, &mut |stands, entry| {
             sorter.push(entry, if stands.holds_row_key() { key } else { &[] })
         })
     }
@@ -256,7 +259,7 @@ impl IndexBuilder {
                 Some(value) => codec.decode_all(&value, &work.statement(), &mut row)?,
                 None => return Err(SqlError::internal("an indexed row is gone")),
             }
-            let values = access.values(&row)?.unwrap_or_default();
+            let values = access.values(work.context.eval, &row)?.unwrap_or_default();
             Ok(work.not_unique(access.violation(table, &values, work.context.eval), &access.index().name))
         })
     }

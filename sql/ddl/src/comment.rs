@@ -66,6 +66,10 @@ pub(super) fn comment(work: &mut DdlTransaction<'_>, Comment { kind, object, tex
             let found = work.lock_own_text_search(*kind, name_of(object)?)?;
             (crate::catalog::text_search_class(found.kind()), found.oid, 0)
         }
+        ObjectKind::Operator => {
+            (class::OPERATOR, super::operator::lock(work, object, super::operator::require_owner)?.oid, 0)
+        }
+        ObjectKind::Cast => (class::CAST, super::cast::lock(work, object)?, 0),
         ObjectKind::Extension => {
             let extension = super::extension::find(work, &name_of(object)?.name)?;
             work.require_owner(extension.owner, "extension", &extension.name)?;

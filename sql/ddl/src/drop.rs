@@ -134,6 +134,8 @@ pub(super) fn drop(work: &mut DdlTransaction<'_>, statement: &DropObjects) -> Re
             Kind::TextSearchConfiguration | Kind::TextSearchDictionary => {
                 name().and_then(|name| super::text_search::find_root(work, kind, &name, if_exists))?
             }
+            Kind::Operator => super::operator::find_root(work, object, if_exists)?,
+            Kind::Cast => super::cast::find_root(work, object, if_exists)?,
             Kind::Schema => name().and_then(|name| find_schema(work, &name.name, if_exists))?,
             Kind::Extension => name().and_then(|name| super::extension::find_root(work, &name.name, if_exists))?,
             Kind::Type | Kind::Domain => {

@@ -23,11 +23,14 @@ use planner::{binder, plan};
 use types::functions;
 
 mod absent;
+mod aggregate;
 mod alter_column;
 mod alter_relation;
 mod alter_table;
 mod analyze;
+mod attributes;
 mod build;
+mod cast;
 mod comment;
 mod composite_type;
 mod constraint;
@@ -53,6 +56,7 @@ mod maintenance;
 mod materialized_view;
 mod membership;
 mod online_index;
+mod operator;
 mod options;
 mod owned;
 mod policy;
@@ -227,6 +231,9 @@ fn dispatch(statement: &Ddl, work: &mut DdlTransaction<'_>) -> Result<CommandTag
         Ddl::CreateRole(create) => role::create(work, create),
         Ddl::CreateType(create) => custom_type::create(work, create),
         Ddl::CreateDomain(create) => domain::create(work, create),
+        Ddl::CreateAggregate(create) => aggregate::create(work, create),
+        Ddl::CreateOperator(create) => operator::create(work, create),
+        Ddl::CreateCast(create) => cast::create(work, create),
         Ddl::CreateRoutine(create) => function::create(work, create),
         Ddl::AlterRoutine(alter) => function::alter(work, alter),
         Ddl::CreateExtension(create) => extension::create(work, create),
@@ -275,6 +282,7 @@ fn alter_object(work: &mut DdlTransaction<'_>, AlterObject { kind, object, actio
         (ObjectKind::Function | ObjectKind::Procedure | ObjectKind::Routine | ObjectKind::Aggregate, _) => {
             routine::alter(work, *kind, object, action)
         }
+        (ObjectKind::Operator, _) => operator::alter(work, object, action),
         (ObjectKind::Role, ast::ObjectAction::Rename(to)) => role::rename(work, &name_of(object)?.name, &to.name),
         _ => Err(SqlError::unsupported(format!("ALTER {}", kind.sql()))),
     }

@@ -41,6 +41,7 @@ const MAX_ATTEMPTS: u32 = 20;
 
 /// A provisional index, with the snapshot that it is exact for.
 struct Build {
+    eval: Arc<crate::functions::EvalContext>,
     index: Arc<Index>,
     access: IndexAccess,
     codec: RowCodec,
@@ -128,7 +129,15 @@ impl Build {
         work.build_index(table, &index)?;
         let columns: Vec<usize> = (0..table.columns.len()).filter(|at| index_reads(&index, table, *at, eval)).collect();
         let (access, codec) = (IndexAccess::new(table, &index, eval), RowCodec::new(table));
-        Ok(Self { index, access, decoders: codec.decoders(&columns, &[]), codec, snapshot, leaves })
+        Ok(Self {
+            eval: Arc::clone(eval),
+            index,
+            access,
+            decoders: codec.decoders(&columns, &[]),
+            codec,
+            snapshot,
+            leaves,
+        })
     }
 
     /// Makes the index exact for the newest snapshot, and returns the number of rows that differed.
@@ -158,7 +167,8 @@ impl Build {
             if self.index.unique && statement.get_latest(tree, entry)?.is_some() {
                 let stored =
                     snapshot.get(table.tree, row_key)?.ok_or_else(|| SqlError::internal("an indexed row is gone"))?;
-                let values = self.access.values(&self.decode(table, &snapshot, &stored)?)?.unwrap_or_default();
+                let values =
+                    self.access.values(&self.eval, &self.decode(table, &snapshot, &stored)?)?.unwrap_or_default();
                 return Err(work.not_unique(self.access.violation(table, &values, work.context.eval), &self.index.name));
             }
             statement.put(tree, entry, row_key.to_vec().into())
@@ -180,7 +190,7 @@ impl Build {
         let mut entries = Entries::new();
         if let Some(stored) = stored {
             let row = self.decode(table, snapshot, stored)?;
-            self.access.for_each_entry(&row, key, &mut Vec::new(), &mut |kind, entry| {
+            self.access.for_each_entry(&self.eval, &row, key, &mut Vec::new(), &mut |kind, entry| {
                 entries.push((entry.to_vec(), kind.holds_row_key()));
                 Ok(())
             })?;

@@ -24,6 +24,7 @@ pub(super) struct Shape {
     pub(super) subqueries: usize,
     pub(super) ctes: usize,
     pub(super) lists: usize,
+    pub(super) constants: usize,
     /// The greatest volatility of the user-defined functions that it calls, if it calls any.
     pub(super) routines: Option<Volatility>,
 }
@@ -40,6 +41,8 @@ pub(crate) struct Context {
     subqueries: Box<[RefCell<SubqueryState>]>,
     ctes: Box<[RefCell<CteState>]>,
     lists: Box<[OnceCell<Option<ConstantList>>]>,
+    /// Results of routines, by slot.
+    constants: RefCell<Vec<Option<Datum>>>,
     /// Memory held until the execution ends.
     charged: RefCell<Option<Reservation>>,
     /// Rows that the statement's main INSERT, UPDATE or DELETE has changed.
@@ -66,6 +69,7 @@ impl Context {
             subqueries: (0..shape.subqueries).map(|_| RefCell::default()).collect(),
             ctes: (0..shape.ctes).map(|_| RefCell::default()).collect(),
             lists: (0..shape.lists).map(|_| OnceCell::new()).collect(),
+            constants: RefCell::default(),
             rows_affected: Cell::new(0),
             measured: instrumented.then(RefCell::default),
             references: References::default(),
@@ -85,6 +89,7 @@ impl Context {
             ctes: Box::default(),
             lists: (0..shape.lists).map(|_| OnceCell::new()).collect(),
             charged: RefCell::default(),
+            constants: RefCell::default(),
             rows_affected: Cell::new(0),
             measured: None,
             references: References::default(),
@@ -195,6 +200,18 @@ impl Context {
         }
         let list = make()?;
         Ok(self.lists[slot].get_or_init(|| list).as_ref())
+    }
+
+    /// A value that is the same for all rows, computed when it is first asked for.
+    pub(crate) fn constant(&self, slot: usize, compute: impl FnOnce() -> Result<Datum>) -> Result<Datum> {
+        if let Some(Some(value)) = self.constants.borrow().get(slot) {
+            return Ok(value.clone());
+        }
+        let value = compute()?;
+        let mut constants = self.constants.borrow_mut();
+        let length = constants.len().max(slot + 1);
+        constants.resize(length, None);
+        Ok(constants[slot].insert(value).clone())
     }
 
     pub(crate) fn cte(&self, slot: usize) -> &RefCell<CteState> {

@@ -25,9 +25,9 @@ impl Context {
             }
             let (mut key, mut before) = (Vec::new(), Vec::new());
             // Without the row's own key: what rows with the same values have in common.
-            index.full_key(row, &[], &mut key)?;
+            index.full_key(self.eval(), row, &[], &mut key)?;
             if let Some(old) = old {
-                index.full_key(old, &[], &mut before)?;
+                index.full_key(self.eval(), old, &[], &mut before)?;
                 if key == before {
                     continue;
                 }
@@ -47,9 +47,9 @@ impl Context {
     }
 
     fn note_excluded(&self, index: &IndexAccess, old: Option<&[Datum]>, row: &[Datum]) -> Result<()> {
-        let Some(values) = index.excluded_values(row)? else { return Ok(()) };
+        let Some(values) = index.excluded_values(self.eval(), row)? else { return Ok(()) };
         let key = index.excluded_key(&values)?;
-        if let Some(before) = old.map(|old| index.excluded_values(old)).transpose()?.flatten()
+        if let Some(before) = old.map(|old| index.excluded_values(self.eval(), old)).transpose()?.flatten()
             && index.excluded_key(&before)? == key
         {
             return Ok(());

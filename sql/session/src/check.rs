@@ -5,7 +5,8 @@ use std::sync::Arc;
 use storage::TreeId;
 
 use super::SessionContext;
-use crate::catalog::{Catalog, Relation, Table};
+use crate::catalog::stored::Definition;
+use crate::catalog::{Catalog, Index, Relation, Table};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
 use crate::store::{PageProblem, Statement};
@@ -45,7 +46,7 @@ struct Named {
 impl SessionContext {
     /// Checks one relation, or everything that the store holds, in a statement of its own: the
     /// rows that `alluvium_check` answers.
-    pub(super) fn check(&self, relation: Option<u32>) -> Result<Vec<Row>> {
+    pub(super) fn check(&self, relation: Option<u32>, caller: &EvalContext) -> Result<Vec<Row>> {
         let transaction =
             self.transaction().ok_or_else(|| SqlError::internal("a statement runs outside a transaction"))?;
         let statement = transaction.begin_query()?;
@@ -65,14 +66,20 @@ impl SessionContext {
                     trees.retain(|named| named.tree == index);
                 }
                 check_pages(&statement, &trees, false, &mut problems)?;
-                check_rows(&statement, &catalog, &database, &[table], &mut problems)?;
+                self.check_rows((&statement, caller), &catalog, &database, &[table], &mut problems)?;
             }
-            None => self.check_all(&statement, &catalog, &mut problems)?,
+            None => self.check_all(&statement, caller, &catalog, &mut problems)?,
         }
         Ok(problems.rows)
     }
 
-    fn check_all(&self, statement: &Statement, own: &Catalog, problems: &mut Problems) -> Result<()> {
+    fn check_all(
+        &self,
+        statement: &Statement,
+        caller: &EvalContext,
+        own: &Catalog,
+        problems: &mut Problems,
+    ) -> Result<()> {
         if !self.changes.lock().is_empty() {
             let text = "alluvium_check() cannot run in a transaction that has changed the catalog";
             return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, text)
@@ -92,7 +99,7 @@ impl SessionContext {
                 break;
             }
             let tables: Vec<_> = catalog.tables().cloned().collect();
-            check_rows(statement, &catalog, &database, &tables, problems)?;
+            self.check_rows((statement, caller), &catalog, &database, &tables, problems)?;
         }
         Ok(())
     }
@@ -143,27 +150,42 @@ fn check_pages(statement: &Statement, trees: &[Named], whole: bool, problems: &m
     pass_on(outcome, problems)
 }
 
-fn check_rows(
-    statement: &Statement,
-    catalog: &Arc<Catalog>,
-    database: &str,
-    tables: &[Arc<Table>],
-    problems: &mut Problems,
-) -> Result<()> {
-    let eval = EvalContext::detached_with(Some(catalog.clone()));
-    for table in tables {
-        let outcome = crate::table::check_table(table, statement, &eval, &mut |relation, problem| {
-            problems.add(database, Some(relation), None, problem)
-        });
-        match outcome {
-            // A tree that cannot be walked ends the walk, not the check: the next table may be sound.
-            Err(error) if error.state() == SqlState::DATA_CORRUPTED && !problems.is_full() => {
-                problems.add(database, Some(&table.name), None, error.to_string())?;
+impl SessionContext {
+    fn check_rows(
+        &self,
+        (statement, caller): (&Statement, &EvalContext),
+        catalog: &Arc<Catalog>,
+        database: &str,
+        tables: &[Arc<Table>],
+        problems: &mut Problems,
+    ) -> Result<()> {
+        let eval = EvalContext::detached_with(Some(catalog.clone()));
+        for table in tables {
+            let mut check = |table: &Arc<Table>, eval: &EvalContext| {
+                crate::table::check_table(table, statement, eval, &mut |relation, problem| {
+                    problems.add(database, Some(relation), None, problem)
+                })
+            };
+            let calls_routines = |index: &Arc<Index>| index.definitions().any(Definition::calls_routines);
+            let outcome = if !table.indexes.iter().any(calls_routines) {
+                check(table, &eval)
+            } else if catalog.database_oid() == self.database {
+                self.restricted(table.owner, || check(table, caller))
+            } else {
+                // The functions of another database cannot be run.
+                let indexes = table.indexes.iter().filter(|index| !calls_routines(index)).cloned().collect();
+                check(&Arc::new(Table { indexes, ..Table::clone(table) }), &eval)
+            };
+            match outcome {
+                // A tree that cannot be walked ends the walk, not the check: the next table may be sound.
+                Err(error) if error.state() == SqlState::DATA_CORRUPTED && !problems.is_full() => {
+                    problems.add(database, Some(&table.name), None, error.to_string())?;
+                }
+                outcome => pass_on(outcome, problems)?,
             }
-            outcome => pass_on(outcome, problems)?,
         }
+        Ok(())
     }
-    Ok(())
 }
 
 /// A full list ends the check, and not with an error.

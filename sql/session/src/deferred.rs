@@ -122,6 +122,7 @@ impl Runner {
             let context = RunContext {
                 statement,
                 table: &found.table,
+                eval: &self.context.eval_context(),
                 work_mem_bytes,
                 temporary_directory: &self.context.server.temporary_directory,
                 on_entry: &|| Ok(()),

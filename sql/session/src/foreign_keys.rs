@@ -180,7 +180,7 @@ fn statement(
         names.iter().enumerate().map(|(at, name)| item(at, name)).collect::<Vec<_>>().join(between)
     };
     let casts: Vec<String> = access.child_types().zip(access.parent_types()).map(cast_to_parent).collect();
-    let filter = list(" AND ", &|at, name| format!("{name}{} = ${}", casts[at], at + 1));
+    let filter = list(" AND ", &|at, name| format!("{name}{} OPERATOR(pg_catalog.=) ${}", casts[at], at + 1));
     let width = names.len();
     match action {
         ForeignKeyAction::NoAction | ForeignKeyAction::Restrict => {

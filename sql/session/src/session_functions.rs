@@ -240,8 +240,8 @@ impl SessionFunctions for SessionContext {
         self.vacate(database, force)
     }
 
-    fn check(&self, relation: Option<u32>) -> Result<Vec<crate::types::Row>> {
-        SessionContext::check(self, relation)
+    fn check(&self, relation: Option<u32>, context: &EvalContext) -> Result<Vec<crate::types::Row>> {
+        SessionContext::check(self, relation, context)
     }
 
     fn system_information(&self) -> &dyn SystemInformation {

@@ -59,7 +59,9 @@ impl Data {
             assert!(!access.primary_key(&row, &mut own).unwrap() || own == key, "row under another row's key");
             for (index, entries) in access.indexes().iter().zip(&mut entries) {
                 let mut entry = Vec::new();
-                let exclusive = index.entry_key(&row, &key, &mut entry).unwrap() == crate::table::Entry::Exclusive;
+                let exclusive =
+                    index.entry_key(&crate::functions::EvalContext::detached(), &row, &key, &mut entry).unwrap()
+                        == crate::table::Entry::Exclusive;
                 entries.push((entry, if exclusive { key.clone() } else { Vec::new() }));
             }
             let live = table.live_columns().map(|(at, _)| match &row[at] {

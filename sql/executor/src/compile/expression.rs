@@ -133,7 +133,15 @@ impl Compiler {
             }
         }
         let types = if function.is_typed() { args.iter().map(Expr::data_type).collect() } else { Box::default() };
-        Ok(CompiledExpr::Call { function: function.clone(), args: codes.into(), types })
+        let is_constant = !function.is_builtin()
+            && function.volatility() == Volatility::Immutable
+            && codes.iter().all(|code| matches!(code, CompiledExpr::Literal(_) | CompiledExpr::Once { .. }));
+        let call = CompiledExpr::Call { function: function.clone(), args: codes.into(), types };
+        if !is_constant {
+            return Ok(call);
+        }
+        self.shape.constants += 1;
+        Ok(CompiledExpr::Once { slot: self.shape.constants - 1, call: Box::new(call) })
     }
 
     fn in_list(&mut self, expr: &Expr, list: &[Expr], negated: bool) -> Result<CompiledExpr> {

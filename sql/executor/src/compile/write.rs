@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::Compiler;
+use crate::catalog::stored::Definition;
 use crate::error::{Result, SqlError};
 use crate::executor::RowWriter;
 use crate::executor::operators::{
@@ -10,11 +11,17 @@ use crate::executor::operators::{
     MergeCode, ModifyCode, UpdateCode,
 };
 use crate::executor::row_writer::Assignments;
+use crate::functions::Volatility;
 use crate::plan::{self, Expr, Plan, ResultRelation};
 use crate::table::{TableAccess, UniqueKey};
 
 impl Compiler {
     pub(super) fn writer(&mut self, relation: &ResultRelation) -> Result<RowWriter> {
+        let table = &relation.table;
+        let generated = table.columns.iter().flat_map(|column| &column.generated);
+        if table.indexes.iter().flat_map(|index| index.definitions()).chain(generated).any(Definition::calls_routines) {
+            self.shape.routines = self.shape.routines.max(Some(Volatility::Immutable));
+        }
         let checks = relation.checks.iter().map(|(kind, condition)| Ok((kind.clone(), self.expr(condition)?)));
         let checks = checks.collect::<Result<_>>()?;
         let conditions = relation.triggers.iter().map(|trigger| self.optional(trigger.condition.as_ref()));

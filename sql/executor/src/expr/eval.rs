@@ -64,6 +64,7 @@ impl CompiledExpr {
                 body.eval(row, cx)
             }
             CompiledExpr::Operand(slot) => cx.operand(*slot),
+            CompiledExpr::Once { slot, call } => cx.constant(*slot, || call.eval(row, cx)),
             CompiledExpr::Coalesce(args) => {
                 for arg in args {
                     let value = arg.eval(row, cx)?;

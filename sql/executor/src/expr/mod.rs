@@ -79,6 +79,11 @@ pub(crate) enum CompiledExpr {
         body: Box<CompiledExpr>,
     },
     Operand(usize),
+    /// An IMMUTABLE routine of constants, which is called once in an execution.
+    Once {
+        slot: usize,
+        call: Box<CompiledExpr>,
+    },
     Coalesce(Box<[CompiledExpr]>),
     Extremum {
         args: Box<[CompiledExpr]>,

@@ -243,6 +243,7 @@ pub(super) fn next_entry<'a>(
         table: access.table(),
         work_mem_bytes: cx.exec().work_mem_bytes,
         temporary_directory: cx.temporary_directory(),
+        eval: cx.eval(),
         on_entry: &|| cx.spend(),
     };
     cursor.next(index, &context)

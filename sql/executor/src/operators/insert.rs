@@ -106,6 +106,7 @@ impl ConflictAction {
                 table: access.table(),
                 work_mem_bytes: cx.exec().work_mem_bytes,
                 temporary_directory: cx.temporary_directory(),
+                eval: cx.eval(),
                 on_entry: &|| cx.poll(),
             };
             if let Some(holder) = exclusion.arbitrate(&context, row, cx.eval())? {
@@ -126,7 +127,7 @@ impl ConflictAction {
             let exclusive = match arbiter {
                 UniqueKey::Primary => access.primary_key(row, &mut key)?,
                 UniqueKey::Index(position) => {
-                    access.indexes()[*position].entry_key(row, &[], &mut key)? == Entry::Exclusive
+                    access.indexes()[*position].entry_key(cx.eval(), row, &[], &mut key)? == Entry::Exclusive
                 }
             };
             if exclusive && let Some(holder) = access.holder(cx.write_context(), *arbiter, &key)? {

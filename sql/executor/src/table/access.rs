@@ -207,8 +207,8 @@ impl TableAccess {
             }
             old_entry.clear();
             new_entry.clear();
-            let before = index.entry_key(old, key, &mut old_entry)?;
-            let after = index.entry_key(new, &new_key, &mut new_entry)?;
+            let before = index.entry_key(context.eval, old, key, &mut old_entry)?;
+            let after = index.entry_key(context.eval, new, &new_key, &mut new_entry)?;
             if before == after && old_entry == new_entry {
                 // Same entry of a unique index; its value names the row, which may have moved.
                 if moved && after == Entry::Exclusive {
@@ -229,7 +229,7 @@ impl TableAccess {
         long.release(self.table.long_values, context.statement, |_| true)?;
         let mut entry = Vec::new();
         for index in &self.indexes {
-            index.for_each_entry(row, key, &mut entry, &mut |stands, entry| {
+            index.for_each_entry(context.eval, row, key, &mut entry, &mut |stands, entry| {
                 self.delete_entry(context, index, stands, entry)
             })?;
         }
@@ -246,7 +246,7 @@ impl TableAccess {
     ) -> Result<()> {
         let entries = |(row, key): (&[Datum], &[u8])| {
             let mut entries = Vec::new();
-            let added = index.for_each_entry(row, key, &mut Vec::new(), &mut |_, entry| {
+            let added = index.for_each_entry(context.eval, row, key, &mut Vec::new(), &mut |_, entry| {
                 entries.push(entry.to_vec());
                 Ok(())
             });
@@ -275,11 +275,11 @@ impl TableAccess {
         let index = &self.indexes[position];
         let mut entry = Vec::with_capacity(32);
         if index.is_inverted() {
-            return index.for_each_entry(row, row_key, &mut entry, &mut |_, entry| {
+            return index.for_each_entry(context.eval, row, row_key, &mut entry, &mut |_, entry| {
                 context.statement.put(index.tree(), entry, Bytes::new())
             });
         }
-        let value = match index.entry_key(row, row_key, &mut entry)? {
+        let value = match index.entry_key(context.eval, row, row_key, &mut entry)? {
             Entry::Absent => return Ok(()),
             Entry::Shared => Bytes::new(),
             Entry::SharedAbbreviated => Bytes::copy_from_slice(row_key),
@@ -318,7 +318,7 @@ impl TableAccess {
                 let positions = self.key.iter().map(|column| column.column);
                 unique_violation(&self.table, name, &columns.join(", "), positions, values, eval)
             }
-            UniqueKey::Index(position) => match self.indexes[position].values(row) {
+            UniqueKey::Index(position) => match self.indexes[position].values(eval, row) {
                 Ok(values) => self.indexes[position].violation(&self.table, &values.unwrap_or_default(), eval),
                 Err(error) => error,
             },

@@ -103,7 +103,7 @@ impl RowBatch {
         self.rows.entries.push(Entry { value: key.end..bytes.len(), key: key.clone(), exclusive });
         for (index, entries) in self.access.indexes().iter().zip(&mut self.indexes) {
             if index.is_inverted() {
-                index.for_each_entry(row, &self.key, &mut Vec::new(), &mut |_, entry| {
+                index.for_each_entry(context.eval, row, &self.key, &mut Vec::new(), &mut |_, entry| {
                     let start = bytes.len();
                     bytes.extend_from_slice(entry);
                     entries.entries.push(Entry { key: start..bytes.len(), value: 0..0, exclusive: false });
@@ -112,7 +112,7 @@ impl RowBatch {
                 continue;
             }
             let start = bytes.len();
-            let stands = index.entry_key(row, &self.key, bytes)?;
+            let stands = index.entry_key(context.eval, row, &self.key, bytes)?;
             let exclusive = stands == IndexEntry::Exclusive;
             let value = if stands.holds_row_key() { key.clone() } else { 0..0 };
             let end = if stands == IndexEntry::Absent { start } else { bytes.len() };

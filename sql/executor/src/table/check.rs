@@ -49,7 +49,7 @@ pub fn check_table(
     each_row(&access, statement, found, &mut |row, key, stored| {
         access.codec().long_values(stored)?.numbers().for_each(|number| numbers.add(&number.to_be_bytes(), &[]));
         for (index, tally) in access.indexes().iter().zip(&mut expected) {
-            index.for_each_entry(row, key, &mut entry, &mut |stands, entry| {
+            index.for_each_entry(eval, row, key, &mut entry, &mut |stands, entry| {
                 tally.add(entry, if stands.holds_row_key() { key } else { &[] });
                 Ok(())
             })?;
@@ -78,7 +78,7 @@ pub fn check_table(
             let text =
                 if stored.entries == expected.entries { "has other entries than its rows ask for" } else { &text };
             found(&index.index().name, text.to_owned())?;
-            name_differences(&access, position, statement, found)?;
+            name_differences(&access, position, statement, eval, found)?;
         }
     }
     Ok(())
@@ -126,6 +126,7 @@ fn name_differences(
     access: &TableAccess,
     position: usize,
     statement: &Statement,
+    eval: &EvalContext,
     found: &mut dyn FnMut(&str, String) -> Result<()>,
 ) -> Result<()> {
     let index: &IndexAccess = &access.indexes()[position];
@@ -134,7 +135,7 @@ fn name_differences(
     let mut problems: Vec<String> = Vec::new();
     // Problems of the rows themselves have been told.
     each_row(access, statement, &mut |_, _| Ok(()), &mut |row, key, _| {
-        index.for_each_entry(row, key, &mut entry, &mut |stands, entry| {
+        index.for_each_entry(eval, row, key, &mut entry, &mut |stands, entry| {
             let expected: &[u8] = if stands.holds_row_key() { key } else { &[] };
             match statement.get(index.tree(), entry)? {
                 Some(value) if value == expected => {}
@@ -162,7 +163,7 @@ fn name_differences(
             continue;
         }
         let mut belongs = false;
-        index.for_each_entry(&row, row_key, &mut entry, &mut |_, entry| {
+        index.for_each_entry(eval, &row, row_key, &mut entry, &mut |_, entry| {
             belongs |= entry == cursor.key();
             Ok(())
         })?;

@@ -37,8 +37,8 @@ impl CompiledIndex {
     }
 
     /// Values of the expressions for a row; `None`: the row is not in the index.
-    pub(super) fn compute(&self, row: &[Datum]) -> Result<Option<Row>> {
-        self.program.run(|codes, context| {
+    pub(super) fn compute(&self, row: &[Datum], eval: &EvalContext) -> Result<Option<Row>> {
+        self.program.run(eval, |codes, context| {
             if let Some(predicate) = codes.get(self.expressions)
                 && !predicate.test(row, context)?
             {
@@ -80,9 +80,9 @@ impl GeneratedColumns {
         Some(program.map(|program| Self { columns, program }))
     }
 
-    /// Computes them from the rest of the row. `eval` serves the rules of domains.
+    /// Computes them from the rest of the row. `eval` serves user-defined functions and the rules of domains.
     pub(crate) fn fill(&self, row: &mut [Datum], eval: &EvalContext) -> Result<()> {
-        self.program.run(|codes, context| {
+        self.program.run(eval, |codes, context| {
             for ((position, data_type), code) in self.columns.iter().zip(codes) {
                 row[*position] = code.eval(row, context)?;
                 super::check_domain(&row[*position], *data_type, eval)?;

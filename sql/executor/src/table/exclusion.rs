@@ -23,8 +23,8 @@ use crate::types::{Datum, Row};
 
 impl IndexAccess {
     /// The values of a row that can conflict with others; `None` if one is NULL or the constraint's condition is not met.
-    pub(crate) fn excluded_values(&self, row: &[Datum]) -> Result<Option<Row>> {
-        Ok(self.values(row)?.filter(|values| !values.iter().any(Datum::is_null)))
+    pub(crate) fn excluded_values(&self, eval: &EvalContext, row: &[Datum]) -> Result<Option<Row>> {
+        Ok(self.values(eval, row)?.filter(|values| !values.iter().any(Datum::is_null)))
     }
 
     /// Some of the values as a key: those whose operators pass a test.
@@ -103,7 +103,7 @@ impl Exclusion {
         for decoder in &self.decoders {
             row[decoder.column] = decoder.read(&reader, context.statement)?;
         }
-        self.index.excluded_values(&row)
+        self.index.excluded_values(context.eval, &row)
     }
 
     /// Visits the rows of the table that can conflict with any, until `visit` returns true.
@@ -228,7 +228,7 @@ impl Exclusion {
         row: &[Datum],
         eval: &EvalContext,
     ) -> Result<Option<Bytes>> {
-        let Some(values) = self.index.excluded_values(row)? else { return Ok(None) };
+        let Some(values) = self.index.excluded_values(context.eval, row)? else { return Ok(None) };
         self.index.lock_excluded(&values, context.statement)?;
         let found = Self::settled(context, |newest| self.find(newest, &values, &[], eval), |found| vec![&found.0])?;
         Ok(found.map(|(key, _)| key))

@@ -128,9 +128,7 @@ impl ForeignKeyAccess {
         let mut key = Vec::with_capacity(32);
         let whole = match self.key {
             UniqueKey::Primary => self.parent.primary_key(row, &mut key)?,
-            UniqueKey::Index(position) => {
-                self.parent.indexes()[position].entry_key(row, &[], &mut key)? == Entry::Exclusive
-            }
+            UniqueKey::Index(position) => self.parent.indexes()[position].plain_key(row, &mut key)? == Entry::Exclusive,
         };
         Ok(whole.then_some(key))
     }

@@ -115,11 +115,11 @@ impl IndexAccess {
                 .is_some_and(|bound| bound.as_ref().map_or(true, |bound| bound.reads.contains(&column)))
     }
 
-    /// The indexed values of a row; `None`: it has no entry.
-    pub fn values(&self, row: &[Datum]) -> Result<Option<Row>> {
+    /// The indexed values of a row; `None`: it has no entry. `eval` runs the user-defined functions of its expressions.
+    pub fn values(&self, eval: &EvalContext, row: &[Datum]) -> Result<Option<Row>> {
         let computed = match &self.bound {
             None => Row::new(),
-            Some(bound) => match bound.as_ref().map_err(Clone::clone)?.compute(row)? {
+            Some(bound) => match bound.as_ref().map_err(Clone::clone)?.compute(row, eval)? {
                 Some(computed) => computed,
                 None => return Ok(None),
             },
@@ -133,9 +133,9 @@ impl IndexAccess {
 
     /// Appends the key of a row's entry, as it is stored.
     #[inline]
-    pub fn entry_key(&self, row: &[Datum], row_key: &[u8], out: &mut Vec<u8>) -> Result<Entry> {
+    pub fn entry_key(&self, eval: &EvalContext, row: &[Datum], row_key: &[u8], out: &mut Vec<u8>) -> Result<Entry> {
         let start = out.len();
-        let entry = self.full_key(row, row_key, out)?;
+        let entry = self.full_key(eval, row, row_key, out)?;
         if out.len() - start <= MAX_KEY_BYTES {
             return Ok(entry);
         }
@@ -145,8 +145,20 @@ impl IndexAccess {
         Ok(if entry == Entry::Shared { Entry::SharedAbbreviated } else { entry })
     }
 
+    /// [`IndexAccess::entry_key`] of an index without expressions, such as one that a foreign key refers to.
+    pub(super) fn plain_key(&self, row: &[Datum], out: &mut Vec<u8>) -> Result<Entry> {
+        static UNUSED: std::sync::LazyLock<EvalContext> = std::sync::LazyLock::new(EvalContext::detached);
+        self.entry_key(&UNUSED, row, &[], out)
+    }
+
     /// Appends the key of a row's entry without abbreviating it.
-    pub(crate) fn full_key(&self, row: &[Datum], row_key: &[u8], out: &mut Vec<u8>) -> Result<Entry> {
+    pub(crate) fn full_key(
+        &self,
+        eval: &EvalContext,
+        row: &[Datum],
+        row_key: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Result<Entry> {
         let start = out.len();
         let mut has_null = false;
         if self.is_plain() {
@@ -156,7 +168,7 @@ impl IndexAccess {
                 encode_key(datum, column.data_type, column.order, out)?;
             }
         } else {
-            let Some(values) = self.values(row)? else { return Ok(Entry::Absent) };
+            let Some(values) = self.values(eval, row)? else { return Ok(Entry::Absent) };
             for (column, datum) in self.columns.iter().zip(&values) {
                 has_null |= datum.is_null();
                 encode_key(datum, column.data_type, column.order, out)?;
@@ -198,16 +210,17 @@ impl IndexAccess {
     #[inline]
     pub fn for_each_entry(
         &self,
+        eval: &EvalContext,
         row: &[Datum],
         row_key: &[u8],
         entry: &mut Vec<u8>,
         each: &mut dyn FnMut(Entry, &[u8]) -> Result<()>,
     ) -> Result<()> {
         if self.is_inverted() {
-            return self.for_each_term(row, row_key, entry, each);
+            return self.for_each_term(eval, row, row_key, entry, each);
         }
         entry.clear();
-        match self.entry_key(row, row_key, entry)? {
+        match self.entry_key(eval, row, row_key, entry)? {
             Entry::Absent => Ok(()),
             stands => each(stands, entry),
         }
@@ -215,12 +228,13 @@ impl IndexAccess {
 
     fn for_each_term(
         &self,
+        eval: &EvalContext,
         row: &[Datum],
         row_key: &[u8],
         entry: &mut Vec<u8>,
         each: &mut dyn FnMut(Entry, &[u8]) -> Result<()>,
     ) -> Result<()> {
-        let Some(values) = self.values(row)? else { return Ok(()) };
+        let Some(values) = self.values(eval, row)? else { return Ok(()) };
         for (at, (class, value)) in self.terms.iter().flatten().zip(&values).enumerate() {
             for term in class.terms(value, self.columns[at].data_type)? {
                 entry.clear();

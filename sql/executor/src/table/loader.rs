@@ -133,7 +133,7 @@ impl TableLoader {
         self.push_row()?;
         for (index, entries) in self.access.indexes().iter().zip(&mut self.entries) {
             let key = &self.key;
-            index.for_each_entry(row, key, &mut self.entry, &mut |stands, entry| {
+            index.for_each_entry(context.eval, row, key, &mut self.entry, &mut |stands, entry| {
                 entries.push(entry, if stands.holds_row_key() { key } else { &[] })
             })?;
         }

@@ -56,6 +56,7 @@ pub(super) fn is_abbreviated(stored: &[u8]) -> bool {
 pub struct RunContext<'a> {
     pub statement: &'a Statement,
     pub table: &'a Table,
+    pub eval: &'a crate::functions::EvalContext,
     pub work_mem_bytes: usize,
     pub temporary_directory: &'a Path,
     /// Called for each entry of a run. Its error ends the scan.
@@ -182,7 +183,12 @@ fn full_key(index: &IndexAccess, key: &[u8], value: &[u8], context: &RunContext<
     };
     let stored = context.statement.get(context.table.tree, value)?.ok_or_else(damaged)?;
     let mut full = Vec::new();
-    index.full_key(&indexed_columns(index, context.table, &stored, context.statement)?, value, &mut full)?;
+    index.full_key(
+        context.eval,
+        &indexed_columns(index, context.table, &stored, context.statement)?,
+        value,
+        &mut full,
+    )?;
     if full.starts_with(&key[..PREFIX_BYTES]) { Ok(full.into()) } else { Err(damaged()) }
 }
 

@@ -43,7 +43,8 @@ impl Binder<'_> {
         {
             return self.procedure_call(call, scope).map_err(|error| self.place(error, *pos));
         }
-        let (mut overloads, mut bound) = (Overloads::builtin(name).naming(&self.context.eval), None);
+        let (mut overloads, mut bound) =
+            (Overloads::builtin(name).naming(&self.context.eval).casting(self.implicit_casts()), None);
         if let Some(visible) = self.user_functions(&function.name.0) {
             let meaning = match function.over.is_some() || function.within_group {
                 // Only built-in aggregates are of ordered sets.

@@ -35,6 +35,13 @@ impl Binder<'_> {
     /// [`Binder::try_coerce`] without the rules of domains.
     fn convert(&mut self, scalar: Scalar, to: DataType, context: Context) -> Result<Option<Scalar>> {
         let from = scalar.data_type();
+        if !from.is_unknown()
+            && !from.same_type(to)
+            && let Some(cast) = self.user_cast(from, to, context)
+        {
+            let converted = self.apply_cast(cast, scalar, to, context)?;
+            return self.convert(converted, to, context);
+        }
         if context == Context::Explicit && from.beneath() != from && !to.has_domain() && from.same_type(to) {
             return self.convert(relabel(scalar, from.beneath()), to, context);
         }

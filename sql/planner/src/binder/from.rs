@@ -455,7 +455,7 @@ impl Binder<'_> {
             return self.value_in_from(value, ordinality, visible, alias);
         };
         let bound = bound.map_or_else(|| self.args(&args, &scope), Ok)?;
-        let overloads = Overloads::builtin(&function_name).naming(&self.context.eval);
+        let overloads = Overloads::builtin(&function_name).naming(&self.context.eval).casting(self.implicit_casts());
         // Syntax, as in PostgreSQL.
         if function_name == "unnest" && bound.len() > 1 {
             return self.side_by_side(bound, ordinality, visible, alias);

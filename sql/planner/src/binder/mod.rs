@@ -38,6 +38,7 @@ mod recursion;
 mod resolve;
 mod routine_call;
 mod routine_choice;
+mod routine_inline;
 mod row;
 mod row_security;
 mod rows_from;
@@ -54,6 +55,7 @@ mod subquery;
 mod table_sample;
 mod trigger;
 mod value_list;
+mod user_cast;
 mod variables;
 mod window;
 mod with;
@@ -226,6 +228,7 @@ pub struct Binder<'c> {
     relations: Vec<Oid>,
     accesses: access::Accesses,
     policies: row_security::Policies,
+    inlining: routine_inline::Inlining,
     writes: bool,
     /// CTEs in scope, innermost last.
     ctes: Vec<with::CteEntry>,
@@ -261,6 +264,7 @@ impl<'c> Binder<'c> {
             relations: Vec::new(),
             accesses: access::Accesses::default(),
             policies: row_security::Policies::default(),
+            inlining: routine_inline::Inlining::default(),
             writes: false,
             ctes: Vec::new(),
             next_cte: 0,
@@ -286,6 +290,7 @@ impl<'c> Binder<'c> {
             Dml::Merge(_) => StatementKind::Merge,
         };
         self.at_top_level = true;
+        self.inlining.calls_left = routine_inline::MAX_INLINED_CALLS;
         let query = self.dml(statement, None)?;
         self.finish(query, kind)
     }

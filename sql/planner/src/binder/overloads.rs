@@ -47,7 +47,11 @@ impl<'c> Binder<'c> {
         if self.in_stored && schema == Some("pg_catalog") {
             return Overloads::builtin(name).naming(&self.context.eval);
         }
-        self.context.catalog.overloads(schema, name, self.context.search_path).naming(&self.context.eval)
+        self.context
+            .catalog
+            .overloads(schema, name, self.context.search_path)
+            .naming(&self.context.eval)
+            .casting(self.implicit_casts())
     }
 
     /// Resolves an operator; `left` is `None` for a prefix operator. 42883, 42725.
@@ -77,7 +81,7 @@ impl<'c> Binder<'c> {
             None if self.in_stored => Overloads::builtin(symbol),
             None => context.catalog.operator_overloads(schema, symbol, context.search_path),
         };
-        overloads.naming(&context.eval)
+        overloads.naming(&context.eval).casting(self.implicit_casts())
     }
 
     /// Whether `left symbol item` is a built-in operator for every item, so that the values may be compared without a call.

@@ -14,6 +14,7 @@ use crate::error::{Result, SqlError, SqlState};
 use crate::functions::{
     AggregateRef, AggregateSteps, Builtin, FunctionRef, Polymorphic, Resolved, Routine, RoutineBody, Volatility,
 };
+use crate::plan::RowNames;
 use crate::types::{DataType, Datum, RowType, text};
 
 /// The function that marks the call of a procedure in [`procedure_query`].
@@ -89,6 +90,9 @@ impl<'c> Binder<'c> {
 
     /// A call in an expression.
     pub(super) fn routine_value(&mut self, call: BoundCall<'_>, scope: &Scope<'_>) -> Result<Scalar> {
+        if let Some(inlined) = (!call.function.returns_set).then(|| self.inline_expression(&call)).flatten() {
+            return Ok(inlined);
+        }
         let BoundCall { function, routine, args } = call;
         let data_type = routine.result;
         if !function.returns_set {
@@ -133,8 +137,8 @@ impl<'c> Binder<'c> {
         visible: String,
         alias: Option<&Alias>,
     ) -> Result<(Rel, Namespace)> {
-        let BoundCall { function, routine, args } = call;
-        let row_type = self.columns_in_from(&routine, definitions)?;
+        let BoundCall { function, routine, .. } = &call;
+        let row_type = self.columns_in_from(routine, definitions)?;
         // A named row type is expanded afterwards, so that the entry's whole row keeps the type.
         let expands = routine.result == DataType::RECORD;
         let mut columns = match row_type.as_ref().filter(|_| expands) {
@@ -144,6 +148,16 @@ impl<'c> Binder<'c> {
                 vec![(named.map_or(&visible, |output| &output.name).clone(), routine.result)]
             }
         };
+        let fields = row_type.as_ref().map_or(&columns, |row_type| &row_type.columns);
+        // A domain over a row type has rules for the whole row.
+        let may_inline = !ordinality && (row_type.is_none() || !routine.result.is_domain());
+        if let Some((rel, fields)) = may_inline.then(|| self.inline_set(&call, fields)).flatten() {
+            let mut names = self.listed(visible, None, fields, alias)?;
+            names.items[0].is_value = row_type.is_none();
+            names.items[0].row = row_type.filter(|_| !expands).map(|row_type| RowNames::new(routine.result, row_type));
+            return Ok((rel, names));
+        }
+        let BoundCall { routine, args, .. } = call;
         columns.extend(ordinality.then(|| ("ordinality".to_owned(), DataType::INT8)));
         let ids: Vec<_> = columns.iter().map(|(name, data_type)| self.columns.add(*data_type, name)).collect();
         let columns = columns.into_iter().zip(&ids).map(|((name, _), id)| (name, self.columns.scalar(*id))).collect();
@@ -238,11 +252,20 @@ impl<'c> Binder<'c> {
     }
 }
 
+/// The name of the argument `$number` in [`Namespace::of_arguments`].
+pub(super) fn argument_name(number: usize) -> String {
+    format!("${number}")
+}
+
 impl Namespace {
     /// The arguments of a routine, which its body sees like the columns of an outer query.
     pub(super) fn of_arguments(function: &Function, values: impl Iterator<Item = Scalar>) -> Self {
-        let named = function.inputs().zip(values).filter(|(input, _)| !input.name.is_empty());
-        let columns = ItemColumns::Listed(named.map(|(input, value)| (input.name.clone(), value)).collect());
+        let mut columns = Vec::new();
+        for (at, (input, value)) in function.inputs().zip(values).enumerate() {
+            columns.extend((!input.name.is_empty()).then(|| (input.name.clone(), value.clone())));
+            columns.push((argument_name(at + 1), value));
+        }
+        let columns = ItemColumns::Listed(columns.into());
         Self { items: vec![Item::new(function.name.clone(), None, columns, None)], merged: None }
     }
 }

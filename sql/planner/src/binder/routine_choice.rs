@@ -96,12 +96,17 @@ pub(super) fn resolved_call(function: &Function, types: &Polymorphic, catalog: &
 }
 
 impl<'c> Binder<'c> {
-    /// The catalog that has the routines. Expressions over a row alone are bound with an empty one, and their stored identities
-    /// are found where their types are.
-    pub(super) fn routine_catalog(&self, schema: Option<&str>) -> &'c Catalog {
+    /// The catalog that has the objects of stored definitions. Expressions over a row alone are bound with an empty one, and
+    /// their routines are found where their types are.
+    pub(super) fn stored_catalog(&self) -> &'c Catalog {
         let context = self.context;
-        let is_stored = context.catalog.database_oid() == 0 && schema.is_some_and(|schema| schema.starts_with('#'));
-        is_stored.then(|| Catalog::of_types(&context.eval)).flatten().unwrap_or(&context.catalog)
+        let is_empty = context.catalog.database_oid() == 0;
+        is_empty.then(|| Catalog::of_types(&context.eval)).flatten().unwrap_or(&context.catalog)
+    }
+
+    /// The catalog in which a name with this schema is looked up.
+    pub(super) fn routine_catalog(&self, schema: Option<&str>) -> &'c Catalog {
+        if schema.is_some_and(|schema| schema.starts_with('#')) { self.stored_catalog() } else { &self.context.catalog }
     }
 
     /// The user-defined routines that a name can mean. `None`: it means built-in functions only.
@@ -150,7 +155,7 @@ impl<'c> Binder<'c> {
         if fitting.iter().any(|(_, declared, _)| is_exact(declared)) {
             fitting.retain(|(_, declared, _)| is_exact(declared));
         }
-        let mut overloads = Overloads::new(name);
+        let mut overloads = Overloads::new(name).casting(self.implicit_casts());
         let mut offered: Vec<(Vec<DataType>, Candidate<'c>)> = Vec::new();
         for (at, declared, candidate) in &fitting {
             let rivals = |other: &Candidate<'_>| other.function.schema == candidate.function.schema && !other.spreads;

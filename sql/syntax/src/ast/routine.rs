@@ -1,8 +1,8 @@
-//! CREATE and ALTER of functions and procedures.
+//! CREATE and ALTER of functions and procedures, and CREATE of aggregates, operators and casts.
 
 use super::{
-    Expr, FunctionName, Ident, Literal, ObjectKind, RoutineParameter, RoutineSignature, SettingClause, Statement,
-    TypeName,
+    Definition, Expr, FunctionName, Ident, Literal, ObjectKind, OperatorName, RoutineParameter, RoutineSignature,
+    SettingClause, Statement, TypeName,
 };
 
 /// `CREATE [OR REPLACE] {FUNCTION | PROCEDURE} name (parameters) [RETURNS …] options [body]`.
@@ -111,4 +111,48 @@ pub enum BodyStatement {
     Return(Expr),
     /// Any other statement.
     Sql(Statement),
+}
+
+/// `CREATE [OR REPLACE] AGGREGATE name [(parameters)] (attributes)`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct CreateAggregate {
+    /// `OR REPLACE`.
+    pub or_replace: bool,
+    /// The aggregate. In the old syntax it has no parameters, and BASETYPE is among the attributes.
+    pub signature: RoutineSignature,
+    /// `SFUNC`, `STYPE` and the others.
+    pub attributes: Vec<Definition>,
+}
+
+/// `CREATE OPERATOR name (attributes)`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct CreateOperator {
+    /// Its name.
+    pub name: OperatorName,
+    /// `FUNCTION`, `LEFTARG` and the others.
+    pub attributes: Vec<Definition>,
+}
+
+/// `CREATE CAST (from AS to) method [AS {ASSIGNMENT | IMPLICIT}]`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct CreateCast {
+    /// The source type.
+    pub from: TypeName,
+    /// The target type.
+    pub to: TypeName,
+    /// The conversion.
+    pub method: CastMethod,
+    /// `Some(true)` for `AS IMPLICIT`, `Some(false)` for `AS ASSIGNMENT`.
+    pub implicit: Option<bool>,
+}
+
+/// The conversion of a new cast.
+#[derive(Clone, Debug, PartialEq)]
+pub enum CastMethod {
+    /// `WITH FUNCTION signature`.
+    Function(RoutineSignature),
+    /// `WITH INOUT`.
+    Text,
+    /// `WITHOUT FUNCTION`.
+    Binary,
 }

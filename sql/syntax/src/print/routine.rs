@@ -1,9 +1,9 @@
-//! CREATE and ALTER of functions and procedures.
+//! CREATE and ALTER of functions and procedures, and CREATE of aggregates, operators and casts.
 
 use super::{Print, Printer};
 use crate::ast::{
-    AlterRoutine, BodyStatement, CreateRoutine, ResultType, RoutineBody, RoutineOption, RoutineResult,
-    RoutineVolatility,
+    AlterRoutine, BodyStatement, CastMethod, CreateAggregate, CreateCast, CreateOperator, CreateRoutine, ResultType,
+    RoutineBody, RoutineOption, RoutineResult, RoutineVolatility,
 };
 
 impl Print for CreateRoutine {
@@ -89,5 +89,37 @@ impl Print for RoutineBody {
                 out.text("END")
             }
         };
+    }
+}
+
+impl Print for CreateAggregate {
+    fn print(&self, out: &mut Printer) {
+        out.text("CREATE ").text_if(self.or_replace, "OR REPLACE ").text("AGGREGATE ");
+        match &self.signature.parameters {
+            Some(parameters) if parameters.is_empty() && self.signature.ordered.is_empty() => {
+                out.node(&self.signature.name).text("(*)")
+            }
+            _ => out.node(&self.signature),
+        };
+        out.text(" (").list(&self.attributes).text(")");
+    }
+}
+
+impl Print for CreateOperator {
+    fn print(&self, out: &mut Printer) {
+        out.text("CREATE OPERATOR ").operator_symbol(&self.name).text(" (").list(&self.attributes).text(")");
+    }
+}
+
+impl Print for CreateCast {
+    fn print(&self, out: &mut Printer) {
+        out.text("CREATE CAST (").node(&self.from).text(" AS ").node(&self.to).text(") ");
+        match &self.method {
+            CastMethod::Function(signature) => out.text("WITH FUNCTION ").node(signature),
+            CastMethod::Text => out.text("WITH INOUT"),
+            CastMethod::Binary => out.text("WITHOUT FUNCTION"),
+        };
+        out.text_if(self.implicit == Some(true), " AS IMPLICIT")
+            .text_if(self.implicit == Some(false), " AS ASSIGNMENT");
     }
 }

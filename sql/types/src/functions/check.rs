@@ -21,5 +21,5 @@ pub static TABLE_FUNCTIONS: &[TableFunction] = &[
 ];
 
 fn check(context: &EvalContext, relation: Option<u32>) -> Result<FunctionRows> {
-    Ok(Box::new(context.session.check(relation)?.into_iter().map(Ok)))
+    Ok(Box::new(context.session.check(relation, context)?.into_iter().map(Ok)))
 }

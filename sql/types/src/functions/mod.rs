@@ -200,7 +200,7 @@ pub trait SessionFunctions: Send + Sync {
         Ok(0)
     }
     /// The rows of `alluvium_check`: of one relation, or of everything.
-    fn check(&self, _relation: Option<u32>) -> Result<Vec<Row>> {
+    fn check(&self, _relation: Option<u32>, _context: &EvalContext) -> Result<Vec<Row>> {
         Err(crate::error::SqlError::unsupported("alluvium_check without a session"))
     }
     /// What system views ask that is not in the catalog.

@@ -18,12 +18,14 @@ pub struct Overloads<'a> {
     builtins_at: Option<usize>,
     /// Names user-defined types in errors.
     names: Option<&'a EvalContext>,
+    /// The pairs of types between which users have made casts implicit.
+    casts: Vec<(DataType, DataType)>,
 }
 
 impl<'a> Overloads<'a> {
     /// No candidates yet.
     pub fn new(name: &'a str) -> Self {
-        Self { name, routines: Vec::new(), builtins_at: None, names: None }
+        Self { name, routines: Vec::new(), builtins_at: None, names: None, casts: Vec::new() }
     }
 
     /// The built-in functions alone, for calls that the server makes up and that the search path must not redirect.
@@ -35,6 +37,12 @@ impl<'a> Overloads<'a> {
     #[must_use]
     pub fn naming(self, context: &'a EvalContext) -> Self {
         Self { names: Some(context), ..self }
+    }
+
+    /// Lets arguments be converted by these user-defined casts, each a source and a target type.
+    #[must_use]
+    pub fn casting(self, casts: Vec<(DataType, DataType)>) -> Self {
+        Self { casts, ..self }
     }
 
     /// Appends the built-in functions, unless they are there.
@@ -74,22 +82,29 @@ impl<'a> Overloads<'a> {
             .chain(registry::table_functions(self.name).iter().map(AnyKind::of))
             .chain(registry::functions(self.name).iter().map(AnyKind::of));
         let all = self.visible(builtins, |routine| Some(AnyKind(Some(routine), routine.signature())));
-        Ok(resolve::function(&all, self.name, args, self.names)?.function.0.cloned())
+        Ok(resolve::function(&all, self.name, args, self.names, &self.casts)?.function.0.cloned())
     }
 
     /// Resolves a call of a scalar function. 42883, 42725.
     pub fn function(&self, args: &[DataType]) -> Result<Resolved<FunctionRef>> {
-        resolve::function(&self.candidates(registry::functions(self.name)), self.name, args, self.names)
+        resolve::function(&self.candidates(registry::functions(self.name)), self.name, args, self.names, &self.casts)
     }
 
     /// Resolves an operator; `left` is `None` for a prefix operator. 42883, 42725.
     pub fn operator(&self, left: Option<DataType>, right: DataType) -> Result<Resolved<FunctionRef>> {
-        resolve::operator(&self.candidates(registry::operators(self.name)), self.name, left, right, self.names)
+        resolve::operator(
+            &self.candidates(registry::operators(self.name)),
+            self.name,
+            left,
+            right,
+            self.names,
+            &self.casts,
+        )
     }
 
     /// Resolves a call of an aggregate. 42883, 42725.
     pub fn aggregate(&self, args: &[DataType]) -> Result<Resolved<AggregateRef>> {
-        resolve::function(&self.candidates(registry::aggregates(self.name)), self.name, args, self.names)
+        resolve::function(&self.candidates(registry::aggregates(self.name)), self.name, args, self.names, &self.casts)
     }
 
     /// Resolves a call of a set-returning function; `None` if the call means a function of another kind. 42883.
@@ -97,8 +112,13 @@ impl<'a> Overloads<'a> {
         if !self.has(FunctionKind::Table) {
             return Ok(None);
         }
-        let resolved =
-            resolve::function(&self.candidates(registry::table_functions(self.name)), self.name, args, self.names);
+        let resolved = resolve::function(
+            &self.candidates(registry::table_functions(self.name)),
+            self.name,
+            args,
+            self.names,
+            &self.casts,
+        );
         resolved.map(Some).map_err(|_| resolve::undefined_function(self.name, args, self.names))
     }
 

@@ -22,6 +22,9 @@ pub struct Resolved<F> {
     pub result: DataType,
 }
 
+/// The source and target types of the user-defined casts that are implicit.
+type Casts<'a> = &'a [(DataType, DataType)];
+
 /// A candidate for selection.
 pub(super) trait Overload: Clone {
     fn signature(&self) -> Signature<'_>;
@@ -39,8 +42,9 @@ pub(super) fn function<F: Overload>(
     name: &str,
     args: &[DataType],
     names: Option<&EvalContext>,
+    casts: Casts<'_>,
 ) -> Result<Resolved<F>> {
-    match select(candidates, args, names) {
+    match select(candidates, args, names, casts) {
         Selection::One(resolved) => Ok(resolved),
         Selection::None => Err(undefined_function(name, args, names)),
         Selection::Ambiguous => Err(SqlError::new(
@@ -58,6 +62,7 @@ pub(super) fn operator(
     left: Option<DataType>,
     right: DataType,
     names: Option<&EvalContext>,
+    casts: Casts<'_>,
 ) -> Result<Resolved<FunctionRef>> {
     let given: Vec<DataType> = left.into_iter().chain([right]).collect();
     // An untyped operand is first taken to be of the other's type.
@@ -80,7 +85,7 @@ pub(super) fn operator(
         .then(|| exact(candidates, &[DataType::TEXT, DataType::TEXT], None))
         .flatten();
     let selection =
-        if untyped && concatenation.is_some() { Selection::None } else { select(candidates, &given, names) };
+        if untyped && concatenation.is_some() { Selection::None } else { select(candidates, &given, names, casts) };
     match selection {
         Selection::One(resolved) => Ok(resolved),
         Selection::None if let Some(resolved) = concatenation => Ok(resolved),
@@ -132,7 +137,7 @@ struct Candidate<'f, F> {
 
 fn exact<F: Overload>(functions: &[F], given: &[DataType], names: Option<&EvalContext>) -> Option<Resolved<F>> {
     functions.iter().find_map(|function| {
-        let candidate = candidate(function, given, names)?;
+        let candidate = candidate(function, given, names, &[])?;
         let same = candidate.wants.iter().zip(given).all(|(want, given)| want.same_type(*given));
         same.then(|| candidate.resolved(given))
     })
@@ -143,6 +148,7 @@ fn candidate<'f, F: Overload>(
     function: &'f F,
     given: &[DataType],
     names: Option<&EvalContext>,
+    casts: Casts<'_>,
 ) -> Option<Candidate<'f, F>> {
     let Signature { args, variadic, result, operator, .. } = function.signature();
     let arity_fits = if variadic { given.len() + 1 >= args.len() } else { args.len() == given.len() };
@@ -163,7 +169,10 @@ fn candidate<'f, F: Overload>(
         return None;
     }
     let wants: Vec<DataType> = declared.iter().zip(given).map(|(want, given)| bindings.fill(*want, *given)).collect();
-    let fits = wants.iter().zip(given).all(|(want, given)| accepts(*want, *given));
+    let fits = wants
+        .iter()
+        .zip(given)
+        .all(|(want, given)| accepts(*want, *given) || casts.contains(&(given.bare(), want.bare())));
     let result = bindings.fill(result, DataType::TEXT);
     fits.then_some(Candidate { function, wants, result })
 }
@@ -200,12 +209,17 @@ impl<F: Overload> Candidate<'_, F> {
 }
 
 /// Postgres' `func_select_candidate`.
-fn select<F: Overload>(functions: &[F], given: &[DataType], names: Option<&EvalContext>) -> Selection<F> {
+fn select<F: Overload>(
+    functions: &[F],
+    given: &[DataType],
+    names: Option<&EvalContext>,
+    casts: Casts<'_>,
+) -> Selection<F> {
     if let Some(resolved) = exact(functions, given, names) {
         return Selection::One(resolved);
     }
     let mut candidates: Vec<Candidate<'_, F>> =
-        functions.iter().filter_map(|function| candidate(function, given, names)).collect();
+        functions.iter().filter_map(|function| candidate(function, given, names, casts)).collect();
     // Variadic forms count only when no fixed one fits.
     if candidates.iter().any(|candidate| !candidate.function.signature().variadic) {
         candidates.retain(|candidate| !candidate.function.signature().variadic);

@@ -372,6 +372,13 @@ impl Binder<'_> {
         }
     }
 
+    /// Notes that a user-defined cast is applied.
+    pub(in crate::binder) fn record_cast(&mut self, oid: Oid) {
+        if let Some(recorder) = &mut self.recorder {
+            recorder.implied.push(Dependency::Cast(oid));
+        }
+    }
+
     /// Notes the user-defined function or operator that the name at `pos` means.
     pub(in crate::binder) fn record_routine(&self, pos: Pos, oid: Option<Oid>) -> Result<()> {
         let Some(recorder) = &self.recorder else { return Ok(()) };

@@ -7,6 +7,7 @@ mod database;
 mod grant;
 mod maintenance;
 mod object;
+mod operator;
 mod relation;
 mod role;
 mod table;
@@ -53,6 +54,10 @@ impl Parser<'_> {
             Some(Kw::Type) => Self::create_type,
             Some(Kw::Domain) => Self::create_domain,
             Some(Kw::Extension) => Self::create_extension,
+            Some(Kw::Aggregate) => Self::create_aggregate,
+            Some(Kw::Or) if self.at_offset(2, [Kw::Replace, Kw::Aggregate]) => Self::create_aggregate,
+            Some(Kw::Operator) if !matches!(self.keyword_at(2), Some(Kw::Class | Kw::Family)) => Self::create_operator,
+            Some(Kw::Cast) => Self::create_cast,
             Some(Kw::Collation) => Self::create_collation,
             Some(Kw::Text) if self.at_text_search() => Self::create_text_search,
             _ if self.at_create_relation() => Self::create_relation,

@@ -8,7 +8,7 @@ use crate::print::{Print, Printer};
 
 impl Printer {
     /// `[schema.]symbol`.
-    pub(super) fn operator_symbol(&mut self, OperatorName(name): &OperatorName) -> &mut Self {
+    pub(crate) fn operator_symbol(&mut self, OperatorName(name): &OperatorName) -> &mut Self {
         name.qualifiers.iter().fold(self, |out, part| out.name(part).text(".")).text(&name.name)
     }
 

@@ -1,0 +1,189 @@
+//! CREATE, ALTER and DROP of operators.
+
+use std::sync::Arc;
+
+use syntax::ast::{self, CreateOperator, ObjectAction, ObjectAddress};
+
+use super::attributes::Attributes;
+use super::drop::Target;
+use super::signature::invalid_definition;
+use super::transaction::{DdlTransaction, QualifiedName, qualified};
+use crate::catalog::object::Object;
+use crate::catalog::system::{JOIN_ESTIMATORS, RESTRICTION_ESTIMATORS};
+use crate::catalog::{Oid, Operator, OperatorHints, PG_CATALOG_OID};
+use crate::error::{Result, SqlError, SqlState};
+use crate::functions::oids::operator_oids;
+use crate::store::TableLockMode;
+use crate::types::DataType;
+
+const ATTRIBUTES: &[&str] =
+    &["leftarg", "rightarg", "function", "procedure", "commutator", "negator", "restrict", "join", "hashes", "merges"];
+
+pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateOperator) -> Result<()> {
+    let (name, attributes) = (qualified(&statement.name.0, work)?, Attributes(&statement.attributes));
+    let schema = work.relation_schema(&name, false)?;
+    attributes.warn_of_unknown(work, "operator", ATTRIBUTES);
+    let function = attributes.name("function")?.or(attributes.name("procedure")?);
+    let function = function.ok_or_else(|| invalid_definition("operator function must be specified"))?;
+    let mut operand =
+        |side: &str| attributes.type_name(side)?.map(|name| work.signature_type(&name, false)).transpose();
+    let (left, right) = match (operand("leftarg")?, operand("rightarg")?) {
+        (left, Some(right)) => (left, right),
+        (None, None) => return Err(invalid_definition("operator argument types must be specified")),
+        (Some(_), None) => {
+            return Err(invalid_definition("operator right argument type must be specified")
+                .with_detail("Postfix operators are not supported."));
+        }
+    };
+    let operands: Vec<DataType> = left.into_iter().chain([right]).collect();
+    let function = work.support_function(&function, &operands)?;
+    let (result, hints) = (function.result, OperatorHints::default());
+    let (oid, owner) = (work.allocate_oid()?, work.context.role);
+    let mut operator =
+        Operator { oid, schema, name: name.name, owner, left, right, result, function: function.oid, hints };
+    operator.hints = hints_of(work, &operator, &attributes)?;
+    require_free_name(work, &operator)?;
+    work.put(Object::Operator(operator))
+}
+
+fn hints_of(work: &DdlTransaction<'_>, operator: &Operator, attributes: &Attributes<'_>) -> Result<OperatorHints> {
+    let rules = [
+        ("commutator", true, false, "have commutators"),
+        ("negator", false, true, "have negators"),
+        ("restrict", false, true, "have restriction selectivity"),
+        ("join", true, true, "have join selectivity"),
+        ("merges", true, true, "merge join"),
+        ("hashes", true, true, "hash"),
+    ];
+    for (_, is_binary, is_boolean, what) in rules.into_iter().filter(|(name, ..)| attributes.find(name).is_some()) {
+        if is_binary && operator.left.is_none() {
+            return Err(invalid_definition(format!("only binary operators can {what}")));
+        }
+        if is_boolean && operator.result != DataType::BOOL {
+            return Err(invalid_definition(format!("only boolean operators can {what}")));
+        }
+    }
+    // An operator that does not exist yet is expected in the schema of this one.
+    let counterpart = |attribute: &str, operands: &[DataType]| -> Result<Option<(Oid, String)>> {
+        let Some(name) = attributes.name(attribute)? else { return Ok(None) };
+        let known = work.catalog.operator_with_operands(None, &name.name, operands, work.context.search_path);
+        let builtin = operator_oids(&name.name, operands).map(|_| PG_CATALOG_OID);
+        let schema = name.schema().map(|schema| work.schema(schema)).transpose()?;
+        Ok(Some((schema.or(known.map(|known| known.schema)).or(builtin).unwrap_or(operator.schema), name.name)))
+    };
+    let estimator = |attribute: &str, known: &[(Oid, &str)]| {
+        let Some(name) = attributes.name(attribute)? else { return Ok(0) };
+        let found = known.iter().find(|(_, known)| *known == name.name).map(|(oid, _)| *oid);
+        found.ok_or_else(|| SqlError::unsupported(format!("the selectivity estimator {}", name.dotted())))
+    };
+    let operands = operator.operands();
+    let negator = counterpart("negator", &operands)?;
+    if negator == Some((operator.schema, operator.name.clone())) {
+        return Err(invalid_definition("operator cannot be its own negator or sort operator"));
+    }
+    Ok(OperatorHints {
+        commutator: counterpart("commutator", &operands.iter().rev().copied().collect::<Vec<_>>())?,
+        negator,
+        restrict: estimator("restrict", RESTRICTION_ESTIMATORS)?,
+        join: estimator("join", JOIN_ESTIMATORS)?,
+        hashes: attributes.flag("hashes")?,
+        merges: attributes.flag("merges")?,
+    })
+}
+
+fn require_free_name(work: &mut DdlTransaction<'_>, operator: &Operator) -> Result<()> {
+    work.lock_name(operator.schema, &operator.name)?;
+    if work
+        .catalog
+        .operators_in(operator.schema, &operator.name)
+        .iter()
+        .any(|other| other.operands() == operator.operands())
+    {
+        return Err(SqlError::new(SqlState::DUPLICATE_FUNCTION, format!("operator {} already exists", operator.name)));
+    }
+    Ok(())
+}
+
+/// 42883.
+pub(super) fn undefined(work: &DdlTransaction<'_>, name: &ast::QualifiedName, operands: &[DataType]) -> SqlError {
+    let mut words: Vec<String> = operands.iter().map(|operand| operand.name(work.context.eval)).collect();
+    words.insert(words.len().saturating_sub(1), name.dotted());
+    SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("operator does not exist: {}", words.join(" ")))
+}
+
+/// The user-defined operator of an address, locked once `check` agrees.
+pub(super) fn lock(
+    work: &mut DdlTransaction<'_>,
+    object: &ObjectAddress,
+    check: impl Fn(&DdlTransaction<'_>, &Operator) -> Result<()>,
+) -> Result<Arc<Operator>> {
+    let ObjectAddress::Operator { name: ast::OperatorName(name), left, right } = object else {
+        return Err(SqlError::internal(format!("an operator is expected, not {object:?}")));
+    };
+    let right =
+        right.as_ref().ok_or_else(|| SqlError::new(SqlState::SYNTAX_ERROR, "postfix operators are not supported"))?;
+    work.require_named_schema(name)?;
+    work.require_usage(&qualified(name, work)?)?;
+    let operands: Vec<DataType> =
+        left.iter().chain([right]).map(|of| work.signature_type(of, false)).collect::<Result<_>>()?;
+    let mut locked = None;
+    loop {
+        let found = work.catalog.operator_with_operands(name.schema(), &name.name, &operands, work.context.search_path);
+        let found = found.cloned().ok_or_else(|| match operator_oids(&name.name, &operands) {
+            Some(_) if name.schema().is_none_or(|schema| schema == "pg_catalog") => {
+                SqlError::unsupported("changing a built-in operator")
+            }
+            _ => undefined(work, name, &operands),
+        })?;
+        check(work, &found)?;
+        if locked.replace(found.oid) == Some(found.oid) {
+            return Ok(found);
+        }
+        work.lock(found.oid, TableLockMode::AccessExclusive)?;
+        work.refresh()?;
+    }
+}
+
+/// 42501 unless the current role owns an operator.
+pub(super) fn require_owner(work: &DdlTransaction<'_>, operator: &Operator) -> Result<()> {
+    work.require_owner(operator.owner, "operator", &operator.name)
+}
+
+/// The operator that a DROP names, locked.
+pub(super) fn find_root(
+    work: &mut DdlTransaction<'_>,
+    object: &ObjectAddress,
+    if_exists: bool,
+) -> Result<Option<Target>> {
+    match (lock(work, object, |work, it| work.require_may_drop(it.owner, it.schema, "operator", &it.name)), object) {
+        (Ok(found), _) => Ok(Some(Target::Operator(found.oid))),
+        (Err(error), ObjectAddress::Operator { name, .. })
+            if if_exists && error.state() == SqlState::UNDEFINED_FUNCTION =>
+        {
+            work.skip_missing(SqlError::new(error.state(), format!("operator {} does not exist", name.0.dotted())))
+        }
+        (Err(error), _) if if_exists => work.skip_missing(error),
+        (Err(error), _) => Err(error),
+    }
+}
+
+/// SET SCHEMA and OWNER TO.
+pub(super) fn alter(work: &mut DdlTransaction<'_>, object: &ObjectAddress, action: &ObjectAction) -> Result<()> {
+    let mut operator = Operator::clone(&*lock(work, object, require_owner)?);
+    match action {
+        ObjectAction::SetSchema(schema) if work.catalog.schema_oid(&schema.name) == Some(operator.schema) => {}
+        ObjectAction::SetSchema(schema) => {
+            let name = QualifiedName { schema: Some(schema.name.clone()), name: operator.name.clone() };
+            operator.schema = work.creation_schema(&name)?;
+            require_free_name(work, &operator)?;
+        }
+        ObjectAction::Owner(role) => {
+            let owner = work.role(role)?.oid;
+            if std::mem::replace(&mut operator.owner, owner) != owner {
+                work.require_new_owner(owner, operator.schema)?;
+            }
+        }
+        _ => return Err(SqlError::new(SqlState::SYNTAX_ERROR, "an operator cannot be renamed")),
+    }
+    work.put(Object::Operator(operator))
+}

@@ -1,0 +1,209 @@
+//! Inlining of functions in SQL. A body that is one expression replaces its call, and a query that returns a set becomes a
+//! subquery in FROM. The planner then sees through the call, and the columnar engine can run it.
+
+use syntax::ast::{self, Dml, Expr, ExprKind, Ident, QueryBody, Select, Statement};
+use syntax::{Visitor, VisitorMut, Walk};
+
+use super::coerce::relabel;
+use super::logical::Rel;
+use super::names::{Clause, Level, Namespace, Scope};
+use super::resolve::Context;
+use super::routine_call::{BoundCall, argument_name};
+use super::scalar::{ColumnId, Scalar};
+use super::{Binder, constant, fold_cast};
+use crate::catalog::acl::PUBLIC_ROLE;
+use crate::catalog::{Dependent, Function, Language};
+use crate::error::{Result, SqlError};
+use crate::functions::Volatility;
+use crate::types::DataType;
+
+/// The most calls that are inlined in one statement. Functions that call each other several times could multiply without it.
+pub(super) const MAX_INLINED_CALLS: usize = 256;
+
+/// Replaces `$n` by the name that [`Namespace::of_arguments`] gives it.
+struct NumberedArguments;
+
+impl VisitorMut for NumberedArguments {
+    fn expr(&mut self, expr: &mut Expr) -> Result<()> {
+        if let ExprKind::Parameter(number) = expr.kind {
+            expr.kind = Expr::column(Ident::new(argument_name(number as usize))).kind;
+        }
+        Ok(())
+    }
+}
+
+/// Ends a walk at a subquery.
+struct NoSubquery;
+
+impl Visitor for NoSubquery {
+    fn query(&mut self, _: &ast::Query) -> Result<()> {
+        Err(SqlError::internal("a subquery"))
+    }
+}
+
+/// The expression of `SELECT expression` without any other clause or a subquery.
+fn only_expression(query: &ast::Query) -> Option<&Expr> {
+    let QueryBody::Select(select) = &query.body else { return None };
+    let bare = Select { targets: select.targets.clone(), ..Select::default() };
+    let [target] = select.targets.as_slice() else { return None };
+    let is_bare = *query == ast::Query::new(QueryBody::Select(Box::new(bare)), ast::Pos::NONE);
+    (is_bare && target.expr.walk(&mut NoSubquery).is_ok()).then_some(&target.expr)
+}
+
+/// Whether an expression is NULL whenever a column that it reads is.
+fn is_strict(scalar: &Scalar) -> bool {
+    !scalar.any(&|part| match part {
+        Scalar::Call { function, .. } => !function.is_strict(),
+        Scalar::Literal { .. } | Scalar::Column { .. } | Scalar::Cast { .. } | Scalar::Not(_) => false,
+        _ => true,
+    })
+}
+
+/// Whether an argument may be evaluated any number of times.
+fn may_repeat(arg: &Scalar) -> bool {
+    !arg.is_volatile()
+        && !arg.any(&|part| match part {
+            Scalar::Call { function, .. } => !function.is_builtin(),
+            other => matches!(other, Scalar::Subquery(_)),
+        })
+}
+
+impl Binder<'_> {
+    /// The only query of a function that may be inlined.
+    fn inlinable_query(&self, function: &Function) -> Option<Box<ast::Query>> {
+        let catalog = &self.context.catalog;
+        // Plans are shared between roles. An index matches the call, and not what it stands for.
+        let is_candidate = self.inlining.calls_left > 0
+            && function.language == Language::Sql
+            && !function.security_definer
+            && function.settings.is_empty()
+            && !self.inlining.functions.contains(&function.oid)
+            && catalog.may_execute(PUBLIC_ROLE, function)
+            && !catalog.dependents_on_object(function.oid).iter().any(|user| matches!(user, Dependent::Index(..)));
+        if !is_candidate {
+            return None;
+        }
+        let mut query = match function.body.as_ref().map(|body| body.statements()) {
+            Some([only]) => only.query(catalog).ok()?,
+            Some(_) => return None,
+            None => match <[_; 1]>::try_from(syntax::parse(&function.source).ok()?).ok()? {
+                [ast::ParsedStatement { ast: Statement::Dml(Dml::Query(query)), .. }] => query,
+                _ => return None,
+            },
+        };
+        query.walk_mut(&mut NumberedArguments).ok().map(|()| query)
+    }
+
+    /// Binds a part of a function's body, which sees nothing of the statement but the arguments. A body that does not bind is not
+    /// inlined: the call reports the error, if it is ever made.
+    fn in_body<T>(
+        &mut self,
+        function: &Function,
+        args: impl Iterator<Item = Scalar>,
+        bind: impl FnOnce(&mut Self, &Scope<'_>) -> Result<T>,
+    ) -> Option<T> {
+        let (namespace, level) = (Namespace::of_arguments(function, args), Level::default());
+        let scope = Scope { namespace: &namespace, parent: None, level: &level, clause: Clause::Check };
+        let outside = (self.has_source, self.in_stored, self.at_top_level, std::mem::take(&mut self.ctes));
+        (self.has_source, self.in_stored, self.at_top_level) = (false, false, false);
+        self.inlining.calls_left -= 1;
+        self.inlining.functions.push(function.oid);
+        let bound = bind(self, &scope);
+        self.inlining.functions.pop();
+        (self.has_source, self.in_stored, self.at_top_level, self.ctes) = outside;
+        bound.ok()
+    }
+
+    /// A value of a body as one of the declared type.
+    fn as_result(&mut self, value: Scalar, to: DataType) -> Result<Scalar> {
+        let value = self.settle(value)?;
+        let value = self.coerce(value, to, Context::Assignment)?;
+        Ok(if value.data_type() == to { value } else { relabel(value, to) })
+    }
+
+    /// The expression that a call of a scalar function stands for.
+    pub(super) fn inline_expression(&mut self, call: &BoundCall<'_>) -> Option<Scalar> {
+        let BoundCall { function, routine, args } = call;
+        if routine.result.is_record() || routine.result == DataType::VOID {
+            return None;
+        }
+        let query = self.inlinable_query(function)?;
+        let expr = only_expression(&query)?;
+        let ids: Vec<ColumnId> =
+            routine.args.iter().map(|data_type| self.columns.add(*data_type, "argument")).collect();
+        let stand_ins: Vec<Scalar> = ids.iter().map(|id| self.columns.scalar(*id)).collect();
+        let mut body = self.in_body(function, stand_ins.into_iter(), |binder, scope| {
+            let value = binder.expr(expr, scope)?;
+            binder.as_result(value, routine.result)
+        })?;
+        let mut read = Vec::new();
+        body.for_each_column(&mut |id| read.push(id));
+        let keeps_meaning = |(id, arg): (&ColumnId, &Scalar)| match read.iter().filter(|found| *found == id).count() {
+            0 => !function.strict && !arg.is_volatile(),
+            1 => !arg.is_volatile() || is_strict(&body),
+            _ => may_repeat(arg),
+        };
+        let is_as_declared = (function.volatility == Volatility::Volatile || !body.is_volatile())
+            && (!function.strict || is_strict(&body));
+        if !is_as_declared || !ids.iter().zip(args).all(keeps_meaning) {
+            return None;
+        }
+        let eval = &self.context.eval;
+        body.rewrite(&mut |part| {
+            *part = match std::mem::replace(part, Scalar::bool(false)) {
+                Scalar::Column { id, data_type } => match ids.iter().position(|known| *known == id) {
+                    Some(at) if args[at].data_type().same_type(data_type) => args[at].clone(),
+                    Some(at) => relabel(args[at].clone(), data_type),
+                    None => Scalar::Column { id, data_type },
+                },
+                other => fold_cast(constant::fold(other, eval), eval),
+            };
+        });
+        Some(if body.data_type() == routine.result { body } else { relabel(body, routine.result) })
+    }
+
+    /// The subquery that a call in FROM stands for, with columns of these types.
+    pub(super) fn inline_set(
+        &mut self,
+        call: &BoundCall<'_>,
+        columns: &[(String, DataType)],
+    ) -> Option<(Rel, Vec<(String, Scalar)>)> {
+        let BoundCall { function, args, .. } = call;
+        // The body runs with the rights of the current role, and not with those of a view's owner.
+        let is_candidate = function.returns_set
+            && !function.strict
+            && function.volatility != Volatility::Volatile
+            && self.views.is_empty()
+            && args.iter().all(may_repeat);
+        let query = is_candidate.then(|| self.inlinable_query(function)).flatten()?;
+        let wrote = std::mem::take(&mut self.writes);
+        let inlined = self.in_body(function, args.iter().cloned(), |binder, scope| {
+            let query = binder.query(&query, Some(scope), true)?;
+            if binder.writes || query.output.len() != columns.len() {
+                return Err(SqlError::internal("the query cannot stand for its function"));
+            }
+            let (mut computed, mut listed) = (Vec::new(), Vec::new());
+            for (output, (name, data_type)) in query.output.iter().zip(columns) {
+                let mut value = binder.columns.scalar(output.id);
+                if value.data_type() != *data_type {
+                    let id = binder.columns.add(*data_type, name);
+                    computed.push((id, binder.as_result(value, *data_type)?));
+                    value = binder.columns.scalar(id);
+                }
+                listed.push((name.clone(), value));
+            }
+            Ok((query.rel.mapped(computed), listed))
+        });
+        self.writes = wrote;
+        inlined
+    }
+}
+
+/// The state of inlining in one statement.
+#[derive(Default)]
+pub(super) struct Inlining {
+    /// Zero in a definition, and in an expression outside a statement: those outlast the version of a function.
+    pub calls_left: usize,
+    /// The functions whose bodies are being bound.
+    functions: Vec<crate::catalog::Oid>,
+}
