@@ -193,7 +193,8 @@ impl Binder<'_> {
                 Some(results.map(|value| (value, result)).collect())
             }
             ExprKind::Array(elements) => {
-                let element = result.element()?;
+                let is_nested = elements.iter().any(|value| self.type_of(value).is_some_and(|of| of.array));
+                let element = if is_nested { result } else { result.element()? };
                 Some(elements.iter().map(|value| (value, element)).collect())
             }
             _ => None,
