@@ -9,7 +9,6 @@ use super::{
     TableIndex,
 };
 use crate::error::Result;
-use crate::functions::extensions::extension_of_type;
 
 use crate::types::text::quote_identifier;
 
@@ -172,7 +171,7 @@ impl Deparser<'_> {
         let element = |(at, symbol): (usize, &String)| {
             let class = index.class(at).map(|class| self.operator_class_name(class));
             let key = self.index_column(&index, at, pretty)? + &index_column_options(&index, at, class);
-            let owner = extension_of_type(index.attribute(&definition.columns[at]).1.base.info().name);
+            let owner = index.attribute(&definition.columns[at]).1.extension();
             Ok(match owner.and_then(|owner| self.extension_schema(owner)) {
                 Some(schema) => format!("{key} WITH OPERATOR({}.{symbol})", quote_identifier(schema)),
                 None => format!("{key} WITH {symbol}"),

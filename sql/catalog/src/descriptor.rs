@@ -656,8 +656,7 @@ impl View {
     }
 }
 
-/// An extension that has been created. Its functions are built in; this is only the record that it was asked for, and
-/// the schema by which they may be called.
+/// An extension that has been created. Its objects are compiled in; this row makes them exist, in its schema.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[allow(missing_docs)]
 pub struct Extension {
@@ -701,6 +700,9 @@ pub struct Database {
     pub settings: Vec<(String, String)>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub privileges: Vec<Grant>,
+    /// False in databases of earlier versions, in which some extensions can be used without CREATE EXTENSION.
+    #[serde(default)]
+    pub requires_extensions: bool,
 }
 
 /// A role.
@@ -809,6 +811,7 @@ impl Database {
             name: name.into(),
             owner,
             allow_connections: true,
+            requires_extensions: true,
             template: false,
             locale: Locale::default(),
             shares_oids: false,

@@ -26,6 +26,7 @@ mod definition;
 mod dependents;
 mod derived;
 mod descriptor;
+mod extension;
 mod function;
 pub mod information_functions;
 mod lock_key;

@@ -30,6 +30,14 @@ impl TypeLookup for Catalog {
         self.custom_type_name(oid, search_path)
     }
 
+    fn has_builtin_type(&self, schema: Option<&str>, data_type: DataType) -> bool {
+        Catalog::has_builtin_type(self, schema, data_type)
+    }
+
+    fn extension_qualifier(&self, name: &str, search_path: &[String]) -> Option<&str> {
+        Catalog::extension_qualifier(self, name, search_path)
+    }
+
     fn text_search_object(&self, oid: Oid) -> Option<&TextSearchObject> {
         Catalog::text_search_object(self, oid).map(|object| &**object)
     }

@@ -8,7 +8,7 @@ use super::object::ObjectKind;
 use super::shared_map::SharedMap;
 use super::stored::identity;
 use super::{Cast, Catalog, Edge, Function, Oid, Operator, TEMPORARY_SCHEMA_PREFIX};
-use crate::functions::extensions::EXTENSIONS;
+use crate::functions::extensions::extension_of_function;
 use crate::functions::{FunctionKind, FunctionRef, Overloads, Routine, RoutineBody, registry};
 use crate::types::DataType;
 
@@ -185,7 +185,7 @@ impl Catalog {
             return visible;
         }
         for searched in Self::routine_schemas(schema, search_path) {
-            if searched == "pg_catalog" || schema.is_some() && self.has_builtin_function(searched, name) {
+            if self.has_builtin_function(searched, name, schema.is_some()) {
                 visible.builtins_at.get_or_insert(visible.functions.len());
             }
             visible
@@ -224,7 +224,7 @@ impl Catalog {
 
     /// The functions that a call with positional arguments can mean, with their declared types.
     pub fn overloads<'n>(&self, schema: Option<&str>, name: &'n str, search_path: &[String]) -> Overloads<'n> {
-        if schema.is_none() && !self.has_routine_named(name) {
+        if schema.is_none() && !self.has_routine_named(name) && extension_of_function(name).is_none() {
             return Overloads::builtin(name);
         }
         let visible = self.visible_functions(schema, name, search_path);
@@ -291,29 +291,12 @@ impl Catalog {
             ..call
         }))
     }
-
-    /// Whether a schema shows the built-in functions of a name. All are in `pg_catalog`; those of an extension also where it
-    /// was created, and a few are in `information_schema`.
-    fn has_builtin_function(&self, schema: &str, name: &str) -> bool {
-        match schema {
-            "pg_catalog" | identity::EXTENSION_SCHEMA => true,
-            "information_schema" => name.starts_with("_pg_"),
-            schema => {
-                let schema = self.schema_oid(schema);
-                let brings = |extension: &str| {
-                    let known = EXTENSIONS.iter().find(|available| available.name == extension);
-                    known.is_some_and(|available| available.functions.contains(&name))
-                };
-                self.extensions().any(|extension| Some(extension.schema) == schema && brings(&extension.name))
-            }
-        }
-    }
 }
 
 /// Versions, for the plan cache.
 impl Catalog {
     /// A digest of the functions of these names, and of all that can change the meaning of a statement that names none: casts,
-    /// operators, and the namesakes of built-in functions.
+    /// operators, extensions, and the namesakes of built-in functions.
     pub fn routines_version(&self, names: &[Box<str>]) -> u64 {
         let mut hasher = foldhash::quality::FixedState::with_seed(1).build_hasher();
         let mut add = |kind: ObjectKind, oid: Oid, schema: Option<Oid>| {
@@ -327,6 +310,7 @@ impl Catalog {
         }
         self.operators().for_each(|operator| add(ObjectKind::Operator, operator.oid, Some(operator.schema)));
         self.casts().for_each(|cast| add(ObjectKind::Cast, cast.oid, None));
+        self.extensions().for_each(|extension| (extension.oid, self.schema_name(extension.schema)).hash(&mut hasher));
         hasher.finish()
     }
 }

@@ -111,14 +111,4 @@ impl Catalog {
             Template::Unaccent => self.extension_named(template.name()).map(|extension| extension.schema),
         }
     }
-
-    /// The schema of an extension's objects; `None` if they do not exist.
-    pub fn extension_schema(&self, name: &str) -> Option<Oid> {
-        self.extension_named(name).map(|extension| extension.schema)
-    }
-
-    /// The extension of a name, if it has been created.
-    pub fn extension_named(&self, name: &str) -> Option<&std::sync::Arc<super::Extension>> {
-        self.extensions().find(|extension| extension.name == name)
-    }
 }

@@ -1,9 +1,8 @@
-//! CREATE EXTENSION and DROP EXTENSION. The functions of an extension are built in, so only a record is stored, for
-//! tools and dumps.
+//! CREATE, ALTER and DROP EXTENSION. The objects of an extension are compiled in, and its row in the catalog makes them exist.
 
 use std::sync::Arc;
 
-use syntax::ast::CreateExtension;
+use syntax::ast::{AlterExtension, CreateExtension, ExtensionAction};
 
 use super::drop::Target;
 use super::transaction::{DdlTransaction, QualifiedName};
@@ -12,13 +11,14 @@ use crate::catalog::object::Object;
 use crate::catalog::{Extension, Oid, PG_CATALOG_OID, Privilege};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::extensions::EXTENSIONS;
+use crate::types::text_search::objects::TextSearchObject;
 
 /// Name space of extensions for name locks: no schema has this OID.
 const EXTENSION_SPACE: Oid = 2;
 
 /// An extension by name, or 42704.
 pub(super) fn find(work: &DdlTransaction<'_>, name: &str) -> Result<Arc<Extension>> {
-    let found = work.catalog.extensions().find(|extension| extension.name == name).cloned();
+    let found = work.catalog.extension_named(name).cloned();
     found.ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, format!("extension \"{name}\" does not exist")))
 }
 
@@ -61,6 +61,50 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateExtension)
         super::text_search::create_unaccent(work, &extension)?;
     }
     work.put(Object::Extension(extension))
+}
+
+/// An extension of the current role, locked.
+fn lock_own(work: &mut DdlTransaction<'_>, name: &str) -> Result<Arc<Extension>> {
+    work.lock_name(EXTENSION_SPACE, name)?;
+    let found = find(work, name)?;
+    work.require_owner(found.owner, "extension", name)?;
+    Ok(found)
+}
+
+/// ALTER EXTENSION … UPDATE. Each extension has one version.
+pub(super) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterExtension) -> Result<()> {
+    let ExtensionAction::Update(wanted) = &statement.action else {
+        return Err(SqlError::unsupported("changing the members of an extension"));
+    };
+    let found = lock_own(work, &statement.name.name)?;
+    let Extension { name, version, .. } = &*found;
+    if let Some(wanted) = wanted.as_ref().filter(|wanted| *wanted != version) {
+        let message =
+            format!("extension \"{name}\" has no update path from version \"{version}\" to version \"{wanted}\"");
+        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+    }
+    work.notice(
+        SqlState::SUCCESSFUL_COMPLETION,
+        format!("version \"{version}\" of extension \"{name}\" is already installed"),
+    );
+    Ok(())
+}
+
+/// ALTER EXTENSION … SET SCHEMA.
+pub(super) fn set_schema(work: &mut DdlTransaction<'_>, name: &str, schema: &str) -> Result<()> {
+    let found = lock_own(work, name)?;
+    if name == "plpgsql" {
+        return Err(SqlError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "extension \"plpgsql\" does not support SET SCHEMA",
+        ));
+    }
+    let schema = work.creation_schema(&QualifiedName { schema: Some(schema.to_owned()), name: name.to_owned() })?;
+    let moves = |object: &&Arc<TextSearchObject>| object.extension == Some(found.oid) && object.schema != schema;
+    for member in work.catalog.text_search_objects().filter(moves).cloned().collect::<Vec<_>>() {
+        work.put_under_new_name(TextSearchObject { schema, ..TextSearchObject::clone(&member) })?;
+    }
+    work.put(Object::Extension(Extension { schema, ..Extension::clone(&found) }))
 }
 
 /// The extension that DROP EXTENSION names, locked.

@@ -237,6 +237,7 @@ fn dispatch(statement: &Ddl, work: &mut DdlTransaction<'_>) -> Result<CommandTag
         Ddl::CreateRoutine(create) => function::create(work, create),
         Ddl::AlterRoutine(alter) => function::alter(work, alter),
         Ddl::CreateExtension(create) => extension::create(work, create),
+        Ddl::AlterExtension(alter) => extension::alter(work, alter),
         Ddl::CreateTextSearch(create) => text_search::create(work, create),
         Ddl::AlterTextSearch(alter) => text_search::alter(work, alter),
         Ddl::AlterTable(alter) => alter_table::alter(work, alter),
@@ -265,7 +266,7 @@ fn dispatch(statement: &Ddl, work: &mut DdlTransaction<'_>) -> Result<CommandTag
         Ddl::CreateTrigger(create) => trigger::create(work, create),
         Ddl::MoveAll(_) => Err(SqlError::unsupported("moving relations to another tablespace")),
         Ddl::Cluster(cluster) => tuning::cluster(work, cluster),
-        Ddl::CreateCollation(_) | Ddl::AlterExtension(_) => Err(SqlError::unsupported(statement.tag())),
+        Ddl::CreateCollation(_) => Err(SqlError::unsupported(statement.tag())),
     }?;
     Ok(CommandTag(statement.tag()))
 }
@@ -275,6 +276,9 @@ fn alter_object(work: &mut DdlTransaction<'_>, AlterObject { kind, object, actio
     match (kind, action) {
         (ObjectKind::TextSearchConfiguration | ObjectKind::TextSearchDictionary, _) => {
             text_search::alter_object(work, *kind, name_of(object)?, action)
+        }
+        (ObjectKind::Extension, ast::ObjectAction::SetSchema(to)) => {
+            extension::set_schema(work, &name_of(object)?.name, &to.name)
         }
         (ObjectKind::Schema, _) => schema::alter(work, &name_of(object)?.name, action),
         (ObjectKind::Database, _) => database::alter_object(work, &name_of(object)?.name, action),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use syntax::ast::{self, RoleSpec, TypeName};
 
 use super::{DdlContext, Notice};
-use crate::binder::built_in_type;
+use crate::binder::existing_built_in_type;
 use crate::catalog::acl::Securable;
 use crate::catalog::object::{Object, ObjectKey, ObjectKind};
 use crate::catalog::{
@@ -395,7 +395,7 @@ impl<'a> DdlTransaction<'a> {
 
     /// The type that a type name means, locked against being dropped.
     pub fn data_type(&mut self, name: &TypeName) -> Result<DataType> {
-        built_in_type(name).or_else(|error| {
+        existing_built_in_type(name, || Some(&*self.catalog)).or_else(|error| {
             let Some(found) = self.custom_type_of(name) else { return Err(self.place(error, name.name.pos)) };
             self.require_usage(&qualified(&name.name, self)?)?;
             if let Some(custom) = self.catalog.custom_type(found.custom)
@@ -411,7 +411,7 @@ impl<'a> DdlTransaction<'a> {
 
     /// The type of a name, if users have made it.
     pub fn custom_type_of(&self, name: &TypeName) -> Option<DataType> {
-        let built_in = built_in_type(name).is_ok();
+        let built_in = existing_built_in_type(name, || Some(&*self.catalog)).is_ok();
         if built_in { None } else { self.catalog.type_of_syntax(name, self.context.search_path) }
     }
 

@@ -27,6 +27,10 @@ impl SessionFunctions for SessionContext {
         self.open_function(routine, args, context)
     }
 
+    fn open_query(self: Arc<Self>, sql: &str, context: &EvalContext) -> Result<(Vec<DataType>, FunctionRows)> {
+        self.open_text(sql, context)
+    }
+
     fn validate_function(self: Arc<Self>, oid: u32) -> Result<()> {
         self.check_function(oid)
     }

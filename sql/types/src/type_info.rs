@@ -328,10 +328,19 @@ impl DataType {
         if self.array && !self.is_domain() { format!("_{name}") } else { name }
     }
 
+    /// The name of the extension that its representation belongs to.
+    pub fn extension(self) -> Option<&'static str> {
+        extension_of_type(self.base.info().name)
+    }
+
     /// The name as messages show it: `format_type` without modifier.
     pub fn name(self, context: &EvalContext) -> String {
         if self.custom == 0 {
-            return self.builtin_name();
+            let qualifier = self.extension().and_then(|extension| {
+                context.types()?.extension_qualifier(extension, &context.session.system_information().search_path())
+            });
+            let name = self.builtin_name();
+            return qualifier.map(|schema| format!("{}.{name}", crate::text::quote_identifier(schema))).unwrap_or(name);
         }
         let name = context.type_name(self.custom).unwrap_or_else(|| custom::UNKNOWN_TYPE.to_owned());
         if self.array && !self.is_domain() { format!("{name}[]") } else { name }
@@ -339,7 +348,7 @@ impl DataType {
 
     /// The name with modifier, as `format_type(oid, typmod)` prints it.
     pub fn full_name(self, context: &EvalContext) -> String {
-        if self.custom == 0 { self.builtin_full_name() } else { self.name(context) }
+        if self.custom == 0 && self.extension().is_none() { self.builtin_full_name() } else { self.name(context) }
     }
 
     /// [`DataType::internal_name`] of the representation: a domain is named as the type beneath it.

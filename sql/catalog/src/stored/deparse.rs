@@ -113,9 +113,7 @@ impl Deparser<'_> {
 
     /// The schema of an extension, if it exists and the search path does not have it.
     pub(crate) fn extension_schema(&self, name: &str) -> Option<&str> {
-        let extension = self.catalog.extensions().find(|extension| extension.name == name)?;
-        let schema = self.catalog.schema_name(extension.schema)?;
-        (schema != "pg_catalog" && !self.search_path.iter().any(|searched| searched == schema)).then_some(schema)
+        self.catalog.extension_qualifier(name, self.search_path)
     }
 
     /// A constant in the session's settings. `None` if the text is not in stored form: format 1 left it as it was written.
@@ -258,6 +256,8 @@ impl VisitorMut for Shown<'_> {
     }
 
     fn operator(&mut self, ast::OperatorName(name): &mut ast::OperatorName) -> Result<()> {
+        let extension = Dependency::of_operator(name);
+        self.qualify(name, extension);
         let Deparser { catalog, search_path, .. } = self.deparser;
         if let Some(found) = name.schema().and_then(identity::routine_of).and_then(|oid| catalog.operator(oid)) {
             let is_found = catalog.is_operator_visible(found, search_path);

@@ -132,3 +132,13 @@ pub fn stored_type(data_type: DataType) -> DataType {
 
 /// The schema of an extension's function that has a namesake in `pg_catalog`.
 pub const EXTENSION_SCHEMA: &str = "#extension";
+
+/// The schema that marks an operator of an extension.
+pub fn extension(name: &str) -> String {
+    format!("{EXTENSION_SCHEMA} {name}")
+}
+
+/// The inverse of [`extension()`].
+pub fn extension_of(schema: &str) -> Option<&str> {
+    schema.strip_prefix(EXTENSION_SCHEMA)?.strip_prefix(' ')
+}

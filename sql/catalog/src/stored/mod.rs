@@ -41,7 +41,7 @@ pub use names::{UniqueNames, entries, own_entries};
 
 use super::{Catalog, FIRST_USER_OID, Oid, Table};
 use crate::error::Result;
-use crate::functions::extensions::{EXTENSIONS, extension_of_type};
+use crate::functions::extensions::{extension_of_function, extension_of_type};
 use crate::types::custom::element_of_array;
 
 /// A query or an expression as the catalog stores it.
@@ -110,11 +110,14 @@ impl Dependency {
             return Some(Self::Function(oid));
         }
         // pg_catalog has a function of this name too, which comes first.
-        if name.name == "gen_random_uuid" && name.schema().is_none_or(|schema| schema == "pg_catalog") {
-            return None;
-        }
-        let extension = EXTENSIONS.iter().find(|extension| extension.functions.contains(&name.name.as_str()))?;
-        Some(Self::Extension(extension.name.to_owned()))
+        let is_namesake = name.name == "gen_random_uuid" && name.schema().is_some_and(|schema| schema != "pg_catalog");
+        let extension = if is_namesake { "pgcrypto" } else { extension_of_function(&name.name)? };
+        Some(Self::Extension(extension.to_owned()))
+    }
+
+    /// The extension that has an operator.
+    fn of_operator(name: &ast::QualifiedName) -> Option<Self> {
+        name.schema().and_then(identity::extension_of).map(|extension| Self::Extension(extension.to_owned()))
     }
 }
 
@@ -259,6 +262,7 @@ impl Visitor for Identities {
 
     fn operator(&mut self, name: &ast::OperatorName) -> Result<()> {
         self.0.extend(name.0.schema().and_then(identity::routine_of).map(Dependency::Operator));
+        self.0.extend(Dependency::of_operator(&name.0));
         Ok(())
     }
 

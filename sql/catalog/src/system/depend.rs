@@ -13,10 +13,6 @@ use crate::error::Result;
 const REWRITE: Oid = 2618;
 /// `pg_attrdef`
 const DEFAULT: Oid = 2604;
-/// `pg_opclass`
-const OPERATOR_CLASS: Oid = 2616;
-/// `pg_opfamily`
-const OPERATOR_FAMILY: Oid = 2753;
 
 /// Catalog, object and sub-object.
 type Address = (Oid, Oid, i32);
@@ -101,11 +97,13 @@ pub(super) fn pg_depend(context: &SystemContext<'_>, rows: &mut Rows) -> Result<
                 deptype: deptype);
         }
     };
-    for (found, ..) in super::operator_classes::inverted_classes(catalog) {
-        if let Some(extension) = found.extension.and_then(|name| catalog.extension_named(name)) {
-            add((OPERATOR_CLASS, found.oid, 0), (class::EXTENSION, extension.oid, 0), "e");
-            add((OPERATOR_FAMILY, found.family, 0), (class::EXTENSION, extension.oid, 0), "e");
+    for (class, oid, extension) in super::extensions::members() {
+        if let Some(extension) = catalog.extension_named(extension) {
+            add((class, oid, 0), (class::EXTENSION, extension.oid, 0), "e");
         }
+    }
+    for extension in catalog.extensions().filter(|extension| catalog.schema(extension.schema).is_some()) {
+        add((class::EXTENSION, extension.oid, 0), (class::SCHEMA, extension.schema, 0), "n");
     }
     for (from, to, deptype) in super::text_search::dependencies(catalog) {
         add((from.0, from.1, 0), (to.0, to.1, 0), deptype);

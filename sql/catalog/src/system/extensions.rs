@@ -1,10 +1,13 @@
 //! System views of installed and available extensions.
 
 use super::SystemContext;
+use super::routines::{operators, with_extensions};
 use super::rows::{Rows, row, system_views};
-use crate::catalog::{Catalog, Extension, PG_CATALOG_OID};
+use crate::catalog::{Oid, OperatorClass, PG_CATALOG_OID, class};
 use crate::error::Result;
-use crate::functions::extensions::{AvailableExtension, EXTENSIONS};
+use crate::functions::FunctionRef;
+use crate::functions::extensions::{AvailableExtension, EXTENSIONS, extension_of_type};
+use crate::types::TYPES;
 
 system_views! { "pg_catalog"
     3079 pg_extension = pg_extension {
@@ -20,9 +23,21 @@ system_views! { "pg_catalog"
     }
 }
 
-/// The extension of a name, if it has been created in the database.
-fn created<'a>(catalog: &'a Catalog, name: &str) -> Option<&'a Extension> {
-    catalog.extensions().find(|extension| extension.name == name).map(|extension| &**extension)
+/// The built-in objects of extensions: the OIDs of the catalog and of the object, and the extension's name.
+pub(super) fn members() -> impl Iterator<Item = (Oid, Oid, &'static str)> {
+    const OPERATOR_CLASS: Oid = 2616;
+    const OPERATOR_FAMILY: Oid = 2753;
+    let types = TYPES.iter().flat_map(|info| {
+        [info.base as Oid, info.array_oid].map(|oid| (class::TYPE, oid, extension_of_type(info.name)))
+    });
+    let functions = with_extensions().map(|(routine, extension)| (class::FUNCTION, routine.oid, extension));
+    let operators =
+        operators().map(|(function, found)| (class::OPERATOR, found.oid, FunctionRef::builtin(function).extension()));
+    let classes = OperatorClass::all().iter().flat_map(|found| {
+        [(OPERATOR_CLASS, found.oid, found.extension), (OPERATOR_FAMILY, found.family, found.extension)]
+    });
+    let all = types.chain(functions).chain(operators).chain(classes);
+    all.filter_map(|(class, oid, extension)| Some((class, oid, extension?)))
 }
 
 fn pg_extension(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
@@ -36,7 +51,7 @@ fn pg_extension(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 
 fn pg_available_extensions(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for AvailableExtension { name, version, comment, .. } in EXTENSIONS {
-        let installed = created(context.catalog, name).map(|extension| &extension.version);
+        let installed = context.catalog.extension_named(name).map(|extension| &extension.version);
         row!(rows, name: *name, default_version: *version, installed_version: installed, comment: *comment);
     }
     Ok(())
@@ -44,7 +59,7 @@ fn pg_available_extensions(context: &SystemContext<'_>, rows: &mut Rows) -> Resu
 
 fn pg_available_extension_versions(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for available @ AvailableExtension { name, version, comment, .. } in EXTENSIONS {
-        let installed = created(context.catalog, name);
+        let installed = context.catalog.extension_named(name);
         let fixed = installed.filter(|extension| extension.schema == PG_CATALOG_OID).map(|_| "pg_catalog");
         row!(rows,
             name: *name, version: *version, installed: installed.is_some(), superuser: true,

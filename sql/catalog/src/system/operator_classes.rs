@@ -112,7 +112,7 @@ pub(super) fn operator_class(data_type: DataType, named: Option<&str>) -> Oid {
 /// The classes of inverted indexes that exist, each with the OIDs of its method and its schema.
 pub(super) fn inverted_classes(catalog: &Catalog) -> impl Iterator<Item = (&'static OperatorClass, Oid, Oid)> {
     OperatorClass::all().iter().filter_map(|class| {
-        let schema = class.extension.map_or(Some(PG_CATALOG_OID), |name| catalog.extension_schema(name))?;
+        let schema = catalog.schema_of_builtin(class.extension)?;
         Some((class, if class.method == IndexMethod::Gin { GIN } else { GIST }, schema))
     })
 }

@@ -11,8 +11,8 @@ use hashbrown::HashMap;
 use super::SystemContext;
 use super::rows::{Rows, char_array, oid_array, oid_vector, row, system_views, text_array};
 use super::types::{self, ANY_ARRAY, CSTRING, CSTRING_ARRAY, INDEX_HANDLER, INTERNAL, TABLE_HANDLER, type_name};
-use crate::catalog::PG_CATALOG_OID;
 use crate::error::{Result, SqlError, SqlState};
+use crate::functions::extensions::extension_of_routine;
 use crate::functions::oids::{self, OperatorOids, function_oid, operator_oids};
 use crate::functions::registry::{all_aggregates, all_scalars, all_table_functions};
 use crate::functions::{FunctionRef, ScalarFunction, Volatility};
@@ -222,6 +222,17 @@ pub(super) fn routines() -> impl Iterator<Item = &'static Routine> {
     ROUTINES.iter()
 }
 
+/// Every function, with the name of its extension if it has one.
+pub(super) fn with_extensions() -> impl Iterator<Item = (&'static Routine, Option<&'static str>)> {
+    static EXTENSIONS: LazyLock<Vec<Option<&str>>> = LazyLock::new(|| {
+        let types = |routine: &'static Routine| {
+            routine.args.iter().copied().chain([routine.result]).filter_map(DataType::from_oid)
+        };
+        ROUTINES.iter().map(|routine| extension_of_routine(&routine.name, types(routine))).collect()
+    });
+    ROUTINES.iter().zip(EXTENSIONS.iter().copied())
+}
+
 fn routine(oid: u32) -> Option<&'static Routine> {
     static BY_OID: LazyLock<HashMap<u32, &'static Routine>> =
         LazyLock::new(|| ROUTINES.iter().map(|routine| (routine.oid, routine)).collect());
@@ -235,7 +246,8 @@ pub(super) fn operators() -> impl Iterator<Item = (&'static ScalarFunction, Oper
 }
 
 fn pg_proc(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for routine in ROUTINES.iter() {
+    for (routine, extension) in with_extensions() {
+        let Some(schema) = context.catalog.schema_of_builtin(extension) else { continue };
         let volatility = match routine.volatility {
             Volatility::Immutable => "i",
             Volatility::Stable => "s",
@@ -251,7 +263,7 @@ fn pg_proc(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             names = text_array(routine.args.iter().map(|_| "").chain(routine.columns.iter().map(|(name, _)| *name)));
         }
         row!(rows,
-            oid: routine.oid, proname: &*routine.name, pronamespace: PG_CATALOG_OID, proowner: 10u32,
+            oid: routine.oid, proname: &*routine.name, pronamespace: schema, proowner: 10u32,
             prolang: INTERNAL_LANGUAGE, procost: 1.0f32, prorows: if routine.set { 1000.0f32 } else { 0.0 },
             provariadic: last, prokind: routine.kind, proisstrict: routine.strict, proretset: routine.set,
             provolatile: volatility, proparallel: "s", pronargs: routine.args.len() as i16,
@@ -290,6 +302,9 @@ pub(crate) fn builtin_operator(oid: u32) -> Option<&'static ScalarFunction> {
 fn pg_operator(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     super::user_routines::add_operators(context, rows);
     for (function, found) in operators() {
+        let Some(schema) = context.catalog.schema_of_builtin(FunctionRef::builtin(function).extension()) else {
+            continue;
+        };
         let (kind, left, right) = match function.args {
             [right] => ("l", None, right),
             [left, right] => ("b", Some(left), right),
@@ -304,7 +319,7 @@ fn pg_operator(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         let exchanged: Vec<DataType> = function.args.iter().rev().copied().collect();
         let equality = function.name == "=";
         row!(rows,
-            oid: found.oid, oprname: function.name, oprnamespace: PG_CATALOG_OID, oprowner: 10u32, oprkind: kind,
+            oid: found.oid, oprname: function.name, oprnamespace: schema, oprowner: 10u32, oprkind: kind,
             oprcanmerge: equality, oprcanhash: equality, oprleft: left.map_or(0, |left| left.oid()),
             oprright: right.oid(), oprresult: function.result.oid(),
             oprcom: related(commutator(function.name), &exchanged),
@@ -315,7 +330,8 @@ fn pg_operator(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 
 fn pg_aggregate(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     super::user_routines::add_aggregates(context, rows);
-    for routine in ROUTINES.iter().filter(|routine| routine.kind == "a") {
+    let existing = with_extensions().filter(|(_, extension)| context.catalog.schema_of_builtin(*extension).is_some());
+    for (routine, _) in existing.filter(|(routine, _)| routine.kind == "a") {
         let (kind, direct) = match &*routine.name {
             "percentile_cont" | "percentile_disc" => ("o", 1i16),
             "mode" => ("o", 0),

@@ -100,9 +100,10 @@ fn add_row(rows: &mut Rows, found: &TypeRow<'_>, functions: TypeFunctions) {
 fn pg_type(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for info in TYPES {
         let base = DataType::new(info.base);
-        add_type(rows, base, info.array_oid);
+        let Some(schema) = context.catalog.schema_of_builtin(base.extension()) else { continue };
+        add_type(rows, base, schema, info.array_oid);
         if info.array_oid != 0 {
-            add_type(rows, base.to_array(), 0);
+            add_type(rows, base.to_array(), schema, 0);
         }
     }
     for (oid, name, length) in PSEUDO_TYPES.iter().copied() {
@@ -198,7 +199,7 @@ fn pg_enum(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-fn add_type(rows: &mut Rows, data_type: DataType, array: u32) {
+fn add_type(rows: &mut Rows, data_type: DataType, schema: Oid, array: u32) {
     let (align, storage, collation) = type_layout(data_type);
     let category = char::from(data_type.category() as u8).to_string();
     let pseudo = matches!(category.as_str(), "P" | "X");
@@ -213,7 +214,7 @@ fn add_type(rows: &mut Rows, data_type: DataType, array: u32) {
     let element = data_type.element().map_or(0, DataType::oid);
     let subscript = if element == 0 { 0 } else { ARRAY_SUBSCRIPT_HANDLER };
     row!(rows,
-        oid: data_type.oid(), typname: name, typnamespace: PG_CATALOG_OID, typowner: 10u32,
+        oid: data_type.oid(), typname: name, typnamespace: schema, typowner: 10u32,
         typlen: data_type.length(), typbyval: by_value(data_type), typtype: kind,
         typcategory: category, typispreferred: data_type.is_preferred(), typisdefined: true, typdelim: ",",
         typsubscript: subscript, typelem: element, typarray: array, typinput: functions.input,
@@ -279,6 +280,9 @@ pub(super) fn cast_function(from: DataType, to: DataType) -> Option<u32> {
 fn pg_cast(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     super::user_routines::add_casts(context, rows);
     for ((from, to), oid) in casts().zip(FIRST_CAST_OID..) {
+        if [from, to].iter().any(|side| !context.catalog.has_builtin_type(None, *side)) {
+            continue;
+        }
         let letter = match cast_context(from, to) {
             Some(CastContext::Implicit) => "i",
             Some(CastContext::Assignment) => "a",

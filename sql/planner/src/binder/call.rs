@@ -92,7 +92,7 @@ impl Binder<'_> {
     pub(super) fn call_arguments<'a>(&self, function: &'a ast::Call) -> Result<Vec<&'a Expr>> {
         let name = &function.name.0;
         let overloads = self.overloads(name.schema(), &name.name);
-        if !overloads.has_builtins() && !overloads.has_routines() {
+        if name.schema().is_some() && !overloads.has_builtins() && !overloads.has_routines() {
             return Err(SqlError::new(
                 SqlState::UNDEFINED_FUNCTION,
                 format!("function {} does not exist", name.dotted()),

@@ -9,6 +9,7 @@ use super::Binder;
 use crate::catalog::Catalog;
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
+use crate::functions::extensions::extension_of_type;
 use crate::types::{BaseType, DataType, IntervalFields, TYPES};
 
 impl Binder<'_> {
@@ -35,7 +36,7 @@ impl Binder<'_> {
 
 /// The type that a type name means: a built-in one, or one that users have made.
 pub fn data_type_of(name: &TypeName, eval: &EvalContext, search_path: &[String]) -> Result<DataType> {
-    built_in_type(name).or_else(|error| match error.state() {
+    existing_built_in_type(name, || Catalog::of_types(eval)).or_else(|error| match error.state() {
         SqlState::UNDEFINED_OBJECT => {
             let Some(catalog) = Catalog::of_types(eval) else { return Err(error) };
             if let Some(schema) = name.name.schema().filter(|schema| catalog.schema_oid(schema).is_none()) {
@@ -50,17 +51,30 @@ pub fn data_type_of(name: &TypeName, eval: &EvalContext, search_path: &[String])
     })
 }
 
-/// The built-in type that a type name means, or 42704.
+fn undefined_type(TypeName { name, array_bounds, .. }: &TypeName) -> SqlError {
+    let brackets = if array_bounds.is_empty() { "" } else { "[]" };
+    SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type \"{}{brackets}\" does not exist", name.dotted()))
+}
+
+/// [`built_in_type`], unless it belongs to an extension that the catalog does not have.
+pub fn existing_built_in_type<'a>(name: &TypeName, catalog: impl FnOnce() -> Option<&'a Catalog>) -> Result<DataType> {
+    let found = built_in_type(name)?;
+    let catalog = found.extension().and_then(|_| catalog());
+    if catalog.is_none_or(|catalog| catalog.has_builtin_type(name.name.schema(), found)) {
+        Ok(found)
+    } else {
+        Err(undefined_type(name))
+    }
+}
+
+/// The built-in type that a type name means, or 42704. The types of extensions are found under any schema.
 pub fn built_in_type(type_name: &TypeName) -> Result<DataType> {
     let TypeName { name, modifiers, fields, array_bounds } = type_name;
     let element = name.name.strip_prefix('_');
-    // Types of extensions are found in whatever schema these were created.
     let is_in_schema =
-        |base: &&str| matches!(*base, "citext" | "hstore") || name.schema().is_none_or(|schema| schema == "pg_catalog");
+        |base: &&str| extension_of_type(base).is_some() || name.schema().is_none_or(|schema| schema == "pg_catalog");
     let Some(found) = Some(element.unwrap_or(&name.name)).filter(is_in_schema).and_then(by_catalog_name) else {
-        let brackets = if array_bounds.is_empty() { "" } else { "[]" };
-        let message = format!("type \"{}{brackets}\" does not exist", name.dotted());
-        return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
+        return Err(undefined_type(type_name));
     };
     let numbers: Vec<i32> = modifiers.iter().map(modifier_value).collect::<Result<_>>()?;
     let modifier = match fields {

@@ -69,7 +69,7 @@ use syntax::ast::{Dml, Pos};
 use crate::catalog::updatable;
 pub(crate) use coerce::fold_cast;
 pub(crate) use comparison::same_type_operator;
-pub use data_types::{built_in_type, data_type_of};
+pub use data_types::{built_in_type, data_type_of, existing_built_in_type};
 pub use definition::Definer;
 pub(crate) use resolve::{add_int8, equal_operator, unnest};
 pub use routine_call::procedure_query;

@@ -64,6 +64,12 @@ impl<'c> Binder<'c> {
         let Operator { schema, symbol, pos } = operator.into();
         let resolved = self.operators(schema, symbol).operator(left, right)?;
         self.record_routine(pos, resolved.function.as_routine().and_then(|routine| routine.operator))?;
+        if let Some(extension) = resolved.function.extension() {
+            if !self.in_stored && self.context.catalog.extension_schema(extension).is_none() {
+                return Overloads::new(symbol).naming(&self.context.eval).operator(left, right);
+            }
+            self.record_extension(pos, extension);
+        }
         if resolved.function.is_builtin() {
             return Ok(resolved);
         }

@@ -7,13 +7,13 @@ mod sql_result;
 use std::sync::Arc;
 
 use super::SessionContext;
-use super::nested::{Nested, Snapshot};
+use super::nested::{Nested, NestedStatement, Snapshot};
 use super::runner::Runner;
 use crate::catalog::{Catalog, Function, Language, Oid};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::Spool;
 use crate::functions::{EvalContext, FunctionRows, Routine, RoutineBody, Volatility};
-use crate::types::{Datum, Row};
+use crate::types::{DataType, Datum, Row};
 
 /// One call of a routine.
 pub(crate) struct Invocation<'a> {
@@ -71,6 +71,23 @@ fn dropped(name: &str) -> SqlError {
 }
 
 impl SessionContext {
+    /// Starts the query that a built-in function has been given as text.
+    pub(crate) fn open_text(self: Arc<Self>, sql: &str, eval: &EvalContext) -> Result<(Vec<DataType>, FunctionRows)> {
+        let Ok([parsed]) = <[_; 1]>::try_from(syntax::parse(sql)?) else {
+            return Err(SqlError::new(SqlState::INVALID_CURSOR_DEFINITION, "cannot open multi-query plan as cursor"));
+        };
+        let statement =
+            NestedStatement::new(parsed, Vec::new(), Arc::new(planner::binder::Variables::of_arguments("", &[])));
+        let mut nested = Nested::new(self.routine_runner()?, eval, Snapshot::Caller(eval.statement.clone()));
+        let mut rows = nested.run(&statement, Arc::from([]))?;
+        let types = rows.columns.iter().flat_map(|columns| columns.iter()).map(|column| column.data_type).collect();
+        let next = move || {
+            let mut row = Vec::new();
+            rows.next(&mut row).map(|found| found.then_some(row)).transpose()
+        };
+        Ok((types, Box::new(std::iter::from_fn(next))))
+    }
+
     /// The runner for a routine that an expression calls.
     fn routine_runner(self: Arc<Self>) -> Result<Runner> {
         // A socket thread runs no user-defined code: the statement starts again elsewhere.

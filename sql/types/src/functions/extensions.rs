@@ -1,5 +1,4 @@
-//! Extensions that can be created, and their functions, which are built in: `uuid-ossp`, the digests of
-//! `pgcrypto`, and `pg_trgm` (see `trigram.rs`).
+//! The extensions that can be created, and the functions of `uuid-ossp` and the digests of `pgcrypto`.
 
 use std::sync::Arc;
 
@@ -18,7 +17,7 @@ pub struct AvailableExtension {
     pub name: &'static str,
     pub version: &'static str,
     pub comment: &'static str,
-    /// Functions that may also be called by the schema in which it was created.
+    /// The names of its functions, unless `pg_catalog` has functions of the same name.
     pub functions: &'static [&'static str],
 }
 
@@ -36,6 +35,29 @@ pub fn extension_of_type(name: &str) -> Option<&'static str> {
         "hstore" => Some("hstore"),
         "ltree" | "lquery" | "ltxtquery" => Some("ltree"),
         _ => None,
+    }
+}
+
+/// The name of the extension that has all built-in functions of this name.
+pub fn extension_of_function(name: &str) -> Option<&'static str> {
+    EXTENSIONS.iter().find(|extension| extension.functions.contains(&name)).map(|extension| extension.name)
+}
+
+/// The name of the extension that has a built-in function or operator, by its name and the types that it takes and returns.
+pub fn extension_of_routine(name: &str, types: impl IntoIterator<Item = T>) -> Option<&'static str> {
+    let mut of_text = true;
+    for data_type in types {
+        if let Some(extension) = extension_of_type(data_type.base.info().name) {
+            return Some(extension);
+        }
+        of_text &= [T::TEXT, T::BOOL, T::FLOAT4].contains(&data_type);
+    }
+    let is_trigram_operator =
+        matches!(name, "%" | "<%" | "%>" | "<<%" | "%>>") || name.starts_with('<') && name.contains("->");
+    if of_text && is_trigram_operator || name.contains("similarity") {
+        Some("pg_trgm")
+    } else {
+        extension_of_function(name)
     }
 }
 
@@ -87,7 +109,7 @@ pub static EXTENSIONS: &[AvailableExtension] = &[
         name: "pgcrypto",
         version: "1.3",
         comment: "cryptographic functions",
-        functions: &["crypt", "digest", "gen_random_bytes", "gen_random_uuid", "gen_salt", "hmac"],
+        functions: &["crypt", "digest", "gen_random_bytes", "gen_salt", "hmac"],
     },
     AvailableExtension {
         name: "pg_trgm",

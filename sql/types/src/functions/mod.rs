@@ -181,6 +181,10 @@ pub trait SessionFunctions: Send + Sync {
     }
     /// Told when a value depended on the time of the transaction (`'now'`, `'today'`): a plan that holds it is not kept.
     fn clock_was_read(&self) {}
+    /// Starts a query that cannot write, at the snapshot of the calling statement. Returns the types of its columns, and its rows.
+    fn open_query(self: Arc<Self>, _sql: &str, _context: &EvalContext) -> Result<(Vec<DataType>, FunctionRows)> {
+        Err(crate::error::SqlError::unsupported("running a query without a session"))
+    }
     /// Sends a NOTICE to the client, if there is one.
     fn notice(&self, _notice: crate::error::SqlError) {}
     /// Name → OID of a schema (regnamespace) or a role (regrole).

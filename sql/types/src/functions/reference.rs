@@ -160,6 +160,13 @@ impl<F: Builtin> FunctionRef<F> {
         self.signature().volatility
     }
 
+    /// The name of the extension that it belongs to, if it is built in.
+    pub fn extension(&self) -> Option<&'static str> {
+        let Signature { name, args, result, .. } = self.signature();
+        self.is_builtin()
+            .then(|| super::extensions::extension_of_routine(name, args.iter().copied().chain([result])))?
+    }
+
     /// Whether it is compiled into the server. Only such functions may run on other threads and other computes.
     pub fn is_builtin(&self) -> bool {
         matches!(self.0, Target::Builtin { .. })

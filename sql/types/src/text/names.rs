@@ -113,7 +113,13 @@ pub(super) fn format_object(oid: u32, base: BaseType, context: &EvalContext, out
 
 /// The type of a name, built in or made by users. 42704 when there is none.
 pub fn type_by_name(name: &str, context: &EvalContext) -> Result<DataType> {
-    built_in_type(name).or_else(|error| {
+    let existing = built_in_type(name).and_then(|found| {
+        let exists =
+            found.extension().and_then(|_| context.types()).is_none_or(|catalog| catalog.has_builtin_type(None, found));
+        let missing = || SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type \"{name}\" does not exist"));
+        exists.then_some(found).ok_or_else(missing)
+    });
+    existing.or_else(|error| {
         let search_path = context.session.system_information().search_path();
         context.types().and_then(|catalog| catalog.type_of_text(name, &search_path)).ok_or(error)
     })

@@ -11,7 +11,7 @@ use super::parser::{TOKEN_TYPES, Tokens};
 use super::query_parser::{self, Part};
 use super::rank::{self, DEFAULT_WEIGHTS, Weights};
 use super::vector::{MAX_POSITIONS, Position, WEIGHTS, build, weight_of};
-use super::{Operator, Query, Vector, invalid_parameter, json, query, rewrite};
+use super::{Operator, Query, Vector, invalid_parameter, json, query, rewrite, statistics};
 use crate::error::{Result, SqlError, SqlState};
 use crate::extension::text_search::{TSQUERY, TSVECTOR};
 use crate::functions::define::{array, float8, int4, jsonb, scalar, string};
@@ -118,6 +118,7 @@ pub(crate) const OF_QUERIES: &[ScalarFunction] = &[
         query::format(&whole.indexable()?, &mut out);
         Ok(Datum::text(if out.is_empty() && !whole.0.is_empty() { "T" } else { &out }))
     }),
+    scalar("ts_rewrite", &[Q, T::TEXT], Q, statistics::rewrite_by_rules).volatile(),
     scalar("ts_rewrite", &[Q, Q, Q], Q, |_, args| {
         Ok(TSQUERY.datum(rewrite::rewrite(query(&args[0])?, query(&args[1])?, query(&args[2])?)?))
     }),
@@ -125,6 +126,7 @@ pub(crate) const OF_QUERIES: &[ScalarFunction] = &[
 
 const TOKEN_TYPE_COLUMNS: &[(&str, T)] = &[("tokid", T::INT4), ("alias", T::TEXT), ("description", T::TEXT)];
 const TOKEN_COLUMNS: &[(&str, T)] = &[("tokid", T::INT4), ("token", T::TEXT)];
+const COUNT_COLUMNS: &[(&str, T)] = &[("word", T::TEXT), ("ndoc", T::INT4), ("nentry", T::INT4)];
 const DEBUG_COLUMNS: &[(&str, T)] = &[
     ("alias", T::TEXT),
     ("description", T::TEXT),
@@ -141,6 +143,13 @@ pub(crate) static TABLE_FUNCTIONS: &[TableFunction] = &[
         args: &[V],
         columns: &[("lexeme", T::TEXT), ("positions", T::array_of(BaseType::Int2)), ("weights", TEXTS)],
         open: |_, args| strictly(args, || Ok(unnest(vector(&args[0])?))),
+    },
+    TableFunction { name: "ts_stat", args: &[T::TEXT], columns: COUNT_COLUMNS, open: statistics::count_lexemes },
+    TableFunction {
+        name: "ts_stat",
+        args: &[T::TEXT, T::TEXT],
+        columns: COUNT_COLUMNS,
+        open: statistics::count_lexemes,
     },
     TableFunction { name: "ts_token_type", args: &[T::OID], columns: TOKEN_TYPE_COLUMNS, open: token_types },
     TableFunction { name: "ts_token_type", args: &[T::TEXT], columns: TOKEN_TYPE_COLUMNS, open: token_types },

@@ -15,6 +15,7 @@ pub(crate) mod query;
 pub(crate) mod query_parser;
 mod rank;
 mod rewrite;
+mod statistics;
 pub(crate) mod vector;
 
 pub use analyzer::document_vector;

@@ -99,6 +99,8 @@ pub struct Recorder {
     pub(super) implied: Vec<Dependency>,
     /// The user-defined function or operator that each name means; `None` for a built-in one.
     pub(super) routines: std::cell::RefCell<HashMap<usize, Option<Oid>>>,
+    /// The extensions of built-in operators.
+    pub(super) extensions: std::cell::RefCell<HashMap<usize, &'static str>>,
 }
 
 /// Chooses the stored aliases, outer levels first.
@@ -207,6 +209,7 @@ impl Recorder {
             joined_row: None,
             implied: Vec::new(),
             routines: Default::default(),
+            extensions: Default::default(),
         })
     }
 
@@ -386,6 +389,13 @@ impl Binder<'_> {
             Some(known) if known != oid => Err(unstorable("comparing rows by a user-defined operator")),
             None if oid.is_some() => Err(unstorable("a user-defined operator that IN, CASE or other syntax implies")),
             _ => Ok(()),
+        }
+    }
+
+    /// Notes that an operator belongs to an extension.
+    pub(in crate::binder) fn record_extension(&self, pos: Pos, extension: &'static str) {
+        if let Some(recorder) = &self.recorder {
+            recorder.extensions.borrow_mut().extend(number(pos).map(|number| (number, extension)));
         }
     }
 

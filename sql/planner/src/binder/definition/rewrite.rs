@@ -319,6 +319,11 @@ impl VisitorMut for Rewrite<'_> {
 
     fn operator(&mut self, name: &mut syntax::ast::OperatorName) -> Result<()> {
         self.identify(&mut name.0);
+        if let Some(extension) =
+            number(name.0.pos).and_then(|number| self.recorder.extensions.borrow().get(&number).copied())
+        {
+            name.0.qualifiers = vec![identity::extension(extension)];
+        }
         Ok(())
     }
 

@@ -1,0 +1,66 @@
+//! Visibility of the objects of extensions. They are compiled in, and exist in a database once their extension is created there.
+
+use std::sync::Arc;
+
+use super::{Catalog, Extension, Oid, PG_CATALOG_OID};
+use crate::functions::extensions::extension_of_function;
+use crate::types::DataType;
+
+/// The extensions whose objects were in `pg_catalog` before they had to be created.
+const FORMERLY_BUILT_IN: &[&str] = &["citext", "hstore", "pg_trgm", "pgcrypto", "uuid-ossp"];
+
+impl Catalog {
+    /// The extension of a name, if it has been created.
+    pub fn extension_named(&self, name: &str) -> Option<&Arc<Extension>> {
+        self.extensions().find(|extension| extension.name == name)
+    }
+
+    /// Whether the objects of an extension are found as if they were in `pg_catalog`, whether or not it has been created. So they
+    /// are in a database of an earlier version, and in the empty catalog with which stored definitions are bound.
+    fn has_implicitly(&self, extension: &str) -> bool {
+        let database = self.database(self.database_oid());
+        // Its view is always there.
+        extension == "pg_stat_statements"
+            || database.is_none_or(|database| !database.requires_extensions && FORMERLY_BUILT_IN.contains(&extension))
+    }
+
+    /// The schema of an extension's objects; `None` if they do not exist.
+    pub fn extension_schema(&self, name: &str) -> Option<Oid> {
+        let created = self.extension_named(name).map(|extension| extension.schema);
+        created.or_else(|| self.has_implicitly(name).then_some(PG_CATALOG_OID))
+    }
+
+    /// The schema of a built-in object that may belong to an extension; `None` if it does not exist.
+    pub fn schema_of_builtin(&self, extension: Option<&str>) -> Option<Oid> {
+        extension.map_or(Some(PG_CATALOG_OID), |name| self.extension_schema(name))
+    }
+
+    /// The schema that the objects of an extension must be qualified with, because the search path does not have it.
+    pub fn extension_qualifier(&self, name: &str, search_path: &[String]) -> Option<&str> {
+        let schema = self.schema_name(self.extension_named(name)?.schema)?;
+        (schema != "pg_catalog" && !search_path.iter().any(|searched| searched == schema)).then_some(schema)
+    }
+
+    /// Whether a search of a schema finds the built-in functions of a name. `is_written`: the call names the schema.
+    pub(crate) fn has_builtin_function(&self, schema: &str, name: &str, is_written: bool) -> bool {
+        let is_own =
+            |extension: &str| self.extension_schema(extension).is_some_and(|own| self.schema_oid(schema) == Some(own));
+        match (schema, extension_of_function(name)) {
+            (super::stored::identity::EXTENSION_SCHEMA, _) => true,
+            ("information_schema", _) => is_written && name.starts_with("_pg_"),
+            ("pg_catalog", None) => true,
+            // Stored definitions name every built-in function so.
+            ("pg_catalog", Some(extension)) if is_written => self.extension_schema(extension).is_some(),
+            ("pg_catalog", Some(extension)) if self.has_implicitly(extension) => true,
+            (_, Some(extension)) => is_own(extension),
+            (_, None) => name == "gen_random_uuid" && is_own("pgcrypto"),
+        }
+    }
+
+    /// Whether a built-in type exists under a schema that is written with its name. The search path is not consulted.
+    pub fn has_builtin_type(&self, schema: Option<&str>, data_type: DataType) -> bool {
+        let Some(extension) = data_type.extension() else { return true };
+        let is_named = |own| schema.is_none_or(|schema| schema == "pg_catalog" || self.schema_oid(schema) == Some(own));
+        self.has_implicitly(extension) || self.extension_schema(extension).is_some_and(is_named)
+    }
+}

@@ -1,0 +1,73 @@
+//! The functions that read their input from a query: `ts_stat`, and `ts_rewrite` with a table of rules.
+
+use std::collections::BTreeMap;
+
+use super::vector::weight_of;
+use super::{Query, Vector, invalid_parameter, rewrite};
+use crate::error::{Result, SqlError, SqlState};
+use crate::extension::text_search::{TSQUERY, TSVECTOR};
+use crate::functions::define::string;
+use crate::functions::{EvalContext, FunctionRows};
+use crate::types::{BaseType, DataType, Datum};
+
+/// Limit on the memory for the counts of `ts_stat`.
+const MAX_COUNTED_BYTES: usize = 256 << 20;
+
+/// The memory that a lexeme's counts take besides the lexeme.
+const ENTRY_BYTES: usize = 64;
+
+/// The rows of a query whose columns must be `count` of one type.
+fn rows_of(
+    sql: &Datum,
+    (count, base): (usize, BaseType),
+    complaint: &str,
+    context: &EvalContext,
+) -> Result<FunctionRows> {
+    let (types, rows) = context.session.clone().open_query(string(sql)?, context)?;
+    let fits = types.len() == count && types.iter().all(|found| found.same_type(DataType::new(base)));
+    if fits { Ok(rows) } else { Err(invalid_parameter(complaint)) }
+}
+
+/// `ts_stat`: for each lexeme the number of its documents and of its occurrences, of all weights or of those given.
+pub(super) fn count_lexemes(context: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
+    if args.iter().any(Datum::is_null) {
+        return Ok(Box::new(std::iter::empty()));
+    }
+    let weights: Vec<usize> = args.get(1).map_or(Ok(""), string)?.chars().filter_map(weight_of).collect();
+    let (mut counts, mut bytes) = (BTreeMap::<Vec<u8>, (i32, i32)>::new(), 0);
+    for row in rows_of(&args[0], (1, BaseType::Tsvector), "ts_stat query must return one tsvector column", context)? {
+        let row = row?;
+        let vector = Vector::new(if row[0].is_null() { &[] } else { TSVECTOR.bytes(&row[0])? });
+        for entry in vector.entries() {
+            let occurrences = match weights.as_slice() {
+                [] => entry.positions().len().max(1),
+                weights => entry.positions().filter(|at| weights.contains(&at.weight())).count(),
+            };
+            if occurrences > 0 {
+                let (documents, all) = counts.entry(entry.lexeme.to_vec()).or_insert_with(|| {
+                    bytes += entry.lexeme.len() + ENTRY_BYTES;
+                    (0, 0)
+                });
+                (*documents, *all) = (documents.saturating_add(1), all.saturating_add(occurrences as i32));
+            }
+        }
+        if bytes > MAX_COUNTED_BYTES {
+            return Err(SqlError::new(SqlState::OUT_OF_MEMORY, "too many distinct lexemes for ts_stat"));
+        }
+    }
+    Ok(Box::new(counts.into_iter().rev().map(|(lexeme, (documents, all))| {
+        Ok(vec![Datum::text(String::from_utf8_lossy(&lexeme)), Datum::Int4(documents), Datum::Int4(all)])
+    })))
+}
+
+/// `ts_rewrite` with each target and substitute that a query returns, in turn.
+pub(super) fn rewrite_by_rules(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
+    let mut query = TSQUERY.bytes(&args[0])?.to_vec();
+    for row in rows_of(&args[1], (2, BaseType::Tsquery), "ts_rewrite query must return two tsquery columns", context)? {
+        let row = row?;
+        if !row.iter().any(Datum::is_null) {
+            query = rewrite::rewrite(Query(&query), Query(TSQUERY.bytes(&row[0])?), Query(TSQUERY.bytes(&row[1])?))?;
+        }
+    }
+    Ok(TSQUERY.datum(query))
+}
