@@ -84,3 +84,22 @@ CREATE TABLE app.pallet (top app.box, rest app.box[], weights app.light[], sourc
 CREATE VIEW app.tops AS SELECT (top).width FROM app.pallet;
 INSERT INTO app.boxes VALUES (10, 2, 'new');
 INSERT INTO app.pallet SELECT '(1,2,"it''s paid")', '{"(3,,)",NULL}', '{4,5}', parcel, '(0,8]' FROM app.parcel WHERE id = 1;
+CREATE EXTENSION btree_gist SCHEMA app;
+CREATE EXTENSION ltree;
+CREATE EXTENSION pg_trgm;
+CREATE EXTENSION unaccent;
+CREATE TEXT SEARCH DICTIONARY app.stems (TEMPLATE = snowball, LANGUAGE = english);
+CREATE TEXT SEARCH CONFIGURATION app.plain (COPY = english);
+ALTER TEXT SEARCH CONFIGURATION app.plain ALTER MAPPING FOR word WITH unaccent, app.stems;
+COMMENT ON TEXT SEARCH CONFIGURATION app.plain IS 'without accents';
+CREATE TABLE app.talk (
+    room int,
+    during int4range,
+    topic ltree CHECK (topic <@ 'top'),
+    title text,
+    words tsvector GENERATED ALWAYS AS (to_tsvector('app.plain', title)) STORED,
+    EXCLUDE USING gist (room WITH =, during WITH &&) WHERE (room > 0)
+);
+CREATE INDEX talk_words ON app.talk USING gin (words);
+CREATE INDEX talk_title ON app.talk USING gist (title gist_trgm_ops, topic);
+INSERT INTO app.talk VALUES (1, '[9,10)', 'top.food', 'Cafés of Paris');

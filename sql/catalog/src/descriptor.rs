@@ -341,7 +341,7 @@ pub enum IndexMethod {
     OrderedHash,
     /// Of ranges of pages in Postgres: a B-tree finds what it finds, and takes more room.
     Brin,
-    /// Inverted: an entry for each term of a value, see `table::terms`.
+    /// Inverted: an entry for each term of a value, see [`crate::terms`].
     Gin,
     /// Inverted, too.
     Gist,

@@ -10,6 +10,10 @@ INSERT INTO sale VALUES (1, 100, '2024-01-01'), (1, 50, '2024-01-02'), (2, 3, '2
 CREATE SEQUENCE counter;
 CREATE VIEW priced AS SELECT id, name FROM item WHERE price IS NOT NULL;
 CREATE ROLE clerk LOGIN;
+CREATE EXTENSION citext;
+CREATE EXTENSION hstore;
+CREATE EXTENSION ltree;
+CREATE EXTENSION IF NOT EXISTS pg_trgm;
 
 ## Queries
 = SELECT with expressions
@@ -169,7 +173,17 @@ SELECT text FROM word WHERE text = 'ö';
 SELECT text FROM word ORDER BY text;
 
 = Full-text search
-SELECT to_tsvector('a b') @@ to_tsquery('a');
+SELECT to_tsvector('a fat cat') @@ websearch_to_tsquery('"fat cats" -dog');
+SELECT ts_rank(to_tsvector(name), 'nail'), ts_headline(name, 'nail') FROM item;
+
+= CREATE, ALTER, DROP TEXT SEARCH CONFIGURATION and DICTIONARY
+CREATE TEXT SEARCH DICTIONARY stems (TEMPLATE = snowball, LANGUAGE = english);
+CREATE TEXT SEARCH CONFIGURATION own (COPY = english);
+ALTER TEXT SEARCH CONFIGURATION own ALTER MAPPING REPLACE english_stem WITH stems;
+DROP TEXT SEARCH DICTIONARY stems CASCADE;
+
+= Text search dictionaries that read files: ispell, synonym, thesaurus
+CREATE TEXT SEARCH DICTIONARY same (TEMPLATE = synonym, SYNONYMS = synonym_sample);
 
 ## Changing data
 = INSERT with VALUES, SELECT, DEFAULT
@@ -310,7 +324,8 @@ DROP TABLE t6;
 CREATE TABLE t6 (a int REFERENCES item DEFERRABLE INITIALLY DEFERRED);
 
 = EXCLUDE constraints
-CREATE TABLE t7 (a int, EXCLUDE USING gist (a WITH =));
+CREATE EXTENSION btree_gist;
+CREATE TABLE t7 (a int, b int4range, EXCLUDE USING gist (a WITH =, b WITH &&));
 
 = Deferrable constraints
 CREATE TABLE t6b (a int UNIQUE DEFERRABLE);
@@ -384,8 +399,11 @@ SELECT id FROM item WHERE tags @> '{iron}' AND doc @> '{"a": 1}';
 CREATE INDEX item_hash ON item USING hash (name);
 CREATE INDEX item_brin ON item USING brin (id);
 
-= USING gist, spgist
-CREATE INDEX item_gist ON item USING gist (name);
+= USING gist
+CREATE INDEX item_gist ON item USING gist (to_tsvector('english', name));
+
+= USING spgist
+CREATE INDEX item_spgist ON item USING spgist (name);
 
 = DROP INDEX, ALTER INDEX … RENAME
 ALTER INDEX item_name RENAME TO item_name_price;
@@ -533,15 +551,13 @@ ALTER DOMAIN positive ADD CONSTRAINT small CHECK (VALUE < 1000);
 SELECT 5::positive;
 DROP DOMAIN positive CASCADE;
 
-= Extensions whose functions are built in: pgcrypto (digests), uuid-ossp, plpgsql
+= Extensions: btree_gin, btree_gist, pg_trgm, pgcrypto (digests and crypt), plpgsql, unaccent, uuid-ossp
 CREATE EXTENSION IF NOT EXISTS "uuid-ossp" WITH SCHEMA public;
 SELECT public.uuid_generate_v4();
 DROP EXTENSION "uuid-ossp";
 
-= Types of the extensions citext and hstore
-CREATE EXTENSION citext;
-CREATE EXTENSION hstore;
-SELECT 'A'::citext = 'a', 'a=>1, b=>NULL'::hstore -> 'a';
+= Types of the extensions citext, hstore and ltree
+SELECT 'A'::citext = 'a', 'a=>1, b=>NULL'::hstore -> 'a', 'a.b'::ltree ~ '*.b';
 
 = Any other extension
 CREATE EXTENSION postgis;
