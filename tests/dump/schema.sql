@@ -103,3 +103,10 @@ CREATE TABLE app.talk (
 CREATE INDEX talk_words ON app.talk USING gin (words);
 CREATE INDEX talk_title ON app.talk USING gist (title gist_trgm_ops, topic);
 INSERT INTO app.talk VALUES (1, '[9,10)', 'top.food', 'Cafés of Paris');
+CREATE FUNCTION app.widest(OUT width int) LANGUAGE plpgsql STABLE SET plpgsql.variable_conflict = use_column AS $$
+DECLARE
+    box app.boxes%ROWTYPE; -- The table is restored after the function.
+BEGIN
+    SELECT * INTO box FROM app.boxes ORDER BY width DESC;
+    width := box.width;
+END $$;

@@ -60,8 +60,8 @@ pub const LIMITED: &[Definition] = &[
     superuser(limited(
         "pg_stat_statements.track",
         Kind::Enum(&["none", "top", "all"]),
-        &["all"],
-        "All statements are counted, including those in DO blocks.",
+        &["top"],
+        "The statements of clients are counted, and not those inside routines.",
     )),
     superuser(limited("pg_stat_statements.track_planning", Kind::Bool, &["off"], "Planning is not timed separately.")),
     superuser(limited("pg_stat_statements.track_utility", Kind::Bool, &["on"], "Utility statements are counted.")),

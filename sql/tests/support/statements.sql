@@ -512,12 +512,20 @@ CREATE POLICY positive ON item AS RESTRICTIVE FOR UPDATE TO CURRENT_USER USING (
 = Functions and procedures
 CREATE FUNCTION f() RETURNS int LANGUAGE sql AS 'SELECT 1';
 
-= DO blocks of SQL statements, IF, PERFORM, EXECUTE, RAISE and EXCEPTION
+= PL/pgSQL: DO blocks, variables, control structures and exception handlers
 DO $$ BEGIN CREATE TABLE item (id int); EXCEPTION WHEN duplicate_table THEN NULL; END $$;
-DO $$ BEGIN IF NOT EXISTS (SELECT FROM item WHERE id = -1) THEN RAISE NOTICE 'none'; END IF; END $$;
+DO $$ DECLARE r item%ROWTYPE; BEGIN FOR r IN SELECT * FROM item LOOP CONTINUE WHEN r.id > 0; RAISE NOTICE '%', r; END LOOP; END $$;
 
-= Variables and loops in DO blocks
-DO $$ DECLARE i int; BEGIN END $$;
+= PL/pgSQL: functions, sets, cursors and EXECUTE
+CREATE FUNCTION upto(n int) RETURNS SETOF int LANGUAGE plpgsql AS $$ BEGIN RETURN QUERY EXECUTE 'SELECT generate_series(1, $1)' USING n; END $$;
+DO $$ DECLARE c CURSOR FOR SELECT upto(3); n int; BEGIN OPEN c; FETCH c INTO n; ASSERT n = 1; END $$;
+DROP FUNCTION upto;
+
+= PL/pgSQL: COMMIT and ROLLBACK in procedures and DO blocks
+DO $$ BEGIN FOR i IN 1..2 LOOP COMMIT; END LOOP; END $$;
+
+= PL/pgSQL: cursors for EXPLAIN and SHOW
+DO $$ DECLARE c refcursor; BEGIN OPEN c FOR EXPLAIN SELECT 1; END $$;
 
 = Triggers
 CREATE TRIGGER t BEFORE UPDATE OF id ON item FOR EACH ROW WHEN (new.id > 0) EXECUTE FUNCTION suppress_redundant_updates_trigger();

@@ -32,7 +32,7 @@ pub fn parser(input: &[u8]) -> bool {
         let again = sql::syntax::parse(&printed).unwrap_or_else(|error| panic!("{printed}: {error}"));
         assert!(matches!(again.as_slice(), [again] if again.ast == statement.ast), "changed by printing: {printed}");
         if let sql::syntax::ast::Statement::Do(code) = &statement.ast {
-            accepted(sql::syntax::parse_plpgsql(&code.body));
+            accepted(sql::syntax::parse_plpgsql(&code.body, &Default::default()));
         }
     }
     true
