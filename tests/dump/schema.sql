@@ -61,6 +61,16 @@ INSERT INTO app.line VALUES
     (2, 1, '7f0c4d3e-0000-4000-8000-000000000002', 1, NULL);
 INSERT INTO plain VALUES (1, 'one'), (2, NULL);
 SELECT nextval('app.ticket'), nextval('app.ticket');
+CREATE TABLE app.note (id int PRIMARY KEY, author name NOT NULL, body text, edits int DEFAULT 0);
+CREATE FUNCTION app.count_edit() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN new.edits := new.edits + 1; RETURN new; END $$;
+CREATE TRIGGER edited BEFORE INSERT OR UPDATE OF body ON app.note FOR EACH ROW WHEN (new.body <> '') EXECUTE FUNCTION app.count_edit('it''s', 1);
+CREATE CONSTRAINT TRIGGER late AFTER UPDATE ON app.note DEFERRABLE INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION app.count_edit();
+CREATE TRIGGER gone AFTER DELETE ON app.note REFERENCING OLD TABLE AS old_notes EXECUTE FUNCTION app.count_edit();
+ALTER TABLE app.note DISABLE TRIGGER gone, ENABLE ALWAYS TRIGGER late, ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY;
+COMMENT ON TRIGGER edited ON app.note IS 'counts';
+CREATE POLICY own ON app.note USING (author = CURRENT_USER);
+CREATE POLICY known ON app.note AS RESTRICTIVE FOR INSERT TO dump_clerk WITH CHECK (EXISTS (SELECT FROM plain WHERE plain.a = note.id));
+INSERT INTO app.note VALUES (1, 'dump_clerk', 'first');
 CREATE TYPE app.state AS ENUM ('new', 'it''s paid', 'sent');
 COMMENT ON TYPE app.state IS 'of a parcel';
 CREATE TYPE "Size" AS ENUM ('S', 'M');

@@ -80,6 +80,13 @@ impl Planner<'_> {
             }
             // A search for each left row would bypass the removal of duplicates.
             (info.table_rows, info.lookup) = (None, None);
+            // The distinct rows may drive a search in a barrier view, or in a table with policies.
+            for (place, (leaf, info)) in other.leaves.iter().zip(&mut other_infos).enumerate() {
+                let rel = if let Rel::Filter { input, .. } = leaf.rel { &**input } else { leaf.rel };
+                if matches!(rel, Rel::Barrier { .. }) && !leaf.distinct && info.lookup.is_none() {
+                    info.lookup = self.lookup(&other, place, info.cost, &wanted)?;
+                }
+            }
             let other_choices = Orderer::new(self, &other, &other_infos).solve();
             let cost_of = |choices: &HashMap<Leaves, Choice>| choices.get(&all).map_or(f64::INFINITY, |c| c.cost);
             if cost_of(&other_choices) >= cost_of(&choices) {

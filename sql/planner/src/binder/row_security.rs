@@ -142,12 +142,17 @@ impl Binder<'_> {
 
     /// The conditions that existing rows must meet for all of these commands.
     fn policy_filter(&mut self, scan: &Scan, subject: Subject, commands: &[Command]) -> Result<Vec<Scalar>> {
-        let mut filter = Vec::new();
+        let mut filter: Vec<Scalar> = Vec::new();
         for command in commands {
             let mut conditions = self.policy_conditions(scan, subject, *command, Side::Using)?;
             // Restrictive policies come first, as in PostgreSQL.
             conditions.rotate_left(1);
-            filter.extend(conditions.into_iter().map(|(_, condition)| condition));
+            for (_, condition) in conditions {
+                // A policy for all commands is tested once.
+                if !filter.iter().any(|known| known.same(&condition)) {
+                    filter.push(condition);
+                }
+            }
         }
         Ok(filter)
     }
