@@ -90,9 +90,11 @@ fn add_triggers(edges: &mut Vec<Edge>, relation: Oid, triggers: &[super::Trigger
     for trigger in triggers {
         let dependent = Dependent::Trigger(relation, trigger.oid);
         add(edges, dependent, &trigger.condition);
-        edges.extend(
-            (trigger.function >= super::FIRST_USER_OID).then_some((dependent, Dependency::Function(trigger.function))),
-        );
+        let function = match super::BuiltinTrigger::of(trigger.function) {
+            Some(builtin) => builtin.extension().map(|name| Dependency::Extension(name.to_owned())),
+            None => Some(Dependency::Function(trigger.function)),
+        };
+        edges.extend(function.map(|function| (dependent, function)));
         edges.extend(trigger.columns.iter().map(|at| (dependent, Dependency::Column(relation, *at))));
         let referenced = trigger.constraint.and_then(|constraint| constraint.referenced);
         edges.extend(referenced.map(|table| (dependent, Dependency::Relation(table))));

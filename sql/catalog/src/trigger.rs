@@ -130,24 +130,32 @@ pub enum BuiltinTrigger {
     SuppressRedundantUpdates = 1291,
     TsvectorUpdate = 3752,
     TsvectorUpdateColumn = 3753,
+    Moddatetime = 9450,
 }
 
 impl BuiltinTrigger {
     /// All of them. The value of each is its OID.
-    pub const ALL: [Self; 3] = [Self::SuppressRedundantUpdates, Self::TsvectorUpdate, Self::TsvectorUpdateColumn];
+    pub const ALL: [Self; 4] =
+        [Self::SuppressRedundantUpdates, Self::TsvectorUpdate, Self::TsvectorUpdateColumn, Self::Moddatetime];
 
     /// The one with this OID.
     pub fn of(oid: Oid) -> Option<Self> {
         Self::ALL.into_iter().find(|function| *function as Oid == oid)
     }
 
-    /// Its name in `pg_catalog`.
+    /// Its name.
     pub fn name(self) -> &'static str {
         match self {
             Self::SuppressRedundantUpdates => "suppress_redundant_updates_trigger",
             Self::TsvectorUpdate => "tsvector_update_trigger",
             Self::TsvectorUpdateColumn => "tsvector_update_trigger_column",
+            Self::Moddatetime => "moddatetime",
         }
+    }
+
+    /// The extension that it belongs to.
+    pub fn extension(self) -> Option<&'static str> {
+        (self == Self::Moddatetime).then_some("moddatetime")
     }
 }
 
@@ -271,7 +279,10 @@ impl Deparser<'_> {
     /// `EXECUTE FUNCTION name(arguments)`
     pub fn trigger_action(&self, trigger: &Trigger) -> String {
         let function = match BuiltinTrigger::of(trigger.function) {
-            Some(builtin) => builtin.name().to_owned(),
+            Some(builtin) => match builtin.extension().and_then(|extension| self.extension_schema(extension)) {
+                Some(schema) => format!("{}.{}", quote_identifier(schema), builtin.name()),
+                None => builtin.name().to_owned(),
+            },
             None => self.catalog.function_name(trigger.function, self.search_path).unwrap_or_default(),
         };
         let arguments: Vec<_> =

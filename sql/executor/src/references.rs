@@ -216,7 +216,7 @@ impl Context {
 
     /// The queue of AFTER triggers.
     pub(super) fn after_triggers(&self) -> RefMut<'_, AfterTriggers> {
-        let new = || Box::new(AfterTriggers::new(self.exec().work_mem_bytes, self.temporary_directory()));
+        let new = || Box::new(AfterTriggers::new(self.exec()));
         RefMut::map(self.references.triggers.borrow_mut(), |queue| &mut **queue.get_or_insert_with(new))
     }
 

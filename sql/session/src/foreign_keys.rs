@@ -120,7 +120,7 @@ impl Runner {
             // The table's defaults and checks run with the rights of its owner.
             let frame = Frame { role: Some(child.owner), context: &|| format!("SQL statement \"{text}\"") };
             execution.continue_triggers(triggers.take());
-            self.in_frame(frame, || execution.run())?;
+            self.as_internal_trigger(child.oid, || self.in_frame(frame, || execution.run()))?;
             let mut taken = execution.into_deleted_keys();
             *triggers = taken.as_mut().and_then(DeletedKeys::take_triggers);
             taken

@@ -7,8 +7,8 @@ use syntax::ast::{self, CreateTrigger};
 use super::{duplicate, find};
 use crate::alter_table::position;
 use crate::catalog::{
-    BuiltinTrigger, Deferral, Firing, Oid, Privilege, Relation, Table, Trigger, TriggerConstraint, TriggerEvent,
-    TriggerTiming,
+    BuiltinTrigger, Deferral, Firing, Oid, PG_CATALOG_OID, Privilege, Relation, Table, Trigger, TriggerConstraint,
+    TriggerEvent, TriggerTiming,
 };
 use crate::constraint::find_constraint;
 use crate::error::{Result, SqlError, SqlState};
@@ -227,10 +227,6 @@ fn constraint(
 /// The trigger function of a name, locked against being dropped.
 fn function(work: &mut DdlTransaction<'_>, ast::FunctionName(written): &ast::FunctionName) -> Result<Oid> {
     let name = qualified(written, work)?;
-    let builtin = BuiltinTrigger::ALL.into_iter().find(|function| function.name() == name.name);
-    if let Some(builtin) = builtin.filter(|_| name.schema.as_deref().is_none_or(|schema| schema == "pg_catalog")) {
-        return Ok(builtin as Oid);
-    }
     work.require_named_schema(written)?;
     work.require_usage(&name)?;
     let find = |work: &DdlTransaction<'_>| {
@@ -240,11 +236,27 @@ fn function(work: &mut DdlTransaction<'_>, ast::FunctionName(written): &ast::Fun
         work.lock(found.oid, TableLockMode::AccessShare)?;
         work.refresh()?;
     }
-    match find(work) {
+    let is_named = |builtin: &BuiltinTrigger| {
+        let schema = match builtin.extension() {
+            Some(extension) => {
+                work.catalog.extensions().find(|created| created.name == extension).map(|created| created.schema)
+            }
+            None => Some(PG_CATALOG_OID),
+        };
+        builtin.name() == name.name
+            && schema.is_some_and(|schema| {
+                name.schema.as_ref().is_none_or(|named| work.catalog.schema_oid(named) == Some(schema))
+            })
+    };
+    let found = find(work);
+    if let Some(builtin) = BuiltinTrigger::ALL.into_iter().find(is_named).filter(|_| found.is_none()) {
+        return Ok(builtin as Oid);
+    }
+    match found {
         Some(found) if found.result == DataType::TRIGGER => {
             work.catalog.require_execute(work.context.role, &found).map(|()| found.oid)
         }
-        None if function_oid(&name.name, &[]).is_none() => {
+        None if function_oid(&name.name, &[]).is_none_or(|oid| BuiltinTrigger::of(oid).is_some()) => {
             Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("function {name}() does not exist")))
         }
         _ => {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::{TriggerCall, Triggers};
 use crate::catalog::{Oid, TriggerEvent};
 use crate::error::{Result, SqlError};
+use crate::executor::ExecContext;
 use crate::executor::rows::{RowBuffer, RowPosition};
 use crate::functions::{EvalContext, FunctionRows};
 use crate::types::{Datum, Row};
@@ -30,6 +31,7 @@ impl TransitionTables {
 
 /// The AFTER triggers of a statement and of its referential actions.
 pub struct AfterTriggers {
+    eval: Arc<EvalContext>,
     limit_bytes: usize,
     directory: Arc<Path>,
     sources: Vec<Arc<Triggers>>,
@@ -57,8 +59,10 @@ fn damaged() -> SqlError {
 }
 
 impl AfterTriggers {
-    pub(crate) fn new(limit_bytes: usize, directory: &Arc<Path>) -> Self {
+    pub(crate) fn new(exec: &ExecContext) -> Self {
+        let (limit_bytes, directory) = (exec.work_mem_bytes, &exec.temporary_directory);
         Self {
+            eval: exec.eval.clone(),
             limit_bytes,
             directory: directory.clone(),
             sources: Vec::new(),
@@ -128,7 +132,7 @@ impl AfterTriggers {
     }
 
     /// Hands each event to `fire`, in order.
-    pub fn run(mut self, eval: &Arc<EvalContext>, fire: &mut dyn FnMut(&TriggerCall<'_>) -> Result<()>) -> Result<()> {
+    pub fn run(mut self, fire: &mut dyn FnMut(&TriggerCall<'_>) -> Result<()>) -> Result<()> {
         let sources = std::mem::take(&mut self.sources);
         for source in &sources {
             for trigger in source.list.iter().filter(|trigger| source.definition(trigger).has_transition()) {
@@ -137,6 +141,7 @@ impl AfterTriggers {
             }
         }
         let transitions: Vec<_> = self.transitions.into_iter().map(|(key, tables)| (key, Arc::new(tables))).collect();
+        let eval = &self.eval;
         let mut fire = |source: usize, at: usize, values: Option<&[Datum]>| {
             let source = sources.get(source).ok_or_else(damaged)?;
             let compiled = source.list.get(at).ok_or_else(damaged)?;

@@ -6,6 +6,7 @@ use crate::catalog::{BuiltinTrigger, TriggerEvent, TriggerTiming};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::TriggerCall;
 use crate::runner::Runner;
+use crate::types::cast::cast;
 use crate::types::{BaseType, DataType, Datum, Row, text};
 
 impl Runner {
@@ -14,6 +15,7 @@ impl Runner {
             BuiltinTrigger::SuppressRedundantUpdates => suppress_redundant_update(call),
             BuiltinTrigger::TsvectorUpdate => self.update_tsvector(call, false).map(Some),
             BuiltinTrigger::TsvectorUpdateColumn => self.update_tsvector(call, true).map(Some),
+            BuiltinTrigger::Moddatetime => set_modification_time(call).map(Some),
         }
     }
 
@@ -87,6 +89,37 @@ fn suppress_redundant_update(call: &TriggerCall<'_>) -> Result<Option<Row>> {
         _ => "must be called on update",
     };
     Err(misfired(BuiltinTrigger::SuppressRedundantUpdates.name(), fault))
+}
+
+/// The argument names the column that gets the time of the transaction.
+fn set_modification_time(call: &TriggerCall<'_>) -> Result<Row> {
+    let (Some((_, new)), TriggerTiming::Before) = (call.old.zip(call.new), call.trigger.timing) else {
+        return Err(misfired("moddatetime", "must be fired BEFORE UPDATE, for each row"));
+    };
+    let [name] = call.trigger.arguments.as_slice() else {
+        return Err(misfired("moddatetime", "a single argument was expected"));
+    };
+    let (columns, table) = (&call.row_type.columns, &call.table.name);
+    let Some(at) = columns.iter().position(|(column, _)| column == name) else {
+        return Err(SqlError::new(
+            SqlState::TRIGGERED_ACTION_EXCEPTION,
+            format!("\"{table}\" has no attribute \"{name}\""),
+        ));
+    };
+    let data_type = columns[at].1;
+    if !data_type.same_type(DataType::TIMESTAMP) && !data_type.same_type(DataType::TIMESTAMPTZ) {
+        let message = format!("attribute \"{name}\" of \"{table}\" must be type TIMESTAMP or TIMESTAMPTZ");
+        return Err(SqlError::new(SqlState::TRIGGERED_ACTION_EXCEPTION, message));
+    }
+    let mut row = new.to_vec();
+    row[at] = cast(
+        &Datum::Timestamptz(call.eval.transaction_timestamp_us),
+        DataType::TIMESTAMPTZ,
+        data_type,
+        false,
+        call.eval,
+    )?;
+    Ok(row)
 }
 
 fn too_few() -> SqlError {

@@ -52,11 +52,20 @@ impl Runner {
         returned
     }
 
+    /// Runs a referential action on a table. In PostgreSQL that is a trigger, and applications tell it by `pg_trigger_depth`.
+    pub(crate) fn as_internal_trigger<T>(&self, table: Oid, run: impl FnOnce() -> T) -> T {
+        let running = RunningTrigger { oid: 0, table, names: Vec::new(), transition: None, routines: 0 };
+        self.context.change_running_triggers(|stack| stack.push(running));
+        let result = run();
+        self.context.change_running_triggers(|stack| _ = stack.pop());
+        result
+    }
+
     /// Fires the AFTER triggers of a statement that has finished, or defers them.
     pub(crate) fn run_after_triggers(&self, queue: AfterTriggers) -> Result<()> {
         // The queued rows have the columns that their tables have now.
         let _in_use = self.context.use_tables(queue.tables());
-        queue.run(&self.context.eval_context(), &mut |call| match call.trigger.constraint {
+        queue.run(&mut |call| match call.trigger.constraint {
             Some(constraint) if self.context.deferred().defers(constraint.oid, constraint.deferral) => {
                 self.defer_trigger(call)
             }

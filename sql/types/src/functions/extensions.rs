@@ -24,7 +24,7 @@ pub struct AvailableExtension {
 impl AvailableExtension {
     /// Whether a role with CREATE on the database may create it. The others need a superuser.
     pub fn is_trusted(&self) -> bool {
-        self.name != "pg_stat_statements"
+        !matches!(self.name, "moddatetime" | "pg_stat_statements")
     }
 }
 
@@ -104,6 +104,12 @@ pub static EXTENSIONS: &[AvailableExtension] = &[
         version: "1.2",
         comment: "data type for hierarchical tree-like structures",
         functions: &["index", "lca", "ltree2text", "nlevel", "subltree", "subpath", "text2ltree"],
+    },
+    AvailableExtension {
+        name: "moddatetime",
+        version: "1.0",
+        comment: "functions for tracking last modification time",
+        functions: &["moddatetime"],
     },
     AvailableExtension {
         name: "pgcrypto",

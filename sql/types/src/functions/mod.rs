@@ -60,6 +60,7 @@ mod session_function;
 pub mod sql_json;
 pub(crate) mod string;
 mod string_format;
+mod trigger;
 pub mod trigram;
 pub(crate) mod unaccent;
 mod unicode;

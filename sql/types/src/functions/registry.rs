@@ -46,6 +46,7 @@ static TOPICS: &[&[ScalarFunction]] = &[
     super::math::FLOAT_FUNCTIONS,
     super::math::FUNCTIONS,
     super::misc::FUNCTIONS,
+    super::trigger::FUNCTIONS,
     super::trigram::FUNCTIONS,
     super::unaccent::FUNCTIONS,
     super::crypt::FUNCTIONS,

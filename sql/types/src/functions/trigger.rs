@@ -1,0 +1,17 @@
+//! The built-in trigger functions as the catalog lists them. Only triggers run them, and the session implements those calls.
+
+use super::define::scalar;
+use super::{EvalContext, ScalarFunction};
+use crate::error::{Result, SqlError, SqlState};
+use crate::types::{DataType as T, Datum};
+
+fn not_a_trigger(_: &EvalContext, _: &[Datum]) -> Result<Datum> {
+    Err(SqlError::new(SqlState::TRIGGER_PROTOCOL_VIOLATED, "trigger functions can only be called as triggers"))
+}
+
+pub(super) static FUNCTIONS: &[ScalarFunction] = &[
+    scalar("moddatetime", &[], T::TRIGGER, not_a_trigger).volatile(),
+    scalar("suppress_redundant_updates_trigger", &[], T::TRIGGER, not_a_trigger).volatile(),
+    scalar("tsvector_update_trigger", &[], T::TRIGGER, not_a_trigger).volatile(),
+    scalar("tsvector_update_trigger_column", &[], T::TRIGGER, not_a_trigger).volatile(),
+];
