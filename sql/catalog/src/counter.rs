@@ -1,4 +1,4 @@
-//! Allocation of OIDs and transaction numbers. They come from blocks that are reserved in the counters tree before use.
+//! Allocation of OIDs. They come from blocks that are reserved in the counters tree before use.
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -43,40 +43,6 @@ impl OidAllocator {
             SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "all object identifiers (OIDs) have been used")
         })?;
         store.put_immediate(counters, OID_KEY, Bytes::copy_from_slice(&end.to_be_bytes()))?;
-        *block = first + 1..end;
-        Ok(first)
-    }
-}
-
-/// Key of the next transaction number not yet reserved.
-const TRANSACTION_KEY: &[u8] = b"transaction";
-/// As in PostgreSQL, where lower ones have a meaning of their own.
-const FIRST_TRANSACTION: i64 = 3;
-/// Transaction numbers reserved at once.
-const TRANSACTIONS: i64 = 1024;
-
-/// Numbers of transactions, for those that ask (`txid_current()`). Nothing else knows them.
-#[derive(Default)]
-pub struct TransactionNumbers {
-    block: Mutex<std::ops::Range<i64>>,
-}
-
-impl TransactionNumbers {
-    /// The next number. It is never given out twice.
-    pub fn allocate(&self, store: &dyn Store, counters: TreeId) -> Result<i64> {
-        let mut block = self.block.lock();
-        if let Some(number) = block.next() {
-            return Ok(number);
-        }
-        let damaged = |_| SqlError::new(SqlState::DATA_CORRUPTED, "transaction counter is damaged");
-        let first = match store.get_newest(counters, TRANSACTION_KEY)? {
-            None => FIRST_TRANSACTION,
-            Some(value) => i64::from_be_bytes(value[..].try_into().map_err(damaged)?),
-        };
-        let end = first + TRANSACTIONS;
-        let lsn = store.put_immediate(counters, TRANSACTION_KEY, Bytes::copy_from_slice(&end.to_be_bytes()))?;
-        // A client may keep the number although its transaction writes nothing.
-        store.block_until_durable(lsn)?;
         *block = first + 1..end;
         Ok(first)
     }

@@ -196,6 +196,10 @@ pub fn call(
         (F::ToRegrole, [Datum::Text(name)]) => {
             Ok(catalog.role_by_name(&unquoted(name)).map_or(Datum::Null, |role| Datum::Oid(role.oid)))
         }
+        (F::PgDescribeObject | F::PgIdentifyObject, [Datum::Oid(class), Datum::Oid(oid), Datum::Int4(column)]) => {
+            let address = super::address::Address { catalog, eval: context, class: *class, oid: *oid, column: *column };
+            if function == F::PgDescribeObject { text(address.description(search_path)?) } else { address.identity() }
+        }
         (F::ToRegproc, [Datum::Text(name)]) => {
             Ok(catalog.only_function(name, search_path).map_or(Datum::Null, Datum::Oid))
         }

@@ -16,6 +16,7 @@ use base::{error, store};
 use types::functions;
 
 pub mod acl;
+mod address;
 mod administration;
 pub mod collation;
 
@@ -56,6 +57,7 @@ pub mod system;
 mod temporary;
 pub mod terms;
 mod text_search;
+mod transaction_number;
 mod trigger;
 mod tuning;
 pub mod updatable;

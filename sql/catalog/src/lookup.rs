@@ -99,4 +99,33 @@ impl TypeLookup for Catalog {
     fn operator_name(&self, oid: Oid, with_operands: bool, search_path: &[String]) -> Option<String> {
         Catalog::operator_name(self, oid, with_operands, search_path)
     }
+
+    fn operator_by_name(&self, text: &str, operands: Option<&[DataType]>, search_path: &[String]) -> Result<Oid> {
+        use crate::error::{SqlError, SqlState};
+        let (schema, symbol) = match text.trim().rsplit_once('.') {
+            Some((schema, symbol)) => (super::split_qualified_name(schema)?.pop(), symbol),
+            None => (None, text.trim()),
+        };
+        let is_visible = |found: &super::Operator| match &schema {
+            Some(schema) => self.schema_name(found.schema) == Some(schema.as_str()),
+            None => self.is_operator_visible(found, search_path),
+        };
+        let fits = |declared: &[DataType]| {
+            operands.is_none_or(|given| given.iter().map(|of| of.oid()).eq(declared.iter().map(|of| of.oid())))
+        };
+        let own = self.operators().filter(|found| found.name == symbol && is_visible(found) && fits(&found.operands()));
+        let built_in = crate::functions::registry::operators(symbol).iter();
+        let built_in = built_in
+            .filter(|found| schema.as_deref().is_none_or(|schema| schema == "pg_catalog") && fits(found.args()));
+        let built_in =
+            built_in.filter_map(|found| Some(crate::functions::oids::operator_oids(symbol, found.args())?.oid));
+        let mut found = own.map(|found| found.oid).chain(built_in);
+        match (found.next(), found.next()) {
+            (None, _) => Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("operator does not exist: {text}"))),
+            (_, Some(_)) if operands.is_none() => {
+                Err(SqlError::new(SqlState::AMBIGUOUS_FUNCTION, format!("more than one operator named {text}")))
+            }
+            (Some(oid), _) => Ok(oid),
+        }
+    }
 }

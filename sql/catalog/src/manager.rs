@@ -16,12 +16,13 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use storage::Lsn;
 
-use super::counter::{OidAllocator, TransactionNumbers};
+use super::counter::OidAllocator;
 use super::object::{Object, ObjectKey, ObjectKind, UNBOUND_VERSION, decode_row};
 use super::older_snapshot::SnapshotTables;
 use super::pinned::PinnedCatalog;
 use super::progress::IndexBuilds;
 use super::sequence::Sequences;
+use super::transaction_number::TransactionNumbers;
 use super::{BOOTSTRAP_ROLE_OID, Catalog, Database, Oid, Role, Schema, TEMPORARY_SCHEMA_PREFIX};
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::{Direction, Interrupt, KeyRange, Statement, Store, TransactionOptions};

@@ -360,7 +360,7 @@ impl Session {
             }
         };
         let committed = open.runner.transaction.commit();
-        self.context.end_transaction(committed.is_ok());
+        self.context.end_transaction(committed.as_ref().ok().map(|lsn| lsn.unwrap_or(storage::Lsn(0))));
         self.commit_lsn = committed?.or(self.commit_lsn);
         if let Some(announcing) = announcing {
             let lsn = self.commit_lsn.unwrap_or_else(|| self.context.server.store.durable_lsn());
@@ -374,7 +374,7 @@ impl Session {
         if let Some(open) = open {
             open.runner.transaction.rollback();
         }
-        self.context.end_transaction(false);
+        self.context.end_transaction(None);
     }
 
     /// Rolls back whatever is open; the session's end.

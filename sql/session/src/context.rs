@@ -96,7 +96,7 @@ struct State {
     transaction: Option<Arc<dyn Transaction>>,
     transaction_started_us: i64,
     /// What `txid_current()` has answered.
-    transaction_number: Option<i64>,
+    transaction_number: Option<u64>,
     deferred: Deferred,
 }
 
@@ -166,12 +166,12 @@ impl SessionContext {
     }
 
     /// The number of the running transaction, if it has asked for one.
-    pub(super) fn transaction_number(&self) -> Option<i64> {
+    pub(super) fn transaction_number(&self) -> Option<u64> {
         self.state.lock().transaction_number
     }
 
     /// The number of the running transaction.
-    pub(super) fn assign_transaction_number(&self) -> Result<i64> {
+    pub(super) fn assign_transaction_number(&self) -> Result<u64> {
         if let Some(number) = self.transaction_number() {
             return Ok(number);
         }
@@ -196,9 +196,14 @@ impl SessionContext {
         self.activity.now.lock().transaction_started_us = Some(now);
     }
 
-    pub(super) fn end_transaction(&self, committed: bool) {
+    /// `commit` is the LSN of the commit, which is 0 if it wrote nothing; `None` after a rollback.
+    pub(super) fn end_transaction(&self, commit: Option<storage::Lsn>) {
+        let committed = commit.is_some();
         self.end_exports();
-        *self.state.lock() = State::default();
+        let number = std::mem::take(&mut *self.state.lock()).transaction_number;
+        if let Some(number) = number {
+            self.server.catalogs.transactions().end(number, commit);
+        }
         *self.changes.lock() = CatalogChanges::default();
         if !committed {
             *self.announcements.lock() = Announcements::default();

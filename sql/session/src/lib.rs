@@ -68,6 +68,7 @@ mod statement_log;
 mod statement_statistics;
 mod table_sizes;
 mod temporary;
+mod transaction_numbers;
 mod triggers;
 mod utility;
 

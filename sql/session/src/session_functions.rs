@@ -120,9 +120,9 @@ impl SessionFunctions for SessionContext {
                 self.settings_changed();
                 self.settings.lock().show(name).map(Datum::text)
             }
-            (F::TxidCurrent | F::PgCurrentXactId, []) => self.assign_transaction_number().map(Datum::Int8),
-            (F::TxidCurrentIfAssigned | F::PgCurrentXactIdIfAssigned, []) => {
-                Ok(self.transaction_number().map_or(Datum::Null, Datum::Int8))
+            (F::TxidCurrent | F::PgCurrentXactId | F::TxidCurrentIfAssigned | F::PgCurrentXactIdIfAssigned, [])
+            | (F::TxidCurrentSnapshot | F::PgCurrentSnapshot | F::TxidStatus | F::PgXactStatus, _) => {
+                self.transaction_information(function, args, context)
             }
             (F::PgCurrentWalLsn | F::PgCurrentWalFlushLsn | F::PgCurrentWalInsertLsn, [])
                 if self.server.store.is_standby() =>

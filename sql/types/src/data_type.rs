@@ -80,6 +80,9 @@ pub enum BaseType {
     DateMultirange = 4535,
     Int8Multirange = 4536,
     PgLsn = 3220,
+    Xid8 = 5069,
+    PgSnapshot = 5038,
+    TxidSnapshot = 2970,
     Tsvector = 3614,
     Tsquery = 3615,
     Regconfig = 3734,
@@ -255,5 +258,5 @@ shorthands! {
     NUMMULTIRANGE = NumMultirange, TSMULTIRANGE = TsMultirange, TSTZMULTIRANGE = TstzMultirange,
     DATEMULTIRANGE = DateMultirange, INT8MULTIRANGE = Int8Multirange,
     ANYELEMENT = AnyElement, ANYRANGE = AnyRange, ANYMULTIRANGE = AnyMultirange,
-    OIDVECTOR = OidVector, INT2VECTOR = Int2Vector, PG_NODE_TREE = PgNodeTree, TRIGGER = Trigger,
+    XID8 = Xid8, OIDVECTOR = OidVector, INT2VECTOR = Int2Vector, PG_NODE_TREE = PgNodeTree, TRIGGER = Trigger,
 }

@@ -48,6 +48,17 @@ pub enum PathMethod {
     Abs,
     KeyValue,
     Datetime,
+    Bigint,
+    Boolean,
+    Date,
+    Decimal,
+    Integer,
+    Number,
+    String,
+    Time,
+    TimeTz,
+    Timestamp,
+    TimestampTz,
 }
 
 /// An expression of a path.
@@ -93,6 +104,8 @@ pub enum PathStep {
     },
     Filter(PathExpr),
     Method(PathMethod),
+    /// `.datetime(template)`.
+    Template(String),
 }
 
 impl PathOperator {
@@ -130,18 +143,35 @@ impl PathOperator {
     }
 }
 
+const METHODS: &[(PathMethod, &str)] = &[
+    (PathMethod::Type, "type"),
+    (PathMethod::Size, "size"),
+    (PathMethod::Double, "double"),
+    (PathMethod::Ceiling, "ceiling"),
+    (PathMethod::Floor, "floor"),
+    (PathMethod::Abs, "abs"),
+    (PathMethod::KeyValue, "keyvalue"),
+    (PathMethod::Datetime, "datetime"),
+    (PathMethod::Bigint, "bigint"),
+    (PathMethod::Boolean, "boolean"),
+    (PathMethod::Date, "date"),
+    (PathMethod::Decimal, "decimal"),
+    (PathMethod::Integer, "integer"),
+    (PathMethod::Number, "number"),
+    (PathMethod::String, "string"),
+    (PathMethod::Time, "time"),
+    (PathMethod::TimeTz, "time_tz"),
+    (PathMethod::Timestamp, "timestamp"),
+    (PathMethod::TimestampTz, "timestamp_tz"),
+];
+
 impl PathMethod {
     /// Its name.
     pub fn name(self) -> &'static str {
-        match self {
-            PathMethod::Type => "type",
-            PathMethod::Size => "size",
-            PathMethod::Double => "double",
-            PathMethod::Ceiling => "ceiling",
-            PathMethod::Floor => "floor",
-            PathMethod::Abs => "abs",
-            PathMethod::KeyValue => "keyvalue",
-            PathMethod::Datetime => "datetime",
-        }
+        METHODS.iter().find(|(method, _)| *method == self).expect("every method has a name").1
+    }
+
+    fn of_name(name: &str) -> Option<Self> {
+        METHODS.iter().find(|(_, known)| *known == name).map(|(method, _)| *method)
     }
 }

@@ -59,4 +59,6 @@ pub trait TypeLookup: Any + Send + Sync {
     fn function_signature(&self, oid: u32, search_path: &[String]) -> Option<String>;
     /// `regoper` output; with the operands' types, `regoperator` output.
     fn operator_name(&self, oid: u32, with_operands: bool, search_path: &[String]) -> Option<String>;
+    /// The operator with a name and these operands or, without them, the only one of the name. 42883, 42725.
+    fn operator_by_name(&self, text: &str, operands: Option<&[DataType]>, search_path: &[String]) -> Result<u32>;
 }

@@ -175,6 +175,9 @@ types! {{
 extensions {
     Macaddr extension::macaddr::MACADDR,
     Macaddr8 extension::macaddr::MACADDR8,
+    Xid8 extension::snapshot::XID8,
+    PgSnapshot extension::snapshot::PG_SNAPSHOT,
+    TxidSnapshot extension::snapshot::TXID_SNAPSHOT,
     Tsvector extension::text_search::TSVECTOR,
     Tsquery extension::text_search::TSQUERY,
     Ltree extension::ltree::LTREE,

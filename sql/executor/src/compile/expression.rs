@@ -87,7 +87,7 @@ impl Compiler {
 
     /// The answer of a subquery that calls a volatile function is not remembered.
     fn note_call<F: Builtin>(&mut self, function: &FunctionRef<F>) {
-        if !function.is_builtin() {
+        if !function.is_builtin() || function.intrinsic() == Some(crate::functions::Intrinsic::Snapshot) {
             self.shape.routines = self.shape.routines.max(Some(function.volatility()));
         }
         if function.volatility() == Volatility::Volatile {

@@ -10,6 +10,7 @@ use super::routine_call::{Meaning, PROCEDURE_MARK};
 use super::scalar::{Aggregate, ColumnId, Order, Scalar};
 use super::{Binder, order};
 use crate::error::{Result, SqlError, SqlState};
+use crate::functions::variadic::{spread_function, variadic_function};
 use crate::functions::{FunctionKind, Intrinsic, Overloads};
 use crate::types::{BaseType, DataType};
 
@@ -62,6 +63,9 @@ impl Binder<'_> {
                 }
             }
         }
+        if function.variadic && function.over.is_none() {
+            return self.variadic_call(function, scope).map_err(|error| place(self, error));
+        }
         let args = self.call_arguments(function).map_err(|error| place(self, error))?;
         let ast::Call { distinct, star, ref order_by, .. } = *function;
         let filter = function.filter.as_ref();
@@ -88,6 +92,38 @@ impl Binder<'_> {
         })
     }
 
+    /// A call of a built-in function whose last argument is `VARIADIC array`.
+    fn variadic_call(&mut self, function: &ast::Call, scope: &Scope<'_>) -> Result<Scalar> {
+        require_plain_call(function)?;
+        let name = &function.name.0;
+        let mut args = self.args(&super::named_args::positional(&name.name, &function.args)?, scope)?;
+        let is_visible = name.schema().is_none_or(|schema| schema == "pg_catalog");
+        let Some(called) =
+            variadic_function(&name.name).filter(|called| is_visible && called.args().len() == args.len())
+        else {
+            let types: Vec<String> = args.iter().map(|arg| arg.data_type().name(&self.context.eval)).collect();
+            let message = format!("function {}({}) does not exist", name.dotted(), types.join(", "));
+            return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message));
+        };
+        let (last, declared) = (args.len() - 1, called.args());
+        if declared[last].base == BaseType::Any && !args[last].data_type().array {
+            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, "VARIADIC argument must be an array"));
+        }
+        let mut coerced =
+            vec![Scalar::Literal { value: crate::types::Datum::text(&name.name), data_type: DataType::TEXT }];
+        for (at, (arg, to)) in args.drain(..).zip(declared).enumerate() {
+            coerced.push(match to.base {
+                BaseType::Any => self.settle(arg)?,
+                _ => self.coerce(arg, if at == last { to.to_array() } else { *to }, Context::Implicit)?,
+            });
+        }
+        Ok(self.fold_call(Scalar::Call {
+            function: spread_function(called),
+            args: coerced,
+            data_type: called.signature().result,
+        }))
+    }
+
     /// The arguments of a call in the order of the signature, once its name and its clauses are found valid.
     pub(super) fn call_arguments<'a>(&self, function: &'a ast::Call) -> Result<Vec<&'a Expr>> {
         let name = &function.name.0;
@@ -99,7 +135,7 @@ impl Binder<'_> {
             ));
         }
         if function.variadic {
-            return Err(SqlError::unsupported("VARIADIC in a call"));
+            return Err(SqlError::unsupported("VARIADIC in a call in FROM or of a window function"));
         }
         let mut args = super::named_args::positional(&name.name, &function.args)?;
         let ordered_set = matches!(BuiltinForm::of(&name.name, &overloads), Some(BuiltinForm::OrderedSet))

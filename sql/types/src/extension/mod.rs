@@ -6,6 +6,7 @@
 
 pub(crate) mod ltree;
 pub(crate) mod macaddr;
+pub mod snapshot;
 #[cfg(test)]
 mod tests;
 pub mod text_search;

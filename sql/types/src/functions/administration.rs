@@ -30,6 +30,7 @@ pub static ROW_POSITION: ScalarFunction =
 /// The signatures.
 pub static FUNCTIONS: &[ScalarFunction] = &[
     session(F::Acldefault, &[T::INTERNAL_CHAR, T::OID], TEXTS),
+    session(F::PgDescribeObject, &[T::OID, T::OID, T::INT4], T::TEXT),
     session(F::PgExportSnapshot, &[], T::TEXT).volatile(),
     session(F::PgIsWalReplayPaused, &[], T::BOOL).volatile(),
     session(F::PgGetWalReplayPauseState, &[], T::TEXT).volatile(),
@@ -78,6 +79,15 @@ fn lsn_difference(args: &[Datum]) -> Result<Datum> {
 
 /// The set-returning ones.
 pub static TABLE_FUNCTIONS: &[TableFunction] = &[
+    TableFunction {
+        name: "pg_identify_object",
+        args: &[T::OID, T::OID, T::INT4],
+        columns: &[("type", T::TEXT), ("schema", T::TEXT), ("name", T::TEXT), ("identity", T::TEXT)],
+        open: |context, args| match context.session.call(F::PgIdentifyObject, args, context)? {
+            Datum::Array(fields) => rows(Ok(vec![fields.elements.clone()])),
+            _ => rows(Ok(vec![vec![Datum::Null; 4]])),
+        },
+    },
     TableFunction {
         name: "aclexplode",
         args: &[TEXTS],

@@ -32,6 +32,13 @@ signatures! {
     scalar("bit_count", &[B], T::INT8, |_, args| {
         Ok(Datum::Int8(bytea(&args[0])?.iter().map(|byte| i64::from(byte.count_ones())).sum()))
     }),
+    scalar("boolsend", &[T::BOOL], B, |context, args| send(context, &args[0], T::BOOL)),
+    scalar("int2send", &[T::INT2], B, |context, args| send(context, &args[0], T::INT2)),
+    scalar("int4send", &[T::INT4], B, |context, args| send(context, &args[0], T::INT4)),
+    scalar("int8send", &[T::INT8], B, |context, args| send(context, &args[0], T::INT8)),
+    scalar("float4send", &[T::FLOAT4], B, |context, args| send(context, &args[0], T::FLOAT4)),
+    scalar("float8send", &[T::FLOAT8], B, |context, args| send(context, &args[0], T::FLOAT8)),
+    scalar("uuid_send", &[T::UUID], B, |context, args| send(context, &args[0], T::UUID)),
     scalar("crc32", &[B], T::INT8, |_, args| Ok(crc(bytea(&args[0])?, 0xEDB8_8320))),
     scalar("crc32c", &[B], T::INT8, |_, args| Ok(crc(bytea(&args[0])?, 0x82F6_3B78))),
     scalar("to_bin", &[T::INT4], T::TEXT, |_, args| Ok(Datum::text(format!("{:b}", int4(&args[0])?)))),
@@ -42,6 +49,13 @@ signatures! {
         let text = super::binary_string::convert_from(bytea(&args[0])?, string(&args[1])?)?;
         super::binary_string::convert_to(string(&text)?, string(&args[2])?)
     }).stable(),
+}
+
+/// A value in the binary format of the protocol.
+fn send(context: &EvalContext, value: &Datum, data_type: T) -> Result<Datum> {
+    let mut out = Vec::new();
+    crate::types::binary::encode(value, data_type, context, &mut out);
+    Ok(Datum::Bytea(out.into()))
 }
 
 fn trim(args: &[Datum], start: bool, end: bool) -> Result<Datum> {

@@ -1,4 +1,4 @@
-//! Functions that examine text as input: `pg_input_is_valid`, `pg_input_error_info` and `parse_ident`.
+//! Functions that examine text as input: `pg_input_is_valid`, `pg_input_error_info`, `to_regprocedure` and `parse_ident`.
 
 use std::sync::Arc;
 
@@ -15,6 +15,11 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
         Ok(Datum::Bool(input_error(context, args)?.is_none()))
     })
     .stable(),
+    scalar("to_regprocedure", &[T::TEXT], T::REGPROCEDURE, |context, args| look_up(context, &args[0], T::REGPROCEDURE))
+        .stable(),
+    scalar("to_regoper", &[T::TEXT], T::REGOPER, |context, args| look_up(context, &args[0], T::REGOPER)).stable(),
+    scalar("to_regoperator", &[T::TEXT], T::REGOPERATOR, |context, args| look_up(context, &args[0], T::REGOPERATOR))
+        .stable(),
     scalar("parse_ident", &[T::TEXT], TEXTS, parse_ident),
     scalar("parse_ident", &[T::TEXT, T::BOOL], TEXTS, parse_ident),
 ];
@@ -46,6 +51,16 @@ fn input_error(context: &EvalContext, args: &[Datum]) -> Result<Option<SqlError>
     match read {
         Err(error) if !["22", "23", "3F", "42"].iter().any(|class| error.state().0.starts_with(class)) => Err(error),
         read => Ok(read.err()),
+    }
+}
+
+/// The function or operator of a name; null if there is none, or several.
+fn look_up(context: &EvalContext, name: &Datum, kind: T) -> Result<Datum> {
+    match text::parse(string(name)?, kind, context) {
+        Err(error) if matches!(error.state(), SqlState::UNDEFINED_FUNCTION | SqlState::AMBIGUOUS_FUNCTION) => {
+            Ok(Datum::Null)
+        }
+        found => found,
     }
 }
 

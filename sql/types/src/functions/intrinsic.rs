@@ -102,6 +102,8 @@ pub enum Intrinsic {
     Left,
     Substring,
     TypeOf,
+    /// `pg_current_snapshot`, which needs the statement that calls it.
+    Snapshot,
 
     Average,
     Count,
@@ -196,6 +198,7 @@ impl Intrinsic {
             "extract" => Self::Extract,
             "left" => Self::Left,
             "substr" | "substring" => Self::Substring,
+            "pg_current_snapshot" | "txid_current_snapshot" => Self::Snapshot,
             "pg_typeof" => Self::TypeOf,
             "avg" => Self::Average,
             "count" => Self::Count,

@@ -1,5 +1,7 @@
 //! SQL/JSON path functions: `jsonb_path_query` and its variants, `@?`, `@@`.
 
+mod convert;
+mod moment;
 mod run;
 
 use std::sync::Arc;
@@ -36,38 +38,38 @@ macro_rules! functions {
                 in_zone(scalar($name, &[J, P, J], T::$result, $eval)),
                 in_zone(scalar($name, &[J, P, J, B], T::$result, $eval)),
             )*
-            scalar("@?", &[J, P], B, |_, args| exists(args, true)).infix(),
-            scalar("@@", &[J, P], B, |_, args| matches(args, true)).infix(),
+            scalar("@?", &[J, P], B, |_, args| exists(args, true, None)).infix(),
+            scalar("@@", &[J, P], B, |_, args| matches(args, true, None)).infix(),
         ];
     };
 }
 
 functions! {
-    "jsonb_path_exists" BOOL |_, args| exists(args, silent(args)?);
-    "jsonb_path_exists_tz" BOOL |_, args| exists(args, silent(args)?);
-    "jsonb_path_match" BOOL |_, args| matches(args, silent(args)?);
-    "jsonb_path_match_tz" BOOL |_, args| matches(args, silent(args)?);
-    "jsonb_path_query_array" JSONB |_, args| Ok(document(Value::Array(found(args, silent(args)?)?)));
-    "jsonb_path_query_array_tz" JSONB |_, args| Ok(document(Value::Array(found(args, silent(args)?)?)));
-    "jsonb_path_query_first" JSONB |_, args| first(args);
-    "jsonb_path_query_first_tz" JSONB |_, args| first(args);
+    "jsonb_path_exists" BOOL |_, args| exists(args, silent(args)?, None);
+    "jsonb_path_exists_tz" BOOL |context, args| exists(args, silent(args)?, Some(context));
+    "jsonb_path_match" BOOL |_, args| matches(args, silent(args)?, None);
+    "jsonb_path_match_tz" BOOL |context, args| matches(args, silent(args)?, Some(context));
+    "jsonb_path_query_array" JSONB |_, args| Ok(document(Value::Array(found(args, silent(args)?, None)?)));
+    "jsonb_path_query_array_tz" JSONB |context, args| Ok(document(Value::Array(found(args, silent(args)?, Some(context))?)));
+    "jsonb_path_query_first" JSONB |_, args| first(args, None);
+    "jsonb_path_query_first_tz" JSONB |context, args| first(args, Some(context));
 }
 
 macro_rules! queries {
-    ($($name:literal $args:expr;)*) => {
+    ($($name:literal $args:expr, $has_zone:literal;)*) => {
         /// The set-returning ones.
         pub static TABLE_FUNCTIONS: &[TableFunction] =
-            &[$(TableFunction { name: $name, args: $args, columns: &[($name, T::JSONB)], open: query },)*];
+            &[$(TableFunction { name: $name, args: $args, columns: &[($name, T::JSONB)], open: |context, args| query(args, $has_zone.then_some(context)) },)*];
     };
 }
 
 queries! {
-    "jsonb_path_query" &[J, P];
-    "jsonb_path_query" &[J, P, J];
-    "jsonb_path_query" &[J, P, J, B];
-    "jsonb_path_query_tz" &[J, P];
-    "jsonb_path_query_tz" &[J, P, J];
-    "jsonb_path_query_tz" &[J, P, J, B];
+    "jsonb_path_query" &[J, P], false;
+    "jsonb_path_query" &[J, P, J], false;
+    "jsonb_path_query" &[J, P, J, B], false;
+    "jsonb_path_query_tz" &[J, P], true;
+    "jsonb_path_query_tz" &[J, P, J], true;
+    "jsonb_path_query_tz" &[J, P, J, B], true;
 }
 
 fn document(value: Value) -> Datum {
@@ -108,10 +110,10 @@ pub fn path_pattern(pattern: &str, flags: &str) -> Result<Arc<Pattern>> {
     Pattern::new(pattern, options)
 }
 
-/// The items that a path leads to; with `silent`, those before the first error.
-pub(super) fn found(args: &[Datum], silent: bool) -> Result<Vec<Value>> {
+/// The items that a path leads to; with `silent`, those before the first error. `zone` allows the use of its time zone.
+pub(super) fn found(args: &[Datum], silent: bool, zone: Option<&EvalContext>) -> Result<Vec<Value>> {
     let mut items = Vec::new();
-    evaluate(args, silent, |path, root, variables| run::run(path, root, variables, &mut items))?;
+    evaluate(args, silent, |path, root, variables| run::run(path, root, variables, zone, &mut items))?;
     Ok(items)
 }
 
@@ -141,12 +143,13 @@ fn is_suppressible(error: &SqlError) -> bool {
     state.starts_with("22") && error.state() != SqlState::INVALID_PARAMETER_VALUE
 }
 
-pub(super) fn exists(args: &[Datum], silent: bool) -> Result<Datum> {
-    Ok(evaluate(args, silent, run::exists)?.map_or(Datum::Null, Datum::Bool))
+pub(super) fn exists(args: &[Datum], silent: bool, zone: Option<&EvalContext>) -> Result<Datum> {
+    Ok(evaluate(args, silent, |path, root, variables| run::exists(path, root, variables, zone))?
+        .map_or(Datum::Null, Datum::Bool))
 }
 
-fn matches(args: &[Datum], silent: bool) -> Result<Datum> {
-    match found(args, silent)?.as_slice() {
+fn matches(args: &[Datum], silent: bool, zone: Option<&EvalContext>) -> Result<Datum> {
+    match found(args, silent, zone)?.as_slice() {
         [Value::Null] => Ok(Datum::Null),
         [Value::Bool(value)] => Ok(Datum::Bool(*value)),
         _ if silent => Ok(Datum::Null),
@@ -154,15 +157,15 @@ fn matches(args: &[Datum], silent: bool) -> Result<Datum> {
     }
 }
 
-fn first(args: &[Datum]) -> Result<Datum> {
-    let items = found(args, silent(args)?)?;
+fn first(args: &[Datum], zone: Option<&EvalContext>) -> Result<Datum> {
+    let items = found(args, silent(args)?, zone)?;
     Ok(items.into_iter().next().map_or(Datum::Null, document))
 }
 
-fn query(_: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
+fn query(args: &[Datum], zone: Option<&EvalContext>) -> Result<FunctionRows> {
     if args.iter().any(Datum::is_null) {
         return Ok(Box::new(std::iter::empty()));
     }
-    let items = found(args, silent(args)?)?;
+    let items = found(args, silent(args)?, zone)?;
     Ok(Box::new(items.into_iter().map(|item| Ok(vec![document(item)]))))
 }

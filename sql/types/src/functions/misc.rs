@@ -96,7 +96,6 @@ impl FunctionRef {
 pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("*=", &[T::RECORD, T::RECORD], T::BOOL, |_, args| same_image(args).map(Datum::Bool)).infix(),
     scalar("*<>", &[T::RECORD, T::RECORD], T::BOOL, |_, args| same_image(args).map(|same| Datum::Bool(!same))).infix(),
-    scalar("xid", &[T::INT8], T::XID, |_, args| Ok(Datum::Oid(super::define::int8(&args[0])? as u32))),
     typed("pg_typeof", &[ANY], T::REGTYPE, |_, _, types| Ok(Datum::Oid(types[0].declared_oid()))).nullable(),
     scalar("num_nulls", &[ANY], T::INT4, |_, args| {
         Ok(Datum::Int4(args.iter().filter(|value| value.is_null()).count() as i32))

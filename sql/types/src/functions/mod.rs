@@ -65,6 +65,7 @@ pub mod trigram;
 pub(crate) mod unaccent;
 mod unicode;
 mod uuids;
+pub mod variadic;
 
 use std::sync::{Arc, OnceLock};
 

@@ -84,6 +84,63 @@ fn read(text: &str, template: &str) -> Result<Fields> {
     Ok(fields)
 }
 
+/// A date, a time or a timestamp as a template of standard SQL reads it: every character must match.
+pub(super) struct Standard {
+    /// Days since 2000-01-01, if the template has a field of a date.
+    pub days: Option<i64>,
+    /// Microseconds of the day, if it has one of a time.
+    pub time_us: Option<i64>,
+    /// Seconds east of UTC, if it has one of a zone.
+    pub east: Option<i32>,
+}
+
+pub(super) fn read_standard(text: &str, template: &str) -> Result<Standard> {
+    let (template, mut fields) = (pieces(template), Fields::default());
+    let mut reader = Reader { text, at: 0, skipped: 0 };
+    let (mut has_date, mut has_time) = (false, false);
+    for piece in &template {
+        if let Piece::Literal { text, quoted: false } = piece
+            && let Some(wrong) = text.chars().find(|character| !"-./,':; ".contains(*character))
+        {
+            return Err(invalid(format!("invalid datetime format separator: \"{wrong}\"")));
+        }
+    }
+    for (position, piece) in template.iter().enumerate() {
+        if reader.rest().is_empty() {
+            return Err(invalid("input string is too short for datetime format".to_owned()));
+        }
+        match piece {
+            Piece::Literal { text, quoted } => {
+                for character in text.chars() {
+                    if !reader.rest().starts_with(character) {
+                        let kind = if *quoted { "character" } else { "separator" };
+                        return Err(invalid(format!("unmatched format {kind} \"{character}\"")));
+                    }
+                    reader.pass();
+                }
+            }
+            Piece::Field { name, written, fill, ordinal } => {
+                let open = !fill || ordinal.is_some() || !digits_follow(template.get(position + 1));
+                fields.take(&Field { name, written, open }, &mut reader)?;
+                let is_time = ["HH", "MI", "SS", "MS", "US", "FF", "AM", "PM", "A.M", "P.M"]
+                    .iter()
+                    .any(|start| name.starts_with(start));
+                has_time |= is_time;
+                has_date |= !is_time && !name.starts_with("TZ");
+            }
+        }
+    }
+    if !reader.rest().trim_start().is_empty() {
+        return Err(invalid("trailing characters remain in input string after datetime format".to_owned()));
+    }
+    let ((days, time_us), east) = (fields.moment(text)?, fields.offset(text)?);
+    match (has_date, has_time, east) {
+        (_, false, Some(_)) => Err(invalid("datetime format is zoned but not timed".to_owned())),
+        (false, false, _) => Err(invalid("datetime format is not dated and not timed".to_owned())),
+        _ => Ok(Standard { days: has_date.then_some(days), time_us: has_time.then_some(time_us), east }),
+    }
+}
+
 fn is_separator(character: char) -> bool {
     character.is_ascii_graphic() && !character.is_ascii_alphanumeric()
 }

@@ -89,6 +89,7 @@ static TABLE_FUNCTIONS: &[&[TableFunction]] = &[
     super::array::TABLE_FUNCTIONS,
     super::check::TABLE_FUNCTIONS,
     super::input::TABLE_FUNCTIONS,
+    crate::types::extension::snapshot::TABLE_FUNCTIONS,
     super::hstore::TABLE_FUNCTIONS,
     super::json::TABLE_FUNCTIONS,
     &super::json_member::TABLE_FUNCTIONS,

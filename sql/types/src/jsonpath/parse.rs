@@ -393,25 +393,32 @@ impl Parser {
                 if !self.take("(") {
                     return Ok(Some(PathStep::Key(name)));
                 }
-                let method = match name.as_str() {
-                    "type" => PathMethod::Type,
-                    "size" => PathMethod::Size,
-                    "double" => PathMethod::Double,
-                    "ceiling" => PathMethod::Ceiling,
-                    "floor" => PathMethod::Floor,
-                    "abs" => PathMethod::Abs,
-                    "keyvalue" => PathMethod::KeyValue,
-                    "datetime" => PathMethod::Datetime,
+                let Some(method) = PathMethod::of_name(&name) else {
+                    self.at -= 1;
+                    return Err(self.unexpected());
+                };
+                if self.take(")") {
+                    return Ok(Some(PathStep::Method(method)));
+                }
+                let step = match (method, self.next()) {
+                    (PathMethod::Datetime, Some(Token::String(template))) => PathStep::Template(template),
+                    (
+                        PathMethod::Decimal
+                        | PathMethod::Time
+                        | PathMethod::TimeTz
+                        | PathMethod::Timestamp
+                        | PathMethod::TimestampTz,
+                        Some(_),
+                    ) => {
+                        return Err(SqlError::unsupported(format!("an argument of jsonpath item method .{name}()")));
+                    }
                     _ => {
                         self.at -= 1;
                         return Err(self.unexpected());
                     }
                 };
-                if method == PathMethod::Datetime {
-                    return Err(SqlError::unsupported("jsonpath item method .datetime()"));
-                }
                 self.expect(")")?;
-                Ok(Some(PathStep::Method(method)))
+                Ok(Some(step))
             }
             _ => {
                 self.at -= 1;

@@ -123,6 +123,11 @@ fn print_step(step: &PathStep, out: &mut fmt::Formatter<'_>) -> fmt::Result {
             print(condition, false, out)?;
             out.write_str(")")
         }
+        PathStep::Template(template) => {
+            let mut quoted = String::new();
+            crate::types::json::quote(template, &mut quoted);
+            write!(out, ".datetime({quoted})")
+        }
         PathStep::Method(method) => write!(out, ".{}()", method.name()),
     }
 }

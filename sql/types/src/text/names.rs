@@ -37,6 +37,13 @@ pub(super) fn parse_object(text: &str, base: BaseType, context: &EvalContext) ->
         BaseType::Regtype => type_by_name(trimmed, context).map(DataType::declared_oid),
         BaseType::Regproc => catalog(context)?.function_by_name(trimmed, &search_path(context)),
         BaseType::Regprocedure => function_with_arguments(trimmed, context),
+        BaseType::Regoper => catalog(context)?.operator_by_name(trimmed, None, &search_path(context)),
+        BaseType::Regoperator => {
+            let (name, operands) = signature(trimmed, context)?;
+            catalog(context)?
+                .operator_by_name(name, Some(&operands), &search_path(context))
+                .map_err(|error| SqlError::new(error.state(), format!("operator does not exist: {trimmed}")))
+        }
         BaseType::Regclass => context.session.relation_oid(trimmed)?.ok_or_else(|| {
             let message = format!("relation \"{trimmed}\" does not exist");
             SqlError::new(SqlState::UNDEFINED_TABLE, message)
@@ -44,12 +51,14 @@ pub(super) fn parse_object(text: &str, base: BaseType, context: &EvalContext) ->
         BaseType::Regconfig => objects::oid_of(TextSearchKind::Configuration, trimmed, context),
         BaseType::Regdictionary => objects::oid_of(TextSearchKind::Dictionary, trimmed, context),
         BaseType::Regnamespace => context.session.object_oid(base, trimmed)?.ok_or_else(|| {
-            SqlError::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{trimmed}\" does not exist"))
+            SqlError::new(
+                SqlState::INVALID_SCHEMA_NAME,
+                format!("schema \"{}\" does not exist", trimmed.trim_matches('"')),
+            )
         }),
-        BaseType::Regrole => context
-            .session
-            .object_oid(base, trimmed)?
-            .ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, format!("role \"{trimmed}\" does not exist"))),
+        BaseType::Regrole => context.session.object_oid(base, trimmed)?.ok_or_else(|| {
+            SqlError::new(SqlState::UNDEFINED_OBJECT, format!("role \"{}\" does not exist", trimmed.trim_matches('"')))
+        }),
         _ => Err(SqlError::unsupported(format!("{} input by name", base.info().name))),
     }
 }
@@ -62,8 +71,8 @@ fn search_path(context: &EvalContext) -> Vec<String> {
     context.session.system_information().search_path()
 }
 
-/// `name(type, …)`
-fn function_with_arguments(text: &str, context: &EvalContext) -> Result<u32> {
+/// The parts of `name(type, …)`. `NONE`, the missing operand of a prefix operator, is left out.
+fn signature<'t>(text: &'t str, context: &EvalContext) -> Result<(&'t str, Vec<DataType>)> {
     let syntax = |message: &str| SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message);
     let (name, args) = text.split_once('(').ok_or_else(|| syntax("expected a left parenthesis"))?;
     let args = args.trim_end().strip_suffix(')').ok_or_else(|| syntax("expected a right parenthesis"))?;
@@ -73,8 +82,13 @@ fn function_with_arguments(text: &str, context: &EvalContext) -> Result<u32> {
         depth += i32::from(letter == '(') - i32::from(letter == ')');
         letter == ',' && depth == 0
     };
-    let args = args.split(separates).map(str::trim).filter(|name| !name.is_empty());
-    let args: Vec<DataType> = args.map(|name| type_by_name(name, context)).collect::<Result<_>>()?;
+    let args =
+        args.split(separates).map(str::trim).filter(|name| !name.is_empty() && !name.eq_ignore_ascii_case("none"));
+    Ok((name, args.map(|name| type_by_name(name, context)).collect::<Result<_>>()?))
+}
+
+fn function_with_arguments(text: &str, context: &EvalContext) -> Result<u32> {
+    let (name, args) = signature(text, context)?;
     let (catalog, path) = (catalog(context)?, search_path(context));
     let found = match split_qualified_name(name)?.as_slice() {
         [name] => catalog.function_by_signature(None, name, &args, &path),

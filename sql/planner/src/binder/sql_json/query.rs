@@ -91,7 +91,15 @@ impl Binder<'_> {
             let behavior = behavior.as_ref().unwrap_or(&default);
             if !is_allowed(behavior, function) {
                 let place = column.map_or_else(String::new, |column| format!(" for column \"{column}\""));
-                return Err(SqlError::new(SqlState::SYNTAX_ERROR, format!("invalid ON {event} behavior{place}")));
+                let allowed = match function {
+                    JsonFunction::Exists => "ERROR, TRUE, FALSE, or UNKNOWN",
+                    JsonFunction::Value => "ERROR, NULL, or DEFAULT expression",
+                    _ => "ERROR, NULL, EMPTY ARRAY, EMPTY OBJECT, or DEFAULT expression",
+                };
+                let detail =
+                    format!("Only {allowed} is allowed in ON {event} for {}().", function.name().to_uppercase());
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, format!("invalid ON {event} behavior{place}"))
+                    .with_detail(detail));
             }
             args.push(self.json_behavior(behavior, plain, scope)?);
         }

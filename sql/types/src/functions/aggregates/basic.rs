@@ -360,7 +360,7 @@ table! {
         DataType::INT2; DataType::INT4; DataType::INT8; DataType::FLOAT4; DataType::FLOAT8; DataType::NUMERIC;
         DataType::TEXT; DataType::BPCHAR; DataType::CITEXT; DataType::DATE; DataType::TIME; DataType::TIMESTAMP;
         DataType::TIMESTAMPTZ; DataType::INTERVAL; DataType::OID; DataType::TID; DataType::PG_LSN;
-        DataType::TIMETZ; DataType::INET; DataType::MONEY; DataType::BYTEA;
+        DataType::TIMETZ; DataType::INET; DataType::MONEY; DataType::BYTEA; DataType::XID8;
         DataType::new(BaseType::AnyArray); DataType::new(BaseType::AnyEnum);
     }
     bits { INT2; INT4; INT8; }

@@ -7,8 +7,11 @@ use std::cmp::Ordering;
 
 use serde_json::{Map, Number, Value};
 
+use super::convert::{convert, moment_text, string_of};
+use super::moment::Moment;
 use super::path_pattern;
 use crate::error::{Result, SqlError, SqlState};
+use crate::functions::EvalContext;
 use crate::types::jsonpath::{JsonPath, PathExpr, PathMethod, PathOperator, PathStep};
 use crate::types::{Numeric, json};
 
@@ -16,6 +19,8 @@ struct Run<'a> {
     root: &'a Value,
     variables: &'a Value,
     strict: bool,
+    /// Present if comparisons may use the session's time zone.
+    zone: Option<&'a EvalContext>,
 }
 
 /// Where an expression stands: the item that `@` means, and the length of the array whose subscript is evaluated.
@@ -28,14 +33,26 @@ struct Place<'v> {
 }
 
 /// Appends the items that a path leads to. Those before an error stay.
-pub(super) fn run(path: &JsonPath, root: &Value, variables: &Value, found: &mut Vec<Value>) -> Result<()> {
-    let run = Run { root, variables, strict: path.strict };
-    run.collect(&path.expr, Place { current: root, length: None, lenient: false }, found)
+pub(super) fn run(
+    path: &JsonPath,
+    root: &Value,
+    variables: &Value,
+    zone: Option<&EvalContext>,
+    found: &mut Vec<Value>,
+) -> Result<()> {
+    let run = Run { root, variables, strict: path.strict, zone };
+    let result = run.collect(&path.expr, Place { current: root, length: None, lenient: false }, found);
+    for item in found {
+        if let Some(moment) = Moment::of(item) {
+            *item = Value::String(moment.iso_text()?);
+        }
+    }
+    result
 }
 
 /// Whether a path leads to any item.
-pub(super) fn exists(path: &JsonPath, root: &Value, variables: &Value) -> Result<bool> {
-    let run = Run { root, variables, strict: path.strict };
+pub(super) fn exists(path: &JsonPath, root: &Value, variables: &Value, zone: Option<&EvalContext>) -> Result<bool> {
+    let run = Run { root, variables, strict: path.strict, zone };
     run.exists(&path.expr, Place { current: root, length: None, lenient: false })
 }
 
@@ -52,7 +69,7 @@ fn type_name(value: &Value) -> &'static str {
         Value::Null => "null",
         Value::Bool(_) => "boolean",
         Value::Number(_) => "number",
-        Value::String(_) => "string",
+        Value::String(_) => Moment::of(value).map_or("string", |moment| moment.data_type().base.info().sql_name),
         Value::Array(_) => "array",
         Value::Object(_) => "object",
     }
@@ -173,18 +190,12 @@ impl Run<'_> {
         let place = Place { lenient: false, ..place };
         // Most steps look into the elements of an array, in lax mode.
         if let (Value::Array(elements), false) = (item, self.strict)
-            && matches!(
+            && !matches!(
                 step,
-                PathStep::Key(_)
-                    | PathStep::AnyKey
-                    | PathStep::Filter(_)
-                    | PathStep::Method(
-                        PathMethod::Abs
-                            | PathMethod::Floor
-                            | PathMethod::Ceiling
-                            | PathMethod::Double
-                            | PathMethod::KeyValue
-                    )
+                PathStep::AnyElement
+                    | PathStep::Elements(_)
+                    | PathStep::Any { .. }
+                    | PathStep::Method(PathMethod::Type | PathMethod::Size)
             )
         {
             return elements.iter().try_for_each(|element| self.step(element, step, rest, place, lenient, found));
@@ -229,6 +240,10 @@ impl Run<'_> {
                     Some(true) => self.steps(item, rest, place, found),
                     _ => Ok(()),
                 }
+            }
+            (PathStep::Template(template), item) => {
+                let moment = Moment::by_template(moment_text(item, PathMethod::Datetime)?, template)?;
+                self.steps(&moment.item(), rest, place, found)
             }
             (PathStep::Method(method), item) => {
                 let values = self.method(*method, item, lenient)?;
@@ -338,13 +353,15 @@ impl Run<'_> {
                 }
                 item.clone()
             }
-            (PathMethod::Double, Value::String(text)) => match crate::types::text::parse_float8(text) {
-                Ok(double) if double.is_finite() => number(&Numeric::from_f64(double)),
-                _ => {
-                    let message = "string argument of jsonpath item method .double() is not a valid representation of a double precision number";
-                    return error(SqlState::NON_NUMERIC_SQL_JSON_ITEM, message);
+            (PathMethod::Double, item) if let Some(text) = string_of(item) => {
+                match crate::types::text::parse_float8(text) {
+                    Ok(double) if double.is_finite() => number(&Numeric::from_f64(double)),
+                    _ => {
+                        let message = "string argument of jsonpath item method .double() is not a valid representation of a double precision number";
+                        return error(SqlState::NON_NUMERIC_SQL_JSON_ITEM, message);
+                    }
                 }
-            },
+            }
             (PathMethod::Double, _) => {
                 let message = "jsonpath item method .double() can only be applied to a string or numeric value";
                 return error(SqlState::NON_NUMERIC_SQL_JSON_ITEM, message);
@@ -363,10 +380,11 @@ impl Run<'_> {
                 let message = "jsonpath item method .keyvalue() can only be applied to an object";
                 return error(SqlState::SQL_JSON_OBJECT_NOT_FOUND, message);
             }
-            _ => {
+            (PathMethod::Abs | PathMethod::Floor | PathMethod::Ceiling, _) => {
                 let message = format!("jsonpath item method .{name}() can only be applied to a numeric value");
                 return error(SqlState::NON_NUMERIC_SQL_JSON_ITEM, message);
             }
+            _ => convert(method, item, self.zone)?,
         }])
     }
 
@@ -397,15 +415,14 @@ impl Run<'_> {
                     _ => self.opened(right, place),
                 };
                 let Some(right) = hidden(right)? else { return Ok(None) };
-                self.any_pair(&left, &right, |left, right| compare(*operator, left, right))
+                self.any_pair(&left, &right, |left, right| compare(*operator, left, right, self.zone))?
             }
             PathExpr::LikeRegex { expr, pattern, flags } => {
                 let Some(items) = hidden(self.opened(expr, place))? else { return Ok(None) };
                 let pattern = path_pattern(pattern, flags)?;
-                self.any_pair(&items, &[Value::Null], |item, _| match item {
-                    Value::String(text) => pattern.is_match(text).ok(),
-                    _ => None,
-                })
+                self.any_pair(&items, &[Value::Null], |item, _| {
+                    Ok(string_of(item).and_then(|text| pattern.is_match(text).ok()))
+                })?
             }
             other => match self.items(other, place)?.as_slice() {
                 [Value::Bool(value)] => Some(*value),
@@ -415,25 +432,24 @@ impl Run<'_> {
     }
 
     /// Whether a test holds for any pair. In strict mode an unknown one decides.
-    fn any_pair(&self, left: &[Value], right: &[Value], test: impl Fn(&Value, &Value) -> Option<bool>) -> Option<bool> {
+    fn any_pair(
+        &self,
+        left: &[Value],
+        right: &[Value],
+        test: impl Fn(&Value, &Value) -> Result<Option<bool>>,
+    ) -> Result<Option<bool>> {
         let (mut unknown, mut found) = (false, false);
         for left in left {
             for right in right {
-                match test(left, right) {
-                    None if self.strict => return None,
+                match test(left, right)? {
+                    None if self.strict => return Ok(None),
                     None => unknown = true,
-                    Some(true) if !self.strict => return Some(true),
+                    Some(true) if !self.strict => return Ok(Some(true)),
                     Some(holds) => found |= holds,
                 }
             }
         }
-        if found {
-            Some(true)
-        } else if unknown {
-            None
-        } else {
-            Some(false)
-        }
+        Ok((found || !unknown).then_some(found))
     }
 }
 
@@ -451,26 +467,25 @@ fn is_arithmetic(operator: PathOperator) -> bool {
     matches!(operator, Add | Subtract | Multiply | Divide | Modulo)
 }
 
-fn compare(operator: PathOperator, left: &Value, right: &Value) -> Option<bool> {
+fn compare(operator: PathOperator, left: &Value, right: &Value, zone: Option<&EvalContext>) -> Result<Option<bool>> {
+    if operator == PathOperator::StartsWith {
+        return Ok(string_of(left).zip(string_of(right)).map(|(text, start)| text.starts_with(start)));
+    }
     let order = match (left, right) {
-        (Value::String(text), Value::String(start)) if operator == PathOperator::StartsWith => {
-            return Some(text.starts_with(start.as_str()));
-        }
-        _ if operator == PathOperator::StartsWith => return None,
-        (Value::Null, Value::Null) => Ordering::Equal,
+        (Value::Null, Value::Null) => Some(Ordering::Equal),
         // null is only unlike everything else.
-        (Value::Null, _) | (_, Value::Null) => return Some(operator == PathOperator::NotEqual),
-        (Value::Bool(left), Value::Bool(right)) => left.cmp(right),
-        (Value::Number(left), Value::Number(right)) => json::to_numeric(left).cmp(&json::to_numeric(right)),
-        (Value::String(left), Value::String(right)) => left.encode_utf16().cmp(right.encode_utf16()),
-        _ => return None,
+        (Value::Null, _) | (_, Value::Null) => return Ok(Some(operator == PathOperator::NotEqual)),
+        (Value::Bool(left), Value::Bool(right)) => Some(left.cmp(right)),
+        (Value::Number(left), Value::Number(right)) => Some(json::to_numeric(left).cmp(&json::to_numeric(right))),
+        _ if let Some((left, right)) = Moment::of(left).zip(Moment::of(right)) => left.compare(&right, zone)?,
+        _ => string_of(left).zip(string_of(right)).map(|(left, right)| left.cmp(right)),
     };
-    Some(match operator {
+    Ok(order.map(|order| match operator {
         PathOperator::Equal => order.is_eq(),
         PathOperator::NotEqual => order.is_ne(),
         PathOperator::Less => order.is_lt(),
         PathOperator::LessEqual => order.is_le(),
         PathOperator::Greater => order.is_gt(),
         _ => order.is_ge(),
-    })
+    }))
 }

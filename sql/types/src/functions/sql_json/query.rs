@@ -85,7 +85,7 @@ fn is_document(to: DataType) -> bool {
 
 pub(super) fn exists(context: &EvalContext, args: &[Datum], types: &[DataType]) -> Result<Datum> {
     answer(context, args, types[5], |_| {
-        let found = matches!(jsonpath::exists(&args[..3], false)?, Datum::Bool(true));
+        let found = matches!(jsonpath::exists(&args[..3], false, None)?, Datum::Bool(true));
         Ok(Some(match types[5].base {
             BaseType::Bool => Datum::Bool(found),
             BaseType::Int4 => Datum::Int4(found.into()),
@@ -97,7 +97,7 @@ pub(super) fn exists(context: &EvalContext, args: &[Datum], types: &[DataType]) 
 pub(super) fn value(context: &EvalContext, args: &[Datum], types: &[DataType]) -> Result<Datum> {
     let to = types[5];
     answer(context, args, types[5], |_| {
-        let items = jsonpath::found(&args[..3], false)?;
+        let items = jsonpath::found(&args[..3], false, None)?;
         let text = match items.as_slice() {
             [] => return Ok(None),
             [Value::Array(_) | Value::Object(_)] => {
@@ -117,7 +117,7 @@ pub(super) fn value(context: &EvalContext, args: &[Datum], types: &[DataType]) -
 pub(super) fn query(context: &EvalContext, args: &[Datum], types: &[DataType]) -> Result<Datum> {
     let to = types[5];
     answer(context, args, types[5], |flags| {
-        let mut items = jsonpath::found(&args[..3], false)?;
+        let mut items = jsonpath::found(&args[..3], false, None)?;
         let item = match items.len() {
             0 => return Ok(None),
             1 if !flags.wraps_one => items.remove(0),

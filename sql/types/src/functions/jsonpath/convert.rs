@@ -1,0 +1,63 @@
+//! The item methods that convert an item to another type: `.integer()`, `.string()`, `.datetime()` and the like.
+
+use serde_json::Value;
+
+use super::moment::Moment;
+use crate::error::{Result, SqlError, SqlState};
+use crate::functions::EvalContext;
+use crate::types::jsonpath::PathMethod;
+use crate::types::{Numeric, json, text};
+
+/// The text of an item that is a string, and not a moment.
+pub(super) fn string_of(item: &Value) -> Option<&str> {
+    item.as_str().filter(|text| !text.starts_with('\0'))
+}
+
+/// The string that a method of dates and times is applied to.
+pub(super) fn moment_text(item: &Value, method: PathMethod) -> Result<&str> {
+    let message = || format!("jsonpath item method .{}() can only be applied to a string", method.name());
+    string_of(item).ok_or_else(|| SqlError::new(SqlState("22031"), message()))
+}
+
+pub(super) fn convert(method: PathMethod, item: &Value, zone: Option<&EvalContext>) -> Result<Value> {
+    let name = method.name();
+    let refused = |message: String| SqlError::new(SqlState::NON_NUMERIC_SQL_JSON_ITEM, message);
+    let only = |kinds: &str| refused(format!("jsonpath item method .{name}() can only be applied to a {kinds} value"));
+    let written = item.as_number().map(|number| number.as_str()).or(string_of(item));
+    let invalid = |of: &str| {
+        refused(format!(
+            "argument \"{}\" of jsonpath item method .{name}() is invalid for type {of}",
+            written.unwrap_or_default()
+        ))
+    };
+    match method {
+        PathMethod::String => Ok(Value::String(match (Moment::of(item), item) {
+            (Some(moment), _) => moment.iso_text()?,
+            (None, Value::Bool(value)) => value.to_string(),
+            (None, _) => written.ok_or_else(|| only("boolean, string, numeric, or datetime"))?.to_owned(),
+        })),
+        PathMethod::Boolean => Ok(Value::Bool(match (item, written) {
+            (Value::Bool(value), _) => *value,
+            (Value::Number(_), Some(digits)) => digits.parse::<i32>().map_err(|_| invalid("boolean"))? != 0,
+            (_, Some(word)) => text::parse_bool(word).map_err(|_| invalid("boolean"))?,
+            (_, None) => return Err(only("boolean, string, or numeric")),
+        })),
+        PathMethod::Integer | PathMethod::Bigint => {
+            let whole = match (item, written) {
+                (Value::Number(number), _) => json::to_numeric(number).round(0).to_i64(),
+                (_, Some(digits)) => text::parse_integer::<i64>(digits, name).ok(),
+                (_, None) => return Err(only("string or numeric")),
+            };
+            let fits = |whole: &i64| method == PathMethod::Bigint || i32::try_from(*whole).is_ok();
+            whole.filter(fits).map(Value::from).ok_or_else(|| invalid(name))
+        }
+        PathMethod::Number | PathMethod::Decimal => {
+            match Numeric::parse(written.ok_or_else(|| only("string or numeric"))?) {
+                Ok(number) if number.is_finite() => Ok(json::number(&number)),
+                Ok(_) => Err(refused(format!("NaN or Infinity is not allowed for jsonpath item method .{name}()"))),
+                Err(_) => Err(invalid("numeric")),
+            }
+        }
+        _ => Ok(Moment::by_method(moment_text(item, method)?, method, zone)?.item()),
+    }
+}
