@@ -15,7 +15,7 @@ use crate::catalog::{Check, Column, CustomType, CustomTypeKind, Domain, Table, c
 use crate::error::{Result, SqlError, SqlState};
 use crate::plan::Expr;
 use crate::store::TableLockMode;
-use crate::types::{DataType, Datum, DomainScope};
+use crate::types::{DataType, DomainScope};
 
 /// `CREATE DOMAIN name [ AS ] type [ DEFAULT … ] [ NOT NULL ] [ CHECK (…) ] …`
 pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateDomain) -> Result<()> {
@@ -195,10 +195,8 @@ impl DdlTransaction<'_> {
             self.refuse_stored_values(domain.oid, table, |column| !is_of_domain(column))?;
             for (at, column) in table.live_columns().filter(|(_, column)| is_of_domain(column)) {
                 let Some(condition) = condition else {
-                    let data_type = column.data_type;
-                    let null = Expr::Literal { value: Datum::Null, data_type };
-                    let (left, right) = (Box::new(Expr::Column { index: at, data_type }), Box::new(null));
-                    if self.has_row(table, Expr::Distinct { left, right, negated: true })? {
+                    let expr = Box::new(Expr::Column { index: at, data_type: column.data_type });
+                    if self.has_row(table, Expr::IsNull { expr, negated: false })? {
                         let message =
                             format!("column \"{}\" of table \"{}\" contains null values", column.name, table.name);
                         return Err(SqlError::new(SqlState::NOT_NULL_VIOLATION, message)

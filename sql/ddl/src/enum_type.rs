@@ -4,6 +4,7 @@ use syntax::ast::{AlterType, Side, TypeAction};
 
 use super::transaction::{DdlTransaction, MAX_NAME_BYTES, QualifiedName, qualified};
 use crate::catalog::object::Object;
+use crate::catalog::stored::Dependency;
 use crate::catalog::{CustomType, CustomTypeKind, EnumLabel};
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
@@ -86,6 +87,11 @@ pub(super) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterType) -> Res
             let at = labels.iter().position(|label| label.name == *from).ok_or_else(|| missing_label(from))?;
             if labels.iter().any(|label| label.name == to) {
                 return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, existing_label(&to)));
+            }
+            if !work.catalog.dependents_on(&Dependency::Attributes(old.oid)).is_empty() {
+                return Err(SqlError::unsupported(
+                    "renaming a label of an enum that a stored constant of a row or range type contains",
+                ));
             }
             labels[at].name = to;
             work.put(Object::Type(new))

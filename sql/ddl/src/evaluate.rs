@@ -223,9 +223,7 @@ impl DdlTransaction<'_> {
         }
         let data_type = table.columns[column].data_type;
         let read = Expr::Column { index: column, data_type };
-        // Not IS NULL, which a row of NULLs meets too.
-        let null = Expr::Literal { value: Datum::Null, data_type };
-        let filter = Expr::Distinct { left: Box::new(read), right: Box::new(null), negated: true };
+        let filter = Expr::IsNull { expr: Box::new(read), negated: false };
         let mut row = Row::new();
         if !self.execute(scan(table, Some(filter)))?.next(&mut row)? {
             return Ok(());

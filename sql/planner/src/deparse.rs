@@ -36,6 +36,9 @@ pub(super) fn deparse(expr: &Expr, names: &Names<'_>) -> String {
             [left, right] => format!("({} {} {})", show(left), function.name(), show(right)),
             _ => format!("{}({})", function.name(), list(args)),
         },
+        Expr::Call { function, args, .. } if function.is_row_null_test() => {
+            format!("({} {})", list(args), function.name())
+        }
         Expr::Call { function, args, .. } => format!("{}({})", function.name(), list(args)),
         Expr::Cast { expr, to, .. } => format!("({})::{}", show(expr), to.full_name(names.eval)),
         Expr::And(terms) => joined(terms, " AND ", names),

@@ -69,7 +69,8 @@ pub enum Dependency {
     Regclass(Oid),
     /// A user-defined type, or the row type of a relation.
     Type(Oid),
-    /// The list of attributes of a composite type or a relation, for which values are given by position.
+    /// The list of attributes of a composite type or a relation, for which values are given by position; or the
+    /// labels of an enum, which a constant of another type has by name.
     Attributes(Oid),
     /// The primary key of a table, which lets a grouped query select columns that it does not group by.
     PrimaryKey(Oid),

@@ -147,13 +147,7 @@ impl CompiledExpr {
             CompiledExpr::IsNull { inner, negated } => {
                 let mut value = Datum::Null;
                 let value = inner.operand(row, cx, &mut value)?;
-                // A record IS NULL when all its fields are, and IS NOT NULL when none is.
-                let answer = match value {
-                    Datum::Record(record) if *negated => !record.values.iter().any(Datum::is_null),
-                    Datum::Record(record) => record.values.iter().all(Datum::is_null),
-                    value => value.is_null() != *negated,
-                };
-                Ok(Some(answer))
+                Ok(Some(value.is_null() != *negated))
             }
             CompiledExpr::BooleanTest { inner, value, negated } => {
                 Ok(Some((inner.logic(row, cx)? == Some(*value)) != *negated))

@@ -49,7 +49,6 @@ impl Binder<'_> {
             self.depends_on_type(to);
             let lists_fields = match &scalar {
                 Scalar::Record { names, .. } => names.as_ref().is_none_or(|names| names.row_type.relation.is_none()),
-                Scalar::Literal { value, .. } => !value.is_null(),
                 other => other.data_type().is_pseudo_record(),
             };
             if lists_fields {

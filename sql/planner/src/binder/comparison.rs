@@ -108,12 +108,7 @@ impl Binder<'_> {
         let right = self.coerce(right, equal.args[1], Context::Implicit)?;
         let mut shared = SharedOperands::default();
         let (left, right) = (self.share(left, &mut shared), self.share(right, &mut shared));
-        // Not IS NULL, which a row of NULLs meets too.
-        let is_null = |value: &Scalar| Scalar::Distinct {
-            left: Box::new(value.clone()),
-            right: Box::new(Scalar::null(value.data_type())),
-            negated: true,
-        };
+        let is_null = |value: &Scalar| Scalar::IsNull { expr: Box::new(value.clone()), negated: false };
         let branches = vec![(is_null(&left), is_null(&right)), (is_null(&right), Scalar::bool(false))];
         let same = constant::case(branches, Some(Box::new(self.call(equal, vec![left, right])?)), DataType::BOOL);
         Ok(shared.before(if negated { same } else { constant::not(same) }))

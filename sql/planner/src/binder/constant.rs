@@ -108,7 +108,7 @@ pub(crate) fn not(term: Scalar) -> Scalar {
         Scalar::Literal { value: Datum::Null, .. } => Scalar::null(DataType::BOOL),
         Scalar::Not(inner) => *inner,
         // A row with some NULL fields meets neither IS NULL nor IS NOT NULL.
-        Scalar::IsNull { expr, negated } if !expr.data_type().is_record() => Scalar::IsNull { expr, negated: !negated },
+        Scalar::IsNull { expr, negated } => Scalar::IsNull { expr, negated: !negated },
         Scalar::InList { expr, list, negated } => Scalar::InList { expr, list, negated: !negated },
         Scalar::Distinct { left, right, negated } => Scalar::Distinct { left, right, negated: !negated },
         Scalar::Subquery(mut subquery) => match &mut subquery.kind {

@@ -39,7 +39,9 @@ pub fn data_type_of(name: &TypeName, eval: &EvalContext, search_path: &[String])
     existing_built_in_type(name, || Catalog::of_types(eval)).or_else(|error| match error.state() {
         SqlState::UNDEFINED_OBJECT => {
             let Some(catalog) = Catalog::of_types(eval) else { return Err(error) };
-            if let Some(schema) = name.name.schema().filter(|schema| catalog.schema_oid(schema).is_none()) {
+            if let Some(schema) =
+                name.name.schema().filter(|schema| *schema != "pg_temp" && catalog.schema_oid(schema).is_none())
+            {
                 return Err(SqlError::new(
                     SqlState::INVALID_SCHEMA_NAME,
                     format!("schema \"{schema}\" does not exist"),

@@ -304,8 +304,12 @@ impl Binder<'_> {
             let pos = if error.state() == SqlState::CANNOT_COERCE { pos } else { inner.start() };
             self.place(error, pos)
         })?;
-        // A value that needs no work still takes the type's name in the result.
-        if !scalar.data_type().same_type(to) { Ok(super::coerce::relabel(scalar, to)) } else { Ok(scalar) }
+        // A value that needs no work still takes the type's name in the result, but a row keeps its own type.
+        if !scalar.data_type().same_type(to) && !to.is_pseudo_record() {
+            Ok(super::coerce::relabel(scalar, to))
+        } else {
+            Ok(scalar)
+        }
     }
 
     /// `IS [NOT] NULL`, `TRUE`, `FALSE` and `UNKNOWN`.
@@ -313,7 +317,12 @@ impl Binder<'_> {
         let clause = match (test, negated) {
             (Test::Null, _) => {
                 let operand = self.expr(operand, scope)?;
-                return Ok(Scalar::IsNull { expr: Box::new(self.settle(operand)?), negated });
+                let operand = self.settle(operand)?;
+                if operand.data_type().is_record() {
+                    let function = crate::functions::row_null_test(negated);
+                    return Ok(Scalar::Call { function, args: vec![operand], data_type: DataType::BOOL });
+                }
+                return Ok(Scalar::IsNull { expr: Box::new(operand), negated });
             }
             (Test::Document, _) => return Err(SqlError::unsupported("IS DOCUMENT")),
             (Test::Json { kind, unique_keys }, _) => {

@@ -40,6 +40,7 @@ pub(super) fn table_function(overloads: &Overloads<'_>, args: &[DataType]) -> Re
     let element = resolved.args.first().and_then(|array| array.element()).unwrap_or(resolved.result);
     let columns = resolved.function.columns().into_iter().map(|(_, data_type)| match data_type.base {
         BaseType::AnyElement => element.bare(),
+        BaseType::AnyRange => resolved.result,
         _ => data_type,
     });
     let columns = columns.collect();

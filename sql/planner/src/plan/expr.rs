@@ -45,6 +45,7 @@ pub enum Expr {
     And(Vec<Expr>),
     Or(Vec<Expr>),
     Not(Box<Expr>),
+    /// Whether the value itself is NULL: a row of NULLs is not.
     IsNull {
         expr: Box<Expr>,
         negated: bool,

@@ -223,6 +223,7 @@ pub(super) const QUICK_FUNCTIONS: &[&str] = &[
     "abs",
     "char_length",
     "clock_timestamp",
+    "column of",
     "concat",
     "current_catalog",
     "current_database",

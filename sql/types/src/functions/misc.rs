@@ -44,6 +44,22 @@ pub fn defined_field_function() -> FunctionRef {
     FunctionRef::builtin(&DEFINED_FIELD)
 }
 
+static ALL_NULL: ScalarFunction = scalar("IS NULL", &[T::RECORD], T::BOOL, |_, args| {
+    Ok(Datum::Bool(!matches!(&args[0], Datum::Record(row) if !row.values.iter().all(Datum::is_null))))
+})
+.nullable();
+
+static NONE_NULL: ScalarFunction = scalar("IS NOT NULL", &[T::RECORD], T::BOOL, |_, args| {
+    Ok(Datum::Bool(matches!(&args[0], Datum::Record(row) if !row.values.iter().any(Datum::is_null))))
+})
+.nullable();
+
+/// `row IS [NOT] NULL`, which is true if all fields are NULL, or none. These are functions so that the planner does not take them
+/// for the test of a value, which it answers from indexes and constraints.
+pub fn row_null_test(negated: bool) -> FunctionRef {
+    FunctionRef::builtin(if negated { &NONE_NULL } else { &ALL_NULL })
+}
+
 /// Whether two rows have identical fields, which is stricter than equal ones.
 fn same_image(args: &[Datum]) -> crate::error::Result<bool> {
     match args {
@@ -89,6 +105,11 @@ impl FunctionRef {
     /// Whether it is the [`domain_function`].
     pub fn is_domain_cast(&self) -> bool {
         self.is(&DOMAIN_VALUE)
+    }
+
+    /// Whether it is a [`row_null_test`], whose name follows its operand.
+    pub fn is_row_null_test(&self) -> bool {
+        self.is(&ALL_NULL) || self.is(&NONE_NULL)
     }
 }
 

@@ -73,7 +73,7 @@ pub use administration::{NAME_CHARACTER, ROW_POSITION};
 pub use intrinsic::{Comparison, Intrinsic};
 pub use json_member::member_function;
 pub use jsonpath::path_pattern;
-pub use misc::{defined_field_function, domain_function, field_assignment, field_function};
+pub use misc::{defined_field_function, domain_function, field_assignment, field_function, row_null_test};
 pub use operators::comparison::comparisons;
 pub use operators::datetime::{add_intervals, date_to_timestamp, scale_interval};
 pub use operators::other::{concatenate_arrays, with_element};

@@ -172,4 +172,8 @@ impl Overload for AnyKind<'_> {
     fn signature(&self) -> Signature<'_> {
         self.1
     }
+
+    fn is_builtin(&self) -> bool {
+        self.0.is_none()
+    }
 }

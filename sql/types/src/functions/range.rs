@@ -4,7 +4,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use super::define::{scalar, string, unexpected};
-use super::{EvalContext, ScalarFunction};
+use super::{EvalContext, ScalarFunction, TableFunction};
 use crate::error::{Result, SqlError, SqlState};
 use crate::types::range::{Ranges, Span};
 use crate::types::{DataType as T, Datum};
@@ -169,6 +169,19 @@ fn intersection(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
 fn difference(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     datum(ranges(&args[0])?.difference(ranges(&args[1])?))
 }
+
+/// The set-returning function.
+pub static TABLE_FUNCTIONS: &[TableFunction] = &[TableFunction {
+    name: "unnest",
+    args: &[T::ANYMULTIRANGE],
+    columns: &[("unnest", T::ANYRANGE)],
+    open: |_, args| {
+        let Datum::Range(all) = &args[0] else { return Ok(Box::new(std::iter::empty())) };
+        let subtype = all.subtype;
+        let row = move |span| datum(Ranges { subtype, spans: vec![span] }).map(|range| vec![range]);
+        Ok(Box::new(all.spans.clone().into_iter().map(row)))
+    },
+}];
 
 /// The same for each range type, its multirange type and the type of its bounds. User-defined types share polymorphic
 /// signatures, and have their constructors in the catalog.

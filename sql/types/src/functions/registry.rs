@@ -95,6 +95,7 @@ static TABLE_FUNCTIONS: &[&[TableFunction]] = &[
     &super::json_member::TABLE_FUNCTIONS,
     super::jsonpath::TABLE_FUNCTIONS,
     super::misc::TABLE_FUNCTIONS,
+    super::range::TABLE_FUNCTIONS,
     super::regexp::TABLE_FUNCTIONS,
     super::series::TABLE_FUNCTIONS,
     super::session::TABLE_FUNCTIONS,

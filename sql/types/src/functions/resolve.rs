@@ -28,11 +28,16 @@ type Casts<'a> = &'a [(DataType, DataType)];
 /// A candidate for selection.
 pub(super) trait Overload: Clone {
     fn signature(&self) -> Signature<'_>;
+    fn is_builtin(&self) -> bool;
 }
 
 impl<F: Builtin> Overload for FunctionRef<F> {
     fn signature(&self) -> Signature<'_> {
         FunctionRef::signature(self)
+    }
+
+    fn is_builtin(&self) -> bool {
+        FunctionRef::is_builtin(self)
     }
 }
 
@@ -150,7 +155,7 @@ fn candidate<'f, F: Overload>(
     names: Option<&EvalContext>,
     casts: Casts<'_>,
 ) -> Option<Candidate<'f, F>> {
-    let Signature { args, variadic, result, operator, .. } = function.signature();
+    let Signature { args, variadic, result, .. } = function.signature();
     let arity_fits = if variadic { given.len() + 1 >= args.len() } else { args.len() == given.len() };
     if !arity_fits {
         return None;
@@ -161,7 +166,7 @@ fn candidate<'f, F: Overload>(
     let bindings = Polymorphic::bind(&declared, given, names.and_then(|context| context.types_for_ranges(given)))?;
     let is_open = |declared: &DataType| match declared.base {
         BaseType::AnyEnum => !bindings.knows_element(),
-        BaseType::AnyRange | BaseType::AnyMultirange => operator && !bindings.knows_range(),
+        BaseType::AnyRange | BaseType::AnyMultirange => function.is_builtin() && !bindings.knows_range(),
         _ => false,
     };
     if declared.iter().any(is_open) {

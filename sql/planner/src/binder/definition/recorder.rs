@@ -22,7 +22,7 @@ use crate::catalog::stored::{Dependency, UniqueNames, identity, own_entries};
 use crate::catalog::{FIRST_USER_OID, Oid, Privilege, Relation};
 use crate::error::{Result, SqlError};
 use crate::functions::{DateOrder, EvalContext};
-use crate::types::{DataType, Datum};
+use crate::types::{BaseType, DataType, Datum};
 
 /// The mark of an entry of FROM in a definition.
 #[derive(Clone, Copy, Debug)]
@@ -371,7 +371,7 @@ impl Binder<'_> {
         if let Some(recorder) = &mut self.recorder {
             recorder
                 .implied
-                .extend(self.context.catalog.objects_in([data_type]).into_iter().map(Dependency::Attributes));
+                .extend(DataType::composite(data_type.base_oid()).defining_object().map(Dependency::Attributes));
         }
     }
 
@@ -553,6 +553,10 @@ impl Binder<'_> {
             }
             None => crate::types::text::parse(text, data_type, &self.context.eval)?,
         };
+        if data_type.base == BaseType::Record || data_type.base.is_custom_range() {
+            // Its text has fields by position and the labels of enums by name.
+            recorder.implied.extend(catalog.objects_in([data_type]).into_iter().map(Dependency::Attributes));
+        }
         recorder.constants.entry(number).or_default().push((data_type.bare(), value.clone()));
         Ok(Some(value))
     }
