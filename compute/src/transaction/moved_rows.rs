@@ -111,6 +111,8 @@ pub(super) enum Location {
     Replaced,
     /// Some moves in its tree since the snapshot are not remembered.
     Unknown,
+    /// In another partition.
+    OtherTree,
 }
 
 /// The commit of a move, and its number within that commit.
@@ -187,6 +189,7 @@ impl History {
         loop {
             let next = self.events.range((Bound::Excluded(after.clone()), Bound::Unbounded)).next();
             match next.filter(|(event, _)| event.0 == tree && event.1 == after.1) {
+                Some((_, Some(to))) if to.is_empty() => return Location::OtherTree,
                 Some((event, Some(to))) => after = (tree, to.clone(), event.2),
                 Some((_, None)) => return Location::Replaced,
                 None if after.1 == key => return Location::Same,

@@ -282,6 +282,7 @@ pub trait Transaction: Statements + Send + Sync {
 
     /// Records for [`Statement::follow_row`] that a row gets another key. The caller holds the locks of both.
     /// Equal keys record an update that leaves the row as it was, which conflicts under REPEATABLE READ like any other.
+    /// An empty `to` records a move to another tree, which cannot be followed.
     fn note_move(&self, tree: TreeId, from: &[u8], to: &[u8]);
     /// The key at which the next statement finds the row that a cursor read at `key`, unless it was deleted; `None` if another row has
     /// moved there. A row that other transactions could still move is locked in `mode`. 40001 or 54000 when it cannot be followed.

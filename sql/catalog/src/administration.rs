@@ -73,6 +73,7 @@ fn tree_bytes(information: &dyn SystemInformation, tree: storage::TreeId) -> Opt
 /// Views take no room, and sequences a row among others.
 fn relation_bytes(relation: &Relation, information: &dyn SystemInformation) -> f64 {
     match relation {
+        Relation::Index(index) if index.table.is_partitioned() => 0.0,
         Relation::Table(table) => table_bytes(table, information),
         // The rows of a table are its primary key's index.
         Relation::Index(index) => {
@@ -84,13 +85,21 @@ fn relation_bytes(relation: &Relation, information: &dyn SystemInformation) -> f
 
 /// By the pages of its rows and long values, or else as ANALYZE found it.
 fn table_bytes(table: &Table, information: &dyn SystemInformation) -> f64 {
+    if table.is_partitioned() {
+        return 0.0;
+    }
     let analysed = || table.statistics.as_ref().map_or(0.0, |found| found.rows * found.row_bytes);
     let long_values = table.long_values.and_then(|tree| tree_bytes(information, tree)).unwrap_or(0.0);
     tree_bytes(information, table.tree).unwrap_or_else(analysed) + long_values
 }
 
 fn index_bytes(table: &Table, information: &dyn SystemInformation) -> f64 {
-    table.indexes.iter().filter_map(|index| tree_bytes(information, index.tree())).sum()
+    table
+        .indexes
+        .iter()
+        .filter(|_| !table.is_partitioned())
+        .filter_map(|index| tree_bytes(information, index.tree()))
+        .sum()
 }
 
 /// The privileges that an object of a kind begins with: the owner's, and what everyone may do.

@@ -56,6 +56,18 @@ impl Catalog {
         table.checks.iter().find(|check| check.oid == oid).map(|check| Constraint::Check(Some(table), check))
     }
 
+    /// The parts that partitions have of a foreign key or unique constraint.
+    pub fn constraint_parts(&self, constraint: Oid) -> Vec<Oid> {
+        let (table, object) = match self.constraint(constraint) {
+            Some(Constraint::ForeignKey(table, key)) => (table.oid, key.oid),
+            Some(Constraint::Unique(table, index)) => (table.oid, index.oid),
+            _ => return Vec::new(),
+        };
+        let of_part =
+            |(_, part): (Oid, Oid)| self.index_by_oid(part).and_then(|index| index.constraint_oid()).unwrap_or(part);
+        self.parts_of(table, object).into_iter().map(of_part).collect()
+    }
+
     /// Constraints of a name, in a schema or in the first one of the path that has any.
     pub fn constraints_named(&self, schema: Option<&str>, name: &str, search_path: &[String]) -> Vec<(Oid, Deferral)> {
         let in_schema = |schema: &str| -> Vec<(Oid, Deferral)> {
@@ -86,9 +98,10 @@ impl Deparser<'_> {
         let method = index.index.as_ref().map_or(IndexMethod::BTree, |index| index.method).name();
         let visible = self.catalog.relation_name(table.oid, self.search_path).filter(|_| pretty);
         let mut text = format!(
-            "CREATE {}INDEX {} ON {} USING {method} ({})",
+            "CREATE {}INDEX {} ON {}{} USING {method} ({})",
             if index.unique() { "UNIQUE " } else { "" },
             quote_identifier(index.name()),
+            if table.is_partitioned() { "ONLY " } else { "" },
             visible.unwrap_or_else(|| self.catalog.qualified_name(table.schema, &table.name)),
             columns.join(", ")
         );
@@ -159,7 +172,13 @@ impl Deparser<'_> {
             Constraint::Trigger(deferral) => format!("TRIGGER{}", deferral.sql()),
             Constraint::ForeignKey(table, key) => self.foreign_key_definition(table, key),
             Constraint::Check(table, check) => {
-                format!("CHECK ({}){}", self.expression(&check.expression, *table, pretty)?, not_valid(check.not_valid))
+                let is_private = table.is_some_and(|table| table.inheritance.private_checks.contains(&check.oid));
+                let condition = self.expression(&check.expression, *table, pretty)?;
+                format!(
+                    "CHECK ({condition}){}{}",
+                    if is_private { " NO INHERIT" } else { "" },
+                    not_valid(check.not_valid)
+                )
             }
         })
     }

@@ -120,6 +120,9 @@ impl Table {
             add(&mut edges, Dependent::Default(self.oid, at), &column.default);
             add(&mut edges, Dependent::Generated(self.oid, at), &column.generated);
         }
+        for definition in self.inheritance.key.iter().flat_map(|key| key.definitions()) {
+            add(&mut edges, Dependent::Column(self.oid, definition.columns().next().unwrap_or(0)), [definition]);
+        }
         for check in &self.checks {
             add(&mut edges, Dependent::Check(self.oid, check.oid), [&check.expression]);
         }

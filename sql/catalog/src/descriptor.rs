@@ -51,6 +51,8 @@ pub struct Table {
     pub triggers: Vec<super::Trigger>,
     /// The foreign keys, from it or to it, that DISABLE TRIGGER ALL has turned off for its changes.
     pub disabled_keys: Vec<Oid>,
+    /// Its parents, its partition key and its bound.
+    pub inheritance: super::Inheritance,
     /// What ANALYZE found.
     pub statistics: Option<Arc<TableStatistics>>,
     /// Storage parameters as `pg_class.reloptions` shows them (`fillfactor=70`). Kept and shown; pages here
@@ -99,6 +101,7 @@ impl Table {
             row_security: Default::default(),
             triggers: Vec::new(),
             disabled_keys: Vec::new(),
+            inheritance: super::Inheritance::default(),
             statistics: None,
             options: Vec::new(),
             privileges: Vec::new(),

@@ -62,6 +62,12 @@ pub fn call(
             // A width to wrap lines at implies the pretty form.
             text(deparser.view_definition(oid, matches!(rest, [Datum::Bool(true) | Datum::Int4(_)]))?)
         }
+        (F::PgGetPartkeydef, [Datum::Oid(oid)]) => {
+            text(catalog.table(*oid).map_or(Ok(None), |table| deparser.partition_key(table))?)
+        }
+        (F::PgGetPartitionConstraintdef, [Datum::Oid(oid)]) => {
+            text(catalog.table(*oid).map_or(Ok(None), |table| deparser.partition_constraint(table))?)
+        }
         (F::PgGetSerialSequence, [Datum::Text(table), Datum::Text(column)]) => {
             text(call.serial_sequence(table, column)?)
         }
@@ -83,11 +89,7 @@ pub fn call(
             Err(SqlError::unsupported("the definition of a built-in function"))
         }
         (
-            F::PgGetRuledef
-            | F::PgGetFunctiondef
-            | F::PgGetFunctionSqlbody
-            | F::PgGetStatisticsobjdefColumns
-            | F::PgGetPartkeydef,
+            F::PgGetRuledef | F::PgGetFunctiondef | F::PgGetFunctionSqlbody | F::PgGetStatisticsobjdefColumns,
             [_, ..],
         ) => Ok(Datum::Null),
         (F::PgGetFunctionResult, [Datum::Oid(oid)]) => text(super::system::function_result(*oid)),

@@ -30,6 +30,7 @@ mod descriptor;
 mod extension;
 mod function;
 pub mod information_functions;
+mod inheritance;
 mod lock_key;
 mod long_value;
 mod lookup;
@@ -74,6 +75,10 @@ pub use descriptor::{
     Materialized, Membership, Oid, PrimaryKey, Privilege, Role, Schema, Sequence, Table, TableStatistics, View,
 };
 pub use function::{Aggregate, AggregateMode, Function, Language, Parameter, ParameterMode, RoutineKind, SqlBody};
+pub use inheritance::{
+    BoundValue, Inheritance, KeyInterval, KeyPart, KeySource, MAX_HIERARCHY_DEPTH, PartitionBound, PartitionKey,
+    PartitionSet, PartitionStrategy, RangeValue,
+};
 pub use long_value::{LONG_BYTES, may_be_long};
 pub use manager::{CatalogChanges, CatalogManager, POSTGRES_DATABASE_OID, TEMPLATE_DATABASE_OID, is_initialized};
 pub use operator::{Cast, CastMethod, Operator, OperatorHints};

@@ -4,10 +4,10 @@ use std::any::Any;
 use std::sync::Arc;
 
 use super::{Catalog, EnumLabel, Oid, system};
-use crate::error::Result;
+use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
 use crate::types::text_search::objects::{TextSearchKind, TextSearchObject};
-use crate::types::{DataType, RangeTypes, RowType, TypeLookup};
+use crate::types::{DataType, PartitionEntry, RangeTypes, RowType, TypeLookup};
 
 impl Catalog {
     /// The catalog behind a lookup.
@@ -127,5 +127,21 @@ impl TypeLookup for Catalog {
             }
             (Some(oid), _) => Ok(oid),
         }
+    }
+
+    fn partition_tree(&self, relation: Oid) -> Vec<PartitionEntry> {
+        self.partition_entries(relation)
+    }
+
+    fn partition_ancestors(&self, relation: Oid) -> Vec<Oid> {
+        self.partition_path(relation)
+    }
+
+    fn hash_partition_key(&self, table: Oid) -> Result<Vec<DataType>> {
+        let set = self.partitions(table).filter(|set| set.strategy() == super::PartitionStrategy::Hash);
+        set.map(|set| set.types().to_vec()).ok_or_else(|| {
+            let name = self.relation_by_oid(table).map_or_else(|| table.to_string(), |found| found.name().to_owned());
+            SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("\"{name}\" is not a hash partitioned table"))
+        })
     }
 }

@@ -290,6 +290,8 @@ struct StoredTable {
     triggers: Vec<super::Trigger>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     disabled_keys: Vec<Oid>,
+    #[serde(default, skip_serializing_if = "super::descriptor::is_default")]
+    inheritance: super::Inheritance,
     options: Vec<String>,
     privileges: Vec<Grant>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -354,6 +356,7 @@ impl StoredTable {
             row_security: table.row_security.clone(),
             triggers: table.triggers.clone(),
             disabled_keys: table.disabled_keys.clone(),
+            inheritance: table.inheritance.clone(),
             options: table.options.clone(),
             privileges: table.privileges.clone(),
             materialized: table.materialized.clone(),
@@ -395,6 +398,7 @@ impl StoredTable {
             row_security: self.row_security,
             triggers: self.triggers,
             disabled_keys: self.disabled_keys,
+            inheritance: self.inheritance,
             statistics: None,
             options: self.options,
             privileges: self.privileges,

@@ -8,6 +8,7 @@
 //! |---|---|---|
 //! | new index, new NOT NULL | do not rely on it | maintain it |
 //! | CREATE TABLE, TRUNCATE | find no rows, as in PostgreSQL | go ahead |
+//! | ATTACH PARTITION, a new partition | do not prune | go ahead |
 //! | the same rows in new trees: another primary key, COPY into an emptied table | use the old trees | 40001 |
 //! | rows computed anew: ALTER TYPE, a volatile default, REFRESH | 40001 | 40001 |
 //!
@@ -70,7 +71,7 @@ impl CatalogManager {
         }
         let comparison = Comparison { store, transaction, snapshot, database: catalog.database_oid() };
         let mut adapted = None;
-        for table in tables.filter_map(|oid| catalog.table(oid)) {
+        for table in tables.flat_map(|oid| catalog.table(oid).into_iter().chain(catalog.descendants(oid))) {
             let (readable, allows_columnar) = match comparison.cached(table, changes)? {
                 Visibility::Current => continue,
                 Visibility::Restricted(readable) => (readable, true),
@@ -158,7 +159,10 @@ impl Comparison<'_> {
             let fits =
                 |index: &Index| then.trees().any(|tree| tree == index.tree()) || own_trees_fit && is_own(index.tree());
             let mut table = with_indexes(now, fits);
-            let differs = relax_not_null(&mut table, &then) || table.indexes.iter().any(|index| !index.valid);
+            let differs = relax_not_null(&mut table, &then)
+                || table.indexes.iter().any(|index| !index.valid)
+                || now.is_partition()
+                    && (then.partition_of(), &then.inheritance.bound) != (now.partition_of(), &now.inheritance.bound);
             return Ok(if differs { Visibility::Restricted(Arc::new(table)) } else { Visibility::Current });
         }
         if is_own(now.tree) && own_trees_fit {

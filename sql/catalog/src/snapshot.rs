@@ -53,6 +53,7 @@ pub struct Catalog {
     /// Constraint OID → its table.
     constraint_tables: SharedMap<Oid, Oid>,
     pub(super) dependents: Dependents,
+    pub(super) child_index: super::inheritance::ChildIndex,
     /// Table → tables that have foreign keys to it.
     referencing: SharedMap<Oid, Arc<Vec<Oid>>>,
     /// Schema and relation name → OID.
@@ -174,8 +175,10 @@ impl Catalog {
                     if !referencing.contains(&table.oid) {
                         Arc::make_mut(&mut referencing).push(table.oid);
                         self.referencing.insert(key.parent, referencing);
+                        self.forget_parents_summaries(key.parent);
                     }
                 }
+                self.link(&table, true);
                 self.tables.insert(table.oid, Arc::new(table));
             }
             Object::Type(custom) => {
@@ -228,6 +231,7 @@ impl Catalog {
             }
             ObjectKind::Table => {
                 if let Some(table) = self.tables.remove(&oid) {
+                    self.link(&table, false);
                     self.remove_name(table.schema, &table.name, oid);
                     for (name, index) in index_names(&table) {
                         self.remove_name(table.schema, name, index);
@@ -241,6 +245,7 @@ impl Catalog {
                         if let Some(referencing) = self.referencing.get_mut(&key.parent) {
                             Arc::make_mut(referencing).retain(|child| *child != oid);
                         }
+                        self.forget_parents_summaries(key.parent);
                     }
                 }
             }
@@ -268,6 +273,7 @@ impl Catalog {
         if let Some(found) = self.tables.get_mut(&table) {
             Arc::make_mut(found).statistics = statistics;
         }
+        self.forget_parents_summaries(table);
     }
 
     fn add_name(&mut self, schema: Oid, name: &str, oid: Oid) {
@@ -344,13 +350,14 @@ collections! {
 
 /// Foreign keys.
 impl Catalog {
-    /// Foreign keys that refer to a table, with the tables that have them, by OID of the constraint.
+    /// Foreign keys that refer to a table, with the tables that have them, by OID of the constraint. The parts that
+    /// partitions have of their parent's foreign key are left out.
     pub fn references_to(&self, table: Oid) -> Vec<(&Arc<Table>, &ForeignKey)> {
         let children = self.referencing.get(&table).into_iter().flat_map(|children| children.iter());
         let children = children.filter_map(|child| self.tables.get(child));
         let mut found: Vec<_> = children
             .flat_map(|child| child.foreign_keys.iter().map(move |key| (child, key)))
-            .filter(|(_, key)| key.parent == table)
+            .filter(|(child, key)| key.parent == table && child.attached_to(key.oid).is_none())
             .collect();
         found.sort_unstable_by_key(|(_, key)| key.oid);
         found

@@ -18,6 +18,8 @@ pub struct RelationVersion {
     schema: Option<Box<str>>,
     /// Tables with foreign keys to it: what is deleted here is looked for there.
     referencing: Vec<(Oid, Option<RowVersion>)>,
+    /// Its descendants and ancestors.
+    hierarchy: Option<u64>,
 }
 
 /// The version of a row; `None` for kinds that no plan holds.
@@ -48,6 +50,7 @@ impl Catalog {
             object: row(ObjectKind::Table, oid).or_else(|| row(ObjectKind::View, oid)),
             statistics: row(ObjectKind::Statistics, oid),
             schema: schema.map(Box::from),
+            hierarchy: self.hierarchy_version(oid),
             referencing,
         }
     }

@@ -9,7 +9,7 @@ use syntax::ast::{
 
 use super::alter_relation::{self, rename_index};
 use super::constraint::{FoundConstraint, NewConstraint, deferral, find_constraint, refuse_unsupported_attributes};
-use super::create_table::{add_column, refuse_system_column};
+use super::create_table::{NewColumn, add_column, refuse_system_column};
 use super::drop::{Target, missing};
 use super::evaluate::is_volatile;
 
@@ -54,7 +54,10 @@ pub(super) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterTable) -> Re
     }
     let mode = statement.actions.iter().map(|action| lock_level::of_action(&found, action)).max();
     let mode = mode.unwrap_or(TableLockMode::AccessExclusive);
-    statement.actions.iter().try_for_each(|action| apply(work, &name, action, mode))
+    statement
+        .actions
+        .iter()
+        .try_for_each(|action| super::hierarchy::apply(work, &name, statement.relation.only, action, mode))
 }
 
 /// 42809 for what can be done with tables only.
@@ -105,7 +108,8 @@ pub(super) fn position(table: &Table, name: &str) -> Result<usize> {
     })
 }
 
-fn apply(
+/// Takes one action on one relation.
+pub(super) fn apply(
     work: &mut DdlTransaction<'_>,
     relation: &QualifiedName,
     action: &TableAction,
@@ -162,8 +166,10 @@ fn apply(
             work.lock_own_relation(relation, TableLockMode::AccessExclusive).map(drop)
         }
         SetTablespace(_) => unsupported("a tablespace"),
-        AttachPartition { .. } | DetachPartition { .. } => unsupported("table partitioning"),
-        Inherit { .. } | InheritConstraint(_) => unsupported("table inheritance"),
+        AttachPartition { .. } | DetachPartition { .. } | Inherit { .. } => {
+            Err(SqlError::internal("the action takes two relations"))
+        }
+        InheritConstraint(_) => unsupported("ALTER CONSTRAINT INHERIT"),
         OfType(name) => work.lock_table(relation, mode).and_then(|table| work.set_table_type(&table, Some(name))),
         Switch(TableSwitch::NotOf) => {
             work.lock_table(relation, mode).and_then(|table| work.set_table_type(&table, None))
@@ -216,6 +222,12 @@ impl DdlTransaction<'_> {
         }
 
         let new = self.new_column(old, definition)?;
+        self.append_column(old, new)
+    }
+
+    /// Adds a column to a locked table, and gives it its values.
+    pub(super) fn append_column(&mut self, old: &Arc<Table>, new: NewColumn) -> Result<()> {
+        let name = new.column.name.clone();
         let (mut column, at) = (new.column, old.columns.len());
         let default = match (&column.default, column.identity) {
             (Some(default), _) => Some(self.check_default(default, &name, column.data_type)?),
@@ -378,7 +390,13 @@ impl DdlTransaction<'_> {
         self.put_table(table)
     }
 
-    fn drop_constraint(&mut self, old: &Arc<Table>, name: &str, if_exists: bool, cascade: bool) -> Result<()> {
+    pub(super) fn drop_constraint(
+        &mut self,
+        old: &Arc<Table>,
+        name: &str,
+        if_exists: bool,
+        cascade: bool,
+    ) -> Result<()> {
         let found = find_constraint(old, name);
         let index = match found {
             Some(FoundConstraint::PrimaryKey) => old.primary_key.as_ref().map(|key| key.oid),

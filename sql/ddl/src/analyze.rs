@@ -39,35 +39,45 @@ pub(super) fn analyze(work: &mut DdlTransaction<'_>, table: &Table, wait: WaitPo
     }
     work.refresh()?;
     let Some(table) = work.catalog.table(table.oid).cloned() else { return Ok(()) };
+    let partitions =
+        if table.is_partitioned() { work.lock_descendants(table.oid, TableLockMode::AccessShare)? } else { Vec::new() };
     work.next_step_at_newest()?;
-    let statistics = sample(work, &table)?;
+    let statistics = sample(work, &table, &partitions)?;
     work.put(Object::Statistics(table.oid, statistics))
 }
 
 /// Reads the table once, keeping every row while they are few and one in n when they are many. A hash of the row's number chooses, so the
 /// sample is the same for the same rows. Taking every n-th would miss values that repeat in neighbouring rows or with a period.
-fn sample(work: &DdlTransaction<'_>, table: &Table) -> Result<TableStatistics> {
+fn sample(work: &DdlTransaction<'_>, table: &Table, partitions: &[Oid]) -> Result<TableStatistics> {
     let statement = work.statement();
-    let codec = RowCodec::new(table);
-    let long: Vec<usize> = (0..table.columns.len()).filter(|at| table.columns[*at].may_be_long()).collect();
-    let decoders = codec.all_decoders(&long);
-    let mut cursor = statement.scan(table.tree, KeyRange::ALL, Direction::Forward)?;
+
     let (mut rows, mut bytes, mut step) = (0u64, 0u64, 1u64);
     let mut kept: Vec<(u64, Row)> = Vec::new();
-    while cursor.advance()? {
-        statement.interrupt().check()?;
-        bytes += cursor.value().len() as u64;
-        let hash = FixedState::with_seed(1).hash_one(rows);
-        if hash.is_multiple_of(step) {
-            let mut row = Row::with_capacity(table.columns.len());
-            decode_columns(&codec.reader(cursor.value())?, &decoders, &statement, &mut row)?;
-            kept.push((hash, row));
-            if kept.len() > 2 * SAMPLE_ROWS {
-                step *= 2;
-                kept.retain(|(hash, _)| hash.is_multiple_of(step));
+    for source in
+        partitions.iter().filter_map(|oid| work.catalog.table(*oid)).map(|partition| &**partition).chain([table])
+    {
+        let (codec, positions) = (RowCodec::new(source), table.positions_in(source));
+        let long: Vec<usize> = (0..source.columns.len()).filter(|at| source.columns[*at].may_be_long()).collect();
+        let decoders = codec.all_decoders(&long);
+        let mut cursor = statement.scan(source.tree, KeyRange::ALL, Direction::Forward)?;
+        while cursor.advance()? {
+            statement.interrupt().check()?;
+            bytes += cursor.value().len() as u64;
+            let hash = FixedState::with_seed(1).hash_one(rows);
+            if hash.is_multiple_of(step) {
+                let mut row = Row::with_capacity(table.columns.len());
+                decode_columns(&codec.reader(cursor.value())?, &decoders, &statement, &mut row)?;
+                kept.push((
+                    hash,
+                    positions.iter().map(|at| at.map_or(Datum::Null, |at| std::mem::take(&mut row[at]))).collect(),
+                ));
+                if kept.len() > 2 * SAMPLE_ROWS {
+                    step *= 2;
+                    kept.retain(|(hash, _)| hash.is_multiple_of(step));
+                }
             }
+            rows += 1;
         }
-        rows += 1;
     }
     let kept: Vec<Row> = kept.into_iter().map(|(_, row)| row).collect();
     let columns = (0..table.columns.len()).map(|at| column_statistics(table, at, &kept, rows as f64));

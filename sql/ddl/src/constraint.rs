@@ -29,6 +29,8 @@ pub(super) enum ConstraintKind {
     Check(Box<Expr>),
     /// `NOT NULL column`. Like that of a column's definition, it keeps no name.
     NotNull(String),
+    /// CHECK with NO INHERIT.
+    PrivateCheck(Box<Expr>),
     ForeignKey(NewForeignKey),
 }
 
@@ -44,7 +46,11 @@ pub(super) struct NewKey {
 impl NewConstraint {
     /// A table constraint or, with `column`, a key, check or reference behind a column.
     pub fn new(constraint: &ast::Constraint, column: Option<&str>) -> Result<Self> {
-        refuse_unsupported_attributes(&constraint.attributes)?;
+        let is_private = constraint.attributes.no_inherit && matches!(constraint.kind, ast::ConstraintKind::Check(_));
+        refuse_unsupported_attributes(&ConstraintAttributes {
+            no_inherit: constraint.attributes.no_inherit && !is_private,
+            ..constraint.attributes
+        })?;
         let deferral = deferral(&constraint.attributes);
         let kind = match &constraint.kind {
             ast::ConstraintKind::Key(key) => {
@@ -59,6 +65,9 @@ impl NewConstraint {
                 let (include, nulls_not_distinct) = (names(&key.index.include), key.nulls_not_distinct);
                 let new = NewKey { columns, include, deferral, nulls_not_distinct };
                 if key.primary { ConstraintKind::PrimaryKey(new) } else { ConstraintKind::Unique(new) }
+            }
+            ast::ConstraintKind::Check(condition) if is_private => {
+                ConstraintKind::PrivateCheck(Box::new(condition.clone()))
             }
             ast::ConstraintKind::Check(condition) => ConstraintKind::Check(Box::new(condition.clone())),
             ast::ConstraintKind::ForeignKey(key) => {
@@ -118,7 +127,9 @@ pub(super) fn deferral(attributes: &ConstraintAttributes) -> Deferral {
 /// 0A000 for NO INHERIT and NOT ENFORCED.
 pub(super) fn refuse_unsupported_attributes(attributes: &ConstraintAttributes) -> Result<()> {
     match attributes {
-        ConstraintAttributes { no_inherit: true, .. } => Err(SqlError::unsupported("table inheritance")),
+        ConstraintAttributes { no_inherit: true, .. } => {
+            Err(SqlError::unsupported("NO INHERIT for this kind of constraint"))
+        }
         ConstraintAttributes { enforced: Some(false), .. } => Err(SqlError::unsupported("a NOT ENFORCED constraint")),
         _ => Ok(()),
     }
@@ -204,6 +215,13 @@ impl DdlTransaction<'_> {
             }
             ConstraintKind::Exclusion(written, deferral) => {
                 self.attach_exclusion(table, constraint.name, &written, deferral)?
+            }
+            ConstraintKind::PrivateCheck(expr) => {
+                self.attach_constraint(
+                    table,
+                    NewConstraint { name: constraint.name, kind: ConstraintKind::Check(expr) },
+                )?;
+                table.inheritance.private_checks.extend(table.checks.last().map(|check| check.oid));
             }
             ConstraintKind::ForeignKey(new) => self.attach_foreign_key(table, constraint.name, new)?,
         }

@@ -29,7 +29,6 @@ pub(super) struct NewColumn {
 
 /// CREATE TABLE.
 pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTable) -> Result<()> {
-    refuse_unsupported(statement)?;
     let of_table = statement.elements.iter().filter_map(|element| match element {
         TableElement::Constraint(constraint) => Some(NewConstraint::new(constraint, None)),
         _ => None,
@@ -45,7 +44,7 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTable) -> 
     table.owner = work.context.role;
     table.options = table_options(&statement.storage)?;
     work.keep_on_commit(&table, statement.storage.on_commit)?;
-    let mut constraints = Vec::new();
+    let mut constraints = work.inherit_columns(&mut table, statement)?;
     if let Some(TableOrigin::Type(name)) = &statement.origin {
         constraints = work.add_typed_columns(&mut table, name, &statement.elements)?;
     }
@@ -54,7 +53,7 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTable) -> 
         match element {
             TableElement::Column(definition) => {
                 let new = work.new_column(&table, definition)?;
-                add_column(&mut table, new.column)?;
+                work.add_own_column(&mut table, new.column)?;
                 constraints.extend(new.constraints);
             }
             TableElement::Like(like) => likenesses.add_columns(work, &mut table, like.clone())?,
@@ -62,12 +61,13 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTable) -> 
         }
     }
     (0..table.columns.len()).try_for_each(|at| work.define_generated(&mut table, at).map(drop))?;
+    table.inheritance.key = statement.partition_by.as_ref().map(|by| work.partition_key(&table, by)).transpose()?;
     constraints.extend(of_table);
     // Keys first, so that a generated CHECK name never takes a key's.
     constraints.sort_by_key(|constraint| match constraint.kind {
         ConstraintKind::PrimaryKey(..) => 0,
         ConstraintKind::Unique(..) | ConstraintKind::Exclusion(..) => 1,
-        ConstraintKind::Check(..) | ConstraintKind::NotNull(_) => 2,
+        ConstraintKind::Check(..) | ConstraintKind::NotNull(_) | ConstraintKind::PrivateCheck(..) => 2,
         ConstraintKind::ForeignKey(_) => 3,
     });
     for constraint in super::constraint::without_repeated_keys(constraints) {
@@ -75,16 +75,7 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTable) -> 
     }
     likenesses.finish(work, &mut table)?;
     work.put_table(table)?;
-    Ok(())
-}
-
-fn refuse_unsupported(statement: &CreateTable) -> Result<()> {
-    Err(SqlError::unsupported(match statement.origin {
-        Some(TableOrigin::Partition { .. }) => "table partitioning",
-        _ if statement.partition_by.is_some() => "table partitioning",
-        None if !statement.inherits.is_empty() => "table inheritance",
-        _ => return Ok(()),
-    }))
+    work.finish_inheritance(oid)
 }
 
 /// 42701 for the name of a system column.
@@ -200,7 +191,9 @@ impl DdlTransaction<'_> {
         }
         let (mut constraints, mut nullable, mut identity) = (Vec::new(), None, None);
         for constraint in &definition.qualifiers.constraints {
-            refuse_unsupported_attributes(&constraint.attributes)?;
+            if !matches!(constraint.kind, ast::ConstraintKind::Check(_)) {
+                refuse_unsupported_attributes(&constraint.attributes)?;
+            }
             match &constraint.kind {
                 ast::ConstraintKind::Null => set_nullable(&mut nullable, true, table, &name)?,
                 ast::ConstraintKind::NotNull(_) => set_nullable(&mut nullable, false, table, &name)?,
@@ -237,7 +230,7 @@ impl DdlTransaction<'_> {
                 }
             }
         }
-        let position = table.columns.len();
+        let position = table.column(&name).unwrap_or(table.columns.len());
         if serial.is_some() {
             if column.default.is_some() {
                 return Err(multiple("default values", table, &name));

@@ -198,6 +198,13 @@ fn find_root(
             false => work.require_owner(found.owner(), found.kind_name(), found.name()),
         }
     };
+    // Queries lock a partitioned table before its partitions.
+    if let Some(found @ Relation::Table(_)) = work.find(name)?
+        && let Some(parent) = work.catalog.table(found.oid()).and_then(|table| table.partition_of())
+    {
+        may_drop(work, &found)?;
+        work.lock(parent, TableLockMode::AccessExclusive)?;
+    }
     let Some(found) = work.lock_relation_if(name, TableLockMode::AccessExclusive, may_drop)? else {
         missing(work, if_exists, SqlState::UNDEFINED_TABLE, &word, &name.to_string())?;
         return Ok(None);
@@ -258,6 +265,13 @@ fn drop_index(work: &mut DdlTransaction<'_>, name: &QualifiedName, statement: &D
         Some(other) => return Err(wrong_kind(&other, "index")),
     };
     let (index, table) = (found.name().to_owned(), &found.table);
+    work.refuse_dropping_part(table, found.oid(), |_, index| format!("index {}", work.shown_name(index)))?;
+    if concurrently && table.is_partitioned() {
+        return Err(SqlError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            format!("cannot drop partitioned index \"{index}\" concurrently"),
+        ));
+    }
     let plain = found.index.as_ref().filter(|index| !index.constraint);
     let Some(plain) = plain else {
         let message =
@@ -275,7 +289,8 @@ fn drop_index(work: &mut DdlTransaction<'_>, name: &QualifiedName, statement: &D
     let mut table = Table::clone(table);
     table.indexes.retain(|index| index.oid != plain.oid);
     work.delete_comments(class::RELATION, plain.oid)?;
-    work.put_table(table)
+    work.put_table(table)?;
+    work.drop_index_parts(found.table.oid, plain.oid, cascade)
 }
 
 /// The order that targets are told of in: each is followed by what depends on it, the oldest first; the last root leads.
@@ -403,11 +418,16 @@ impl DdlTransaction<'_> {
             }
             Target::Table(oid) => {
                 found.extend(catalog.owned_sequences(oid).map(|sequence| (Target::Sequence(sequence.oid), true)));
-                let keys = catalog.references_to(oid).into_iter().filter(|(child, _)| child.oid != oid);
+                let keys = catalog
+                    .table(oid)
+                    .into_iter()
+                    .flat_map(|table| catalog.references_into(table))
+                    .filter(|(child, _)| child.oid != oid);
                 let mut others: Vec<_> =
                     keys.map(|(child, key)| (Target::ForeignKey(child.oid, key.oid), false)).collect();
                 others
                     .extend(users(oid).into_iter().map(|(user, part)| (user, part || self.is_trigger_from(user, oid))));
+                others.extend(catalog.children(oid).map(|child| (Target::Table(child.oid), child.is_partition())));
                 others.sort_by_key(|(target, _)| target.oid());
                 found.extend(others);
             }
@@ -436,6 +456,9 @@ impl DdlTransaction<'_> {
             }
             Target::Column(table, at) => {
                 let Some(table) = catalog.table(table) else { return found };
+                found.extend(
+                    table.inheritance.key.iter().filter(|key| key.reads(at)).map(|_| (Target::Table(table.oid), false)),
+                );
                 found.extend(self.column_readers(table, at).into_iter().map(|reader| (reader, false)));
             }
             Target::Default(..)
@@ -634,6 +657,7 @@ impl DdlTransaction<'_> {
             Target::Table(oid) => {
                 let Some(table) = self.catalog.table(oid).cloned() else { return Ok(()) };
                 self.require_unused(&table, "DROP TABLE")?;
+                table.partition_of().map_or(Ok(()), |parent| self.lock(parent, TableLockMode::AccessExclusive))?;
                 table.trees().try_for_each(|tree| transaction.drop_tree(tree))?;
                 for index in &table.indexes {
                     self.delete_comments(class::RELATION, index.oid)?;

@@ -209,6 +209,13 @@ impl DdlTransaction<'_> {
         Err(error.of_table(table.schema, &table.name).with_constraint(name))
     }
 
+    /// Runs expressions over every row of a table. The step must be at the newest snapshot.
+    pub fn compute_rows(&self, table: &Arc<Table>, exprs: Vec<Expr>) -> Result<Execution> {
+        let types: Vec<_> = exprs.iter().map(Expr::data_type).collect();
+        let input = Box::new(Arc::unwrap_or_clone(scan(table, None)));
+        self.execute(node_plan(Node::Project { input, exprs }, types.into_iter()))
+    }
+
     /// Whether a row meets a condition. The step must be at the newest snapshot.
     pub fn has_row(&self, table: &Arc<Table>, condition: Expr) -> Result<bool> {
         self.execute(scan(table, Some(condition)))?.next(&mut Row::new())

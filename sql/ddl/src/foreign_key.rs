@@ -102,11 +102,11 @@ fn key_index(parent: &Table, columns: &[usize]) -> Result<Oid> {
         .indexes
         .iter()
         .find(|index| index.is_key() && same(&mut index.columns.iter().map(|column| column.column)));
-    unique.map(|index| index.oid).ok_or_else(|| {
-        let message =
-            format!("there is no unique constraint matching given keys for referenced table \"{}\"", parent.name);
-        invalid(message)
-    })
+    unique.map(|index| index.oid).ok_or_else(|| no_key(parent))
+}
+
+fn no_key(parent: &Table) -> SqlError {
+    invalid(format!("there is no unique constraint matching given keys for referenced table \"{}\"", parent.name))
 }
 
 /// Whether a value of the referencing column can be looked for in the referenced one without loss.
@@ -209,6 +209,12 @@ impl DdlTransaction<'_> {
             }
         }
         let parent_index = key_index(&parent, &parent_columns)?;
+        if parent.is_partitioned() {
+            self.lock_descendants(parent.oid, TableLockMode::ShareRowExclusive)?;
+            if !self.catalog.is_index_complete(&parent, parent_index) {
+                return Err(no_key(&parent));
+            }
+        }
         let taken: Vec<String> = table.foreign_keys.iter().map(|key| key.name.clone()).collect();
         let name = match name {
             Some(name) => {
@@ -242,6 +248,10 @@ impl DdlTransaction<'_> {
     /// 23503 when a row refers to what is not there. The step is at the newest snapshot, and the referenced
     /// table is locked against writers.
     pub fn validate_foreign_key(&self, table: &Arc<Table>, constraint: &ForeignKey) -> Result<()> {
+        for partition in self.catalog.children(table.oid) {
+            let part = partition.foreign_keys.iter().find(|key| partition.attached_to(key.oid) == Some(constraint.oid));
+            part.map_or(Ok(()), |part| self.validate_foreign_key(partition, part))?;
+        }
         let parent = if constraint.parent == table.oid { Some(table) } else { self.catalog.table(constraint.parent) };
         let parent = parent.ok_or_else(|| SqlError::internal("a locked table is gone"))?;
         let access = ForeignKeyAccess::new(constraint, table, parent, self.context.eval)?;
@@ -255,7 +265,10 @@ impl DdlTransaction<'_> {
                 return Ok(());
             }
             let found = match &wanted {
-                Wanted::Key(key) => access.exists_at(&statement, key)?,
+                Wanted::Key(key) => {
+                    let values = || access.referenced_values(row, self.context.eval);
+                    access.place(key, values, |_| Ok(self.catalog.clone()), self.context.eval)?.exists_at(&statement)?
+                }
                 Wanted::Nothing | Wanted::Mixed | Wanted::Impossible => false,
             };
             if !found {
@@ -270,7 +283,11 @@ impl DdlTransaction<'_> {
     fn references_by_index(&self, index: Oid) -> Vec<(Oid, Oid)> {
         let tables = self.catalog.tables();
         let keys = tables.flat_map(|table| table.foreign_keys.iter().map(move |key| (table.oid, key)));
-        keys.filter(|(_, key)| key.parent_index == index).map(|(table, key)| (table, key.oid)).collect()
+        let is_part =
+            |table: Oid, key: Oid| self.catalog.table(table).is_some_and(|table| table.attached_to(key).is_some());
+        keys.filter(|(table, key)| key.parent_index == index && !is_part(*table, key.oid))
+            .map(|(table, key)| (table, key.oid))
+            .collect()
     }
 
     /// Before the index of a key goes: foreign keys that need it stop that (2BP01) or, with CASCADE, go too.
@@ -317,6 +334,9 @@ impl DdlTransaction<'_> {
     pub fn drop_foreign_key(&mut self, table: Oid, key: Oid) -> Result<()> {
         self.lock(table, TableLockMode::AccessExclusive)?;
         self.refresh()?;
+        self.lock_parts(table, key)?
+            .into_iter()
+            .try_for_each(|(partition, part)| self.drop_foreign_key(partition, part))?;
         let Some(found) = self.catalog.table(table) else { return Ok(()) };
         let mut table = Table::clone(found);
         table.foreign_keys.retain(|known| known.oid != key);

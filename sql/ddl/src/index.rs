@@ -41,6 +41,10 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateIndex) -> 
     let mode =
         if statement.concurrently { TableLockMode::ShareUpdateExclusive } else { TableLockMode::ShareRowExclusive };
     let table = work.lock_stored(&table_name, mode)?;
+    if statement.concurrently && table.is_partitioned() {
+        let message = format!("cannot create index on partitioned table \"{}\" concurrently", table.name);
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    }
     work.require_unused(&table, "CREATE INDEX")?;
     work.catalog.require_schema_privilege(work.context.role, table.schema, Privilege::Create)?;
     let mut index = Index {
@@ -78,6 +82,7 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateIndex) -> 
     };
     index.name = name;
     index.oid = work.allocate_oid()?;
+    let oid = index.oid;
     let command = if statement.concurrently { "CREATE INDEX CONCURRENTLY" } else { "CREATE INDEX" };
     let _progress = work.report_build(command, &table, index.oid)?;
     let mut changed = Table::clone(&table);
@@ -87,7 +92,7 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateIndex) -> 
         changed.indexes.push(work.build_locked(&table, index)?);
     }
     work.put_table(changed)?;
-    Ok(())
+    if statement.table.only { Ok(()) } else { work.pass_to_partitions(table.oid, oid) }
 }
 
 /// 0A000 if a feature of B-trees is `used` with another method.
@@ -135,7 +140,7 @@ pub(super) fn position(table: &Table, column: &Ident) -> Result<usize> {
 }
 
 /// Operator classes that order as the default ones do: text compares by bytes here.
-fn operator_class(class: &str, data_type: DataType, eval: &EvalContext) -> Result<Option<String>> {
+pub(super) fn operator_class(class: &str, data_type: DataType, eval: &EvalContext) -> Result<Option<String>> {
     let own = format!("{}_ops", data_type.internal_name(eval));
     let text = !data_type.array && matches!(data_type.base, BaseType::Text | BaseType::Varchar);
     match class {

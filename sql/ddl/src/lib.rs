@@ -49,6 +49,7 @@ mod expression;
 mod extension;
 mod foreign_key;
 mod function;
+mod hierarchy;
 mod index;
 mod like;
 mod lock_level;

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use syntax::ast::{LikeOption, TableLike};
 
 use super::constraint::{ConstraintKind, NewConstraint, NewKey};
-use super::create_table::add_column;
 use super::sequence::SequenceSpec;
 use super::transaction::{DdlTransaction, qualified, undefined_relation};
 use crate::catalog::object::Object;
@@ -23,7 +22,7 @@ impl Likenesses {
         let name = qualified(&like.source, work)?;
         if work.find_type(&name).is_some_and(|found| found.composite().is_some()) {
             return work.type_of_table(&like.source)?.1.into_iter().try_for_each(|own| {
-                add_column(table, Column { collation: own.collation, ..Column::new(own.name, own.data_type) })
+                work.add_own_column(table, Column { collation: own.collation, ..Column::new(own.name, own.data_type) })
             });
         }
         let found = work.find(&name)?.ok_or_else(|| undefined_relation(&name))?;
@@ -34,7 +33,7 @@ impl Likenesses {
                 let columns = source.columns.iter();
                 return columns
                     .map(|(name, data_type)| Column::new(name, *data_type))
-                    .try_for_each(|c| add_column(table, c));
+                    .try_for_each(|c| work.add_own_column(table, c));
             }
             other => {
                 let message = format!("relation \"{}\" is invalid in LIKE clause", other.name());
@@ -68,10 +67,10 @@ impl Likenesses {
                     cycle: Some(sequence.cycle),
                     ..SequenceSpec::default()
                 };
-                let at = (column.name.as_str(), table.columns.len());
+                let at = (column.name.as_str(), table.column(&column.name).unwrap_or(table.columns.len()));
                 copy.identity = Some(work.new_identity(table, at, column.data_type, identity.always, &spec)?);
             }
-            add_column(table, copy)?;
+            work.add_own_column(table, copy)?;
         }
         self.0.push((like, source));
         Ok(())
@@ -84,7 +83,9 @@ impl Likenesses {
             if like.includes(LikeOption::Constraints) {
                 for check in &source.checks {
                     let expr = Box::new(check.expression.expression(Some(&source))?);
-                    let kind = ConstraintKind::Check(expr);
+                    let is_private = source.inheritance.private_checks.contains(&check.oid);
+                    let kind =
+                        if is_private { ConstraintKind::PrivateCheck(expr) } else { ConstraintKind::Check(expr) };
                     work.attach_constraint(table, NewConstraint { name: Some(check.name.clone()), kind })?;
                     let copied = table.checks.last().map_or(0, |check| check.oid);
                     work.copy_comment(comments, (class::CONSTRAINT, check.oid, 0), (copied, 0))?;
@@ -117,39 +118,47 @@ impl DdlTransaction<'_> {
             self.attach_constraint(table, NewConstraint { name: None, kind })?;
         }
         for index in &source.indexes {
-            // Every column of the source is there, under its name.
-            let position = |at: usize| table.column(&source.columns[at].name).unwrap_or(at);
-            let column = |column: &IndexColumn| match column.expression() {
-                Some(_) => *column,
-                None => IndexColumn { column: position(column.column), ..*column },
-            };
-            let columns: Vec<IndexColumn> = index.columns.iter().map(column).collect();
-            let include = index.include.iter().map(|at| position(*at)).collect();
-            let names: Vec<String> = columns.iter().map(|column| index.attribute_name(table, column)).collect();
-            let suffix = if index.is_exclusion() {
-                "excl"
-            } else if index.constraint {
-                "key"
-            } else {
-                "idx"
-            };
-            let mut copied = Index {
-                name: self.index_name(table, None, if index.primary { &[] } else { &names }, suffix)?,
-                oid: self.allocate_oid()?,
-                constraint_oid: if index.constraint { self.allocate_oid()? } else { 0 },
-                table: table.oid,
-                columns,
-                include,
-                tree: self.context.transaction.create_tree()?.0.0,
-                ..Index::clone(index)
-            };
-            for definition in copied.expressions.iter_mut().map(|key| &mut key.definition).chain(&mut copied.predicate)
-            {
-                *definition = self.define_over(&definition.expression(Some(source))?, table, None)?;
-            }
+            let copied =
+                Index { tree: self.context.transaction.create_tree()?.0.0, ..self.copied_index(table, source, index)? };
             self.copy_comment(comments, (class::RELATION, index.oid, 0), (copied.oid, 0))?;
             table.indexes.push(Arc::new(copied));
         }
         Ok(())
+    }
+
+    /// An index of `source` for a table with the same columns, under a new name. It has no tree of its own yet.
+    pub fn copied_index(&mut self, table: &Table, source: &Table, index: &Index) -> Result<Index> {
+        // Every column of the source is there, under its name.
+        let position = |at: usize| table.column(&source.columns[at].name).unwrap_or(at);
+        let column = |column: &IndexColumn| match column.expression() {
+            Some(_) => *column,
+            None => IndexColumn { column: position(column.column), ..*column },
+        };
+        let columns: Vec<IndexColumn> = index.columns.iter().map(column).collect();
+        let include = index.include.iter().map(|at| position(*at)).collect();
+        let names: Vec<String> = columns.iter().map(|column| index.attribute_name(table, column)).collect();
+        let suffix = if index.primary {
+            "pkey"
+        } else if index.is_exclusion() {
+            "excl"
+        } else if index.constraint {
+            "key"
+        } else {
+            "idx"
+        };
+        let mut copied = Index {
+            name: self.index_name(table, None, if index.primary { &[] } else { &names }, suffix)?,
+            oid: self.allocate_oid()?,
+            constraint_oid: if index.constraint { self.allocate_oid()? } else { 0 },
+            table: table.oid,
+            columns,
+            include,
+
+            ..Index::clone(index)
+        };
+        for definition in copied.expressions.iter_mut().map(|key| &mut key.definition).chain(&mut copied.predicate) {
+            *definition = self.define_over(&definition.expression(Some(source))?, table, None)?;
+        }
+        Ok(copied)
     }
 }

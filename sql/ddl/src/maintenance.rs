@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{Ddl, Ident, Reindex, ReindexScope, RelationRef, UtilityOption, Vacuum};
+use syntax::ast::{Ddl, DetachMode, Ident, Reindex, ReindexScope, RelationRef, TableAction, UtilityOption, Vacuum};
 
 use super::Notice;
 use super::transaction::{DdlTransaction, QualifiedName, qualified, undefined_relation};
@@ -78,6 +78,14 @@ pub fn forbidden_in_block(statement: &Ddl) -> Option<String> {
         Ddl::Vacuum(vacuum) if !vacuum.analyze_only => return Some(statement.tag()),
         Ddl::CreateIndex(create) => create.concurrently,
         Ddl::Drop(drop) => drop.concurrently,
+        Ddl::AlterTable(alter)
+            if matches!(
+                alter.actions[..],
+                [TableAction::DetachPartition { mode: Some(DetachMode::Concurrently), .. }]
+            ) =>
+        {
+            return Some("ALTER TABLE ... DETACH CONCURRENTLY".to_owned());
+        }
         Ddl::Reindex(reindex) if Options::of_reindex(reindex).ok()?.has("concurrently") => true,
         Ddl::Reindex(Reindex { scope: ReindexScope::Index | ReindexScope::Table, .. }) => false,
         Ddl::Reindex(reindex) => return Some(format!("REINDEX {}", reindex.scope.sql())),
@@ -137,7 +145,15 @@ fn listed_relations(
         }
         Ok(found)
     };
-    listed.iter().map(find).collect()
+    let mut relations = Vec::new();
+    for entry in listed {
+        let found = find(entry)?;
+        let is_partitioned = matches!(&found, Relation::Table(table) if table.is_partitioned() && !entry.0.only);
+        let partitions = if is_partitioned { work.catalog.descendants(found.oid()) } else { Vec::new() };
+        relations.push(found);
+        relations.extend(partitions.into_iter().cloned().map(Relation::Table));
+    }
+    Ok(relations)
 }
 
 fn analyze_relations(work: &mut DdlTransaction<'_>, relations: &[Relation], options: &Options) -> Result<()> {
@@ -189,6 +205,15 @@ fn reindex_relation(
 ) -> Result<()> {
     let found = work.lock_own_relation(name, rebuild_lock(concurrently))?;
     match (found.ok_or_else(|| undefined_relation(name))?, kind) {
+        (Relation::Table(table), ReindexScope::Table) if table.is_partitioned() => {
+            let partitions = work.lock_descendants(table.oid, rebuild_lock(concurrently))?;
+            partitions.into_iter().try_for_each(|partition| rebuild(work, partition, None, concurrently))
+        }
+        (Relation::Index(found), ReindexScope::Index) if found.table.is_partitioned() && found.index.is_some() => {
+            work.lock_descendants(found.table.oid, rebuild_lock(concurrently))?;
+            let parts = work.catalog.parts_of(found.table.oid, found.oid());
+            parts.into_iter().try_for_each(|(partition, part)| rebuild(work, partition, Some(part), concurrently))
+        }
         (Relation::Table(table), ReindexScope::Table) => {
             notice_primary_key(work, &table);
             rebuild(work, table.oid, None, concurrently)
@@ -241,7 +266,7 @@ fn rebuild_lock(concurrently: bool) -> TableLockMode {
 
 /// Gives all secondary indexes of a locked table, or `only` one, a new tree.
 fn rebuild(work: &mut DdlTransaction<'_>, table: Oid, only: Option<Oid>, concurrently: bool) -> Result<()> {
-    let Some(old) = work.catalog.table(table).cloned() else { return Ok(()) };
+    let Some(old) = work.catalog.table(table).filter(|table| !table.is_partitioned()).cloned() else { return Ok(()) };
     work.require_unused(&old, "REINDEX TABLE")?;
     let _progress =
         work.report_build(if concurrently { "REINDEX CONCURRENTLY" } else { "REINDEX" }, &old, only.unwrap_or(0))?;

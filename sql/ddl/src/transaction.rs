@@ -103,7 +103,14 @@ impl<'a> DdlTransaction<'a> {
 
     /// 55006 if an open statement of the session reads a table, or triggers of it have yet to fire.
     pub fn require_unused(&self, table: &Table, command: &str) -> Result<()> {
-        if !self.context.tables_in_use.contains(&table.oid) {
+        // A query lists only the partitioned table if its parameters choose the partitions.
+        let above = if table.is_partition() { self.catalog.ancestors(table.oid) } else { Vec::new() };
+        if !above
+            .iter()
+            .map(|ancestor| ancestor.oid)
+            .chain([table.oid])
+            .any(|oid| self.context.tables_in_use.contains(&oid))
+        {
             return self.require_no_pending_triggers(table, command);
         }
         let name = &table.name;
@@ -171,6 +178,7 @@ impl<'a> DdlTransaction<'a> {
 
     /// Writes a table.
     pub fn put_table(&mut self, mut table: Table) -> Result<()> {
+        self.prepare_inheritance(&mut table)?;
         self.prepare_storage(&mut table)?;
         self.put(Object::Table(table))
     }

@@ -18,7 +18,7 @@ pub(super) fn truncate(work: &mut DdlTransaction<'_>, statement: &Truncate) -> R
 
 /// Gives new trees to a table that the session has found empty and is about to fill.
 pub fn refill(name: &ast::QualifiedName, context: &DdlContext<'_>) -> Result<()> {
-    let tables = vec![RelationRef { name: name.clone(), only: false }];
+    let tables = vec![RelationRef { name: name.clone(), only: true }];
     in_statement(context, |work| empty(work, &Truncate { tables, restart_identity: false, cascade: false }, true))
 }
 
@@ -39,8 +39,16 @@ fn empty(work: &mut DdlTransaction<'_>, statement: &Truncate, is_refill: bool) -
             }
             None => return Err(undefined_relation(&name)),
         };
-        if !tables.contains(&table.oid) {
-            tables.push(table.oid);
+        if target.only && table.is_partitioned() {
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, "cannot truncate only a partitioned table")
+                .with_hint("Do not specify the ONLY keyword, or use TRUNCATE ONLY on the partitions directly."));
+        }
+        let descendants =
+            if target.only { Vec::new() } else { work.lock_descendants(table.oid, TableLockMode::AccessExclusive)? };
+        for oid in std::iter::once(table.oid).chain(descendants) {
+            if !tables.contains(&oid) {
+                tables.push(oid);
+            }
         }
     }
     // Nothing can refer to the rows of an empty table.
@@ -67,8 +75,13 @@ fn add_referencing(work: &mut DdlTransaction<'_>, tables: &mut Vec<Oid>, cascade
     let mut at = 0;
     while let Some(table) = tables.get(at).copied() {
         at += 1;
-        let keys = work.catalog.references_to(table);
-        let children: Vec<Oid> = keys.into_iter().map(|(child, _)| child.oid).collect();
+        let keys = work.catalog.table(table).into_iter().flat_map(|table| work.catalog.references_into(table));
+        let children: Vec<Oid> = keys
+            .flat_map(|(child, key)| {
+                std::iter::once(child.oid)
+                    .chain(work.catalog.parts_of(child.oid, key.oid).into_iter().map(|(partition, _)| partition))
+            })
+            .collect();
         for child in children {
             if tables.contains(&child) {
                 continue;

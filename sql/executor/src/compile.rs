@@ -45,6 +45,20 @@ pub(super) fn compile_writer(
     Ok((compiler.writer(relation)?, compiler.exprs(values)?, compiler.shape))
 }
 
+/// Compiles the writer of a table, and other expressions, for an execution that is already running.
+pub(super) fn compile_member(
+    relation: &plan::ResultRelation,
+    exprs: &[Expr],
+    eval: &Arc<EvalContext>,
+) -> Result<(RowWriter, Vec<CompiledExpr>)> {
+    let mut compiler = Compiler { has_slots: false, ..Compiler::new(eval) };
+    let compiled = (compiler.writer(relation)?, compiler.exprs(exprs)?);
+    if compiler.shape.subqueries > 0 {
+        return Err(SqlError::internal("a constraint has a subquery"));
+    }
+    Ok(compiled)
+}
+
 /// A subquery being compiled.
 #[derive(Default)]
 struct Scope {
@@ -74,6 +88,8 @@ struct Compiler {
     /// Supplies the user-defined types of stored expressions.
     eval: Arc<EvalContext>,
     shape: Shape,
+    /// Whether the execution will have the places that `shape` counts.
+    has_slots: bool,
     /// Number of enclosing rows where we are.
     level: usize,
     /// Number of enclosing recursive terms.
@@ -90,6 +106,7 @@ impl Compiler {
         Self {
             eval: Arc::clone(eval),
             shape: Shape::default(),
+            has_slots: true,
             level: 0,
             recursive_terms: 0,
             scopes: Vec::new(),
@@ -334,7 +351,11 @@ impl Compiler {
                 Arc::new(DistinctOnCode { input: self.boxed(input)?, on: self.exprs(on)? })
             }
             plan::Node::SetOp { operation: plan::SetOperation::Union, all, left, right } => {
-                let both = Arc::new(AppendCode { inputs: vec![self.boxed(left)?, self.boxed(right)?] });
+                let both = Arc::new(AppendCode {
+                    inputs: vec![self.boxed(left)?, self.boxed(right)?],
+                    pruning: None,
+                    order: None,
+                });
                 if *all { both } else { Arc::new(DistinctCode { input: Node::hidden(both) }) }
             }
             plan::Node::SetOp { operation, all, left, right } => Arc::new(SetOperationCode {
@@ -343,8 +364,15 @@ impl Compiler {
                 left: self.boxed(left)?,
                 right: self.boxed(right)?,
             }),
-            plan::Node::Append { inputs } => {
-                Arc::new(AppendCode { inputs: inputs.iter().map(|input| self.boxed(input)).collect::<Result<_>>()? })
+            plan::Node::Append { inputs, pruning, order } => {
+                let operands =
+                    pruning.iter().flat_map(|pruning| &pruning.operands).map(|operand| self.expr(&operand.expr));
+                let operands = operands.collect::<Result<_>>()?;
+                Arc::new(AppendCode {
+                    pruning: pruning.clone().map(|pruning| (pruning, operands)),
+                    order: if order.is_empty() { None } else { Some(self.order(order, plan.columns.len())?) },
+                    inputs: inputs.iter().map(|input| self.boxed(input)).collect::<Result<_>>()?,
+                })
             }
             plan::Node::With { ctes, input } => {
                 let ctes = ctes.iter().map(|cte| self.cte(cte)).collect::<Result<_>>()?;
@@ -483,6 +511,9 @@ impl Compiler {
             mode: target.mode,
             columns,
             referenced: ForeignKeyAccess::of_links(&target.referenced, &self.eval)?,
+            members: target.members.as_ref().map(|members| {
+                super::hierarchy::Members::new(&target.table, members, crate::store::TableLockMode::RowShare)
+            }),
         })
     }
 }

@@ -49,6 +49,7 @@ pub(crate) struct Context {
     pub(super) rows_affected: Cell<u64>,
     measured: Option<RefCell<HashMap<usize, NodeActuals>>>,
     pub(super) references: References,
+    pub(super) members: RefCell<Option<Box<super::hierarchy::OpenMembers>>>,
     /// Rows that searches may still read.
     pub(super) allowance: Cell<u32>,
     /// Whether it calls a VOLATILE routine, which may read and write any table.
@@ -73,6 +74,7 @@ impl Context {
             rows_affected: Cell::new(0),
             measured: instrumented.then(RefCell::default),
             references: References::default(),
+            members: RefCell::default(),
             allowance: Cell::new(u32::MAX),
             calls_volatile_routine: shape.routines == Some(Volatility::Volatile),
         }
@@ -93,6 +95,7 @@ impl Context {
             rows_affected: Cell::new(0),
             measured: None,
             references: References::default(),
+            members: RefCell::default(),
             allowance: Cell::new(u32::MAX),
             calls_volatile_routine: shape.routines == Some(Volatility::Volatile),
         }

@@ -17,7 +17,7 @@ use super::{AfterTriggers, Context, ExecContext};
 use crate::catalog::{ForeignKeyAction, Oid};
 use crate::error::{Result, SqlError};
 use crate::store::{RowLockMode, TableLockMode, WaitPolicy};
-use crate::table::{ForeignKeyAccess, Wanted};
+use crate::table::{ForeignKeyAccess, KeyPlace, Wanted};
 use crate::types::{Datum, Row};
 
 /// Keys of one constraint that a statement remembers to have found, so that it does not look for them again.
@@ -201,7 +201,7 @@ impl Context {
             {
                 continue;
             }
-            if !self.finds(reference, &wanted)? {
+            if !self.finds(reference, &wanted, row)? {
                 let mut open = self.references.open.borrow_mut();
                 open.get_or_insert_with(|| Kept::new(self)).push(reference, true, row.iter().cloned())?;
             }
@@ -221,7 +221,7 @@ impl Context {
     }
 
     /// Locks the referenced key and returns whether it exists.
-    fn finds(&self, reference: &ForeignKeyAccess, wanted: &Wanted) -> Result<bool> {
+    fn finds(&self, reference: &ForeignKeyAccess, wanted: &Wanted, row: &[Datum]) -> Result<bool> {
         let Wanted::Key(key) = wanted else { return Ok(*wanted == Wanted::Nothing) };
         let mut found = self.references.found.borrow_mut();
         let found = found.entry(reference.constraint().oid).or_default();
@@ -236,12 +236,30 @@ impl Context {
             self.statement().lock_table(table, TableLockMode::Share, WaitPolicy::Block)?;
             found.table_locked = true;
         }
-        let exists = reference.is_visible(&**self.statement(), key)?;
+        let mode = if found.table_locked { TableLockMode::Share } else { TableLockMode::RowShare };
+        let exists = self.place(reference, key, row, mode)?.is_visible(&**self.statement())?;
         // A volatile function may delete the key before the next row refers to it.
         if exists && !self.calls_volatile_routine && found.keys.len() < MAX_REMEMBERED {
             found.keys.insert(key.clone());
         }
         Ok(exists)
+    }
+
+    /// The place of the key that a row refers to. Partitions on the way to it are locked in `mode`.
+    #[inline]
+    fn place<'a>(
+        &self,
+        reference: &ForeignKeyAccess,
+        key: &'a [u8],
+        row: &[Datum],
+        mode: TableLockMode,
+    ) -> Result<KeyPlace<'a>> {
+        reference.place(
+            key,
+            || reference.referenced_values(row, self.eval()),
+            |table| self.lock_and_read_catalog(table, mode),
+            self.eval(),
+        )
     }
 
     /// The statement has done all its work: 23503 for a reference to what is not there, unless that can wait.
@@ -250,7 +268,7 @@ impl Context {
         let (mut position, mut row) = (RowPosition::default(), Row::new());
         while let Some((reference, _)) = open.next(&mut position, &mut row)? {
             let wanted = reference.wanted(&row, self.eval())?;
-            if self.finds(&reference, &wanted)? {
+            if self.finds(&reference, &wanted, &row)? {
                 continue;
             }
             let deferrable = reference.constraint().deferral.is_deferrable() && matches!(wanted, Wanted::Key(_));
@@ -258,7 +276,8 @@ impl Context {
                 Some(values) => self.keep_key(&reference, true, values.into_iter())?,
                 None => {
                     if let Wanted::Key(key) = &wanted {
-                        reference.check_concurrent_removal(&**self.statement(), key)?;
+                        self.place(&reference, key, &row, TableLockMode::RowShare)?
+                            .check_concurrent_removal(&**self.statement())?;
                     }
                     return Err(reference.missing(&row, wanted == Wanted::Mixed, self.eval()));
                 }
@@ -284,7 +303,7 @@ impl Context {
                 continue;
             }
             constraint.lock(self.write_context(), &key, RowLockMode::Exclusive, WaitPolicy::Block)?;
-            let columns = &constraint.constraint().parent_columns;
+            let columns = constraint.referenced_columns();
             let old = columns.iter().map(|column| old[*column].clone());
             let new = new.iter().flat_map(|new| columns.iter().map(|column| new[*column].clone()));
             self.keep_key(constraint, false, old.chain(new))?;

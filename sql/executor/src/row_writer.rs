@@ -12,11 +12,17 @@
 //! An [`InsertBuffer`] may hold new rows back, to write them in key order. A statement does not see its own rows, so that shows
 //! only in the time at which a duplicate key is found.
 
+mod members;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::trigger::Triggers;
+pub(super) use members::MemberRow;
+use members::PartitionBuffers;
+
+use super::hierarchy::{Members, PartitionLevel};
 use super::{CompiledExpr, Context};
 use crate::catalog::TriggerEvent;
 use crate::error::{Result, SqlError, SqlState};
@@ -40,6 +46,10 @@ pub(crate) struct RowWriter {
     triggers: Option<Arc<Triggers>>,
     /// Whether the target is a view, which stores nothing.
     is_view: bool,
+    /// The partition constraint.
+    bounds: Vec<PartitionLevel>,
+    /// The descendants that store the rows.
+    members: Option<Box<Members>>,
 }
 
 /// A new row that has its generated columns and meets the table's constraints. ON CONFLICT decides whether it is inserted.
@@ -56,6 +66,8 @@ impl<'a> ProposedRow<'a> {
 pub(super) struct TargetRow {
     pub(super) key: Bytes,
     pub(super) long_values: LongValues,
+    /// Present if it is stored in a descendant.
+    pub(super) member: Option<Box<MemberRow>>,
 }
 
 /// Result of [`RowWriter::lock`].
@@ -104,6 +116,8 @@ pub(crate) enum InsertBuffer {
     Batch(Box<RowBatch>),
     /// For an empty table that no other transaction sees.
     Load(Box<TableLoader>),
+    /// For a partitioned table.
+    Partitions(Box<PartitionBuffers>),
 }
 
 impl InsertBuffer {
@@ -113,6 +127,7 @@ impl InsertBuffer {
             Self::None => Ok(()),
             Self::Batch(mut batch) => batch.flush(cx.write_context()),
             Self::Load(loader) => loader.finish(cx.write_context()),
+            Self::Partitions(buffers) => buffers.finish(cx),
         }
     }
 
@@ -155,6 +170,8 @@ impl RowWriter {
             referenced,
             triggers,
             is_view: table.is_view(),
+            bounds: Vec::new(),
+            members: None,
         })
     }
 
@@ -163,7 +180,6 @@ impl RowWriter {
     pub(crate) fn begin_statement(&self, cx: &Context) -> Result<()> {
         self.triggers.as_ref().map_or(Ok(()), |triggers| triggers.before_statement(cx))
     }
-
     /// Queues the statement's AFTER triggers.
     #[inline]
     pub(crate) fn end_statement(&self, cx: &Context) -> Result<()> {
@@ -181,11 +197,21 @@ impl RowWriter {
         if self.triggers.is_some() || self.is_view || cx.calls_volatile_routine {
             return InsertBuffer::None;
         }
+        match self.members() {
+            Some(members) if members.have_triggers() => InsertBuffer::None,
+            Some(_) => InsertBuffer::Partitions(Box::default()),
+            None => self.buffer_or_load(true, cx),
+        }
+    }
+
+    fn buffer_or_load(&self, may_load: bool, cx: &Context) -> InsertBuffer {
         // A row may refer to an earlier one, which must then be in the table.
         if self.references.iter().any(|reference| reference.parent().oid == self.access.table().oid) {
             return InsertBuffer::None;
         }
-        match TableLoader::begin(&self.access, cx.statement(), cx.exec().work_mem_bytes, cx.temporary_directory()) {
+        let load =
+            || TableLoader::begin(&self.access, cx.statement(), cx.exec().work_mem_bytes, cx.temporary_directory());
+        match may_load.then(load).flatten() {
             Some(loader) => InsertBuffer::Load(Box::new(loader)),
             None => InsertBuffer::Batch(Box::new(RowBatch::new(&self.access))),
         }
@@ -200,6 +226,10 @@ impl RowWriter {
         buffer: &mut InsertBuffer,
         cx: &Context,
     ) -> Result<bool, LoadFailure> {
+        if let Some(members) = self.members() {
+            let Some(routed) = self.propose_routed(members, row, cx)? else { return Ok(false) };
+            return self.insert_routed(&routed, row, buffer, cx).map(|()| true);
+        }
         let Some(row) = self.propose(row, cx)? else { return Ok(false) };
         self.insert_proposed(row, buffer, cx).map(|()| true)
     }
@@ -215,6 +245,7 @@ impl RowWriter {
         self.access.generate(row, cx.eval())?;
         self.check_policies(&[PolicyCheck::Inserted], row, cx)?;
         self.check_constraints(row, cx)?;
+        self.check_bounds(row, cx)?;
         Ok(Some(ProposedRow(row)))
     }
 
@@ -227,7 +258,7 @@ impl RowWriter {
     ) -> Result<(), LoadFailure> {
         match buffer {
             InsertBuffer::None if self.is_view => {}
-            InsertBuffer::None => _ = self.access.insert(cx.write_context(), row)?,
+            InsertBuffer::None | InsertBuffer::Partitions(_) => _ = self.access.insert(cx.write_context(), row)?,
             InsertBuffer::Batch(batch) => batch.push(cx.write_context(), row)?,
             InsertBuffer::Load(loader) => loader.push(cx.write_context(), row)?,
         }
@@ -247,7 +278,14 @@ impl RowWriter {
         cx: &Context,
     ) -> Result<TargetState> {
         if self.is_view {
-            return Ok(TargetState::Unchanged(TargetRow { key: Bytes::new(), long_values: LongValues::default() }));
+            return Ok(TargetState::Unchanged(TargetRow {
+                key: Bytes::new(),
+                long_values: LongValues::default(),
+                member: None,
+            }));
+        }
+        if let Some(members) = self.members() {
+            return Self::lock_member(members, decoders, row, mode, cx);
         }
         let (access, statement) = (&*self.access, cx.statement());
         let (mut key, is_long) = access.locate(&row[decoders.len()])?;
@@ -255,15 +293,21 @@ impl RowWriter {
             LockedRow::Unchanged if is_long => {
                 let bytes = statement.get(access.tree(), &key)?;
                 let bytes = bytes.ok_or_else(|| SqlError::internal("a locked row is gone"))?;
-                TargetState::Unchanged(TargetRow { key, long_values: access.codec().long_values(&bytes)? })
+                TargetState::Unchanged(TargetRow {
+                    key,
+                    long_values: access.codec().long_values(&bytes)?,
+                    member: None,
+                })
             }
-            LockedRow::Unchanged => TargetState::Unchanged(TargetRow { key, long_values: LongValues::default() }),
+            LockedRow::Unchanged => {
+                TargetState::Unchanged(TargetRow { key, long_values: LongValues::default(), member: None })
+            }
             LockedRow::Changed(bytes) => {
                 let mut latest = Row::new();
                 decode_columns(&access.codec().reader(&bytes)?, decoders, statement, &mut latest)?;
                 row.iter_mut().zip(latest).for_each(|(old, new)| *old = new);
                 row[decoders.len()] = access.locator(&key, is_long);
-                TargetState::Updated(TargetRow { key, long_values: access.codec().long_values(&bytes)? })
+                TargetState::Updated(TargetRow { key, long_values: access.codec().long_values(&bytes)?, member: None })
             }
             LockedRow::Deleted => TargetState::Deleted,
             LockedRow::WrittenByThisStatement => TargetState::AlreadyWritten,
@@ -276,7 +320,7 @@ impl RowWriter {
     /// False if a trigger has skipped the row.
     pub(super) fn update(
         &self,
-        target: TargetRow,
+        mut target: TargetRow,
         input: &[Datum],
         assignments: &Assignments,
         new: &mut Row,
@@ -290,20 +334,48 @@ impl RowWriter {
         for (column, code) in &assignments.values {
             new[*column] = code.eval(input, cx)?;
         }
-        let triggers = self.triggers.as_deref().filter(|triggers| triggers.precede_rows(TriggerEvent::Update));
-        if let Some(triggers) = triggers {
-            // Generated columns have no new values yet.
-            let generated = access.table().live_columns().filter(|(_, column)| column.generated.is_some());
-            generated.for_each(|(at, _)| new[at] = Datum::Null);
-            if !self.before_change(triggers, &target, old, Some(new), cx)? {
-                return Ok(false);
-            }
+        if let Some(member) = target.member.take() {
+            return self.update_member(target, *member, assignments, new, cx);
+        }
+        if !self.before_update(&target, old, new, cx)? {
+            return Ok(false);
         }
         if self.is_view {
             return self.check(&self.check_options, new, cx).map(|()| true);
         }
         access.generate(new, cx.eval())?;
+        self.check_bounds(new, cx)?;
         self.check_policies(&[PolicyCheck::Updated], new, cx)?;
+        self.replace(target, old, assignments, new, cx)
+    }
+
+    /// The triggers, if any of them runs before each row is changed.
+    #[inline]
+    fn triggers_before(&self, event: TriggerEvent) -> Option<&Triggers> {
+        self.triggers.as_deref().filter(|triggers| triggers.precede_rows(event))
+    }
+
+    /// Runs the triggers before an update. False if one of them skips the row.
+    #[inline]
+    fn before_update(&self, target: &TargetRow, old: &[Datum], new: &mut [Datum], cx: &Context) -> Result<bool> {
+        let Some(triggers) = self.triggers_before(TriggerEvent::Update) else { return Ok(true) };
+        // Generated columns have no new values yet.
+        let generated = self.access.table().live_columns().filter(|(_, column)| column.generated.is_some());
+        generated.for_each(|(at, _)| new[at] = Datum::Null);
+        self.before_change(triggers, target, old, Some(new), cx)
+    }
+
+    /// The steps of [`RowWriter::update`] from the constraints on.
+    #[inline]
+    fn replace(
+        &self,
+        target: TargetRow,
+        old: &[Datum],
+        assignments: &Assignments,
+        new: &[Datum],
+        cx: &Context,
+    ) -> Result<bool> {
+        let (access, triggers) = (&*self.access, self.triggers_before(TriggerEvent::Update));
         self.with_whole_row(&target, assignments, new, cx, |new| self.check_constraints(new, cx))?;
         // Reported last, but tested while the old long values can still be read for the error's detail.
         let in_views =
@@ -323,9 +395,12 @@ impl RowWriter {
 
     /// Deletes a row. Without triggers, `old` needs only the columns that keys and indexes read. False if a trigger has
     /// skipped the row.
-    pub(super) fn delete(&self, target: TargetRow, old: &[Datum], cx: &Context) -> Result<bool> {
+    pub(super) fn delete(&self, mut target: TargetRow, old: &[Datum], cx: &Context) -> Result<bool> {
         self.check_policies(&[PolicyCheck::MergeDelete], old, cx)?;
-        if let Some(triggers) = self.triggers.as_deref().filter(|triggers| triggers.precede_rows(TriggerEvent::Delete))
+        if let Some(stored) = target.member.take() {
+            return self.delete_member(target, &stored, old, cx);
+        }
+        if let Some(triggers) = self.triggers_before(TriggerEvent::Delete)
             && !self.before_change(triggers, &target, old, None, cx)?
         {
             return Ok(false);
@@ -336,7 +411,6 @@ impl RowWriter {
         }
         self.after_row(TriggerEvent::Delete, Some(old), None, cx).map(|()| true)
     }
-
     /// Runs the triggers before an update, or before a deletion without `new`. 27000 if they have written the row themselves.
     fn before_change(
         &self,
@@ -359,7 +433,6 @@ impl RowWriter {
         }
         Ok(true)
     }
-
     #[inline]
     fn after_row(&self, event: TriggerEvent, old: Option<&[Datum]>, new: Option<&[Datum]>, cx: &Context) -> Result<()> {
         self.triggers.as_ref().map_or(Ok(()), |triggers| triggers.after_row(event, old, new, cx))

@@ -19,6 +19,9 @@ pub trait StatementRunner: Send + Sync {
 
     /// Whether deferred triggers of a table have yet to fire.
     fn has_pending_triggers(&self, table: Oid) -> Result<bool>;
+
+    /// The catalog as the next statement of the transaction would see it.
+    fn newest_catalog(&self) -> Result<Arc<crate::catalog::Catalog>>;
 }
 
 impl Context {

@@ -39,6 +39,9 @@ enum Access {
 impl Planner<'_> {
     /// Plans a table with its predicates.
     pub(super) fn scan(&mut self, scan: &Scan, predicates: &[Scalar], demand: &Demand<'_>) -> Result<Physical> {
+        if scan.inherit {
+            return self.scan_hierarchy(scan, predicates, demand);
+        }
         self.scan_table(scan, predicates, demand, true)
     }
 
@@ -172,7 +175,7 @@ impl Planner<'_> {
                 }
             }
             if cost < limit {
-                return Ok(Some(self.physical(Node::Append { inputs }, output, found, 0.0, cost)));
+                return Ok(Some(self.physical(Node::append(inputs), output, found, 0.0, cost)));
             }
         }
         Ok(None)

@@ -79,6 +79,8 @@ pub struct PlannedStatement {
     pub parameters: Vec<DataType>,
     /// Tables to be locked before execution (by OID), each with the strongest mode needed.
     pub tables: Vec<(Oid, TableLockMode)>,
+    /// Partitions that are locked only if the values of the parameters choose them.
+    pub partitions: Vec<(Arc<crate::plan::Pruning>, TableLockMode)>,
     /// Views that were expanded, and system views read: with `tables`, all that the plan depends on.
     pub relations: Vec<Oid>,
     /// What the role that runs it must be allowed to do: [`Catalog::require_access`] checks it at every execution.

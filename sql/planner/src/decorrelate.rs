@@ -258,7 +258,11 @@ impl Planner<'_> {
         match scalar {
             Scalar::Literal { value, .. } => value.is_null(),
             Scalar::Column { id, .. } => {
-                self.columns.table_column(*id).is_none_or(|(table, position)| !table.columns[position].not_null)
+                // A child may lack the constraint.
+                let is_parent = |table: &crate::catalog::Table| self.context.catalog.is_parent(table);
+                self.columns
+                    .table_column(*id)
+                    .is_none_or(|(table, position)| !table.columns[position].not_null || is_parent(table))
                     || self.null_extended.contains(*id)
             }
             _ => true,

@@ -27,6 +27,9 @@ impl Planner<'_> {
     }
 
     fn counted_rows(&self, table: &Table) -> Option<f64> {
+        if table.is_partitioned() {
+            return self.partitioned_rows(table);
+        }
         let counted = self.context.row_estimate.and_then(|estimate| estimate(table));
         counted.or_else(|| table.statistics.as_ref().map(|statistics| statistics.rows))
     }

@@ -242,7 +242,7 @@ impl Explainer<'_> {
                 names.extend(self.scan_names(table, output));
                 names
             }
-            Node::Columnar { .. } => self.names(plan),
+            Node::Columnar { .. } | Node::Append { .. } => self.names(plan),
             Node::Update(update) => self.names(&update.input),
             Node::Delete(delete) => self.names(&delete.input),
             Node::Merge(merge) => self.names(&merge.input),
@@ -443,9 +443,16 @@ impl Explainer<'_> {
                     SetOperation::Except => "HashSetOp Except".to_owned() + all,
                 }
             }
-            Node::Append { inputs } => {
-                children.extend(inputs.iter().map(|input| (None, self.show(input, outer))));
-                "Append".into()
+            Node::Append { inputs, pruning, order } => {
+                let is_run = |input: &&Plan| {
+                    pruning.is_none() || self.actuals.is_none_or(|actuals| measured(input, actuals).is_some())
+                };
+                children.extend(inputs.iter().filter(is_run).map(|input| (None, self.show(input, outer))));
+                let keys: Vec<String> = order.iter().map(|key| sort_key(key, &names)).collect();
+                properties.extend((!keys.is_empty()).then(|| ("Sort Key", keys.join(", "))));
+                let removed = inputs.len() - children.len();
+                properties.extend((removed > 0).then(|| ("Subplans Removed", removed.to_string())));
+                if order.is_empty() { "Append".into() } else { "Merge Append".into() }
             }
             Node::With { ctes, input } => {
                 for cte in ctes {

@@ -208,7 +208,7 @@ impl Planner<'_> {
         self.filtered(joined, &after)
     }
 
-    /// A plan for the matches of one left row, in a barrier view or a leaf that groups by the columns of its join condition.
+    /// A plan for the matches of one left row, in a barrier view, a hierarchy or a leaf that groups by the columns of its join condition.
     fn lookup(&mut self, graph: &JoinGraph<'_>, at: usize, whole: f64, wanted: &[ColumnId]) -> Result<Option<Lookup>> {
         let leaf = &graph.leaves[at];
         let mut grouped = leaf.rel;
@@ -218,6 +218,7 @@ impl Planner<'_> {
         let keys: ColumnSet = match grouped {
             Rel::Aggregate { keys, sets: None, .. } => keys.iter().map(|(id, _)| *id).collect(),
             Rel::Barrier { input } => ColumnSet::output(input),
+            Rel::Scan(scan) if scan.inherit => ColumnSet::output_of_scan(scan),
             _ => return Ok(None),
         };
         if leaf.lateral

@@ -43,9 +43,9 @@ impl<'r> Leaf<'r> {
     pub fn scan(&self) -> Option<(&'r Scan, &'r [Scalar])> {
         match self.rel {
             _ if self.distinct => None,
-            Rel::Scan(scan) => Some((scan, &[])),
+            Rel::Scan(scan) if !scan.inherit => Some((scan, &[])),
             Rel::Filter { input, predicates } => match input.as_ref() {
-                Rel::Scan(scan) => Some((scan, predicates)),
+                Rel::Scan(scan) if !scan.inherit => Some((scan, predicates)),
                 _ => None,
             },
             _ => None,

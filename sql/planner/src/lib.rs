@@ -30,6 +30,7 @@ mod deparse;
 mod estimate;
 mod explain;
 mod explain_format;
+mod hierarchy;
 mod histogram;
 mod implication;
 mod inverted;
@@ -61,6 +62,7 @@ pub use context::{PlanContext, PlannedStatement, RowEstimate, ScanMethods, State
 pub use cost::UNKNOWN_ROWS;
 pub use explain::{ExplainOptions, explain};
 pub use explain_format::ExplainFormat;
+pub use hierarchy::{constraints_imply_bounds, partition_key, partition_levels, plan_member};
 pub(crate) use implication::implies;
 pub use older_snapshot::plan_adapted;
 pub use triggers::plan_triggers;
@@ -96,6 +98,28 @@ pub(crate) struct Planner<'c> {
     run_once: Vec<(subquery::Identity, Arc<Plan>)>,
     /// How many more leaves may be planned a second way, see `join`: they may hold such leaves in turn.
     lookups_left: usize,
+    /// Whether the descendants of a table are scanned.
+    reads_members: bool,
+}
+
+impl<'c> Planner<'c> {
+    fn new(context: &'c PlanContext<'c>, columns: Columns, parameters: Vec<DataType>) -> Self {
+        Self {
+            context,
+            scans: context.scans,
+            choice: Default::default(),
+            columnar_refusals: Vec::new(),
+            columns,
+            parameters,
+            outer: Vec::new(),
+            cte_rows: Vec::new(),
+            null_extended: ColumnSet::default(),
+            unread: ColumnSet::default(),
+            run_once: Vec::new(),
+            lookups_left: MOST_LOOKUPS,
+            reads_members: false,
+        }
+    }
 }
 
 /// Leaves of joins that are planned a second way, in one statement.
@@ -128,20 +152,7 @@ pub fn plan_bound(bound: Bound, context: &PlanContext<'_>) -> Result<PlannedStat
     let Bound { query, columns, parameters, tables, relations, access, kind, writes, ctes, collations: _ } = bound;
     let mut output: Vec<ColumnId> = query.output.iter().map(|output| output.id).collect();
     let mut rel = query.rel;
-    let mut planner = Planner {
-        context,
-        scans: context.scans,
-        choice: Default::default(),
-        columnar_refusals: Vec::new(),
-        columns,
-        parameters,
-        outer: Vec::new(),
-        cte_rows: Vec::new(),
-        null_extended: ColumnSet::default(),
-        unread: ColumnSet::default(),
-        run_once: Vec::new(),
-        lookups_left: MOST_LOOKUPS,
-    };
+    let mut planner = Planner::new(context, columns, parameters);
     if ctes > 0 {
         ctes::merge(&mut rel, &mut output);
     }
@@ -165,35 +176,26 @@ pub fn plan_bound(bound: Bound, context: &PlanContext<'_>) -> Result<PlannedStat
         }
     });
     let parameters = planner.parameters;
-    Ok(PlannedStatement {
+    let mut planned = PlannedStatement {
         plan: Arc::new(plan),
         parameters,
         tables,
+        partitions: Vec::new(),
         relations,
         access: access.into(),
         kind,
         writes,
         columnar_refusals: planner.columnar_refusals,
-    })
+    };
+    if planner.reads_members {
+        planned.lock_members(&context.catalog);
+    }
+    Ok(planned)
 }
 
 /// Lowers a scalar without subqueries over a row of columns.
 pub(crate) fn lower_over(scalar: &Scalar, layout: &[ColumnId], context: &PlanContext<'_>) -> Result<Expr> {
-    let mut planner = Planner {
-        context,
-        scans: context.scans,
-        choice: Default::default(),
-        columnar_refusals: Vec::new(),
-        columns: Columns::default(),
-        parameters: Vec::new(),
-        outer: Vec::new(),
-        cte_rows: Vec::new(),
-        null_extended: ColumnSet::default(),
-        unread: ColumnSet::default(),
-        run_once: Vec::new(),
-        lookups_left: MOST_LOOKUPS,
-    };
-    planner.lower(scalar, layout)
+    Planner::new(context, Columns::default(), Vec::new()).lower(scalar, layout)
 }
 
 fn note_null_extended(rel: &Rel, set: &mut ColumnSet) {

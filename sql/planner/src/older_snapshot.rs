@@ -22,7 +22,11 @@ impl PlannedStatement {
         changes: &Mutex<CatalogChanges>,
     ) -> Result<Option<AdaptedCatalog>> {
         let tables = self.tables.iter().map(|(oid, _)| *oid);
-        manager.adapt_to_snapshot(catalog, tables, |table| locks_rows_of(&self.plan, table), transaction, changes)
+        let locks_rows = |table| {
+            locks_rows_of(&self.plan, table)
+                || catalog.ancestors(table).iter().any(|above| locks_rows_of(&self.plan, above.oid))
+        };
+        manager.adapt_to_snapshot(catalog, tables, locks_rows, transaction, changes)
     }
 }
 

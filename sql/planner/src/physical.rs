@@ -273,7 +273,8 @@ impl Planner<'_> {
                     let mode = target.mode;
                     let referenced =
                         if mode == RowLockMode::Exclusive { self.referenced(&table, None)? } else { Vec::new() };
-                    Ok(plan::LockTarget { table, columns_at, key_at, mode, unread, referenced })
+                    let members = self.members(&table, target.scan.inherit, &[], &[]);
+                    Ok(plan::LockTarget { members, table, columns_at, key_at, mode, unread, referenced })
                 });
                 let targets = targets.collect::<Result<_>>()?;
                 let (rows, startup, total) = (input.rows, input.startup_cost, input.total_cost);
@@ -604,7 +605,7 @@ impl Planner<'_> {
             }
             let rows = inputs.iter().map(|input| input.rows).sum();
             let total = inputs.iter().map(|input| input.total_cost).sum();
-            return Ok(self.physical(Node::Append { inputs }, columns.clone(), rows, 0.0, total));
+            return Ok(self.physical(Node::append(inputs), columns.clone(), rows, 0.0, total));
         }
         let left = self.arranged(left, left_columns)?;
         let right = self.arranged(right, right_columns)?;

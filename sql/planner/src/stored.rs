@@ -81,11 +81,12 @@ pub fn index_reads(index: &Index, table: &Table, column: usize, eval: &EvalConte
 }
 
 /// Whether changing a row needs the value of a column that is not assigned: for keys, index entries, foreign keys,
-/// generated columns and triggers.
+/// generated columns, triggers and the partition constraint.
 pub fn needed_for_changes(table: &Table, column: usize, eval: &EvalContext) -> bool {
     table.primary_key.as_ref().is_some_and(|key| key.columns.contains(&column))
         || table.indexes.iter().any(|index| index_reads(index, table, column, eval))
         || table.foreign_keys.iter().any(|key| key.columns.contains(&column))
+        || table.is_partition()
         || table.columns.iter().any(|column| column.generated.is_some())
         || !table.triggers.is_empty()
 }

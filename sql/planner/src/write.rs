@@ -31,11 +31,24 @@ impl Estimate {
 
 /// The kind of a statement, with the positions of the columns that its SET list assigns.
 #[derive(Clone, Copy)]
-enum Writes<'a> {
+pub(super) enum Writes<'a> {
     Insert(&'a [usize]),
     Update(&'a [usize]),
     Delete,
     Merge(&'a [TriggerEvent], &'a [usize]),
+}
+
+impl<'a> Writes<'a> {
+    /// The kinds of changes, and the columns that updates assign.
+    fn events(self) -> (&'a [TriggerEvent], &'a [usize]) {
+        match self {
+            Writes::Insert([]) => (&[TriggerEvent::Insert], &[]),
+            Writes::Insert(assigned) => (&[TriggerEvent::Insert, TriggerEvent::Update], assigned),
+            Writes::Update(assigned) => (&[TriggerEvent::Update], assigned),
+            Writes::Delete => (&[TriggerEvent::Delete], &[]),
+            Writes::Merge(events, assigned) => (events, assigned),
+        }
+    }
 }
 
 impl Planner<'_> {
@@ -47,11 +60,13 @@ impl Planner<'_> {
         let values = self.lower_all(&insert.values, &input.layout)?;
         let width = insert.table.columns.len();
         let mut row: Vec<ColumnId> = (insert.row_first..insert.row_first + width).collect();
+        let locator = insert.table.is_partitioned().then_some(insert.row_first + width);
         let on_conflict = match &insert.on_conflict {
             None => None,
             Some(conflict) => {
                 let mut both = row.clone();
                 both.extend(insert.excluded_first..insert.excluded_first + width);
+                both.extend(locator);
                 let update = match &conflict.update {
                     None => None,
                     Some((assignments, filter)) => Some(plan::ConflictUpdate {
@@ -65,8 +80,9 @@ impl Planner<'_> {
         let assigned = insert.on_conflict.iter().flat_map(|conflict| &conflict.update);
         let assigned: Vec<usize> =
             assigned.flat_map(|(assignments, _)| assignments.iter().map(|(at, _)| *at)).collect();
-        let target = self.result_relation(&insert.table, &insert.checks, &row, Writes::Insert(&assigned))?;
+        let target = self.result_relation((&insert.table, false), &insert.checks, &row, Writes::Insert(&assigned))?;
         row.extend(insert.on_conflict.as_ref().map(|conflict| conflict.updated));
+        row.extend(locator);
         let (returning, layout) = self.lower_returning(insert.returning.as_deref(), &row)?;
         let estimate = Estimate::of(&input.plan);
         let node = Node::Insert(Box::new(plan::Insert { target, input: input.plan, values, on_conflict, returning }));
@@ -88,7 +104,12 @@ impl Planner<'_> {
         let assignments = self.lower_assignments(&update.assignments, &output)?;
         let row: Vec<ColumnId> = update.target.columns().collect();
         let assigned: Vec<usize> = assignments.iter().map(|(position, _)| *position).collect();
-        let target = self.result_relation(&update.target.table, &update.checks, &row, Writes::Update(&assigned))?;
+        let target = self.result_relation(
+            (&update.target.table, update.target.inherit),
+            &update.checks,
+            &row,
+            Writes::Update(&assigned),
+        )?;
         let (returning, layout) = self.lower_returning(update.returning.as_deref(), &output)?;
         let estimate = Estimate::of(&input);
         let node = Node::Update(Box::new(plan::Update { target, input, recheck, unread, assignments, returning }));
@@ -111,7 +132,7 @@ impl Planner<'_> {
         let recheck = self.lower_conjunction(&delete.recheck, &output)?;
         let (returning, layout) = self.lower_returning(delete.returning.as_deref(), &output)?;
         let estimate = Estimate::of(&input);
-        let target = self.result_relation(&table, &[], &[], Writes::Delete)?;
+        let target = self.result_relation((&table, delete.target.inherit), &[], &[], Writes::Delete)?;
         let node = Node::Delete(Box::new(plan::Delete { target, columns, input, recheck, returning }));
         Ok(self.written(node, layout, estimate))
     }
@@ -157,13 +178,33 @@ impl Planner<'_> {
             clauses,
             by_source: merge.by_source,
             returning,
-            target: self.result_relation(&table, &merge.checks, &row, Writes::Merge(&events, &assigned))?,
+            target: self.result_relation(
+                (&table, merge.target.inherit),
+                &merge.checks,
+                &row,
+                Writes::Merge(&events, &assigned),
+            )?,
         }));
         Ok(self.written(node, layout, estimate))
     }
 
-    /// The rules for the rows that a statement writes. `checks` read the columns `row`.
+    /// The rules for the rows that a statement writes to a table and, if it is partitioned or with `inherit`, to its descendants.
     fn result_relation(
+        &mut self,
+        (table, inherit): (&Arc<Table>, bool),
+        checks: &[(RowCheck, Scalar)],
+        row: &[ColumnId],
+        writes: Writes<'_>,
+    ) -> Result<plan::ResultRelation> {
+        let (events, assigned) = writes.events();
+        Ok(plan::ResultRelation {
+            members: self.members(table, inherit, events, assigned),
+            ..self.own_relation(table, checks, row, writes)?
+        })
+    }
+
+    /// The rules for the rows of one table. `checks` read the columns `row`.
+    pub(super) fn own_relation(
         &mut self,
         table: &Arc<Table>,
         checks: &[(RowCheck, Scalar)],
@@ -177,13 +218,7 @@ impl Planner<'_> {
             Writes::Delete => (Some(&[][..]), None),
             Writes::Merge(..) => (None, None),
         };
-        let (events, assigned): (&[TriggerEvent], &[usize]) = match writes {
-            Writes::Insert([]) => (&[TriggerEvent::Insert], &[]),
-            Writes::Insert(assigned) => (&[TriggerEvent::Insert, TriggerEvent::Update], assigned),
-            Writes::Update(assigned) => (&[TriggerEvent::Update], assigned),
-            Writes::Delete => (&[TriggerEvent::Delete], &[]),
-            Writes::Merge(events, assigned) => (events, assigned),
-        };
+        let (events, assigned) = writes.events();
         let triggers = plan_triggers(table, events, assigned, self.context)?;
         let (written, removed) = if changes_updated_rows(table, &triggers) { (None, None) } else { (written, removed) };
         let (mut references, mut referenced) = (self.references(table, written)?, self.referenced(table, removed)?);
@@ -197,6 +232,8 @@ impl Planner<'_> {
             references,
             referenced,
             triggers,
+            bounds: super::partition_levels(table, self.context)?,
+            members: None,
             table: Arc::clone(table),
         })
     }
@@ -205,7 +242,7 @@ impl Planner<'_> {
     /// index reads: scans leave their long values where they are.
     pub(super) fn mark_unread(&mut self, target: &Scan, input: &Rel, others: &[ColumnId]) -> Vec<usize> {
         let table = &target.table;
-        if table.long_values.is_none() {
+        if table.long_values.is_none() || target.inherit {
             return Vec::new();
         }
         let mut read: ColumnSet = others.iter().copied().collect();
@@ -232,9 +269,17 @@ impl Planner<'_> {
 
     /// Foreign keys that refer to a table, to assigned columns if those are given.
     pub(super) fn referenced(&self, table: &Arc<Table>, assigned: Option<&[usize]>) -> Result<Vec<ForeignKeyLink>> {
-        let keys = self.context.catalog.references_to(table.oid);
-        let keys = keys.into_iter().filter(|(_, key)| may_change(table, assigned, &key.parent_columns));
-        Ok(keys.map(|(child, key)| ForeignKeyLink::new(key, child, table)).collect())
+        let mut links = Vec::new();
+        for (child, key) in self.context.catalog.references_into(table) {
+            if key.parent != table.oid {
+                let parent = self.context.catalog.table(key.parent).ok_or_else(|| no_parent(key))?;
+                links
+                    .push(ForeignKeyLink { partition: Some(table.clone()), ..ForeignKeyLink::new(key, child, parent) });
+            } else if may_change(table, assigned, &key.parent_columns) {
+                links.push(ForeignKeyLink::new(key, child, table));
+            }
+        }
+        Ok(links)
     }
 
     fn written(&self, node: Node, layout: Vec<ColumnId>, input: Estimate) -> Physical {

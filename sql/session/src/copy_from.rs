@@ -108,6 +108,7 @@ impl Session {
         let catalog = self.context.catalog()?;
         if transaction.is_own_tree(table.tree)
             || !table.triggers.is_empty()
+            || table.is_partitioned()
             || transaction.options().read_only
             || self.context.tables_in_use().contains(&table.oid)
             || !catalog.has_privilege(self.context.role(), table.oid, Privilege::Truncate)
@@ -141,9 +142,14 @@ impl Session {
         let prepared = match source {
             CopyRelation::Table { name: table_name, columns } => {
                 let table = self.copied_table(table_name, "from")?;
+                if table.is_partitioned() {
+                    let message = format!("cannot copy from partitioned table \"{}\"", table.name);
+                    return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
+                        .with_hint("Try the COPY (SELECT ...) TO variant."));
+                }
                 let positions = column_positions(&table, columns)?;
                 let names: Vec<_> = positions.iter().map(|position| quoted(&table.columns[*position].name)).collect();
-                self.prepare_internal(&format!("SELECT {} FROM {table_name}", names.join(", ")))?.0
+                self.prepare_internal(&format!("SELECT {} FROM ONLY {table_name}", names.join(", ")))?.0
             }
             CopyRelation::Query(dml) if super::current_of::current_of(dml).is_some() => {
                 return Err(SqlError::unsupported("COPY of a statement with WHERE CURRENT OF"));

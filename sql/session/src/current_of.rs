@@ -76,6 +76,9 @@ impl Runner {
         };
         let table = self.table_named(&target.relation.name)?;
         let alias = target.alias.as_ref().map_or_else(|| table.name.clone(), |alias| alias.name.clone());
+        if self.context.catalog()?.is_parent(&table) {
+            return Err(SqlError::unsupported("WHERE CURRENT OF for a table with partitions or children"));
+        }
         let (values, scanned) = self.current_key(cursor, &table)?;
         let condition = self.key_condition(&table, &alias, &scanned.key, &values)?;
         let mut prepared = self.prepare_with(parsed.part(with_filter(dml, Some(condition))), parameters)?;

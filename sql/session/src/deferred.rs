@@ -219,7 +219,8 @@ impl Runner {
                 let message = format!("constraint \"{shown}\" is not deferrable");
                 return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
             }
-            constraints.extend(found.into_iter().map(|(oid, _)| oid));
+            constraints
+                .extend(found.into_iter().flat_map(|(oid, _)| catalog.constraint_parts(oid).into_iter().chain([oid])));
         }
         let constraints = (!names.is_empty()).then_some(constraints);
         if !deferred {

@@ -14,8 +14,8 @@ use crate::catalog::ForeignKeyAction;
 use crate::error::Result;
 use crate::executor::{AfterTriggers, DeletedKeys, Execution, TakenKey};
 use crate::functions::EvalContext;
-use crate::store::StatementMode;
-use crate::table::ForeignKeyAccess;
+use crate::store::{StatementMode, TableLockMode, WaitPolicy};
+use crate::table::{ForeignKeyAccess, KeyPlace};
 use crate::types::cast::cast;
 use crate::types::text::quote_identifier;
 use crate::types::{BaseType, DataType, Datum, Row};
@@ -85,7 +85,9 @@ impl Runner {
         // The table as it is called now; dropped meanwhile, it has no rows that refer to anything.
         let catalog = self.context.catalog()?;
         let Some(child) = catalog.table(key.constraint.child().oid) else { return Ok(None) };
-        let table = catalog.qualified_name(child.schema, &child.name);
+        // Children do not inherit a foreign key; partitions do.
+        let only = if catalog.is_parent(child) && !child.is_partitioned() { "ONLY " } else { "" };
+        let table = format!("{only}{}", catalog.qualified_name(child.schema, &child.name));
         let names: Vec<String> =
             constraint.columns.iter().map(|column| quote_identifier(&child.columns[*column].name)).collect();
         let text = statement(&table, &names, &key.constraint, action, key.new.is_some());
@@ -108,7 +110,7 @@ impl Runner {
                 if key.missing
                     && let Some(bytes) = key.constraint.key_of_values(&key.old)?
                 {
-                    key.constraint.check_concurrent_removal(&**transaction, &bytes)?;
+                    self.place(key, &bytes)?.check_concurrent_removal(&**transaction)?;
                 }
                 return Err(match missing {
                     Some(values) => key.constraint.missing_key(&values, eval),
@@ -129,11 +131,24 @@ impl Runner {
         Ok(taken)
     }
 
+    /// The place of a key with these bytes.
+    fn place<'a>(&self, key: &TakenKey, bytes: &'a [u8]) -> Result<KeyPlace<'a>> {
+        let open = |table| {
+            self.transaction.lock_table(
+                self.context.lock_space | u64::from(table),
+                TableLockMode::RowShare,
+                WaitPolicy::Block,
+            )?;
+            self.context.catalog()
+        };
+        key.constraint.place(bytes, || Some(key.old.clone()), open, &self.context.eval_context())
+    }
+
     /// Whether another row has taken the key.
     fn is_there_again(&self, key: &TakenKey) -> Result<bool> {
         let transaction = &self.transaction;
         match key.constraint.key_of_values(&key.old)? {
-            Some(bytes) => key.constraint.is_visible(&**transaction, &bytes),
+            Some(bytes) => self.place(key, &bytes)?.is_visible(&**transaction),
             None => Ok(false),
         }
     }

@@ -65,6 +65,8 @@ struct Plans {
 pub(super) struct CachedPlan {
     pub planned: Arc<PlannedStatement>,
     pub compiled: Arc<executor::Prepared>,
+    /// The compiled [`PlannedStatement::partitions`].
+    partitions: Vec<executor::PartitionLocks>,
     /// Whether it may run on a thread that others wait for.
     pub point: bool,
     /// Whether it only reads, and that much.
@@ -89,6 +91,11 @@ impl CachedPlan {
         Ok(Self {
             point: planned.plan.is_point() && !compiled.calls_routines(),
             compiled,
+            partitions: planned
+                .partitions
+                .iter()
+                .map(|(pruning, mode)| executor::PartitionLocks::new(pruning, *mode, eval))
+                .collect::<Result<_>>()?,
             bulk: planned.plan.is_bulk(),
             locks_rows: planned.plan.locks_rows(),
             lists_session: planned.relations.iter().any(|view| crate::catalog::SESSION_VIEWS.contains(view)),

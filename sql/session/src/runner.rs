@@ -74,6 +74,10 @@ impl Source {
 }
 
 impl StatementRunner for SessionContext {
+    fn newest_catalog(&self) -> Result<Arc<crate::catalog::Catalog>> {
+        self.catalog()
+    }
+
     fn run_after_statement(self: Arc<Self>, mut keys: DeletedKeys) -> Result<()> {
         let runner = Runner::of(self)?;
         let mut triggers = keys.take_triggers();
@@ -82,11 +86,9 @@ impl StatementRunner for SessionContext {
         }
         triggers.map_or(Ok(()), |triggers| runner.run_after_triggers(*triggers))
     }
-
     fn call_trigger(self: Arc<Self>, call: &TriggerCall<'_>) -> Result<Option<Row>> {
         Runner::of(self)?.call_trigger(call)
     }
-
     fn has_pending_triggers(&self, table: Oid) -> Result<bool> {
         self.has_deferred_triggers(table)
     }

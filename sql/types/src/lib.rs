@@ -48,7 +48,7 @@ pub use datum::{Array, Datum, Interval, MAX_ROW_BYTES, Row};
 pub use enum_label::EnumLabel;
 pub(crate) use identity::rows_identical;
 pub use interval_fields::IntervalFields;
-pub use lookup::{RangeTypes, TypeLookup};
+pub use lookup::{PartitionEntry, RangeTypes, TypeLookup};
 pub use network::Inet;
 pub use numeric::Numeric;
 pub use order::{compare_floats, without_blanks};

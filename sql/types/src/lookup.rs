@@ -61,4 +61,19 @@ pub trait TypeLookup: Any + Send + Sync {
     fn operator_name(&self, oid: u32, with_operands: bool, search_path: &[String]) -> Option<String>;
     /// The operator with a name and these operands or, without them, the only one of the name. 42883, 42725.
     fn operator_by_name(&self, text: &str, operands: Option<&[DataType]>, search_path: &[String]) -> Result<u32>;
+    /// A partitioned table or index and its partitions, level by level. Empty for a relation that is neither.
+    fn partition_tree(&self, relation: u32) -> Vec<PartitionEntry>;
+    /// A partition or partitioned relation, then its parents. Empty for a relation that is neither.
+    fn partition_ancestors(&self, relation: u32) -> Vec<u32>;
+    /// The types of the key of a hash-partitioned table. 22023 for any other relation.
+    fn hash_partition_key(&self, table: u32) -> Result<Vec<DataType>>;
+}
+/// A row of `pg_partition_tree`.
+#[derive(Clone, Copy, Debug)]
+#[allow(missing_docs)]
+pub struct PartitionEntry {
+    pub relation: u32,
+    pub parent: Option<u32>,
+    pub is_leaf: bool,
+    pub level: i32,
 }

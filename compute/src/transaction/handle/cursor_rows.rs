@@ -37,7 +37,7 @@ impl EngineTransaction {
         match state.moves.locate(tree, &key, mark) {
             Location::Same => Ok(Some(key)),
             Location::Moved(to) => Ok(Some(to)),
-            Location::Replaced => Ok(None),
+            Location::Replaced | Location::OtherTree => Ok(None),
             Location::Unknown => Err(SqlError::new(
                 SqlState::PROGRAM_LIMIT_EXCEEDED,
                 "the transaction has changed too many primary keys to find the current row of the cursor",
@@ -54,6 +54,7 @@ impl EngineTransaction {
             let present = match &location {
                 Location::Same | Location::Unknown => Bytes::copy_from_slice(key),
                 Location::Moved(to) => to.clone(),
+                Location::OtherTree => return Err(super::row_locks::moved_to_other_partition()),
                 Location::Replaced => {
                     // The deletion may not be durable yet.
                     self.builds_on.fetch_max(self.engine.positions.applied().0, Ordering::AcqRel);

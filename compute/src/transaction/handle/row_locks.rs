@@ -104,6 +104,7 @@ impl EngineTransaction {
             let present: &[u8] = match &location {
                 Location::Same | Location::Unknown => key,
                 Location::Moved(to) => to,
+                Location::OtherTree => return Err(moved_to_other_partition()),
                 Location::Replaced => {
                     // The deletion may not be durable yet.
                     self.builds_on.fetch_max(self.engine.positions.applied().0, Ordering::AcqRel);
@@ -204,6 +205,11 @@ impl EngineTransaction {
 
 pub(super) fn too_many_moves() -> SqlError {
     concurrent("update").with_detail("Too many primary keys of the table have changed to follow the row.")
+}
+
+pub(super) fn moved_to_other_partition() -> SqlError {
+    let message = "tuple to be locked was already moved to another partition due to concurrent update";
+    SqlError::new(SqlState::SERIALIZATION_FAILURE, message)
 }
 
 fn concurrent(change: &str) -> SqlError {

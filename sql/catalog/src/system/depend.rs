@@ -162,6 +162,9 @@ pub(super) fn pg_depend(context: &SystemContext<'_>, rows: &mut Rows) -> Result<
 /// The dependencies of a table's indexes, keys and defaults on the table.
 fn add_parts(table: &Arc<Table>, add: &mut dyn FnMut(Address, Address, &'static str)) {
     add(relation(table.oid), (class::SCHEMA, table.schema, 0), "n");
+    for parent in &table.inheritance.parents {
+        add(relation(table.oid), relation(*parent), if table.is_partition() { "a" } else { "n" });
+    }
     for index in indexes_of(table) {
         match index.constraint_oid() {
             Some(constraint) => {

@@ -5,9 +5,6 @@ use super::rows::{Rows, system_views};
 use crate::error::Result;
 
 system_views! { "pg_catalog"
-    2611 pg_inherits = empty {
-        inhrelid: OID, inhparent: OID, inhseqno: INT4, inhdetachpending: BOOL
-    }
     6104 pg_publication = empty {
         oid: OID, pubname: NAME, pubowner: OID, puballtables: BOOL, pubinsert: BOOL, pubupdate: BOOL,
         pubdelete: BOOL, pubtruncate: BOOL, pubviaroot: BOOL
@@ -36,10 +33,6 @@ system_views! { "pg_catalog"
     }
     1418 pg_user_mapping = empty {
         oid: OID, umuser: OID, umserver: OID, umoptions: TEXT_ARRAY
-    }
-    3350 pg_partitioned_table = empty {
-        partrelid: OID, partstrat: INTERNAL_CHAR, partnatts: INT2, partdefid: OID, partattrs: INT2_VECTOR,
-        partclass: OID_VECTOR, partcollation: OID_VECTOR, partexprs: NODE_TREE
     }
     3381 pg_statistic_ext = empty {
         oid: OID, stxrelid: OID, stxname: NAME, stxnamespace: OID, stxowner: OID, stxstattarget: INT4,

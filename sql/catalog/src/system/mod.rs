@@ -10,6 +10,7 @@ mod domains;
 mod empty;
 mod extensions;
 mod information_schema;
+mod inheritance;
 mod listings;
 mod operator_classes;
 mod policies;
@@ -136,6 +137,7 @@ pub const PREPARED_STATEMENTS_VIEW: Oid = 12095;
 /// All system views.
 static VIEWS: &[&[SystemView]] = &[
     relations::VIEWS,
+    inheritance::VIEWS,
     types::VIEWS,
     cluster::VIEWS,
     routines::VIEWS,

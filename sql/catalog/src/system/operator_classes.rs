@@ -34,6 +34,9 @@ const GIN: Oid = 2742;
 /// `pg_am.oid` of GiST.
 pub(super) const GIST: Oid = 783;
 
+/// `pg_opclass.oid` of the class that hashes enums.
+pub(super) const HASH_ENUM_CLASS: Oid = 10_070;
+
 type Class = (Oid, &'static str, Oid, &'static str, &'static str);
 
 /// B-tree operator classes: OID and name, OID and name of the family, and the type's name. All are their type's default.
@@ -134,6 +137,8 @@ fn pg_opclass(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             oid: *oid, opcmethod: BTREE, opcname: *name, opcnamespace: PG_CATALOG_OID, opcowner: 10u32,
             opcfamily: *family, opcintype: base as u32, opcdefault: default);
     }
+    row!(rows, oid: HASH_ENUM_CLASS, opcmethod: 405u32, opcname: "enum_ops", opcnamespace: PG_CATALOG_OID,
+        opcowner: 10u32, opcfamily: 3523u32, opcintype: BaseType::AnyEnum as u32, opcdefault: true);
     for (class, method, schema) in inverted_classes(context.catalog) {
         row!(rows,
             oid: class.oid, opcmethod: method, opcname: &class.name, opcnamespace: schema, opcowner: 10u32,
@@ -151,6 +156,7 @@ fn pg_opfamily(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
                 oid: *family, opfmethod: BTREE, opfname: *name, opfnamespace: PG_CATALOG_OID, opfowner: 10u32);
         }
     }
+    row!(rows, oid: 3523u32, opfmethod: 405u32, opfname: "enum_ops", opfnamespace: PG_CATALOG_OID, opfowner: 10u32);
     for (class, method, schema) in inverted_classes(context.catalog) {
         row!(rows, oid: class.family, opfmethod: method, opfname: &class.name, opfnamespace: schema, opfowner: 10u32);
     }

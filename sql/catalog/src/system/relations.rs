@@ -156,14 +156,17 @@ fn pg_class(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         let pages = statistics.map_or(0.0, |found| (found.rows * found.row_bytes / PAGE_BYTES).ceil());
         let acl = catalog.acl(&Relation::Table(table.clone()));
         let materialized = table.materialized.as_ref();
+        let (partitioned, has_children) = (table.is_partitioned(), catalog.has_children(table.oid));
+        let bound = table.inheritance.bound.as_ref().map(|bound| context.deparse(|shown| shown.partition_bound(bound)));
         row!(rows,
             oid: table.oid, relname: &table.name, relnamespace: table.schema, reltype: row_type_oid(table.oid),
-            reloftype: table.of_type.unwrap_or(0), relowner: table.owner, relam: HEAP,
-            relfilenode: table.oid, relpages: pages as i32,
+            reloftype: table.of_type.unwrap_or(0), relowner: table.owner, relam: if partitioned { 0 } else { HEAP },
+            relfilenode: if partitioned { 0 } else { table.oid }, relhassubclass: has_children,
+            relispartition: table.is_partition(), relpartbound: bound.transpose()?, relpages: pages as i32,
             reltuples: statistics.map_or(-1.0, |found| found.rows as f32),
             relhasindex: table.primary_key.is_some() || !table.indexes.is_empty(),
             relpersistence: persistence(context, table.schema),
-            relkind: if materialized.is_some() { "m" } else { "r" }, relnatts: table.columns.len() as i16,
+            relkind: if materialized.is_some() { "m" } else if partitioned { "p" } else { "r" }, relnatts: table.columns.len() as i16,
             relchecks: table.checks.len() as i16, relhasrules: materialized.is_some(),
             relhastriggers: !table.triggers.is_empty() || !table.foreign_keys.is_empty() || !catalog.references_to(table.oid).is_empty(),
             relrowsecurity: table.row_security.enabled, relforcerowsecurity: table.row_security.forced,
@@ -173,9 +176,10 @@ fn pg_class(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             let options = index.index.as_ref().map_or(&[][..], |index| &index.options);
             row!(rows,
                 oid: index.oid(), relname: index.name(), relnamespace: table.schema, relowner: table.owner,
-                relam: access_method(&index), relfilenode: index.oid(), relpages: 1i32,
+                relam: access_method(&index), relfilenode: if partitioned { 0 } else { index.oid() }, relpages: 1i32,
+                relhassubclass: partitioned && has_children, relispartition: table.attached_to(index.oid()).is_some(),
                 reltuples: statistics.map_or(-1.0, |found| found.rows as f32),
-                relpersistence: persistence(context, table.schema), relkind: "i",
+                relpersistence: persistence(context, table.schema), relkind: if partitioned { "I" } else { "i" },
                 relnatts: (index.columns().len() + index.included().len()) as i16, relispopulated: true, relreplident: "n",
                 reloptions: text_array_or_null(options));
         }
@@ -285,6 +289,13 @@ fn pg_attribute(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         for (at, column) in table.columns.iter().enumerate() {
             let acl = context.catalog.acl_items(Securable::Column, table.owner, &table.privileges, Some(at));
             add_attribute(rows, table.oid, at as i16 + 1, column, acl);
+            if !table.inheritance.parents.is_empty() && !column.dropped {
+                rows.amend("attislocal", Datum::Bool(!table.inheritance.inherited_columns.contains(&at)));
+                rows.amend(
+                    "attinhcount",
+                    Datum::Int4(context.catalog.column_inheritance_count(table, &column.name) as i32),
+                );
+            }
         }
         for index in indexes_of(table) {
             let included = index.included().iter().map(|at| &table.columns[*at]);
@@ -338,7 +349,8 @@ fn pg_index(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for table in context.tables() {
         for index in indexes_of(table) {
             let columns = index.columns();
-            let valid = index.index.as_ref().is_none_or(|index| index.valid);
+            let valid = index.index.as_ref().is_none_or(|index| index.valid)
+                && context.catalog.is_index_complete(table, index.oid());
             let data_type = |column: &crate::catalog::IndexColumn| index.attribute(column).1;
             // An expression has no attribute number: 0.
             let attribute = |column: &crate::catalog::IndexColumn| match column.expression() {
@@ -410,15 +422,19 @@ fn pg_constraint(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
                 condeferrable: index.deferral().is_deferrable(),
                 condeferred: index.deferral() == Deferral::Deferred, convalidated: true, conrelid: table.oid,
                 conindid: index.oid(), confupdtype: " ", confdeltype: " ", confmatchtype: " ", conislocal: true,
-                connoinherit: true,
-                conkey: int2_array(index.columns().iter().map(|key| key.expression().map_or(key.column as i16 + 1, |_| 0))));
+            connoinherit: true,
+            conkey: int2_array(index.columns().iter().map(|key| key.expression().map_or(key.column as i16 + 1, |_| 0))));
+            let whole = table.attached_to(index.oid()).and_then(|whole| context.catalog.index_by_oid(whole));
+            whole.and_then(|whole| whole.constraint_oid()).into_iter().for_each(|whole| mark_attached(rows, whole));
         }
         for check in &table.checks {
             let columns: Vec<i16> = check.expression.columns().map(|at| at as i16 + 1).collect();
             let condition = context.deparse(|shown| shown.expression(&check.expression, Some(table), false))?;
             row!(rows,
                 oid: check.oid, conname: &check.name, connamespace: table.schema, contype: "c", convalidated: !check.not_valid,
-                conrelid: table.oid, confupdtype: " ", confdeltype: " ", confmatchtype: " ", conislocal: true,
+                conrelid: table.oid, confupdtype: " ", confdeltype: " ", confmatchtype: " ", conislocal: !table.inheritance.inherited_checks.contains(&check.oid),
+                coninhcount: context.catalog.check_inheritance_count(table, &check.name) as i32,
+                connoinherit: table.inheritance.private_checks.contains(&check.oid),
                 conkey: int2_array(columns), conbin: condition);
         }
         for (trigger, constraint) in table.triggers.iter().filter_map(|trigger| Some((trigger, trigger.constraint?))) {
@@ -441,9 +457,19 @@ fn pg_constraint(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
                     columns => int2_array(columns.iter().map(|column| *column as i16 + 1)),
                 },
                 confkey: int2_array(key.parent_columns.iter().map(|column| *column as i16 + 1)));
+            rows.amend("connoinherit", Datum::Bool(!table.is_partitioned()));
+            table.attached_to(key.oid).into_iter().for_each(|whole| mark_attached(rows, whole));
         }
     }
     Ok(())
+}
+
+/// Makes the last row of `pg_constraint` a partition's part of its parent's constraint.
+fn mark_attached(rows: &mut Rows, whole: Oid) {
+    rows.amend("conparentid", Datum::Oid(whole));
+    rows.amend("conislocal", Datum::Bool(false));
+    rows.amend("coninhcount", Datum::Int4(1));
+    rows.amend("connoinherit", Datum::Bool(false));
 }
 
 fn pg_sequence(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {

@@ -42,7 +42,9 @@ fn pg_trigger(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             };
             let arguments: Vec<u8> = trigger.arguments.iter().flat_map(|text| text.bytes().chain([0])).collect();
             row!(rows,
-                oid: trigger.oid, tgrelid: relation.oid(), tgname: &trigger.name, tgfoid: trigger.function,
+                oid: trigger.oid, tgrelid: relation.oid(), tgname: &trigger.name,
+                tgparentid: context.catalog.table(relation.oid()).and_then(|table| table.attached_to(trigger.oid)).unwrap_or(0),
+                tgfoid: trigger.function,
                 tgtype: type_bits(trigger), tgenabled: enabled,
                 tgconstrrelid: trigger.constraint.and_then(|constraint| constraint.referenced).unwrap_or(0),
                 tgconstraint: trigger.constraint.map_or(0, |constraint| constraint.oid),

@@ -26,6 +26,8 @@ impl SystemView {
             | ("pg_index", "indrelid" | "indexrelid")
             | ("pg_constraint", "conrelid")
             | ("pg_policy", "polrelid")
+            | ("pg_inherits", "inhrelid")
+            | ("pg_partitioned_table", "partrelid")
             | ("pg_sequence", "seqrelid") => Some(RelationKey::Oid),
             ("pg_class", "relname") | ("tables" | "columns", "table_name") => Some(RelationKey::Name),
             _ => None,

@@ -59,6 +59,13 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTrigger) -
         if !statement.or_replace {
             return Err(duplicate(&relation, &trigger.name));
         }
+        if table.attached_to(existing.oid).is_some() {
+            let message = format!(
+                "trigger \"{}\" for relation \"{}\" is an internal or a child trigger",
+                trigger.name, table.name
+            );
+            return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+        }
         if existing.constraint.is_some() {
             let message =
                 format!("trigger \"{}\" for relation \"{}\" is a constraint trigger", trigger.name, table.name);
@@ -79,7 +86,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTrigger) -
     if let Some(written) = &statement.constraint {
         trigger.constraint = Some(constraint(work, written, &table, &trigger.name)?);
     }
-    work.put_trigger(&relation, trigger)
+    work.put_with_parts(&relation, trigger)
 }
 
 fn event(written: &ast::TriggerEvent) -> TriggerEvent {
@@ -165,6 +172,17 @@ fn add_transitions(statement: &CreateTrigger, relation: &Relation, trigger: &mut
         }
         if matches!(relation, Relation::View(_)) {
             return Err(wrong_kind(relation, "Triggers on views cannot have transition tables."));
+        }
+        match relation {
+            Relation::Table(table) if trigger.for_each_row && table.is_partitioned() => {
+                return Err(unsupported(&format!("\"{}\" is a partitioned table", table.name))
+                    .with_detail("ROW triggers with transition tables are not supported on partitioned tables."));
+            }
+            Relation::Table(table) if trigger.for_each_row && !table.inheritance.parents.is_empty() => {
+                let kind = if table.is_partition() { "partitions" } else { "inheritance children" };
+                return Err(unsupported(&format!("ROW triggers with transition tables are not supported on {kind}")));
+            }
+            _ => {}
         }
         if trigger.timing != TriggerTiming::After {
             return invalid("transition table name can only be specified for an AFTER trigger");

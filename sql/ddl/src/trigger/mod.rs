@@ -25,7 +25,17 @@ pub(super) fn rename(work: &mut DdlTransaction<'_>, statement: &AlterObject) -> 
     if find(&relation, &to.name).is_ok_and(|other| other.oid != renamed.oid) {
         return Err(duplicate(&relation, &to.name));
     }
-    work.put_trigger(&relation, renamed)
+    if let Relation::Table(table) = &relation
+        && let Some(parent) = table.partition_of().filter(|_| table.attached_to(renamed.oid).is_some())
+    {
+        let hint = format!("Rename the trigger on the partitioned table \"{}\" instead.", work.shown_name(parent));
+        return Err(SqlError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            format!("cannot rename trigger \"{name}\" on table \"{}\"", table.name),
+        )
+        .with_hint(hint));
+    }
+    work.put_with_parts(&relation, renamed)
 }
 
 /// ALTER TABLE … ENABLE or DISABLE TRIGGER.
@@ -51,7 +61,7 @@ pub(super) fn set_firing(
         trigger.firing = firing;
     }
     if *which == TriggerSelection::All {
-        let referencing = work.catalog.references_to(old.oid).into_iter().map(|(_, key)| key);
+        let referencing = work.catalog.references_into(&old).into_iter().map(|(_, key)| key);
         let keys: Vec<_> = old.foreign_keys.iter().chain(referencing).collect();
         if let Some(key) = keys.first().filter(|_| !work.catalog.is_superuser(work.context.role)) {
             let message = format!("permission denied: \"{}\" is a system trigger", key.name);
@@ -80,6 +90,9 @@ pub(super) fn find_root(
         work.skip_part("trigger", name, &written, relation.is_some());
         return Ok(None);
     }
+    if let (Some(Relation::Table(table)), Ok(target)) = (&relation, &found) {
+        work.refuse_dropping_part(table, target.oid(), |table, trigger| work.describe_trigger(table, trigger))?;
+    }
     found.map(Some)
 }
 
@@ -100,11 +113,30 @@ fn duplicate(relation: &Relation, name: &str) -> SqlError {
 
 impl DdlTransaction<'_> {
     /// Adds a trigger to a locked relation, or replaces the one with its OID.
-    fn put_trigger(&mut self, relation: &Relation, trigger: Trigger) -> Result<()> {
+    pub(super) fn put_trigger(&mut self, relation: &Relation, trigger: Trigger) -> Result<()> {
         let mut triggers = relation.triggers().to_vec();
         triggers.retain(|known| known.oid != trigger.oid);
         triggers.insert(triggers.partition_point(|known| known.name < trigger.name), trigger);
         self.put_triggers(relation, triggers)
+    }
+
+    /// [`DdlTransaction::put_trigger`], and the same in the partitions for a row trigger.
+    fn put_with_parts(&mut self, relation: &Relation, trigger: Trigger) -> Result<()> {
+        let (oid, for_each_row) = (trigger.oid, trigger.for_each_row);
+        self.put_trigger(relation, trigger)?;
+        match relation {
+            Relation::Table(table) if for_each_row => self.pass_to_partitions(table.oid, oid),
+            _ => self.drop_trigger_parts(relation.oid(), oid),
+        }
+    }
+
+    fn drop_trigger_parts(&mut self, table: Oid, trigger: Oid) -> Result<()> {
+        if self.catalog.children(table).all(|child| child.part_of(trigger).is_none()) {
+            return Ok(());
+        }
+        self.lock_parts(table, trigger)?
+            .into_iter()
+            .try_for_each(|(partition, part)| self.drop_trigger(partition, part))
     }
 
     fn put_triggers(&mut self, relation: &Relation, triggers: Vec<Trigger>) -> Result<()> {
@@ -117,6 +149,7 @@ impl DdlTransaction<'_> {
 
     /// Removes a trigger from a locked relation.
     pub(super) fn drop_trigger(&mut self, relation: Oid, trigger: Oid) -> Result<()> {
+        self.drop_trigger_parts(relation, trigger)?;
         let Some(relation) = self.catalog.relation_by_oid(relation) else { return Ok(()) };
         let (gone, kept): (Vec<_>, _) = relation.triggers().iter().cloned().partition(|known| known.oid == trigger);
         self.delete_trigger_comments(&gone)?;

@@ -156,7 +156,7 @@ impl Compiler {
             }
         }
         let list_code = self.exprs(list)?.into();
-        if list.len() > HASHED_LIST && list.iter().all(is_fixed) {
+        if list.len() > HASHED_LIST && list.iter().all(is_fixed) && self.has_slots {
             return Ok(CompiledExpr::InOnce {
                 inner,
                 source: ListSource::Items(list_code),
@@ -173,7 +173,7 @@ impl Compiler {
         self.note_call(operator);
         let listed = is_membership_test(operator, all);
         let alike = array.data_type().element().is_some_and(|element| is_ordered_alike(expr.data_type(), element));
-        if listed && alike && is_fixed(array) {
+        if listed && alike && is_fixed(array) && self.has_slots {
             let source = ListSource::Array(array_code);
             return Ok(CompiledExpr::InOnce { inner, source, slot: self.list(), negated: all });
         }

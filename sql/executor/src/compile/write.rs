@@ -6,6 +6,7 @@ use super::Compiler;
 use crate::catalog::stored::Definition;
 use crate::error::{Result, SqlError};
 use crate::executor::RowWriter;
+use crate::executor::hierarchy::{Members, PartitionLevel};
 use crate::executor::operators::{
     Command, ConflictAction, ConflictUpdateCode, DeleteCode, Factory, InsertCode, MergeActionCode, MergeClauseCode,
     MergeCode, ModifyCode, UpdateCode,
@@ -13,6 +14,7 @@ use crate::executor::operators::{
 use crate::executor::row_writer::Assignments;
 use crate::functions::Volatility;
 use crate::plan::{self, Expr, Plan, ResultRelation};
+use crate::store::TableLockMode;
 use crate::table::{TableAccess, UniqueKey};
 
 impl Compiler {
@@ -26,7 +28,20 @@ impl Compiler {
         let checks = checks.collect::<Result<_>>()?;
         let conditions = relation.triggers.iter().map(|trigger| self.optional(trigger.condition.as_ref()));
         let conditions = conditions.collect::<Result<_>>()?;
-        RowWriter::new(relation, self.access(&relation.table), checks, conditions, &self.eval)
+        let level = |level: &plan::PartitionLevel| {
+            Ok(PartitionLevel {
+                key: self.exprs(&level.key)?,
+                partitions: level.partitions.clone(),
+                partition: level.partition,
+            })
+        };
+        let bounds = relation.bounds.iter().map(level).collect::<Result<_>>()?;
+        let members = relation
+            .members
+            .as_ref()
+            .map(|members| Members::new(&relation.table, members, TableLockMode::RowExclusive));
+        Ok(RowWriter::new(relation, self.access(&relation.table), checks, conditions, &self.eval)?
+            .in_hierarchy(bounds, members))
     }
 
     pub(super) fn insert(&mut self, insert: &plan::Insert, main: bool) -> Result<Arc<dyn Factory>> {
@@ -120,6 +135,8 @@ impl Compiler {
             |oid| action.arbiter.as_ref().is_none_or(|named| named.as_ref().is_some_and(|index| index.oid == oid));
         let exclusions = access.table().indexes.iter().filter(|index| index.is_exclusion() && is_arbiter(index.oid));
         let exclusions = exclusions.map(|index| crate::table::Exclusion::new(access.table(), index, &self.eval));
-        Ok(ConflictAction { arbiters, exclusions: exclusions.collect::<Result<_>>()?, update })
+        let primary = access.table().primary_key.as_ref().map(|key| key.oid);
+        let index = action.arbiter.as_ref().and_then(|index| index.as_ref().map_or(primary, |index| Some(index.oid)));
+        Ok(ConflictAction { arbiters, exclusions: exclusions.collect::<Result<_>>()?, index, update })
     }
 }

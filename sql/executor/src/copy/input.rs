@@ -342,6 +342,9 @@ impl Sink {
     #[cold]
     fn in_row(&self, failure: LoadFailure) -> SqlError {
         let Some(row) = failure.row else { return failure.error };
+        if row == LoadFailure::EARLIER_ROW {
+            return with_context(failure.error, format!("COPY {}", self.table_name()));
+        }
         // A header is a line, and no row.
         let line = row + u64::from(self.options.header != Header::None);
         with_context(failure.error, format!("COPY {}, line {}", self.table_name(), line))

@@ -1,12 +1,17 @@
 //! INSERT, with ON CONFLICT.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
 use super::modify::{Changes, Command};
 use super::{Operator, eval_into, passes};
+use crate::catalog::Oid;
 use crate::error::{Result, SqlError, SqlState};
-use crate::executor::row_writer::{Assignments, TargetRow};
+use crate::executor::hierarchy::{Member, Members};
+use crate::executor::row_writer::{Assignments, MemberRow, TargetRow};
 use crate::executor::{CompiledExpr, Context, InsertBuffer, RowWriter};
+use crate::functions::member_locator_of;
 use crate::store::{LockedRow, RowLockMode, WaitPolicy};
 use crate::table::{Entry, Exclusion, RunContext, TableAccess, UniqueKey};
 use crate::types::{Datum, Row};
@@ -23,6 +28,8 @@ pub(crate) struct ConflictAction {
     pub(crate) arbiters: Vec<UniqueKey>,
     /// Further arbiters of DO NOTHING.
     pub(crate) exclusions: Vec<Exclusion>,
+    /// The OID of the index that the statement names, by which a partition finds its own.
+    pub(crate) index: Option<Oid>,
     /// `None` is DO NOTHING.
     pub(crate) update: Option<ConflictUpdateCode>,
 }
@@ -57,9 +64,13 @@ impl InsertCode {
         while input.next(cx, &mut source)? {
             cx.poll()?;
             eval_into(&self.values, &source, cx, &mut row)?;
+            if let Some(members) = writer.members() {
+                self.insert_routed((writer, members), &mut row, buffer, changes, cx)?;
+                continue;
+            }
             let Some(proposed) = writer.propose(&mut row, cx)? else { continue };
             if let Some(action) = &self.conflict
-                && action.resolve(writer, proposed.values(), changes, cx)?
+                && action.resolve(writer, proposed.values(), None, changes, cx)?
             {
                 continue;
             }
@@ -72,26 +83,68 @@ impl InsertCode {
         }
         Ok(())
     }
+
+    /// Inserts a row into its partition. RETURNING finds the partition in a locator after the row.
+    fn insert_routed(
+        &self,
+        (writer, members): (&RowWriter, &Members),
+        row: &mut Row,
+        buffer: &mut InsertBuffer,
+        changes: &mut Changes<'_>,
+        cx: &Context,
+    ) -> Result<()> {
+        let Some(routed) = writer.propose_routed(members, row, cx)? else { return Ok(()) };
+        row.push(member_locator_of(routed.member.table().oid));
+        if let Some(action) = &self.conflict
+            && action.resolve(writer, row, Some((&routed.member, &routed.values)), changes, cx)?
+        {
+            return Ok(());
+        }
+        writer.insert_routed(&routed, row, buffer, cx).map_err(|failure| failure.error)?;
+        if self.conflict.is_some() {
+            row.insert(row.len() - 1, Datum::Bool(false));
+        }
+        changes.add(row, cx)
+    }
 }
 
 impl ConflictAction {
     /// Takes the action if the proposed row conflicts with an existing one, and returns whether it does.
-    fn resolve(&self, writer: &RowWriter, proposed: &[Datum], changes: &mut Changes<'_>, cx: &Context) -> Result<bool> {
-        let conflict = || self.conflicting_key(writer.access(), proposed, cx);
+    /// `routed` is the row as its partition stores it.
+    fn resolve(
+        &self,
+        writer: &RowWriter,
+        proposed: &[Datum],
+        routed: Option<(&Arc<Member>, &Row)>,
+        changes: &mut Changes<'_>,
+        cx: &Context,
+    ) -> Result<bool> {
+        let (access, stored) =
+            routed.map_or((writer.access(), proposed), |(member, row)| (member.writer.access(), &row[..]));
+        let arbiters = routed.map(|(member, _)| self.arbiters_in(member)).transpose()?;
+        let conflict = || Self::conflicting_key(access, arbiters.as_ref().unwrap_or(&self.arbiters), stored, cx);
         let Some(update) = &self.update else {
             // DO NOTHING leaves the existing row unlocked.
+            let of_partition = routed.map(|(member, _)| self.exclusions_in(member, cx)).transpose()?;
+            let exclusions = of_partition.as_ref().unwrap_or(&self.exclusions);
             return Ok(!cx.statement().keep_locks_if(&mut || {
-                Ok(conflict()?.is_none() && !self.is_excluded(writer.access(), proposed, cx)?)
+                Ok(conflict()?.is_none() && !Self::is_excluded(exclusions, access, stored, cx)?)
             })?);
         };
         let Some((arbiter, key)) = conflict()? else { return Ok(false) };
         let mut both = Row::with_capacity(2 * proposed.len());
-        let target = lock_existing(writer.access(), arbiter, key, &mut both, cx)?;
+        let mut target = lock_existing(access, arbiter, key, &mut both, cx)?;
+        if let Some((member, _)) = routed {
+            let values = std::mem::replace(&mut both, vec![Datum::Null; writer.access().table().columns.len()]);
+            member.export(&values, &mut both);
+            target.member = Some(Box::new(MemberRow { member: member.clone(), values, may_move: false }));
+        }
         both.extend_from_slice(proposed);
         if passes(update.filter.as_ref(), &both, cx)? {
             let mut new = Row::with_capacity(proposed.len() + 1);
             if writer.update(target, &both, &update.assignments, &mut new, cx)? {
                 new.push(Datum::Bool(true));
+                new.extend_from_slice(&proposed[new.len() - 1..]);
                 changes.add(&new, cx)?;
             }
         }
@@ -99,8 +152,8 @@ impl ConflictAction {
     }
 
     /// Whether the row conflicts with another by an exclusion constraint.
-    fn is_excluded(&self, access: &TableAccess, row: &[Datum], cx: &Context) -> Result<bool> {
-        for exclusion in &self.exclusions {
+    fn is_excluded(exclusions: &[Exclusion], access: &TableAccess, row: &[Datum], cx: &Context) -> Result<bool> {
+        for exclusion in exclusions {
             let context = RunContext {
                 statement: cx.statement(),
                 table: access.table(),
@@ -120,9 +173,29 @@ impl ConflictAction {
         Ok(false)
     }
 
+    /// The arbiters among the exclusion constraints of a partition. Its parent has none that could be named.
+    fn exclusions_in(&self, member: &Member, cx: &Context) -> Result<Vec<Exclusion>> {
+        let indexes = member.table().indexes.iter().filter(|index| index.is_exclusion() && self.index.is_none());
+        indexes.map(|index| Exclusion::new(member.table(), index, cx.eval())).collect()
+    }
+
+    /// The arbiters among the unique keys of a partition.
+    fn arbiters_in(&self, member: &Member) -> Result<Vec<UniqueKey>> {
+        let Some(index) = self.index else { return Ok(member.writer.access().unique_keys().collect()) };
+        member.unique_key(index).map(|key| vec![key]).ok_or_else(|| {
+            let message = "there is no unique or exclusion constraint matching the ON CONFLICT specification";
+            SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message)
+        })
+    }
+
     /// The first arbiter that the row runs into, with the key it has there. All keys met are locked.
-    fn conflicting_key(&self, access: &TableAccess, row: &[Datum], cx: &Context) -> Result<Option<(UniqueKey, Bytes)>> {
-        for arbiter in &self.arbiters {
+    fn conflicting_key(
+        access: &TableAccess,
+        arbiters: &[UniqueKey],
+        row: &[Datum],
+        cx: &Context,
+    ) -> Result<Option<(UniqueKey, Bytes)>> {
+        for arbiter in arbiters {
             let mut key = Vec::new();
             let exclusive = match arbiter {
                 UniqueKey::Primary => access.primary_key(row, &mut key)?,
@@ -173,5 +246,5 @@ fn lock_existing(
     }
     let bytes = statement.get_latest(access.tree(), &key)?.ok_or_else(gone)?;
     access.codec().decode_all(&bytes, statement, row)?;
-    Ok(TargetRow { key, long_values: access.codec().long_values(&bytes)? })
+    Ok(TargetRow { key, long_values: access.codec().long_values(&bytes)?, member: None })
 }

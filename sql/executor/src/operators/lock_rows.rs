@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use super::{Factory, Node, Operator, passes};
 use crate::error::{Result, SqlError, SqlState};
+use crate::executor::hierarchy::Members;
 use crate::executor::{CompiledExpr, Context};
+use crate::functions::split_member_locator;
 use crate::store::{LockedRow, RowLockMode, WaitPolicy};
 use crate::table::{ColumnDecoder, ForeignKeyAccess, TableAccess, decode_columns};
 use crate::types::{Datum, Row};
@@ -19,6 +21,23 @@ pub(crate) struct LockTargetCode {
     /// Read these columns of a changed row anew.
     pub(crate) decoders: Vec<ColumnDecoder>,
     pub(crate) referenced: Vec<Arc<ForeignKeyAccess>>,
+    /// Present if the locator names the descendant that stores the row.
+    pub(crate) members: Option<Box<Members>>,
+}
+
+impl LockTargetCode {
+    /// The target in the descendant that stores a row, with the row's locator there.
+    fn in_member(&self, row: &[Datum], cx: &Context) -> Result<Option<(Self, Datum)>> {
+        let Some(members) = &self.members else { return Ok(None) };
+        let (table, locator) = split_member_locator(&row[self.key_at])?;
+        let member = members.open(table, cx)?;
+        let columns = self.columns.iter().map(|column| member.position(*column)).collect::<Result<Vec<_>>>()?;
+        let access = member.writer.shared_access().clone();
+        let referenced =
+            if self.mode == RowLockMode::Exclusive { member.writer.referenced().to_vec() } else { Vec::new() };
+        let decoders = access.codec().decoders(&columns, &[]);
+        Ok(Some((Self { decoders, access, columns, referenced, members: None, ..*self }, locator)))
+    }
 }
 
 pub(crate) struct LockRowsCode {
@@ -48,7 +67,10 @@ impl LockRowsCode {
                 // The nullable side of an outer join.
                 continue;
             }
-            let (mut key, is_long) = target.access.locate(&row[target.key_at])?;
+            let (of_member, is_member) = (target.in_member(row, cx)?, target.members.is_some());
+            let (target, locator) =
+                of_member.as_ref().map_or((target, &row[target.key_at]), |(target, locator)| (target, locator));
+            let (mut key, is_long) = target.access.locate(locator)?;
             let locked = cx.statement().follow_row(target.access.tree(), &mut key, target.mode, self.wait);
             match locked.map_err(|error| self.name_relation(error, target))? {
                 LockedRow::Unchanged | LockedRow::WrittenByThisStatement => {}
@@ -60,7 +82,9 @@ impl LockRowsCode {
                     for (old, new) in row[target.columns_at..].iter_mut().zip(latest) {
                         *old = new;
                     }
-                    row[target.key_at] = target.access.locator(&key, is_long);
+                    if !is_member {
+                        row[target.key_at] = target.access.locator(&key, is_long);
+                    }
                     changed = true;
                 }
             }

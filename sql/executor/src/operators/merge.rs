@@ -5,6 +5,7 @@ use super::{Operator, eval_into, passes};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::row_writer::{Assignments, TargetRow, TargetState};
 use crate::executor::{CompiledExpr, Context, InsertBuffer, RowWriter};
+use crate::functions::member_locator_of;
 use crate::store::{RowLockMode, WaitPolicy};
 use crate::table::ColumnDecoder;
 use crate::types::{Datum, Row};
@@ -99,6 +100,14 @@ impl Output<'_, '_> {
 
     fn insert(&mut self, values: &[CompiledExpr], row: &mut Row, cx: &Context) -> Result<()> {
         eval_into(values, row, cx, &mut self.new)?;
+        if let Some(members) = self.writer.members() {
+            let Some(routed) = self.writer.propose_routed(members, &mut self.new, cx)? else { return Ok(()) };
+            self.writer
+                .insert_routed(&routed, &self.new, &mut InsertBuffer::None, cx)
+                .map_err(|failure| failure.error)?;
+            self.new.push(member_locator_of(routed.member.table().oid));
+            return self.report("INSERT", true, row, cx);
+        }
         // Not buffered: a later action may free the key that this row collides with.
         let is_written =
             self.writer.insert(&mut self.new, &mut InsertBuffer::None, cx).map_err(|failure| failure.error)?;
@@ -148,7 +157,8 @@ impl MergeCode {
     ) -> Result<Option<&MergeActionCode>> {
         let Some((action, mode)) = self.change(row, cx)? else { return Ok(None) };
         if mode == RowLockMode::Exclusive {
-            cx.statement().lock_row(writer.access().tree(), &target.key, mode, WaitPolicy::Block)?;
+            let storing = target.member.as_ref().map_or(writer, |row| &row.member.writer);
+            cx.statement().lock_row(storing.access().tree(), &target.key, mode, WaitPolicy::Block)?;
         }
         Ok(Some(action))
     }

@@ -1,6 +1,7 @@
 //! Constraint violation errors, in PostgreSQL's wording. Their details show only values that the current role may read.
 
 use crate::catalog::Table;
+use crate::catalog::stored::Deparser;
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
 use crate::plan::PolicyCheck;
@@ -37,6 +38,31 @@ pub fn check_violation(table: &Table, constraint: &str, row: &[Datum], context: 
     with_failing_row(SqlError::new(SqlState::CHECK_VIOLATION, message), table, row, context)
         .of_table(table.schema, &table.name)
         .with_constraint(constraint)
+}
+
+/// 23514 for a row that belongs to another partition.
+#[cold]
+pub fn partition_violation(table: &Table, row: &[Datum], context: &EvalContext) -> SqlError {
+    let message = format!("new row for relation \"{}\" violates partition constraint", table.name);
+    with_failing_row(SqlError::new(SqlState::CHECK_VIOLATION, message), table, row, context)
+        .of_table(table.schema, &table.name)
+}
+
+/// 23514 for a key that no partition of a table has. The row was written to `root`.
+#[cold]
+pub fn no_partition(table: &Table, root: &Table, key: &[Datum], deparser: Deparser<'_>) -> SqlError {
+    let message = format!("no partition of relation \"{}\" found for row", table.name);
+    let error = SqlError::new(SqlState::CHECK_VIOLATION, message).of_table(table.schema, &table.name);
+    let Some(definition) = &table.inheritance.key else { return error };
+    let read = table
+        .live_columns()
+        .filter(|(at, _)| definition.reads(*at))
+        .filter_map(|(_, column)| root.column(&column.name));
+    let names = definition.parts.iter().map(|part| deparser.key_part(table, part, true)).collect::<Result<Vec<_>>>();
+    let Some(names) = names.ok().filter(|_| may_read_key(root, read, deparser.eval)) else { return error };
+    let values = key.iter().zip(definition.parts.iter().map(|part| part.data_type));
+    let values = format_row_values(values, deparser.eval, Some(SHOWN_VALUE_BYTES));
+    error.with_detail(format!("Partition key of the failing row contains ({}) = ({values}).", names.join(", ")))
 }
 
 /// The error of a row that does not meet a condition.

@@ -7,12 +7,17 @@
 //!
 //! With the key lock held, the newest version of the key decides. Under REPEATABLE READ the snapshot must have the key, too.
 
+use std::borrow::Cow;
 use std::sync::Arc;
+
+use hashbrown::HashMap;
+use parking_lot::Mutex;
+use storage::TreeId;
 
 use super::access::{TableAccess, UniqueKey, WriteContext};
 use super::constraint::{format_row_values, may_read_key};
 use super::index::Entry;
-use crate::catalog::{ForeignKey, Table};
+use crate::catalog::{Catalog, ForeignKey, KeySource, Oid, Table};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
 use crate::plan::ForeignKeyLink;
@@ -32,7 +37,14 @@ pub struct ForeignKeyAccess {
     child: Arc<Table>,
     parent: TableAccess,
     key: UniqueKey,
+    /// The partition of `parent` whose rows are written, and the positions of the referenced columns in it.
+    partition: Option<(Arc<Table>, Vec<usize>)>,
+    /// The same constraint to each partition that has been searched.
+    parts: Mutex<HashMap<Oid, Arc<ForeignKeyAccess>>>,
 }
+
+/// The place of a referenced key: in the referenced table, or in the partition that it belongs to.
+pub struct KeyPlace<'a>(Option<(TreeId, Cow<'a, [u8]>)>);
 
 /// What a row of the referencing table asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,12 +75,37 @@ impl ForeignKeyAccess {
                 return Err(SqlError::internal(message));
             }
         };
-        Ok(Self { constraint: constraint.clone(), child: Arc::clone(child), parent: access, key })
+        Ok(Self {
+            constraint: constraint.clone(),
+            child: Arc::clone(child),
+            parent: access,
+            key,
+            partition: None,
+            parts: Mutex::default(),
+        })
     }
 
     /// The accesses to the foreign keys that a plan names.
     pub fn of_links(links: &[ForeignKeyLink], eval: &EvalContext) -> Result<Vec<Arc<Self>>> {
-        links.iter().map(|link| Self::new(&link.constraint, &link.child, &link.parent, eval).map(Arc::new)).collect()
+        let of_link = |link: &ForeignKeyLink| {
+            let access = Self::new(&link.constraint, &link.child, &link.parent, eval)?;
+            let partition =
+                link.partition.as_ref().map(|table| access.columns_in(table).map(|columns| (table.clone(), columns)));
+            Ok(Arc::new(Self { partition: partition.transpose()?, ..access }))
+        };
+        links.iter().map(of_link).collect()
+    }
+
+    /// Positions of the referenced columns in a partition of the referenced table.
+    fn columns_in(&self, partition: &Table) -> Result<Vec<usize>> {
+        let positions =
+            self.constraint.parent_columns.iter().map(|column| partition.column(&self.parent().columns[*column].name));
+        positions.collect::<Option<_>>().ok_or_else(|| SqlError::internal("a partition lacks a column of its parent"))
+    }
+
+    /// Positions of the referenced columns in the rows that the statement changes or locks.
+    pub fn referenced_columns(&self) -> &[usize] {
+        self.partition.as_ref().map_or(&self.constraint.parent_columns, |(_, columns)| columns)
     }
 
     /// The constraint.
@@ -120,11 +157,20 @@ impl ForeignKeyAccess {
         for (column, value) in self.constraint.parent_columns.iter().zip(values) {
             row[*column] = value.clone();
         }
-        self.key_of_parent(&row)
+        self.key_of_row(&row)
     }
 
     /// The referenced key of a row of the referenced table; `None` when a column of it is NULL.
     pub fn key_of_parent(&self, row: &[Datum]) -> Result<Option<Vec<u8>>> {
+        match &self.partition {
+            Some((_, columns)) => {
+                self.key_of_values(&columns.iter().map(|column| row[*column].clone()).collect::<Row>())
+            }
+            None => self.key_of_row(row),
+        }
+    }
+
+    fn key_of_row(&self, row: &[Datum]) -> Result<Option<Vec<u8>>> {
         let mut key = Vec::with_capacity(32);
         let whole = match self.key {
             UniqueKey::Primary => self.parent.primary_key(row, &mut key)?,
@@ -136,7 +182,7 @@ impl ForeignKeyAccess {
     /// Whether values of the referenced columns differ that may be equal: 0 and -0, 1.0 and 1.00. Cascading hands on what
     /// was written.
     pub fn looks_different(&self, old: &[Datum], new: &[Datum], eval: &EvalContext) -> bool {
-        self.constraint.parent_columns.iter().zip(self.parent_types()).any(|(column, data_type)| {
+        self.referenced_columns().iter().zip(self.parent_types()).any(|(column, data_type)| {
             let shown = |row: &[Datum]| text::to_string(&row[*column], data_type, eval).ok();
             !key_is_exact(data_type) && shown(old) != shown(new)
         })
@@ -151,29 +197,55 @@ impl ForeignKeyAccess {
         Ok(context.statement.lock_row(tree, &name, mode, wait)? != LockedRow::Skipped)
     }
 
-    /// Whether a row of the referenced table has the key now. The key lock is held.
-    pub fn exists(&self, transaction: &dyn Transaction, key: &[u8]) -> Result<bool> {
-        Ok(transaction.get_latest(self.parent.unique_tree(self.key), key)?.is_some())
-    }
-
-    /// Whether a row of the referenced table has the key as a statement sees it.
-    pub fn exists_at(&self, statement: &crate::store::Statement, key: &[u8]) -> Result<bool> {
-        Ok(statement.get(self.parent.unique_tree(self.key), key)?.is_some())
-    }
-
-    /// Whether the key [exists](Self::exists), and was not added after the snapshot of a REPEATABLE READ transaction.
-    pub fn is_visible(&self, transaction: &dyn Transaction, key: &[u8]) -> Result<bool> {
-        let tree = self.parent.unique_tree(self.key);
-        Ok(self.exists(transaction, key)? && transaction.snapshot_has(tree, key)? != Some(false))
-    }
-
-    /// For a key that was not found: 40001 if the snapshot of a REPEATABLE READ transaction still has it.
-    pub fn check_concurrent_removal(&self, transaction: &dyn Transaction, key: &[u8]) -> Result<()> {
-        if transaction.snapshot_has(self.parent.unique_tree(self.key), key)? == Some(true) {
-            let message = "could not serialize access due to concurrent update";
-            return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, message));
+    /// The place of a key. If the referenced table is partitioned, `values` gives the key's values, and `open` locks a partition and
+    /// returns the catalog to read it by.
+    pub fn place<'a>(
+        &self,
+        key: &'a [u8],
+        values: impl FnOnce() -> Option<Row>,
+        open: impl Fn(Oid) -> Result<Arc<Catalog>>,
+        eval: &EvalContext,
+    ) -> Result<KeyPlace<'a>> {
+        if !self.parent().is_partitioned() {
+            return Ok(KeyPlace(Some((self.parent.unique_tree(self.key), Cow::Borrowed(key)))));
         }
-        Ok(())
+        let Some(values) = values() else { return Ok(KeyPlace(None)) };
+        let (root, lost) = (self.parent(), || SqlError::internal("a partition lacks a referenced key"));
+        let mut oid = root.oid;
+        loop {
+            let catalog = open(oid)?;
+            let table = catalog.table(oid).ok_or_else(lost)?;
+            let (Some(definition), Some(partitions)) = (&table.inheritance.key, catalog.partitions(oid)) else {
+                let known = self.parts.lock().get(&oid).filter(|part| Arc::ptr_eq(part.parent(), table)).cloned();
+                let part = known.map_or_else(|| self.part(table, &catalog, eval), Ok)?;
+                return Ok(KeyPlace(
+                    part.key_of_values(&values)?.map(|key| (part.parent.unique_tree(part.key), Cow::Owned(key))),
+                ));
+            };
+            // A unique key contains the partition key of every level.
+            let columns = self.columns_in(table)?;
+            let value = |source: &KeySource| {
+                columns.iter().position(|column| *source == KeySource::Column(*column)).map(|at| values[at].clone())
+            };
+            let key: Option<Row> = definition.parts.iter().map(|part| value(&part.source)).collect();
+            let Some(partition) = partitions.route(&key.ok_or_else(lost)?)? else { return Ok(KeyPlace(None)) };
+            oid = partition;
+        }
+    }
+
+    /// The same constraint to a partition of the referenced table.
+    fn part(&self, partition: &Arc<Table>, catalog: &Catalog, eval: &EvalContext) -> Result<Arc<Self>> {
+        let parent_index =
+            catalog.part_in(partition, self.parent().oid, self.constraint.parent_index).unwrap_or_default();
+        let constraint = ForeignKey {
+            parent: partition.oid,
+            parent_columns: self.columns_in(partition)?,
+            parent_index,
+            ..self.constraint.clone()
+        };
+        let part = Arc::new(Self::new(&constraint, &self.child, partition, eval)?);
+        self.parts.lock().insert(partition.oid, part.clone());
+        Ok(part)
     }
 
     /// 23503 for a row of the referencing table.
@@ -202,7 +274,8 @@ impl ForeignKeyAccess {
     /// 23503 for a row of the referenced table; `values` are its referenced columns.
     #[cold]
     pub fn still_referenced(&self, values: &[Datum], eval: &EvalContext) -> SqlError {
-        let (parent, child, name) = (&self.parent().name, &self.child.name, &self.constraint.name);
+        let parent = self.partition.as_ref().map_or(self.parent(), |(partition, _)| partition);
+        let (parent, child, name) = (&parent.name, &self.child.name, &self.constraint.name);
         let message = format!(
             "update or delete on table \"{parent}\" violates foreign key constraint \"{name}\" on table \"{child}\""
         );
@@ -226,4 +299,28 @@ fn key_text(table: &Table, columns: &[usize], values: &[Datum], eval: &EvalConte
     let names: Vec<&str> = columns.iter().map(|column| table.columns[*column].name.as_str()).collect();
     let typed = values.iter().zip(columns).map(|(value, column)| (value, table.columns[*column].data_type));
     format!("Key ({})=({})", names.join(", "), format_row_values(typed, eval, None))
+}
+
+impl KeyPlace<'_> {
+    /// Whether a row has the key as a statement sees it.
+    pub fn exists_at(&self, statement: &crate::store::Statement) -> Result<bool> {
+        self.0.as_ref().map_or(Ok(false), |(tree, key)| Ok(statement.get(*tree, key)?.is_some()))
+    }
+
+    /// Whether a row has the key now, which was not added after the snapshot of a REPEATABLE READ transaction. The key lock is held.
+    pub fn is_visible(&self, transaction: &dyn Transaction) -> Result<bool> {
+        let Some((tree, key)) = &self.0 else { return Ok(false) };
+        Ok(transaction.get_latest(*tree, key)?.is_some() && transaction.snapshot_has(*tree, key)? != Some(false))
+    }
+
+    /// For a key that was not found: 40001 if the snapshot of a REPEATABLE READ transaction still has it.
+    pub fn check_concurrent_removal(&self, transaction: &dyn Transaction) -> Result<()> {
+        if let Some((tree, key)) = &self.0
+            && transaction.snapshot_has(*tree, key)? == Some(true)
+        {
+            let message = "could not serialize access due to concurrent update";
+            return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, message));
+        }
+        Ok(())
+    }
 }

@@ -65,6 +65,11 @@ pub struct LoadFailure {
     pub row: Option<u64>,
 }
 
+impl LoadFailure {
+    /// In place of the number of a row that was pushed earlier, if that is forgotten.
+    pub const EARLIER_ROW: u64 = 0;
+}
+
 impl From<SqlError> for LoadFailure {
     fn from(error: SqlError) -> Self {
         Self { error, row: None }

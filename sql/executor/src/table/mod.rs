@@ -45,10 +45,13 @@ pub use check::check_table;
 pub use codec::RowCodec;
 pub use codec::{ColumnDecoder, decode_columns};
 pub use computed::require_immutable;
-pub use constraint::{RowCheck, check_not_null, check_violation, format_row_values, row_check_violation};
+pub use constraint::{
+    RowCheck, check_not_null, check_violation, format_row_values, no_partition, partition_violation,
+    row_check_violation,
+};
 pub use domain::{check_domain, check_domain_by_oid};
 pub use exclusion::Exclusion;
-pub use foreign_key::{ForeignKeyAccess, Wanted};
+pub use foreign_key::{ForeignKeyAccess, KeyPlace, Wanted};
 pub use index::{Entry, IndexAccess};
 pub(crate) use index::{KeyColumn, ValueRange, key_range};
 pub use loader::{LoadFailure, TableLoader};

@@ -402,6 +402,8 @@ pub(crate) fn result_relation(table: &Arc<Table>) -> crate::plan::ResultRelation
         references: Vec::new(),
         referenced: Vec::new(),
         triggers: Vec::new(),
+        bounds: Vec::new(),
+        members: None,
     }
 }
 

@@ -166,7 +166,7 @@ fn with_queries() {
         )),
     };
     let scan = || plan(Node::CteScan { id: 3 }, 1);
-    let both = || plan(Node::Append { inputs: vec![scan(), scan()] }, 1);
+    let both = || plan(Node::append(vec![scan(), scan()]), 1);
     let with = |input| plan(Node::With { ctes: vec![cte()], input: Box::new(input) }, 1);
     assert_eq!(show(&bed.rows(with(both()))), "1; 2; 3; 4; 5; 1; 2; 3; 4; 5");
     bed.work_mem_bytes = 1;

@@ -69,7 +69,7 @@ impl Binder<'_> {
             return Ok(());
         }
         let (alias, table) = (table.name.clone(), Arc::new(table.clone()));
-        let scan = Scan { first: self.columns.add_table(&table, &alias), table, alias: alias.clone() };
+        let scan = Scan { inherit: false, first: self.columns.add_table(&table, &alias), table, alias: alias.clone() };
         let namespace = Namespace { items: vec![Item::new(alias, None, ItemColumns::Table(scan), None)], merged: None };
         let level = Level::default();
         let scope = Scope { namespace: &namespace, parent: None, level: &level, clause: Clause::Check };

@@ -24,7 +24,7 @@ impl Binder<'_> {
         parent: Option<&Scope<'_>>,
     ) -> Result<OnConflict> {
         let table = &target.table;
-        let excluded = Scan { table: table.clone(), first: excluded_first, alias: "excluded".into() };
+        let excluded = Scan { table: table.clone(), first: excluded_first, alias: "excluded".into(), inherit: false };
         let seen = self.seen(target, &excluded, "excluded", true)?;
         let opened = self.open_target(target, &seen, &excluded, &[]);
         let arbiter = match &clause.target {

@@ -80,10 +80,10 @@ impl Binder<'_> {
         write: Write,
         parent: Option<&Scope<'_>>,
     ) -> Result<Writing> {
-        let target = self.find_target(&relation.name, write)?;
+        let target = self.find_target(relation, write)?;
         let visible = alias.as_ref().map_or_else(|| target.name().to_owned(), |alias| alias.name.clone());
         let first = self.columns.add_table(&target.table, &visible);
-        let scan = Scan { table: target.table.clone(), first, alias: visible.clone() };
+        let scan = Scan { table: target.table.clone(), first, alias: visible.clone(), inherit: target.inherit };
         let seen = self.seen(&target, &scan, &visible, alias.is_some())?;
         let privilege = if write == Write::Delete { Privilege::Delete } else { Privilege::Update };
         let opened = self.open_target(&target, &seen, &scan, &[privilege]);

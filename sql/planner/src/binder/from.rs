@@ -70,7 +70,7 @@ impl Binder<'_> {
                     first = &join.left;
                 }
                 FromItem::Relation { relation, alias, sample } => {
-                    let (rel, names) = self.relation(&relation.name, alias.as_ref())?;
+                    let (rel, names) = self.relation(&relation.name, alias.as_ref(), relation.only)?;
                     break (
                         if let Some(sample) = sample { self.sampled(rel, &names, sample, parent)? } else { rel },
                         names,
@@ -227,7 +227,7 @@ impl Binder<'_> {
     }
 
     /// A relation by name: CTE, table, view or system view.
-    fn relation(&mut self, name: &QualifiedName, alias: Option<&Alias>) -> Result<(Rel, Namespace)> {
+    fn relation(&mut self, name: &QualifiedName, alias: Option<&Alias>, only: bool) -> Result<(Rel, Namespace)> {
         let (schema, relation_name) = (name.schema(), &name.name);
         if schema.is_none()
             && let Some(found) = self.cte_reference(relation_name)?.or_else(|| self.transition_table(relation_name))
@@ -247,7 +247,8 @@ impl Binder<'_> {
                 self.lock_table(table.oid, TableLockMode::AccessShare);
                 let schema = alias.is_none().then(|| self.schema_of(table.schema)).flatten();
                 let first = self.columns.add_table(&table, &visible);
-                let scan = Scan { table, first, alias: visible.clone() };
+                let inherit = !only && self.context.catalog.is_parent(&table);
+                let scan = Scan { table, first, alias: visible.clone(), inherit };
                 self.accesses.open(scan.table.oid, scan.columns().collect(), &[Privilege::Select]);
                 self.accesses.leads_to(scan.table.oid, first);
                 let rel = self.visible_rows(&scan)?;
@@ -431,7 +432,7 @@ impl Binder<'_> {
         {
             let called =
                 alias.cloned().unwrap_or_else(|| Alias { name: ast::Ident::new(function_name), columns: Vec::new() });
-            return self.relation(&QualifiedName::system(view, expr.pos), Some(&called));
+            return self.relation(&QualifiedName::system(view, expr.pos), Some(&called), false);
         }
         if let Some(args) = &args
             && matches!(

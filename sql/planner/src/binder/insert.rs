@@ -26,11 +26,12 @@ pub(super) struct InsertColumn {
 
 impl Binder<'_> {
     pub(super) fn insert(&mut self, insert: &ast::Insert, parent: Option<&Scope<'_>>) -> Result<Query> {
-        let target = self.find_target(&insert.target.relation.name, Write::Insert)?;
+        let target = self.find_target(&insert.target.relation, Write::Insert)?;
         let table = target.table.clone();
         let alias = insert.target.alias.as_ref().map_or_else(|| target.name().to_owned(), |alias| alias.name.clone());
         let row_first = self.columns.add_table(&table, &alias);
-        let row = Scan { table: table.clone(), first: row_first, alias: alias.clone() };
+        let row =
+            Scan { table: table.clone(), first: row_first, alias: alias.clone(), inherit: table.is_partitioned() };
         let excluded_first = self.columns.add_table(&table, "excluded");
         let seen = self.seen(&target, &row, &alias, insert.target.alias.is_some())?;
         let opened = self.open_target(&target, &seen, &row, &[Privilege::Insert]);
@@ -337,6 +338,14 @@ impl Binder<'_> {
 
     fn default_of_domain(&self, data_type: DataType) -> Option<crate::catalog::stored::Definition> {
         crate::catalog::Catalog::of_types(&self.context.eval)?.custom_type(data_type.custom)?.domain()?.default.clone()
+    }
+
+    /// A new row of a table that the statement does not name, with its CHECK conditions.
+    pub(crate) fn member_checks(&mut self, table: &std::sync::Arc<Table>) -> Result<(Scan, Vec<(RowCheck, Scalar)>)> {
+        let first = self.columns.add_table(table, &table.name);
+        let row = Scan { table: table.clone(), first, alias: table.name.clone(), inherit: false };
+        let checks = self.checks(&row)?;
+        Ok((row, checks))
     }
 
     /// The table's CHECK conditions over a scan that stands for its new rows.

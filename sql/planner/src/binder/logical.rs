@@ -124,6 +124,8 @@ pub struct Scan {
     pub table: Arc<Table>,
     pub first: ColumnId,
     pub alias: String,
+    /// Whether it includes the rows of descendants. The key is then a member locator, which names the row's table.
+    pub inherit: bool,
 }
 
 /// A set-returning function in a select list.
@@ -276,6 +278,17 @@ impl Scan {
     /// Id of the row's key.
     pub fn key(&self) -> ColumnId {
         self.first + self.table.columns.len()
+    }
+
+    /// The arguments from which [`crate::functions::ROW_POSITION`] computes `ctid`.
+    pub fn position_arguments(&self) -> Vec<Scalar> {
+        let is_integer = self.table.primary_key.as_ref().is_some_and(|primary| {
+            let first = self.table.columns[primary.columns[0]].data_type;
+            primary.columns.len() == 1
+                && [DataType::INT2, DataType::INT4, DataType::INT8].iter().any(|integer| first.same_type(*integer))
+        });
+        let key = Scalar::Column { id: self.key(), data_type: DataType::BYTEA };
+        vec![key, Scalar::bool(self.table.long_values.is_some()), Scalar::bool(is_integer)]
     }
 
     /// Ids of all columns, the key's excluded.

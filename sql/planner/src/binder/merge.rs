@@ -15,10 +15,10 @@ use crate::types::DataType;
 impl Binder<'_> {
     pub(super) fn merge(&mut self, merge: &ast::Merge, parent: Option<&Scope<'_>>) -> Result<Query> {
         let ast::WriteTarget { relation, alias } = &merge.target;
-        let target = self.find_target(&relation.name, Write::Merge)?;
+        let target = self.find_target(relation, Write::Merge)?;
         let visible = alias.as_ref().map_or_else(|| target.name().to_owned(), |alias| alias.name.clone());
         let first = self.columns.add_table(&target.table, &visible);
-        let scan = Scan { table: target.table.clone(), first, alias: visible.clone() };
+        let scan = Scan { table: target.table.clone(), first, alias: visible.clone(), inherit: target.inherit };
         let seen = self.seen(&target, &scan, &visible, alias.is_some())?;
         let mut changes: Vec<Privilege> = merge.clauses.iter().filter_map(privilege).collect();
         if changes.is_empty() {

@@ -8,7 +8,7 @@ use syntax::ast::Window;
 use super::logical::{Scan, SetCall, WindowCall};
 use super::scalar::{Aggregate, ColumnId, Scalar};
 use crate::error::{Result, SqlError, SqlState};
-use crate::functions::{FunctionRef, ROW_POSITION};
+use crate::functions::{FunctionRef, MEMBER_POSITION, MEMBER_TABLE, ROW_POSITION};
 use crate::plan::RowNames;
 use crate::types::{DataType, Datum};
 
@@ -196,18 +196,20 @@ impl Item {
 
     /// `tableoid` and `ctid`; the other system columns of Postgres tell of things that are not here.
     pub fn system_column(&self, name: &str) -> Result<Option<Scalar>> {
+        let scan = if let ItemColumns::Table(scan) = &self.columns { Some(scan) } else { self.renamed.as_ref() };
+        if let (Some(scan), Some(_), "tableoid" | "ctid") = (scan.filter(|scan| scan.inherit), self.oid, name) {
+            let function = if name == "ctid" { &MEMBER_POSITION } else { &MEMBER_TABLE };
+            let args = vec![Scalar::Column { id: scan.key(), data_type: DataType::BYTEA }];
+            return Ok(Some(Scalar::Call {
+                function: FunctionRef::builtin(function),
+                args,
+                data_type: function.result,
+            }));
+        }
         match (self.oid, name) {
             (Some(oid), "tableoid") => Ok(Some(Scalar::Literal { value: Datum::Oid(oid), data_type: DataType::OID })),
             (Some(_), "ctid") if let ItemColumns::Table(scan) = &self.columns => {
-                let key = Scalar::Column { id: scan.key(), data_type: DataType::BYTEA };
-                let is_integer = scan.table.primary_key.as_ref().is_some_and(|primary| {
-                    let first = scan.table.columns[primary.columns[0]].data_type;
-                    primary.columns.len() == 1
-                        && [DataType::INT2, DataType::INT4, DataType::INT8]
-                            .iter()
-                            .any(|integer| first.same_type(*integer))
-                });
-                let args = vec![key, Scalar::bool(scan.table.long_values.is_some()), Scalar::bool(is_integer)];
+                let args = scan.position_arguments();
                 Ok(Some(Scalar::Call { function: FunctionRef::builtin(&ROW_POSITION), args, data_type: DataType::TID }))
             }
             // What the system catalogs show has committed for everyone.

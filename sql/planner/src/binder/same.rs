@@ -135,7 +135,7 @@ impl Renaming {
         use Rel as R;
         let alike = match (left, right) {
             (R::Values { rows: a, .. }, R::Values { rows: b, .. }) => a.len() == b.len(),
-            (R::Scan(Scan { table: a, .. }), R::Scan(Scan { table: b, .. })) => a.oid == b.oid,
+            (R::Scan(a @ Scan { .. }), R::Scan(b)) => (a.table.oid, a.inherit) == (b.table.oid, b.inherit),
             (R::System { view: a, .. }, R::System { view: b, .. }) => std::ptr::eq(*a, *b),
             (R::Function { function: a, ordinality: s, .. }, R::Function { function: b, ordinality: t, .. }) => {
                 a == b && s == t

@@ -89,6 +89,7 @@ impl Definer {
 impl Binder<'_> {
     fn trigger_condition(&mut self, expr: &Expr, table: &Arc<Table>) -> Result<(Scalar, [Scan; 2])> {
         let rows = ROWS.map(|name| Scan {
+            inherit: false,
             table: table.clone(),
             first: self.columns.add_table(table, name),
             alias: name.to_owned(),

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use syntax::ast::QualifiedName;
+use syntax::ast::{FromItem, RelationRef};
 
 use super::Binder;
 use super::logical::{Rel, Scan};
@@ -22,6 +22,8 @@ use crate::plan::RowCheck;
 /// A table that is written to, with the views that the statement sees it through.
 pub(super) struct WriteTarget {
     pub table: Arc<Table>,
+    /// As [`Scan::inherit`].
+    pub inherit: bool,
     write: Write,
     /// Outermost first.
     layers: Vec<Layer>,
@@ -132,7 +134,11 @@ impl WriteTarget {
 
 impl Binder<'_> {
     /// Finds what a statement writes to.
-    pub(super) fn find_target(&mut self, name: &QualifiedName, write: Write) -> Result<WriteTarget> {
+    pub(super) fn find_target(
+        &mut self,
+        RelationRef { name, only }: &RelationRef,
+        write: Write,
+    ) -> Result<WriteTarget> {
         self.refuse_transition_target(name)?;
         let schema = name.schema();
         let found = self.context.catalog.require_relation(schema, &name.name, self.context.search_path);
@@ -155,7 +161,10 @@ impl Binder<'_> {
         layers.iter().for_each(|layer| self.depends_on(layer.view.oid));
         self.lock_table(table.oid, crate::store::TableLockMode::RowExclusive);
         self.writes = true;
-        Ok(WriteTarget { table, write, layers })
+        let is_only = |from: &FromItem| matches!(from, FromItem::Relation { relation, .. } if relation.only);
+        let only = layers.last().map_or(*only, |layer| layer.select.from.iter().any(is_only));
+        let inherit = !only && self.context.catalog.is_parent(&table);
+        Ok(WriteTarget { table, inherit, write, layers })
     }
 
     /// The rows of a scan of the target's table as the statement sees them, under this alias.

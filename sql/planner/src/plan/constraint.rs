@@ -39,11 +39,39 @@ pub struct ForeignKeyLink {
     pub child: Arc<Table>,
     /// The referenced table.
     pub parent: Arc<Table>,
+    /// The partition of `parent` whose rows the statement changes or locks, if it is not `parent` itself.
+    pub partition: Option<Arc<Table>>,
 }
 
 impl ForeignKeyLink {
     /// The link of a constraint of `child` that refers to `parent`.
     pub fn new(constraint: &ForeignKey, child: &Arc<Table>, parent: &Arc<Table>) -> Self {
-        Self { constraint: constraint.clone(), child: Arc::clone(child), parent: Arc::clone(parent) }
+        Self { constraint: constraint.clone(), child: Arc::clone(child), parent: Arc::clone(parent), partition: None }
     }
+}
+
+/// One level of a partition constraint: the row's key must lead to this partition.
+#[derive(Clone, Debug)]
+pub struct PartitionLevel {
+    /// The key of the parent, over a row of the constrained table.
+    pub key: Vec<super::Expr>,
+    /// The partitions of the parent.
+    pub partitions: Arc<crate::catalog::PartitionSet>,
+    /// The constrained table, or its ancestor among them.
+    pub partition: crate::catalog::Oid,
+}
+
+/// The descendants of a table whose rows a statement writes or locks. Each is planned when its first row is met.
+#[derive(Clone, Debug)]
+pub struct Members {
+    /// Their descriptors that are adapted to an older snapshot.
+    pub adapted: Vec<Arc<Table>>,
+    /// Whether writing to any of them takes no more than writing to the table itself would.
+    pub are_quick: bool,
+    /// Whether any of them has a trigger.
+    pub have_triggers: bool,
+    /// The kinds of changes that the statement makes.
+    pub events: Vec<crate::catalog::TriggerEvent>,
+    /// The columns of the table that its updates assign.
+    pub assigned: Vec<usize>,
 }

@@ -8,6 +8,7 @@ mod expr;
 mod frame;
 mod part;
 mod point;
+mod pruning;
 mod trigger;
 mod walk;
 
@@ -15,10 +16,12 @@ use std::sync::Arc;
 
 pub use actuals::{Actuals, NodeActuals, identity};
 pub(crate) use bulk::BULK_COST;
-pub use constraint::{ForeignKeyLink, PolicyCheck, RowCheck};
+pub use constraint::{ForeignKeyLink, Members, PartitionLevel, PolicyCheck, RowCheck};
 pub use expr::{AggregateCall, Expr, HashedExists, RowNames, SortKey, Subquery, SubqueryKind, row_type};
 pub use frame::{FrameBound, FrameExclusion, FrameUnits, WindowFrame};
 pub use part::{EngineUse, PartOptions, PartPlanner, PlannedPart};
+pub(crate) use pruning::{Branch, KeyComparison, KeyCondition, PruningLevel};
+pub use pruning::{Operand, Pruning};
 pub use trigger::PlannedTrigger;
 
 use crate::catalog::terms::TermClass;
@@ -264,6 +267,10 @@ pub enum Node {
     /// Inputs one after the other.
     Append {
         inputs: Vec<Plan>,
+        /// Chooses among the scans of partitions when the operator starts.
+        pruning: Option<Arc<Pruning>>,
+        /// Not empty: the inputs are sorted by these keys, and are merged into that order.
+        order: Vec<SortKey>,
     },
     /// Runs `ctes` (once each, when first read) around `input`. Data-modifying ones run to their end.
     With {
@@ -293,6 +300,13 @@ pub enum Node {
     Update(Box<Update>),
     Delete(Box<Delete>),
     Merge(Box<Merge>),
+}
+
+impl Node {
+    /// All rows of the inputs, one after the other.
+    pub fn append(inputs: Vec<Plan>) -> Self {
+        Self::Append { inputs, pruning: None, order: Vec::new() }
+    }
 }
 
 /// An item of a select list with set-returning functions.
@@ -360,6 +374,8 @@ pub struct LockTarget {
     pub unread: Vec<usize>,
     /// Foreign keys that refer to the table: FOR UPDATE keeps new references away.
     pub referenced: Vec<ForeignKeyLink>,
+    /// Present if the rows are also those of descendants.
+    pub members: Option<Members>,
 }
 
 /// The table that a statement writes, with the rules for its rows.
@@ -375,6 +391,11 @@ pub struct ResultRelation {
     pub referenced: Vec<ForeignKeyLink>,
     /// The triggers that may fire: those for insertions, updates and deletions, each by name.
     pub triggers: Vec<PlannedTrigger>,
+    /// The partition constraint, if the table is a partition.
+    pub bounds: Vec<PartitionLevel>,
+    /// Present if the rows are stored in descendants. Their locators then name the table, and RETURNING of INSERT reads one
+    /// after the row.
+    pub members: Option<Members>,
 }
 
 /// INSERT.

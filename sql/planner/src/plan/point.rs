@@ -31,6 +31,7 @@ impl Plan {
 
     fn node_is_point(&self) -> bool {
         match &self.node {
+            Node::Append { pruning, .. } => pruning.as_ref().is_some_and(|pruning| pruning.is_single),
             Node::Values { rows } => rows.len() <= MOST_ROWS,
             Node::Constant { rows } => rows.len() <= MOST_ROWS,
             Node::IndexScan { table, index, range, .. } | Node::IndexJoin { table, index, range, .. } => {
@@ -47,6 +48,9 @@ impl Plan {
             Node::Insert(_) | Node::Update(_) | Node::Delete(_) | Node::Merge(_) => {
                 self.result_relation().is_some_and(|target| target.referenced.is_empty() && target.triggers.is_empty())
                     && !self.writes_deferrable_key()
+                    && self
+                        .result_relation()
+                        .is_some_and(|target| target.members.as_ref().is_none_or(|members| members.are_quick))
             }
             Node::SystemScan { .. }
             | Node::SeqScan { .. }
@@ -57,7 +61,6 @@ impl Plan {
             | Node::Window { .. }
             | Node::Distinct { .. }
             | Node::SetOp { .. }
-            | Node::Append { .. }
             | Node::With { .. }
             | Node::Columnar { .. }
             | Node::CteScan { .. } => false,

@@ -99,7 +99,7 @@ impl Plan {
                 visit(left);
                 visit(right);
             }
-            Node::Append { inputs } => inputs.iter().for_each(visit),
+            Node::Append { inputs, .. } => inputs.iter().for_each(visit),
             // The part itself has the same tables, expressions and subqueries.
             Node::Columnar { fallback, .. } => visit(fallback),
             Node::With { ctes, input } => {
@@ -123,14 +123,22 @@ impl Plan {
             range.lower.iter().chain(&range.upper).flat_map(|end| &end.values).for_each(visit);
         };
         self.result_relation().into_iter().flat_map(|target| &target.checks).for_each(|(_, check)| visit(check));
+        self.result_relation()
+            .into_iter()
+            .flat_map(|target| &target.bounds)
+            .flat_map(|level| &level.key)
+            .for_each(&mut *visit);
         match &self.node {
             Node::Constant { .. }
             | Node::CteScan { .. }
             | Node::SetOp { .. }
-            | Node::Append { .. }
             | Node::Columnar { .. }
             | Node::With { .. } => {}
             Node::Values { rows } => rows.iter().flatten().for_each(visit),
+            Node::Append { pruning, order, .. } => {
+                let operands = pruning.iter().flat_map(|pruning| &pruning.operands).map(|operand| &operand.expr);
+                operands.chain(order.iter().map(|key| &key.expr)).for_each(visit);
+            }
             Node::SystemScan { filter, .. } | Node::SeqScan { filter, .. } => filter.iter().for_each(visit),
             Node::IndexScan { range: keys, filter, .. } | Node::IndexJoin { range: keys, filter, .. } => {
                 range(keys, visit);

@@ -200,6 +200,13 @@ impl Runner {
                     crate::store::WaitPolicy::Block,
                 )?;
             }
+            for partitions in &plan.partitions {
+                partitions.for_each(values, &self.context.eval_context(), |table, mode| {
+                    transaction
+                        .lock_table(self.context.lock_space | u64::from(table), mode, crate::store::WaitPolicy::Block)
+                        .map(drop)
+                })?;
+            }
             if Arc::ptr_eq(&self.context.catalog()?, &catalog) {
                 return self.plan_for_snapshot(prepared, plan, &catalog).map(Some);
             }

@@ -114,6 +114,14 @@ impl Runner {
                 catalog.require_one_of(role, relation.oid(), enough)?;
                 if !self.context.server.store.is_standby() {
                     transaction.lock_table(self.context.lock_space | u64::from(relation.oid()), mode, wait)?;
+                    let descendants = if table.only && relation.oid() == named.oid() {
+                        Vec::new()
+                    } else {
+                        catalog.descendants(relation.oid())
+                    };
+                    for descendant in descendants {
+                        transaction.lock_table(self.context.lock_space | u64::from(descendant.oid), mode, wait)?;
+                    }
                 }
                 if let Relation::View(view) = &relation {
                     let role = if view.has_option("security_invoker") { role } else { view.owner };

@@ -1,6 +1,10 @@
 //! PostgreSQL's hash functions, with its results: clients make advisory lock keys and shard numbers with them. The hash
 //! is Bob Jenkins' lookup3 (<https://burtleburtle.net/bob/c/lookup3.c>) with PostgreSQL's start value.
 
+mod partition;
+
+pub use partition::{has_partition_hash, partition_hash};
+
 use super::ScalarFunction;
 use super::define::{int4, int8, scalar, string};
 use crate::types::{DataType as T, Datum};

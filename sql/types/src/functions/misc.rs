@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::define::{scalar, typed};
-use super::{FunctionRef, ScalarFunction, TableFunction};
+use super::{FunctionRef, ScalarFunction};
 use crate::error::{SqlError, SqlState};
 use crate::types::{BaseType, DataType as T, Datum, Record};
 
@@ -128,20 +128,4 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     })
     .variadic()
     .nullable(),
-];
-
-/// The set-returning ones. psql asks for the partitions of a table and the tables that it is a partition of; there are none.
-pub static TABLE_FUNCTIONS: &[TableFunction] = &[
-    TableFunction {
-        name: "pg_partition_ancestors",
-        args: &[T::REGCLASS],
-        columns: &[("relid", T::REGCLASS)],
-        open: |_, _| Ok(Box::new(std::iter::empty())),
-    },
-    TableFunction {
-        name: "pg_partition_tree",
-        args: &[T::REGCLASS],
-        columns: &[("relid", T::REGCLASS), ("parentrelid", T::REGCLASS), ("isleaf", T::BOOL), ("level", T::INT4)],
-        open: |_, _| Ok(Box::new(std::iter::empty())),
-    },
 ];

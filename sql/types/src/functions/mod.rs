@@ -25,6 +25,7 @@ mod format_number;
 #[cfg(test)]
 mod golden_tests;
 mod hash;
+mod hierarchy;
 mod hstore;
 pub mod information;
 mod input;
@@ -70,6 +71,8 @@ pub mod variadic;
 use std::sync::{Arc, OnceLock};
 
 pub use administration::{NAME_CHARACTER, ROW_POSITION};
+pub use hash::{has_partition_hash, partition_hash};
+pub use hierarchy::{MEMBER_LOCATOR, MEMBER_POSITION, MEMBER_TABLE, member_locator_of, split_member_locator};
 pub use intrinsic::{Comparison, Intrinsic};
 pub use json_member::member_function;
 pub use jsonpath::path_pattern;

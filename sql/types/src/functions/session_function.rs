@@ -91,6 +91,7 @@ session_functions! {
     PgGetFunctionSqlbody "pg_get_function_sqlbody",
     PgGetFunctiondef "pg_get_functiondef",
     PgGetIndexdef "pg_get_indexdef",
+    PgGetPartitionConstraintdef "pg_get_partition_constraintdef",
     PgGetPartkeydef "pg_get_partkeydef",
     PgGetRuledef "pg_get_ruledef",
     PgGetSerialSequence "pg_get_serial_sequence",

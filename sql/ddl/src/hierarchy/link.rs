@@ -1,0 +1,310 @@
+//! ATTACH and DETACH PARTITION, INHERIT and NO INHERIT: links between existing tables.
+
+use std::sync::Arc;
+
+use syntax::ast::{self, DetachMode};
+
+use super::{by_names, error, wrong_kind};
+use crate::catalog::{Inheritance, MAX_HIERARCHY_DEPTH, Oid, Table};
+use crate::error::{Result, SqlError, SqlState};
+use crate::store::TableLockMode;
+use crate::transaction::{DdlTransaction, QualifiedName, qualified};
+
+/// The statement that makes a link.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum NewLink {
+    CreatedPartition,
+    AttachedPartition,
+    CreatedChild,
+    ExistingChild,
+}
+
+/// The number of steps until `next` leads nowhere.
+fn levels(first: Oid, next: impl Fn(Oid) -> Vec<Oid>) -> usize {
+    let step = |level: &Vec<Oid>| {
+        let mut found: Vec<Oid> = level.iter().flat_map(|oid| next(*oid)).collect();
+        found.sort_unstable();
+        found.dedup();
+        (!found.is_empty()).then_some(found)
+    };
+    std::iter::successors(Some(vec![first]), step).count()
+}
+
+impl DdlTransaction<'_> {
+    /// Refuses a link between tables of the wrong kinds, and one that makes a cycle or too many levels.
+    pub(super) fn require_linkable(&self, child: &Table, parent: &Table, link: NewLink) -> Result<()> {
+        let (name, is_partition) =
+            (&parent.name, matches!(link, NewLink::CreatedPartition | NewLink::AttachedPartition));
+        match link {
+            NewLink::CreatedPartition if !parent.is_partitioned() => {
+                return error(SqlState::INVALID_OBJECT_DEFINITION, format!("\"{name}\" is not partitioned"));
+            }
+            _ if is_partition => {}
+            _ if parent.is_partitioned() => {
+                return wrong_kind(format!("cannot inherit from partitioned table \"{name}\""));
+            }
+            NewLink::CreatedChild if parent.is_partition() => {
+                return wrong_kind(format!("cannot inherit from partition \"{name}\""));
+            }
+            _ if parent.is_partition() => return wrong_kind("cannot inherit from a partition"),
+            _ => {}
+        }
+        let verb = if link == NewLink::CreatedPartition { "create" } else { "attach" };
+        match (self.is_temporary(child.schema), self.is_temporary(parent.schema)) {
+            (true, false) if is_partition => {
+                return wrong_kind(format!(
+                    "cannot {verb} a temporary relation as partition of permanent relation \"{name}\""
+                ));
+            }
+            (false, true) if is_partition => {
+                return wrong_kind(format!(
+                    "cannot {verb} a permanent relation as partition of temporary relation \"{name}\""
+                ));
+            }
+            (false, true) => return wrong_kind(format!("cannot inherit from temporary relation \"{name}\"")),
+            (true, true) if child.schema != parent.schema => {
+                return wrong_kind("cannot inherit from temporary relation of another session");
+            }
+            _ => {}
+        }
+        if child.oid == parent.oid
+            || self.catalog.ancestors(parent.oid).iter().any(|ancestor| ancestor.oid == child.oid)
+        {
+            return Err(SqlError::new(SqlState::DUPLICATE_TABLE, "circular inheritance not allowed")
+                .with_detail(format!("\"{name}\" is already a child of \"{}\".", child.name)));
+        }
+        if child.inheritance.parents.contains(&parent.oid) {
+            return error(
+                SqlState::DUPLICATE_TABLE,
+                format!("relation \"{name}\" would be inherited from more than once"),
+            );
+        }
+        let above = levels(parent.oid, |oid| {
+            self.catalog.table(oid).map_or_else(Vec::new, |table| table.inheritance.parents.clone())
+        });
+        if above + levels(child.oid, |oid| self.children_of(oid)) > MAX_HIERARCHY_DEPTH {
+            return error(
+                SqlState::PROGRAM_LIMIT_EXCEEDED,
+                format!("a hierarchy of tables can have at most {MAX_HIERARCHY_DEPTH} levels"),
+            );
+        }
+        Ok(())
+    }
+
+    /// 42804 unless an existing table has the columns and checks of its new parent.
+    fn require_compatible(&self, child: &Table, parent: &Table) -> Result<()> {
+        let (mismatch, table) = (|message: String| error(SqlState::DATATYPE_MISMATCH, message), &child.name);
+        for (_, theirs) in parent.live_columns() {
+            let name = &theirs.name;
+            let Some(own) = child.column(name).map(|at| &child.columns[at]) else {
+                return mismatch(format!("child table is missing column \"{name}\""));
+            };
+            if own.data_type != theirs.data_type {
+                return mismatch(format!("child table \"{table}\" has different type for column \"{name}\""));
+            }
+            if own.collation != theirs.collation {
+                return error(
+                    SqlState::COLLATION_MISMATCH,
+                    format!("child table \"{table}\" has different collation for column \"{name}\""),
+                );
+            }
+            if theirs.not_null && !own.not_null {
+                return mismatch(format!("column \"{name}\" in child table must be marked NOT NULL"));
+            }
+            match (&theirs.generated, &own.generated) {
+                (Some(_), None) => {
+                    return mismatch(format!("column \"{name}\" in child table must be a generated column"));
+                }
+                (Some(a), Some(b)) if by_names(a, parent)? != by_names(b, child)? => {
+                    return mismatch(format!(
+                        "column \"{name}\" in child table has a conflicting generation expression"
+                    ));
+                }
+                _ => {}
+            }
+        }
+        for theirs in parent.checks.iter().filter(|check| !parent.inheritance.private_checks.contains(&check.oid)) {
+            let name = &theirs.name;
+            let Some(own) = child.checks.iter().find(|check| check.name == *name) else {
+                return mismatch(format!("child table is missing constraint \"{name}\""));
+            };
+            if by_names(&own.expression, child)? != by_names(&theirs.expression, parent)? {
+                return mismatch(format!(
+                    "child table \"{table}\" has different definition for check constraint \"{name}\""
+                ));
+            }
+            super::parts::require_mergeable(child, own, theirs.not_valid, "child table")?;
+        }
+        Ok(())
+    }
+
+    fn lock_partitioned(&mut self, name: &QualifiedName, mode: TableLockMode) -> Result<Arc<Table>> {
+        let table = self.lock_table(name, mode)?;
+        if table.is_partitioned() {
+            Ok(table)
+        } else {
+            error(SqlState::INVALID_OBJECT_DEFINITION, format!("table \"{}\" is not partitioned", table.name))
+        }
+    }
+
+    /// ATTACH PARTITION. Statements on the parent go on meanwhile.
+    pub(super) fn attach_partition(
+        &mut self,
+        parent: &QualifiedName,
+        name: &ast::QualifiedName,
+        bound: &ast::PartitionBound,
+    ) -> Result<()> {
+        let parent = self.lock_partitioned(parent, TableLockMode::ShareUpdateExclusive)?;
+        let child = self.lock_table(&qualified(name, self)?, TableLockMode::AccessExclusive)?;
+        self.lock_descendants(child.oid, TableLockMode::AccessExclusive)?;
+        self.require_unused(&child, "ALTER TABLE")?;
+        let refusals = [
+            (child.is_partition(), format!("\"{}\" is already a partition", child.name)),
+            (child.of_type.is_some(), "cannot attach a typed table as partition".to_owned()),
+            (!child.inheritance.parents.is_empty(), "cannot attach inheritance child as partition".to_owned()),
+            (
+                !child.is_partitioned() && self.catalog.has_children(child.oid),
+                "cannot attach inheritance parent as partition".to_owned(),
+            ),
+        ];
+        refusals.into_iter().find(|(applies, _)| *applies).map_or(Ok(()), |(_, message)| wrong_kind(message))?;
+        self.require_linkable(&child, &parent, NewLink::AttachedPartition)?;
+        if let Some((_, extra)) = child.live_columns().find(|(_, column)| parent.column(&column.name).is_none()) {
+            let message = format!(
+                "table \"{}\" contains column \"{}\" not found in parent \"{}\"",
+                child.name, extra.name, parent.name
+            );
+            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message)
+                .with_detail("The new partition may contain only the columns present in parent."));
+        }
+        refuse_row_transitions(&child, "a partition", "on partitions")?;
+        let bound = self.partition_bound(&parent, &child.name, bound)?;
+        self.require_compatible(&child, &parent)?;
+        self.change_table(child.oid, |table| {
+            table.inheritance.inherited_columns = table.live_columns().map(|(at, _)| at).collect();
+            let inherited =
+                table.checks.iter().filter(|own| parent.checks.iter().any(|theirs| theirs.name == own.name));
+            table.inheritance.inherited_checks = inherited.map(|check| check.oid).collect();
+            (table.inheritance.parents, table.inheritance.bound) = (vec![parent.oid], Some(bound));
+        })?;
+        self.adopt_partition(parent.oid, child.oid)
+    }
+
+    /// DETACH PARTITION. With CONCURRENTLY, no statement waits behind the request for the locks.
+    pub(super) fn detach_partition(
+        &mut self,
+        parent: &QualifiedName,
+        name: &ast::QualifiedName,
+        mode: Option<DetachMode>,
+    ) -> Result<()> {
+        let first = if mode.is_some() { TableLockMode::ShareUpdateExclusive } else { TableLockMode::AccessExclusive };
+        let parent = self.lock_partitioned(parent, first)?;
+        let child = self.lock_table(&qualified(name, self)?, first)?;
+        if child.partition_of() != Some(parent.oid) {
+            return error(
+                SqlState::UNDEFINED_TABLE,
+                format!("relation \"{}\" is not a partition of relation \"{}\"", child.name, parent.name),
+            );
+        }
+        if mode == Some(DetachMode::Finalize) {
+            let message = format!("cannot complete detaching partition \"{}\"", child.name);
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                .with_detail("There's no pending concurrent detach."));
+        }
+        if mode.is_some() {
+            [parent.oid, child.oid]
+                .into_iter()
+                .try_for_each(|oid| self.lock_yielding(oid, TableLockMode::AccessExclusive, || Ok(())))?;
+        }
+        self.lock_descendants(child.oid, TableLockMode::AccessExclusive)?;
+        self.require_unused(&child, "ALTER TABLE")?;
+        for trigger in child.triggers.iter().filter(|trigger| child.attached_to(trigger.oid).is_some()) {
+            self.drop_trigger(child.oid, trigger.oid)?;
+        }
+        self.change_table(child.oid, |table| {
+            let Inheritance { key, private_checks, .. } = std::mem::take(&mut table.inheritance);
+            table.inheritance = Inheritance { key, private_checks, ..Inheritance::default() };
+        })?;
+        let references = self.catalog.references_into(&parent).into_iter().filter(|(_, key)| !key.not_valid);
+        for (table, key) in references.map(|(table, key)| (table.oid, key.clone())).collect::<Vec<_>>() {
+            self.lock(table, TableLockMode::AccessShare)?;
+            self.refresh()?;
+            self.lock_descendants(table, TableLockMode::AccessShare)?;
+            let table = self.table(table)?;
+            self.validate_foreign_key(&table, &key).map_err(|error| {
+                match error.fields().detail.as_ref().and_then(|detail| detail.split_once(" is not present")) {
+                    Some((values, _)) => {
+                        let message = format!(
+                            "removing partition \"{}\" violates foreign key constraint \"{}\"",
+                            child.name, key.name
+                        );
+                        SqlError::new(error.state(), message)
+                            .with_detail(format!("{values} is still referenced from table \"{}\".", table.name))
+                    }
+                    None => error.clone(),
+                }
+            })?;
+        }
+        Ok(())
+    }
+
+    /// INHERIT, or with `remove` NO INHERIT.
+    pub(super) fn change_parent(
+        &mut self,
+        child: &QualifiedName,
+        parent: &ast::QualifiedName,
+        remove: bool,
+    ) -> Result<()> {
+        let child = self.lock_table(child, TableLockMode::AccessExclusive)?;
+        let refusals = [
+            (child.of_type.is_some() && !remove, "cannot change inheritance of typed table"),
+            (child.is_partition(), "cannot change inheritance of a partition"),
+            (child.is_partitioned() && !remove, "cannot change inheritance of partitioned table"),
+        ];
+        refusals.into_iter().find(|(applies, _)| *applies).map_or(Ok(()), |(_, message)| wrong_kind(message))?;
+        let parent = self.lock_table(&qualified(parent, self)?, TableLockMode::ShareUpdateExclusive)?;
+        self.lock_descendants(child.oid, TableLockMode::AccessExclusive)?;
+        if !remove {
+            self.require_linkable(&child, &parent, NewLink::ExistingChild)?;
+            refuse_row_transitions(&child, "an inheritance child", "in inheritance hierarchies")?;
+            self.require_compatible(&child, &parent)?;
+            return self.change_table(child.oid, |table| table.inheritance.parents.push(parent.oid));
+        }
+        if !child.inheritance.parents.contains(&parent.oid) {
+            return error(
+                SqlState::UNDEFINED_TABLE,
+                format!("relation \"{}\" is not a parent of relation \"{}\"", parent.name, child.name),
+            );
+        }
+        self.change_table(child.oid, |table| table.inheritance.parents.retain(|other| *other != parent.oid))?;
+        self.own_orphans(child.oid)
+    }
+
+    /// Makes the columns and checks that no parent has any more a table's own.
+    pub(super) fn own_orphans(&mut self, oid: Oid) -> Result<()> {
+        let (table, catalog) = (self.table(oid)?, self.catalog.clone());
+        self.change_table(oid, |changed| {
+            let has_parent = |oid: &Oid| {
+                table
+                    .checks
+                    .iter()
+                    .any(|check| check.oid == *oid && catalog.check_inheritance_count(&table, &check.name) > 0)
+            };
+            changed.inheritance.inherited_checks.retain(has_parent);
+            changed
+                .inheritance
+                .inherited_columns
+                .retain(|at| catalog.column_inheritance_count(&table, &table.columns[*at].name) > 0);
+        })
+    }
+}
+
+/// 0A000 if a table that is to get a parent has a row trigger with a transition table.
+fn refuse_row_transitions(table: &Table, role: &str, place: &str) -> Result<()> {
+    let Some(trigger) = table.triggers.iter().find(|trigger| trigger.for_each_row && trigger.has_transition()) else {
+        return Ok(());
+    };
+    let message = format!("trigger \"{}\" prevents table \"{}\" from becoming {role}", trigger.name, table.name);
+    Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+        .with_detail(format!("ROW triggers with transition tables are not supported {place}.")))
+}

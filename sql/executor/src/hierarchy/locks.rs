@@ -1,0 +1,73 @@
+//! [`PartitionLocks`]: pruning by the values of parameters before a statement starts, so that it locks only what remains.
+
+use std::sync::Arc;
+
+use crate::catalog::Oid;
+use crate::error::Result;
+use crate::executor::RowProgram;
+use crate::functions::EvalContext;
+use crate::plan::{Expr, Pruning};
+use crate::store::TableLockMode;
+use crate::types::Datum;
+
+/// The partitions of one scan that an execution must lock.
+pub struct PartitionLocks {
+    pruning: Arc<Pruning>,
+    mode: TableLockMode,
+    /// The operands that follow from the parameters alone, over a row of those.
+    program: RowProgram,
+    /// Their numbers among all operands.
+    known: Vec<usize>,
+    /// The number of parameters that they read.
+    parameters: usize,
+}
+
+/// Turns parameters into columns. False if the expression reads anything else, or calls a routine.
+fn over_parameters(expr: &mut Expr, parameters: &mut usize) -> bool {
+    let mut is_closed = match expr {
+        Expr::Parameter { index, data_type } => {
+            *parameters = (*index + 1).max(*parameters);
+            *expr = Expr::Column { index: *index, data_type: *data_type };
+            true
+        }
+        Expr::Call { function, .. } | Expr::Quantified { operator: function, .. } => function.is_builtin(),
+        Expr::Outer { .. } | Expr::Subquery(_) => false,
+        _ => true,
+    };
+    expr.for_each_child_mut(&mut |child| is_closed &= over_parameters(child, parameters));
+    is_closed
+}
+
+impl PartitionLocks {
+    /// Compiles the operands that will have the same values when the scan starts.
+    pub fn new(pruning: &Arc<Pruning>, mode: TableLockMode, eval: &EvalContext) -> Result<Self> {
+        let (mut exprs, mut known, mut parameters) = (Vec::new(), Vec::new(), 0);
+        for (number, operand) in pruning.operands.iter().enumerate().filter(|(_, operand)| !operand.is_zoned) {
+            let mut expr = operand.expr.clone();
+            if over_parameters(&mut expr, &mut parameters) && crate::table::require_immutable(&expr, "").is_ok() {
+                exprs.push(expr);
+                known.push(number);
+            }
+        }
+        let program = RowProgram::in_session(&exprs, Arc::new(eval.without_session()))?;
+        Ok(Self { pruning: pruning.clone(), mode, program, known, parameters })
+    }
+
+    /// Calls `lock` for each partition that the values of the parameters do not exclude.
+    pub fn for_each(
+        &self,
+        parameters: &[Datum],
+        eval: &EvalContext,
+        mut lock: impl FnMut(Oid, TableLockMode) -> Result<()>,
+    ) -> Result<()> {
+        let chosen = self.program.run(eval, |codes, context| {
+            let mut values = vec![None; self.pruning.operands.len()];
+            for (number, code) in self.known.iter().zip(codes).filter(|_| parameters.len() >= self.parameters) {
+                // An error is left to the execution, which may never evaluate the operand.
+                values[*number] = code.eval(parameters, context).ok();
+            }
+            self.pruning.choose(&values, context.eval())
+        })?;
+        chosen.into_iter().try_for_each(|input| lock(self.pruning.tables[input], self.mode))
+    }
+}

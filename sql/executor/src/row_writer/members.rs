@@ -1,0 +1,308 @@
+//! The steps of [`RowWriter`] for a table whose rows are stored in its descendants.
+//!
+//! Statements see rows with the columns of the table that they name, and its policies, check options, statement triggers and transition
+//! tables apply. Constraints, indexes, foreign keys and row triggers are those of the member that stores the row, whose own writer takes these steps.
+
+use std::sync::Arc;
+
+use super::{Assignments, InsertBuffer, RowWriter, TargetRow, TargetState};
+use crate::catalog::TriggerEvent;
+use crate::error::{Result, SqlError, SqlState};
+use crate::executor::hierarchy::{Member, Members, PartitionLevel, conflict_moves_row};
+use crate::executor::{CompiledExpr, Context};
+use crate::functions::{member_locator_of, split_member_locator};
+use crate::plan::PolicyCheck;
+use crate::store::RowLockMode;
+use crate::table::{ColumnDecoder, LoadFailure, partition_violation};
+use crate::types::{Datum, Row};
+
+/// Partitions for which a statement holds rows back. The rows of further ones are written one by one.
+const MAX_BUFFERS: usize = 32;
+/// Partitions that it loads in bulk, each with `work_mem`.
+const MAX_LOADERS: usize = 4;
+/// Rows whose numbers are remembered for the context of an error.
+const MAX_NUMBERED_ROWS: u64 = 1 << 20;
+
+/// A stored row of a member, with all its columns.
+pub(in crate::executor) struct MemberRow {
+    pub(in crate::executor) member: Arc<Member>,
+    pub(in crate::executor) values: Row,
+    /// Whether an update may move it to another partition.
+    pub(in crate::executor) may_move: bool,
+}
+
+/// A new row as its member stores it. It has its generated columns and meets the constraints.
+pub(in crate::executor) struct RoutedRow {
+    pub(in crate::executor) member: Arc<Member>,
+    pub(in crate::executor) values: Row,
+}
+
+/// The [`InsertBuffer`] of each partition.
+#[derive(Default)]
+pub(crate) struct PartitionBuffers {
+    /// Each with the numbers that its rows have in the statement.
+    buffers: Vec<(Arc<Member>, InsertBuffer, Vec<u64>)>,
+    rows: u64,
+}
+
+/// Replaces the number that a failed row has in its buffer by the one that it has in the statement.
+fn renumbered(failure: LoadFailure, numbers: &[u64]) -> LoadFailure {
+    let row = failure.row.map(|row| numbers.get(row as usize - 1).copied().unwrap_or(LoadFailure::EARLIER_ROW));
+    LoadFailure { row, ..failure }
+}
+
+impl PartitionBuffers {
+    fn push(&mut self, RoutedRow { member, values }: &RoutedRow, cx: &Context) -> Result<(), LoadFailure> {
+        self.rows += 1;
+        let at = self.buffers.iter().position(|(known, ..)| Arc::ptr_eq(known, member)).unwrap_or(self.buffers.len());
+        if at == MAX_BUFFERS {
+            return member.writer.insert_proposed(super::ProposedRow(values), &mut InsertBuffer::None, cx);
+        }
+        if at == self.buffers.len() {
+            self.buffers.push((member.clone(), member.writer.buffer_or_load(at < MAX_LOADERS, cx), Vec::new()));
+        }
+        let (_, buffer, numbers) = &mut self.buffers[at];
+        numbers.extend(Some(self.rows).filter(|rows| *rows <= MAX_NUMBERED_ROWS));
+        member
+            .writer
+            .insert_proposed(super::ProposedRow(values), buffer, cx)
+            .map_err(|failure| renumbered(failure, numbers))
+    }
+
+    pub(super) fn finish(self, cx: &Context) -> Result<(), LoadFailure> {
+        self.buffers
+            .into_iter()
+            .try_for_each(|(_, buffer, numbers)| buffer.finish(cx).map_err(|failure| renumbered(failure, &numbers)))
+    }
+}
+
+impl RowWriter {
+    /// Gives the writer the partition constraint of its table, and the descendants that store its rows.
+    pub(in crate::executor) fn in_hierarchy(self, bounds: Vec<PartitionLevel>, members: Option<Box<Members>>) -> Self {
+        Self { bounds, members, ..self }
+    }
+
+    /// The descendants that store its rows.
+    #[inline]
+    pub(in crate::executor) fn members(&self) -> Option<&Members> {
+        self.members.as_deref()
+    }
+
+    /// [`RowWriter::access`], to be kept.
+    pub(in crate::executor) fn shared_access(&self) -> &Arc<crate::table::TableAccess> {
+        &self.access
+    }
+
+    /// The foreign keys that refer to its rows.
+    pub(in crate::executor) fn referenced(&self) -> &[Arc<crate::table::ForeignKeyAccess>] {
+        &self.referenced
+    }
+
+    fn is_within_bounds(&self, row: &[Datum], cx: &Context) -> Result<bool> {
+        self.bounds.iter().try_fold(true, |admitted, level| Ok(admitted && level.admits(row, cx)?))
+    }
+
+    /// 23514 for a row that belongs to another partition.
+    #[inline]
+    pub(super) fn check_bounds(&self, row: &[Datum], cx: &Context) -> Result<()> {
+        if self.bounds.is_empty() || self.is_within_bounds(row, cx)? {
+            return Ok(());
+        }
+        Err(partition_violation(self.access.table(), row, cx.eval()))
+    }
+
+    /// [`RowWriter::propose`] for the member that a row belongs to. `None` if a trigger has skipped the row.
+    pub(in crate::executor) fn propose_routed(
+        &self,
+        members: &Members,
+        row: &mut [Datum],
+        cx: &Context,
+    ) -> Result<Option<RoutedRow>> {
+        self.check_bounds(row, cx)?;
+        self.propose_to(members.route(row, cx)?, row, PolicyCheck::Inserted, cx)
+    }
+
+    fn propose_to(
+        &self,
+        member: Arc<Member>,
+        row: &mut [Datum],
+        policies: PolicyCheck,
+        cx: &Context,
+    ) -> Result<Option<RoutedRow>> {
+        let (writer, mut values) = (&member.writer, member.import(row));
+        if let Some(triggers) = writer.triggers_before(TriggerEvent::Insert) {
+            if !triggers.before_row(TriggerEvent::Insert, None, Some(&mut values), cx)? {
+                return Ok(None);
+            }
+            if !writer.is_within_bounds(&values, cx)? {
+                let message = "moving row to another partition during a BEFORE FOR EACH ROW trigger is not supported";
+                let detail = format!(
+                    "Before executing its triggers, the row was to be in partition \"{}\".",
+                    member.table().name
+                );
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail));
+            }
+        }
+        writer.access.generate(&mut values, cx.eval())?;
+        member.export(&values, row);
+        self.check_policies(&[policies], row, cx)?;
+        writer.check_constraints(&values, cx)?;
+        // The partitions may have changed while the lock on this one was awaited.
+        writer.check_bounds(&values, cx)?;
+        Ok(Some(RoutedRow { member, values }))
+    }
+
+    /// Adds a row of a member to the transition tables of the named table. A row of that table itself is in them already.
+    fn capture(
+        &self,
+        member: &Member,
+        event: TriggerEvent,
+        old: Option<&[Datum]>,
+        new: Option<&[Datum]>,
+        cx: &Context,
+    ) -> Result<()> {
+        let triggers = self.triggers.as_ref().filter(|_| member.table().oid != self.access.table().oid);
+        triggers.map_or(Ok(()), |triggers| triggers.capture(event, old, new, cx))
+    }
+
+    /// [`RowWriter::insert_proposed`] for a row that has been routed.
+    pub(in crate::executor) fn insert_routed(
+        &self,
+        routed: &RoutedRow,
+        row: &[Datum],
+        buffer: &mut InsertBuffer,
+        cx: &Context,
+    ) -> Result<(), LoadFailure> {
+        match buffer {
+            InsertBuffer::Partitions(buffers) => buffers.push(routed, cx)?,
+            _ => {
+                routed.member.writer.insert_proposed(super::ProposedRow(&routed.values), &mut InsertBuffer::None, cx)?
+            }
+        }
+        self.capture(&routed.member, TriggerEvent::Insert, None, Some(row), cx)?;
+        Ok(self.check(&self.check_options, row, cx)?)
+    }
+
+    /// [`RowWriter::lock`] for a row whose locator names its member.
+    pub(super) fn lock_member(
+        members: &Members,
+        decoders: &[ColumnDecoder],
+        row: &mut [Datum],
+        mode: RowLockMode,
+        cx: &Context,
+    ) -> Result<TargetState> {
+        let (table, locator) = split_member_locator(&row[decoders.len()])?;
+        let member = members.open(table, cx)?;
+        let access = member.writer.access();
+        // A child may have more columns than the statement has read.
+        let stored = cx.statement().get(access.tree(), &access.locate(&locator)?.0)?;
+        let mut values = Row::with_capacity(member.decoders.len() + 1);
+        access.codec().decode_all(
+            &stored.ok_or_else(|| SqlError::internal("a scanned row is gone"))?,
+            cx.statement(),
+            &mut values,
+        )?;
+        values.push(locator);
+        let mut state = member.writer.lock(&member.decoders, &mut values, mode, cx)?;
+        values.pop();
+        if matches!(state, TargetState::Updated(_)) {
+            for (decoder, value) in
+                decoders.iter().zip(row).filter(|(decoder, _)| member.position(decoder.column).is_ok())
+            {
+                value.clone_from(&values[member.position(decoder.column)?]);
+            }
+        }
+        if let TargetState::Unchanged(target) | TargetState::Updated(target) = &mut state {
+            target.member = Some(Box::new(MemberRow { member, values, may_move: true }));
+        }
+        Ok(state)
+    }
+
+    /// The steps of [`RowWriter::update`] after the assignments, for a row of a member. If the row moves, its new locator is added to `new`.
+    pub(super) fn update_member(
+        &self,
+        target: TargetRow,
+        MemberRow { member, values: old, may_move }: MemberRow,
+        assignments: &Assignments,
+        new: &mut Row,
+        cx: &Context,
+    ) -> Result<bool> {
+        let (writer, mut values, mut assigned) = (&member.writer, old.clone(), Vec::new());
+        for (column, _) in &assignments.values {
+            let position = member.position(*column)?;
+            values[position].clone_from(&new[*column]);
+            assigned.push((position, CompiledExpr::Column(position)));
+        }
+        if !writer.before_update(&target, &old, &mut values, cx)? {
+            return Ok(false);
+        }
+        writer.access.generate(&mut values, cx.eval())?;
+        member.export(&values, new);
+        if writer.is_within_bounds(&values, cx)? {
+            self.check_policies(&[PolicyCheck::Updated], new, cx)?;
+            writer.replace(target, &old, &Assignments::new(&writer.access, assigned), &values, cx)?;
+        } else {
+            let Some(members) = self.members().filter(|_| may_move) else { return Err(conflict_moves_row()) };
+            self.check_bounds(new, cx)?;
+            if !self.move_row(target, (&member, &old), members.route(new, cx)?, new, cx)? {
+                return Ok(false);
+            }
+        }
+        if self.triggers.is_some() {
+            let mut before = new.clone();
+            member.export(&old, &mut before);
+            self.capture(&member, TriggerEvent::Update, Some(&before), Some(&new[..]), cx)?;
+        }
+        self.check(&self.check_options, new, cx).map(|()| true)
+    }
+
+    /// Deletes a row from one partition and inserts it into another. To a foreign key that refers to both, that is an update.
+    fn move_row(
+        &self,
+        target: TargetRow,
+        (from, old): (&Member, &[Datum]),
+        to: Arc<Member>,
+        new: &mut Row,
+        cx: &Context,
+    ) -> Result<bool> {
+        let (writer, tree) = (&from.writer, from.writer.access.tree());
+        cx.statement().lock_key(tree, &target.key)?;
+        if let Some(triggers) = writer.triggers_before(TriggerEvent::Delete)
+            && !writer.before_change(triggers, &target, old, None, cx)?
+        {
+            return Ok(false);
+        }
+        cx.statement().note_move(tree, &target.key, &[]);
+        writer.access.delete(cx.write_context(), &target.key, (old, target.long_values))?;
+        writer.after_row(TriggerEvent::Delete, Some(old), None, cx)?;
+        let routed = self.propose_to(to, new, PolicyCheck::Updated, cx)?;
+        let moved = from.import(new);
+        for key in &writer.referenced {
+            let mut others = routed.iter().flat_map(|routed| &routed.member.writer.referenced);
+            let follows = others.any(|other| other.constraint().oid == key.constraint().oid);
+            cx.record_deleted_keys(std::slice::from_ref(key), old, follows.then_some(&moved[..]))?;
+        }
+        let Some(RoutedRow { member, values }) = routed else { return Ok(false) };
+        member
+            .writer
+            .insert_proposed(super::ProposedRow(&values), &mut InsertBuffer::None, cx)
+            .map_err(|failure| failure.error)?;
+        new.push(member_locator_of(member.table().oid));
+        Ok(true)
+    }
+
+    /// The steps of [`RowWriter::delete`] after the policies, for a row of a member.
+    pub(super) fn delete_member(
+        &self,
+        target: TargetRow,
+        stored: &MemberRow,
+        old: &[Datum],
+        cx: &Context,
+    ) -> Result<bool> {
+        let is_deleted = stored.member.writer.delete(target, &stored.values, cx)?;
+        if is_deleted {
+            self.capture(&stored.member, TriggerEvent::Delete, Some(old), None, cx)?;
+        }
+        Ok(is_deleted)
+    }
+}

@@ -1,0 +1,236 @@
+//! [`Pruning`]: the choice of the partitions that may have rows for a scan.
+//!
+//! The conditions on each level's key are reduced to comparisons with *operands*, which read no row of the table. The choice is made
+//! with the operands that are known: literals when the statement is planned, parameters when its tables are locked, and all of them
+//! when the scan starts. An unknown operand excludes nothing, so each choice is within the one before.
+
+use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::sync::Arc;
+
+use super::Expr;
+use crate::catalog::{KeyInterval, Oid, PartitionSet};
+use crate::error::Result;
+use crate::functions::{Comparison, EvalContext};
+use crate::types::{DataType, Datum, Place, SearchEnd, place};
+
+/// Most alternatives that a conjunction is multiplied out to. Further terms are ignored.
+const MAX_ALTERNATIVES: usize = 4096;
+
+/// The choice among the inputs of an Append that is left to the execution.
+#[derive(Debug)]
+pub struct Pruning {
+    /// The values that keys are compared with.
+    pub operands: Vec<Operand>,
+    /// The partition that each input scans.
+    pub tables: Vec<Oid>,
+    /// Whether at most one input is chosen.
+    pub is_single: bool,
+    pub(crate) root: PruningLevel,
+}
+
+/// A value that a partition key is compared with.
+#[derive(Clone, Debug)]
+pub struct Operand {
+    /// It reads no row of the table.
+    pub expr: Expr,
+    /// Whether the comparison depends on the time zone.
+    pub is_zoned: bool,
+}
+
+/// One partitioned table.
+#[derive(Debug)]
+pub(crate) struct PruningLevel {
+    pub partitions: Arc<PartitionSet>,
+    pub condition: KeyCondition,
+    /// The partitions that planning has kept, ascending by their numbers in the set.
+    pub branches: Vec<(usize, Branch)>,
+}
+
+#[derive(Debug)]
+pub(crate) enum Branch {
+    /// The number of an input.
+    Input(usize),
+    Level(PruningLevel),
+}
+
+/// A condition that the keys of all wanted rows meet.
+#[derive(Debug)]
+pub(crate) enum KeyCondition {
+    And(Vec<KeyCondition>),
+    Or(Vec<KeyCondition>),
+    IsNull {
+        column: usize,
+        negated: bool,
+    },
+    Compare(KeyComparison),
+    /// The operand is an array: ANY or ALL.
+    Quantified {
+        comparison: KeyComparison,
+        all: bool,
+    },
+}
+
+/// `key operator operand`
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct KeyComparison {
+    pub column: usize,
+    pub operator: Comparison,
+    pub operand: usize,
+    /// See [`crate::types::SearchFit::Loose`].
+    pub is_loose: bool,
+}
+
+/// The keys that meet a condition: any of several combinations of an interval for each column.
+type Alternatives = Vec<Vec<KeyInterval>>;
+
+impl Pruning {
+    /// The inputs that may have rows, ascending. `values` has those of the operands that are known.
+    pub fn choose(&self, values: &[Option<Datum>], eval: &EvalContext) -> Result<Vec<usize>> {
+        let mut inputs = Vec::new();
+        self.root.choose(values, eval, &mut inputs)?;
+        inputs.sort_unstable();
+        Ok(inputs)
+    }
+}
+
+impl PruningLevel {
+    fn choose(&self, values: &[Option<Datum>], eval: &EvalContext, inputs: &mut Vec<usize>) -> Result<()> {
+        for number in self.condition.partitions(&self.partitions, values, eval)? {
+            match self.branches.binary_search_by_key(&number, |(number, _)| *number).map(|at| &self.branches[at].1) {
+                Ok(Branch::Input(input)) => inputs.push(*input),
+                Ok(Branch::Level(level)) => level.choose(values, eval, inputs)?,
+                Err(_) => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// About how many inputs are chosen when all operands are known.
+    pub(crate) fn expected_inputs(&self) -> f64 {
+        let inputs = self.branches.iter().map(|(_, branch)| match branch {
+            Branch::Input(_) => 1.0,
+            Branch::Level(level) => level.expected_inputs(),
+        });
+        let is_fixed = (0..self.partitions.types().len()).all(|column| self.condition.fixes(column));
+        if is_fixed { inputs.fold(0.0, f64::max) } else { inputs.sum() }
+    }
+}
+
+impl KeyCondition {
+    /// Every key meets it.
+    pub(crate) const TRUE: Self = Self::And(Vec::new());
+
+    /// The numbers of the partitions that may have keys which meet it, ascending.
+    pub(crate) fn partitions(
+        &self,
+        set: &PartitionSet,
+        values: &[Option<Datum>],
+        eval: &EvalContext,
+    ) -> Result<Vec<usize>> {
+        let mut found = Vec::new();
+        for key in self.alternatives(set.types(), values, eval) {
+            set.select(&key, &mut found)?;
+            if found.len() > 2 * set.members().len() {
+                found.sort_unstable();
+                found.dedup();
+            }
+        }
+        found.sort_unstable();
+        found.dedup();
+        Ok(found)
+    }
+
+    /// Whether it allows a column one value at most.
+    fn fixes(&self, fixed: usize) -> bool {
+        match self {
+            Self::And(terms) => terms.iter().any(|term| term.fixes(fixed)),
+            Self::IsNull { column, negated } => *column == fixed && !negated,
+            Self::Compare(with) => with.column == fixed && with.operator == Comparison::Equal && !with.is_loose,
+            Self::Or(_) | Self::Quantified { .. } => false,
+        }
+    }
+
+    fn alternatives(&self, types: &[DataType], values: &[Option<Datum>], eval: &EvalContext) -> Alternatives {
+        let any_key = || vec![vec![KeyInterval::ALL; types.len()]];
+        let of_column = |column: usize, interval: KeyInterval| {
+            let mut key = vec![KeyInterval::ALL; types.len()];
+            key[column] = interval;
+            key
+        };
+        let compared = |with: &KeyComparison, value: &Datum| -> Alternatives {
+            let intervals = with.intervals(value, types[with.column], eval);
+            intervals.into_iter().flatten().map(|interval| of_column(with.column, interval)).collect()
+        };
+        match self {
+            Self::And(terms) => {
+                terms.iter().map(|term| term.alternatives(types, values, eval)).reduce(both).unwrap_or_else(any_key)
+            }
+            Self::Or(terms) => terms.iter().flat_map(|term| term.alternatives(types, values, eval)).collect(),
+            Self::IsNull { column, negated: false } => vec![of_column(*column, KeyInterval::point(Datum::Null))],
+            Self::IsNull { column, negated: true } => {
+                vec![of_column(*column, KeyInterval { lower: Unbounded, upper: Excluded(Datum::Null) })]
+            }
+            Self::Compare(with) => values[with.operand].as_ref().map_or_else(any_key, |value| compared(with, value)),
+            Self::Quantified { comparison, all } => match &values[comparison.operand] {
+                Some(Datum::Null) => Vec::new(),
+                Some(Datum::Array(array)) => {
+                    let each = array.elements.iter().map(|value| compared(comparison, value));
+                    if *all {
+                        each.take(MAX_ALTERNATIVES / 64).reduce(both).unwrap_or_else(any_key)
+                    } else {
+                        each.flatten().collect()
+                    }
+                }
+                _ => any_key(),
+            },
+        }
+    }
+}
+
+/// The keys that are among both, or more.
+fn both(left: Alternatives, right: Alternatives) -> Alternatives {
+    if left.len().min(right.len()) > 1 && left.len().saturating_mul(right.len()) > MAX_ALTERNATIVES {
+        return left;
+    }
+    let common = |a: &[KeyInterval], b: &[KeyInterval]| {
+        a.iter().zip(b).map(|(a, b)| a.intersection(b)).collect::<Option<Vec<_>>>()
+    };
+    left.iter().flat_map(|a| right.iter().filter_map(move |b| common(a, b))).collect()
+}
+
+impl KeyComparison {
+    /// The values of a column for which it may be true.
+    fn intervals(&self, value: &Datum, column: DataType, eval: &EvalContext) -> [Option<KeyInterval>; 2] {
+        if value.is_null() {
+            return [None, None];
+        }
+        let above = |is_inclusive: bool| {
+            let lower = match place(value, column, SearchEnd::Lower, eval) {
+                Place::First => Unbounded,
+                Place::At(value) if is_inclusive || self.is_loose => Included(value),
+                Place::Below(value) => Included(value),
+                Place::At(value) | Place::Above(value) => Excluded(value),
+                Place::Last => return None,
+            };
+            Some(KeyInterval { lower, upper: Excluded(Datum::Null) })
+        };
+        let below = |is_inclusive: bool| {
+            let upper = match place(value, column, SearchEnd::Upper, eval) {
+                Place::First => return None,
+                Place::At(value) if is_inclusive || self.is_loose => Included(value),
+                Place::Above(value) => Included(value),
+                Place::At(value) | Place::Below(value) => Excluded(value),
+                Place::Last => Excluded(Datum::Null),
+            };
+            Some(KeyInterval { lower: Unbounded, upper })
+        };
+        match self.operator {
+            Comparison::Equal => {
+                [above(true).zip(below(true)).and_then(|(above, below)| above.intersection(&below)), None]
+            }
+            Comparison::NotEqual => [below(false), above(false)],
+            operator if operator.is_lower_bound() => [above(operator.is_inclusive()), None],
+            operator => [below(operator.is_inclusive()), None],
+        }
+    }
+}

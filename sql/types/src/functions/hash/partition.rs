@@ -1,0 +1,114 @@
+//! The hash that assigns a row to a partition. It is PostgreSQL's, so that a dump of partitions restores in both systems.
+
+use std::net::IpAddr;
+
+use super::hash;
+use crate::error::{Result, SqlError};
+
+use crate::types::{BaseType, DataType, Datum, Numeric, without_blanks};
+
+const SEED: u64 = 0x7A5B_2236_7996_DCFD;
+
+/// Whether values of a type can be the key of hash partitions.
+pub fn has_partition_hash(data_type: DataType) -> bool {
+    use BaseType::*;
+    matches!(
+        data_type.base,
+        Bool | Int2
+            | Int4
+            | Int8
+            | Float4
+            | Float8
+            | Numeric
+            | Text
+            | Varchar
+            | Name
+            | InternalChar
+            | Bpchar
+            | Citext
+            | Bytea
+            | Date
+            | Time
+            | Timetz
+            | Timestamp
+            | Timestamptz
+            | Interval
+            | Uuid
+            | Oid
+            | PgLsn
+            | Inet
+            | Cidr
+            | Enum
+    )
+}
+
+/// The hash of a partition key. NULLs add nothing to it.
+pub fn partition_hash(key: &[Datum], types: &[DataType]) -> Result<u64> {
+    key.iter().zip(types).filter(|(value, _)| !value.is_null()).try_fold(0u64, |row, (value, data_type)| {
+        let mixed = of_value(value, data_type.base)?.wrapping_add(0x49a0_f4dd_15e5_a8e3);
+        Ok(row ^ mixed.wrapping_add(row << 54).wrapping_add(row >> 7))
+    })
+}
+
+fn of_value(value: &Datum, base: BaseType) -> Result<u64> {
+    Ok(match value {
+        Datum::Null => 0,
+        Datum::Bool(value) => of_integer((*value).into()),
+        Datum::Int2(value) => of_integer((*value).into()),
+        Datum::Int4(value) | Datum::Date(value) => of_integer((*value).into()),
+        Datum::Oid(value) => of_integer((*value).into()),
+        Datum::Int8(value) | Datum::Time(value) | Datum::Timestamp(value) | Datum::Timestamptz(value) => {
+            of_integer(*value)
+        }
+        // PostgreSQL hashes the OID of an enum's label, which no dump preserves either.
+        Datum::PgLsn(value) | Datum::Enum(value) => of_integer(value.cast_signed()),
+        Datum::Timetz(time, zone) => of_integer(*time) ^ of_integer((*zone).into()),
+        Datum::Interval(value) => of_integer(value.span_us() as i64),
+        Datum::Float4(value) => of_float((*value).into()),
+        Datum::Float8(value) => of_float(*value),
+        Datum::Numeric(value) => of_numeric(value),
+        Datum::Text(text) if base == BaseType::InternalChar => {
+            of_integer(text.bytes().next().unwrap_or(0).cast_signed().into())
+        }
+        Datum::Text(text) => hash(text.as_bytes(), SEED),
+        Datum::Bpchar(text) => hash(without_blanks(text), SEED),
+        Datum::Citext(text) => hash(text.to_lowercase().as_bytes(), SEED),
+        Datum::Bytea(bytes) => hash(bytes, SEED),
+        Datum::Uuid(bytes) => hash(bytes.as_slice(), SEED),
+        Datum::Inet(inet) => match inet.address {
+            IpAddr::V4(address) => hash(&[&[2, inet.bits], &address.octets()[..]].concat(), SEED),
+            IpAddr::V6(address) => hash(&[&[3, inet.bits], &address.octets()[..]].concat(), SEED),
+        },
+        Datum::Array(array) => array.elements.iter().try_fold(1u64, |all, element| {
+            of_value(element, base).map(|element| all.wrapping_mul(31).wrapping_add(element))
+        })?,
+        other => return Err(SqlError::internal(format!("{other:?} is no key of a hash partition"))),
+    })
+}
+
+/// Integers of all widths hash alike.
+fn of_integer(value: i64) -> u64 {
+    let high = (value >> 32) as u32;
+    hash(&(value as u32 ^ if value >= 0 { high } else { !high }).to_le_bytes(), SEED)
+}
+
+fn of_float(value: f64) -> u64 {
+    if value == 0.0 { SEED } else { hash(&if value.is_nan() { f64::NAN.abs() } else { value }.to_le_bytes(), SEED) }
+}
+
+/// The hash of the significant digits to the base 10,000, and of the weight of the first. The sign does not count.
+fn of_numeric(value: &Numeric) -> u64 {
+    let Some((mantissa, scale)) = value.finite() else { return SEED };
+    if value.is_zero() {
+        return SEED - 1;
+    }
+    let fraction_digits = usize::from(scale).div_ceil(4);
+    let mut decimal = mantissa.magnitude().to_string().into_bytes();
+    decimal.resize(decimal.len() + fraction_digits * 4 - usize::from(scale), b'0');
+    let digit = |group: &[u8]| group.iter().fold(0u16, |digit, figure| digit * 10 + u16::from(figure - b'0'));
+    let mut digits: Vec<u16> = decimal.rchunks(4).rev().map(digit).collect();
+    let weight = digits.len() as i64 - fraction_digits as i64 - 1;
+    while digits.pop_if(|digit| *digit == 0).is_some() {}
+    let bytes: Vec<u8> = digits.into_iter().flat_map(u16::to_le_bytes).collect();
+    hash(&bytes, SEED) ^ weight.cast_unsigned()
+}
