@@ -53,6 +53,7 @@ mod python_drivers;
 mod query_forms;
 mod record;
 mod replicas;
+mod routines;
 mod s3;
 mod scale;
 mod server_log;
