@@ -11,6 +11,7 @@ use types::functions::assign::{array_assignment, member_assignment};
 use types::{Array, BaseType, DataType, Datum, Record, Row, RowType};
 
 use crate::convert::{NULL, convert, fields_of, fit_row};
+use crate::expression::in_query;
 use crate::interpreter::{Interpreter, Typed};
 
 /// A field or a subscript whose expressions have been evaluated.
@@ -25,8 +26,12 @@ impl Interpreter<'_> {
     #[inline]
     pub(crate) fn assignment(&mut self, variable: PlVariableId, steps: &[PlStep], value: PlQueryId) -> Result<()> {
         match steps {
+            [] if self.instance.slots[variable].data_type.array && self.append_in_place(variable, value)? => Ok(()),
             [] => self.evaluate(value).and_then(|value| self.assign(variable, value)),
-            [PlStep::Field(field)] => self.evaluate(value).and_then(|value| self.assign_field(variable, field, value)),
+            [PlStep::Field(field)] => {
+                let found = self.field(variable, field).map_err(|error| in_query(error, &self.tree.queries[value]))?;
+                self.evaluate(value).and_then(|value| self.assign_field(variable, found, value))
+            }
             _ => self.assign_part(variable, steps, value),
         }
     }
@@ -63,12 +68,16 @@ impl Interpreter<'_> {
     pub(crate) fn assign_target(&mut self, target: &PlTarget, value: Typed) -> Result<()> {
         match &target.field {
             None => self.assign(target.variable, value),
-            Some(field) => self.assign_field(target.variable, field, value),
+            Some(field) => self.assign_field(target.variable, self.field(target.variable, field)?, value),
         }
     }
 
-    fn assign_field(&mut self, variable: PlVariableId, field: &str, (value, from): Typed) -> Result<()> {
-        let (at, to) = self.field(variable, field)?;
+    fn assign_field(
+        &mut self,
+        variable: PlVariableId,
+        (at, to): (usize, DataType),
+        (value, from): Typed,
+    ) -> Result<()> {
         let (value, slot) = (convert(value, from, to, self.eval())?, &self.instance.slots[variable]);
         // The rules of a domain may refuse the row, which must then stay as it was.
         if !slot.data_type.is_domain()
@@ -107,10 +116,10 @@ impl Interpreter<'_> {
                 PlStep::Index(index) => Step::Index(self.evaluate(*index)?),
             });
         }
-        let value = self.evaluate(value)?;
         if let Some(Step::Field(field)) = steps.first() {
-            self.field(variable, field)?;
+            self.field(variable, field).map_err(|error| in_query(error, &self.tree.queries[value]))?;
         }
+        let value = self.evaluate(value)?;
         self.values[variable] = with_part(&self.values[variable], data_type, &steps, value, self.eval())?;
         Ok(())
     }

@@ -155,7 +155,8 @@ impl Interpreter<'_> {
             }
             PlLoop::Rows { targets, rows } => {
                 let (statement, values, origin) = self.bound_rows(rows)?;
-                let rows = self.guard(&origin, |host| host.run_for_loop(&statement, values))?;
+                let may_commit = self.instance.program.may_commit;
+                let rows = self.guard(&origin, |host| host.run_for_loop(&statement, values, may_commit))?;
                 self.over_rows(body, targets, rows)?
             }
             PlLoop::Cursor { variable, cursor, arguments } => {

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use base::error::{Result, SqlError, SqlState};
+use catalog::{CastMethod, Catalog};
 use executor::table::check_domain;
+use planner::binder::scalar_function;
 use types::cast::{CastContext, can_cast, cast};
 use types::functions::EvalContext;
 use types::{DataType, Datum, Record, RowType, text};
@@ -19,6 +21,7 @@ pub(crate) fn convert(value: Datum, from: DataType, to: DataType, eval: &EvalCon
 fn convert_other(value: Datum, from: DataType, to: DataType, eval: &EvalContext) -> Result<Datum> {
     let beneath = to.beneath();
     let converted = match &value {
+        _ if let Some(converted) = by_user_cast(&value, from, beneath, eval)? => converted,
         Datum::Null => value,
         Datum::Record(_) if to.is_record() && to.is_pseudo_record() => value,
         Datum::Record(record) if to.is_record() => fit_row(fields_of(record), &eval.row_type(to)?, eval)?,
@@ -31,6 +34,21 @@ fn convert_other(value: Datum, from: DataType, to: DataType, eval: &EvalContext)
         }
     };
     check_domain(&converted, to, eval).map(|()| converted)
+}
+
+/// The result of a user-defined cast by a function, if an assignment may use one.
+fn by_user_cast(value: &Datum, from: DataType, to: DataType, eval: &EvalContext) -> Result<Option<Datum>> {
+    let Some(catalog) = Catalog::of_types(eval).filter(|catalog| catalog.has_casts()) else { return Ok(None) };
+    let found = catalog.cast_between(from, to).filter(|found| found.context <= CastContext::Assignment);
+    let Some(CastMethod::Function(oid)) = found.map(|found| found.method) else { return Ok(None) };
+    let types = [from, DataType::INT4, DataType::BOOL];
+    let function = scalar_function(catalog, oid, &types)?;
+    if value.is_null() && function.is_strict() {
+        return Ok(Some(Datum::Null));
+    }
+    let (arguments, count) = ([value.clone(), Datum::Int4(to.modifier), Datum::Bool(false)], function.args().len());
+    let converted = function.call(eval, &arguments[..count], &types[..count])?;
+    cast(&converted, to.with_modifier(-1), to, false, eval).map(Some)
 }
 
 /// The fields of a row, with their types.

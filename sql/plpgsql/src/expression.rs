@@ -10,6 +10,7 @@ use planner::PlannedStatement;
 use planner::binder::{Variable, Variables};
 use planner::plan::{Expr, Node};
 use syntax::ast::{PlQuery, PlQueryId, PlReference, PlVariableId};
+use types::functions::assign::MAX_ELEMENTS;
 use types::functions::field_function;
 use types::{DataType, Datum, Row, RowType};
 
@@ -17,6 +18,9 @@ use crate::Handle;
 use crate::convert::convert;
 use crate::frame::describe_query;
 use crate::interpreter::{Interpreter, Typed};
+
+/// The OID of `array_append`, which is also the function of an operator `||`.
+const ARRAY_APPEND: u32 = 378;
 
 /// The origin of a parameter's value: a variable, or the field at a position in it.
 #[derive(Clone, Copy, PartialEq)]
@@ -39,6 +43,8 @@ pub(crate) struct Planned {
 struct Simple {
     expr: SimpleExpr,
     data_type: DataType,
+    /// Of `array_append(variable, element)`, the variable and the element.
+    appended: Option<(PlVariableId, SimpleExpr)>,
     /// The plan that it was taken from.
     plan: Handle,
 }
@@ -63,9 +69,7 @@ impl Interpreter<'_> {
                     format!("\"{name}.{field}\" is not a known variable"),
                 ));
             }
-            let message = format!("record \"{name}\" is not assigned yet");
-            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-                .with_detail("The tuple structure of a not-yet-assigned record is indeterminate."));
+            return Err(self.unassigned(variable));
         };
         match shape.columns.iter().position(|(known, _)| known == field) {
             Some(at) => Ok((at, shape.columns[at].1)),
@@ -73,6 +77,13 @@ impl Interpreter<'_> {
                 Err(SqlError::new(SqlState::UNDEFINED_COLUMN, format!("record \"{name}\" has no field \"{field}\"")))
             }
         }
+    }
+
+    /// The error for a record whose shape is needed before it has one.
+    pub(crate) fn unassigned(&self, variable: PlVariableId) -> SqlError {
+        let message = format!("record \"{}\" is not assigned yet", self.tree.variables[variable].name);
+        SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+            .with_detail("The tuple structure of a not-yet-assigned record is indeterminate.")
     }
 
     #[inline]
@@ -116,7 +127,12 @@ impl Interpreter<'_> {
             if let Some(mut expr) = only_expression(&statement).cloned() {
                 self.read_slots(&mut expr, &planned.sources);
                 let data_type = statement.plan.columns[0].data_type;
-                planned.simple = SimpleExpr::new(&expr, self.host.eval())?.map(|expr| Simple { expr, data_type, plan });
+                let compile = |expr: &Expr| SimpleExpr::new(expr, self.host.eval());
+                let appended = match appended(&expr).filter(|(variable, _)| self.takes_elements(*variable, data_type)) {
+                    Some((variable, element)) => compile(element)?.map(|element| (variable, element)),
+                    None => None,
+                };
+                planned.simple = compile(&expr)?.map(|expr| Simple { expr, data_type, appended, plan });
             }
         }
         let planned = Arc::new(planned);
@@ -200,6 +216,36 @@ impl Interpreter<'_> {
         Ok(Some(value))
     }
 
+    /// Whether an array variable can take any element of an array of this type, without a conversion or a check.
+    fn takes_elements(&self, variable: PlVariableId, array: DataType) -> bool {
+        let declared = self.instance.slots[variable].data_type;
+        declared == array && declared.modifier < 0 && !declared.has_domain()
+    }
+
+    /// Runs `variable := array_append(variable, element)` without copying the array. False if the assignment is any other.
+    pub(crate) fn append_in_place(&mut self, variable: PlVariableId, id: PlQueryId) -> Result<bool> {
+        self.make_ready(id, true)?;
+        let simple = self.ready[id].as_ref().and_then(|planned| planned.simple.as_ref());
+        let appended = simple.and_then(|simple| simple.appended.as_ref()).filter(|(array, _)| *array == variable);
+        let (Some((_, element)), Datum::Array(array)) = (appended, &self.values[variable]) else { return Ok(false) };
+        let [(length, lower)] = array.dimensions[..] else { return Ok(false) };
+        let next =
+            i32::try_from(i64::from(lower) + i64::from(length)).ok().filter(|_| i64::from(length) < MAX_ELEMENTS);
+        if next.is_none() {
+            return Ok(false);
+        }
+        let (value, is_pure) = (self.evaluator.evaluate(element, &self.values)?, element.is_pure());
+        if let Datum::Array(array) = &mut self.values[variable] {
+            let array = Arc::make_mut(array);
+            array.elements.push(value);
+            array.dimensions[0].0 += 1;
+        }
+        if !is_pure {
+            self.refresh();
+        }
+        Ok(true)
+    }
+
     /// The value of an expression.
     #[inline]
     pub(crate) fn evaluate(&mut self, id: PlQueryId) -> Result<Typed> {
@@ -223,11 +269,15 @@ impl Interpreter<'_> {
     fn evaluate_query(&mut self, id: PlQueryId) -> Result<Typed> {
         let (mut rows, origin) = self.start(id)?;
         let (query, columns) = (&self.tree.queries[id], rows.columns().cloned().unwrap_or_default());
+        let is_assignment = query.noun.ends_with("assignment");
         let wrong =
             |state, message: String| SqlError::new(state, message).add_context(format!("query: {}", query.parsed.text));
         let [column] = &*columns else {
-            let noun = if query.noun.ends_with("assignment") { "assignment source" } else { "query" };
-            return Err(wrong(SqlState::SYNTAX_ERROR, format!("{noun} returned {} columns", columns.len())));
+            let message = |noun| format!("{noun} returned {} columns", columns.len());
+            return Err(match is_assignment {
+                true => in_query(SqlError::new(SqlState::SYNTAX_ERROR, message("assignment source")), query),
+                false => wrong(SqlState::SYNTAX_ERROR, message("query")),
+            });
         };
         let mut row = Row::new();
         let value = if self.next_row(&mut *rows, &mut row, &origin)? { row.pop() } else { None };
@@ -263,6 +313,15 @@ impl Interpreter<'_> {
     pub(crate) fn text(&mut self, id: PlQueryId) -> Result<Option<String>> {
         let (value, data_type) = self.evaluate(id)?;
         (!value.is_null()).then(|| types::text::to_string(&value, data_type, self.eval())).transpose()
+    }
+}
+
+/// The variable and the element of `array_append(variable, element)` or `variable || element`.
+fn appended(expr: &Expr) -> Option<(PlVariableId, &Expr)> {
+    let Expr::Call { function, args, .. } = expr else { return None };
+    match args.as_slice() {
+        [Expr::Column { index, .. }, element] if function.oid() == Some(ARRAY_APPEND) => Some((*index, element)),
+        _ => None,
     }
 }
 

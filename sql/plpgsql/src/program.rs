@@ -6,7 +6,7 @@ use base::error::{Result, SqlError, SqlState};
 use syntax::ast::{PlProgram, PlResult, PlRoutine, PlVariableId};
 use types::DataType;
 
-use crate::trigger::TRIGGER_VARIABLES;
+use crate::trigger::{TRIGGER_VARIABLES, resolve_table_oid};
 
 /// The way in which a body is called.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,6 +58,8 @@ pub struct Program {
     pub(crate) result: PlResult,
     /// Whether any SQL names each variable.
     pub(crate) is_read: Vec<bool>,
+    /// Whether any statement may end the transaction.
+    pub(crate) may_commit: bool,
 }
 
 impl Program {
@@ -88,10 +90,14 @@ impl Program {
         variables.extend(implicit.into_iter().map(|name| vec![name.to_owned()]));
         let routine =
             PlRoutine { name: declaration.name.clone(), variables, result, returns_set: declaration.returns_set };
-        let tree = syntax::parse_plpgsql(body, &routine).map_err(|error| in_body(error, body))?;
+        let mut tree = syntax::parse_plpgsql(body, &routine).map_err(|error| in_body(error, body))?;
+        if declaration.kind == RoutineKind::Trigger {
+            resolve_table_oid(&mut tree, parameters.len() + 1);
+        }
+        let may_commit = tree.places.iter().any(|(_, name)| ["COMMIT", "ROLLBACK", "CALL", "DO"].contains(name));
         let mut is_read = vec![false; tree.variables.len()];
         tree.queries.iter().flat_map(|query| &query.references).for_each(|found| is_read[found.target.variable] = true);
-        Ok(Self { tree, declaration, result, is_read })
+        Ok(Self { tree, declaration, result, is_read, may_commit })
     }
 
     /// The slot of FOUND.

@@ -103,6 +103,11 @@ impl Interpreter<'_> {
                 let (value, query) = (self.evaluate(id)?, &self.tree.queries[id]);
                 self.check_composite(&value.0)?;
                 let is_variable = matches!(&query.references[..], [only] if only.names == [query.parsed.text.as_str()]);
+                if let ([only], true, Datum::Null) = (&query.references[..], is_variable, &value.0)
+                    && self.instance.slots[only.target.variable].data_type == DataType::RECORD
+                {
+                    return Err(self.unassigned(only.target.variable));
+                }
                 match (&value.0, self.row_type) {
                     (Datum::Null, Some(row_type)) => Record::datum(row_type, vec![Datum::Null; row_type.columns.len()]),
                     _ if is_variable => self.as_result(value, "wrong record type supplied in RETURN NEXT")?,

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use base::error::{Result, SqlError};
 use executor::TriggerCall;
+use syntax::ast::{PlProgram, PlReference, PlTarget, PlVariableId};
 use types::{Array, BaseType, DataType, Datum, Record};
 
 use crate::{Host, Instance};
@@ -21,6 +22,16 @@ pub(crate) const TRIGGER_VARIABLES: [(&str, DataType); 10] = [
     ("tg_nargs", DataType::INT4),
     ("tg_argv", DataType::array_of(BaseType::Text)),
 ];
+
+/// Makes `NEW.tableoid` and `OLD.tableoid` mean TG_RELID. `new` is the slot of NEW.
+pub(crate) fn resolve_table_oid(tree: &mut PlProgram, new: PlVariableId) {
+    let relid = TRIGGER_VARIABLES.iter().position(|(name, _)| *name == "tg_relid").expect("it is listed");
+    for PlReference { target, .. } in tree.queries.iter_mut().flat_map(|query| &mut query.references) {
+        if (new..new + 2).contains(&target.variable) && target.field.as_deref() == Some("tableoid") {
+            *target = PlTarget { variable: new + 2 + relid, field: None };
+        }
+    }
+}
 
 impl Instance {
     /// Fills the slots from NEW on. Variables that the body does not read stay NULL.

@@ -1,5 +1,6 @@
 //! UPDATE and DELETE … WHERE CURRENT OF a cursor: its row is found again by its primary key, which the cursor reads along.
-//! The transaction knows the new key of a row whose key has changed since.
+//! The transaction knows the new key of a row whose key has changed since. A table without a primary key is searched for the
+//! row's `ctid`, which never changes.
 
 use std::sync::Arc;
 
@@ -27,6 +28,29 @@ pub(super) struct CursorTable {
     pub mark: CursorMark,
 }
 
+/// The columns that stand for the key of a table without one.
+const LOCATOR: [(&str, DataType); 2] = [("ctid", DataType::TID), ("tableoid", DataType::OID)];
+
+impl CursorTable {
+    /// The number of columns that the cursor reads along.
+    pub fn key_columns(&self) -> usize {
+        if self.key.is_empty() { LOCATOR.len() } else { self.key.len() }
+    }
+}
+
+/// The positions of the primary key's columns; none if the table has no primary key.
+fn key_of(table: &Table) -> &[usize] {
+    table.primary_key.as_ref().map_or(&[], |primary| &primary.columns)
+}
+
+/// The names and types of the columns by which a row is found again.
+fn identifying_columns(table: &Table) -> Vec<(&str, DataType)> {
+    match key_of(table) {
+        [] => LOCATOR.to_vec(),
+        key => key.iter().map(|at| (table.columns[*at].name.as_str(), table.columns[*at].data_type)).collect(),
+    }
+}
+
 impl Runner {
     /// A cursor's query with the key of its table's row added, if it reads one table as it is.
     pub(super) fn with_key(&self, query: &Query) -> Option<(Box<Query>, CursorTable)> {
@@ -37,10 +61,11 @@ impl Runner {
             return None;
         }
         let table = self.table_named(&relation.name).ok()?;
-        let key = table.primary_key.as_ref()?.columns.clone();
+        let key = key_of(&table).to_vec();
         let alias = alias.as_ref().map_or(&table.name, |alias| &alias.name.name);
-        let added =
-            key.iter().map(|column| Target { expr: qualified(alias, &table.columns[*column].name), alias: None });
+        let added = identifying_columns(&table)
+            .into_iter()
+            .map(|(name, _)| Target { expr: qualified(alias, name), alias: None });
         select.targets.extend(added);
         Some((query, CursorTable { oid: table.oid, key, mark: CursorMark::default() }))
     }
@@ -80,11 +105,13 @@ impl Runner {
             return Err(SqlError::unsupported("WHERE CURRENT OF for a table with partitions or children"));
         }
         let (values, scanned) = self.current_key(cursor, &table)?;
-        let condition = self.key_condition(&table, &alias, &scanned.key, &values)?;
+        let condition = self.key_condition(&table, &alias, &values)?;
         let mut prepared = self.prepare_with(parsed.part(with_filter(dml, Some(condition))), parameters)?;
         // Privileges and table locks come before the lock of the row.
         self.locked_plan(&prepared, parameters.values)?;
-        if let Some(condition) = self.condition_after_move(&table, &alias, &scanned, values, mode)? {
+        if !scanned.key.is_empty()
+            && let Some(condition) = self.condition_after_move(&table, &alias, &scanned, values, mode)?
+        {
             prepared = self.prepare_with(parsed.part(with_filter(dml, Some(condition))), parameters)?;
         }
         Ok(prepared)
@@ -117,18 +144,17 @@ impl Runner {
         {
             access.codec().decode(&stored, &scanned.key, &statement, &mut values)?;
         }
-        self.key_condition(table, alias, &scanned.key, &values).map(Some)
+        self.key_condition(table, alias, &values).map(Some)
     }
 
-    /// The condition that the columns `key` have these values; FALSE without values.
-    fn key_condition(&self, table: &Table, alias: &str, key: &[usize], values: &[Datum]) -> Result<Expr> {
+    /// The condition that the identifying columns have these values; FALSE without values.
+    fn key_condition(&self, table: &Table, alias: &str, values: &[Datum]) -> Result<Expr> {
         let eval = self.context.eval_context();
-        let mut equalities = Vec::with_capacity(key.len());
-        for (column, value) in key.iter().zip(values) {
-            let column = &table.columns[*column];
-            let text = crate::types::text::to_string(value, column.data_type, &eval)?;
+        let mut equalities = Vec::with_capacity(values.len());
+        for ((name, data_type), value) in identifying_columns(table).into_iter().zip(values) {
+            let text = crate::types::text::to_string(value, data_type, &eval)?;
             equalities.push(Expr::from(ExprKind::Binary {
-                left: Box::new(qualified(alias, &column.name)),
+                left: Box::new(qualified(alias, name)),
                 op: OperatorName(QualifiedName::new(Some("pg_catalog"), "=")),
                 right: Box::new(Literal::String(text).into()),
             }));
@@ -146,11 +172,8 @@ impl Runner {
         if open.is_held() {
             return Err(wrong(format!("cursor \"{cursor}\" is held from a previous transaction")));
         }
-        let Some(primary) = &table.primary_key else {
-            return Err(SqlError::unsupported("WHERE CURRENT OF for a table without a primary key"));
-        };
         let scanned = open.table.as_ref();
-        let Some(scanned) = scanned.filter(|scanned| scanned.oid == table.oid && scanned.key == primary.columns) else {
+        let Some(scanned) = scanned.filter(|scanned| scanned.oid == table.oid && scanned.key == key_of(table)) else {
             let name = &table.name;
             return Err(wrong(format!("cursor \"{cursor}\" is not a simply updatable scan of table \"{name}\"")));
         };

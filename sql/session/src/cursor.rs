@@ -282,7 +282,7 @@ impl Runner {
                 table.mark = execution.statement().mark_cursor(query.locks_rows)?;
             }
         }
-        let key_columns = table.as_ref().map_or(0, |table| table.key.len());
+        let key_columns = table.as_ref().map_or(0, CursorTable::key_columns);
         let rows = CursorRows { key_columns, ..CursorRows::new(source, 0, keep, eval, tables) };
         let columns = prepared.columns.as_deref().unwrap_or_default();
         let cursor = Arc::new(Cursor {

@@ -187,7 +187,9 @@ impl<'s> Nested<'s> {
     /// For a DO or CALL of the client. Outside a transaction block it may end the transaction.
     pub fn in_session(session: &'s mut Session, parsed: &ParsedStatement) -> Result<Self> {
         let (runner, may_commit) = (session.runner()?.clone(), !session.is_in_block(parsed));
-        let started_us = (runner.context.server.clock)();
+        let now = runner.context.eval_context();
+        // Outside a block, the statement and its transaction begin together.
+        let started_us = if may_commit { now.transaction_timestamp_us } else { now.statement_timestamp_us };
         Ok(Self { may_commit, ..Self::with_session(runner, started_us, Snapshot::PerStatement, Some(session)) })
     }
 

@@ -408,8 +408,12 @@ impl Session {
                     return Ok(Fetched::Paused);
                 }
             } else {
-                let parsed = parsed_statement(&prepared).clone();
-                match self.run_utility(&parsed, &parameters, &prepared.parameters)? {
+                let parsed = parsed_statement(&prepared);
+                let ran = match parsed.ast {
+                    Statement::Call(_) => self.run_call(&prepared, parsed, parameters),
+                    _ => self.run_utility(parsed, &parameters, &prepared.parameters),
+                };
+                match ran? {
                     super::utility::Utility::Fetched(fetched) => {
                         // COMMIT and ROLLBACK have closed the portal already.
                         if let Some(portal) = self.portals.get_mut(name) {

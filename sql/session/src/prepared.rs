@@ -49,6 +49,8 @@ pub struct Prepared {
     dependencies: Option<Arc<PlanDependencies>>,
     /// The names of the parameters, in a nested statement.
     variables: Option<Arc<Variables>>,
+    /// A CALL as it runs.
+    pub(super) call: OnceLock<Box<crate::nested::NestedStatement>>,
     plans: Mutex<Plans>,
     takes_values: OnceLock<bool>,
     shaped: OnceLock<Shaped>,
@@ -225,6 +227,7 @@ impl Prepared {
             unchecked: false,
             dependencies: None,
             variables: None,
+            call: OnceLock::new(),
             plans: Mutex::default(),
             takes_values: OnceLock::new(),
             shaped: OnceLock::new(),

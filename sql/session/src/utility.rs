@@ -12,7 +12,7 @@ use super::nested::{Nested, NestedStatement, Parameters, in_source};
 use super::prepared::{is_plannable, text_column};
 use super::runner::Runner;
 use super::settings::assignment;
-use super::{Definition, Fetched, Prepared, Scope, Session, SessionContext, Severity};
+use super::{Columns, Definition, Fetched, Prepared, Scope, Session, SessionContext, Severity};
 use crate::binder::Variables;
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor;
@@ -134,16 +134,33 @@ impl Session {
                 }
                 done(&self.runner()?.run_command(parsed).map_err(|error| in_source(error, &parsed.source))?)
             }
-            Statement::Call(_) => {
-                let variables = Arc::new(Variables::of_arguments("", &vec![None; types.len()]));
-                let statement = NestedStatement::new(parsed.clone(), types.to_vec(), variables);
-                let mut row = Row::new();
-                match Nested::in_session(self, parsed)?.call(&statement, parameters.clone())?.1.next(&mut row)? {
-                    true => Ok(Utility::Rows { rows: vec![row], tag: "CALL".to_owned() }),
-                    false => done("CALL"),
-                }
-            }
+            Statement::Call(_) => Err(SqlError::internal("a CALL runs with its prepared statement")),
             Statement::Unsupported(statement) => Err(statement.error()),
+        }
+    }
+
+    /// Runs a CALL. Its prepared statement keeps the plan of the arguments.
+    pub(super) fn run_call(
+        &mut self,
+        prepared: &Prepared,
+        parsed: &ParsedStatement,
+        values: Arc<[Datum]>,
+    ) -> Result<Utility> {
+        self.check_not_failed()?;
+        let statement = prepared.call.get_or_init(|| {
+            let variables = Variables::of_arguments("", &vec![None; prepared.parameters.len()]);
+            Box::new(NestedStatement::new(parsed.clone(), prepared.parameters.clone(), Arc::new(variables)))
+        });
+        let (mut rows, mut row) = (Nested::in_session(self, parsed)?.call(statement, values)?.1, Row::new());
+        let types = |columns: &Columns| {
+            columns.iter().flat_map(|all| all.iter().map(|column| column.data_type)).collect::<Vec<_>>()
+        };
+        if types(&rows.columns) != types(&prepared.columns) {
+            return Err(SqlError::result_type_changed());
+        }
+        match rows.next(&mut row)? {
+            true => Ok(Utility::Rows { rows: vec![row], tag: "CALL".to_owned() }),
+            false => done("CALL"),
         }
     }
 

@@ -60,7 +60,7 @@ pub fn cast_context(from: DataType, to: DataType) -> Option<CastContext> {
             return Some(CastContext::Implicit);
         }
     }
-    if matches!(from.base, BaseType::Void) || matches!(to.base, BaseType::Void) {
+    if matches!(to.base, BaseType::Void) {
         return None;
     }
     // Through text: to a string type by assignment, from one explicitly.

@@ -220,12 +220,14 @@ impl Binder<'_> {
             check(self, scalar)?;
         }
         for (_, call) in windows {
-            let mut failed = None;
+            // The offsets of a frame are evaluated without a row, also if they equal a key of the groups.
+            let (frame, mut failed) = (call.frame.clone(), None);
             call.for_each_scalar_mut(&mut |scalar| {
                 if failed.is_none() {
                     failed = check(self, scalar).err();
                 }
             });
+            call.frame = frame;
             if let Some(error) = failed {
                 return Err(error);
             }

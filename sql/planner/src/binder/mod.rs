@@ -72,7 +72,7 @@ pub(crate) use comparison::same_type_operator;
 pub use data_types::{built_in_type, data_type_of, existing_built_in_type};
 pub use definition::Definer;
 pub(crate) use resolve::{add_int8, equal_operator, unnest};
-pub use routine_call::procedure_query;
+pub use routine_call::{procedure_query, scalar_function};
 pub(crate) use scalar_entry::bind_over_row;
 pub use scalar_entry::{ScalarColumns, bind_scalar};
 pub(crate) use trigger::bind_trigger_condition;

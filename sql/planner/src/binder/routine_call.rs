@@ -56,7 +56,7 @@ fn polymorphic(declared: &[DataType], given: &[DataType], catalog: &Catalog) -> 
 }
 
 /// A scalar function, built in or user-defined, for arguments of these types.
-pub(super) fn scalar_function(catalog: &Catalog, oid: Oid, given: &[DataType]) -> Result<FunctionRef> {
+pub fn scalar_function(catalog: &Catalog, oid: Oid, given: &[DataType]) -> Result<FunctionRef> {
     match catalog.function(oid) {
         Some(found) => {
             reference(resolved_call(found, &polymorphic(&found.argument_types(), given, catalog)?, catalog)?)

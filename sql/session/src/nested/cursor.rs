@@ -88,8 +88,13 @@ impl Nested<'_> {
     }
 
     /// The rows of a FOR loop. Where the transaction may end in the loop, they come from a cursor, which can keep them.
-    pub(super) fn loop_rows(&mut self, statement: &NestedStatement, values: Arc<[Datum]>) -> Result<NestedRows> {
-        if self.may_commit && is_plannable(&statement.parsed.ast) {
+    pub(super) fn loop_rows(
+        &mut self,
+        statement: &NestedStatement,
+        values: Arc<[Datum]>,
+        may_commit: bool,
+    ) -> Result<NestedRows> {
+        if may_commit && self.may_commit && is_plannable(&statement.parsed.ast) {
             // This also prepares the statement again if its plan is out of date.
             self.generic_plan(statement)?;
             let query = CursorQuery { prepared: self.prepare(statement, false)?, table: None, locks_rows: false };

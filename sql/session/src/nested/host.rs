@@ -118,8 +118,8 @@ impl Host for Nested<'_> {
         Ok(Box::new(rows?))
     }
 
-    fn run_for_loop(&mut self, statement: &Handle, values: Arc<[Datum]>) -> Result<Box<dyn Rows>> {
-        Ok(Box::new(self.loop_rows(statement_of(statement), values)?))
+    fn run_for_loop(&mut self, statement: &Handle, values: Arc<[Datum]>, may_commit: bool) -> Result<Box<dyn Rows>> {
+        Ok(Box::new(self.loop_rows(statement_of(statement), values, may_commit)?))
     }
 
     fn call_outputs(&mut self, statement: &Handle) -> Result<Vec<(String, Option<usize>)>> {

@@ -25,6 +25,9 @@ impl Nested<'_> {
             Statement::Set(set) if self.may_commit && changes_transaction(&set.action) => {
                 return self.run_in_session(parsed, parameters);
             }
+            Statement::Reset(Some(name)) if self.may_commit && is_transaction_mode(name) => {
+                return self.run_in_session(parsed, parameters);
+            }
             _ => self.note_started()?,
         }
         let runner = self.runner.clone();
@@ -45,6 +48,17 @@ impl Nested<'_> {
                 let scope = if *local { Scope::Local } else { Scope::Session };
                 context.set_setting(name, context.setting_text(name, value)?.as_deref(), scope)?;
                 context.settings_changed();
+            }
+            Statement::Set(Set { action: SetAction::Transaction(modes), .. }) => {
+                let switch = |on: bool| if on { "on" } else { "off" };
+                let settings = [
+                    ("transaction_isolation", modes.isolation.map(crate::block::isolation_name)),
+                    ("transaction_read_only", modes.read_only.map(switch)),
+                    ("transaction_deferrable", modes.deferrable.map(switch)),
+                ];
+                for (name, value) in settings.into_iter().filter(|(_, value)| value.is_some()) {
+                    context.set_setting(name, value, Scope::Local)?;
+                }
             }
             Statement::Reset(name) => {
                 match name {
@@ -115,6 +129,10 @@ impl Nested<'_> {
             }
         }
     }
+}
+
+fn is_transaction_mode(setting: &str) -> bool {
+    crate::Definition::find(setting).is_some_and(|definition| definition.is_transaction_mode())
 }
 
 /// The number at the end of a command tag.
