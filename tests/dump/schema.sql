@@ -120,3 +120,17 @@ BEGIN
     SELECT * INTO box FROM app.boxes ORDER BY width DESC;
     width := box.width;
 END $$;
+CREATE FUNCTION app.folded(word text, suffix text DEFAULT '!') RETURNS text LANGUAGE sql IMMUTABLE STRICT RETURN lower(word) || suffix;
+CREATE FUNCTION app.parcels(VARIADIC wanted app.state[]) RETURNS TABLE (id int, weight app.weight)
+    LANGUAGE sql STABLE SECURITY DEFINER SET search_path = app, pg_temp ROWS 5
+    AS 'SELECT id, weight FROM parcel WHERE state = ANY (wanted)';
+REVOKE EXECUTE ON FUNCTION app.parcels FROM PUBLIC;
+COMMENT ON FUNCTION app.parcels IS 'in these states';
+CREATE PROCEDURE app.send(parcel int, OUT weight int) BEGIN ATOMIC UPDATE app.parcel SET state = 'new' WHERE id = parcel RETURNING weight; END;
+CREATE AGGREGATE app.joined(text) (SFUNC = app.folded, STYPE = text, INITCOND = '');
+CREATE OPERATOR app.<+> (LEFTARG = text, RIGHTARG = text, FUNCTION = app.folded);
+CREATE CAST (varchar AS app.state) WITH INOUT AS IMPLICIT;
+CREATE TABLE app.label (word text DEFAULT app.folded('NEW') CHECK (app.folded(word) <> '!'));
+CREATE UNIQUE INDEX label_folded ON app.label (app.folded(word));
+CREATE VIEW app.labels AS SELECT app.joined(word OPERATOR(app.<+>) '?') FROM app.label;
+INSERT INTO app.label VALUES ('Fragile'), (DEFAULT);

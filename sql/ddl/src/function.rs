@@ -178,7 +178,6 @@ fn define_body(work: &mut DdlTransaction<'_>, function: &Function, body: &Routin
     }
     let hints: Vec<Option<DataType>> = function.argument_types().into_iter().map(Some).collect();
     let mut define = |statement: &Dml| -> Result<Definition> {
-        let Dml::Query(query) = statement else { return Err(SqlError::unsupported("a data change in BEGIN ATOMIC")) };
         work.define(|definer, context| {
             let context = PlanContext {
                 catalog: context.catalog.clone(),
@@ -187,7 +186,7 @@ fn define_body(work: &mut DdlTransaction<'_>, function: &Function, body: &Routin
                 other_engine: None,
                 ..*context
             };
-            definer.body(query, function, &context)
+            definer.body(statement, function, &context)
         })
     };
     let statements = match body {

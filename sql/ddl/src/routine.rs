@@ -64,13 +64,18 @@ impl DdlTransaction<'_> {
             let found = visible.functions.iter().copied().find(|it| it.kind == RoutineKind::Procedure && has_all(it));
             found.filter(|_| kind != ObjectKind::Function && written.iter().all(|parameter| parameter.mode.is_none()))
         };
+        let by_inputs = catalog.function_with_arguments(schema, &name.name, &inputs, path);
+        if by_inputs
+            .zip(by_all_parameters())
+            .is_some_and(|(one, other)| one.oid != other.oid && one.schema == other.schema)
+        {
+            let message = format!("{} name \"{name}\" is not unique", kind.noun());
+            return Err(SqlError::new(SqlState::AMBIGUOUS_FUNCTION, message));
+        }
         let shown: Vec<String> = inputs.iter().map(|input| input.name(self.context.eval)).collect();
         let shown = if kind == ObjectKind::Aggregate && shown.is_empty() { "*".to_owned() } else { shown.join(", ") };
         let oids: Vec<Oid> = inputs.iter().map(|input| DataType::oid(*input)).collect();
-        let message = match catalog
-            .function_with_arguments(schema, &name.name, &inputs, path)
-            .or_else(by_all_parameters)
-        {
+        let message = match by_inputs.or_else(by_all_parameters) {
             Some(found) if is_of_kind(found, kind) => return Ok(Found::Defined(Arc::clone(found))),
             Some(_) if kind == ObjectKind::Aggregate => format!("function {name}({shown}) is not an aggregate"),
             Some(_) => format!("{name}({shown}) is not a {noun}"),

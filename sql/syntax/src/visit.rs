@@ -10,6 +10,8 @@ macro_rules! visitor {
     ($(#[$doc:meta])* $name:ident $($mutable:tt)?) => {
         $(#[$doc])*
         pub trait $name {
+            /// Before the parts of a statement, or of the body of a common table expression.
+            fn dml(&mut self, _statement: &$($mutable)? Dml) -> Result<()> { Ok(()) }
             /// Before the parts of a query.
             fn query(&mut self, _query: &$($mutable)? Query) -> Result<()> { Ok(()) }
             /// After the parts of a query.
@@ -213,7 +215,7 @@ walk! {
     impl for Join { Self { left, right, condition, .. } => [left, right, condition], }
     impl for JoinCondition { Self::On(condition) => [condition], Self::Cross | Self::Natural | Self::Using { .. } => [], }
 
-    impl for Dml {
+    impl for Dml, before dml {
         Self::Query(query) => [query],
         Self::Insert(insert) => [insert],
         Self::Update(update) => [update],

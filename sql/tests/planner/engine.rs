@@ -5,14 +5,13 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use sql::catalog::{
-    BOOTSTRAP_ROLE_OID, Catalog, CatalogChanges, CatalogManager, POSTGRES_DATABASE_OID, PUBLIC_SCHEMA_OID,
-    TemporaryObjects,
+    BOOTSTRAP_ROLE_OID, Catalog, CatalogChanges, CatalogManager, POSTGRES_DATABASE_OID, TemporaryObjects,
 };
 use sql::ddl::{self, DdlContext};
 use sql::engine::EngineUse;
 use sql::error::{Result, SqlError};
 use sql::executor::{ExecContext, Execution, Prepared};
-use sql::functions::{EvalContext, Routine};
+use sql::functions::EvalContext;
 use sql::planner::{PlanContext, PlannedStatement, plan};
 use sql::store::{Interrupt, Store, TransactionOptions};
 use sql::syntax::ast::{ParsedStatement, Statement};
@@ -26,8 +25,6 @@ pub struct Engine {
     manager: CatalogManager,
     row_ids: Arc<RowIds>,
     eval: Arc<EvalContext>,
-    /// Functions that queries find in `public`.
-    pub routines: Vec<Arc<Routine>>,
     /// The search path of queries.
     pub search_path: Vec<String>,
 }
@@ -37,14 +34,7 @@ impl Engine {
         let store: Arc<dyn Store> = Arc::new(MemoryStore::new());
         let manager = CatalogManager::open(Arc::clone(&store)).unwrap();
         let eval = Arc::new(EvalContext::detached());
-        Self {
-            store,
-            manager,
-            row_ids: Arc::default(),
-            eval,
-            routines: Vec::new(),
-            search_path: vec!["public".to_owned()],
-        }
+        Self { store, manager, row_ids: Arc::default(), eval, search_path: vec!["public".to_owned()] }
     }
 
     /// Runs one statement; rows as psql's unaligned output shows them, or SQLSTATE and message of the error.
@@ -67,9 +57,7 @@ impl Engine {
         let Statement::Dml(dml) = &statement.ast else {
             return Err(SqlError::internal("a utility statement needs a session"));
         };
-        let mut catalog = Catalog::clone(&*self.manager.committed(POSTGRES_DATABASE_OID)?);
-        self.routines.iter().for_each(|routine| catalog.insert_routine(PUBLIC_SCHEMA_OID, routine.clone()));
-        let catalog = Arc::new(catalog);
+        let catalog = self.manager.committed(POSTGRES_DATABASE_OID)?;
         let context = PlanContext {
             catalog: catalog.clone(),
             search_path: &self.search_path,

@@ -515,6 +515,20 @@ CREATE POLICY positive ON item AS RESTRICTIVE FOR UPDATE TO CURRENT_USER USING (
 
 = Functions and procedures
 CREATE FUNCTION f() RETURNS int LANGUAGE sql AS 'SELECT 1';
+CREATE FUNCTION cheaper(than numeric DEFAULT 1) RETURNS SETOF item LANGUAGE sql STABLE AS 'SELECT * FROM item WHERE price < than';
+SELECT f(), name FROM cheaper(than => 20);
+CREATE PROCEDURE sell(item int, OUT sold int) BEGIN ATOMIC INSERT INTO sale VALUES (item, 1) RETURNING quantity; END;
+CALL sell(1, NULL);
+DROP ROUTINE cheaper, sell;
+
+= CREATE AGGREGATE, CREATE OPERATOR, CREATE CAST
+CREATE AGGREGATE product(int) (SFUNC = int4mul, STYPE = int, INITCOND = '1');
+CREATE OPERATOR ** (LEFTARG = int, RIGHTARG = int, FUNCTION = int4mul);
+CREATE CAST (bigint AS boolean) WITH INOUT;
+SELECT product(id ** 2), 1::bigint::boolean FROM item;
+
+= Functions in C
+CREATE FUNCTION g() RETURNS int LANGUAGE c AS 'library', 'g';
 
 = PL/pgSQL: DO blocks, variables, control structures and exception handlers
 DO $$ BEGIN CREATE TABLE item (id int); EXCEPTION WHEN duplicate_table THEN NULL; END $$;

@@ -74,7 +74,10 @@ impl Deparser<'_> {
 
     /// A query with the names of its relations and columns, in the forms that PostgreSQL shows.
     fn named_query(&self, definition: &Definition) -> Result<Box<Query>> {
-        let mut query = syntax::parse_query(&definition.text)?;
+        self.named(definition, syntax::parse_query(&definition.text)?)
+    }
+
+    fn named<T: Walk>(&self, definition: &Definition, mut query: T) -> Result<T> {
         if definition.is_bound() {
             query.walk_mut(&mut ShowUsing(self.catalog))?;
             query.walk_mut(&mut Unmark { shows_casts: true })?;
@@ -91,15 +94,22 @@ impl Deparser<'_> {
         function: &Function,
         only_value: bool,
     ) -> Result<String> {
-        let mut query = self.named_query(definition)?;
-        query.walk_mut(&mut Shown { deparser: *self })?;
-        query.walk_mut(&mut ParameterNames { function, is_qualified: false })?;
+        let mut statement = self.named(definition, syntax::parse_dml(&definition.text)?)?;
+        statement.walk_mut(&mut Shown { deparser: *self })?;
+        let is_qualified = !matches!(statement, ast::Dml::Query(_));
+        statement.walk_mut(&mut ParameterNames { function, is_qualified })?;
         let mut out = Printer::new(Style { parenthesizes: true, of_domain: false, indents: true });
-        match &query.body {
-            QueryBody::Select(select) if only_value && let [value] = select.targets.as_slice() => out.node(&value.expr),
-            _ => out.node(&query),
-        };
-        Ok(out.finish())
+        if let ast::Dml::Query(query) = &mut statement
+            && let QueryBody::Select(select) = &mut query.body
+        {
+            if only_value && let [value] = select.targets.as_slice() {
+                out.node(&value.expr);
+                return Ok(out.finish());
+            }
+            select.targets.iter_mut().for_each(|target| _ = target.alias.take_if(|alias| alias.name == "?column?"));
+        }
+        out.node(&statement);
+        Ok(out.finish().trim_start().to_owned())
     }
 
     fn tree(&self, definition: &Definition, table: Option<&Table>) -> Result<Expr> {

@@ -203,6 +203,14 @@ impl Definition {
         Ok(query)
     }
 
+    /// A statement of a routine's body, with current names.
+    pub fn statement(&self, catalog: &Catalog) -> Result<ast::Dml> {
+        let mut statement = syntax::parse_dml(&self.text)?;
+        statement.walk_mut(&mut markers::Unmark { shows_casts: false })?;
+        names::of_query(&mut statement, catalog, None)?;
+        Ok(statement)
+    }
+
     /// The name of the function, if an expression is a call.
     pub(crate) fn called_function(&self) -> Option<String> {
         match syntax::parse_expression(&self.text).ok()?.kind {

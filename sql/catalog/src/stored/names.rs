@@ -70,7 +70,7 @@ pub(super) fn of_expression(expr: &mut Expr, table: &Table) -> Result<()> {
 }
 
 /// Names everything in a query. A relation keeps its schema unless there is a search path that finds it.
-pub(super) fn of_query(query: &mut Query, catalog: &Catalog, search_path: Option<&[String]>) -> Result<()> {
+pub(super) fn of_query(query: &mut dyn Walk, catalog: &Catalog, search_path: Option<&[String]>) -> Result<()> {
     let mut found = Aliases::default();
     query.walk(&mut found)?;
     let source = Source::Query { catalog, search_path, ctes: found.ctes };
@@ -122,6 +122,12 @@ struct Aliases {
 }
 
 impl Visitor for Aliases {
+    fn dml(&mut self, statement: &syntax::ast::Dml) -> Result<()> {
+        let Some((target, sources)) = statement.target_and_sources() else { return Ok(()) };
+        target.alias.iter().for_each(|alias| _ = self.written.take(&alias.name));
+        self.select(&Select { from: sources.to_vec(), ..Select::default() })
+    }
+
     fn query(&mut self, query: &Query) -> Result<()> {
         self.ctes.extend(query.with.iter().flat_map(|with| &with.ctes).map(|cte| cte.name.name.clone()));
         Ok(())
@@ -195,6 +201,13 @@ impl Names<'_> {
 }
 
 impl VisitorMut for Names<'_> {
+    fn dml(&mut self, statement: &mut syntax::ast::Dml) -> Result<()> {
+        let Some((target, columns, _)) = statement.written_mut() else { return Ok(()) };
+        target.relation.name = self.source.relation(&target.relation.name)?;
+        target.alias.take_if(|alias| alias.name == target.relation.name.name);
+        columns.into_iter().try_for_each(|written| self.source.name_column(&mut written.column))
+    }
+
     fn query(&mut self, query: &mut Query) -> Result<()> {
         query.locking.iter_mut().flat_map(|lock| &mut lock.of).for_each(|entry| self.name_entry(&mut entry.name));
         Ok(())

@@ -16,6 +16,7 @@ mod operator_classes;
 mod policies;
 mod privileges;
 mod relations;
+mod routine_usage;
 mod routines;
 mod rows;
 mod standard_empty;
@@ -152,6 +153,7 @@ static VIEWS: &[&[SystemView]] = &[
     extensions::VIEWS,
     information_schema::VIEWS,
     standard_routines::VIEWS,
+    routine_usage::VIEWS,
     standard_objects::VIEWS,
     composites::VIEWS,
     domains::VIEWS,

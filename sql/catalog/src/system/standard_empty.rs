@@ -5,10 +5,6 @@ use super::rows::{Rows, system_views};
 use crate::error::Result;
 
 system_views! { "information_schema"
-    13255 check_constraint_routine_usage = empty {
-        constraint_catalog: NAME, constraint_schema: NAME, constraint_name: NAME, specific_catalog: NAME,
-        specific_schema: NAME, specific_name: NAME
-    }
     13275 column_column_usage = empty {
         table_catalog: NAME, table_schema: NAME, table_name: NAME, column_name: NAME, dependent_column: NAME
     }
@@ -47,23 +43,6 @@ system_views! { "information_schema"
         grantor: NAME, grantee: NAME, udt_catalog: NAME, udt_schema: NAME, udt_name: NAME, privilege_type: VARCHAR,
         is_grantable: VARCHAR
     }
-    13348 routine_column_usage = empty {
-        specific_catalog: NAME, specific_schema: NAME, specific_name: NAME, routine_catalog: NAME,
-        routine_schema: NAME, routine_name: NAME, table_catalog: NAME, table_schema: NAME, table_name: NAME,
-        column_name: NAME
-    }
-    13362 routine_routine_usage = empty {
-        specific_catalog: NAME, specific_schema: NAME, specific_name: NAME, routine_catalog: NAME,
-        routine_schema: NAME, routine_name: NAME
-    }
-    13367 routine_sequence_usage = empty {
-        specific_catalog: NAME, specific_schema: NAME, specific_name: NAME, routine_catalog: NAME,
-        routine_schema: NAME, routine_name: NAME, sequence_catalog: NAME, sequence_schema: NAME, sequence_name: NAME
-    }
-    13372 routine_table_usage = empty {
-        specific_catalog: NAME, specific_schema: NAME, specific_name: NAME, routine_catalog: NAME,
-        routine_schema: NAME, routine_name: NAME, table_catalog: NAME, table_schema: NAME, table_name: NAME
-    }
     13430 transforms = empty {
         udt_catalog: NAME, udt_schema: NAME, udt_name: NAME, specific_catalog: NAME, specific_schema: NAME,
         specific_name: NAME, group_name: NAME, transform_type: VARCHAR
@@ -82,10 +61,6 @@ system_views! { "information_schema"
     }
     13555 user_mappings = empty {
         authorization_identifier: NAME, foreign_server_catalog: NAME, foreign_server_name: NAME
-    }
-    13473 view_routine_usage = empty {
-        table_catalog: NAME, table_schema: NAME, table_name: NAME, specific_catalog: NAME, specific_schema: NAME,
-        specific_name: NAME
     }
 }
 

@@ -25,7 +25,8 @@ impl Binder<'_> {
     ) -> Result<OnConflict> {
         let table = &target.table;
         let excluded = Scan { table: table.clone(), first: excluded_first, alias: "excluded".into(), inherit: false };
-        let seen = self.seen(target, &excluded, "excluded", true)?;
+        let mut seen = self.seen(target, &excluded, "excluded", true)?;
+        self.record_target(clause.pos, &mut seen.item)?;
         let opened = self.open_target(target, &seen, &excluded, &[]);
         let arbiter = match &clause.target {
             None => None,

@@ -84,7 +84,8 @@ impl Binder<'_> {
         let visible = alias.as_ref().map_or_else(|| target.name().to_owned(), |alias| alias.name.clone());
         let first = self.columns.add_table(&target.table, &visible);
         let scan = Scan { table: target.table.clone(), first, alias: visible.clone(), inherit: target.inherit };
-        let seen = self.seen(&target, &scan, &visible, alias.is_some())?;
+        let mut seen = self.seen(&target, &scan, &visible, alias.is_some())?;
+        self.record_target(relation.name.pos, &mut seen.item)?;
         let privilege = if write == Write::Delete { Privilege::Delete } else { Privilege::Update };
         let opened = self.open_target(&target, &seen, &scan, &[privilege]);
         let mut namespace = Namespace { items: vec![seen.item.clone()], merged: None };

@@ -33,7 +33,8 @@ impl Binder<'_> {
         let row =
             Scan { table: table.clone(), first: row_first, alias: alias.clone(), inherit: table.is_partitioned() };
         let excluded_first = self.columns.add_table(&table, "excluded");
-        let seen = self.seen(&target, &row, &alias, insert.target.alias.is_some())?;
+        let mut seen = self.seen(&target, &row, &alias, insert.target.alias.is_some())?;
+        self.record_target(insert.target.relation.name.pos, &mut seen.item)?;
         let opened = self.open_target(&target, &seen, &row, &[Privilege::Insert]);
         let columns = self.insert_columns(&insert.columns, &target)?;
         let overriding = insert.overriding;
@@ -330,9 +331,9 @@ impl Binder<'_> {
         let parsed = default.expression(None)?;
         let (namespace, level) = (Namespace::default(), Level::default());
         let scope = Scope { namespace: &namespace, parent: None, level: &level, clause: Clause::Default };
-        let has_source = std::mem::replace(&mut self.has_source, false);
+        let (recorder, has_source) = (self.recorder.take(), std::mem::replace(&mut self.has_source, false));
         let bound = self.expr(&parsed, &scope);
-        self.has_source = has_source;
+        (self.recorder, self.has_source) = (recorder, has_source);
         self.assign(bound?, table, position)
     }
 
@@ -358,11 +359,11 @@ impl Binder<'_> {
             let parsed = check.expression.expression(Some(&row.table))?;
             let level = Level::default();
             let scope = Scope { namespace: &own, parent: None, level: &level, clause: Clause::Check };
-            let has_source = std::mem::replace(&mut self.has_source, false);
+            let (recorder, has_source) = (self.recorder.take(), std::mem::replace(&mut self.has_source, false));
             let reads = self.accesses.reads();
             let bound = self.condition(&parsed, &scope, "CHECK");
             self.accesses.forget_reads(reads);
-            self.has_source = has_source;
+            (self.recorder, self.has_source) = (recorder, has_source);
             checks.push((RowCheck::Constraint(check.name.clone()), bound?));
         }
         Ok(checks)

@@ -84,7 +84,7 @@ impl Binder<'_> {
             return None;
         }
         let mut query = match function.body.as_ref().map(|body| body.statements()) {
-            Some([only]) => only.query(catalog).ok()?,
+            Some([only]) if let Ok(Dml::Query(query)) = only.statement(catalog) => query,
             Some(_) => return None,
             None => match <[_; 1]>::try_from(syntax::parse(&function.source).ok()?).ok()? {
                 [ast::ParsedStatement { ast: Statement::Dml(Dml::Query(query)), .. }] => query,

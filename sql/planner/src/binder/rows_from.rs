@@ -34,10 +34,7 @@ impl Binder<'_> {
         let mut columns = Vec::new();
         let mut joined: Option<(Rel, Scalar)> = None;
         for (call, definitions) in calls {
-            if !definitions.is_empty() {
-                return Err(SqlError::unsupported("a column definition list in ROWS FROM with several functions"));
-            }
-            let (rel, names) = self.function_in_from(call, &[], true, None, lateral)?;
+            let (rel, names) = self.function_in_from(call, definitions, true, None, lateral)?;
             let mut own = names.visible();
             let (_, number) = own.pop().expect("the row's number is the last column");
             columns.extend(own);

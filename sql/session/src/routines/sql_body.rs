@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use syntax::Print;
-use syntax::ast::{Dml, ParsedStatement, Statement};
+use syntax::ast::{ParsedStatement, Statement};
 
 use super::sql_result::{ResultForm, void};
 use super::{Emit, Invocation};
@@ -37,7 +37,7 @@ fn statements(nested: &Nested<'_>, function: &Function, types: &[DataType]) -> R
     let parsed = match (&function.body, &catalog) {
         (Some(body), Some(catalog)) => {
             let bound = body.statements().iter().map(|definition| {
-                let ast = Statement::Dml(Dml::Query(definition.query(catalog)?));
+                let ast = Statement::Dml(definition.statement(catalog)?);
                 Ok(ParsedStatement { text: ast.to_sql(), ast, source: Arc::from(""), in_implicit_block: true })
             });
             bound.collect::<Result<_>>()?
@@ -78,7 +78,10 @@ pub(super) fn validate(nested: &mut Nested<'_>, function: &Function) -> Result<(
         }
         ResultForm::of(function, &call, columns.as_deref(), &nested.eval).map(drop)
     };
-    check().map_err(|error| in_function(error, function, ""))
+    check().map_err(|error| match error.fields().position {
+        Some(_) => error.without_position(),
+        None => in_function(error, function, ""),
+    })
 }
 
 /// Runs a body.

@@ -1,5 +1,6 @@
 //! The syntax tree. All nodes are exported from this module.
 
+mod change;
 mod copy;
 mod cursor;
 mod ddl;

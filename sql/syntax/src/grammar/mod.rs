@@ -40,6 +40,11 @@ pub fn parse_query(text: &str) -> Result<Box<Query>> {
     parse_whole(text, Parser::query)
 }
 
+/// Parses a stored statement of a routine's body.
+pub fn parse_dml(text: &str) -> Result<crate::ast::Dml> {
+    parse_whole(text, Parser::dml)
+}
+
 /// Parses a stored expression, such as a default or a check condition.
 pub fn parse_expression(text: &str) -> Result<Expr> {
     parse_whole(text, Parser::expr)

@@ -4,6 +4,7 @@
 //! resolved to. Then the nodes are replaced by their identities. So names are resolved in one place only, the binder.
 
 mod casts;
+mod change;
 mod prepare;
 mod recorder;
 mod rewrite;
@@ -40,8 +41,8 @@ impl Definer {
         self.define(query.clone(), context, |binder, query| binder.query(query, None, true).map(drop))
     }
 
-    /// Binds a query of a routine's body. The context has the types of its arguments as parameter hints.
-    pub fn body(self, query: &ast::Query, function: &Function, context: &PlanContext<'_>) -> Result<Definition> {
+    /// Binds a statement of a routine's body. The context has the types of its arguments as parameter hints.
+    pub fn body(self, statement: &ast::Dml, function: &Function, context: &PlanContext<'_>) -> Result<Definition> {
         let value = |(index, input): (usize, &crate::catalog::Parameter)| Scalar::Parameter {
             index,
             data_type: input.data_type,
@@ -49,7 +50,10 @@ impl Definer {
         let arguments = Namespace::of_arguments(function, function.inputs().enumerate().map(value));
         let level = Level::default();
         let scope = Scope { namespace: &arguments, parent: None, level: &level, clause: Clause::Where };
-        self.define(query.clone(), context, |binder, query| binder.query(query, Some(&scope), true).map(drop))
+        self.define(statement.clone(), context, |binder, statement| {
+            binder.at_top_level = true;
+            binder.dml(statement, Some(&scope)).map(drop)
+        })
     }
 
     /// Binds an expression, as [`super::bind_scalar`] does. Columns of an unnamed relation are stored by name.
@@ -103,8 +107,9 @@ impl Definer {
                 return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, message));
             }
             let recorder = binder.recorder.ok_or_else(|| SqlError::internal("the binder has lost its recorder"))?;
-            tree.walk_mut(&mut rewrite::Rewrite { recorder: &recorder, context })?;
-            return Definition::bound(&tree, recorder.implied);
+            let mut rewrite = rewrite::Rewrite { recorder: &recorder, context, implied: recorder.implied.clone() };
+            tree.walk_mut(&mut rewrite)?;
+            return Definition::bound(&tree, rewrite.implied);
         }
     }
 }
@@ -162,6 +167,10 @@ impl Numbering {
 }
 
 impl VisitorMut for Numbering {
+    fn dml(&mut self, statement: &mut ast::Dml) -> Result<()> {
+        self.number_targets(statement)
+    }
+
     fn function(&mut self, name: &mut ast::FunctionName) -> Result<()> {
         name.0.pos = self.next();
         Ok(())

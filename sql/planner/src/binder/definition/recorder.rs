@@ -108,6 +108,21 @@ pub struct Recorder {
 struct Aliases(UniqueNames, HashMap<usize, Entry>, Vec<String>);
 
 impl Visitor for Aliases {
+    fn dml(&mut self, statement: &ast::Dml) -> Result<()> {
+        let Some((ast::WriteTarget { relation, alias }, sources)) = statement.target_and_sources() else {
+            return Ok(());
+        };
+        let alias = self.0.take(alias.as_ref().map_or(&relation.name.name, |alias| &alias.name));
+        self.1.extend(number(relation.name.pos).map(|number| (number, Entry { alias, ..Entry::default() })));
+        if let ast::Dml::Insert(insert) = statement
+            && let Some(number) = insert.on_conflict.as_ref().and_then(|clause| number(clause.pos))
+        {
+            self.0.take("excluded");
+            self.1.insert(number, Entry { alias: "excluded".to_owned(), ..Entry::default() });
+        }
+        self.select(&Select { from: sources.to_vec(), ..Select::default() })
+    }
+
     fn from_item(&mut self, item: &FromItem) -> Result<()> {
         if let FromItem::Join(join) = item
             && let ast::JoinCondition::Using { alias: Some(alias), .. } = &join.condition
@@ -287,6 +302,23 @@ impl Binder<'_> {
             recorder.origins.insert(id, Origin { entry: 0, reference: Expr::column(stored), is_renamed: false });
             recorder.own_columns.push(name.clone());
         }
+    }
+
+    /// Notes the row that a data change writes, or its row `excluded`.
+    pub(in crate::binder) fn record_target(&mut self, pos: Pos, item: &mut Item) -> Result<()> {
+        let (Some(recorder), Some(number)) = (&mut self.recorder, number(pos)) else { return Ok(()) };
+        let scan = match &item.columns {
+            ItemColumns::Table(scan) if self.context.catalog.table(scan.table.oid).is_some() => scan,
+            _ => return Err(unstorable("writing to a view")),
+        };
+        let (oid, entry) = (scan.table.oid, recorder.entries.entry(number).or_default());
+        (entry.source, entry.has_identities) = (Some(identity::relation(oid)), true);
+        for (at, _) in scan.table.live_columns() {
+            let reference = reference(vec![Ident::new(&entry.alias), identity::column(oid, at)], false);
+            recorder.origins.insert(scan.first + at, Origin { entry: number, reference, is_renamed: false });
+        }
+        item.entry = Some(EntryId { number, relation: Some(oid) });
+        Ok(())
     }
 
     /// Notes an entry of FROM other than a join, and gives it column ids of its own.

@@ -38,6 +38,8 @@ pub(super) fn is_time(data_type: DataType) -> bool {
 pub(super) struct Rewrite<'a> {
     pub recorder: &'a Recorder,
     pub context: &'a PlanContext<'a>,
+    /// The dependencies that the stored tree does not show.
+    pub implied: Vec<crate::catalog::stored::Dependency>,
 }
 
 impl Rewrite<'_> {
@@ -77,7 +79,7 @@ impl Rewrite<'_> {
     }
 
     /// Writes out the stars of a select list, and gives each output its name.
-    fn expand_targets(&self, select: &mut Select) {
+    pub(super) fn expand_targets(&self, select: &mut Select) {
         for Target { expr, alias } in std::mem::take(&mut select.targets) {
             let outputs = self.expansion(&expr).unwrap_or_else(|| {
                 vec![(alias.map_or_else(|| output_name(&expr), |alias| alias.name), self.single(expr))]
@@ -185,6 +187,12 @@ impl Rewrite<'_> {
 }
 
 impl VisitorMut for Rewrite<'_> {
+    fn dml(&mut self, statement: &mut syntax::ast::Dml) -> Result<()> {
+        let written = self.store_target(statement)?;
+        self.implied.extend(written);
+        Ok(())
+    }
+
     fn query(&mut self, query: &mut Query) -> Result<()> {
         let select = match &mut query.body {
             QueryBody::Select(select) => select,

@@ -1,0 +1,42 @@
+//! The parts that INSERT, UPDATE and DELETE have in common.
+
+use super::{Assignment, ColumnTarget, ConflictAction, Dml, FromItem, Returning, WriteTarget};
+
+impl Dml {
+    /// The relation that an INSERT, UPDATE or DELETE writes, and the entries of its FROM or USING.
+    pub fn target_and_sources(&self) -> Option<(&WriteTarget, &[FromItem])> {
+        match self {
+            Self::Insert(insert) => Some((&insert.target, &[])),
+            Self::Update(update) => Some((&update.target, &update.from)),
+            Self::Delete(delete) => Some((&delete.target, &delete.using)),
+            Self::Query(_) | Self::Merge(_) => None,
+        }
+    }
+
+    /// The relation that an INSERT, UPDATE or DELETE writes, the columns that it names there, and its RETURNING.
+    pub fn written_mut(&mut self) -> Option<(&mut WriteTarget, Vec<&mut ColumnTarget>, &mut Returning)> {
+        match self {
+            Self::Insert(insert) => {
+                let mut columns: Vec<_> = insert.columns.iter_mut().collect();
+                if let Some(ConflictAction::Update { assignments, .. }) =
+                    insert.on_conflict.as_mut().map(|it| &mut it.action)
+                {
+                    columns.extend(assigned(assignments));
+                }
+                Some((&mut insert.target, columns, &mut insert.returning))
+            }
+            Self::Update(update) => {
+                Some((&mut update.target, assigned(&mut update.assignments).collect(), &mut update.returning))
+            }
+            Self::Delete(delete) => Some((&mut delete.target, Vec::new(), &mut delete.returning)),
+            Self::Query(_) | Self::Merge(_) => None,
+        }
+    }
+}
+
+fn assigned(assignments: &mut [Assignment]) -> impl Iterator<Item = &mut ColumnTarget> {
+    assignments.iter_mut().flat_map(|assignment| match assignment {
+        Assignment::Single(column, _) => std::slice::from_mut(column),
+        Assignment::Multiple(columns, _) => columns.as_mut_slice(),
+    })
+}
