@@ -1,5 +1,9 @@
 //! Routines where scripts cannot reach them: under the server's timers, on its threads' stacks, and on a read replica.
 
+use std::time::Duration;
+
+use tokio_postgres::{AsyncMessage, NoTls};
+
 use crate::harness::{Program, config, connect, state};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -24,5 +28,25 @@ async fn endless_routines_end_and_others_run_on_replicas() {
     client.batch_execute("SET statement_timeout = 200").await.expect("a setting");
     let endless = "DO $$ BEGIN LOOP BEGIN LOOP END LOOP; EXCEPTION WHEN others THEN END; END LOOP; END $$";
     assert_eq!(state(client.batch_execute(endless).await), "57014");
+    program.stop();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn notices_and_commits_of_a_running_block_reach_clients() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let program = Program::start_with(directory.path(), &[]);
+    let other = program.connect().await;
+    other.batch_execute("CREATE TABLE t (n int)").await.expect("a table");
+    let (client, mut connection) = config(program.address).connect(NoTls).await.expect("a connection");
+    let block = "DO $$ BEGIN
+        INSERT INTO t VALUES (1); COMMIT; RAISE NOTICE 'waiting';
+        WHILE (SELECT count(*) FROM t) < 2 LOOP PERFORM pg_sleep(0.01); END LOOP; END $$";
+    let running = tokio::spawn(async move { client.batch_execute(block).await });
+    let message = std::future::poll_fn(|task| connection.poll_message(task));
+    let message = tokio::time::timeout(Duration::from_secs(60), message).await.expect("a notice before the block ends");
+    assert!(matches!(message, Some(Ok(AsyncMessage::Notice(notice))) if notice.message() == "waiting"));
+    tokio::spawn(connection);
+    assert_eq!(other.execute("INSERT INTO t SELECT n + 1 FROM t", &[]).await.expect("an insert"), 1);
+    running.await.expect("the task").expect("the block");
     program.stop();
 }

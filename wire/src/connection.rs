@@ -78,7 +78,7 @@ pub struct Connection<S> {
     encoding: Encoding,
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> Connection<S> {
     /// A connection whose start-up is over; `output` holds what has not been written of it.
     pub fn new(stream: S, input: BytesMut, output: Vec<u8>, session: Session, watched: Option<Arc<Watched>>) -> Self {
         let interrupted = Arc::new(Notify::new());
@@ -362,9 +362,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                     let class = self.session.scheduling_class(portal);
                     let before = self.output.len();
                     let (session, output) = (&mut self.session, &mut self.output);
+                    let (stream, encoding) = (&mut self.stream, self.encoding);
                     let fetched = self.hooks.run(class, || match class {
                         SchedulingClass::Point => session.fetch_quickly(portal, &mut limit, &mut Rows::new(output)),
-                        _ => session.fetch(portal, &mut limit, &mut Rows::new(output)).map(Some),
+                        _ => session
+                            .fetch(portal, &mut limit, &mut Rows::with_notices(output, stream, encoding))
+                            .map(Some),
                     })?;
                     let Some(fetched) = fetched else {
                         self.output.truncate(before);
@@ -478,7 +481,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 if statement.is_some() { SchedulingClass::Normal } else { self.session.simple_scheduling_class() };
             let before = self.output.len();
             let (session, output, encoding) = (&mut self.session, &mut self.output, self.encoding);
-            let statement = statement.take();
+            let (statement, stream) = (statement.take(), &mut self.stream);
             let fetched = self.hooks.run(class, || {
                 if let Some(statement) = statement
                     && let Some(columns) = session.run_statement(statement)?
@@ -487,7 +490,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 }
                 match class {
                     SchedulingClass::Point => session.fetch_simple_quickly(&mut Rows::new(output)),
-                    _ => session.fetch_simple(&mut Rows::new(output)).map(Some),
+                    _ => session.fetch_simple(&mut Rows::with_notices(output, stream, encoding)).map(Some),
                 }
             })?;
             let Some(fetched) = fetched else {

@@ -1,11 +1,16 @@
 //! Result rows as DataRow messages, written straight into the output buffer.
 
+use std::pin::Pin;
+use std::task::{Context, Poll, Waker};
+
 use bytes::BufMut;
 use sql::error::{Result, SqlError, SqlState};
 use sql::functions::EvalContext;
 use sql::plan::OutputColumn;
-use sql::session::{Format, RowSink};
+use sql::session::{Format, RowSink, SessionContext};
 use sql::types::Datum;
+use sql::types::encoding::Encoding;
+use tokio::io::AsyncWrite;
 
 use super::{backend, limits};
 
@@ -16,18 +21,42 @@ const LONGEST_ROW_BYTES: usize = 1 << 30;
 pub struct Rows<'a> {
     output: &'a mut Vec<u8>,
     text: String,
+    /// The connection and its encoding, for the notices of a statement that is still running.
+    client: Option<(&'a mut (dyn AsyncWrite + Unpin), Encoding)>,
 }
 
 impl<'a> Rows<'a> {
     /// Appends to `output`.
     pub fn new(output: &'a mut Vec<u8>) -> Self {
-        Self { output, text: String::new() }
+        Self { output, text: String::new(), client: None }
+    }
+
+    /// The same for a statement that may take long, whose notices go to `stream` while it runs.
+    pub fn with_notices(output: &'a mut Vec<u8>, stream: &'a mut (dyn AsyncWrite + Unpin), encoding: Encoding) -> Self {
+        Self { client: Some((stream, encoding)), ..Self::new(output) }
     }
 }
 
 impl RowSink for Rows<'_> {
     fn pauses_before_bulk(&self) -> bool {
         true
+    }
+
+    /// Never waits. What the socket does not take stays in the buffer, and an error of the socket is met again by the next flush.
+    fn send_notices(&mut self, session: &SessionContext) {
+        let Some((stream, encoding)) = &mut self.client else { return };
+        if self.output.len() < limits::OUTPUT_FLUSH_BYTES {
+            for notice in session.take_notices() {
+                backend::notice(self.output, notice.severity, &notice.fields, *encoding);
+            }
+        }
+        let (mut stream, mut task) = (Pin::new(&mut **stream), Context::from_waker(Waker::noop()));
+        while !self.output.is_empty()
+            && let Poll::Ready(Ok(written @ 1..)) = stream.as_mut().poll_write(&mut task, self.output)
+        {
+            self.output.drain(..written);
+        }
+        let _ = stream.poll_flush(&mut task);
     }
 
     fn row(&mut self, row: &[Datum], columns: &[OutputColumn], formats: &[Format], eval: &EvalContext) -> Result<bool> {

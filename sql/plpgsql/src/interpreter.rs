@@ -118,7 +118,6 @@ impl Instance {
             host: &mut *host,
         };
         let result = interpreter.statement(&tree.body).and_then(|_| interpreter.result());
-        interpreter.host.call_stack().pop();
         result.map_err(|error| interpreter.in_context(error))
     }
 
@@ -133,6 +132,12 @@ impl Instance {
             self.set_trigger_variables(trigger, &mut values[found + 1..], host)?;
         }
         Ok(values)
+    }
+}
+
+impl Drop for Interpreter<'_> {
+    fn drop(&mut self) {
+        self.host.call_stack().pop();
     }
 }
 

@@ -79,7 +79,7 @@ impl Interpreter<'_> {
                 _ => error,
             };
         }
-        self.report(raise.level, error)
+        self.report(raise.level, error).map(|()| self.host.send_notices())
     }
 
     pub(crate) fn reraise(&mut self) -> Result<()> {

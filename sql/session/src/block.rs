@@ -486,6 +486,7 @@ impl Session {
         self.portals.extend(unstarted);
         // The next snapshot must hold the commit.
         let durable = self.commit_lsn.map_or(Ok(()), |lsn| self.context.server.store.block_until_durable(lsn));
+        self.context.server.pass_on_notifications();
         // An exception handler may go on after a failed commit.
         self.block = Block::Implicit(self.start_transaction(modes)?);
         ended.and(durable)

@@ -19,7 +19,7 @@ use crate::functions::EvalContext;
 use crate::interrupt::Interrupt;
 use crate::store::Transaction;
 
-/// Memory for the notices of a statement, which are sent when it ends or pauses. More are dropped.
+/// Memory for the notices of a statement that have not been sent. More are dropped.
 const MAX_NOTICE_BYTES: usize = 32 << 20;
 
 /// Shared by everything that runs for a session.
@@ -375,7 +375,8 @@ impl SessionContext {
         }
     }
 
-    pub(super) fn take_notices(&self) -> Vec<Notice> {
+    /// The notices since the last call.
+    pub fn take_notices(&self) -> Vec<Notice> {
         let mut notices = self.notices.lock();
         if notices.0.is_empty() { Vec::new() } else { std::mem::take(&mut *notices).0 }
     }

@@ -22,7 +22,7 @@ use super::cursor::{CursorQuery, Fetching};
 use super::plan_dependencies::PlanEnvironment;
 use super::prepared::{CachedPlan, is_plannable};
 use super::runner::{Runner, Savepoint, Source};
-use super::{Prepared, Session};
+use super::{Prepared, RowSink, Session};
 use crate::binder::{Variables, procedure_query};
 use crate::catalog::{Catalog, Oid, PREPARED_STATEMENTS_VIEW};
 use crate::error::{Result, SqlError, SqlState};
@@ -145,6 +145,8 @@ pub(crate) struct Nested<'s> {
     pub eval: Arc<EvalContext>,
     snapshot: Snapshot,
     session: Option<&'s mut Session>,
+    /// The client's connection, where the session is at hand.
+    sink: Option<&'s mut dyn RowSink>,
     /// Whether the callers allow COMMIT and ROLLBACK.
     may_commit: bool,
     /// Whether the running statement, such as EXECUTE, forbids them to the procedure that it calls.
@@ -175,6 +177,7 @@ impl<'s> Nested<'s> {
             eval,
             snapshot,
             session,
+            sink: None,
             may_commit: false,
             forbids_commit: false,
             environment: None,
@@ -185,12 +188,16 @@ impl<'s> Nested<'s> {
     }
 
     /// For a DO or CALL of the client. Outside a transaction block it may end the transaction.
-    pub fn in_session(session: &'s mut Session, parsed: &ParsedStatement) -> Result<Self> {
+    pub fn in_session(session: &'s mut Session, parsed: &ParsedStatement, sink: &'s mut dyn RowSink) -> Result<Self> {
         let (runner, may_commit) = (session.runner()?.clone(), !session.is_in_block(parsed));
         let now = runner.context.eval_context();
         // Outside a block, the statement and its transaction begin together.
         let started_us = if may_commit { now.transaction_timestamp_us } else { now.statement_timestamp_us };
-        Ok(Self { may_commit, ..Self::with_session(runner, started_us, Snapshot::PerStatement, Some(session)) })
+        Ok(Self {
+            may_commit,
+            sink: Some(sink),
+            ..Self::with_session(runner, started_us, Snapshot::PerStatement, Some(session))
+        })
     }
 
     /// For a DO or CALL among these statements. Call [`Nested::refresh`] when it has ended.
@@ -198,7 +205,8 @@ impl<'s> Nested<'s> {
         let may_commit = may_commit && self.may_commit && !self.forbids_commit;
         let (runner, started_us) = (self.runner.clone(), self.eval.statement_timestamp_us);
         let inner = Nested::with_session(runner, started_us, self.snapshot.clone(), self.session.as_deref_mut());
-        Nested { may_commit, ..inner }
+        let sink = self.sink.as_mut().map(|sink| -> &mut dyn RowSink { &mut **sink });
+        Nested { may_commit, sink, ..inner }
     }
 
     /// Follows what nested code has done to the transaction, the settings and the catalog.
@@ -269,8 +277,8 @@ impl<'s> Nested<'s> {
         Ok(NestedRows { columns: prepared.columns.clone(), rows: self.start(&plan, values)? })
     }
 
-    /// Starts a plan whose tables are locked.
-    fn start(&mut self, plan: &CachedPlan, values: Arc<[Datum]>) -> Result<Rows> {
+    /// Notes the prepared statements and portals of the session, if a plan reads them.
+    fn list_session(&self, plan: &CachedPlan) -> Result<()> {
         if plan.lists_session {
             match &self.session {
                 Some(session) => session.list_for_views(),
@@ -280,6 +288,12 @@ impl<'s> Nested<'s> {
                 None => self.runner.context.listed.lock().1.clear(),
             }
         }
+        Ok(())
+    }
+
+    /// Starts a plan whose tables are locked.
+    fn start(&mut self, plan: &CachedPlan, values: Arc<[Datum]>) -> Result<Rows> {
+        self.list_session(plan)?;
         let (runner, eval) = (&self.runner, self.eval.clone());
         let source = match &self.snapshot {
             Snapshot::Caller(_) if plan.planned.writes => {

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use syntax::ast::{ParsedStatement, Statement, TransactionControl};
 
 use super::cursor::{CursorRows, Fetching, Walk, Walked};
+use super::nested::Nested;
 use super::prepared::{CachedPlan, PlanRuns, is_plannable, tag_of};
 use super::runner::Source;
 use super::{Format, Prepared, Session, SessionContext};
@@ -153,6 +154,9 @@ pub trait RowSink {
     fn pauses_before_bulk(&self) -> bool {
         false
     }
+
+    /// Takes the session's notices and sends them, if it can do so while a DO or CALL is running.
+    fn send_notices(&mut self, _session: &SessionContext) {}
 
     /// One row of `columns`, to be put out in `formats`. False asks for a pause after this row.
     fn row(&mut self, row: &[Datum], columns: &[OutputColumn], formats: &[Format], eval: &EvalContext) -> Result<bool>;
@@ -409,8 +413,11 @@ impl Session {
                 }
             } else {
                 let parsed = parsed_statement(&prepared);
-                let ran = match parsed.ast {
-                    Statement::Call(_) => self.run_call(&prepared, parsed, parameters),
+                let ran = match &parsed.ast {
+                    Statement::Call(_) => self.run_call(&prepared, parsed, parameters, sink),
+                    Statement::Do(code) => Nested::in_session(self, parsed, sink)?
+                        .run_do(code, &parsed.source)
+                        .and_then(|()| super::utility::done("DO")),
                     _ => self.run_utility(parsed, &parameters, &prepared.parameters),
                 };
                 match ran? {

@@ -115,10 +115,6 @@ impl Session {
             }
             Statement::Copy(copy) => self.start_copy(copy, parsed),
             Statement::Checkpoint => self.checkpoint(),
-            Statement::Do(code) => {
-                Nested::in_session(self, parsed)?.run_do(code, &parsed.source)?;
-                done("DO")
-            }
             Statement::Ddl(statement)
                 if let Ddl::CreateTableAs(create) = &**statement
                     && let RowSource::Execute(execute) = &create.source =>
@@ -134,7 +130,7 @@ impl Session {
                 }
                 done(&self.runner()?.run_command(parsed).map_err(|error| in_source(error, &parsed.source))?)
             }
-            Statement::Call(_) => Err(SqlError::internal("a CALL runs with its prepared statement")),
+            Statement::Call(_) | Statement::Do(_) => Err(SqlError::internal("CALL and DO run in their portal")),
             Statement::Unsupported(statement) => Err(statement.error()),
         }
     }
@@ -145,13 +141,14 @@ impl Session {
         prepared: &Prepared,
         parsed: &ParsedStatement,
         values: Arc<[Datum]>,
+        sink: &mut dyn super::RowSink,
     ) -> Result<Utility> {
         self.check_not_failed()?;
         let statement = prepared.call.get_or_init(|| {
             let variables = Variables::of_arguments("", &vec![None; prepared.parameters.len()]);
             Box::new(NestedStatement::new(parsed.clone(), prepared.parameters.clone(), Arc::new(variables)))
         });
-        let (mut rows, mut row) = (Nested::in_session(self, parsed)?.call(statement, values)?.1, Row::new());
+        let (mut rows, mut row) = (Nested::in_session(self, parsed, sink)?.call(statement, values)?.1, Row::new());
         let types = |columns: &Columns| {
             columns.iter().flat_map(|all| all.iter().map(|column| column.data_type)).collect::<Vec<_>>()
         };

@@ -72,7 +72,8 @@ pub struct SettingRole {
 
 #[derive(Clone, Debug)]
 struct Values {
-    texts: Vec<Arc<str>>,
+    /// Shared with the copies that savepoints keep.
+    texts: Arc<Vec<Arc<str>>>,
     typed: Typed,
     /// Names with a dot: those of extensions and applications.
     custom: HashMap<String, Arc<str>>,
@@ -155,7 +156,7 @@ pub enum MessageLevel {
 
 impl Default for Settings {
     fn default() -> Self {
-        let texts = DEFINITIONS.iter().map(|definition| Arc::from(definition.default)).collect();
+        let texts = Arc::new(DEFINITIONS.iter().map(|definition| Arc::from(definition.default)).collect());
         let mut current = Values { texts, typed: values::defaults(), custom: HashMap::new() };
         for (position, definition) in DEFINITIONS.iter().enumerate() {
             let (_, apply) = values::check(definition, definition.default).expect("defaults are valid");
@@ -262,7 +263,7 @@ impl Settings {
             self.changed_reports.push(position);
         }
         self.changes += 1;
-        self.current.texts[position] = text;
+        Arc::make_mut(&mut self.current.texts)[position] = text;
         match DEFINITIONS[position].name {
             "session_authorization" => {
                 self.current.typed.session_role = self.named_role("session_authorization").unwrap_or_default();
@@ -360,7 +361,7 @@ impl Settings {
     pub fn all(&self) -> impl Iterator<Item = (&'static Definition, String)> + '_ {
         DEFINITIONS
             .iter()
-            .zip(&self.current.texts)
+            .zip(self.current.texts.iter())
             .map(|(definition, text)| (definition, values::display(definition, text)))
     }
 
@@ -399,7 +400,12 @@ impl Settings {
     pub fn rollback_to(&mut self, earlier: &Settings) {
         self.after_transaction = earlier.after_transaction.clone();
         self.custom_after_transaction = earlier.custom_after_transaction.clone();
-        self.restore(earlier.current.clone());
+        // An unchanged count keeps the plans of a routine whose exception handler has run.
+        if self.changes == earlier.changes {
+            self.current.custom.clone_from(&earlier.current.custom);
+        } else {
+            self.restore(earlier.current.clone());
+        }
     }
 
     fn restore(&mut self, before: Values) {
@@ -419,7 +425,7 @@ impl Settings {
 
     /// The settings that planning may read, as text, where they differ from their defaults.
     pub fn read_by_planning(&self) -> String {
-        let changed = DEFINITIONS.iter().zip(&self.current.texts).filter(|(definition, text)| {
+        let changed = DEFINITIONS.iter().zip(self.current.texts.iter()).filter(|(definition, text)| {
             ***text != *definition.default
                 && !definitions::UNREAD_BY_PLANNING.contains(&definition.name)
                 && definition.effect == Effect::Full
@@ -447,7 +453,7 @@ impl Settings {
     pub fn reports(&self) -> impl Iterator<Item = (&'static str, &str)> + '_ {
         DEFINITIONS
             .iter()
-            .zip(&self.current.texts)
+            .zip(self.current.texts.iter())
             .filter(|(definition, _)| definition.report)
             .map(|(definition, text)| (definition.name, &**text))
     }

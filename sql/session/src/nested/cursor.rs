@@ -80,6 +80,10 @@ impl Nested<'_> {
             return Err(not_volatile(if query.locks_rows { "SELECT FOR UPDATE" } else { plan.tag() }));
         }
         self.note_started()?;
+        let context = &self.runner.context;
+        if let Some(plan) = query.prepared.generic_plan(&context.environment(), &context.catalog()?) {
+            self.list_session(&plan)?;
+        }
         let name = name.map_or_else(|| self.runner.context.cursors.unused_name(), str::to_owned);
         let options =
             CursorOptions { name, scroll, statement: statement.parsed.text.clone(), ..CursorOptions::default() };

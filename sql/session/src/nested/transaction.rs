@@ -23,6 +23,7 @@ impl Nested<'_> {
         }
         let restarted = session.restart_transaction(commit, chain);
         self.refresh();
+        plpgsql::Host::send_notices(self);
         restarted
     }
 }
