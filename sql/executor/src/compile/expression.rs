@@ -189,7 +189,9 @@ impl Compiler {
         let question = match &subquery.kind {
             SubqueryKind::Scalar => SubqueryQuestion::Scalar,
             SubqueryKind::Exists { negated } => SubqueryQuestion::Exists { negated: *negated },
-            SubqueryKind::Array => SubqueryQuestion::Array { element: DataType { array: false, ..subquery.data_type } },
+            SubqueryKind::Array => {
+                SubqueryQuestion::Array { element: subquery.data_type.element().unwrap_or(subquery.data_type) }
+            }
             SubqueryKind::Quantified { left, operators, all } => self.quantified(left, operators, *all)?,
         };
         let mut code = self.asked(question, &subquery.plan, subquery.correlated)?;

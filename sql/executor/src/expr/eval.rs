@@ -304,7 +304,8 @@ impl Arithmetic {
 
 /// ARRAY[…]: elements that are arrays make one of a dimension more. A vector of the catalog is one element.
 pub(super) fn array_of(values: Vec<Datum>, element: DataType) -> Result<Datum> {
-    let is_array = |value: &&Datum| matches!(value, Datum::Array(_)) && !element.is_vector();
+    // Values of a domain over an array are elements, and not further dimensions.
+    let is_array = |value: &&Datum| matches!(value, Datum::Array(inner) if !element.is_vector() && (inner.element.array || !element.array));
     let Some(Datum::Array(first)) = values.iter().find(is_array) else {
         let dimensions = if values.is_empty() { Vec::new() } else { vec![(values.len() as u32, 1)] };
         return Ok(Datum::Array(Arc::new(Array { element, dimensions, elements: values })));

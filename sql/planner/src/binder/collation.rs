@@ -17,7 +17,7 @@ use crate::catalog::{Oid, Table, collation};
 use crate::error::{Result, SqlError};
 use crate::functions::define::scalar;
 use crate::functions::{FunctionRef, Intrinsic, ScalarFunction};
-use crate::types::DataType;
+use crate::types::{BaseType, DataType};
 
 /// `x COLLATE "C"` where it matters.
 static BY_BYTES: ScalarFunction =
@@ -97,7 +97,7 @@ impl<'a> Languages<'a> {
     /// The language of an expression: that of what it is made from.
     fn of(&self, scalar: &Scalar) -> Option<Oid> {
         // Rows are ordered by their fields.
-        if !collation::is_collatable(scalar.data_type()) && !scalar.data_type().is_pseudo_record() {
+        if !collation::is_collatable(scalar.data_type()) && scalar.data_type().base != BaseType::Record {
             return None;
         }
         match scalar {

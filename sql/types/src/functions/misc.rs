@@ -27,15 +27,22 @@ fn stale_row() -> SqlError {
 /// A field of an anonymous row under a column definition list: the row, the field's position, the number of columns, and a NULL
 /// of the column's type.
 static DEFINED_FIELD: ScalarFunction =
-    typed("defined column of", &[T::RECORD, T::INT4, T::INT4, ANY], ANY, |_, args, types| {
+    typed("defined column of", &[T::RECORD, T::INT4, T::INT4, ANY], ANY, |context, args, types| {
         let [Datum::Record(record), Datum::Int4(at), Datum::Int4(count), _] = args else { return Ok(Datum::Null) };
-        match record.fields().nth(*at as usize) {
-            Some((value, of)) if record.values.len() == *count as usize && of.same_type(types[3]) => Ok(value.clone()),
-            _ => Err(SqlError::new(
-                SqlState::DATATYPE_MISMATCH,
-                "function return row and query-specified return row do not match",
-            )),
-        }
+        let given = record.values.len();
+        let detail = match record.fields().nth(*at as usize).filter(|_| given == *count as usize) {
+            Some((value, of)) if of.same_type(types[3]) => return Ok(value.clone()),
+            Some((_, of)) => {
+                let (of, wanted) = (of.name(context), types[3].name(context));
+                format!("Returned type {of} at ordinal position {}, but query expects {wanted}.", at + 1)
+            }
+            None => format!(
+                "Returned row contains {given} attribute{}, but query expects {count}.",
+                if given == 1 { "" } else { "s" }
+            ),
+        };
+        let message = "function return row and query-specified return row do not match";
+        Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).with_detail(detail))
     })
     .nullable();
 
