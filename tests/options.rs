@@ -100,7 +100,7 @@ async fn logins_obey_the_options_of_roles_and_databases() {
 }
 
 #[tokio::test]
-async fn a_template_is_copied_or_refused() {
+async fn a_template_is_copied() {
     let (server, admin) = Server::start("").await;
     let template = connect(&server.config("postgres", "template1")).await;
     run(&template, "REVOKE ALL ON SCHEMA public FROM PUBLIC; CREATE EXTENSION hstore").await;
@@ -108,9 +108,17 @@ async fn a_template_is_copied_or_refused() {
     let app = connect(&server.config("app", "copied")).await;
     let copied = "SELECT (has_schema_privilege('public', 'usage'), count(*)) FROM pg_extension";
     assert_eq!(value(&app, copied).await, "(f,2)");
-    run(&template, "CREATE TABLE t (a int)").await;
-    assert_eq!(state(admin.batch_execute("CREATE DATABASE d").await), "0A000");
-    run(&admin, "CREATE DATABASE d TEMPLATE template0").await;
+    run(&template, "CREATE TABLE t (a serial UNIQUE, b text); INSERT INTO t (b) VALUES (repeat('long', 9000))").await;
+    run(&admin, "CREATE DATABASE d").await;
+    // The copy has the same OIDs, but its own rows, sequences and locks.
+    run(&template, "BEGIN; TRUNCATE t RESTART IDENTITY").await;
+    let copy = connect(&server.config("postgres", "d")).await;
+    run(&copy, "SET lock_timeout = '5s'; INSERT INTO t (b) VALUES ('x')").await;
+    run(&template, "COMMIT").await;
+    assert_eq!(value(&copy, "SELECT (count(*), min(a) < max(a), sum(length(b))) FROM t").await, "(2,t,36001)");
+    assert_eq!(state(copy.batch_execute("INSERT INTO t VALUES (1)").await), "23505");
+    run(&admin, "CREATE DATABASE e TEMPLATE template0").await;
+    assert_eq!(value(&connect(&server.config("postgres", "e")).await, "to_regclass('t') IS NULL").await, "true");
 }
 
 #[tokio::test]
@@ -137,7 +145,11 @@ async fn defaults_of_a_session_take_effect() {
 async fn timeouts_take_effect() {
     let (server, one) = Server::start("CREATE TABLE t (a int)").await;
     let config = server.config("postgres", "postgres");
-    for idle in ["SET idle_session_timeout = 10", "SET idle_in_transaction_session_timeout = 10; BEGIN"] {
+    for idle in [
+        "SET idle_session_timeout = 10",
+        "SET idle_in_transaction_session_timeout = 10; BEGIN",
+        "SET transaction_timeout = 200; BEGIN",
+    ] {
         let client = connect(&config).await;
         run(&client, idle).await;
         eventually(idle, async || client.is_closed()).await;

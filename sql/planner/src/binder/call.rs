@@ -66,6 +66,12 @@ impl Binder<'_> {
         if function.variadic && function.over.is_none() {
             return self.variadic_call(function, scope).map_err(|error| place(self, error));
         }
+        if function.within_group
+            && overloads.has_builtins()
+            && let Some(rank) = super::hypothetical::Rank::named(name)
+        {
+            return self.hypothetical_rank(rank, function, scope).map_err(|error| place(self, error));
+        }
         let args = self.call_arguments(function).map_err(|error| place(self, error))?;
         let ast::Call { distinct, star, ref order_by, .. } = *function;
         let filter = function.filter.as_ref();
@@ -161,7 +167,7 @@ impl Binder<'_> {
         let name = call.name;
         let types: Vec<DataType> = args.iter().map(Scalar::data_type).collect();
         if let Some(resolved) = resolve::table_function(&call.overloads, &types)? {
-            if scope.clause != Clause::Select || scope.level.in_aggregate.get() {
+            if !scope.clause.allows_sets() || scope.level.in_aggregate.get() {
                 return Err(SqlError::new(
                     SqlState::FEATURE_NOT_SUPPORTED,
                     format!("set-returning functions are not allowed in {}", scope.clause.name()),
@@ -174,8 +180,7 @@ impl Binder<'_> {
                 _ => self.columns.add_row(&row_type, name),
             };
             let set = SetCall { column, function: resolved.function, args: coerced, row_type };
-            scope.level.sets.borrow_mut().push(set);
-            return Ok(self.columns.scalar(column));
+            return Ok(self.add_set(set, scope));
         }
         match call.overloads.function(&types) {
             // An untyped literal is reported as such, not as the text that other functions take it for.
@@ -200,6 +205,24 @@ impl Binder<'_> {
         }
     }
 
+    /// The column of a set-returning call. A key of ORDER BY or GROUP BY means an equal call of the select list.
+    pub(super) fn add_set(&self, set: SetCall, scope: &Scope<'_>) -> Scalar {
+        let mut sets = scope.level.sets.borrow_mut();
+        let is_same = |other: &&SetCall| {
+            other.function == set.function
+                && other.args.len() == set.args.len()
+                && other.args.iter().zip(&set.args).all(|(left, right)| left.same_key(right))
+        };
+        if scope.clause != Clause::Select
+            && let Some(earlier) = sets.iter().find(is_same)
+        {
+            return self.columns.scalar(earlier.column);
+        }
+        let column = set.column;
+        sets.push(set);
+        self.columns.scalar(column)
+    }
+
     /// A built-in function called by name on bound arguments (for syntax that stands for a call).
     pub(super) fn named(&mut self, name: &str, args: Vec<Scalar>) -> Result<Scalar> {
         let types: Vec<DataType> = args.iter().map(Scalar::data_type).collect();
@@ -213,7 +236,11 @@ impl Binder<'_> {
         let nested = scope.level.in_aggregate.replace(true);
         let aggregate = self.aggregate_parts(call, bound, scope);
         scope.level.in_aggregate.set(nested);
-        let aggregate = aggregate?;
+        self.add_aggregate(aggregate?, call.name, scope)
+    }
+
+    /// The column of an aggregate, in the query level that it belongs to.
+    pub(super) fn add_aggregate(&mut self, aggregate: Aggregate, name: &str, scope: &Scope<'_>) -> Result<Scalar> {
         let mut columns = Vec::new();
         aggregate.for_each_scalar(&mut |scalar| scalar.for_each_column(&mut |id| columns.push(id)));
         let owner = owner_of(&columns, scope);
@@ -233,7 +260,7 @@ impl Binder<'_> {
         if let Some((id, _)) = aggregates.iter().find(|(_, present)| present.same(&aggregate)) {
             return Ok(self.columns.scalar(*id));
         }
-        let id: ColumnId = self.columns.add(aggregate.data_type, call.name);
+        let id: ColumnId = self.columns.add(aggregate.data_type, name);
         aggregates.push((id, aggregate));
         Ok(self.columns.scalar(id))
     }

@@ -220,10 +220,10 @@ impl Binder<'_> {
         }
         // `xmax = 0`: the number is taken as a transaction id, so that both operands compare and hash alike.
         let right = match left.data_type().base == BaseType::Xid && right.data_type().same_type(DataType::INT4) {
-            true => super::coerce::fold_cast(
-                Scalar::Cast { expr: Box::new(right), to: DataType::XID, explicit: true },
-                &self.context.eval,
-            ),
+            true => {
+                let digits = self.coerce(right, DataType::TEXT, resolve::Context::Explicit)?;
+                self.coerce(digits, DataType::XID, resolve::Context::Explicit)?
+            }
             false => right,
         };
         let resolved = self.resolve_operator(operator, Some(left.data_type()), right.data_type())?;

@@ -21,6 +21,7 @@ mod dml;
 mod expr;
 mod from;
 mod group;
+mod hypothetical;
 mod insert;
 pub mod logical;
 mod merge;

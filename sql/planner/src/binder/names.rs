@@ -113,6 +113,10 @@ impl Clause {
     pub fn allows_windows(self) -> bool {
         matches!(self, Clause::Select | Clause::OrderBy | Clause::DistinctOn)
     }
+
+    pub fn allows_sets(self) -> bool {
+        matches!(self, Clause::Select | Clause::GroupBy | Clause::OrderBy | Clause::DistinctOn)
+    }
 }
 
 /// What binding a query level collects.

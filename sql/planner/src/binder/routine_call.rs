@@ -98,15 +98,14 @@ impl<'c> Binder<'c> {
         if !function.returns_set {
             return Ok(Scalar::Call { function: reference(routine)?, args, data_type });
         }
-        if scope.clause != Clause::Select || scope.level.in_aggregate.get() {
+        if !scope.clause.allows_sets() || scope.level.in_aggregate.get() {
             let message = format!("set-returning functions are not allowed in {}", scope.clause.name());
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
         let column = self.columns.add(data_type, &routine.name);
         self.columns.rows.extend(routine.row_type.clone().map(|row_type| (column, row_type)));
         let row_type = Arc::new(RowType::anonymous([data_type]));
-        scope.level.sets.borrow_mut().push(SetCall { column, function: reference(routine)?, args, row_type });
-        Ok(self.columns.scalar(column))
+        Ok(self.add_set(SetCall { column, function: reference(routine)?, args, row_type }, scope))
     }
 
     /// The columns that a call in FROM has if it returns rows: those of its type, or else those of the query's list.
