@@ -134,3 +134,8 @@ CREATE TABLE app.label (word text DEFAULT app.folded('NEW') CHECK (app.folded(wo
 CREATE UNIQUE INDEX label_folded ON app.label (app.folded(word));
 CREATE VIEW app.labels AS SELECT app.joined(word OPERATOR(app.<+>) '?') FROM app.label;
 INSERT INTO app.label VALUES ('Fragile'), (DEFAULT);
+CREATE TABLE app.shelf (tenant int, id int, label text COMPRESSION pglz NOT NULL, PRIMARY KEY (tenant, id));
+CREATE UNIQUE INDEX shelf_label ON app.shelf (label);
+ALTER TABLE app.shelf ALTER label SET STATISTICS 50, ALTER label SET (n_distinct = -1), REPLICA IDENTITY USING INDEX shelf_label, CLUSTER ON shelf_pkey;
+CREATE TABLE app.book (tenant int, shelf int, seen xid8, FOREIGN KEY (tenant, shelf) REFERENCES app.shelf ON DELETE SET NULL (shelf));
+INSERT INTO app.book VALUES (1, NULL, '5000000000');

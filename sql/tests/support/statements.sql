@@ -59,6 +59,9 @@ SELECT count(DISTINCT item_id), sum(quantity) FILTER (WHERE quantity > 3), array
 = Ordered-set aggregates (WITHIN GROUP)
 SELECT percentile_cont(0.5) WITHIN GROUP (ORDER BY quantity) FROM sale;
 
+= Hypothetical-set aggregates
+SELECT rank(10) WITHIN GROUP (ORDER BY quantity) FROM sale;
+
 = GROUPING SETS, CUBE, ROLLUP
 SELECT item_id, day, sum(quantity) FROM sale GROUP BY ROLLUP (item_id, day);
 
@@ -80,6 +83,12 @@ WITH big AS (SELECT * FROM sale WHERE quantity > 10) SELECT count(*) FROM big;
 
 = WITH RECURSIVE
 WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 5) SELECT sum(i) FROM n;
+
+= SEARCH and CYCLE
+WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i % 3 + 1 FROM n) SEARCH DEPTH FIRST BY i SET place CYCLE i SET again USING path SELECT i FROM n ORDER BY place;
+
+= A subquery without an alias
+SELECT * FROM (SELECT 1);
 
 = WITH that changes data
 WITH gone AS (DELETE FROM sale WHERE quantity = -1 RETURNING *) SELECT count(*) FROM gone;
@@ -150,6 +159,13 @@ SELECT doc -> 'a', doc ->> 'a', doc @> '{"a": 1}', doc #> '{a}', doc ? 'a' FROM 
 = JSON path
 SELECT jsonb_path_query('{"a": 1}', '$.a');
 
+= SQL/JSON
+SELECT JSON_OBJECT('id': id), name IS JSON, JSON_VALUE(doc, '$.a' RETURNING int DEFAULT 0 ON EMPTY) FROM item;
+SELECT * FROM JSON_TABLE('[{"a": 1}]', '$[*]' COLUMNS (n FOR ORDINALITY, a int));
+
+= NORMALIZE, IS NORMALIZED
+SELECT NORMALIZE(name, NFKC), name IS NORMALIZED FROM item;
+
 = EXTRACT, AT TIME ZONE, INTERVAL
 SELECT extract(year FROM now()), now() AT TIME ZONE 'UTC', interval '1 day 2 hours';
 
@@ -217,6 +233,12 @@ DELETE FROM item WHERE id = 20 RETURNING id;
 
 = MERGE
 MERGE INTO item USING (VALUES (1, 0.5), (30, 1)) AS new (id, price) ON item.id = new.id WHEN MATCHED THEN UPDATE SET price = new.price WHEN NOT MATCHED THEN INSERT (id, name) VALUES (new.id, 'merged');
+
+= MERGE with NOT MATCHED BY SOURCE and RETURNING
+MERGE INTO item USING sale ON id = item_id WHEN NOT MATCHED BY SOURCE AND id = 30 THEN UPDATE SET price = 0 RETURNING merge_action(), id;
+
+= RETURNING OLD and NEW
+UPDATE item SET price = price RETURNING old.price, new.price;
 
 = TRUNCATE
 TRUNCATE sale RESTART IDENTITY;
@@ -311,6 +333,9 @@ CREATE TABLE t4 (a serial, b int GENERATED ALWAYS AS IDENTITY, c bigint GENERATE
 
 = Generated columns
 CREATE TABLE t5 (a int, b int GENERATED ALWAYS AS (a * 2) STORED);
+
+= Virtual generated columns, which are stored
+CREATE TABLE t5v (a int, b int GENERATED ALWAYS AS (a * 2) VIRTUAL);
 
 ~ INCLUDE in UNIQUE and PRIMARY KEY constraints
 CREATE TABLE t5b (a int, b int, PRIMARY KEY (a) INCLUDE (b), UNIQUE (b) INCLUDE (a));
@@ -433,8 +458,8 @@ ALTER INDEX tuned_a SET (deduplicate_items = off);
 CREATE INDEX ON tuned USING brin (a) WITH (pages_per_range = 8, autosummarize = true);
 CREATE INDEX ON tuned USING gin (b gin_trgm_ops) WITH (fastupdate = off, gin_pending_list_limit = 64);
 
-~ Statistics and storage of a column; they are not recorded
-ALTER TABLE tuned ALTER a SET STATISTICS 1000, ALTER a SET (n_distinct = -1), ALTER b SET STORAGE EXTERNAL;
+~ Statistics target, storage and compression of a column; REPLICA IDENTITY
+ALTER TABLE tuned ALTER a SET STATISTICS 1000, ALTER b SET STORAGE EXTERNAL, ALTER b SET COMPRESSION lz4, REPLICA IDENTITY FULL;
 CREATE TABLE tuned_too (LIKE tuned INCLUDING STATISTICS INCLUDING STORAGE INCLUDING COMPRESSION);
 
 ~ The default tablespace, which is the only one
@@ -486,6 +511,8 @@ DROP SCHEMA app CASCADE;
 
 = Databases
 CREATE DATABASE other;
+CREATE DATABASE copied TEMPLATE other;
+DROP DATABASE copied;
 DROP DATABASE other;
 
 = Roles and passwords
