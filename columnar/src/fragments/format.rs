@@ -184,7 +184,10 @@ impl Writer<'_> {
     }
 
     fn function(&mut self, function: &FunctionRef) -> Result<()> {
-        if function.volatility() != Volatility::Immutable || function.is_session() {
+        // Other computes evaluate without a catalog, in which configurations and dictionaries are looked up.
+        let reads_catalog =
+            function.args().iter().any(|arg| matches!(arg.base, BaseType::Regconfig | BaseType::Regdictionary));
+        if function.volatility() != Volatility::Immutable || function.is_session() || reads_catalog {
             return Err(refused(format!("function {} depends on the session", function.name())));
         }
         self.flag(function.is_operator());

@@ -587,6 +587,11 @@ impl DdlTransaction<'_> {
     pub fn describe(&self, target: Target) -> String {
         match target {
             Target::Schema(oid) => format!("schema {}", self.catalog.schema_name(oid).unwrap_or_default()),
+            Target::Index(table, oid)
+                if let Some(found) = self.catalog.index_by_oid(oid).filter(|found| found.is_exclusion()) =>
+            {
+                format!("constraint {} on table {}", found.name(), self.shown_name(table))
+            }
             Target::Table(oid) | Target::View(oid) | Target::Sequence(oid) | Target::Index(_, oid) => {
                 let kind = self.catalog.relation_by_oid(oid).map_or("relation", |relation| relation.kind_name());
                 format!("{kind} {}", self.shown_name(oid))

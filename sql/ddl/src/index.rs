@@ -139,6 +139,21 @@ pub(super) fn position(table: &Table, column: &Ident) -> Result<usize> {
     table.column(name).ok_or_else(missing)
 }
 
+/// The only option of an operator class is `siglen`, the size of a GiST signature. It means nothing for an inverted index.
+fn check_class_options(method: IndexMethod, given: &[syntax::ast::Definition]) -> Result<()> {
+    for (at, option) in options::written(given).iter().enumerate() {
+        let message = match option.split_once('=').unwrap_or((option, "")) {
+            _ if method != IndexMethod::Gist => return Err(SqlError::unsupported("an option of an operator class")),
+            ("siglen", _) if at > 0 => "parameter \"siglen\" specified more than once".to_owned(),
+            ("siglen", value) if matches!(value.parse(), Ok(1..=2024)) => continue,
+            ("siglen", value) => format!("value {value} out of bounds for option \"siglen\""),
+            (name, _) => format!("unrecognized parameter \"{name}\""),
+        };
+        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+    }
+    Ok(())
+}
+
 /// Operator classes that order as the default ones do: text compares by bytes here.
 pub(super) fn operator_class(class: &str, data_type: DataType, eval: &EvalContext) -> Result<Option<String>> {
     let own = format!("{}_ops", data_type.internal_name(eval));
@@ -236,10 +251,7 @@ impl DdlTransaction<'_> {
 
     /// Adds a column or an expression. NULLs stand last, or first in a descending column, unless said otherwise.
     pub fn add_index_column(&mut self, table: &Table, key: &IndexElement, index: &mut Index) -> Result<()> {
-        // `siglen` is the size of a GiST signature: a tuning hint that means nothing for an inverted index.
-        if key.class_options.iter().any(|option| index.method != IndexMethod::Gist || option.name.name != "siglen") {
-            return Err(SqlError::unsupported("an option of an operator class"));
-        }
+        check_class_options(index.method, &key.class_options)?;
         let (expr, collation) = match &key.expr.kind {
             ExprKind::Collate { operand, collation } => (&**operand, key.collation.as_ref().or(Some(collation))),
             _ => (&key.expr, key.collation.as_ref()),

@@ -95,7 +95,8 @@ impl TermClass {
             Self::JsonbPath | Self::Operands => operator == I::Contains,
             Self::Trigrams => {
                 value.category() == Category::String
-                    && (matches!(operator, I::Like | I::ILike | I::EQUAL) || Measure::of_operator(operator).is_some())
+                    && (matches!(operator, I::Like | I::ILike | I::RegexMatch | I::RegexIMatch | I::EQUAL)
+                        || Measure::of_operator(operator).is_some())
             }
             Self::Lexemes => operator == I::Matches,
             Self::Range => matches!(operator, I::Overlaps | I::Contains | I::ContainedBy | I::EQUAL),
@@ -131,6 +132,12 @@ impl TermClass {
             }
             (Self::Trigrams, I::Like | I::ILike, pattern) => TermSearch::all(
                 trigram::of_pattern(pattern.as_str().unwrap_or_default()).iter().map(of_trigram).collect(),
+            ),
+            (Self::Trigrams, I::RegexMatch | I::RegexIMatch, expression) => TermSearch::all(
+                trigram::of_regular_expression(expression.as_str().unwrap_or_default())
+                    .iter()
+                    .map(of_trigram)
+                    .collect(),
             ),
             // Texts that are similar at all share a trigram.
             (Self::Trigrams, ..) if let Some(measure) = Measure::of_operator(operator) => {

@@ -77,7 +77,7 @@ impl<'c> Binder<'c> {
     }
 
     /// The candidates for an operator. In a view or a constraint, one without an identity is built in.
-    fn operators<'n>(&self, schema: Option<&str>, symbol: &'n str) -> Overloads<'n>
+    pub(super) fn operators<'n>(&self, schema: Option<&str>, symbol: &'n str) -> Overloads<'n>
     where
         'c: 'n,
     {

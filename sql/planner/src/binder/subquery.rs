@@ -77,7 +77,15 @@ impl Binder<'_> {
             bound_left.data_type()
         };
         if array.data_type().is_unknown() {
-            array = self.coerce(array, left_type.bare().to_array(), resolve::Context::Implicit)?;
+            // Unless the operator has no form for two such values, as `tsvector @@ tsquery`.
+            let alike = self.operators(operator.schema, operator.symbol).operator(Some(left_type), left_type);
+            let element = match alike {
+                Ok(_) => left_type,
+                Err(_) => self
+                    .resolve_operator(operator, Some(left_type), DataType::UNKNOWN)
+                    .map_or(left_type, |found| found.args[1]),
+            };
+            array = self.coerce(array, element.bare().to_array(), resolve::Context::Implicit)?;
         }
         let Some(element) = array.data_type().element() else {
             let error = SqlError::new(SqlState::WRONG_OBJECT_TYPE, "op ANY/ALL (array) requires array on right side");

@@ -12,6 +12,13 @@ const TEXTS: T = T::array_of(BaseType::Text);
 
 /// The signatures.
 pub static FUNCTIONS: &[ScalarFunction] = &[
+    scalar("citext_cmp", &[C, C], T::INT4, |_, args| Ok(Datum::Int4(args[0].compare(&args[1]) as i32))),
+    scalar("citext_larger", &[C, C], C, |_, args| Ok(args[usize::from(args[0].compare(&args[1]).is_le())].clone())),
+    scalar("citext_smaller", &[C, C], C, |_, args| Ok(args[usize::from(args[0].compare(&args[1]).is_ge())].clone())),
+    scalar("~<~", &[C, C], T::BOOL, |_, args| Ok(Datum::Bool(args[0].compare(&args[1]).is_lt()))).infix(),
+    scalar("~<=~", &[C, C], T::BOOL, |_, args| Ok(Datum::Bool(args[0].compare(&args[1]).is_le()))).infix(),
+    scalar("~>~", &[C, C], T::BOOL, |_, args| Ok(Datum::Bool(args[0].compare(&args[1]).is_gt()))).infix(),
+    scalar("~>=~", &[C, C], T::BOOL, |_, args| Ok(Datum::Bool(args[0].compare(&args[1]).is_ge()))).infix(),
     scalar("regexp_match", &[C, C], TEXTS, single_match),
     scalar("regexp_match", &[C, C, S], TEXTS, single_match),
     scalar("regexp_replace", &[C, C, S], S, replace),

@@ -8,7 +8,7 @@ use sha2::Digest;
 use super::define::{bytea, int4, scalar, string};
 use super::{EvalContext, ScalarFunction};
 use crate::error::{Result, SqlError, SqlState};
-use crate::types::{DataType as T, Datum};
+use crate::types::{BaseType, DataType as T, Datum};
 
 /// What CREATE EXTENSION takes.
 #[derive(Debug)]
@@ -45,19 +45,21 @@ pub fn extension_of_function(name: &str) -> Option<&'static str> {
 
 /// The name of the extension that has a built-in function or operator, by its name and the types that it takes and returns.
 pub fn extension_of_routine(name: &str, types: impl IntoIterator<Item = T>) -> Option<&'static str> {
-    let mut of_text = true;
+    let mut first = None;
     for data_type in types {
-        if let Some(extension) = extension_of_type(data_type.base.info().name) {
+        if let Some(extension) = data_type.extension() {
             return Some(extension);
         }
-        of_text &= [T::TEXT, T::BOOL, T::FLOAT4].contains(&data_type);
+        first.get_or_insert(data_type.base);
     }
-    let is_trigram_operator =
-        matches!(name, "%" | "<%" | "%>" | "<<%" | "%>>") || name.starts_with('<') && name.contains("->");
-    if of_text && is_trigram_operator || name.contains("similarity") {
-        Some("pg_trgm")
-    } else {
-        extension_of_function(name)
+    match (name, first) {
+        ("%" | "<%" | "%>" | "<<%" | "%>>" | "<->" | "<<->" | "<->>" | "<<<->" | "<->>>", Some(BaseType::Text)) => {
+            Some("pg_trgm")
+        }
+        ("<->", Some(base)) if base != BaseType::Tsquery => Some("btree_gist"),
+        // The functions behind the operators of trigrams.
+        _ if name.contains("similarity") => Some("pg_trgm"),
+        _ => extension_of_function(name),
     }
 }
 
@@ -79,7 +81,7 @@ pub static EXTENSIONS: &[AvailableExtension] = &[
         name: "citext",
         version: "1.6",
         comment: "data type for case-insensitive character strings",
-        functions: &[],
+        functions: &["citext_cmp", "citext_larger", "citext_smaller"],
     },
     AvailableExtension {
         name: "hstore",

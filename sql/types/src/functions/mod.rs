@@ -18,6 +18,7 @@ mod crypt;
 mod datetime;
 pub mod define;
 mod detached;
+mod distance;
 mod enumeration;
 pub mod extensions;
 mod format_datetime;

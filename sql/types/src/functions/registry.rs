@@ -51,6 +51,7 @@ static TOPICS: &[&[ScalarFunction]] = &[
     super::trigram::FUNCTIONS,
     super::unaccent::FUNCTIONS,
     super::crypt::FUNCTIONS,
+    super::distance::OPERATORS,
     super::money::FUNCTIONS,
     super::network::FUNCTIONS,
     super::privileges::FUNCTIONS,

@@ -76,7 +76,16 @@ pub(super) fn operator(
         [left, right] if right.is_unknown() && !left.is_unknown() => vec![*left, *left],
         _ => given.clone(),
     };
-    if let Some(resolved) = exact(candidates, &assumed, names) {
+    // An operator of all arrays yields to one that an extension declares for an array of its own type.
+    let is_declared = |function: &FunctionRef| {
+        function.args().iter().zip(&given).any(|(own, given)| own.extension().is_some() && own.same_type(*given))
+    };
+    if let Some(resolved) = exact(candidates, &assumed, names)
+        && (assumed == given
+            || !assumed[0].array
+            || is_declared(&resolved.function)
+            || !candidates.iter().any(is_declared))
+    {
         return Ok(resolved);
     }
     let shown = || match given.as_slice() {

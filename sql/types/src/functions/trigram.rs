@@ -163,6 +163,28 @@ pub fn of_pattern(pattern: &str) -> BTreeSet<Trigram> {
     found
 }
 
+/// Trigrams that every text has that matches a regular expression: those of the literal text outside groups and brackets. There
+/// are none if it has alternatives, escapes or embedded options.
+pub fn of_regular_expression(expression: &str) -> BTreeSet<Trigram> {
+    if expression.contains(['\\', '|']) || expression.starts_with("***") || expression.contains("(?") {
+        return BTreeSet::new();
+    }
+    // Nothing is read between the first group or bracket and the last.
+    let (start, end) = (expression.find(['(', '[', '{']), expression.rfind([')', ']', '}']));
+    let (before, after) = match start {
+        Some(start) => {
+            (&expression[..=start], &expression[end.filter(|end| *end > start).unwrap_or(expression.len())..])
+        }
+        None => (expression, ""),
+    };
+    let (mut pattern, mut rest) = (String::from("%"), before.chars().chain(after.chars()).peekable());
+    while let Some(next) = rest.next() {
+        let is_certain = (next.is_alphanumeric() || next == ' ') && !matches!(rest.peek(), Some('*' | '?' | '{'));
+        pattern.push(if is_certain { next } else { '%' });
+    }
+    of_pattern(&(pattern + "%"))
+}
+
 /// Shared trigrams among all of both texts, from 0 to 1.
 fn similarity(a: &str, b: &str) -> f32 {
     let (a, b) = (trigrams(a), trigrams(b));

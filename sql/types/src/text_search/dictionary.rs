@@ -167,12 +167,18 @@ impl Lexizer {
         if self.template == Template::Unaccent {
             return Some(unaccent(token)).filter(|plain| plain != token).map_or(Outcome::Unknown, Outcome::Filtered);
         }
-        let word = lower(token);
+        // The one letter whose lower case is two characters in Unicode and one in the C library.
+        let word = if token.contains('İ') { lower(&token.replace('İ', "i")) } else { lower(token) };
         if word.is_empty() || self.stop_words.is_some_and(|list| list.contains(word.as_str())) {
             return Outcome::StopWord;
         }
         match self.stemmer.filter(|_| word.len() <= MAX_STEMMED_BYTES) {
-            Some(algorithm) => Outcome::Lexeme(Stemmer::create(algorithm).stem(&word).into_owned()),
+            Some(algorithm) => {
+                // Later releases of Snowball fold this letter.
+                let word = if algorithm == Algorithm::Russian { word.replace('ё', "е") } else { word };
+                let stem = Stemmer::create(algorithm).stem(&word).into_owned();
+                Outcome::Lexeme(if stem.is_empty() { word } else { stem })
+            }
             None if self.accepts => Outcome::Lexeme(word),
             None => Outcome::Unknown,
         }

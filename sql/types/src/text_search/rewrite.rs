@@ -66,6 +66,14 @@ impl<'a> Tree<'a> {
             .then(own.1.cmp(&others.1))
     }
 
+    /// Sorts the operands of every AND and OR, those of a substitute too.
+    fn sort(&mut self) {
+        self.children.iter_mut().for_each(Self::sort);
+        if self.commutative().is_some() {
+            self.children.sort_by(Self::compare);
+        }
+    }
+
     /// The tree with each occurrence of `target` replaced; `None` if nothing is left.
     fn replace(mut self, target: &Self, substitute: Option<&Self>) -> Result<Option<Self>> {
         stack::check()?;
@@ -81,7 +89,7 @@ impl<'a> Tree<'a> {
             let others: Vec<Self> = self.children.iter().filter(is_other).chain(substitute).cloned().collect();
             if wanted.next().is_none() {
                 self.children = others;
-                self.children.sort_by(Self::compare);
+                self.sort();
             }
         }
         for child in std::mem::take(&mut self.children) {
