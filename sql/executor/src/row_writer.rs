@@ -408,6 +408,7 @@ impl RowWriter {
         if !self.is_view {
             cx.record_deleted_keys(&self.referenced, old, None)?;
             self.access.delete(cx.write_context(), &target.key, (old, target.long_values))?;
+            cx.note_deleted(&self.access, old)?;
         }
         self.after_row(TriggerEvent::Delete, Some(old), None, cx).map(|()| true)
     }

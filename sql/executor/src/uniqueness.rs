@@ -20,7 +20,7 @@ impl Context {
         for position in access.deferrable() {
             let index = &access.indexes()[*position];
             if index.index().is_exclusion() {
-                self.note_excluded(index, old, row)?;
+                self.note_excluded(index, old, Some(row))?;
                 continue;
             }
             let (mut key, mut before) = (Vec::new(), Vec::new());
@@ -46,15 +46,27 @@ impl Context {
         Ok(())
     }
 
-    fn note_excluded(&self, index: &IndexAccess, old: Option<&[Datum]>, row: &[Datum]) -> Result<()> {
-        let Some(values) = index.excluded_values(self.eval(), row)? else { return Ok(()) };
-        let key = index.excluded_key(&values)?;
-        if let Some(before) = old.map(|old| index.excluded_values(self.eval(), old)).transpose()?.flatten()
-            && index.excluded_key(&before)? == key
-        {
+    /// A row has been deleted.
+    #[inline]
+    pub(super) fn note_deleted(&self, access: &TableAccess, old: &[Datum]) -> Result<()> {
+        let indexes = access.deferrable().iter().map(|position| &access.indexes()[*position]);
+        indexes
+            .filter(|index| index.index().is_exclusion())
+            .try_for_each(|index| self.note_excluded(index, Some(old), None))
+    }
+
+    #[cold]
+    fn note_excluded(&self, index: &IndexAccess, old: Option<&[Datum]>, new: Option<&[Datum]>) -> Result<()> {
+        let values = |row: Option<&[Datum]>| row.map_or(Ok(None), |row| index.excluded_values(self.eval(), row));
+        let (old, new) = (values(old)?, values(new)?);
+        if old == new {
             return Ok(());
         }
-        index.lock_excluded(&values, self.statement())?;
-        self.references.keep_unique(vec![Datum::Oid(index.index().oid), Datum::Bytea(key.into())], self.exec())
+        if let Some(values) = new {
+            index.lock_excluded(&values, self.statement())?;
+            let key = Datum::Bytea(index.excluded_key(&values)?.into());
+            self.references.keep_unique(vec![Datum::Oid(index.index().oid), key], self.exec())?;
+        }
+        old.map_or(Ok(()), |values| index.mark_removed(&values, self.statement()))
     }
 }

@@ -2,7 +2,8 @@
 //!
 //! The index accepts any rows. A writer locks the values of the columns that are compared by `=`, so rows that can conflict are
 //! written by one transaction at a time. When the statement ends, or the transaction if the constraint is deferred, the index is
-//! searched at the newest snapshot.
+//! searched at the newest snapshot. A writer that takes values away marks them with another lock, so that a check which finds them
+//! can wait for the outcome. Waiting for the row's own lock would deadlock with an UPDATE that is waiting for the first lock.
 
 use std::sync::Arc;
 
@@ -17,7 +18,7 @@ use super::{
 use crate::catalog::{Index, Table};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::{EvalContext, FunctionRef, Overloads};
-use crate::store::{Direction, KeyRange, LockedRow, RowLockMode, Statement, WaitPolicy};
+use crate::store::{Direction, KeyRange, RowLockMode, Statement, WaitPolicy};
 use crate::types::codec::{decode_key, encode_key};
 use crate::types::{Datum, Row};
 
@@ -49,6 +50,19 @@ impl IndexAccess {
             return Ok(());
         }
         statement.lock_key(self.tree(), &Sha256::digest(self.key_of(values, |operator| operator == "=")?))
+    }
+
+    /// Marks the values of a row that is being deleted or changed.
+    pub(crate) fn mark_removed(&self, values: &[Datum], statement: &Statement) -> Result<()> {
+        if !statement.is_own_tree(self.tree()) {
+            statement.lock_row(self.tree(), &self.removal_mark(values)?, RowLockMode::Share, WaitPolicy::Block)?;
+        }
+        Ok(())
+    }
+
+    /// It is longer than the keys of [`IndexAccess::lock_excluded`].
+    fn removal_mark(&self, values: &[Datum]) -> Result<Vec<u8>> {
+        Ok([&Sha256::digest(self.excluded_key(values)?)[..], &[0]].concat())
     }
 }
 
@@ -198,26 +212,26 @@ impl Exclusion {
         Ok(own.zip(other))
     }
 
-    /// Runs `find` at the newest snapshot until the rows that it returns stay as they are. Another transaction may be about to
-    /// change or delete one, so they are locked, by the statement of `context`.
+    /// Runs `find` at the newest snapshot until no other transaction is removing the values that it finds.
     fn settled<T>(
+        &self,
         context: &RunContext<'_>,
         find: impl Fn(&RunContext<'_>) -> Result<Option<T>>,
-        keys: impl Fn(&T) -> Vec<&Bytes>,
+        values: impl Fn(&T) -> Vec<&Row>,
     ) -> Result<Option<T>> {
+        let mut locked = Vec::new();
         loop {
             context.statement.interrupt().check()?;
             let newest = context.statement.transaction().begin_statement_at_newest()?;
             let found = find(&RunContext { statement: &newest, ..*context })?;
-            let mut has_changed = false;
-            for key in found.iter().flat_map(&keys) {
-                let locked = newest.lock_row(context.table.tree, key, RowLockMode::Share, WaitPolicy::Block)?;
-                has_changed |= matches!(locked, LockedRow::Changed(_) | LockedRow::Deleted);
-            }
             newest.finish();
-            if !has_changed {
+            let marks = found.iter().flat_map(&values).map(|values| self.index.removal_mark(values));
+            let marks = marks.collect::<Result<Vec<_>>>()?;
+            if marks.iter().all(|mark| locked.contains(mark)) || context.statement.is_own_tree(self.index.tree()) {
                 return Ok(found);
             }
+            marks.iter().try_for_each(|mark| context.statement.lock_key(self.index.tree(), mark))?;
+            locked = marks;
         }
     }
 
@@ -230,7 +244,7 @@ impl Exclusion {
     ) -> Result<Option<Bytes>> {
         let Some(values) = self.index.excluded_values(context.eval, row)? else { return Ok(None) };
         self.index.lock_excluded(&values, context.statement)?;
-        let found = Self::settled(context, |newest| self.find(newest, &values, &[], eval), |found| vec![&found.0])?;
+        let found = self.settled(context, |newest| self.find(newest, &values, &[], eval), |found| vec![&found.1])?;
         Ok(found.map(|(key, _)| key))
     }
 
@@ -240,7 +254,7 @@ impl Exclusion {
             return Ok(());
         }
         let pair =
-            Self::settled(context, |newest| self.find_pair(newest, key, eval), |pair| vec![&pair.0.0, &pair.1.0])?;
+            self.settled(context, |newest| self.find_pair(newest, key, eval), |pair| vec![&pair.0.1, &pair.1.1])?;
         pair.map_or(Ok(()), |(own, other)| {
             let message =
                 format!("conflicting key value violates exclusion constraint \"{}\"", self.index.index().name);

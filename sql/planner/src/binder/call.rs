@@ -10,6 +10,7 @@ use super::routine_call::{Meaning, PROCEDURE_MARK};
 use super::scalar::{Aggregate, ColumnId, Order, Scalar};
 use super::{Binder, order};
 use crate::error::{Result, SqlError, SqlState};
+use crate::functions::extensions::extension_of_function;
 use crate::functions::variadic::{spread_function, variadic_function};
 use crate::functions::{FunctionKind, Intrinsic, Overloads};
 use crate::types::{BaseType, DataType};
@@ -46,6 +47,9 @@ impl Binder<'_> {
         }
         let (mut overloads, mut bound) =
             (Overloads::builtin(name).naming(&self.context.eval).casting(self.implicit_casts()), None);
+        if extension_of_function(name).is_some() && !self.overloads(function.name.0.schema(), name).has_builtins() {
+            overloads = Overloads::new(name).naming(&self.context.eval);
+        }
         if let Some(visible) = self.user_functions(&function.name.0) {
             let meaning = match function.over.is_some() || function.within_group {
                 // Only built-in aggregates are of ordered sets.
