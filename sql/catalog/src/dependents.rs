@@ -146,6 +146,9 @@ impl View {
     pub fn edges(&self) -> Vec<Edge> {
         let mut edges = Vec::new();
         add(&mut edges, Dependent::Query(self.oid), [&self.query]);
+        for (at, default) in &self.defaults {
+            add(&mut edges, Dependent::Default(self.oid, *at), [default]);
+        }
         add_triggers(&mut edges, self.oid, &self.triggers);
         edges
     }

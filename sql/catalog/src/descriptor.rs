@@ -637,6 +637,9 @@ pub struct View {
     /// The defining query.
     pub query: Definition,
     pub privileges: Vec<Grant>,
+    /// Defaults of columns, by position. They take the place of those of the table below.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub defaults: Vec<(usize, Definition)>,
     /// Sorted by name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub triggers: Vec<super::Trigger>,

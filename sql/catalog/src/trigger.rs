@@ -178,6 +178,11 @@ impl Table {
         !in_replica && !self.disabled_keys.contains(&constraint)
     }
 
+    /// The constraint of the constraint trigger with this name.
+    pub fn constraint_trigger(&self, name: &str) -> Option<TriggerConstraint> {
+        self.triggers.iter().find(|trigger| trigger.name == name)?.constraint
+    }
+
     /// Whether it stands for a view whose INSTEAD OF triggers take the rows that are written.
     pub fn is_view(&self) -> bool {
         self.triggers.iter().any(|trigger| trigger.timing == TriggerTiming::InsteadOf)
@@ -194,7 +199,8 @@ impl View {
 
     /// Its columns and triggers as a table without storage: the target of a statement that its triggers carry out.
     pub fn as_table(&self) -> Table {
-        let columns = self.columns.iter().map(|(name, data_type)| Column::new(name, *data_type)).collect();
+        let mut columns: Vec<_> = self.columns.iter().map(|(name, data_type)| Column::new(name, *data_type)).collect();
+        self.defaults.iter().for_each(|(at, default)| columns[*at].default = Some(default.clone()));
         let table = Table::new(self.oid, self.schema, &self.name, columns, TreeId(PageNo(0)));
         Table { owner: self.owner, triggers: self.triggers.clone(), ..table }
     }

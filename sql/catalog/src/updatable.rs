@@ -89,6 +89,7 @@ pub fn source(select: &ast::Select) -> Result<(&QualifiedName, Option<&ast::Alia
 }
 
 /// The views from a relation down to the table whose rows it shows, or to a view whose INSTEAD OF trigger takes the write.
+/// The table's columns have the defaults that the views give them.
 pub fn descend(
     catalog: &Catalog,
     search_path: &[String],
@@ -111,7 +112,7 @@ fn descend_until(
     takes_write: impl Fn(&View) -> bool,
 ) -> Result<(Arc<Table>, Vec<Layer>)> {
     let mut layers: Vec<Layer> = Vec::new();
-    let table = loop {
+    let mut table = loop {
         let view = match (found, layers.last()) {
             (Relation::Table(table), _) if table.materialized.is_none() => break table,
             (Relation::View(view), _) if takes_write(&view) => break Arc::new(view.as_table()),
@@ -138,6 +139,12 @@ fn descend_until(
             below.iter().find(|(column, _)| column == name)?.1
         };
         layer.columns = layer.select.targets.iter().map(position).collect();
+        for (at, default) in &layer.view.defaults {
+            if let Some(position) = layer.columns.get(*at).copied().flatten() {
+                let column = &mut Arc::make_mut(&mut table).columns[position];
+                (column.default, column.identity) = (Some(default.clone()), None);
+            }
+        }
         let names = layer.view.columns.iter().map(|(name, _)| name.clone());
         below = names.zip(layer.columns.iter().copied()).collect();
     }

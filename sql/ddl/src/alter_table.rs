@@ -77,9 +77,7 @@ fn refuse_unless_table(found: &Relation, action: &TableAction) -> Result<()> {
         Switch(TableSwitch::ForceRowSecurity) => "FORCE ROW SECURITY",
         Switch(TableSwitch::NoForceRowSecurity) => "NO FORCE ROW SECURITY",
         AlterColumn { action, .. } => match action {
-            ColumnAction::SetDefault(_) if matches!(found, Relation::View(_)) => {
-                return Err(SqlError::unsupported("a default of a view's column"));
-            }
+            ColumnAction::SetDefault(_) if matches!(found, Relation::View(_)) => return Ok(()),
             ColumnAction::SetDefault(_) => "ALTER COLUMN ... SET DEFAULT",
             ColumnAction::SetNotNull(true) => "ALTER COLUMN ... SET NOT NULL",
             ColumnAction::SetNotNull(false) => "ALTER COLUMN ... DROP NOT NULL",
@@ -138,6 +136,11 @@ pub(super) fn apply(
         }
         DropColumn { if_exists, name, cascade } => {
             lock(work).and_then(|table| work.drop_column(&table, &name.name, *if_exists, *cascade))
+        }
+        AlterColumn { name, action: ColumnAction::SetDefault(value) }
+            if matches!(work.find(relation)?, Some(Relation::View(_))) =>
+        {
+            super::view::set_default(work, relation, &name.name, value.as_ref())
         }
         AlterColumn { name, action } => {
             lock(work).and_then(|table| work.alter_column(&table, position(&table, &name.name)?, action))
@@ -427,6 +430,13 @@ impl DdlTransaction<'_> {
                 let check = table.checks.remove(at);
                 self.delete_comments(class::CONSTRAINT, check.oid)?;
                 self.put_table(table)
+            }
+            None if old.constraint_trigger(name).is_some() => {
+                let trigger = format!("trigger {name} on table {}", old.name);
+                let message =
+                    format!("cannot drop constraint {name} on table {} because {trigger} requires it", old.name);
+                Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                    .with_hint(format!("You can drop {trigger} instead.")))
             }
             None if if_exists => {
                 let message = format!("constraint \"{name}\" of relation \"{}\" does not exist, skipping", old.name);

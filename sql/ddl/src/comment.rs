@@ -131,7 +131,7 @@ fn constraint(work: &mut DdlTransaction<'_>, table: &QualifiedName, name: &str) 
         Some(FoundConstraint::Unique(oid)) => table.index(oid).map(|index| index.constraint_oid),
         Some(FoundConstraint::Check(at)) => Some(table.checks[at].oid),
         Some(FoundConstraint::ForeignKey(at)) => Some(table.foreign_keys[at].oid),
-        None => None,
+        None => table.constraint_trigger(name).map(|constraint| constraint.oid),
     };
     oid.ok_or_else(|| {
         let message = format!("constraint \"{name}\" for table \"{}\" does not exist", table.name);

@@ -281,7 +281,7 @@ impl DdlTransaction<'_> {
 
     /// 42710 when the table has a constraint of this name.
     pub fn require_free_constraint(&self, table: &Table, name: &str) -> Result<()> {
-        if find_constraint(table, name).is_none() {
+        if find_constraint(table, name).is_none() && table.constraint_trigger(name).is_none() {
             return Ok(());
         }
         let message = format!("constraint \"{name}\" for relation \"{}\" already exists", table.name);

@@ -640,8 +640,8 @@ impl DdlTransaction<'_> {
                 format!("column {name} of table {}", self.shown_name(table))
             }
             Target::Default(table, column) => {
-                let name = self.catalog.table(table).map_or("", |table| &table.columns[column].name);
-                format!("default value for column {name} of table {}", self.shown_name(table))
+                let name = self.catalog.attribute_name(table, column).unwrap_or_default();
+                format!("default value for column {name} of {}", self.describe(Target::Table(table)))
             }
         }
     }
@@ -758,6 +758,9 @@ impl DdlTransaction<'_> {
                 self.drop_column(&table, &table.columns[column].name, true, true)
             }
             Target::Default(oid, column) => {
+                if let Some(view) = self.catalog.view(oid).cloned() {
+                    return self.put_view_default(&view, column, None);
+                }
                 let Some(table) = self.catalog.table(oid) else { return Ok(()) };
                 let mut table = Table::clone(table);
                 table.columns[column].default = None;

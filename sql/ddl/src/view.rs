@@ -6,7 +6,7 @@ use syntax::ast::{self, CreateView, Delete, Dml, Ident, Persistence, Query, Rela
 
 use super::drop::Target;
 use super::options::{self, OptionTarget};
-use super::transaction::{DdlTransaction, qualified};
+use super::transaction::{DdlTransaction, QualifiedName, qualified};
 use crate::catalog::object::Object;
 use crate::catalog::stored::{Definition, Dependency};
 use crate::catalog::{Oid, Relation, Table, View};
@@ -72,11 +72,27 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateView) -> R
             query,
             privileges: Vec::new(),
             triggers: Vec::new(),
+            defaults: Vec::new(),
             options,
         },
     };
     work.put_view(view)?;
     Ok(())
+}
+
+/// ALTER VIEW … ALTER COLUMN … SET DEFAULT, or DROP DEFAULT without a value.
+pub(super) fn set_default(
+    work: &mut DdlTransaction<'_>,
+    name: &QualifiedName,
+    column: &str,
+    value: Option<&ast::Expr>,
+) -> Result<()> {
+    let Some(Relation::View(view)) = work.lock_own_relation(name, TableLockMode::AccessExclusive)? else {
+        return Err(super::transaction::undefined_relation(name));
+    };
+    let at = super::alter_table::position(&view.as_table(), column)?;
+    let default = value.map_or(Ok(None), |value| work.define_default(value, column, view.columns[at].1))?;
+    work.put_view_default(&view, at, default)
 }
 
 /// Output columns with the names that the statement gives them.
@@ -129,6 +145,14 @@ fn require_same_columns(old: &View, new: &[(String, DataType)], eval: &EvalConte
 }
 
 impl DdlTransaction<'_> {
+    /// Replaces the default of a column of a locked view.
+    pub fn put_view_default(&mut self, view: &View, at: usize, default: Option<Definition>) -> Result<()> {
+        let mut view = view.clone();
+        view.defaults.retain(|(known, _)| *known != at);
+        view.defaults.extend(default.map(|default| (at, default)));
+        self.put(Object::View(view))
+    }
+
     /// Writes a view. One WITH CHECK OPTION must be updatable.
     pub fn put_view(&mut self, view: View) -> Result<()> {
         let name = ast::QualifiedName::new(self.catalog.schema_name(view.schema), &view.name);

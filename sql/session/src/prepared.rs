@@ -71,6 +71,8 @@ pub(super) struct CachedPlan {
     partitions: Vec<executor::PartitionLocks>,
     /// Whether it may run on a thread that others wait for.
     pub point: bool,
+    /// Whether it is point work itself. The statements of its triggers are judged as they run.
+    pub small: bool,
     /// Whether it only reads, and that much.
     pub bulk: bool,
     /// Whether it writes rows or locks them.
@@ -90,8 +92,10 @@ pub(super) struct CachedPlan {
 impl CachedPlan {
     fn new(planned: PlannedStatement, dependencies: Arc<PlanDependencies>, eval: &Arc<EvalContext>) -> Result<Self> {
         let compiled = Arc::new(executor::Prepared::new(planned.plan.clone(), eval)?);
+        let small = planned.plan.is_point() && !compiled.calls_routines();
         Ok(Self {
-            point: planned.plan.is_point() && !compiled.calls_routines(),
+            point: small && !planned.plan.fires_triggers(),
+            small,
             compiled,
             partitions: planned
                 .partitions
@@ -112,7 +116,7 @@ impl CachedPlan {
 
     /// Whether its tables have about as many rows as when it was made, as far as that matters.
     fn still_fits_sizes(&self, transaction: &dyn Transaction) -> bool {
-        self.point
+        self.small
             || !self.uses.fetch_add(1, Ordering::Relaxed).is_multiple_of(USES_BETWEEN_SIZES)
             || !table_sizes::have_changed(&self.sizes, transaction)
     }

@@ -111,7 +111,7 @@ impl Runner {
         eval: Arc<EvalContext>,
         allowance: u32,
     ) -> Result<Source> {
-        self.context.note_work(!plan.point, plan.locks_rows);
+        self.context.note_work(!plan.small, plan.locks_rows);
         let writes = plan.compiled.writes_rows();
         let statement = self.transaction.begin(if writes { StatementMode::Write } else { StatementMode::Query })?;
         let execution =

@@ -161,7 +161,7 @@ impl Session {
 
     fn is_point(&self, prepared: &Prepared) -> bool {
         let Ok(catalog) = self.context.catalog() else { return false };
-        prepared.generic_plan(&self.context.environment(), &catalog).is_some_and(|plan| plan.point)
+        prepared.generic_plan(&self.context.environment(), &catalog).is_some_and(|plan| plan.small)
     }
 
     /// Rows of the simple query's current statement.

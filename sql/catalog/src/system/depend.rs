@@ -133,6 +133,11 @@ pub(super) fn pg_depend(context: &SystemContext<'_>, rows: &mut Rows) -> Result<
             add((class::CONSTRAINT, check.oid, 0), own, "a");
         }
     }
+    for view in catalog.views() {
+        view.defaults
+            .iter()
+            .for_each(|(at, _)| add(address(Dependent::Default(view.oid, *at)), column(view.oid, *at), "a"));
+    }
     for owner in catalog.triggered_relations() {
         for trigger in owner.triggers() {
             let own = (class::TRIGGER, trigger.oid, 0);

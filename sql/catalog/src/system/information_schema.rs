@@ -274,15 +274,17 @@ fn columns(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         let updatable = updatable_columns(context, view);
         view.columns.iter().enumerate().map(move |(at, (name, data_type))| {
             let is_updatable = updatable.get(at) == Some(&true);
-            (schema(context, view.schema), view.name.as_str(), (at, (name.as_str(), *data_type)), is_updatable)
+            let default = view.defaults.iter().find(|(known, _)| *known == at).map(|(_, default)| default);
+            (schema(context, view.schema), view.name.as_str(), (at, (name.as_str(), *data_type)), is_updatable, default)
         })
     });
     let built_in = context.system_views().flat_map(|view| {
-        view.columns.iter().copied().enumerate().map(|column| (view.schema, view.name, column, false))
+        view.columns.iter().copied().enumerate().map(|column| (view.schema, view.name, column, false, None))
     });
-    for (schema, view, (at, (name, data_type)), is_updatable) in own.chain(built_in) {
+    for (schema, view, (at, (name, data_type)), is_updatable, default) in own.chain(built_in) {
         let sizes = sizes(data_type);
         row!(rows,
+            column_default: default.map(|default| context.deparse(|shown| shown.expression(default, None, false))).transpose()?,
             table_catalog: database, table_schema: schema, table_name: view, column_name: name,
             ordinal_position: at as i32 + 1, is_nullable: "YES", data_type: type_name(data_type),
             character_maximum_length: sizes.characters, character_octet_length: sizes.octets,

@@ -308,9 +308,9 @@ fn pg_attribute(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         }
     }
     for view in context.views() {
-        for (at, (name, data_type)) in view.columns.iter().enumerate() {
+        for (at, column) in view.as_table().live_columns() {
             let acl = context.catalog.acl_items(Securable::Column, view.owner, &view.privileges, Some(at));
-            add_attribute(rows, view.oid, at as i16 + 1, &Column::new(name, *data_type), acl);
+            add_attribute(rows, view.oid, at as i16 + 1, column, acl);
         }
     }
     for (_, composite) in composites(context) {
@@ -334,7 +334,8 @@ fn pg_attribute(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 }
 
 fn pg_attrdef(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for table in context.tables() {
+    let views: Vec<_> = context.views().filter(|view| !view.defaults.is_empty()).map(|view| view.as_table()).collect();
+    for table in context.tables().map(|table| &**table).chain(&views) {
         for (at, column) in table.live_columns() {
             if let Some(text) = context.deparse(|shown| shown.default_definition(table, column))? {
                 let number = at as i16 + 1;

@@ -376,7 +376,10 @@ impl Sink {
 }
 
 fn with_context(error: SqlError, place: String) -> SqlError {
-    if error.fields().context.is_some() { error } else { error.with_context(place) }
+    // The context of a trigger or function comes first.
+    let own_line =
+        error.fields().context.as_deref().and_then(|context| context.lines().find(|line| line.starts_with("COPY ")));
+    if own_line.is_some() { error } else { error.add_context(place) }
 }
 
 /// Data as an error's context shows it: cut, and with what is not UTF-8 replaced.

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{Expr, QualifiedName};
+use syntax::ast::{ColumnRef, Expr, QualifiedName};
+use syntax::{Visitor, Walk};
 
 use super::logical::{Rel, Scan};
 use super::names::{Clause, Item, ItemColumns, Level, Namespace, Scope};
@@ -41,6 +42,19 @@ pub(crate) fn bind_trigger_condition(
     Ok((condition, rows.iter().flat_map(Scan::columns).collect()))
 }
 
+/// Refuses `new.tableoid`, which is bound as a constant.
+struct NoNewTableOid;
+
+impl Visitor for NoNewTableOid {
+    fn column(&mut self, column: &ColumnRef) -> Result<()> {
+        if matches!(column.parts.as_slice(), [row, name] if row.name == "new" && name.name == "tableoid") {
+            let message = "BEFORE trigger's WHEN condition cannot reference NEW system columns";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        Ok(())
+    }
+}
+
 impl Definer {
     /// Binds the WHEN condition of a trigger.
     pub fn trigger(
@@ -57,6 +71,9 @@ impl Definer {
             ));
         }
         let (condition, [old, new]) = Binder::new(context).trigger_condition(expr, table)?;
+        if trigger.timing == TriggerTiming::Before {
+            expr.walk(&mut NoNewTableOid)?;
+        }
         let mut read = Vec::new();
         condition.for_each_column(&mut |id| read.push(id));
         for id in read {

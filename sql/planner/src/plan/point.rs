@@ -14,7 +14,16 @@ const MOST_COST: f64 = 3.0;
 const MOST_BYTES: usize = 8 << 10;
 
 impl Plan {
-    /// Whether it touches a handful of rows and calls nothing that waits.
+    /// Whether it may fire a trigger, whose work has no bound.
+    pub fn fires_triggers(&self) -> bool {
+        let mut fires = false;
+        self.for_each_node(&mut |plan| {
+            fires |= plan.result_relation().is_some_and(|target| !target.triggers.is_empty())
+        });
+        fires
+    }
+
+    /// Whether it touches a handful of rows and calls nothing that waits, apart from its triggers.
     pub fn is_point(&self) -> bool {
         let (mut point, cheap) = (true, self.total_cost <= MOST_COST);
         self.for_each_node(&mut |plan| {
@@ -44,9 +53,9 @@ impl Plan {
             | Node::Sort { .. }
             | Node::NestedLoopJoin { .. }
             | Node::LockRows { .. } => true,
-            // What is done about rows that refer to a key taken away has no bound, and neither has a trigger.
+            // What is done about rows that refer to a key taken away has no bound.
             Node::Insert(_) | Node::Update(_) | Node::Delete(_) | Node::Merge(_) => {
-                self.result_relation().is_some_and(|target| target.referenced.is_empty() && target.triggers.is_empty())
+                self.result_relation().is_some_and(|target| target.referenced.is_empty())
                     && !self.writes_deferrable_key()
                     && self
                         .result_relation()

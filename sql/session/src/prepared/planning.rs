@@ -112,7 +112,7 @@ impl Runner {
         let (planned, bound) = made?;
         let dependencies = PlanDependencies::new(&planned, reads, environment.clone(), &catalog);
         let mut plan = CachedPlan::new(planned, Arc::new(dependencies), &context.eval)?;
-        plan.bound = bound.filter(|_| !plan.point);
+        plan.bound = bound.filter(|_| !plan.small);
         plan.sizes = sizes.guesses();
         Ok(plan)
     }
