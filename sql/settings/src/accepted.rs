@@ -45,6 +45,7 @@ pub const ACCEPTED: &[Definition] = &[
     accepted("enable_sort", Kind::Bool, "on"),
     accepted("enable_tidscan", Kind::Bool, "on"),
     accepted("escape_string_warning", Kind::Bool, "on"),
+    accepted("force_parallel_mode", Kind::Enum(&["off", "on", "regress"]), "off"),
     accepted("from_collapse_limit", integer(1, 2_147_483_647, Unit::None), "8"),
     accepted("geqo", Kind::Bool, "on"),
     accepted("geqo_effort", integer(1, 10, Unit::None), "5"),

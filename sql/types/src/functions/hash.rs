@@ -6,7 +6,7 @@ mod partition;
 pub use partition::{has_partition_hash, partition_hash};
 
 use super::ScalarFunction;
-use super::define::{int4, int8, scalar, string};
+use super::define::{int8, scalar};
 use crate::types::{DataType as T, Datum};
 
 type State = [u32; 3];
@@ -58,22 +58,37 @@ fn hash(bytes: &[u8], seed: u64) -> u64 {
     u64::from(b) << 32 | u64::from(c)
 }
 
-fn short(bytes: &[u8]) -> Datum {
-    Datum::Int4(hash(bytes, 0) as u32 as i32)
+/// For each type the 32-bit function, and the 64-bit one that takes a seed.
+macro_rules! functions {
+    ($($short:literal $extended:literal $of:ident;)*) => {
+        &[$(
+            scalar($short, &[T::$of], T::INT4, |_, args| {
+                Ok(Datum::Int4(partition::of_value(&args[0], T::$of.base, 0)? as i32))
+            }),
+            scalar($extended, &[T::$of, T::INT8], T::INT8, |_, args| {
+                Ok(Datum::Int8(partition::of_value(&args[0], T::$of.base, int8(&args[1])? as u64)? as i64))
+            }),
+        )*]
+    };
 }
 
 /// The signatures.
-pub static FUNCTIONS: &[ScalarFunction] = &[
-    scalar("hashtext", &[T::TEXT], T::INT4, |_, args| Ok(short(string(&args[0])?.as_bytes()))),
-    scalar("hashtextextended", &[T::TEXT, T::INT8], T::INT8, |_, args| {
-        Ok(Datum::Int8(hash(string(&args[0])?.as_bytes(), int8(&args[1])? as u64) as i64))
-    }),
-    scalar("hashint4", &[T::INT4], T::INT4, |_, args| Ok(short(&int4(&args[0])?.to_le_bytes()))),
-    scalar("hashint8", &[T::INT8], T::INT4, |_, args| {
-        let value = int8(&args[0])?;
-        // A value that fits int4 has that type's hash.
-        let high = (value >> 32) as u32;
-        let half = value as u32 ^ if value >= 0 { high } else { !high };
-        Ok(short(&half.to_le_bytes()))
-    }),
-];
+pub static FUNCTIONS: &[ScalarFunction] = functions! {
+    "hashtext" "hashtextextended" TEXT;
+    "hashint2" "hashint2extended" INT2;
+    "hashint4" "hashint4extended" INT4;
+    "hashint8" "hashint8extended" INT8;
+    "hashfloat4" "hashfloat4extended" FLOAT4;
+    "hashfloat8" "hashfloat8extended" FLOAT8;
+    "hashoid" "hashoidextended" OID;
+    "hashname" "hashnameextended" NAME;
+    "hashbpchar" "hashbpcharextended" BPCHAR;
+    "hashinet" "hashinetextended" INET;
+    "hash_numeric" "hash_numeric_extended" NUMERIC;
+    "time_hash" "time_hash_extended" TIME;
+    "timetz_hash" "timetz_hash_extended" TIMETZ;
+    "timestamp_hash" "timestamp_hash_extended" TIMESTAMP;
+    "interval_hash" "interval_hash_extended" INTERVAL;
+    "uuid_hash" "uuid_hash_extended" UUID;
+    "pg_lsn_hash" "pg_lsn_hash_extended" PG_LSN;
+};

@@ -45,12 +45,14 @@ pub fn has_partition_hash(data_type: DataType) -> bool {
 /// The hash of a partition key. NULLs add nothing to it.
 pub fn partition_hash(key: &[Datum], types: &[DataType]) -> Result<u64> {
     key.iter().zip(types).filter(|(value, _)| !value.is_null()).try_fold(0u64, |row, (value, data_type)| {
-        let mixed = of_value(value, data_type.base)?.wrapping_add(0x49a0_f4dd_15e5_a8e3);
+        let mixed = of_value(value, data_type.base, SEED)?.wrapping_add(0x49a0_f4dd_15e5_a8e3);
         Ok(row ^ mixed.wrapping_add(row << 54).wrapping_add(row >> 7))
     })
 }
 
-fn of_value(value: &Datum, base: BaseType) -> Result<u64> {
+/// The 64-bit hash of a value; its low half with seed 0 is the 32-bit one.
+pub(super) fn of_value(value: &Datum, base: BaseType, seed: u64) -> Result<u64> {
+    let (of_integer, of_float) = (|value| of_integer(value, seed), |value| of_float(value, seed));
     Ok(match value {
         Datum::Null => 0,
         Datum::Bool(value) => of_integer((*value).into()),
@@ -66,41 +68,41 @@ fn of_value(value: &Datum, base: BaseType) -> Result<u64> {
         Datum::Interval(value) => of_integer(value.span_us() as i64),
         Datum::Float4(value) => of_float((*value).into()),
         Datum::Float8(value) => of_float(*value),
-        Datum::Numeric(value) => of_numeric(value),
+        Datum::Numeric(value) => of_numeric(value, seed),
         Datum::Text(text) if base == BaseType::InternalChar => {
             of_integer(text.bytes().next().unwrap_or(0).cast_signed().into())
         }
-        Datum::Text(text) => hash(text.as_bytes(), SEED),
-        Datum::Bpchar(text) => hash(without_blanks(text), SEED),
-        Datum::Citext(text) => hash(text.to_lowercase().as_bytes(), SEED),
-        Datum::Bytea(bytes) => hash(bytes, SEED),
-        Datum::Uuid(bytes) => hash(bytes.as_slice(), SEED),
+        Datum::Text(text) => hash(text.as_bytes(), seed),
+        Datum::Bpchar(text) => hash(without_blanks(text), seed),
+        Datum::Citext(text) => hash(text.to_lowercase().as_bytes(), seed),
+        Datum::Bytea(bytes) => hash(bytes, seed),
+        Datum::Uuid(bytes) => hash(bytes.as_slice(), seed),
         Datum::Inet(inet) => match inet.address {
-            IpAddr::V4(address) => hash(&[&[2, inet.bits], &address.octets()[..]].concat(), SEED),
-            IpAddr::V6(address) => hash(&[&[3, inet.bits], &address.octets()[..]].concat(), SEED),
+            IpAddr::V4(address) => hash(&[&[2, inet.bits], &address.octets()[..]].concat(), seed),
+            IpAddr::V6(address) => hash(&[&[3, inet.bits], &address.octets()[..]].concat(), seed),
         },
         Datum::Array(array) => array.elements.iter().try_fold(1u64, |all, element| {
-            of_value(element, base).map(|element| all.wrapping_mul(31).wrapping_add(element))
+            of_value(element, base, seed).map(|element| all.wrapping_mul(31).wrapping_add(element))
         })?,
         other => return Err(SqlError::internal(format!("{other:?} is no key of a hash partition"))),
     })
 }
 
 /// Integers of all widths hash alike.
-fn of_integer(value: i64) -> u64 {
+fn of_integer(value: i64, seed: u64) -> u64 {
     let high = (value >> 32) as u32;
-    hash(&(value as u32 ^ if value >= 0 { high } else { !high }).to_le_bytes(), SEED)
+    hash(&(value as u32 ^ if value >= 0 { high } else { !high }).to_le_bytes(), seed)
 }
 
-fn of_float(value: f64) -> u64 {
-    if value == 0.0 { SEED } else { hash(&if value.is_nan() { f64::NAN.abs() } else { value }.to_le_bytes(), SEED) }
+fn of_float(value: f64, seed: u64) -> u64 {
+    if value == 0.0 { seed } else { hash(&if value.is_nan() { f64::NAN.abs() } else { value }.to_le_bytes(), seed) }
 }
 
 /// The hash of the significant digits to the base 10,000, and of the weight of the first. The sign does not count.
-fn of_numeric(value: &Numeric) -> u64 {
-    let Some((mantissa, scale)) = value.finite() else { return SEED };
+fn of_numeric(value: &Numeric, seed: u64) -> u64 {
+    let Some((mantissa, scale)) = value.finite() else { return seed };
     if value.is_zero() {
-        return SEED - 1;
+        return seed.wrapping_sub(1);
     }
     let fraction_digits = usize::from(scale).div_ceil(4);
     let mut decimal = mantissa.magnitude().to_string().into_bytes();
@@ -110,5 +112,5 @@ fn of_numeric(value: &Numeric) -> u64 {
     let weight = digits.len() as i64 - fraction_digits as i64 - 1;
     while digits.pop_if(|digit| *digit == 0).is_some() {}
     let bytes: Vec<u8> = digits.into_iter().flat_map(u16::to_le_bytes).collect();
-    hash(&bytes, SEED) ^ weight.cast_unsigned()
+    hash(&bytes, seed) ^ weight.cast_unsigned()
 }
