@@ -58,6 +58,10 @@ impl TypeLookup for Catalog {
         Catalog::row_type(self, data_type)
     }
 
+    fn inherits(&self, child: Oid, ancestor: Oid) -> bool {
+        self.ancestors(child).iter().any(|table| table.oid == ancestor)
+    }
+
     fn range_types(&self, oid: Oid) -> Option<RangeTypes> {
         Catalog::range_types(self, oid)
     }

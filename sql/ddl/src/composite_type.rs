@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{AttributeAction, CollationName, ColumnAction, Ident, Qualifiers, TypeName, TypedColumn};
+use syntax::ast::{
+    AttributeAction, CollationName, ColumnAction, Ident, Qualifiers, TableAction, TypeName, TypedColumn,
+};
 
 use super::create_table::{column_collation, column_type};
 use super::drop::Target;
@@ -10,7 +12,7 @@ use super::transaction::{DdlTransaction, QualifiedName, duplicate_relation, unde
 use super::typed_table::column_definition;
 use crate::catalog::object::{Object, comment_key};
 use crate::catalog::stored::Dependency;
-use crate::catalog::{Attribute, Composite, CustomType, CustomTypeKind, Oid, Table, class, collation};
+use crate::catalog::{Attribute, Composite, CustomType, CustomTypeKind, Oid, class, collation};
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
 
@@ -87,7 +89,7 @@ pub(super) fn rename(
     let missing = |_| SqlError::new(SqlState::UNDEFINED_COLUMN, format!("column \"{}\" does not exist", from.name));
     let at = position(&found, from).map_err(missing)?;
     require_free(&found, to)?;
-    work.change_typed_tables(&found, cascade, |work, table| work.rename_column(table, &from.name, to.name.clone()))?;
+    work.change_typed_tables(&found, cascade, &TableAction::RenameColumn { from: from.clone(), to: to.clone() })?;
     work.change_composite(found.oid, |composite| {
         composite.attributes[at].name.clone_from(&to.name);
         Ok(())
@@ -108,7 +110,9 @@ pub(super) fn alter(
     });
     for (action, cascade) in actions {
         let found = work.lock_own_composite(name)?;
-        work.change_typed_tables(&found, *cascade, |work, table| apply_to_table(work, table, action))?;
+        if !matches!(action, AttributeAction::Drop { name, .. } if position(&found, name).is_err()) {
+            work.change_typed_tables(&found, *cascade, &table_action(action))?;
+        }
         match action {
             AttributeAction::Add(column) => {
                 require_free(&found, &column.name)?;
@@ -143,18 +147,15 @@ pub(super) fn alter(
 }
 
 /// The same change of a typed table.
-fn apply_to_table(work: &mut DdlTransaction<'_>, table: &Arc<Table>, action: &AttributeAction) -> Result<()> {
-    match action {
+fn table_action(action: &AttributeAction) -> TableAction {
+    match action.clone() {
         AttributeAction::Add(TypedColumn { name, type_name, collation }) => {
-            let qualifiers = Qualifiers { collation: collation.clone(), constraints: Vec::new() };
-            work.add_table_column(table, &column_definition(name.clone(), type_name.clone(), qualifiers), false)
+            let column = column_definition(name, type_name, Qualifiers { collation, constraints: Vec::new() });
+            TableAction::AddColumn { if_not_exists: false, column }
         }
-        AttributeAction::Drop { name, .. } if table.column(&name.name).is_none() => Ok(()),
-        AttributeAction::Drop { name, .. } => work.drop_column(table, &name.name, false, true),
+        AttributeAction::Drop { name, .. } => TableAction::DropColumn { if_exists: false, name, cascade: true },
         AttributeAction::SetType { name, data_type, collation } => {
-            let action =
-                ColumnAction::SetType { data_type: data_type.clone(), collation: collation.clone(), using: None };
-            work.alter_column(table, super::alter_table::position(table, &name.name)?, &action)
+            TableAction::AlterColumn { name, action: ColumnAction::SetType { data_type, collation, using: None } }
         }
     }
 }

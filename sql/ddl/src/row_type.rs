@@ -32,7 +32,8 @@ impl Attributes {
     }
 }
 
-fn needs_shape(data_type: DataType) -> bool {
+/// Whether stored values of a type cannot be read without a [`Shape`].
+pub(crate) fn needs_shape(data_type: DataType) -> bool {
     data_type.base == BaseType::Record || data_type.base.is_custom_range()
 }
 

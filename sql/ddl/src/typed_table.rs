@@ -1,7 +1,5 @@
 //! Typed tables: `CREATE TABLE … OF type`, `ALTER TABLE … [NOT] OF`, and the changes that they follow.
 
-use std::sync::Arc;
-
 use syntax::ast::{self, ColumnAction, ColumnDefinition, Ident, Qualifiers, TableAction, TableElement, TypeName};
 
 use super::constraint::NewConstraint;
@@ -118,12 +116,7 @@ impl DdlTransaction<'_> {
     }
 
     /// Applies a change of a composite type to its typed tables. 2BP01 if there are any and the statement has no CASCADE.
-    pub fn change_typed_tables(
-        &mut self,
-        found: &CustomType,
-        cascade: bool,
-        change: impl Fn(&mut Self, &Arc<Table>) -> Result<()>,
-    ) -> Result<()> {
+    pub fn change_typed_tables(&mut self, found: &CustomType, cascade: bool, action: &TableAction) -> Result<()> {
         let typed = self.catalog.tables_using_type(found.oid).filter(|table| table.of_type == Some(found.oid));
         for oid in typed.map(|table| table.oid).collect::<Vec<_>>() {
             if !cascade {
@@ -136,7 +129,13 @@ impl DdlTransaction<'_> {
             if let Some(table) = self.catalog.table(oid).filter(|table| table.of_type == Some(found.oid)).cloned() {
                 self.require_owner(table.owner, "table", &table.name)?;
                 self.require_unused(&table, "ALTER TABLE")?;
-                change(self, &table)?;
+                // ALTER TABLE, which also reaches the table's children, refuses typed tables.
+                self.put_table(Table { of_type: None, ..Table::clone(&table) })?;
+                let schema = self.catalog.schema_name(table.schema).map(str::to_owned);
+                let name = QualifiedName { schema, name: table.name.clone() };
+                super::hierarchy::apply(self, &name, false, action, TableLockMode::AccessExclusive)?;
+                let changed = super::alter_table::table_of(self, oid)?;
+                self.put_table(Table { of_type: Some(found.oid), ..Table::clone(&changed) })?;
             }
         }
         Ok(())

@@ -35,6 +35,16 @@ impl EvalContext {
         self.types().and_then(|catalog| catalog.row_type(data_type)).ok_or_else(|| dropped(data_type))
     }
 
+    /// Whether `from` is the row type of a table that inherits from the table of `to`. Such rows are converted implicitly.
+    #[inline]
+    pub fn is_inherited_row(&self, from: DataType, to: DataType) -> bool {
+        let table = |of: DataType| Some(super::relation_of_type(of.base_oid()).filter(|_| of.is_composite())?.0);
+        to.is_composite()
+            && table(from)
+                .zip(table(to))
+                .is_some_and(|(child, ancestor)| self.types().is_some_and(|catalog| catalog.inherits(child, ancestor)))
+    }
+
     /// The type of the bounds of a range or multirange type, built in or user-defined.
     pub fn range_subtype(&self, data_type: DataType) -> Result<DataType> {
         data_type.base.range_subtype().map_or_else(|| self.range_types(data_type).map(|found| found.subtype), Ok)

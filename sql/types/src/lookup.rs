@@ -37,6 +37,8 @@ pub trait TypeLookup: Any + Send + Sync {
     fn enum_labels(&self, oid: u32) -> &[EnumLabel];
     /// The fields of a named row type, or of a domain over one.
     fn row_type(&self, data_type: DataType) -> Option<Arc<RowType>>;
+    /// Whether one table is a descendant of another.
+    fn inherits(&self, child: u32, ancestor: u32) -> bool;
     /// The types that belong to the user-defined range or multirange type of an OID.
     fn range_types(&self, oid: u32) -> Option<RangeTypes>;
     /// The user-defined type that a `regtype` literal names.

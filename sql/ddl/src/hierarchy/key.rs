@@ -78,6 +78,9 @@ impl DdlTransaction<'_> {
             .with_detail(format!("Column \"{}\" is a generated column.", column.name)));
         }
         require_indexable(data_type, self.context.eval)?;
+        if crate::row_type::needs_shape(data_type) {
+            return Err(SqlError::unsupported("partitioning by a row type or a user-defined range type"));
+        }
         if strategy == PartitionStrategy::Hash && !has_partition_hash(data_type) {
             return Err(SqlError::unsupported(format!(
                 "hash partitioning by type {}",

@@ -47,6 +47,10 @@ impl Binder<'_> {
         }
         if to.base == BaseType::Record && to.custom != 0 && !from.same_type(to) {
             self.depends_on_type(to);
+            if self.context.eval.is_inherited_row(from, to) {
+                self.depends_on_type(from);
+                return Ok(Some(Scalar::Cast { expr: Box::new(scalar), to, explicit: false }));
+            }
             let lists_fields = match &scalar {
                 Scalar::Record { names, .. } => names.as_ref().is_none_or(|names| names.row_type.relation.is_none()),
                 other => other.data_type().is_pseudo_record(),

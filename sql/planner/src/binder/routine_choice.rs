@@ -155,7 +155,7 @@ impl<'c> Binder<'c> {
         if fitting.iter().any(|(_, declared, _)| is_exact(declared)) {
             fitting.retain(|(_, declared, _)| is_exact(declared));
         }
-        let mut overloads = Overloads::new(name).casting(self.implicit_casts());
+        let mut overloads = Overloads::new(name).naming(&self.context.eval).casting(self.implicit_casts());
         let mut offered: Vec<(Vec<DataType>, Candidate<'c>)> = Vec::new();
         for (at, declared, candidate) in &fitting {
             let rivals = |other: &Candidate<'_>| other.function.schema == candidate.function.schema && !other.spreads;

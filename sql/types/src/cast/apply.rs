@@ -42,6 +42,9 @@ fn convert(value: &Datum, from: DataType, to: DataType, explicit: bool, context:
         return through_text(value, from, to, context);
     }
     if let (Datum::Record(record), B::Record) = (value, to.base) {
+        if context.is_inherited_row(from, to) {
+            return super::record::inherited_part(record, to, context);
+        }
         return if to.custom == 0 { Ok(value.clone()) } else { super::record::convert(record, to, explicit, context) };
     }
     if let Some(cast) = crate::extension::Cast::find(from.base, to.base) {

@@ -48,3 +48,13 @@ pub(super) fn convert(record: &Record, to: DataType, explicit: bool, context: &E
     }
     Ok(Record::datum(&row_type, values))
 }
+
+/// The row of a table as one of its ancestor, whose columns it has under the same names.
+pub(super) fn inherited_part(record: &Record, to: DataType, context: &EvalContext) -> Result<Datum> {
+    let row_type = context.row_type(to)?;
+    let value = |(name, _): &(String, DataType)| {
+        let at = record.row_type.columns.iter().position(|(own, _)| own == name);
+        at.map(|at| record.values[at].clone()).ok_or_else(|| SqlError::internal("a row lacks an inherited column"))
+    };
+    Ok(Record::datum(&row_type, row_type.columns.iter().map(value).collect::<Result<_>>()?))
+}

@@ -2,6 +2,8 @@
 //!
 //! Rows keep values exactly. Keys keep their order, and not always their representation: see [`key_is_exact`].
 
+#[cfg(test)]
+mod composite_tests;
 mod key;
 mod range;
 mod record_key;

@@ -183,10 +183,11 @@ fn candidate<'f, F: Overload>(
         return None;
     }
     let wants: Vec<DataType> = declared.iter().zip(given).map(|(want, given)| bindings.fill(*want, *given)).collect();
-    let fits = wants
-        .iter()
-        .zip(given)
-        .all(|(want, given)| accepts(*want, *given) || casts.contains(&(given.bare(), want.bare())));
+    let fits = wants.iter().zip(given).all(|(want, given)| {
+        accepts(*want, *given)
+            || casts.contains(&(given.bare(), want.bare()))
+            || names.is_some_and(|context| context.is_inherited_row(*given, *want))
+    });
     let result = bindings.fill(result, DataType::TEXT);
     fits.then_some(Candidate { function, wants, result })
 }
