@@ -385,7 +385,7 @@ fn is_constant(expr: &Expr) -> bool {
     match expr {
         Expr::Column { .. } | Expr::Outer { .. } | Expr::Subquery(_) => false,
         Expr::Call { function, .. } | Expr::Quantified { operator: function, .. }
-            if function.volatility() == Volatility::Volatile =>
+            if function.volatility() == Volatility::Volatile || !function.is_builtin() =>
         {
             false
         }

@@ -104,7 +104,12 @@ fn result_for(function: &FunctionRef, given: &[DataType], catalog: &crate::catal
     if given.iter().any(|given| given.base.is_polymorphic()) {
         return Some(pairs().find(|(declared, _)| **declared == result).map_or(result, |(_, given)| *given));
     }
-    Polymorphic::bind(declared, given, Some(catalog))?.resolve(result).ok()
+    // Nothing converts the values on their way to the function.
+    let types = Polymorphic::bind(declared, given, Some(catalog))?;
+    let takes_as_it_is = |(declared, given): (&DataType, &DataType)| {
+        !declared.base.is_polymorphic() || types.resolve(*declared).is_ok_and(|taken| taken.base == given.base)
+    };
+    types.resolve(result).ok().filter(|_| pairs().all(takes_as_it_is))
 }
 
 impl DdlTransaction<'_> {

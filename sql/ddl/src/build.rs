@@ -7,6 +7,7 @@ use storage::row::RowEncoder;
 
 use super::transaction::DdlTransaction;
 use crate::catalog::progress::Phase;
+use crate::catalog::stored::Definition;
 use crate::catalog::{Index, Table};
 use crate::entry_sorter::EntrySorter;
 use crate::error::{Result, SqlError, SqlState};
@@ -76,8 +77,19 @@ impl DdlTransaction<'_> {
         EntrySorter::new(self.context.work_mem_bytes, &self.context.temporary_directory)
     }
 
+    /// Runs something that evaluates an index. Its user-defined functions get the rights of the table's owner, and not those
+    /// of the role that maintains the table.
+    pub fn for_index(&self, table: &Table, index: &Index, run: &mut dyn FnMut() -> Result<()>) -> Result<()> {
+        let calls_routines = index.definitions().any(Definition::calls_routines);
+        if calls_routines { self.context.eval.session.as_owner(table.owner, run) } else { run() }
+    }
+
     /// Fills an index's tree, which this transaction has made, from the rows of the present step.
     pub fn build_index(&self, table: &Arc<Table>, index: &Arc<Index>) -> Result<()> {
+        self.for_index(table, index, &mut || self.fill_index(table, index))
+    }
+
+    fn fill_index(&self, table: &Arc<Table>, index: &Arc<Index>) -> Result<()> {
         let mut builder = IndexBuilder::new(self, table, index);
         let columns: Vec<usize> =
             (0..table.columns.len()).filter(|column| index_reads(index, table, *column, self.context.eval)).collect();
@@ -174,7 +186,8 @@ impl DdlTransaction<'_> {
                 Some(loader) => _ = loader.push(&key, &value)?,
                 None => sorter.push(&key, &value)?,
             }
-            indexes.iter_mut().try_for_each(|index| index.add(&key, row))
+            let mut each = indexes.iter_mut().zip(&new.indexes);
+            each.try_for_each(|(builder, index)| self.for_index(new, index, &mut || builder.add(&key, row)))
         })?;
         long_values.finish()?;
         if new.primary_key.is_none() {

@@ -97,7 +97,14 @@ impl DdlTransaction<'_> {
         }
         let mut catch_up = || {
             self.report_phase(Phase::CatchingUp);
-            self.autonomous(|work| builds.iter_mut().map(|build| build.catch_up(work, table)).sum::<Result<u64>>())
+            self.autonomous(|work| {
+                let mut rows = 0;
+                for build in &mut builds {
+                    let index = Arc::clone(&build.index);
+                    work.for_index(table, &index, &mut || build.catch_up(work, table).map(|more| rows += more))?;
+                }
+                Ok(rows)
+            })
         };
         self.lock_yielding(table.oid, mode, || {
             for _ in 0..MAX_ROUNDS {

@@ -167,6 +167,21 @@ pub(super) fn find_root(
     }
 }
 
+/// Lets an operator find its commutator or negator in the schema that this has moved to. Returns whether it names `moved`.
+fn follow_move(operator: &mut Operator, moved: &Operator, schema: Oid) -> bool {
+    let operands = operator.operands();
+    let exchanged: Vec<DataType> = operands.iter().rev().copied().collect();
+    let mut names_it = false;
+    for (link, operands) in [(&mut operator.hints.commutator, exchanged), (&mut operator.hints.negator, operands)] {
+        if let Some((home, symbol)) = link
+            && (*home, &*symbol, operands) == (moved.schema, &moved.name, moved.operands())
+        {
+            (*home, names_it) = (schema, true);
+        }
+    }
+    names_it
+}
+
 /// SET SCHEMA and OWNER TO.
 pub(super) fn alter(work: &mut DdlTransaction<'_>, object: &ObjectAddress, action: &ObjectAction) -> Result<()> {
     let mut operator = Operator::clone(&*lock(work, object, require_owner)?);
@@ -174,8 +189,16 @@ pub(super) fn alter(work: &mut DdlTransaction<'_>, object: &ObjectAddress, actio
         ObjectAction::SetSchema(schema) if work.catalog.schema_oid(&schema.name) == Some(operator.schema) => {}
         ObjectAction::SetSchema(schema) => {
             let name = QualifiedName { schema: Some(schema.name.clone()), name: operator.name.clone() };
-            operator.schema = work.creation_schema(&name)?;
+            let (old, schema) = (operator.clone(), work.creation_schema(&name)?);
+            operator.schema = schema;
             require_free_name(work, &operator)?;
+            follow_move(&mut operator, &old, schema);
+            for other in work.catalog.clone().operators().filter(|other| other.oid != old.oid) {
+                let mut other = Operator::clone(other);
+                if follow_move(&mut other, &old, schema) {
+                    work.put(Object::Operator(other))?;
+                }
+            }
         }
         ObjectAction::Owner(role) => {
             let owner = work.role(role)?.oid;

@@ -146,7 +146,7 @@ impl DdlTransaction<'_> {
         mode: TableLockMode,
     ) -> Result<Arc<Function>> {
         self.lock_function(kind, signature, mode, |work, found| {
-            work.require_owner(found.owner, &kind.noun(), &found.name)
+            work.require_owner(found.owner, &kind.noun(), &signature.name.0.dotted())
         })
     }
 
@@ -206,7 +206,7 @@ pub(super) fn find_root(
         }
         Ok(Found::Defined(_)) => {
             let check = |work: &DdlTransaction<'_>, it: &Function| {
-                work.require_may_drop(it.owner, it.schema, &kind.noun(), &it.name)
+                work.require_may_drop(it.owner, it.schema, &kind.noun(), &signature.name.0.dotted())
             };
             Ok(Some(Target::Function(work.lock_function(kind, signature, TableLockMode::AccessExclusive, check)?.oid)))
         }

@@ -35,7 +35,11 @@ pub(super) fn as_written(name: &TypeName) -> String {
 impl DdlTransaction<'_> {
     /// A type of a signature, which has no modifier. With `of_column` the name is that of a column, whose type is meant.
     pub fn signature_type(&mut self, name: &TypeName, of_column: bool) -> Result<DataType> {
-        let data_type = if of_column { self.type_of_column(&name.name)? } else { self.data_type(name)? };
+        let data_type = if of_column {
+            self.type_of_column(&name.name)?
+        } else {
+            self.data_type(name).or_else(|error| self.require_named_schema(&name.name).and(Err(error)))?
+        };
         Ok(if data_type.is_domain() { data_type } else { data_type.with_modifier(-1) })
     }
 

@@ -334,6 +334,10 @@ impl RowWriter {
         for (column, code) in &assignments.values {
             new[*column] = code.eval(input, cx)?;
         }
+        if cx.calls_volatile_routine {
+            let writer = target.member.as_ref().map_or(self, |stored| &stored.member.writer);
+            writer.require_unwritten(&target, RowLockMode::NoKeyUpdate, cx)?;
+        }
         if let Some(member) = target.member.take() {
             return self.update_member(target, *member, assignments, new, cx);
         }
@@ -428,12 +432,18 @@ impl RowWriter {
         if !triggers.before_row(event, Some(old), new, cx)? {
             return Ok(false);
         }
+        self.require_unwritten(target, mode, cx).map(|()| true)
+    }
+
+    /// 27000 if a nested statement has written the row since it was locked.
+    fn require_unwritten(&self, target: &TargetRow, mode: RowLockMode, cx: &Context) -> Result<()> {
         let locked = || cx.statement().lock_row(self.access.tree(), &target.key, mode, WaitPolicy::Block);
         if !self.is_view && locked()? == LockedRow::WrittenByLaterStatement {
             return Err(already_modified(mode));
         }
-        Ok(true)
+        Ok(())
     }
+
     #[inline]
     fn after_row(&self, event: TriggerEvent, old: Option<&[Datum]>, new: Option<&[Datum]>, cx: &Context) -> Result<()> {
         self.triggers.as_ref().map_or(Ok(()), |triggers| triggers.after_row(event, old, new, cx))

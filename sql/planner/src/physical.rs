@@ -125,7 +125,9 @@ impl Planner<'_> {
             Rel::Function { function, args, ordinality, columns, .. } => {
                 let args = self.lower_all(args, &[])?;
                 let node = Node::FunctionScan { function: function.clone(), args, ordinality: *ordinality };
-                Ok(self.physical(node, columns.clone(), cost::FUNCTION_ROWS, 0.0, cost::FUNCTION_ROWS * cost::ROW))
+                let defined = function.as_routine().and_then(|call| self.context.catalog.function(call.oid));
+                let rows = defined.map_or(cost::FUNCTION_ROWS, |defined| f64::from(defined.rows).max(1.0));
+                Ok(self.physical(node, columns.clone(), rows, 0.0, rows * cost::ROW))
             }
             Rel::Cte { id, columns, .. } => {
                 let rows = self.cte_rows.get(*id).copied().unwrap_or(cost::FUNCTION_ROWS);

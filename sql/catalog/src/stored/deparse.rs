@@ -98,7 +98,7 @@ impl Deparser<'_> {
         statement.walk_mut(&mut Shown { deparser: *self })?;
         let is_qualified = !matches!(statement, ast::Dml::Query(_));
         statement.walk_mut(&mut ParameterNames { function, is_qualified })?;
-        let mut out = Printer::new(Style { parenthesizes: true, of_domain: false, indents: true });
+        let mut out = Printer::new(Style { parenthesizes: true, of_domain: false, indents: !only_value });
         if let ast::Dml::Query(query) = &mut statement
             && let QueryBody::Select(select) = &mut query.body
         {

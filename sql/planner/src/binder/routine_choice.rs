@@ -222,7 +222,13 @@ impl<'c> Binder<'c> {
         let (mut slots, mut declared, mut args) = (chosen.slots.clone(), chosen.declared_types(), args);
         for (at, parameter) in function.parameters.iter().enumerate().filter(|(at, _)| !chosen.slots.contains(at)) {
             let Some(default) = &parameter.default else { continue };
-            args.push(self.parameter_default(default)?);
+            let value = self.parameter_default(default)?;
+            let is_polymorphic = parameter.data_type.base.is_polymorphic();
+            args.push(if is_polymorphic {
+                value
+            } else {
+                self.coerce(value, parameter.data_type, Context::Assignment)?
+            });
             slots.push(at);
             declared.push(parameter.data_type);
         }

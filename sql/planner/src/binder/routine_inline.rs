@@ -140,7 +140,7 @@ impl Binder<'_> {
         body.for_each_column(&mut |id| read.push(id));
         let keeps_meaning = |(id, arg): (&ColumnId, &Scalar)| match read.iter().filter(|found| *found == id).count() {
             0 => !function.strict && !arg.is_volatile(),
-            1 => !arg.is_volatile() || is_strict(&body),
+            1 => true,
             _ => may_repeat(arg),
         };
         let is_as_declared = (function.volatility == Volatility::Volatile || !body.is_volatile())

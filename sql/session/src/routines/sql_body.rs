@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use syntax::Print;
 use syntax::ast::{ParsedStatement, Statement};
 
-use super::sql_result::{ResultForm, void};
+use super::sql_result::ResultForm;
 use super::{Emit, Invocation};
 use crate::binder::Variables;
 use crate::catalog::{Catalog, Function};
@@ -90,7 +90,7 @@ pub(super) fn call(nested: &mut Nested<'_>, invocation: &Invocation<'_>, emit: E
     let starting = |error| in_function(error, function, " during startup");
     let statements = statements(nested, function, &call.args).map_err(starting)?;
     if statements.is_empty() {
-        return ResultForm::of(function, call, None, &nested.eval).map(|_| void()).map_err(starting);
+        return ResultForm::of(function, call, None, &nested.eval).map(|_| Datum::Null).map_err(starting);
     }
     let (values, mut result) = (Arc::<[Datum]>::from(args), Datum::Null);
     for (at, statement) in statements.iter().enumerate() {
@@ -117,7 +117,7 @@ fn run(
     let (mut row, eval) = (Row::new(), &nested.eval);
     let Some((function, call)) = returns.filter(|(_, call)| call.result != DataType::VOID) else {
         while rows.next(&mut row)? {}
-        return Ok(void());
+        return Ok(Datum::Null);
     };
     let form = ResultForm::of(function, call, rows.columns.as_deref(), eval)?;
     while rows.next(&mut row)? {

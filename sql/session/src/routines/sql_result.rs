@@ -10,11 +10,6 @@ use crate::table::check_domain;
 use crate::types::cast::{CastContext, can_cast, cast};
 use crate::types::{DataType, Datum, Record, Row, RowType};
 
-/// The value of type `void`.
-pub(super) fn void() -> Datum {
-    Datum::text("")
-}
-
 /// The way in which a row of the last statement becomes a value of the result.
 pub(super) enum ResultForm {
     /// It is discarded.
@@ -88,7 +83,7 @@ impl ResultForm {
     /// The value that a row gives.
     pub fn value(&self, mut row: Row, call: &Routine, eval: &EvalContext) -> Result<Datum> {
         let value = match self {
-            Self::Void => return Ok(void()),
+            Self::Void => return Ok(Datum::Null),
             Self::Value(from) => return assign(row.swap_remove(0), *from, call.result, eval),
             Self::Fields(given) => convert_row(given, row, call, eval)?,
             Self::Row => match row.swap_remove(0) {

@@ -109,7 +109,6 @@ fn statements_without_a_tree_are_known_by_name() {
     for (text, name) in [
         ("create or replace trusted procedural language l", "CREATE LANGUAGE"),
         ("create operator class c for type int using btree as operator 1 <", "CREATE OPERATOR CLASS"),
-        ("create operator === (leftarg = int)", "CREATE OPERATOR"),
         ("create user mapping for r server s", "CREATE USER MAPPING"),
         ("prepare transaction 'x'", "PREPARE TRANSACTION"),
     ] {
