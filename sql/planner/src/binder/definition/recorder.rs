@@ -120,7 +120,9 @@ impl Visitor for Aliases {
             self.0.take("excluded");
             self.1.insert(number, Entry { alias: "excluded".to_owned(), ..Entry::default() });
         }
-        self.select(&Select { from: sources.to_vec(), ..Select::default() })
+        let select = Select { from: sources.to_vec(), ..Select::default() };
+        self.name_entries(&ast::Query::new(ast::QueryBody::Select(Box::new(select)), Pos::NONE));
+        Ok(())
     }
 
     fn from_item(&mut self, item: &FromItem) -> Result<()> {
@@ -139,6 +141,13 @@ impl Visitor for Aliases {
 
     fn query(&mut self, query: &ast::Query) -> Result<()> {
         self.0.enter();
+        self.name_entries(query);
+        Ok(())
+    }
+}
+
+impl Aliases {
+    fn name_entries(&mut self, query: &ast::Query) {
         for item in own_entries(query) {
             let Some(number) = entry_number(item) else { continue };
             let alias = match (item, written_name(item)) {
@@ -149,7 +158,6 @@ impl Visitor for Aliases {
             };
             self.1.insert(number, Entry { alias, ..Entry::default() });
         }
-        Ok(())
     }
 }
 
