@@ -130,29 +130,23 @@ fn damaged_requests_are_refused() {
 
 #[test]
 fn routines_with_built_in_names_are_neither_translated_nor_sent() {
-    use sql::catalog::{Catalog, POSTGRES_DATABASE_OID, PUBLIC_SCHEMA_OID};
-    use sql::functions::{EvalContext, Overloads, Routine, RoutineBody, Volatility};
+    use sql::catalog::POSTGRES_DATABASE_OID;
+    use sql::functions::EvalContext;
     use sql::plan::{Expr, PartPlanner};
-    use sql::types::{DataType, Datum};
 
     let directory = tempfile::tempdir().unwrap();
     let server = server_with(&Arc::default(), directory.path(), (MUCH, MUCH), None);
-    run(&mut connect(&server), "CREATE TABLE t (n int, kind text)");
-    let count = Overloads::builtin("count").aggregate(&[]).unwrap().function;
-    let constant = |value: Datum| RoutineBody::Scalar(Box::new(move |_, _| Ok(value.clone())));
-    let mut catalog = Catalog::clone(&server.catalogs.committed(POSTGRES_DATABASE_OID).unwrap());
-    for (oid, name, args, result, body) in [
-        (20_001, "max", vec![DataType::INT4], DataType::INT8, RoutineBody::Aggregate(Box::new(move || count.state()))),
-        (20_002, "lower", vec![DataType::TEXT], DataType::TEXT, constant(Datum::text("mine"))),
-        (20_003, "=", vec![DataType::INT4; 2], DataType::BOOL, constant(Datum::Bool(true))),
+    // The OFFSET keeps a body from being inlined.
+    for statement in [
+        "CREATE TABLE t (n int, kind text)",
+        "CREATE AGGREGATE max(int) (SFUNC = int4pl, STYPE = int)",
+        "CREATE FUNCTION lower(text) RETURNS text LANGUAGE sql IMMUTABLE AS 'SELECT $1 OFFSET 0'",
+        "CREATE FUNCTION same(int, int) RETURNS bool LANGUAGE sql IMMUTABLE AS 'SELECT true OFFSET 0'",
+        "CREATE OPERATOR = (LEFTARG = int, RIGHTARG = int, FUNCTION = same)",
     ] {
-        let (name, operator, volatility) = (name.to_owned(), name == "=", Volatility::Immutable);
-        let (variadic, strict, leakproof, quick) = (false, true, false, false);
-        let routine =
-            Routine { oid, name, operator, args, variadic, result, strict, volatility, leakproof, quick, body };
-        catalog.insert_routine(PUBLIC_SCHEMA_OID, Arc::new(routine));
+        run(&mut connect(&server), statement);
     }
-    let catalog = Arc::new(catalog);
+    let catalog = server.catalogs.committed(POSTGRES_DATABASE_OID).unwrap();
     let (directory, hash_memory) = (directory.path().to_owned(), server.hash_memory.clone());
     let limits = crate::Limits { memory_bytes: MUCH, disk_bytes: MUCH, directory, hash_memory };
     let engine = crate::Columnar::new(limits, None, None).unwrap();
