@@ -58,6 +58,7 @@ impl DdlTransaction<'_> {
 
     /// OID of the session's temporary schema, which is created when it is first needed.
     pub fn temporary_schema(&mut self) -> Result<Oid> {
+        self.context.eval.session.require_unrestricted("create temporary table")?;
         let temporary = self.context.temporary;
         let database = self.catalog.database(self.context.database).cloned();
         let database = database.ok_or_else(|| SqlError::internal("the open database is gone"))?;

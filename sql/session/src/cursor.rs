@@ -227,6 +227,9 @@ impl Runner {
         parameters: Parameters<'_>,
     ) -> Result<()> {
         check_options(declare)?;
+        if declare.hold {
+            self.context.require_unrestricted("create a cursor WITH HOLD")?;
+        }
         let DeclareCursor { scroll, hold, binary, .. } = *declare;
         let (name, statement) = (declare.name.name.clone(), parsed.source.to_string());
         let options = CursorOptions { name, scroll, hold, binary, statement };

@@ -10,8 +10,9 @@ use crate::error::{Result, SqlError, SqlState};
 use crate::types::text_search::objects::DEFAULT_SETTING;
 
 /// A security-restricted operation in progress: expressions that another role has defined run with that role's rights.
-#[derive(Default)]
 pub(super) struct Restriction {
+    /// Whether it must leave nothing behind that runs later. The triggers of a referential action may.
+    is_confined: bool,
     /// The settings before the operation first changed one.
     saved: Option<Settings>,
 }
@@ -101,8 +102,36 @@ impl SessionContext {
 
     /// Runs a security-restricted operation as `owner`. It cannot change the role, and other settings are restored at its end.
     pub(super) fn restricted<T>(&self, owner: Oid, run: impl FnOnce() -> Result<T>) -> Result<T> {
+        self.with_restriction(owner, true, run)
+    }
+
+    /// 42501 in a security-restricted operation, for an action that would let its code run with the caller's rights later.
+    pub(super) fn require_unrestricted(&self, action: &str) -> Result<()> {
+        if self.restriction.lock().as_ref().is_some_and(|restriction| restriction.is_confined) {
+            let message = format!("cannot {action} within security-restricted operation");
+            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+        }
+        Ok(())
+    }
+
+    /// RESET ALL.
+    pub(super) fn reset_all_settings(&self) {
+        if let Some(restriction) = &mut *self.restriction.lock() {
+            restriction.saved.get_or_insert_with(|| self.settings.lock().clone());
+        }
+        self.settings.lock().reset_all();
+    }
+
+    /// As [`SessionContext::restricted`]. Unless `is_confined`, it may make temporary tables and defer triggers.
+    pub(super) fn with_restriction<T>(
+        &self,
+        owner: Oid,
+        is_confined: bool,
+        run: impl FnOnce() -> Result<T>,
+    ) -> Result<T> {
+        let is_confined = is_confined || self.restriction.lock().as_ref().is_some_and(|outer| outer.is_confined);
         let owner = SettingRole { oid: owner, superuser: self.catalog()?.is_superuser(owner) };
-        let outer = self.restriction.lock().replace(Restriction::default());
+        let outer = self.restriction.lock().replace(Restriction { is_confined, saved: None });
         let caller = self.settings.lock().replace_role(owner);
         let result = run();
         let ended = std::mem::replace(&mut *self.restriction.lock(), outer);

@@ -163,7 +163,7 @@ impl Runner {
         crate::stack::check()?;
         self.context.interrupt.check()?;
         let result = match frame.role.filter(|role| *role != self.context.role()) {
-            Some(role) => self.context.restricted(role, run),
+            Some(role) => self.context.with_restriction(role, false, run),
             None => run(),
         };
         result.map_err(|error| error.add_context((frame.context)()))

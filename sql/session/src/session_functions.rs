@@ -240,6 +240,10 @@ impl SessionFunctions for SessionContext {
         self.restricted(owner, run)
     }
 
+    fn require_unrestricted(&self, action: &str) -> Result<()> {
+        SessionContext::require_unrestricted(self, action)
+    }
+
     fn vacate_database(&self, database: u32, force: bool) -> Result<usize> {
         self.vacate(database, force)
     }

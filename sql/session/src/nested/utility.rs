@@ -32,6 +32,9 @@ impl Nested<'_> {
         }
         let runner = self.runner.clone();
         let context = &runner.context;
+        if matches!(parsed.ast, Statement::Listen(_) | Statement::Unlisten(_) | Statement::Close(_)) {
+            context.require_unrestricted(&format!("execute {}", command_name(parsed)))?;
+        }
         match &parsed.ast {
             Statement::Transaction(_) => {
                 return Err(SqlError::unsupported(format!("{} as a statement of a routine", command_name(parsed))));
@@ -62,7 +65,7 @@ impl Nested<'_> {
             }
             Statement::Reset(name) => {
                 match name {
-                    None => context.settings.lock().reset_all(),
+                    None => context.reset_all_settings(),
                     Some(name) => context.set_setting(name, None, Scope::Session)?,
                 }
                 context.settings_changed();

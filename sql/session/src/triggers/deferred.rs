@@ -70,6 +70,7 @@ impl DeferredTriggers {
 impl Runner {
     /// Keeps an event for the commit or for SET CONSTRAINTS.
     pub(super) fn defer_trigger(&self, call: &TriggerCall<'_>) -> Result<()> {
+        self.context.require_unrestricted("fire deferred trigger")?;
         // The commit has work to do.
         self.context.note_work(true, false);
         let limit_bytes = self.context.settings.lock().typed().work_mem_bytes;

@@ -205,6 +205,10 @@ pub trait SessionFunctions: Send + Sync {
     fn as_owner(&self, _owner: u32, run: &mut dyn FnMut() -> Result<()>) -> Result<()> {
         run()
     }
+    /// 42501 within [`SessionFunctions::as_owner`], for an `action` whose effect would outlast it.
+    fn require_unrestricted(&self, _action: &str) -> Result<()> {
+        Ok(())
+    }
     /// Waits a few seconds for the sessions of another database to end, terminating them if `force`. Returns how many remain.
     fn vacate_database(&self, _database: u32, _force: bool) -> Result<usize> {
         Ok(0)
