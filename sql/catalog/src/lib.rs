@@ -46,6 +46,7 @@ mod privilege_functions;
 pub mod progress;
 mod relation;
 mod rights;
+mod role;
 mod routine;
 mod routine_definition;
 mod routine_names;
@@ -70,9 +71,9 @@ pub use definition::Constraint;
 pub use dependents::{Dependent, Edge};
 pub use derived::Derived;
 pub use descriptor::{
-    BOOTSTRAP_ROLE_OID, Check, Column, ColumnStatistics, Database, DefaultPrivileges, Deferral, Extension,
-    FIRST_USER_OID, ForeignKey, ForeignKeyAction, Grant, Identity, Index, IndexColumn, IndexExpression, IndexMethod,
-    Materialized, Membership, Oid, PrimaryKey, Privilege, Role, Schema, Sequence, Table, TableStatistics, View,
+    BOOTSTRAP_ROLE_OID, Check, Column, ColumnStatistics, Database, Deferral, Extension, FIRST_USER_OID, ForeignKey,
+    ForeignKeyAction, Grant, Identity, Index, IndexColumn, IndexExpression, IndexMethod, Materialized, Oid, PrimaryKey,
+    Privilege, Schema, Sequence, Table, TableStatistics, View,
 };
 pub use function::{Aggregate, AggregateMode, Function, Language, Parameter, ParameterMode, RoutineKind, SqlBody};
 pub use inheritance::{
@@ -89,6 +90,7 @@ pub use predefined::{
 };
 pub use relation::{Relation, TableIndex};
 pub use rights::{Access, denied};
+pub use role::{DefaultPrivileges, Membership, Role};
 pub use routine::VisibleFunctions;
 pub use row_type::{Attribute, Composite};
 pub use sequence::{SequencePosition, SequenceSession, Sequences};

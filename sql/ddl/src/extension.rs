@@ -8,7 +8,7 @@ use super::drop::Target;
 use super::transaction::{DdlTransaction, QualifiedName};
 
 use crate::catalog::object::Object;
-use crate::catalog::{Extension, Oid, PG_CATALOG_OID, Privilege};
+use crate::catalog::{Extension, Oid, PG_CATALOG_OID, Privilege, class};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::extensions::EXTENSIONS;
 use crate::types::text_search::objects::TextSearchObject;
@@ -60,6 +60,7 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateExtension)
     if extension.name == "unaccent" {
         super::text_search::create_unaccent(work, &extension)?;
     }
+    work.put(Object::Comment { class: class::EXTENSION, object: oid, sub: 0, text: available.comment.to_owned() })?;
     work.put(Object::Extension(extension))
 }
 

@@ -9,8 +9,8 @@ use super::transaction::DdlTransaction;
 use crate::catalog::acl::{Privileges, Securable, grants_of_new_owner};
 use crate::catalog::object::Object;
 use crate::catalog::{
-    Catalog, CustomType, DATABASE_OWNER_OID, Database, Function, Grant, Oid, Operator, Privilege, Relation, Role,
-    Schema, Sequence, Table, View, is_predefined,
+    Catalog, CustomType, DATABASE_OWNER_OID, Database, Extension, Function, Grant, Oid, Operator, Privilege, Relation,
+    Role, Schema, Sequence, Table, View, is_predefined,
 };
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
@@ -51,6 +51,11 @@ pub(super) fn reassign(work: &mut DdlTransaction<'_>, statement: &ReassignOwned)
         {
             work.put(Object::TextSearch(TextSearchObject { owner: to.oid, ..TextSearchObject::clone(&object) }))?;
         }
+        for extension in
+            work.catalog.extensions().filter(|extension| extension.owner == role).cloned().collect::<Vec<_>>()
+        {
+            work.put(Object::Extension(Extension { owner: to.oid, ..Extension::clone(&extension) }))?;
+        }
         for schema in work.catalog.schemas().filter(|schema| schema.owner == role).cloned().collect::<Vec<_>>() {
             work.give_schema(&schema, to.oid)?;
         }
@@ -75,6 +80,9 @@ pub(super) fn drop(work: &mut DdlTransaction<'_>, statement: &DropOwned) -> Resu
         .extend(work.catalog.functions().filter(|found| owned(found.owner)).map(|found| Target::Function(found.oid)));
     targets
         .extend(work.catalog.operators().filter(|found| owned(found.owner)).map(|found| Target::Operator(found.oid)));
+    let extensions =
+        work.catalog.extensions().filter(|extension| owned(extension.owner) && extension.name != "plpgsql");
+    targets.extend(extensions.map(|extension| Target::Extension(extension.oid)));
     let searches = work.text_search_targets(|object| owned(object.owner) && object.extension.is_none());
     targets.extend(searches.into_iter().map(|(target, _)| target));
     work.drop_targets(targets, statement.cascade)?;
@@ -236,6 +244,8 @@ impl DdlTransaction<'_> {
                 let name = catalog.text_search_name(object, self.context.search_path);
                 found.push(format!("owner of {} {name}", object.kind().noun()));
             }
+            let extensions = catalog.extensions().filter(|extension| extension.owner == role);
+            found.extend(extensions.map(|extension| format!("owner of extension {}", extension.name)));
             for schema in catalog.schemas() {
                 if schema.owner == role && role != DATABASE_OWNER_OID {
                     found.push(format!("owner of schema {}", schema.name));

@@ -8,6 +8,7 @@ use syntax::{Print, Visitor, VisitorMut, Walk};
 
 use super::{identity, markers};
 use crate::error::Result;
+use crate::functions::extensions::extension_of_type;
 use crate::functions::{EvalContext, FunctionKind, Overloads};
 use crate::types::{DataType, text};
 
@@ -18,8 +19,14 @@ fn operator(symbol: &str) -> OperatorName {
     OperatorName(QualifiedName::new(None, symbol))
 }
 
+/// The operator that syntax implies. Beside a constant of an extension's type it is the extension's, which may need its schema.
+fn operator_beside(symbol: &str, right: &Expr) -> OperatorName {
+    let extension = if let ExprKind::Cast { to, .. } = &right.kind { extension_of_type(&to.name.name) } else { None };
+    OperatorName(QualifiedName::new(extension.map(identity::extension).as_deref(), symbol))
+}
+
 fn binary(left: Expr, symbol: &str, right: Expr) -> Expr {
-    ExprKind::Binary { left: Box::new(left), op: operator(symbol), right: Box::new(right) }.into()
+    ExprKind::Binary { left: Box::new(left), op: operator_beside(symbol, &right), right: Box::new(right) }.into()
 }
 
 fn cast(operand: Expr, to: DataType) -> Expr {
@@ -115,7 +122,7 @@ fn in_list(operand: &Expr, list: &[Expr], negated: bool) -> Result<Option<Expr>>
         array = cast(array, DataType::TEXT.to_array());
     }
     let (left, array) = (Box::new(operand.clone()), Box::new(array));
-    Ok(Some(ExprKind::QuantifiedArray { left, op: operator(symbol), all: negated, array }.into()))
+    Ok(Some(ExprKind::QuantifiedArray { left, op: operator_beside(symbol, &list[0]), all: negated, array }.into()))
 }
 
 /// A constant that needs neither quotes nor a cast.

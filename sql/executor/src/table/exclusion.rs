@@ -200,7 +200,9 @@ impl Exclusion {
     fn find_pair(&self, context: &RunContext<'_>, key: &[u8], eval: &EvalContext) -> Result<Option<(Found, Found)>> {
         let mut reader = KeyReader::new(key);
         let values = self.index.columns().iter().map(|column| decode_key(&mut reader, column.data_type, column.order));
-        let (values, mut own, mut other) = (values.collect::<Result<Row>>()?, None, None);
+        // The key is of other types if ALTER TABLE has rewritten the table since, and that has validated the constraint.
+        let Ok(values) = values.collect::<Result<Row>>() else { return Ok(None) };
+        let (mut own, mut other) = (None, None);
         self.search(context, &values, eval, &mut |row_key, found| {
             if own.is_none() && self.index.excluded_key(&found)? == key {
                 own = Some((Bytes::copy_from_slice(row_key), found));

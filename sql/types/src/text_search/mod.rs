@@ -16,6 +16,8 @@ pub(crate) mod query_parser;
 mod rank;
 mod rewrite;
 mod statistics;
+#[cfg(test)]
+mod tests;
 pub(crate) mod vector;
 
 pub use analyzer::document_vector;

@@ -142,7 +142,8 @@ impl<'a> Query<'a> {
             }
             [ref operand @ .., NOT] => Node::Not(Query(operand)),
             [ref operands @ .., a, b, c, d, low, high, code] => {
-                let (left, right) = operands.split_at(operands.len() - u32::from_le_bytes([a, b, c, d]) as usize);
+                let (left, right) =
+                    operands.split_at(operands.len().saturating_sub(u32::from_le_bytes([a, b, c, d]) as usize));
                 Node::Binary(Operator::of_code(code, u16::from_le_bytes([low, high])), Query(left), Query(right))
             }
             _ => Node::Empty,

@@ -68,7 +68,7 @@ impl<'a> Entry<'a> {
     }
 }
 
-/// A view of a stored `tsvector`.
+/// A view of a stored `tsvector`. Damaged parts read as empty.
 #[derive(Clone, Copy)]
 pub struct Vector<'a> {
     ends: &'a [[u8; 4]],
@@ -79,7 +79,7 @@ impl<'a> Vector<'a> {
     /// The vector in these stored bytes.
     pub fn new(mut stored: &'a [u8]) -> Self {
         let count = take(&mut stored).map_or(0, u32::from_le_bytes) as usize;
-        let (ends, entries) = stored.split_at(4 * count);
+        let (ends, entries) = stored.split_at_checked(4 * count).unwrap_or_default();
         Self { ends: ends.as_chunks().0, entries }
     }
 
@@ -90,8 +90,9 @@ impl<'a> Vector<'a> {
 
     fn entry(self, at: usize) -> Entry<'a> {
         let end = |at: usize| u32::from_le_bytes(self.ends[at]) as usize;
-        let bytes = &self.entries[at.checked_sub(1).map_or(0, end)..end(at)];
-        let (lexeme, positions) = bytes[2..].split_at(u16::from_le_bytes([bytes[0], bytes[1]]).into());
+        let mut bytes = self.entries.get(at.checked_sub(1).map_or(0, end)..end(at)).unwrap_or_default();
+        let length = take(&mut bytes).map_or(0, u16::from_le_bytes);
+        let (lexeme, positions) = bytes.split_at_checked(length.into()).unwrap_or_default();
         Entry { lexeme, positions: positions.as_chunks().0 }
     }
 
