@@ -1,4 +1,4 @@
-//! Operators of money.
+//! Operators and functions of money.
 
 use super::ScalarFunction;
 use super::define::{float8, int8, scalar, unexpected};
@@ -33,10 +33,69 @@ fn divisor<N: PartialEq + Default>(value: N) -> Result<N> {
     if value == N::default() { Err(SqlError::new(SqlState::DIVISION_BY_ZERO, "division by zero")) } else { Ok(value) }
 }
 
+/// A number below 1000 in English.
+fn hundreds_in_words(number: usize) -> String {
+    const UNITS: [&str; 20] = [
+        "zero",
+        "one",
+        "two",
+        "three",
+        "four",
+        "five",
+        "six",
+        "seven",
+        "eight",
+        "nine",
+        "ten",
+        "eleven",
+        "twelve",
+        "thirteen",
+        "fourteen",
+        "fifteen",
+        "sixteen",
+        "seventeen",
+        "eighteen",
+        "nineteen",
+    ];
+    const TENS: [&str; 8] = ["twenty", "thirty", "forty", "fifty", "sixty", "seventy", "eighty", "ninety"];
+    let rest = number % 100;
+    let words = match rest {
+        0..20 => UNITS[rest].to_owned(),
+        _ if rest.is_multiple_of(10) => TENS[rest / 10 - 2].to_owned(),
+        _ => format!("{} {}", TENS[rest / 10 - 2], UNITS[rest % 10]),
+    };
+    match (number / 100, rest) {
+        (0, _) => words,
+        (hundreds, 0) => format!("{} hundred", UNITS[hundreds]),
+        (hundreds, 1..20) => format!("{} hundred and {words}", UNITS[hundreds]),
+        (hundreds, _) => format!("{} hundred {words}", UNITS[hundreds]),
+    }
+}
+
+/// An amount in English. As in PostgreSQL, two spaces follow a round thousand.
+fn cash_words(amount: i64) -> String {
+    let (dollars, cents) = (amount.unsigned_abs() / 100, amount.unsigned_abs() % 100);
+    let mut words = String::from(if amount < 0 { "minus " } else { "" });
+    let scales = ["", " thousand ", " million ", " billion ", " trillion ", " quadrillion "];
+    for (power, scale) in scales.into_iter().enumerate().rev() {
+        let group = dollars / 1000_u64.pow(power as u32) % 1000;
+        if group > 0 || (power == 0 && dollars == 0) {
+            words.push_str(&hundreds_in_words(group as usize));
+            words.push_str(scale);
+        }
+    }
+    words.push_str(if dollars == 1 { " dollar and " } else { " dollars and " });
+    words.push_str(&hundreds_in_words(cents as usize));
+    words.push_str(if cents == 1 { " cent" } else { " cents" });
+    words[..1].make_ascii_uppercase();
+    words
+}
+
 macro_rules! by_numbers {
     (integers { $($integer:ident)* } floats { $($float:ident)* }) => {
         /// The signatures.
         pub static FUNCTIONS: &[ScalarFunction] = &[
+            scalar("cash_words", &[T::MONEY], T::TEXT, |_, args| Ok(Datum::text(cash_words(cents(&args[0])?)))),
             scalar("+", &[T::MONEY, T::MONEY], T::MONEY, |_, args| money(cents(&args[0])?.checked_add(cents(&args[1])?)))
                 .infix(),
             scalar("-", &[T::MONEY, T::MONEY], T::MONEY, |_, args| money(cents(&args[0])?.checked_sub(cents(&args[1])?)))
