@@ -15,8 +15,10 @@ use crate::types::{BaseType, DataType};
 
 /// 42704 for types without an order.
 pub(super) fn require_indexable(data_type: DataType, eval: &EvalContext) -> Result<()> {
-    if !matches!(data_type.base, BaseType::Json | BaseType::Lquery | BaseType::Ltxtquery | BaseType::Jsonpath)
-        && !data_type.is_pseudo_record()
+    if !matches!(
+        data_type.base,
+        BaseType::Cid | BaseType::Json | BaseType::Lquery | BaseType::Ltxtquery | BaseType::Jsonpath
+    ) && !data_type.is_pseudo_record()
     {
         return Ok(());
     }

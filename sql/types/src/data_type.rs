@@ -26,6 +26,7 @@ pub enum BaseType {
     /// Where a row lies: its key.
     Tid = 27,
     Xid = 28,
+    Cid = 29,
     OidVector = 30,
     Json = 114,
     PgNodeTree = 194,

@@ -173,6 +173,7 @@ types! {{
     Internal "internal" "internal" 8 Pseudo false 0
 }
 extensions {
+    Cid extension::cid::CID,
     Macaddr extension::macaddr::MACADDR,
     Macaddr8 extension::macaddr::MACADDR8,
     Xid8 extension::snapshot::XID8,

@@ -116,6 +116,5 @@ fn modifier_value(modifier: &Expr) -> Result<i32> {
 
 /// The built-in type of a name in `pg_type`.
 fn by_catalog_name(name: &str) -> Option<DataType> {
-    let name = if name == "cid" { "xid" } else { name };
     TYPES.iter().find(|info| info.name == name).map(|info| DataType::new(info.base))
 }

@@ -9,7 +9,7 @@ use crate::types::{BaseType, DataType};
 
 /// A sort key: NULLs come last ascending and first descending, unless told.
 pub(super) fn key(expr: Scalar, item: &OrderBy, eval: &EvalContext) -> Result<Order> {
-    if !is_comparable(expr.data_type()) {
+    if !is_comparable(expr.data_type()) || expr.data_type().base == BaseType::Cid {
         let error = no_operator("ordering", expr.data_type(), eval);
         return Err(error.with_hint("Use an explicit ordering operator or modify the query."));
     }
