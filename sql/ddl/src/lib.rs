@@ -234,6 +234,7 @@ fn dispatch(statement: &Ddl, work: &mut DdlTransaction<'_>) -> Result<CommandTag
         Ddl::CreateDomain(create) => domain::create(work, create),
         Ddl::CreateAggregate(create) => aggregate::create(work, create),
         Ddl::CreateOperator(create) => operator::create(work, create),
+        Ddl::AlterOperator(alter) => operator::set_estimators(work, alter),
         Ddl::CreateCast(create) => cast::create(work, create),
         Ddl::CreateRoutine(create) => function::create(work, create),
         Ddl::AlterRoutine(alter) => function::alter(work, alter),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{self, CreateOperator, ObjectAction, ObjectAddress};
+use syntax::ast::{self, AlterOperator, CreateOperator, ObjectAction, ObjectAddress};
 
 use super::attributes::Attributes;
 use super::drop::Target;
@@ -207,6 +207,25 @@ pub(super) fn alter(work: &mut DdlTransaction<'_>, object: &ObjectAddress, actio
             }
         }
         _ => return Err(SqlError::new(SqlState::SYNTAX_ERROR, "an operator cannot be renamed")),
+    }
+    work.put(Object::Operator(operator))
+}
+
+/// `SET (RESTRICT = …, JOIN = …)`. NONE removes an estimator.
+pub(super) fn set_estimators(work: &mut DdlTransaction<'_>, statement: &AlterOperator) -> Result<()> {
+    let mut operator = Operator::clone(&*lock(work, &statement.operator, require_owner)?);
+    for attribute in &statement.attributes {
+        let (name, alone) = (attribute.name.name.as_str(), Attributes(std::slice::from_ref(attribute)));
+        if !matches!(name, "restrict" | "join") {
+            let fault = if ATTRIBUTES.contains(&name) { "cannot be changed" } else { "not recognized" };
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, format!("operator attribute \"{name}\" {fault}")));
+        }
+        let is_none = alone.text(name)?.is_some_and(|value| value == "none");
+        let hints = if is_none { OperatorHints::default() } else { hints_of(work, &operator, &alone)? };
+        match name {
+            "restrict" => operator.hints.restrict = hints.restrict,
+            _ => operator.hints.join = hints.join,
+        }
     }
     work.put(Object::Operator(operator))
 }

@@ -554,6 +554,10 @@ CREATE OPERATOR ** (LEFTARG = int, RIGHTARG = int, FUNCTION = int4mul);
 CREATE CAST (bigint AS boolean) WITH INOUT;
 SELECT product(id ** 2), 1::bigint::boolean FROM item;
 
+= ALTER OPERATOR … SET
+CREATE OPERATOR === (LEFTARG = int, RIGHTARG = int, FUNCTION = int4eq);
+ALTER OPERATOR === (int, int) SET (RESTRICT = eqsel, JOIN = NONE);
+
 = Functions in C
 CREATE FUNCTION g() RETURNS int LANGUAGE c AS 'library', 'g';
 

@@ -133,6 +133,15 @@ pub struct CreateOperator {
     pub attributes: Vec<Definition>,
 }
 
+/// `ALTER OPERATOR name (left, right) SET (attributes)`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct AlterOperator {
+    /// The operator.
+    pub operator: super::ObjectAddress,
+    /// `RESTRICT` and `JOIN`.
+    pub attributes: Vec<Definition>,
+}
+
 /// `CREATE CAST (from AS to) method [AS {ASSIGNMENT | IMPLICIT}]`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CreateCast {

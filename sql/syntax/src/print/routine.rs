@@ -2,8 +2,8 @@
 
 use super::{Print, Printer};
 use crate::ast::{
-    AlterRoutine, BodyStatement, CastMethod, CreateAggregate, CreateCast, CreateOperator, CreateRoutine, ResultType,
-    RoutineBody, RoutineOption, RoutineResult, RoutineVolatility,
+    AlterOperator, AlterRoutine, BodyStatement, CastMethod, CreateAggregate, CreateCast, CreateOperator, CreateRoutine,
+    ResultType, RoutineBody, RoutineOption, RoutineResult, RoutineVolatility,
 };
 
 impl Print for CreateRoutine {
@@ -108,6 +108,12 @@ impl Print for CreateAggregate {
 impl Print for CreateOperator {
     fn print(&self, out: &mut Printer) {
         out.text("CREATE OPERATOR ").operator_symbol(&self.name).text(" (").list(&self.attributes).text(")");
+    }
+}
+
+impl Print for AlterOperator {
+    fn print(&self, out: &mut Printer) {
+        out.text("ALTER OPERATOR ").node(&self.operator).text(" SET (").list(&self.attributes).text(")");
     }
 }
 

@@ -71,6 +71,8 @@ pub enum Ddl {
     AlterRoutine(super::AlterRoutine),
     CreateAggregate(super::CreateAggregate),
     CreateOperator(super::CreateOperator),
+    /// ALTER OPERATOR … SET.
+    AlterOperator(super::AlterOperator),
     CreateCast(super::CreateCast),
     CreateExtension(CreateExtension),
     CreateCollation(CreateCollation),
@@ -128,6 +130,7 @@ impl Ddl {
             Self::CreateType(_) => "CREATE TYPE",
             Self::CreateAggregate(_) => "CREATE AGGREGATE",
             Self::CreateOperator(_) => "CREATE OPERATOR",
+            Self::AlterOperator(_) => "ALTER OPERATOR",
             Self::CreateCast(_) => "CREATE CAST",
             Self::CreateDomain(_) => "CREATE DOMAIN",
             Self::CreateExtension(_) => "CREATE EXTENSION",

@@ -111,6 +111,7 @@ impl Parser<'_> {
             ObjectKind::TextSearchConfiguration | ObjectKind::TextSearchDictionary => Self::alter_text_search,
             ObjectKind::Schema | ObjectKind::Collation => Self::alter_object,
             _ if self.ends_in_object_action(kind) => Self::alter_object,
+            ObjectKind::Operator => Self::alter_operator,
             _ => return Ok(None),
         };
         self.skip(1 + length);

@@ -2,7 +2,9 @@
 
 use base::error::Result;
 
-use crate::ast::{CastMethod, CreateAggregate, CreateCast, CreateOperator, Ddl, RoutineSignature};
+use crate::ast::{
+    AlterOperator, CastMethod, CreateAggregate, CreateCast, CreateOperator, Ddl, ObjectKind, RoutineSignature,
+};
 use crate::keyword::Kw;
 use crate::parser::Parser;
 use crate::token::Tk;
@@ -23,6 +25,13 @@ impl Parser<'_> {
     pub(super) fn create_operator(&mut self) -> Result<Ddl> {
         self.expect(Kw::Operator)?;
         Ok(Ddl::CreateOperator(CreateOperator { name: self.bare_operator_name()?, attributes: self.definitions()? }))
+    }
+
+    /// After `ALTER OPERATOR`.
+    pub(super) fn alter_operator(&mut self, kind: ObjectKind) -> Result<Ddl> {
+        let operator = self.object_address(kind)?;
+        self.expect(Kw::Set)?;
+        Ok(Ddl::AlterOperator(AlterOperator { operator, attributes: self.definitions()? }))
     }
 
     pub(super) fn create_cast(&mut self) -> Result<Ddl> {

@@ -29,6 +29,7 @@ impl Print for Ddl {
             Self::CreateRoutine(statement) => statement.print(out),
             Self::AlterRoutine(statement) => statement.print(out),
             Self::CreateAggregate(statement) => statement.print(out),
+            Self::AlterOperator(statement) => statement.print(out),
             Self::CreateOperator(statement) => statement.print(out),
             Self::CreateCast(statement) => statement.print(out),
             Self::CreateExtension(statement) => statement.print(out),
