@@ -138,6 +138,12 @@ impl DdlTransaction<'_> {
     }
 
     fn first_violation(&self, table: &Table, index: &Arc<Index>) -> Result<Option<SqlError>> {
+        let mut violation = None;
+        self.for_index(table, index, &mut || self.find_violation(table, index).map(|found| violation = found))?;
+        Ok(violation)
+    }
+
+    fn find_violation(&self, table: &Table, index: &Arc<Index>) -> Result<Option<SqlError>> {
         let (statement, eval) = (self.statement(), self.context.eval);
         let context = self.run_context(&statement, table);
         if index.is_exclusion() {

@@ -175,7 +175,7 @@ impl Binder<'_> {
         fields.append(&mut columns);
         let mut names = self.listed(visible, None, fields, alias)?;
         if ordinality {
-            self.record_attributes_of(data_type);
+            self.record_fields_as_columns(data_type);
         } else {
             self.record_populated(row_type.relation);
             names.items[0].row = Some(RowNames::new(data_type.beneath(), row_type));

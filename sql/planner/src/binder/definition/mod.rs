@@ -3,6 +3,7 @@
 //! The nodes of the tree are numbered, and the tree is bound like any other while a [`Recorder`] notes what each node was
 //! resolved to. Then the nodes are replaced by their identities. So names are resolved in one place only, the binder.
 
+mod argument_fields;
 mod casts;
 mod change;
 mod prepare;
@@ -50,7 +51,9 @@ impl Definer {
         let arguments = Namespace::of_arguments(function, function.inputs().enumerate().map(value));
         let level = Level::default();
         let scope = Scope { namespace: &arguments, parent: None, level: &level, clause: Clause::Where };
-        self.define(statement.clone(), context, |binder, statement| {
+        let mut statement = statement.clone();
+        argument_fields::select_fields(&mut statement, function)?;
+        self.define(statement, context, |binder, statement| {
             binder.at_top_level = true;
             binder.dml(statement, Some(&scope)).map(drop)
         })

@@ -415,6 +415,16 @@ impl Binder<'_> {
         }
     }
 
+    /// Notes that the fields of a row type are columns of an entry that has others too. They must keep their types.
+    pub(in crate::binder) fn record_fields_as_columns(&mut self, data_type: DataType) {
+        self.record_attributes_of(data_type);
+        let object = DataType::composite(data_type.base_oid()).defining_object().filter(|oid| *oid >= FIRST_USER_OID);
+        if let (Some(recorder), Some(oid)) = (&mut self.recorder, object) {
+            let attributes = self.context.catalog.attributes(oid).unwrap_or_default();
+            recorder.implied.extend(attributes.into_iter().map(|(at, ..)| Dependency::Column(oid, at)));
+        }
+    }
+
     /// Notes that a user-defined cast is applied.
     pub(in crate::binder) fn record_cast(&mut self, oid: Oid) {
         if let Some(recorder) = &mut self.recorder {
