@@ -93,7 +93,7 @@ CREATE TABLE app.boxes OF app.box (width PRIMARY KEY);
 CREATE TABLE app.pallet (top app.box, rest app.box[], weights app.light[], source app.parcel, temperature app.limits);
 CREATE VIEW app.tops AS SELECT (top).width FROM app.pallet;
 INSERT INTO app.boxes VALUES (10, 2, 'new');
-INSERT INTO app.pallet SELECT '(1,2,"it''s paid")', '{"(3,,)",NULL}', '{4,5}', parcel, '(0,8]' FROM app.parcel WHERE id = 1;
+INSERT INTO app.pallet SELECT '(1,2,"it''s paid")', '{"(3,1,)",NULL}', '{4,5}', parcel, '(0,8]' FROM app.parcel WHERE id = 1;
 CREATE EXTENSION btree_gist SCHEMA app;
 CREATE EXTENSION ltree;
 CREATE EXTENSION pg_trgm;
