@@ -80,8 +80,9 @@ fn catalog_cast(from: BaseType, to: BaseType) -> Option<CastContext> {
     use BaseType::*;
     use CastContext::*;
     if is_object(from) && is_object(to) {
-        // oid to and from its aliases.
-        return (from == Oid || to == Oid).then_some(Implicit);
+        // oid to and from its aliases, and the two aliases of functions or of operators to each other.
+        let is_pair = matches!((from.min(to), from.max(to)), (Regproc, Regprocedure) | (Regoper, Regoperator));
+        return (from == Oid || to == Oid || is_pair).then_some(Implicit);
     }
     Some(match (from, to) {
         (Bool, Int4) | (Int4, Bool) | (Int4, InternalChar) | (InternalChar, Int4) => Explicit,
