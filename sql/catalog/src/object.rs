@@ -112,6 +112,7 @@ impl ObjectKey {
 
 /// What a row holds.
 #[derive(Clone, Debug)]
+#[expect(clippy::large_enum_variant, reason = "objects are decoded and moved one at a time")]
 pub enum Object {
     /// The tree of counters.
     Counters(TreeId),

@@ -163,7 +163,8 @@ fn modifies(plan: &Plan) -> bool {
 
 /// One run of a plan.
 pub struct Execution {
-    context: Context,
+    /// Boxed, because an execution is moved several times on its way to a portal.
+    context: Box<Context>,
     root: Box<dyn Operator>,
     modifies: bool,
     _prepared: Arc<Prepared>,
@@ -183,7 +184,7 @@ impl Execution {
             return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
                 .with_hint("Use the REFRESH MATERIALIZED VIEW command."));
         }
-        let context = Context::new(context, &prepared.shape, instrumented);
+        let context = Box::new(Context::new(context, &prepared.shape, instrumented));
         let root = prepared.root.open(&context);
         Ok(Self { context, root, modifies: prepared.modifies, _prepared: prepared, _statement: None })
     }
@@ -229,7 +230,7 @@ impl Execution {
     }
 
     /// Finishes the statement of an execution that has given its last row, and runs the referential actions.
-    fn finish(self, statement: OpenStatement) -> Result<Context> {
+    fn finish(self, statement: OpenStatement) -> Result<Box<Context>> {
         let Execution { context, root, .. } = self;
         // Merging the statement's writes would copy those that a scan still holds.
         drop(root);

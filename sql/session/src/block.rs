@@ -476,14 +476,14 @@ impl Session {
         let modes = if chain { self.current_modes() } else { TransactionModes::default() };
         self.context.cursors.hold(|cursor| cursor.is_pinned())?;
         // The portal of the running statement is among those that have no state yet.
-        let unstarted: Vec<_> = self.portals.extract_if(|_, portal| matches!(portal.state, State::New)).collect();
+        let unstarted = self.portals.extract_if(|portal| matches!(portal.state, State::New));
         let ended = if commit {
             self.end_statement_group()
         } else {
             self.abort_transaction();
             Ok(())
         };
-        self.portals.extend(unstarted);
+        unstarted.into_iter().for_each(|(name, portal)| self.portals.insert(name, portal));
         // The next snapshot must hold the commit.
         let durable = self.commit_lsn.map_or(Ok(()), |lsn| self.context.server.store.block_until_durable(lsn));
         self.context.server.pass_on_notifications();

@@ -126,7 +126,7 @@ impl Server {
             context,
             block: Default::default(),
             statements: HashMap::new(),
-            portals: HashMap::new(),
+            portals: Default::default(),
             copy_in: None,
             commit_lsn: None,
             deferrable: None,

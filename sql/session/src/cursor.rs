@@ -384,7 +384,7 @@ impl Session {
                 _ => false,
             };
             Some(CursorEntry {
-                name: name.clone(),
+                name: name.to_owned(),
                 statement: portal.prepared.text().to_owned(),
                 holdable: false,
                 binary: false,
@@ -409,7 +409,7 @@ impl Session {
     pub(super) fn close_cursor(&mut self, cursor: Option<&Ident>) -> Result<()> {
         match cursor {
             None => {
-                self.portals.retain(|_, portal| portal.is_simple());
+                self.portals.retain(|portal| portal.is_simple());
                 self.context.cursors.retain(|_| false);
             }
             Some(Ident { name, .. }) if self.portals.remove(name).is_some() => {}

@@ -56,6 +56,7 @@ mod open_cursors;
 mod plan_cache;
 mod plan_dependencies;
 mod portal;
+mod portal_map;
 mod prepared;
 mod recovery;
 mod routines;
@@ -212,7 +213,7 @@ pub struct Session {
     context: Arc<SessionContext>,
     block: block::Block,
     statements: HashMap<String, prepared::NamedStatement>,
-    portals: HashMap<String, portal::Portal>,
+    portals: portal_map::PortalMap,
     copy_in: Option<copy_from::CopyInProgress>,
     commit_lsn: Option<Lsn>,
     /// Whether the transaction was asked to be deferrable.

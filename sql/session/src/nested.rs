@@ -88,7 +88,6 @@ pub(crate) struct NestedRows {
     rows: Rows,
 }
 
-#[expect(clippy::large_enum_variant, reason = "a box would cost every query an allocation")]
 enum Rows {
     /// With the tables that the query keeps in use.
     Plan {
@@ -205,7 +204,7 @@ impl<'s> Nested<'s> {
         let may_commit = may_commit && self.may_commit && !self.forbids_commit;
         let (runner, started_us) = (self.runner.clone(), self.eval.statement_timestamp_us);
         let inner = Nested::with_session(runner, started_us, self.snapshot.clone(), self.session.as_deref_mut());
-        let sink = self.sink.as_mut().map(|sink| -> &mut dyn RowSink { &mut **sink });
+        let sink = self.sink.as_deref_mut().map(|sink| -> &mut dyn RowSink { sink });
         Nested { may_commit, sink, ..inner }
     }
 

@@ -600,12 +600,12 @@ impl Session {
     /// Drops the portals that cannot go on after a statement has failed in a transaction with so many savepoints.
     pub(super) fn end_portals_of_failure(&mut self, savepoints: usize) {
         self.end_portals_after(savepoints);
-        self.portals.retain(|_, portal| !portal.is_simple() && !matches!(portal.state, State::Fetch(_)));
+        self.portals.retain(|portal| !portal.is_simple() && !matches!(portal.state, State::Fetch(_)));
     }
 
     /// Drops portals made after a savepoint that is rolled back to; `savepoints` were there with it.
     pub(super) fn end_portals_after(&mut self, savepoints: usize) {
-        self.portals.retain(|_, portal| portal.savepoints < savepoints);
+        self.portals.retain(|portal| portal.savepoints < savepoints);
     }
 
     /// Portals made since a savepoint that is released belong to what was before it.

@@ -48,7 +48,6 @@ pub(super) struct Savepoint {
 }
 
 /// The rows of a statement that has been started.
-#[expect(clippy::large_enum_variant, reason = "a box would cost every query an allocation")]
 pub(super) enum Source {
     /// A query, which runs as rows are asked for. Its statement stays open, whatever others run beside it.
     Execution(Execution),

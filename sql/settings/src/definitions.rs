@@ -1,5 +1,9 @@
 //! Every setting that `SET` and `SHOW` know. `docs/settings.md` is generated from this table.
 
+use std::sync::LazyLock;
+
+use hashbrown::HashMap;
+
 use super::accepted::ACCEPTED;
 use super::limited::LIMITED;
 
@@ -413,5 +417,8 @@ pub const UNREAD_BY_PLANNING: &[&str] = &[
 
 /// Position of a setting in [`DEFINITIONS`], by name without case.
 pub fn position(name: &str) -> Option<usize> {
-    DEFINITIONS.iter().position(|definition| definition.name.eq_ignore_ascii_case(name))
+    static POSITIONS: LazyLock<HashMap<String, usize>> = LazyLock::new(|| {
+        DEFINITIONS.iter().enumerate().map(|(at, definition)| (definition.name.to_ascii_lowercase(), at)).collect()
+    });
+    POSITIONS.get(name).or_else(|| POSITIONS.get(&name.to_ascii_lowercase())).copied()
 }

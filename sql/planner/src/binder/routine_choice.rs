@@ -145,7 +145,7 @@ impl<'c> Binder<'c> {
         let name = call.name.0.name.as_str();
         let is_positional = !call.variadic && call.args.iter().all(|arg| arg.name.is_none());
         let fitting = visible.functions.iter().enumerate().filter_map(|(at, function)| {
-            let candidate = Candidate::new(*function, call, types.len(), is_procedure)?;
+            let candidate = Candidate::new(function, call, types.len(), is_procedure)?;
             Some((at, candidate.declared_types(), candidate))
         });
         let mut fitting: Vec<_> = fitting.collect();

@@ -215,7 +215,8 @@ fn word_similarity(word: &str, text: &str, whole_words: bool) -> f32 {
             continue;
         }
         let (mut shared, mut others, mut highest) = (0, 0, 0.0);
-        for at in (start..=end).rev() {
+        let earliest = start;
+        for at in (earliest..=end).rev() {
             shared += usize::from(is_last[at] && is_wanted[at]);
             others += usize::from(is_last[at] && !is_wanted[at]);
             let similarity = shared as f32 / (wanted.len() + others) as f32;
