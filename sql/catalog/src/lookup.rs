@@ -105,7 +105,6 @@ impl TypeLookup for Catalog {
     }
 
     fn operator_by_name(&self, text: &str, operands: Option<&[DataType]>, search_path: &[String]) -> Result<Oid> {
-        use crate::error::{SqlError, SqlState};
         let (schema, symbol) = match text.trim().rsplit_once('.') {
             Some((schema, symbol)) => (super::split_qualified_name(schema)?.pop(), symbol),
             None => (None, text.trim()),

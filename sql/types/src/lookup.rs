@@ -70,6 +70,7 @@ pub trait TypeLookup: Any + Send + Sync {
     /// The types of the key of a hash-partitioned table. 22023 for any other relation.
     fn hash_partition_key(&self, table: u32) -> Result<Vec<DataType>>;
 }
+
 /// A row of `pg_partition_tree`.
 #[derive(Clone, Copy, Debug)]
 #[allow(missing_docs)]
