@@ -34,7 +34,7 @@ pub enum Dependent {
     Cast(Oid),
     /// A trigger, by table or view and trigger.
     Trigger(Oid, Oid),
-    /// A typed table.
+    /// A table as a whole, by its type or its partition key.
     Typed(Oid),
     /// The type of an attribute, by composite type and position.
     Attribute(Oid, usize),
@@ -121,7 +121,7 @@ impl Table {
             add(&mut edges, Dependent::Generated(self.oid, at), &column.generated);
         }
         for definition in self.inheritance.key.iter().flat_map(|key| key.definitions()) {
-            add(&mut edges, Dependent::Column(self.oid, definition.columns().next().unwrap_or(0)), [definition]);
+            add(&mut edges, Dependent::Typed(self.oid), [definition]);
         }
         for check in &self.checks {
             add(&mut edges, Dependent::Check(self.oid, check.oid), [&check.expression]);

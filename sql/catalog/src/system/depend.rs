@@ -154,7 +154,7 @@ pub(super) fn pg_depend(context: &SystemContext<'_>, rows: &mut Rows) -> Result<
     for operator in catalog.operators() {
         add((class::OPERATOR, operator.oid, 0), (class::SCHEMA, operator.schema, 0), "n");
     }
-    catalog.tables().for_each(|table| add_parts(table, &mut add));
+    catalog.tables().for_each(|table| add_parts(catalog, table, &mut add));
     for (dependent, dependency) in catalog.edges() {
         if let Some((to, deptype)) = referenced(catalog, dependent, &dependency) {
             let (class, object, sub) = address(dependent);
@@ -165,7 +165,7 @@ pub(super) fn pg_depend(context: &SystemContext<'_>, rows: &mut Rows) -> Result<
 }
 
 /// The dependencies of a table's indexes, keys and defaults on the table.
-fn add_parts(table: &Arc<Table>, add: &mut dyn FnMut(Address, Address, &'static str)) {
+fn add_parts(catalog: &Catalog, table: &Arc<Table>, add: &mut dyn FnMut(Address, Address, &'static str)) {
     add(relation(table.oid), (class::SCHEMA, table.schema, 0), "n");
     for parent in &table.inheritance.parents {
         add(relation(table.oid), relation(*parent), if table.is_partition() { "a" } else { "n" });
@@ -181,6 +181,16 @@ fn add_parts(table: &Arc<Table>, add: &mut dyn FnMut(Address, Address, &'static 
                     .for_each(|key| add((class::CONSTRAINT, constraint, 0), column(table.oid, key.column), "a"));
             }
             None => add(relation(index.oid()), relation(table.oid), "a"),
+        }
+        if let Some(whole) = table.attached_to(index.oid()) {
+            add(relation(index.oid()), relation(whole), "P");
+            add(relation(index.oid()), relation(table.oid), "S");
+            let constraints =
+                index.constraint_oid().zip(catalog.index_by_oid(whole).and_then(|whole| whole.constraint_oid()));
+            if let Some((own, whole)) = constraints {
+                add((class::CONSTRAINT, own, 0), (class::CONSTRAINT, whole, 0), "P");
+                add((class::CONSTRAINT, own, 0), relation(table.oid), "S");
+            }
         }
     }
     for policy in &table.row_security.policies {
