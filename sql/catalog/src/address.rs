@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use super::{Catalog, Oid, Relation, class};
+use super::{Catalog, Oid, OperatorClass, Relation, class};
 use crate::error::{Result, SqlError};
 use crate::functions::EvalContext;
 use crate::types::text::{quote_identifier, type_of_oid};
+use crate::types::text_search::dictionary::Template;
 use crate::types::{Array, DataType, Datum};
 
 /// The catalog table, OID and column number of an object.
@@ -94,6 +95,38 @@ impl Address<'_> {
             }),
             class::POLICY => part_of_table("policy", &|table| {
                 table.row_security.policies.iter().find(|policy| policy.oid == oid).map(|policy| policy.name.clone())
+            }),
+            class::TEXT_SEARCH_CONFIGURATION | class::TEXT_SEARCH_DICTIONARY => {
+                let found = catalog.any_text_search_object(oid);
+                found.filter(|object| super::text_search_class(object.kind()) == self.class).map(|object| Found {
+                    shown: catalog.text_search_name(object, path),
+                    ..Found::named(object.kind().noun(), Some(object.schema), &object.name)
+                })
+            }
+            class::TEXT_SEARCH_TEMPLATE => {
+                Template::ALL.into_iter().find(|template| *template as Oid == oid).and_then(|template| {
+                    Some(Found::named(
+                        "text search template",
+                        Some(catalog.template_schema(template)?),
+                        template.name(),
+                    ))
+                })
+            }
+            class::OPERATOR_CLASS | class::OPERATOR_FAMILY
+                if let Some(found) =
+                    OperatorClass::all().iter().find(|found| [found.oid, found.family].contains(&oid)) =>
+            {
+                let kind = if self.class == class::OPERATOR_CLASS { "operator class" } else { "operator family" };
+                let shown = format!("{} for access method {}", found.name, found.method.name());
+                catalog
+                    .schema_of_builtin(found.extension)
+                    .map(|schema| Found { shown, ..Found::named(kind, Some(schema), &found.name) })
+            }
+            class::OPERATOR => catalog.operator_name(oid, true, path).map(|shown| {
+                let builtin = super::system::builtin_operator(oid).map(crate::functions::FunctionRef::builtin);
+                let own = catalog.operator(oid).map(|operator| operator.schema);
+                let schema = own.or_else(|| catalog.schema_of_builtin(builtin?.extension()));
+                Found { kind: "operator", schema, name: None, shown, within: None }
             }),
             class::SCHEMA => catalog.schema_name(oid).map(|name| Found::named("schema", None, name)),
             class::ROLE => catalog.role(oid).map(|role| Found::named("role", None, &role.name)),

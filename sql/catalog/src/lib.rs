@@ -127,6 +127,10 @@ pub mod class {
     pub const TRIGGER: Oid = 2620;
     /// `pg_database`
     pub const DATABASE: Oid = 1262;
+    /// `pg_opclass`
+    pub const OPERATOR_CLASS: Oid = 2616;
+    /// `pg_opfamily`
+    pub const OPERATOR_FAMILY: Oid = 2753;
     /// `pg_ts_dict`
     pub const TEXT_SEARCH_DICTIONARY: Oid = 3600;
     /// `pg_ts_parser`

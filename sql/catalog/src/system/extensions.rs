@@ -25,8 +25,6 @@ system_views! { "pg_catalog"
 
 /// The built-in objects of extensions: the OIDs of the catalog and of the object, and the extension's name.
 pub(super) fn members() -> impl Iterator<Item = (Oid, Oid, &'static str)> {
-    const OPERATOR_CLASS: Oid = 2616;
-    const OPERATOR_FAMILY: Oid = 2753;
     let types = TYPES.iter().flat_map(|info| {
         [info.base as Oid, info.array_oid].map(|oid| (class::TYPE, oid, extension_of_type(info.name)))
     });
@@ -34,7 +32,7 @@ pub(super) fn members() -> impl Iterator<Item = (Oid, Oid, &'static str)> {
     let operators =
         operators().map(|(function, found)| (class::OPERATOR, found.oid, FunctionRef::builtin(function).extension()));
     let classes = OperatorClass::all().iter().flat_map(|found| {
-        [(OPERATOR_CLASS, found.oid, found.extension), (OPERATOR_FAMILY, found.family, found.extension)]
+        [(class::OPERATOR_CLASS, found.oid, found.extension), (class::OPERATOR_FAMILY, found.family, found.extension)]
     });
     let all = types.chain(functions).chain(operators).chain(classes);
     all.filter_map(|(class, oid, extension)| Some((class, oid, extension?)))

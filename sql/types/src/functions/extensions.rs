@@ -136,7 +136,7 @@ pub static EXTENSIONS: &[AvailableExtension] = &[
         name: "unaccent",
         version: "1.1",
         comment: "text search dictionary that removes accents",
-        functions: &["unaccent"],
+        functions: &["unaccent", "unaccent_init", "unaccent_lexize"],
     },
     AvailableExtension {
         name: "uuid-ossp",
