@@ -52,6 +52,12 @@ pub static TABLE_FUNCTIONS: &[TableFunction] = &[
     },
 ];
 
+/// Whether the extension has a function of this name.
+pub fn has_function(name: &str) -> bool {
+    FUNCTIONS.iter().any(|function| function.name == name)
+        || TABLE_FUNCTIONS.iter().any(|function| function.name == name)
+}
+
 /// The given flags behind an `i`, which a `c` among them cancels.
 fn flags(given: Option<&Datum>) -> Datum {
     given.map_or(Some(""), Datum::as_str).map_or(Datum::Null, |flags| Datum::text(format!("i{flags}")))

@@ -13,7 +13,7 @@ mod binary_string;
 mod bits;
 mod byte_string;
 mod check;
-mod citext;
+pub mod citext;
 mod crypt;
 mod datetime;
 pub mod define;
