@@ -126,7 +126,7 @@ CREATE FUNCTION app.parcels(VARIADIC wanted app.state[]) RETURNS TABLE (id int, 
     AS 'SELECT id, weight FROM parcel WHERE state = ANY (wanted)';
 REVOKE EXECUTE ON FUNCTION app.parcels FROM PUBLIC;
 COMMENT ON FUNCTION app.parcels IS 'in these states';
-CREATE PROCEDURE app.send(parcel int, OUT weight int) BEGIN ATOMIC UPDATE app.parcel SET state = 'new' WHERE id = parcel RETURNING weight; END;
+CREATE PROCEDURE app.send(wanted int, OUT weight int) BEGIN ATOMIC UPDATE app.parcel SET state = 'new' WHERE id = wanted RETURNING weight; END;
 CREATE AGGREGATE app.joined(text) (SFUNC = app.folded, STYPE = text, INITCOND = '');
 CREATE OPERATOR app.<+> (LEFTARG = text, RIGHTARG = text, FUNCTION = app.folded);
 CREATE CAST (varchar AS app.state) WITH INOUT AS IMPLICIT;
