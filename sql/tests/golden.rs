@@ -91,7 +91,8 @@ impl Client {
     }
 
     fn run_in(&self, open: &Open, statement: &ParsedStatement) -> Result<String> {
-        let eval = Arc::new(EvalContext::detached());
+        let catalog = self.manager.catalog(POSTGRES_DATABASE_OID, &mut open.changes.lock())?;
+        let eval = Arc::new(EvalContext::detached_with(Some(catalog.clone())));
         let search_path = ["public".to_owned()];
         if let Statement::Ddl(definition) = &statement.ast {
             let context = DdlContext {
@@ -116,7 +117,6 @@ impl Client {
             return ddl::execute(definition, &context).map(|tag| tag.0);
         }
         let Statement::Dml(dml) = &statement.ast else { return Err(SqlError::unsupported("a utility statement")) };
-        let catalog = self.manager.catalog(POSTGRES_DATABASE_OID, &mut open.changes.lock())?;
         let planned = plan(
             dml,
             &PlanContext {

@@ -128,11 +128,6 @@ impl DdlTransaction<'_> {
             self.refresh()?;
             if let Some(table) = self.catalog.table(oid).filter(|table| table.of_type == Some(found.oid)).cloned() {
                 self.require_owner(table.owner, "table", &table.name)?;
-                if self.catalog.is_parent(&table) {
-                    return Err(SqlError::unsupported(
-                        "altering the type of a typed table that is partitioned or has children",
-                    ));
-                }
                 self.require_unused(&table, "ALTER TABLE")?;
                 // ALTER TABLE, which also reaches the table's children, refuses typed tables.
                 self.put_table(Table { of_type: None, ..Table::clone(&table) })?;
