@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::system::{defined_relations, derived_oid};
 use super::{Catalog, Oid, OperatorClass, Relation, class};
 use crate::error::{Result, SqlError};
 use crate::functions::EvalContext;
@@ -33,6 +34,11 @@ struct Found {
 impl Found {
     fn named(kind: &'static str, schema: Option<Oid>, name: &str) -> Self {
         Self { kind, schema, name: Some(quote_identifier(name)), shown: name.to_owned(), within: None }
+    }
+
+    /// An object that has no name of its own within a schema.
+    fn unnamed(kind: &'static str, schema: Option<Oid>, shown: String) -> Self {
+        Self { kind, schema, name: None, shown, within: None }
     }
 
     fn part(kind: &'static str, name: &str, of: Relation) -> Self {
@@ -88,7 +94,40 @@ impl Address<'_> {
                 let mut all =
                     key.chain(indexes).chain(checks).chain(table.foreign_keys.iter().map(|key| (key.oid, &key.name)));
                 all.find(|(own, _)| *own == oid).map(|(_, name)| name.clone())
+            })
+            .or_else(|| {
+                catalog.custom_types().find_map(|custom| {
+                    let check = custom.domain()?.checks.iter().find(|check| check.oid == oid)?;
+                    Some(Found::unnamed("constraint", Some(custom.schema), check.name.clone()))
+                })
             }),
+            class::REWRITE => defined_relations(catalog)
+                .find(|view| derived_oid(view.oid(), 0) == oid)
+                .map(|view| Found::part("rule", "_RETURN", view)),
+            class::DEFAULT => {
+                let tables = catalog.tables().map(|table| (table.oid, table.columns.len()));
+                let views = catalog.views().flat_map(|view| view.defaults.iter().map(|(at, _)| (view.oid, at + 1)));
+                let mut columns = tables.chain(views).flat_map(|(of, count)| (0..count).map(move |at| (of, at)));
+                let column = columns.find(|(of, at)| derived_oid(*of, *at as u32) == oid);
+                let column =
+                    column.map(|(oid, at)| Address { class: class::RELATION, oid, column: at as i32 + 1, ..*self });
+                let shown = column.map(|column| column.description(path)).transpose()?.flatten();
+                shown.map(|column| Found::unnamed("default value", None, format!("for {column}")))
+            }
+            class::OPERATOR => catalog.operator_name(oid, true, path).map(|shown| {
+                let schema = catalog.operator(oid).map_or(super::PG_CATALOG_OID, |operator| operator.schema);
+                Found::unnamed("operator", Some(schema), shown)
+            }),
+            class::CAST if let Some(cast) = catalog.cast(oid) => {
+                let shown = format!("from {} to {}", cast.source.name(self.eval), cast.target.name(self.eval));
+                Some(Found::unnamed("cast", None, shown))
+            }
+            class::TEXT_SEARCH_CONFIGURATION | class::TEXT_SEARCH_DICTIONARY => {
+                catalog.any_text_search_object(oid).map(|object| Found {
+                    shown: catalog.text_search_name(object, path),
+                    ..Found::named(object.kind().noun(), Some(object.schema), &object.name)
+                })
+            }
             class::TRIGGER => catalog.triggered_relations().find_map(|relation| {
                 let name = relation.triggers().iter().find(|trigger| trigger.oid == oid)?.name.clone();
                 Some(Found::part("trigger", &name, relation))
@@ -156,7 +195,9 @@ impl Address<'_> {
     pub fn identity(&self) -> Result<Datum> {
         let Some(found) = self.find(&[])? else { return Ok(Datum::Null) };
         let (kind, identity) = match &found.within {
-            None if found.schema.is_none() => (found.kind.to_owned(), quote_identifier(&found.shown)),
+            None if found.schema.is_none() && found.name.is_some() => {
+                (found.kind.to_owned(), quote_identifier(&found.shown))
+            }
             None => (found.kind.to_owned(), found.shown),
             Some(relation) => {
                 let (whole, own) =
@@ -168,7 +209,7 @@ impl Address<'_> {
                 (kind, if found.kind == "column" { format!("{whole}.{own}") } else { format!("{own} on {whole}") })
             }
         };
-        let schema = found.schema.filter(|_| !matches!(self.class, class::TRIGGER | class::POLICY));
+        let schema = found.schema.filter(|_| !matches!(self.class, class::TRIGGER | class::POLICY | class::REWRITE));
         let schema = schema.and_then(|schema| self.catalog.schema_name(schema)).map(quote_identifier);
         let fields =
             [Some(kind), schema, found.name, Some(identity)].map(|field| field.map_or(Datum::Null, Datum::text));

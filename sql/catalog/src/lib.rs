@@ -119,6 +119,10 @@ pub mod class {
     pub const CAST: Oid = 2605;
     /// `pg_class`
     pub const RELATION: Oid = 1259;
+    /// `pg_rewrite`
+    pub const REWRITE: Oid = 2618;
+    /// `pg_attrdef`
+    pub const DEFAULT: Oid = 2604;
     /// `pg_authid`
     pub const ROLE: Oid = 1260;
     /// `pg_policy`

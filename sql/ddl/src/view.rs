@@ -104,6 +104,10 @@ pub(super) fn name_columns(outputs: &[OutputColumn], given: &[Ident]) -> Result<
             let message = format!("column \"{name}\" specified more than once");
             return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
         }
+        if output.data_type.is_pseudo_record() {
+            let message = format!("column \"{name}\" has pseudo-type {}", output.data_type.builtin_name());
+            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+        }
         let unknown = output.data_type.is_unknown();
         columns.push((name, if unknown { DataType::TEXT } else { output.data_type }));
     }

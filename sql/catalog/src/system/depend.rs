@@ -9,11 +9,6 @@ use crate::catalog::stored::Dependency;
 use crate::catalog::{Catalog, CustomTypeKind, Dependent, Oid, Table, class, row_array_oid, row_type_oid};
 use crate::error::Result;
 
-/// `pg_rewrite`
-const REWRITE: Oid = 2618;
-/// `pg_attrdef`
-const DEFAULT: Oid = 2604;
-
 /// Catalog, object and sub-object.
 type Address = (Oid, Oid, i32);
 
@@ -32,9 +27,11 @@ fn class_of(catalog: &Catalog, object: Oid) -> Oid {
 
 fn address(dependent: Dependent) -> Address {
     match dependent {
-        Dependent::Query(view) => (REWRITE, derived_oid(view, 0), 0),
+        Dependent::Query(view) => (class::REWRITE, derived_oid(view, 0), 0),
         Dependent::Column(table, at) | Dependent::Attribute(table, at) => column(table, at),
-        Dependent::Default(table, at) | Dependent::Generated(table, at) => (DEFAULT, derived_oid(table, at as u32), 0),
+        Dependent::Default(table, at) | Dependent::Generated(table, at) => {
+            (class::DEFAULT, derived_oid(table, at as u32), 0)
+        }
         Dependent::Check(_, check) | Dependent::DomainCheck(_, check) => (class::CONSTRAINT, check, 0),
         Dependent::Index(_, oid) | Dependent::Typed(oid) => relation(oid),
         Dependent::Policy(_, policy) => (class::POLICY, policy, 0),

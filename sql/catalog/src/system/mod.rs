@@ -31,6 +31,7 @@ mod wanted;
 
 pub(super) use cluster::{DEFAULT_TABLESPACE, TABLESPACES};
 pub use relations::SEQUENCE_COLUMNS;
+pub(super) use relations::{defined_relations, derived_oid};
 pub use routines::{JOIN_ESTIMATORS, RESTRICTION_ESTIMATORS};
 pub(super) use routines::{builtin_operator, function_arguments, function_result};
 pub use routines::{function_by_name, function_by_signature, function_name, function_signature};

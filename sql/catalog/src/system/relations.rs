@@ -94,7 +94,7 @@ const GIN: Oid = 2742;
 const PAGE_BYTES: f64 = 8192.0;
 
 /// OIDs of things that have none of their own here (defaults, rules), in a range that is never allocated.
-pub(super) fn derived_oid(relation: Oid, sub: u32) -> Oid {
+pub(crate) fn derived_oid(relation: Oid, sub: u32) -> Oid {
     let mixed = (u64::from(relation) << 12 | u64::from(sub & 0xFFF)).wrapping_mul(0x9E37_79B9_7F4A_7C15);
     0x8000_0000 | (mixed >> 33) as u32
 }
@@ -494,7 +494,7 @@ fn pg_rewrite(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 }
 
 /// Views and materialized views.
-pub(super) fn defined_relations(catalog: &Catalog) -> impl Iterator<Item = Relation> + '_ {
+pub(crate) fn defined_relations(catalog: &Catalog) -> impl Iterator<Item = Relation> + '_ {
     let materialized = catalog.tables().filter(|table| table.materialized.is_some()).cloned().map(Relation::Table);
     catalog.views().cloned().map(Relation::View).chain(materialized)
 }

@@ -14,6 +14,8 @@ use crate::token::Tk;
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Operators {
     All,
+    /// All, but a keyword that ends an entry of the select list is its label.
+    InTarget,
     /// Symbols, casts and IS DISTINCT FROM: none that could be the keyword after the expression.
     Restricted,
 }
@@ -22,6 +24,11 @@ impl Parser<'_> {
     /// Any expression.
     pub(crate) fn expr(&mut self) -> Result<Expr> {
         self.expr_above(Level::Loosest, Operators::All)
+    }
+
+    /// The expression of an entry of SELECT's or RETURNING's list.
+    pub(super) fn target_expr(&mut self) -> Result<Expr> {
+        self.expr_above(Level::Loosest, Operators::InTarget)
     }
 
     /// An expression that a keyword such as NOT, AND, IN or COLLATE may follow.
@@ -61,6 +68,7 @@ impl Parser<'_> {
             Tk::Operator => Level::Other,
             Tk::Keyword(keyword) => match (keyword, self.keyword_at(1)) {
                 (Kw::Operator, _) if self.at_offset(1, Tk::LParen) => Level::Other,
+                _ if operators == Operators::InTarget && keyword.is_bare_label() && self.ends_target(1) => return None,
                 (Kw::Is, _) => Level::Is,
                 _ if operators == Operators::Restricted => return None,
                 (Kw::Or, _) => Level::Or,
@@ -76,6 +84,10 @@ impl Parser<'_> {
         })
     }
 
+    fn ends_target(&self, places: usize) -> bool {
+        matches!(self.peek_at(places), Tk::Comma | Tk::End | Tk::Semicolon | Tk::RParen | Tk::Keyword(Kw::From))
+    }
+
     /// An operand with its prefix operators.
     fn prefixed(&mut self, operators: Operators) -> Result<Expr> {
         let pos = self.pos();
@@ -83,11 +95,11 @@ impl Parser<'_> {
             Tk::Plus | Tk::Minus => Level::Sign,
             Tk::Operator => Level::Other,
             Tk::Keyword(Kw::Operator) if self.at_offset(1, Tk::LParen) => Level::Other,
-            Tk::Keyword(Kw::Not) if operators == Operators::All => {
+            Tk::Keyword(Kw::Not) if operators != Operators::Restricted => {
                 self.advance();
                 return Ok(Expr::new(ExprKind::Not(self.boxed_above(Level::Not, operators)?), pos));
             }
-            Tk::Keyword(Kw::Default) if operators == Operators::All => {
+            Tk::Keyword(Kw::Default) if operators != Operators::Restricted => {
                 self.advance();
                 return Ok(Expr::new(ExprKind::Default, pos));
             }
@@ -125,7 +137,7 @@ impl Parser<'_> {
 
     fn infix(&mut self, left: Box<Expr>, level: Level, operators: Operators) -> Result<ExprKind> {
         let op = self.operator_name()?;
-        if operators == Operators::All && self.at_quantifier() {
+        if operators != Operators::Restricted && self.at_quantifier() {
             return self.quantified(left, op);
         }
         Ok(ExprKind::Binary { left, op, right: self.boxed_above(level, operators)? })

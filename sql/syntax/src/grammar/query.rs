@@ -176,7 +176,7 @@ impl Parser<'_> {
         if self.eat(Tk::Star) {
             return Ok(star(pos));
         }
-        let expr = self.expr()?;
+        let expr = self.target_expr()?;
         let has_alias = self.eat(Kw::As)
             || matches!(self.peek(), Tk::Word | Tk::QuotedName)
             || self.keyword().is_some_and(Kw::is_bare_label);

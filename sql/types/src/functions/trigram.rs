@@ -203,11 +203,11 @@ fn word_similarity(word: &str, text: &str, whole_words: bool) -> f32 {
         starts.resize(sequence.len(), false);
     }
     let is_wanted: Vec<bool> = sequence.iter().map(|trigram| wanted.contains(trigram)).collect();
-    let Some(mut start) = (0..sequence.len()).find(|at| whole_words || is_wanted[*at]) else { return 0.0 };
+    let Some(first) = (0..sequence.len()).find(|at| whole_words || is_wanted[*at]) else { return 0.0 };
     // For each trigram of the stretch, whether it is its last occurrence there.
     let (mut is_last, mut latest) = (vec![true; sequence.len()], hashbrown::HashMap::new());
-    let mut best = 0.0f32;
-    for end in start..sequence.len() {
+    let (mut best, mut start) = (0.0f32, first);
+    for end in first..sequence.len() {
         if let Some(earlier) = latest.insert(sequence[end], end) {
             is_last[earlier] = false;
         }
