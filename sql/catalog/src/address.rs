@@ -114,19 +114,9 @@ impl Address<'_> {
                 let shown = column.map(|column| column.description(path)).transpose()?.flatten();
                 shown.map(|column| Found::unnamed("default value", None, format!("for {column}")))
             }
-            class::OPERATOR => catalog.operator_name(oid, true, path).map(|shown| {
-                let schema = catalog.operator(oid).map_or(super::PG_CATALOG_OID, |operator| operator.schema);
-                Found::unnamed("operator", Some(schema), shown)
-            }),
             class::CAST if let Some(cast) = catalog.cast(oid) => {
                 let shown = format!("from {} to {}", cast.source.name(self.eval), cast.target.name(self.eval));
                 Some(Found::unnamed("cast", None, shown))
-            }
-            class::TEXT_SEARCH_CONFIGURATION | class::TEXT_SEARCH_DICTIONARY => {
-                catalog.any_text_search_object(oid).map(|object| Found {
-                    shown: catalog.text_search_name(object, path),
-                    ..Found::named(object.kind().noun(), Some(object.schema), &object.name)
-                })
             }
             class::TRIGGER => catalog.triggered_relations().find_map(|relation| {
                 let name = relation.triggers().iter().find(|trigger| trigger.oid == oid)?.name.clone();

@@ -204,7 +204,7 @@ fn definitions() {
         other => format!("{other:?}"),
     };
     let Some(Relation::Table(table)) = catalog.relation(None, "t", &session.search_path) else { panic!("no table") };
-    assert_eq!(call(F::PgGetConstraintdef, &[Datum::Oid(table.checks[0].oid)]), "CHECK ((n > 0))");
+    assert_eq!(call(F::PgGetConstraintdef, &[Datum::Oid(table.checks[0].oid)]), "CHECK ((n > (0)::numeric))");
     assert_eq!(call(F::PgGetConstraintdef, &[Datum::Oid(table.indexes[0].constraint_oid)]), "UNIQUE (n, id)");
     assert_eq!(call(F::PgTableIsVisible, &[Datum::Oid(table.oid)]), "Bool(true)");
     assert_eq!(call(F::PgGetSerialSequence, &[Datum::text("t"), Datum::text("id")]), "public.t_id_seq");

@@ -1,6 +1,6 @@
 //! The hash that assigns a row to a partition. It is PostgreSQL's, so that a dump of partitions restores in both systems.
 
-use std::net::IpAddr;
+use core::net::IpAddr;
 
 use super::hash;
 use crate::error::{Result, SqlError};
