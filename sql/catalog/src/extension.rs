@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use super::{Catalog, Extension, Oid, PG_CATALOG_OID};
-use crate::functions::citext;
 use crate::functions::extensions::extension_of_function;
 use crate::types::DataType;
 
@@ -54,7 +53,7 @@ impl Catalog {
             ("pg_catalog", Some(extension)) if is_written => self.extension_schema(extension).is_some(),
             ("pg_catalog", Some(extension)) if self.has_implicitly(extension) => true,
             (_, Some(extension)) => is_own(extension),
-            (_, None) if is_written && citext::has_function(name) => is_own("citext"),
+            (_, None) if is_written && super::stored::identity::has_citext_variant(name) => is_own("citext"),
             (_, None) => name == "gen_random_uuid" && is_own("pgcrypto"),
         }
     }

@@ -29,6 +29,13 @@ impl Catalog {
         found.is_some_and(|found| found.oid == function.oid)
     }
 
+    /// Whether the path finds a user-defined function before a built-in one with the same name and arguments.
+    pub(crate) fn hides_builtin(&self, name: &str, search_path: &[String]) -> bool {
+        let visible = self.visible_functions(None, name, search_path);
+        let mut earlier = visible.functions.iter().take(visible.builtins_at.unwrap_or(0));
+        earlier.any(|function| crate::functions::oids::function_oid(name, &function.argument_types()).is_some())
+    }
+
     /// Whether its unqualified symbol and its operands find an operator along the path.
     pub fn is_operator_visible(&self, operator: &Operator, search_path: &[String]) -> bool {
         let operands = operator.operands();

@@ -258,7 +258,7 @@ impl VisitorMut for Shown<'_> {
             return Ok(());
         }
         let extension = Dependency::of_function(name);
-        if name.is_system() {
+        if name.is_system() && !catalog.hides_builtin(&name.name, search_path) {
             name.qualifiers.clear();
         }
         self.qualify(name, extension);

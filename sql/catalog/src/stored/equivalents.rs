@@ -19,14 +19,19 @@ fn operator(symbol: &str) -> OperatorName {
     OperatorName(QualifiedName::new(None, symbol))
 }
 
-/// The operator that syntax implies. Beside a constant of an extension's type it is the extension's, which may need its schema.
+/// The extension of the type that an operand is cast to, unless that is an array.
+fn extension_of(operand: &Expr) -> Option<&'static str> {
+    markers::cast_type(operand).filter(|to| to.array_bounds.is_empty()).and_then(|to| extension_of_type(&to.name.name))
+}
+
+/// The operator that syntax implies. Beside a cast to an extension's type it is the extension's, which may need its schema.
 fn operator_beside(symbol: &str, right: &Expr) -> OperatorName {
-    let extension = if let ExprKind::Cast { to, .. } = &right.kind { extension_of_type(&to.name.name) } else { None };
-    OperatorName(QualifiedName::new(extension.map(identity::extension).as_deref(), symbol))
+    OperatorName(QualifiedName::new(extension_of(right).map(identity::extension).as_deref(), symbol))
 }
 
 fn binary(left: Expr, symbol: &str, right: Expr) -> Expr {
-    ExprKind::Binary { left: Box::new(left), op: operator_beside(symbol, &right), right: Box::new(right) }.into()
+    let op = operator_beside(symbol, &right);
+    ExprKind::Binary { left: Box::new(left), op, right: Box::new(markers::plain_operand(right)) }.into()
 }
 
 fn cast(operand: Expr, to: DataType) -> Expr {
@@ -108,7 +113,9 @@ fn in_list(operand: &Expr, list: &[Expr], negated: bool) -> Result<Option<Expr>>
     if matches!(operand.kind, ExprKind::Row { .. }) {
         return Ok(None);
     }
-    if columns + 1 >= list.len() && !Parts::of(operand)?.is_complex {
+    // IN has no place for the schema of an operator.
+    let needs_schema = columns > 0 && list.iter().any(|item| extension_of(item).is_some());
+    if (needs_schema || columns + 1 >= list.len()) && !Parts::of(operand)?.is_complex {
         let mut terms = list.iter().map(|item| binary(operand.clone(), symbol, item.clone()));
         return Ok(match list.len() {
             1 => terms.next(),
@@ -155,12 +162,13 @@ fn equivalent(expr: &mut Expr) -> Result<Option<Expr>> {
                 LikeKind::ILike => (["~~*", "!~~*"], escape.is_some().then_some("like_escape")),
                 LikeKind::SimilarTo => (["~", "!~"], Some("similar_to_escape")),
             };
-            let mut pattern = markers::take(pattern);
+            let op = operator_beside(symbols[usize::from(*negated)], pattern);
+            let mut pattern = markers::plain_operand(markers::take(pattern));
             if let Some(function) = function {
                 let args = [pattern].into_iter().chain(escape.take().map(|escape| *escape)).collect();
                 pattern = ExprKind::Call(Box::new(Call::new(QualifiedName::system(function, Pos::NONE), args))).into();
             }
-            binary(markers::take(operand), symbols[usize::from(*negated)], pattern)
+            ExprKind::Binary { left: Box::new(markers::take(operand)), op, right: Box::new(pattern) }.into()
         }
         ExprKind::Between { operand, low, high, negated, symmetric: false } if !Parts::of(operand)?.is_complex => {
             let (above, below) = if *negated { ("<", ">") } else { (">=", "<=") };

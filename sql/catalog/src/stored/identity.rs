@@ -133,6 +133,11 @@ pub fn stored_type(data_type: DataType) -> DataType {
 /// The schema of an extension's function that has a namesake in `pg_catalog`.
 pub const EXTENSION_SCHEMA: &str = "#extension";
 
+/// Whether `citext` has a function or an aggregate of this name.
+pub fn has_citext_variant(name: &str) -> bool {
+    matches!(name, "min" | "max") || crate::functions::citext::has_function(name)
+}
+
 /// The schema that marks an operator of an extension.
 pub fn extension(name: &str) -> String {
     format!("{EXTENSION_SCHEMA} {name}")

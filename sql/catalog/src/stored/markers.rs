@@ -1,7 +1,7 @@
 //! Markers in stored text for what is shown and has no effect on binding. Their spelling is part of the catalog's format.
 
 use syntax::VisitorMut;
-use syntax::ast::{Argument, Call, Expr, ExprKind, Ident, Literal, Pos, QualifiedName};
+use syntax::ast::{Argument, Call, Expr, ExprKind, Ident, Literal, Pos, QualifiedName, TypeName};
 
 use super::identity;
 use crate::error::Result;
@@ -30,6 +30,31 @@ pub fn take(expr: &mut Expr) -> Expr {
 pub fn implicit_cast(operand: Expr, to: DataType) -> Expr {
     let cast = ExprKind::Cast { operand: Box::new(operand), to: Box::new(identity::type_name(to)) };
     marker(CAST, vec![Argument { name: None, value: cast.into() }])
+}
+
+/// The type of a written or an implicit cast.
+pub fn cast_type(expr: &Expr) -> Option<&TypeName> {
+    match &expr.kind {
+        ExprKind::Cast { to, .. } => Some(to),
+        ExprKind::Call(call) if call.name.0.name == CAST => cast_type(&call.args.first()?.value),
+        _ => None,
+    }
+}
+
+/// Marks the right operand of LIKE, IN or BETWEEN whose operator belongs to the extension of a type.
+pub fn extension_operand(operand: &mut Expr, type_name: &str) {
+    let mut to = identity::type_name(DataType::TEXT);
+    to.name = QualifiedName::new(Some(identity::EXTENSION_SCHEMA), type_name);
+    let cast = ExprKind::Cast { operand: Box::new(take(operand)), to: Box::new(to) };
+    *operand = marker(CAST, vec![Argument { name: None, value: cast.into() }]);
+}
+
+/// An operand without the cast that [`extension_operand`] has left in it.
+pub(super) fn plain_operand(mut expr: Expr) -> Expr {
+    match &mut expr.kind {
+        ExprKind::Cast { operand, to } if to.name.schema() == Some(identity::EXTENSION_SCHEMA) => take(operand),
+        _ => expr,
+    }
 }
 
 /// The condition of a join with USING or NATURAL: the equality of each column. Without the names it is always shown with ON.

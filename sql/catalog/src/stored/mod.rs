@@ -110,6 +110,9 @@ impl Dependency {
         if let Some(oid) = name.schema().and_then(identity::routine_of) {
             return Some(Self::Function(oid));
         }
+        if name.schema() == Some(identity::EXTENSION_SCHEMA) && identity::has_citext_variant(&name.name) {
+            return Some(Self::Extension("citext".to_owned()));
+        }
         // pg_catalog has a function of this name too, which comes first.
         let is_namesake = name.name == "gen_random_uuid" && name.schema().is_some_and(|schema| schema != "pg_catalog");
         let extension = if is_namesake { "pgcrypto" } else { extension_of_function(&name.name)? };

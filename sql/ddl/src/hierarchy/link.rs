@@ -180,6 +180,18 @@ impl DdlTransaction<'_> {
         refuse_row_transitions(&child, "a partition", "on partitions")?;
         let bound = self.partition_bound(&parent, &child.name, bound)?;
         self.require_compatible(&child, &parent)?;
+        for key in &parent.foreign_keys {
+            let is_attached = key.parent == child.oid
+                || self.catalog.ancestors(key.parent).iter().any(|above| above.oid == child.oid);
+            if is_attached {
+                let message = format!(
+                    "cannot attach table \"{}\" as a partition because it is referenced by foreign key \"{}\"",
+                    self.table(key.parent)?.name,
+                    key.name
+                );
+                return error(SqlState::FEATURE_NOT_SUPPORTED, message);
+            }
+        }
         self.change_table(child.oid, |table| {
             table.inheritance.inherited_columns = table.live_columns().map(|(at, _)| at).collect();
             let inherited =

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use super::{Assignments, InsertBuffer, RowWriter, TargetRow, TargetState};
-use crate::catalog::TriggerEvent;
+use crate::catalog::{Table, TriggerEvent};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::hierarchy::{Member, Members, PartitionLevel, conflict_moves_row};
 use crate::executor::{CompiledExpr, Context};
@@ -276,6 +276,9 @@ impl RowWriter {
         writer.access.delete(cx.write_context(), &target.key, (old, target.long_values))?;
         writer.after_row(TriggerEvent::Delete, Some(old), None, cx)?;
         let routed = self.propose_to(to, new, PolicyCheck::Updated, cx)?;
+        if routed.is_some() {
+            self.require_movable(writer, cx)?;
+        }
         let moved = from.import(new);
         for key in &writer.referenced {
             let mut others = routed.iter().flat_map(|routed| &routed.member.writer.referenced);
@@ -289,6 +292,25 @@ impl RowWriter {
             .map_err(|failure| failure.error)?;
         new.push(member_locator_of(member.table().oid));
         Ok(true)
+    }
+
+    /// 0A000 if a foreign key refers to a table between the named one and the partition that a row leaves.
+    fn require_movable(&self, partition: &RowWriter, cx: &Context) -> Result<()> {
+        let (root, catalog) = (self.access.table(), &cx.exec().catalog);
+        let is_between = |table: &&Arc<Table>| {
+            table.is_partitioned() && catalog.ancestors(table.oid).iter().any(|above| above.oid == root.oid)
+        };
+        let mut referenced = partition.referenced.iter().filter_map(|key| catalog.table(key.constraint().parent));
+        let Some(ancestor) = referenced.find(is_between) else { return Ok(()) };
+        let message = "cannot move tuple across partitions when a non-root ancestor of the source partition is directly \
+                       referenced in a foreign key";
+        let detail = format!(
+            "A foreign key points to ancestor \"{}\" but not the root ancestor \"{}\".",
+            ancestor.name, root.name
+        );
+        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+            .with_detail(detail)
+            .with_hint(format!("Consider defining the foreign key on table \"{}\".", root.name)))
     }
 
     /// The steps of [`RowWriter::delete`] after the policies, for a row of a member.

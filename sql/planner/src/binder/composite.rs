@@ -134,6 +134,9 @@ impl Binder<'_> {
         resolved: &resolve::ResolvedTable,
         given: Vec<Scalar>,
     ) -> Result<Vec<Scalar>> {
+        if given.first().is_some_and(|model| model.data_type().is_domain()) && resolved.function.needs_model_row() {
+            return Err(SqlError::unsupported(format!("{} of a domain", resolved.function.name())));
+        }
         let mut args = Vec::with_capacity(given.len());
         for (position, arg) in given.into_iter().enumerate() {
             let to = resolved.args.get(position).copied().unwrap_or(arg.data_type());

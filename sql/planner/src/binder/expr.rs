@@ -247,6 +247,15 @@ impl Binder<'_> {
 
     /// A resolved call: arguments coerced, folded when constant.
     pub(super) fn call(&mut self, resolved: resolve::Resolved, args: Vec<Scalar>) -> Result<Scalar> {
+        // These functions change the fields of a row, which must then obey its domain again.
+        let domain = args.first().map(Scalar::data_type).filter(|of| {
+            of.is_domain()
+                && resolved.function.is_builtin()
+                && matches!(
+                    resolved.function.name(),
+                    "json_populate_record" | "jsonb_populate_record" | "populate_record" | "#="
+                )
+        });
         let mut coerced = Vec::with_capacity(args.len());
         for (position, arg) in args.into_iter().enumerate() {
             let to = resolved.args.get(position).copied().unwrap_or(arg.data_type());
@@ -261,7 +270,11 @@ impl Binder<'_> {
             coerced.push(settled_row(self, arg)?);
         }
         let scalar = Scalar::Call { function: resolved.function, args: coerced, data_type: resolved.result };
-        Ok(self.fold_call(scalar))
+        let scalar = self.fold_call(scalar);
+        match domain {
+            Some(domain) => self.coerce(scalar, domain, Context::Assignment),
+            None => Ok(scalar),
+        }
     }
 
     fn cast_expr(&mut self, operand: &Expr, to: &TypeName, pos: Pos, scope: &Scope<'_>) -> Result<Scalar> {

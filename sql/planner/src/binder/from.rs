@@ -439,9 +439,8 @@ impl Binder<'_> {
                 (&form, definitions),
                 (Some(BuiltinForm::ToRecord), _) | (Some(BuiltinForm::PopulateRecord), [_, ..])
             )
-            && !ordinality
         {
-            return self.record_function(&function_name, args, definitions, alias, &scope);
+            return self.record_function(&function_name, args, definitions, ordinality, alias, &scope);
         }
         if !definitions.is_empty() {
             let (rel, names) = self.function_in_from(expr, &[], ordinality, None, lateral)?;

@@ -23,6 +23,7 @@ impl Binder<'_> {
         name: &str,
         exprs: &[&Expr],
         definitions: &[TypedColumn],
+        ordinality: bool,
         alias: Option<&Alias>,
         scope: &Scope<'_>,
     ) -> Result<(Rel, Namespace)> {
@@ -46,16 +47,24 @@ impl Binder<'_> {
         };
         let from = self.coerce(from, document, resolve::Context::Explicit)?;
         let item = self.columns.add(document, "item");
+        let number = ordinality.then(|| self.columns.add(DataType::INT8, "ordinality"));
+        let ids = [item].into_iter().chain(number).collect();
         let rel = if name.ends_with("set") {
             let Some(resolved) =
                 resolve::table_function(&Overloads::builtin(elements).naming(&self.context.eval), &[document])?
             else {
                 return Err(SqlError::internal(format!("{elements} is not registered")));
             };
-            let (function, columns) = (resolved.function, vec![item]);
-            Rel::Function { function, args: vec![from], ordinality: false, columns, alias: name.to_owned() }
+            Rel::Function {
+                function: resolved.function,
+                args: vec![from],
+                ordinality,
+                columns: ids,
+                alias: name.to_owned(),
+            }
         } else {
-            Rel::Values { rows: vec![vec![from]], columns: vec![item] }
+            let first = number.map(|_| Scalar::Literal { value: Datum::Int8(1), data_type: DataType::INT8 });
+            Rel::Values { rows: vec![[from].into_iter().chain(first).collect()], columns: ids }
         };
         let mut columns = Vec::with_capacity(wanted.len());
         let mut computed = Vec::with_capacity(wanted.len());
@@ -69,6 +78,7 @@ impl Binder<'_> {
             computed.push((id, member));
             columns.push((column, self.columns.scalar(id)));
         }
+        columns.extend(number.map(|id| ("ordinality".to_owned(), self.columns.scalar(id))));
         let visible = alias.map_or_else(|| name.to_owned(), |alias| alias.name.name.clone());
         let names = self.listed(visible, None, columns, alias)?;
         Ok((rel.mapped(computed), names))

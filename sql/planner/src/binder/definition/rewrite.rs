@@ -16,6 +16,8 @@ use crate::functions::EvalContext;
 use crate::planner::PlanContext;
 use crate::types::{BaseType, DataType, text};
 
+const CITEXT: &str = "citext";
+
 /// Whether the meaning of a type's text depends on the time zone, a style setting or the clock.
 pub(super) fn is_time(data_type: DataType) -> bool {
     use BaseType::*;
@@ -118,6 +120,7 @@ impl Rewrite<'_> {
             *expr = constant;
             return Ok(());
         }
+        self.mark_citext(expr);
         match &mut expr.kind {
             ExprKind::Indirection { steps, .. } => {
                 for step in steps {
@@ -147,6 +150,41 @@ impl Rewrite<'_> {
             _ => {}
         }
         Ok(())
+    }
+
+    /// Whether an operand in stored form is of type `citext`.
+    fn is_citext(&self, operand: &Expr) -> bool {
+        match markers::cast_type(operand) {
+            Some(to) => to.name.name == CITEXT && to.array_bounds.is_empty() && identity::type_of(&to.name).is_none(),
+            None => number(operand.pos).and_then(|number| self.recorder.types.get(&number)) == Some(&DataType::CITEXT),
+        }
+    }
+
+    /// Marks the functions and implied operators of `citext`. Shown without their schema, they could be read as those of `text`.
+    fn mark_citext(&self, expr: &mut Expr) {
+        let mark = |item: &mut Expr| {
+            if markers::cast_type(item).is_none() && self.is_citext(item) {
+                markers::extension_operand(item, CITEXT);
+            }
+        };
+        match &mut expr.kind {
+            ExprKind::Call(call)
+                if call.name.0.schema() == Some("pg_catalog")
+                    && identity::has_citext_variant(&call.name.0.name)
+                    && call.args.iter().take(2).all(|arg| self.is_citext(&arg.value)) =>
+            {
+                call.name.0.qualifiers = vec![identity::EXTENSION_SCHEMA.to_owned()];
+            }
+            ExprKind::Like { operand, pattern, .. } if self.is_citext(operand) => {
+                markers::extension_operand(pattern, CITEXT);
+            }
+            ExprKind::InList { operand, list, .. } if self.is_citext(operand) => list.iter_mut().for_each(mark),
+            ExprKind::Between { operand, low, high, .. } if self.is_citext(operand) => {
+                mark(low);
+                mark(high);
+            }
+            _ => {}
+        }
     }
 
     /// Gives the name of a user-defined function or operator its identity. False for a built-in one.
