@@ -114,7 +114,9 @@ fn in_list(operand: &Expr, list: &[Expr], negated: bool) -> Result<Option<Expr>>
         return Ok(None);
     }
     // IN has no place for the schema of an operator.
-    let needs_schema = columns > 0 && list.iter().any(|item| extension_of(item).is_some());
+    let is_marked =
+        |item: &Expr| markers::cast_type(item).is_some_and(|to| to.name.schema() == Some(identity::EXTENSION_SCHEMA));
+    let needs_schema = columns > 0 && (extension_of(operand).is_some() || list.iter().any(is_marked));
     if (needs_schema || columns + 1 >= list.len()) && !Parts::of(operand)?.is_complex {
         let mut terms = list.iter().map(|item| binary(operand.clone(), symbol, item.clone()));
         return Ok(match list.len() {
@@ -123,8 +125,9 @@ fn in_list(operand: &Expr, list: &[Expr], negated: bool) -> Result<Option<Expr>>
             _ => Some(ExprKind::Or(terms.collect()).into()),
         });
     }
-    let Some(element) = uniform_type(list).filter(|_| columns == 0 && list.len() > 1) else { return Ok(None) };
-    let mut array = Expr::from(ExprKind::Array(list.to_vec()));
+    let is_array = (columns == 0 && list.len() > 1) || list.iter().all(is_marked);
+    let Some(element) = uniform_type(list).filter(|_| is_array) else { return Ok(None) };
+    let mut array = Expr::from(ExprKind::Array(list.iter().cloned().map(markers::plain_operand).collect()));
     if element == "character varying" && evident_type(operand).is_some_and(|name| name == "text") {
         array = cast(array, DataType::TEXT.to_array());
     }

@@ -116,6 +116,8 @@ pub(super) fn pg_depend(context: &SystemContext<'_>, rows: &mut Rows) -> Result<
     }
     for view in defined_relations(catalog) {
         add(address(Dependent::Query(view.oid())), relation(view.oid()), "i");
+        // Up to PostgreSQL 15, the rule also refers to its own view.
+        add(address(Dependent::Query(view.oid())), relation(view.oid()), "n");
     }
     for custom in catalog.custom_types() {
         let own = (class::TYPE, custom.oid, 0);

@@ -30,6 +30,8 @@ pub(super) struct Item {
     pub marker: Option<ColumnId>,
     /// A function that returns a value and not a row: its name stands for the value.
     pub is_value: bool,
+    /// The arguments of a routine, which the whole row of a relation hides.
+    pub is_arguments: bool,
     /// The table whose columns the query has renamed: its whole row keeps their names.
     pub renamed: Option<Scan>,
     /// The named type of its rows, unless it is a table.
@@ -158,6 +160,7 @@ impl Item {
             oid,
             marker: None,
             is_value: false,
+            is_arguments: false,
             renamed: None,
             row: None,
             tables_below: Vec::new(),
@@ -334,6 +337,11 @@ impl Scope<'_> {
         let mut scope = Some(self);
         while let Some(level) = scope {
             if let Some(found) = level.namespace.column(name)? {
+                if level.namespace.items.first().is_some_and(|item| item.is_arguments)
+                    && self.item(None, name).is_some_and(|item| !item.is_arguments)
+                {
+                    break;
+                }
                 return Ok(Some(Found::Column(found)));
             }
             scope = level.parent;

@@ -265,6 +265,7 @@ impl Namespace {
             columns.push((argument_name(at + 1), value));
         }
         let columns = ItemColumns::Listed(columns.into());
-        Self { items: vec![Item::new(function.name.clone(), None, columns, None)], merged: None }
+        let item = Item { is_arguments: true, ..Item::new(function.name.clone(), None, columns, None) };
+        Self { items: vec![item], merged: None }
     }
 }
