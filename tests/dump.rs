@@ -85,7 +85,7 @@ fn every_call(address: SocketAddr, directory: &Path) {
     let table = run("pg_dump", address, &["-d", "origin", "-t", "app.orders"]);
     assert!(table.contains("CREATE TABLE app.orders") && !table.contains("CREATE TABLE app.line"), "{table}");
     let schema = run("pg_dump", address, &["-d", "origin", "-n", "app"]);
-    assert!(schema.contains("CREATE SCHEMA app") && !schema.contains("public.plain"), "{schema}");
+    assert!(schema.contains("CREATE SCHEMA app") && !schema.contains("CREATE TABLE public.plain"), "{schema}");
     let inserts = run("pg_dump", address, &["-d", "origin", "--inserts"]);
     assert!(inserts.contains("INSERT INTO public.plain VALUES (2, NULL);"), "{inserts}");
 

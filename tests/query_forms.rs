@@ -15,7 +15,8 @@ use client::{Answer, Client};
 
 const FORMS: [&str; 6] = ["view", "cte", "prepared", "unindexed", "columns", "replica"];
 /// Settings that the replica's session takes from the script's.
-const SETTINGS: &str = "'search_path', 'TimeZone', 'DateStyle', 'IntervalStyle', 'extra_float_digits', 'bytea_output', 'session_authorization', 'role'";
+const SETTINGS: &str = "'search_path', 'TimeZone', 'DateStyle', 'IntervalStyle', 'extra_float_digits', 'bytea_output', 'session_authorization', 'role', \
+    'default_text_search_config', 'pg_trgm.similarity_threshold'";
 
 #[derive(Default)]
 struct Report {
