@@ -11,13 +11,10 @@ use super::{EngineTransaction, State};
 use crate::serializable::{ReadSet, Validation, conflict};
 
 impl EngineTransaction {
-    /// The read set in which a statement's read of a tree belongs, if any. Statements at the newest LSN and reads of the catalog
-    /// rely on locks instead.
+    /// The read set in which a statement's reads belong, if any. Statements at the newest LSN rely on locks instead.
     #[inline]
-    pub(super) fn read_set(&self, state: &State, id: StatementId, tree: TreeId) -> Option<&Arc<Mutex<ReadSet>>> {
-        let reads = self.reads.as_ref()?;
-        let at_snapshot = state.statements.get(id).is_ok_and(|open| !open.is_at_newest);
-        (at_snapshot && tree != self.engine.sequencer.catalog_tree).then_some(reads)
+    pub(super) fn read_set(&self, state: &State, id: StatementId) -> Option<&Arc<Mutex<ReadSet>>> {
+        self.reads.as_ref().filter(|_| state.statements.get(id).is_ok_and(|open| !open.is_at_newest))
     }
 
     /// Records a key that was found in the newest state. If the transaction had read it before a later commit wrote it, the failure is

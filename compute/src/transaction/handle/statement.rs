@@ -167,7 +167,7 @@ impl Statements for EngineTransaction {
             if let Some(write) = state.overlay.visible(id, tree, key)? {
                 return Ok(write.value().cloned());
             }
-            if let Some(reads) = self.read_set(&state, id, tree) {
+            if let Some(reads) = self.read_set(&state, id) {
                 reads.lock().add_key(tree, key);
             }
             at
@@ -179,7 +179,7 @@ impl Statements for EngineTransaction {
         self.settle()?;
         let (at, overlay, reads) = {
             let state = self.shared.state.lock();
-            (self.base_of(&state, id, tree)?, state.overlay.tree(id, tree), self.read_set(&state, id, tree))
+            (self.base_of(&state, id, tree)?, state.overlay.tree(id, tree), self.read_set(&state, id))
         };
         let overlay = overlay.map(|writes| {
             let (lower, upper) = (range.lower.as_ref().map(|key| &key[..]), range.upper.as_ref().map(|key| &key[..]));
@@ -195,7 +195,7 @@ impl Statements for EngineTransaction {
     }
 
     fn note_read_of_copy(&self, id: StatementId, tree: TreeId) {
-        if let Some(reads) = self.read_set(&self.shared.state.lock(), id, tree) {
+        if let Some(reads) = self.read_set(&self.shared.state.lock(), id) {
             reads.lock().add_tree(tree);
         }
     }
