@@ -42,6 +42,10 @@ impl EngineTransaction {
             if state.trees.own(tree).is_some() {
                 return Ok(Some(LockedRow::Unchanged));
             }
+            // The lock may be released by ROLLBACK TO, after the row was read under it.
+            if let Some(reads) = self.read_set(&state, id).filter(|_| is_bound) {
+                reads.lock().add_key(tree, key);
+            }
             let snapshot = state.transaction_snapshot.filter(|_| is_bound).unwrap_or(statement.snapshot);
             (snapshot, state.overlay.visible(id, tree, key)?.is_some())
         };

@@ -3,7 +3,7 @@
 use std::ops::Bound;
 
 use base::error::SqlState;
-use base::store::{Direction, IsolationLevel, KeyRange, StatementOutcome};
+use base::store::{Direction, IsolationLevel, KeyRange, RowLockMode, StatementOutcome, WaitPolicy};
 use base::testing::Sequential;
 use bytes::Bytes;
 use storage::TreeId;
@@ -55,6 +55,15 @@ fn writers_are_refused_when_what_they_read_has_changed() {
     assert!(commits(&world, scan(Direction::Forward, 2), level, "e", 1), "beyond a LIMIT");
     assert!(!commits(&world, scan(Direction::Backward, 2), level, "d", 1));
     assert!(commits(&world, scan(Direction::Backward, 2), level, "c", 1), "beyond a LIMIT");
+    let locks_briefly = |reader: &Sequential, tree| {
+        let savepoint = reader.savepoint();
+        reader.begin_statement().expect("statement");
+        reader.lock_row(tree, b"b", RowLockMode::Exclusive, WaitPolicy::Block).expect("lock");
+        reader.end_statement(StatementOutcome::Keep);
+        reader.rollback_to(savepoint);
+        reader.begin_statement().expect("statement");
+    };
+    assert!(!commits(&world, locks_briefly, level, "b", 1), "a row that was read under a lock that is gone");
     let exists = |reader: &Sequential, tree| _ = reader.get_latest(tree, b"b").expect("get");
     assert!(commits(&world, exists, level, "b", 1), "an update of a row that only had to exist");
 }
