@@ -23,8 +23,9 @@ impl EngineTransaction {
     pub(super) fn note_existing(&self, reads: &Mutex<ReadSet>, tree: TreeId, key: &[u8]) -> Result<()> {
         let snapshot = self.shared.state.lock().transaction_snapshot;
         let history = &self.engine.sequencer.serializable_writes;
-        if snapshot.is_some_and(|snapshot| history.has_written(tree, key, snapshot)) && reads.lock().has_read(tree, key)
-        {
+        // The history is searched under a lock that the sequencer needs, so the read set is asked first.
+        let has_read = reads.lock().has_read(tree, key);
+        if has_read && snapshot.is_some_and(|snapshot| history.has_written(tree, key, snapshot)) {
             return Err(conflict("during write"));
         }
         reads.lock().add_existing(tree, key);
