@@ -153,3 +153,27 @@ async fn indexes_built_beside_writers_are_exact() {
     assert_eq!(program.check(), "");
     program.stop();
 }
+
+/// Such a database has the OIDs of its template, and locks of its own.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_build_in_a_copied_database_waits_for_its_writers() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let program = Program::start(directory.path());
+    let client = program.connect().await;
+    let connect = async |database: &str| crate::harness::connect(program.config().dbname(database)).await;
+    run(&client, "CREATE DATABASE original").await;
+    run(&connect("original").await, TABLES).await;
+    run(&client, "CREATE DATABASE copied TEMPLATE original").await;
+    let (writer, builder) = (connect("copied").await, connect("copied").await);
+    run(&writer, "BEGIN; INSERT INTO t (id, code) VALUES (9001, -1)").await;
+    let build = tokio::spawn(async move { run(&builder, "CREATE UNIQUE INDEX CONCURRENTLY i ON t (code)").await });
+    while !build.is_finished() && count(&client, "pg_stat_progress_create_index WHERE phase LIKE 'waiting%'").await == 0
+    {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    tokio::time::sleep(Duration::from_millis(300)).await;
+    run(&writer, "COMMIT").await;
+    build.await.expect("the index is built");
+    assert_eq!(state(writer.batch_execute("INSERT INTO t (id, code) VALUES (9002, -1)").await), "23505");
+    program.stop();
+}

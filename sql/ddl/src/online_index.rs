@@ -73,13 +73,13 @@ impl DdlTransaction<'_> {
         mode: TableLockMode,
         mut prepare: impl FnMut() -> Result<()>,
     ) -> Result<()> {
-        let transaction = self.context.transaction;
+        let (transaction, key) = (self.context.transaction, self.catalog.lock_key(table));
         for attempt in 0..MAX_ATTEMPTS {
             self.report_phase(Phase::WaitingForWriters);
-            transaction.wait_for_lockers(u64::from(table), mode)?;
+            transaction.wait_for_lockers(key, mode)?;
             prepare()?;
             let patience_ms = PATIENCE_MS << attempt.saturating_sub(BRIEF_ATTEMPTS);
-            if transaction.lock_table_within(u64::from(table), mode, patience_ms)? {
+            if transaction.lock_table_within(key, mode, patience_ms)? {
                 return Ok(());
             }
         }

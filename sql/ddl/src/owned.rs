@@ -165,7 +165,7 @@ impl DdlTransaction<'_> {
         if schema == 0 { Ok(()) } else { self.catalog.require_schema_privilege(owner, schema, Privilege::Create) }
     }
 
-    /// Gives a table, view or sequence another owner, who gets the old one's place in its privileges.
+    /// Changes the owner of a table, view or sequence, also in its access control list.
     pub fn give_relation(&mut self, relation: Relation, owner: Oid) -> Result<()> {
         let privileges = grants_of_new_owner(relation.securable(), relation.privileges(), relation.owner(), owner);
         let given = match relation {

@@ -157,7 +157,7 @@ impl DdlTransaction<'_> {
         if owns_schema { Ok(()) } else { self.require_owner(owner, kind, name) }
     }
 
-    /// Gives a routine another owner, who gets the old one's place in its privileges.
+    /// Changes the owner of a routine, also in its access control list.
     pub fn give_function(&mut self, function: &Function, owner: Oid) -> Result<()> {
         let privileges = grants_of_new_owner(Securable::Function, &function.privileges, function.owner, owner);
         self.put(Object::Function(Function { owner, privileges, ..function.clone() }))

@@ -182,6 +182,7 @@ impl Recursion<'_, '_> {
     ) -> Result<()> {
         for oid in self.work.children_of(parent) {
             let child = self.work.table(oid)?;
+            self.work.require_owner(child.owner, "table", &child.name)?;
             if self.only {
                 self.work.own_orphans(oid)?;
             } else if remove(self.work, &child)? {
@@ -468,6 +469,7 @@ impl DdlTransaction<'_> {
         let column = &parent.columns[alter_table::position(parent, name)?];
         for oid in self.children_of(parent.oid) {
             let child = self.table(oid)?;
+            self.require_owner(child.owner, "table", &child.name)?;
             if let Some(own) = child.column(name).map(|at| &child.columns[at]) {
                 if (own.data_type, own.collation) != (column.data_type, column.collation) {
                     let aspect = if own.data_type == column.data_type { "collation" } else { "type" };

@@ -74,6 +74,7 @@ impl DdlTransaction<'_> {
     /// Gives a locked child, and its descendants, a check of its parent.
     pub(super) fn inherit_check(&mut self, parent: &Table, check: &Check, child: Oid, not_valid: bool) -> Result<()> {
         let (table, name) = (self.table(child)?, &check.name);
+        self.require_owner(table.owner, "table", &table.name)?;
         if let Some(own) = table.checks.iter().find(|own| own.name == *name) {
             if by_names(&own.expression, &table)? != by_names(&check.expression, parent)? {
                 return self.require_free_constraint(&table, name);
@@ -175,7 +176,11 @@ impl DdlTransaction<'_> {
     }
 
     fn foreign_key_part(&mut self, parent: &Table, whole: &ForeignKey, table: &Arc<Table>) -> Result<Oid> {
-        let wanted = ForeignKey { columns: translated(parent, &whole.columns, table)?, ..whole.clone() };
+        let wanted = ForeignKey {
+            columns: translated(parent, &whole.columns, table)?,
+            set_columns: translated(parent, &whole.set_columns, table)?,
+            ..whole.clone()
+        };
         let is_equivalent = |own: &&ForeignKey| {
             table.attached_to(own.oid).is_none_or(|attached| attached == whole.oid)
                 && **own == ForeignKey { oid: own.oid, name: own.name.clone(), ..wanted.clone() }
