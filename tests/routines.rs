@@ -50,3 +50,15 @@ async fn notices_and_commits_of_a_running_block_reach_clients() {
     running.await.expect("the task").expect("the block");
     program.stop();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_transaction_timeout_begins_anew_after_each_commit() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let program = Program::start(directory.path());
+    let client = program.connect().await;
+    client.batch_execute("SET transaction_timeout = '3s'").await.expect("a setting");
+    let batches = "DO $$ BEGIN FOR i IN 1 .. 20 LOOP PERFORM pg_sleep(0.2); COMMIT; END LOOP; END $$";
+    client.batch_execute(batches).await.expect("no transaction is long");
+    assert!(client.batch_execute("SELECT pg_sleep(30)").await.is_err());
+    program.stop();
+}

@@ -652,19 +652,26 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Connection<S> {
     /// Raises the statement or transaction timeout, if one is set, unless dropped before.
     fn statement_timer(&self) -> Option<StatementTimer> {
         let context = self.session.context();
-        let (limit_ms, reason) = {
+        let (transaction_ms, statement_ms) = {
             let settings = context.settings.lock();
-            let typed = settings.typed();
-            match self.earlier_transaction_timeout(typed.transaction_timeout_ms, typed.statement_timeout_ms) {
-                Some(left_ms) => (left_ms, InterruptReason::TransactionTimeout),
-                None => (typed.statement_timeout_ms, InterruptReason::StatementTimeout),
-            }
+            (settings.typed().transaction_timeout_ms, settings.typed().statement_timeout_ms)
         };
-        (limit_ms > 0).then(|| {
-            let interrupt = context.interrupt.clone();
+        (transaction_ms > 0 || statement_ms > 0).then(|| {
+            let context = context.clone();
             StatementTimer(tokio::spawn(async move {
-                tokio::time::sleep(Duration::from_millis(limit_ms)).await;
-                interrupt.raise(reason);
+                // A procedure may commit meanwhile, and its next transaction has the whole time again.
+                let transaction = async {
+                    while let left_ms @ 2.. = context.transaction_time_left_ms(transaction_ms) {
+                        tokio::time::sleep(Duration::from_millis(left_ms)).await;
+                    }
+                };
+                let statement = async { tokio::time::sleep(Duration::from_millis(statement_ms)).await };
+                let reason = tokio::select! {
+                    biased;
+                    () = transaction, if transaction_ms > 0 => InterruptReason::TransactionTimeout,
+                    () = statement, if statement_ms > 0 => InterruptReason::StatementTimeout,
+                };
+                context.interrupt.raise(reason);
             }))
         })
     }
