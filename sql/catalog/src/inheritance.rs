@@ -171,7 +171,7 @@ pub(super) struct ChildIndex {
     summaries: SharedMap<Oid, Arc<OnceLock<Summary>>>,
 }
 
-/// What follows from the descendants of a table.
+/// Properties of a table that are derived from its descendants.
 #[derive(Debug)]
 struct Summary {
     partitions: Option<Arc<PartitionSet>>,

@@ -27,7 +27,7 @@ pub struct Role {
     pub member_of: Vec<Membership>,
     /// ALTER ROLE … SET.
     pub settings: Vec<(String, String)>,
-    /// What others may do with objects that it will create.
+    /// Default privileges of the objects that it creates.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub default_privileges: Vec<DefaultPrivileges>,
 }
@@ -41,7 +41,7 @@ pub struct DefaultPrivileges {
     pub schema: Oid,
     /// Kind of object.
     pub kind: super::acl::Securable,
-    /// What a new object begins with.
+    /// The initial privileges of a new object.
     pub privileges: Vec<Grant>,
 }
 

@@ -141,8 +141,7 @@ fn descend_until(
         layer.columns = layer.select.targets.iter().map(position).collect();
         for (at, default) in &layer.view.defaults {
             if let Some(position) = layer.columns.get(*at).copied().flatten() {
-                let column = &mut Arc::make_mut(&mut table).columns[position];
-                (column.default, column.identity) = (Some(default.clone()), None);
+                Arc::make_mut(&mut table).columns[position].default = Some(default.clone());
             }
         }
         let names = layer.view.columns.iter().map(|(name, _)| name.clone());

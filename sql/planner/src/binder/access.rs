@@ -118,6 +118,11 @@ impl Accesses {
         std::mem::replace(&mut self.caller, Caller { role, is_stored: true, ..Caller::default() })
     }
 
+    /// Sets whether the following names are those of a stored definition, and returns the former value.
+    pub fn replace_stored(&mut self, is_stored: bool) -> bool {
+        std::mem::replace(&mut self.caller.is_stored, is_stored)
+    }
+
     /// The owner of the view whose rights count here.
     pub fn owner(&self) -> Option<Oid> {
         self.caller.role

@@ -107,7 +107,6 @@ pub(crate) fn not(term: Scalar) -> Scalar {
         Scalar::Literal { value: Datum::Bool(value), .. } => Scalar::bool(!value),
         Scalar::Literal { value: Datum::Null, .. } => Scalar::null(DataType::BOOL),
         Scalar::Not(inner) => *inner,
-        // A row with some NULL fields meets neither IS NULL nor IS NOT NULL.
         Scalar::IsNull { expr, negated } => Scalar::IsNull { expr, negated: !negated },
         Scalar::InList { expr, list, negated } => Scalar::InList { expr, list, negated: !negated },
         Scalar::Distinct { left, right, negated } => Scalar::Distinct { left, right, negated: !negated },

@@ -309,7 +309,8 @@ impl Binder<'_> {
         if column.dropped || column.generated.is_some() {
             return Ok(Scalar::null(column.data_type));
         }
-        if let Some(identity) = column.identity {
+        // An identity column has a default only where a view gives it one.
+        if let Some(identity) = column.identity.filter(|_| column.default.is_none()) {
             let sequence = Scalar::Literal { value: Datum::Oid(identity.sequence), data_type: DataType::REGCLASS };
             let next = Scalar::Call {
                 function: FunctionRef::builtin(&IDENTITY_NEXT),

@@ -108,7 +108,12 @@ impl Binder<'_> {
         (self.has_source, self.in_stored, self.at_top_level) = (false, false, false);
         self.inlining.calls_left -= 1;
         self.inlining.functions.push(function.oid);
+        // The names in a body that is a string are resolved now, also where a stored definition calls it.
+        let was_stored = function.body.is_none().then(|| self.accesses.replace_stored(false));
         let bound = bind(self, &scope);
+        if let Some(was_stored) = was_stored {
+            self.accesses.replace_stored(was_stored);
+        }
         self.inlining.functions.pop();
         (self.has_source, self.in_stored, self.at_top_level, self.ctes) = outside;
         bound.ok()
@@ -174,11 +179,12 @@ impl Binder<'_> {
             && !function.strict
             && function.volatility != Volatility::Volatile
             && self.views.is_empty()
+            && self.accesses.owner().is_none()
             && args.iter().all(may_repeat);
         let query = is_candidate.then(|| self.inlinable_query(function)).flatten()?;
         let wrote = std::mem::take(&mut self.writes);
         let inlined = self.in_body(function, args.iter().cloned(), |binder, scope| {
-            let query = binder.query(&query, Some(scope), true)?;
+            let query = binder.derived_table(&query, Some(scope))?;
             if binder.writes || query.output.len() != columns.len() {
                 return Err(SqlError::internal("the query cannot stand for its function"));
             }
@@ -206,4 +212,11 @@ pub(super) struct Inlining {
     pub calls_left: usize,
     /// The functions whose bodies are being bound.
     functions: Vec<crate::catalog::Oid>,
+}
+
+impl Inlining {
+    /// Whether the body of a function is being bound.
+    pub fn is_in_body(&self) -> bool {
+        !self.functions.is_empty()
+    }
 }

@@ -119,9 +119,10 @@ impl Binder<'_> {
 
     /// The transition table of this name, if the statement is one of a trigger function that has it.
     pub(super) fn transition_table(&mut self, name: &str) -> Option<(Rel, Vec<(String, Scalar)>)> {
-        // A stored definition outlives the trigger's call.
+        // A stored definition outlives the trigger's call, and an inlined function is not the trigger function.
         let session = self.context.eval.session.system_information();
-        let found = session.transition_table(name).filter(|_| self.recorder.is_none())?;
+        let found =
+            session.transition_table(name).filter(|_| self.recorder.is_none() && !self.inlining.is_in_body())?;
         let table = self.context.catalog.table(found.table)?.clone();
         self.depends_on(table.oid);
         let (mut ids, mut columns) = (Vec::new(), Vec::new());

@@ -64,14 +64,14 @@ impl Operands {
         self.values
     }
 
-    /// What predicates require of a key.
+    /// The restrictions that predicates place on a key.
     pub(super) fn condition(&mut self, predicates: &[Scalar], parts: &[Scalar], types: &[DataType]) -> KeyCondition {
         KeyCondition::And(
             predicates.iter().filter_map(|predicate| self.reduce(predicate, true, Key { parts, types })).collect(),
         )
     }
 
-    /// What the key is like where a predicate has the value `wanted`; `None`: nothing is known.
+    /// The restriction on the key where a predicate has the value `wanted`; `None`: nothing is known.
     fn reduce(&mut self, predicate: &Scalar, wanted: bool, key: Key<'_>) -> Option<KeyCondition> {
         let as_wanted = |operator: Comparison| if wanted { operator } else { negation(operator) };
         if let Some(column) = key.parts.iter().position(|part| part.same(predicate)) {

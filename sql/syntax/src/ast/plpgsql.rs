@@ -121,7 +121,7 @@ pub struct PlQuery {
     pub parsed: ParsedStatement,
     /// The position in the body at which that text begins.
     pub start: Pos,
-    /// What errors call it: `SQL statement`, `SQL expression` or `PL/pgSQL assignment`.
+    /// Its name in error messages: `SQL statement`, `SQL expression` or `PL/pgSQL assignment`.
     pub noun: &'static str,
     /// The names in it that may mean variables.
     pub references: Vec<PlReference>,
