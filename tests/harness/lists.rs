@@ -73,7 +73,7 @@ pub struct Appenders {
 #[derive(Debug)]
 #[expect(dead_code, reason = "tests print what they do not look at")]
 pub struct Seen {
-    /// At READ COMMITTED and at REPEATABLE READ.
+    /// At READ COMMITTED, REPEATABLE READ and SERIALIZABLE.
     pub committed: [u64; 3],
     pub aborted: usize,
     pub unknown: usize,

@@ -15,3 +15,12 @@ copy reading from stdin where value > 0;
 select tableoid::regclass, * from reading order by id;
 drop table reading;
 drop function halve, total;
+-- A function that COPY calls cannot change the table.
+create function widen() returns int language plpgsql as $$ begin alter table widened alter a type bigint; return 1; end $$;
+create table widened (a int, b int default widen());
+\set VERBOSITY sqlstate
+copy widened (a) from stdin;
+1
+\.
+drop table widened;
+drop function widen;

@@ -84,11 +84,10 @@ impl Interpreter<'_> {
             && let Datum::Record(record) = &mut self.values[variable]
             && at < record.values.len()
         {
-            Arc::make_mut(record).values[at] = value;
-            return Ok(());
+            return Arc::make_mut(record).set(at, value);
         }
         let shape = self.shape(variable).expect("it has the field");
-        let row = with_field(&self.values[variable], shape, at, value);
+        let row = with_field(&self.values[variable], shape, at, value)?;
         check_domain(&row, slot.data_type, self.eval())?;
         self.values[variable] = row;
         Ok(())
@@ -143,7 +142,7 @@ impl Interpreter<'_> {
             return self.assign_list(targets, row.drain(..).zip(columns.iter().map(|column| column.data_type)));
         };
         let shape = shape.get_or_insert_with(|| self.instance.shape_of(columns));
-        self.assign(variable, (Record::datum(shape, std::mem::take(row)), DataType::RECORD))
+        self.assign(variable, (Record::bounded(shape, std::mem::take(row))?, DataType::RECORD))
     }
 
     /// Assigns a value to one target, or its fields to several.
@@ -193,14 +192,14 @@ fn set_in_place(array: &mut Datum, index: &Datum, value: Datum) -> Option<Datum>
     None
 }
 
-fn with_field(row: &Datum, shape: &Arc<RowType>, at: usize, value: Datum) -> Datum {
+fn with_field(row: &Datum, shape: &Arc<RowType>, at: usize, value: Datum) -> Result<Datum> {
     let mut values = match row {
         Datum::Record(record) => record.values.clone(),
         _ => Vec::new(),
     };
     values.resize(shape.columns.len(), Datum::Null);
     values[at] = value;
-    Record::datum(shape, values)
+    Record::bounded(shape, values)
 }
 
 /// `whole`, with the part that `steps` lead to replaced.
@@ -229,7 +228,7 @@ fn with_part(
             let at = shape.columns.iter().position(|(name, _)| name == field);
             let at = at.ok_or_else(|| refusal(SqlState::UNDEFINED_COLUMN, "there is no such column"))?;
             let part = with_part(old.get(at).unwrap_or(&Datum::Null), shape.columns[at].1, rest, value, eval)?;
-            with_field(whole, &shape, at, part)
+            with_field(whole, &shape, at, part)?
         }
         _ if data_type.same_type(DataType::JSONB) && subscripts == steps.len() => {
             with_member(whole, steps, value, eval)?

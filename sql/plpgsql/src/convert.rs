@@ -63,7 +63,7 @@ pub(crate) fn fit_row(mut values: impl Iterator<Item = Typed>, to: &Arc<RowType>
         let (value, from) = values.next().unwrap_or(NULL);
         fields.push(convert(value, from, *data_type, eval)?);
     }
-    Ok(Record::datum(to, fields))
+    Record::bounded(to, fields)
 }
 
 /// NULL, before it has a type.

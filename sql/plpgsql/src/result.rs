@@ -77,7 +77,7 @@ impl Interpreter<'_> {
             Some(row_type) => fit_row(values, row_type, self.eval()),
             None => {
                 let (values, types): (Vec<_>, Vec<_>) = values.unzip();
-                Ok(Record::datum(&Arc::new(RowType::anonymous(types)), values))
+                Record::bounded(&Arc::new(RowType::anonymous(types)), values)
             }
         }
     }

@@ -9,7 +9,7 @@ use super::export::Export;
 use super::portal::State;
 use super::utility::Utility;
 use super::{Fetched, Prepared, Session};
-use crate::catalog::{Privilege, Relation, Table, TriggerEvent};
+use crate::catalog::{Oid, Privilege, Relation, Table, TriggerEvent};
 use crate::copy::{CopyFormat, CopyIn, CopyOptions, CopyOut, CopyTarget};
 use crate::engine::Engine;
 use crate::error::{Result, SqlError, SqlState};
@@ -19,8 +19,8 @@ use crate::store::{Direction, KeyRange, OpenStatement, TableLockMode, WaitPolicy
 
 /// A COPY that is going on.
 pub(super) enum CopyInProgress {
-    /// FROM STDIN.
-    In(Box<CopyIn>, OpenStatement),
+    /// FROM STDIN. Its tables are protected from the DDL of routines that it calls.
+    In { copy: Box<CopyIn>, statement: OpenStatement, _tables: Arc<[Oid]> },
     /// TO STDOUT.
     Out(Box<CopyTo>),
 }
@@ -96,7 +96,8 @@ impl Session {
         let context = runner.exec_context(statement.handle(), Arc::from([]), eval)?;
         let copy = CopyIn::begin(target, options, context)?;
         let columns = copy.columns();
-        self.copy_in = Some(CopyInProgress::In(Box::new(copy), statement));
+        self.copy_in =
+            Some(CopyInProgress::In { copy: Box::new(copy), statement, _tables: runner.use_tables_of(&plan) });
         Ok(columns)
     }
 
@@ -219,14 +220,14 @@ impl Session {
     /// CopyData from the client.
     pub fn copy_data(&mut self, bytes: &[u8]) -> Result<()> {
         match &mut self.copy_in {
-            Some(CopyInProgress::In(copy, _)) => copy.push(bytes).map_err(|error| self.with_schema_name(error)),
+            Some(CopyInProgress::In { copy, .. }) => copy.push(bytes).map_err(|error| self.with_schema_name(error)),
             _ => Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, "there is no COPY that takes data")),
         }
     }
 
     /// CopyDone: the command tag.
     pub fn copy_done(&mut self) -> Result<String> {
-        let Some(CopyInProgress::In(copy, statement)) = self.copy_in.take() else {
+        let Some(CopyInProgress::In { copy, statement, _tables }) = self.copy_in.take() else {
             return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, "there is no COPY that takes data"));
         };
         let rows = copy.finish(statement).map_err(|error| self.with_schema_name(error))?;

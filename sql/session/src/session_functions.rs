@@ -19,6 +19,10 @@ use crate::session::{DEFINITIONS, Kind, Scope};
 use crate::types::{Array, BaseType, DataType, Datum, Inet, TypeLookup};
 
 impl SessionFunctions for SessionContext {
+    fn check_interrupt(&self) -> Result<()> {
+        self.interrupt.check()
+    }
+
     fn call_routine(self: Arc<Self>, routine: &Routine, args: &[Datum], context: &EvalContext) -> Result<Datum> {
         self.call_function(routine, args, context)
     }

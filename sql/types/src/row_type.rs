@@ -4,6 +4,10 @@
 use std::sync::Arc;
 
 use super::{BaseType, DataType, Datum};
+use crate::error::{Result, SqlError, SqlState};
+
+/// Deepest nesting of rows: values are compared, encoded and dropped recursively.
+const MAX_DEPTH: u32 = 1000;
 
 /// Names and types of a row's columns.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -19,8 +23,10 @@ pub struct RowType {
 pub struct Record {
     /// What its columns are.
     pub row_type: Arc<RowType>,
-    /// Their values, as many as `row_type` has columns.
+    /// Their values, as many as `row_type` has columns. [`Record::set`] replaces one and keeps the depth right.
     pub values: Vec<Datum>,
+    /// Levels of rows in it, itself included.
+    depth: u32,
 }
 
 impl RowType {
@@ -32,16 +38,65 @@ impl RowType {
 }
 
 impl Record {
-    /// A row of a type as a value.
+    /// A row of a type as a value. Code that can put an anonymous row into another calls [`Record::bounded`] instead.
     pub fn datum(row_type: &Arc<RowType>, values: Vec<Datum>) -> Datum {
         debug_assert_eq!(row_type.columns.len(), values.len());
-        Datum::Record(Arc::new(Record { row_type: Arc::clone(row_type), values }))
+        let depth = deepest(&values).saturating_add(1);
+        Datum::Record(Arc::new(Record { row_type: Arc::clone(row_type), values, depth }))
+    }
+
+    /// A row of a type as a value; 54001 when rows nest too deeply in it.
+    pub fn bounded(row_type: &Arc<RowType>, values: Vec<Datum>) -> Result<Datum> {
+        let row = Self::datum(row_type, values);
+        check_depth(depth_of(&row))?;
+        Ok(row)
+    }
+
+    /// A row whose fields are all NULL.
+    pub(crate) fn of_nulls(row_type: Arc<RowType>) -> Self {
+        Self { values: vec![Datum::Null; row_type.columns.len()], row_type, depth: 1 }
+    }
+
+    /// Replaces a field, which must exist. 54001 when rows would nest too deeply; the row then stays as it was.
+    pub fn set(&mut self, at: usize, value: Datum) -> Result<()> {
+        let depth = depth_of(&value).saturating_add(1);
+        check_depth(depth)?;
+        let old = std::mem::replace(&mut self.values[at], value);
+        if depth >= self.depth {
+            self.depth = depth;
+        } else if depth_of(&old) > 0 {
+            self.depth = deepest(&self.values).saturating_add(1);
+        }
+        Ok(())
     }
 
     /// Each value with the type of its column.
     pub fn fields(&self) -> impl Iterator<Item = (&Datum, DataType)> {
         self.values.iter().zip(self.row_type.columns.iter().map(|column| column.1))
     }
+}
+
+/// Levels of rows in a value. Only `record[]` is scanned: a named type bounds the depth of its values, so that an array
+/// of it counts as one level.
+fn depth_of(value: &Datum) -> u32 {
+    match value {
+        Datum::Record(record) => record.depth,
+        Datum::Array(array) if array.element.is_pseudo_record() => deepest(&array.elements),
+        Datum::Array(array) => u32::from(array.element.base == BaseType::Record),
+        _ => 0,
+    }
+}
+
+fn deepest(values: &[Datum]) -> u32 {
+    values.iter().map(depth_of).max().unwrap_or(0)
+}
+
+fn check_depth(depth: u32) -> Result<()> {
+    if depth <= MAX_DEPTH {
+        return Ok(());
+    }
+    let message = format!("row values cannot be nested more than {MAX_DEPTH} levels deep");
+    Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, message))
 }
 
 impl DataType {

@@ -133,7 +133,8 @@ impl Compiler {
             }
         }
         let types = if function.is_typed() { args.iter().map(Expr::data_type).collect() } else { Box::default() };
-        let is_constant = !function.is_builtin()
+        let is_constant = self.has_slots
+            && !function.is_builtin()
             && function.volatility() == Volatility::Immutable
             && codes.iter().all(|code| matches!(code, CompiledExpr::Literal(_) | CompiledExpr::Once { .. }));
         let call = CompiledExpr::Call { function: function.clone(), args: codes.into(), types };

@@ -99,7 +99,7 @@ impl CompiledExpr {
             CompiledExpr::Subscript { array, indexes } => subscript(array, indexes, row, cx),
             CompiledExpr::Record { fields, row_type } => {
                 let fields = fields.iter().map(|field| field.eval(row, cx)).collect::<Result<Vec<_>>>()?;
-                Ok(Record::datum(row_type, fields))
+                Record::bounded(row_type, fields)
             }
             CompiledExpr::Subquery(subquery) => subquery.eval(row, cx),
             CompiledExpr::Compare { .. }

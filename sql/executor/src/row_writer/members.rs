@@ -274,6 +274,7 @@ impl RowWriter {
         }
         cx.statement().note_move(tree, &target.key, &[]);
         writer.access.delete(cx.write_context(), &target.key, (old, target.long_values))?;
+        cx.note_deleted(&writer.access, old)?;
         writer.after_row(TriggerEvent::Delete, Some(old), None, cx)?;
         let routed = self.propose_to(to, new, PolicyCheck::Updated, cx)?;
         if routed.is_some() {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{Ddl, ParsedStatement, Set, SetAction, Statement};
+use syntax::ast::{Ddl, DiscardTarget, ParsedStatement, Set, SetAction, Statement};
 
 use super::{Nested, NestedRows, NestedStatement, Parameters, Rows, Snapshot, not_volatile};
 use crate::binder::VariableValues;
@@ -96,6 +96,10 @@ impl Nested<'_> {
                 let prepared = runner.prepare_current_of(&cursor.name, dml, parsed, parameters)?;
                 let plan = runner.locked_plan(&prepared, values)?;
                 return Ok(NestedRows { columns: prepared.columns.clone(), rows: self.start(&plan, values.clone())? });
+            }
+            Statement::Discard(DiscardTarget::All) => {
+                let message = "DISCARD ALL cannot be executed from a function";
+                return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
             }
             Statement::Unsupported(statement) => return Err(statement.error()),
             _ => return self.run_in_session(parsed, parameters),

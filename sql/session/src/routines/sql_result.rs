@@ -88,7 +88,7 @@ impl ResultForm {
             Self::Fields(given) => convert_row(given, row, call, eval)?,
             Self::Row => match row.swap_remove(0) {
                 Datum::Record(record) => {
-                    let Record { row_type, values } = Arc::unwrap_or_clone(record);
+                    let Record { row_type, values, .. } = Arc::unwrap_or_clone(record);
                     convert_row(&row_type, values, call, eval)?
                 }
                 null => null,
@@ -103,7 +103,7 @@ impl ResultForm {
 
 /// A row of the call's type, if it has one.
 fn convert_row(given: &Arc<RowType>, values: Row, call: &Routine, eval: &EvalContext) -> Result<Datum> {
-    let Some(wanted) = &call.row_type else { return Ok(Record::datum(given, values)) };
+    let Some(wanted) = &call.row_type else { return Record::bounded(given, values) };
     let mismatch = |detail: String| {
         let message = "function return row and query-specified return row do not match";
         Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).with_detail(detail))
@@ -121,5 +121,5 @@ fn convert_row(given: &Arc<RowType>, values: Row, call: &Routine, eval: &EvalCon
         }
         fields.push(assign(value, *from, *to, eval)?);
     }
-    Ok(Record::datum(wanted, fields))
+    Record::bounded(wanted, fields)
 }

@@ -39,8 +39,8 @@ signatures! {
     scalar("float4send", &[T::FLOAT4], B, |context, args| send(context, &args[0], T::FLOAT4)),
     scalar("float8send", &[T::FLOAT8], B, |context, args| send(context, &args[0], T::FLOAT8)),
     scalar("uuid_send", &[T::UUID], B, |context, args| send(context, &args[0], T::UUID)),
-    scalar("crc32", &[B], T::INT8, |_, args| Ok(crc(bytea(&args[0])?, 0xEDB8_8320))),
-    scalar("crc32c", &[B], T::INT8, |_, args| Ok(crc(bytea(&args[0])?, 0x82F6_3B78))),
+    scalar("crc32", &[B], T::INT8, |_, args| Ok(Datum::Int8(i64::from(crc32fast::hash(bytea(&args[0])?))))),
+    scalar("crc32c", &[B], T::INT8, |_, args| Ok(crc32c(bytea(&args[0])?))),
     scalar("to_bin", &[T::INT4], T::TEXT, |_, args| Ok(Datum::text(format!("{:b}", int4(&args[0])?)))),
     scalar("to_bin", &[T::INT8], T::TEXT, |_, args| Ok(Datum::text(format!("{:b}", int8(&args[0])?)))),
     scalar("to_oct", &[T::INT4], T::TEXT, |_, args| Ok(Datum::text(format!("{:o}", int4(&args[0])?)))),
@@ -87,8 +87,9 @@ fn set_bit(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     Ok(Datum::Bytea(bytes.into()))
 }
 
-/// The reflected 32-bit cyclic redundancy check of a polynomial.
-fn crc(bytes: &[u8], polynomial: u32) -> Datum {
-    let step = |sum: u32, _| sum >> 1 ^ polynomial & (sum & 1).wrapping_neg();
+/// The reflected 32-bit cyclic redundancy check with Castagnoli's polynomial.
+fn crc32c(bytes: &[u8]) -> Datum {
+    const POLYNOMIAL: u32 = 0x82F6_3B78;
+    let step = |sum: u32, _| sum >> 1 ^ POLYNOMIAL & (sum & 1).wrapping_neg();
     Datum::Int8(i64::from(!bytes.iter().fold(u32::MAX, |sum, byte| (0..8).fold(sum ^ u32::from(*byte), step))))
 }

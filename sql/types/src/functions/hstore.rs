@@ -8,7 +8,7 @@ use super::define::{array, jsonb, scalar, string, typed};
 use super::json_member::model_row;
 use super::{EvalContext, FunctionRows, ScalarFunction, TableFunction};
 use crate::error::{Result, SqlError, SqlState};
-use crate::types::{Array, BaseType, DataType as T, Datum, hstore, json};
+use crate::types::{Array, BaseType, DataType as T, Datum, Record, hstore, json};
 
 const ELEMENT: T = T::new(BaseType::AnyElement);
 const TEXTS: T = T::array_of(BaseType::Text);
@@ -113,7 +113,7 @@ fn populate_record(context: &EvalContext, args: &[Datum], types: &[T]) -> Result
         }
         context.check_domain(field, *data_type)?;
     }
-    Ok(Datum::Record(Arc::new(row)))
+    Record::bounded(&row.row_type, row.values)
 }
 
 macro_rules! twice {

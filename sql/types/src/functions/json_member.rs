@@ -158,10 +158,7 @@ impl TableFunctionRef {
 pub(super) fn model_row(function: &str, base: &Datum, data_type: T, context: &EvalContext) -> Result<Record> {
     match base {
         Datum::Record(record) => Ok(Record::clone(record)),
-        _ if data_type.is_composite() => {
-            let row_type = context.row_type(data_type)?;
-            Ok(Record { values: vec![Datum::Null; row_type.columns.len()], row_type })
-        }
+        _ if data_type.is_composite() => Ok(Record::of_nulls(context.row_type(data_type)?)),
         _ if data_type.is_record() => {
             let message = format!("could not determine row type for result of {function}");
             Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_hint(
@@ -208,7 +205,7 @@ fn populate(mut row: Record, object: &Object<'_>, context: &EvalContext) -> Resu
         }
         context.check_domain(value, *data_type)?;
     }
-    Ok(Datum::Record(Arc::new(row)))
+    Record::bounded(&row.row_type, row.values)
 }
 
 /// An item of a document as an array or a row.

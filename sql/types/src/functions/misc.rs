@@ -79,12 +79,13 @@ fn same_image(args: &[Datum]) -> crate::error::Result<bool> {
 static WITH_FIELD: ScalarFunction = typed("with field", &[T::RECORD, T::INT4, ANY], ANY, |context, args, types| {
     let mut record = match &args[0] {
         Datum::Record(record) => Record::clone(record),
-        _ => {
-            let row_type = context.row_type(types[0])?;
-            Record { values: vec![Datum::Null; row_type.columns.len()], row_type }
-        }
+        _ => Record::of_nulls(context.row_type(types[0])?),
     };
-    *record.values.get_mut(super::define::int4(&args[1])? as usize).ok_or_else(stale_row)? = args[2].clone();
+    let at = super::define::int4(&args[1])? as usize;
+    if at >= record.values.len() {
+        return Err(stale_row());
+    }
+    record.set(at, args[2].clone())?;
     Ok(Datum::Record(Arc::new(record)))
 })
 .nullable();

@@ -191,6 +191,10 @@ pub trait SessionFunctions: Send + Sync {
     fn open_query(self: Arc<Self>, _sql: &str, _context: &EvalContext) -> Result<(Vec<DataType>, FunctionRows)> {
         Err(crate::error::SqlError::unsupported("running a query without a session"))
     }
+    /// The error to stop with, when the statement was cancelled or has timed out. Functions that can run long poll it.
+    fn check_interrupt(&self) -> Result<()> {
+        Ok(())
+    }
     /// Sends a NOTICE to the client, if there is one.
     fn notice(&self, _notice: crate::error::SqlError) {}
     /// Name → OID of a schema (regnamespace) or a role (regrole).

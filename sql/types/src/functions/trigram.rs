@@ -16,10 +16,14 @@ pub type Trigram = [char; 3];
 
 /// The signatures.
 pub static FUNCTIONS: &[ScalarFunction] = &[
-    scalar("similarity", TEXTS, T::FLOAT4, |_, args| Measure::Whole.of(&args[0], &args[1]).map(Datum::Float4)),
-    scalar("word_similarity", TEXTS, T::FLOAT4, |_, args| Measure::Word.of(&args[0], &args[1]).map(Datum::Float4)),
-    scalar("strict_word_similarity", TEXTS, T::FLOAT4, |_, args| {
-        Measure::StrictWord.of(&args[0], &args[1]).map(Datum::Float4)
+    scalar("similarity", TEXTS, T::FLOAT4, |context, args| {
+        Measure::Whole.of(&args[0], &args[1], context).map(Datum::Float4)
+    }),
+    scalar("word_similarity", TEXTS, T::FLOAT4, |context, args| {
+        Measure::Word.of(&args[0], &args[1], context).map(Datum::Float4)
+    }),
+    scalar("strict_word_similarity", TEXTS, T::FLOAT4, |context, args| {
+        Measure::StrictWord.of(&args[0], &args[1], context).map(Datum::Float4)
     }),
     scalar("show_limit", &[], T::FLOAT4, |context, _| Ok(Datum::Float4(Measure::Whole.threshold(context)? as f32)))
         .stable(),
@@ -43,11 +47,13 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("%>>", TEXTS, T::BOOL, |context, args| Measure::StrictWord.suffices(&args[1], &args[0], context))
         .infix()
         .stable(),
-    scalar("<->", TEXTS, T::FLOAT4, |_, args| Measure::Whole.distance(&args[0], &args[1])).infix(),
-    scalar("<<->", TEXTS, T::FLOAT4, |_, args| Measure::Word.distance(&args[0], &args[1])).infix(),
-    scalar("<->>", TEXTS, T::FLOAT4, |_, args| Measure::Word.distance(&args[1], &args[0])).infix(),
-    scalar("<<<->", TEXTS, T::FLOAT4, |_, args| Measure::StrictWord.distance(&args[0], &args[1])).infix(),
-    scalar("<->>>", TEXTS, T::FLOAT4, |_, args| Measure::StrictWord.distance(&args[1], &args[0])).infix(),
+    scalar("<->", TEXTS, T::FLOAT4, |context, args| Measure::Whole.distance(&args[0], &args[1], context)).infix(),
+    scalar("<<->", TEXTS, T::FLOAT4, |context, args| Measure::Word.distance(&args[0], &args[1], context)).infix(),
+    scalar("<->>", TEXTS, T::FLOAT4, |context, args| Measure::Word.distance(&args[1], &args[0], context)).infix(),
+    scalar("<<<->", TEXTS, T::FLOAT4, |context, args| Measure::StrictWord.distance(&args[0], &args[1], context))
+        .infix(),
+    scalar("<->>>", TEXTS, T::FLOAT4, |context, args| Measure::StrictWord.distance(&args[1], &args[0], context))
+        .infix(),
 ];
 
 const TEXTS: &[T] = &[T::TEXT, T::TEXT];
@@ -88,17 +94,20 @@ impl Measure {
         value.parse().map_err(|_| SqlError::internal(format!("{} is {value}", self.setting())))
     }
 
-    fn of(self, a: &Datum, b: &Datum) -> Result<f32> {
+    fn of(self, a: &Datum, b: &Datum, context: &EvalContext) -> Result<f32> {
         let (a, b) = (string(a)?, string(b)?);
-        Ok(if self == Self::Whole { similarity(a, b) } else { word_similarity(a, b, self == Self::StrictWord) })
+        match self {
+            Self::Whole => Ok(similarity(a, b)),
+            Self::Word | Self::StrictWord => word_similarity(a, b, self == Self::StrictWord, context),
+        }
     }
 
     fn suffices(self, a: &Datum, b: &Datum, context: &EvalContext) -> Result<Datum> {
-        Ok(Datum::Bool(f64::from(self.of(a, b)?) >= self.threshold(context)?))
+        Ok(Datum::Bool(f64::from(self.of(a, b, context)?) >= self.threshold(context)?))
     }
 
-    fn distance(self, a: &Datum, b: &Datum) -> Result<Datum> {
-        Ok(Datum::Float4(1.0 - self.of(a, b)?))
+    fn distance(self, a: &Datum, b: &Datum, context: &EvalContext) -> Result<Datum> {
+        Ok(Datum::Float4(1.0 - self.of(a, b, context)?))
     }
 }
 
@@ -195,38 +204,46 @@ fn similarity(a: &str, b: &str) -> f32 {
 
 /// The similarity of `word` and the best stretch of the trigrams of `text`. As in PostgreSQL the search is greedy: the stretch is
 /// extended at its end, and its beginning moves on whenever that makes it more similar.
-fn word_similarity(word: &str, text: &str, whole_words: bool) -> f32 {
-    let (wanted, mut sequence, mut starts) = (trigrams(word), Vec::new(), Vec::new());
+fn word_similarity(word: &str, text: &str, whole_words: bool, context: &EvalContext) -> Result<f32> {
+    let (wanted, mut sequence, mut starts) = (trigrams(word), Vec::<Trigram>::new(), Vec::<usize>::new());
     for word in words(text) {
+        starts.push(sequence.len());
         add(word, true, true, &mut sequence);
-        starts.push(true);
-        starts.resize(sequence.len(), false);
     }
     let is_wanted: Vec<bool> = sequence.iter().map(|trigram| wanted.contains(trigram)).collect();
-    let Some(first) = (0..sequence.len()).find(|at| whole_words || is_wanted[*at]) else { return 0.0 };
-    // For each trigram of the stretch, whether it is its last occurrence there.
-    let (mut is_last, mut latest) = (vec![true; sequence.len()], hashbrown::HashMap::new());
+    let Some(first) = (0..sequence.len()).find(|at| whole_words || is_wanted[*at]) else { return Ok(0.0) };
+    // The last occurrences of the trigrams so far. Only these change the similarity, so that repetitions cost nothing.
+    let (mut lasts, mut latest) = (BTreeSet::<usize>::new(), hashbrown::HashMap::new());
+    let next_word = |from: usize| starts.get(starts.partition_point(|start| *start < from)).copied();
     let (mut best, mut start) = (0.0f32, first);
     for end in first..sequence.len() {
         if let Some(earlier) = latest.insert(sequence[end], end) {
-            is_last[earlier] = false;
+            lasts.remove(&earlier);
         }
-        if !if whole_words { starts.get(end + 1).is_none_or(|next| *next) } else { is_wanted[end] } {
+        lasts.insert(end);
+        if !if whole_words { next_word(end + 1).unwrap_or(sequence.len()) == end + 1 } else { is_wanted[end] } {
             continue;
         }
+        context.session.check_interrupt()?;
         let (mut shared, mut others, mut highest) = (0, 0, 0.0);
         let earliest = start;
-        for at in (earliest..=end).rev() {
-            shared += usize::from(is_last[at] && is_wanted[at]);
-            others += usize::from(is_last[at] && !is_wanted[at]);
+        let mut within = lasts.range(earliest..).rev().copied().peekable();
+        while let Some(at) = within.next() {
+            shared += usize::from(is_wanted[at]);
+            others += usize::from(!is_wanted[at]);
             let similarity = shared as f32 / (wanted.len() + others) as f32;
-            if similarity >= highest && (starts[at] || !whole_words) {
-                (highest, start) = (similarity, at);
+            if similarity >= highest {
+                // The beginnings from `from` to `at` are equally good, and the first of them is taken.
+                let from = within.peek().map_or(earliest, |before| before + 1);
+                let beginning = if whole_words { next_word(from) } else { Some(from) };
+                if let Some(beginning) = beginning.filter(|beginning| *beginning <= at) {
+                    (highest, start) = (similarity, beginning);
+                }
             }
         }
         best = best.max(highest);
     }
-    best
+    Ok(best)
 }
 
 #[cfg(test)]

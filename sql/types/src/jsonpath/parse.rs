@@ -153,6 +153,11 @@ fn quoted(text: &str) -> Result<(String, &str)> {
                     },
                     other => u32::from(other),
                 };
+                if code == 0 {
+                    let message = "unsupported Unicode escape sequence";
+                    let error = SqlError::new(SqlState::UNTRANSLATABLE_CHARACTER, message);
+                    return Err(error.with_detail("\\u0000 cannot be converted to text."));
+                }
                 out.push(char::from_u32(code).ok_or_else(|| syntax(""))?);
             }
             other => out.push(other),

@@ -15,7 +15,7 @@ use crate::types::Datum;
 
 /// A configuration with the dictionaries that have been needed so far.
 pub(super) struct Analyzer<'a> {
-    context: &'a EvalContext,
+    pub context: &'a EvalContext,
     mappings: &'a Mappings,
     lexizers: SmallVec<[(u32, Lexizer); 4]>,
 }
@@ -41,6 +41,7 @@ impl<'a> Analyzer<'a> {
 
     /// The result of the first dictionary that recognizes a token; never [`Outcome::Filtered`].
     pub fn lexize(&mut self, kind: TokenType, token: &str) -> Result<Outcome> {
+        self.context.session.check_interrupt()?;
         let mut filtered = None;
         for dictionary in self.dictionaries(kind) {
             match self.lexizer(*dictionary)?.lexize(filtered.as_deref().unwrap_or(token)) {

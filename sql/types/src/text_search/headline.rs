@@ -153,6 +153,7 @@ impl Document for Stretch<'_> {
 struct Headline<'a> {
     tokens: Vec<Token<'a>>,
     options: &'a Options,
+    context: &'a EvalContext,
 }
 
 impl Headline<'_> {
@@ -189,6 +190,7 @@ impl Headline<'_> {
         let mut covers = Vec::new();
         for (first, start) in matched.iter().enumerate() {
             for last in (first..matched.len()).take_while(|last| matched[*last] - start < longest) {
+                self.context.session.check_interrupt()?;
                 if matches(query, &Stretch(&self.tokens, &matched[first..=last]))? {
                     covers.push(*start..matched[last] + 1);
                     break;
@@ -225,20 +227,25 @@ impl Headline<'_> {
     }
 
     /// The excerpt that has its whole cover, then the most hits, then a good end.
-    fn best_excerpt(&self, covers: &[Range<usize>]) -> Option<Range<usize>> {
-        let rated = covers.iter().map(|cover| (self.excerpt(cover), cover.end));
-        let best = rated.min_by_key(|(excerpt, cover_end)| {
-            Reverse((excerpt.end >= *cover_end, self.hits(excerpt.clone()), !self.is_bad_end(excerpt.end - 1)))
-        });
-        best.map(|(excerpt, _)| excerpt)
+    fn best_excerpt(&self, covers: &[Range<usize>]) -> Result<Option<Range<usize>>> {
+        let mut rated = Vec::with_capacity(covers.len());
+        for cover in covers {
+            self.context.session.check_interrupt()?;
+            let excerpt = self.excerpt(cover);
+            let rating = (excerpt.end >= cover.end, self.hits(excerpt.clone()), !self.is_bad_end(excerpt.end - 1));
+            rated.push((excerpt, rating));
+        }
+        Ok(rated.into_iter().min_by_key(|(_, rating)| Reverse(*rating)).map(|(excerpt, _)| excerpt))
     }
 
-    /// Splits the covers into fragments that are short enough, and that begin and end with hits. Each comes with its length.
-    fn fragments(&self, covers: &[Range<usize>]) -> Vec<(Range<usize>, usize)> {
+    /// Splits the covers into fragments that are short enough, and that begin and end with hits. Each comes with its
+    /// length and its number of hits.
+    fn fragments(&self, covers: &[Range<usize>]) -> Result<Vec<(Range<usize>, usize, usize)>> {
         let mut fragments = Vec::new();
         for cover in covers {
             let mut next = cover.start;
             while next < cover.end {
+                self.context.session.check_interrupt()?;
                 let start = (next..cover.end).find(|at| self.tokens[*at].is_hit()).unwrap_or(cover.end - 1);
                 let limit = self.end_of_words(start..cover.end, self.options.max_words);
                 let mut words = self.words(start..limit);
@@ -247,10 +254,10 @@ impl Headline<'_> {
                     next = 1 + (start..=limit).rfind(|at| self.tokens[*at].is_hit()).unwrap_or(start);
                     words = words.saturating_sub(self.words(next..limit + 1));
                 }
-                fragments.push((start..next, words));
+                fragments.push((start..next, words, self.hits(start..next)));
             }
         }
-        fragments
+        Ok(fragments)
     }
 
     /// A fragment with as much context on either side as fits, up to the fragments that are already shown.
@@ -276,11 +283,12 @@ impl Headline<'_> {
     }
 
     /// Shows the fragments with the most hits, the shortest first.
-    fn show_fragments(&mut self, covers: &[Range<usize>]) {
-        let mut fragments = self.fragments(covers);
-        fragments.sort_by_cached_key(|(range, words)| (Reverse(self.hits(range.clone())), *words));
+    fn show_fragments(&mut self, covers: &[Range<usize>]) -> Result<()> {
+        let mut fragments = self.fragments(covers)?;
+        fragments.sort_by_key(|(_, words, hits)| (Reverse(*hits), *words));
         let mut shown: Vec<Range<usize>> = Vec::new();
-        for (fragment, words) in fragments {
+        for (fragment, words, _) in fragments {
+            self.context.session.check_interrupt()?;
             if shown.len() == self.options.max_fragments {
                 break;
             }
@@ -290,6 +298,7 @@ impl Headline<'_> {
                 shown.push(widened);
             }
         }
+        Ok(())
     }
 
     fn show(&mut self, range: Range<usize>) {
@@ -329,17 +338,17 @@ pub(super) fn headline(analyzer: &mut Analyzer<'_>, text: &str, query: Query<'_>
         tokens.push(token);
         tokens.extend(matching.map(|operand| Token { operand: Some(operand), is_repeated: true, ..token }));
     }
-    let (all, mut headline) = (0..tokens.len(), Headline { tokens, options });
+    let (all, mut headline) = (0..tokens.len(), Headline { tokens, options, context: analyzer.context });
     if options.highlights_all && options.max_fragments == 0 {
         headline.show(all);
         return Ok(headline.print());
     }
     let covers = headline.covers(query)?;
     if options.max_fragments > 0 && !covers.is_empty() {
-        headline.show_fragments(&covers);
+        headline.show_fragments(&covers)?;
     } else {
         let beginning = 0..headline.end_of_words(all, options.min_words);
-        headline.show(headline.best_excerpt(&covers).unwrap_or(beginning));
+        headline.show(headline.best_excerpt(&covers)?.unwrap_or(beginning));
     }
     Ok(headline.print())
 }

@@ -2,6 +2,7 @@
 //! that it can. A hyphenated word and a URL are followed by their parts.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use icu_normalizer::properties::CanonicalCombiningClassMapBorrowed;
 
@@ -65,6 +66,8 @@ pub struct Tokens<'a> {
     in_script: bool,
     /// No host name begins before this offset. Without it a long run of labels would take quadratic time.
     no_host_before: usize,
+    /// The offsets that the last failed scan for a path has reached. A scan from behind a slash among them fails too.
+    no_path: Range<usize>,
     /// Whether the rest of the text is known to have no `-->`.
     no_comment_end: bool,
 }
@@ -123,7 +126,8 @@ fn begins_file_name(byte: u8) -> bool {
 impl<'a> Tokens<'a> {
     /// Starts at the beginning of a text.
     pub fn new(text: &'a str) -> Self {
-        Self { text, at: 0, parts: VecDeque::new(), in_script: false, no_host_before: 0, no_comment_end: false }
+        let parts = VecDeque::new();
+        Self { text, at: 0, parts, in_script: false, no_host_before: 0, no_path: 0..0, no_comment_end: false }
     }
 
     /// The byte at an offset; 0 at the end.
@@ -267,9 +271,13 @@ impl<'a> Tokens<'a> {
     }
 
     /// A file name or a path that continues at `at`, with a slash or with a component.
-    fn path(&self, mut at: usize) -> Option<Found> {
+    fn path(&mut self, mut at: usize) -> Option<Found> {
         let mut longest = None;
         at += usize::from(self.byte(at) == b'/');
+        if self.no_path.contains(&at) && self.text[..at].ends_with('/') {
+            return None;
+        }
+        let start = at;
         loop {
             if self.text[at..].starts_with("..") {
                 at += 2;
@@ -292,6 +300,9 @@ impl<'a> Tokens<'a> {
                 break;
             }
             at += 1;
+        }
+        if longest.is_none() {
+            self.no_path = start..at + 1;
         }
         longest.map(|end| (T::File, end))
     }
