@@ -89,7 +89,7 @@ impl PageServerConfig {
             page_cache_bytes: share(4),
             block_cache_bytes: share(4),
             wait_timeout: Duration::from_secs(30),
-            read_concurrency: 4,
+            read_concurrency: 16,
             admission: AdmissionSettings::default(),
             compaction: CompactionSettings::default(),
             scrub_pause: Duration::from_secs(24 * 60 * 60),

@@ -6,11 +6,17 @@
 
 use std::sync::Arc;
 
+use futures::StreamExt;
 use storage::layer::{LayerDescriptor, LayerKind};
 use storage::object::ObjectError;
 
 use super::after_failure;
 use crate::shard::Shard;
+
+/// Layers whose indexes are loaded ahead of the first read, newest first.
+const PRELOADED_INDEXES: usize = 512;
+/// Indexes that are loaded at a time.
+const INDEXES_AT_ONCE: usize = 32;
 
 /// Copies layers that are about to be named. What fails or finds no room costs only that the store is asked later.
 pub(super) async fn copy_new(shard: &Shard, layers: &[LayerDescriptor]) {
@@ -32,6 +38,7 @@ pub(crate) async fn copy_all(shard: Arc<Shard>) {
         let mut layers = shard.manifest().await.layers;
         // A page is read from the newest layer back to an image: nothing below the images is among the first.
         layers.sort_by_key(|layer| std::cmp::Reverse((layer.visible_lsn, layer.kind == LayerKind::Image)));
+        preload_indexes(&shard, &layers).await;
         let copied = copy_until_full(&shard, &layers).await;
         shard.set_layers_not_local(layers.len() - copied.as_ref().unwrap_or(&0));
         match copied {
@@ -44,6 +51,13 @@ pub(crate) async fn copy_all(shard: Arc<Shard>) {
             Err(error) => after_failure(&shard, "local copies", &error).await,
         }
     }
+}
+
+/// Loads the indexes of layers, so that a read waits for one request and not for two. A failure is left to that read to report.
+async fn preload_indexes(shard: &Shard, layers: &[LayerDescriptor]) {
+    let loads: Vec<_> = layers.iter().take(PRELOADED_INDEXES).map(|layer| shard.reader.index(layer)).collect();
+    let mut loads = futures::stream::iter(loads).buffer_unordered(INDEXES_AT_ONCE);
+    while !shard.stopping() && matches!(loads.next().await, Some(Ok(_))) {}
 }
 
 /// How many of the layers are on local disk now, from the first on.

@@ -5,14 +5,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 use moka::sync::Cache;
 
-use super::LayerId;
 use super::format::{BlockHandle, LayerIndex};
+use super::single_flight::SingleFlight;
+use super::{LayerError, LayerId};
 
 /// Blocks and indexes, each below its own limit of bytes. Any entry may go at any time.
 #[derive(Clone, Debug)]
 pub struct LayerCache {
     blocks: Cache<(LayerId, u32), Bytes>,
     indexes: Cache<LayerId, Arc<LayerIndex>>,
+    /// The indexes that are being fetched.
+    pub(super) index_reads: Arc<SingleFlight<LayerId, Result<Arc<LayerIndex>, LayerError>>>,
 }
 
 /// Bytes of bookkeeping that an entry is charged with.
@@ -31,6 +34,7 @@ impl LayerCache {
                 .max_capacity(index_bytes)
                 .weigher(|_, index: &Arc<LayerIndex>| weigh(index.blocks.len() * size_of::<BlockHandle>()))
                 .build(),
+            index_reads: Arc::default(),
         }
     }
 

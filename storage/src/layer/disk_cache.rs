@@ -10,8 +10,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::{Bytes, BytesMut};
+use futures::future::try_join_all;
+use futures::{StreamExt, TryStreamExt};
 use moka::sync::Cache;
+use tokio::sync::Semaphore;
 
+use super::single_flight::SingleFlight;
 use crate::blocking::blocking;
 use crate::object::{ObjectError, ObjectStore};
 
@@ -19,6 +23,10 @@ use crate::object::{ObjectError, ObjectStore};
 const PIECE_BYTES: u64 = 256 << 10;
 /// Pieces that are fetched together when an object is wanted whole.
 const PIECES_TOGETHER: u64 = 32;
+/// Such groups that are fetched at a time.
+const GROUPS_AT_ONCE: usize = 4;
+/// Pieces that readers fetch from the object store at a time: 32 MiB.
+const PIECES_AT_ONCE: usize = 128;
 const CRC_BYTES: usize = 4;
 const SUFFIX: &str = "piece";
 
@@ -30,6 +38,10 @@ pub struct DiskCache {
     pieces: Cache<Arc<str>, u32>,
     /// Damage that was found and mended.
     repairs: Arc<AtomicU64>,
+    /// The pieces that are being read, by name.
+    reads: Arc<SingleFlight<Arc<str>, Result<Bytes, ObjectError>>>,
+    /// Limit of requests to the object store. Pieces that are on disk do not wait for it.
+    requests: Arc<Semaphore>,
 }
 
 /// What became of a piece on disk.
@@ -108,7 +120,8 @@ impl DiskCache {
                 _ => {}
             }
         }
-        Ok(DiskCache { directory, pieces, repairs })
+        let requests = Arc::new(Semaphore::new(PIECES_AT_ONCE));
+        Ok(DiskCache { directory, pieces, repairs, reads: Arc::default(), requests })
     }
 
     /// How often damage was found here, and mended from the object store.
@@ -152,15 +165,32 @@ impl DiskCache {
         if self.pieces.policy().max_capacity().is_some_and(|limit| self.pieces.weighted_size() + more_bytes > limit) {
             return Ok(false);
         }
-        for numbers in missing.chunk_by(|one, next| one + 1 == *next && next % PIECES_TOGETHER != 0) {
-            let range = numbers[0] * PIECE_BYTES..((numbers[numbers.len() - 1] + 1) * PIECE_BYTES).min(object_bytes);
-            let fetched = store.get_range(key, range).await?;
-            for (number, piece) in numbers.iter().zip(0..) {
-                let from = piece * PIECE_BYTES as usize;
-                let content = fetched.slice(from..(from + PIECE_BYTES as usize).min(fetched.len()));
-                if !self.keep_piece(Arc::from(piece_name(key, *number)), content).await {
-                    return Ok(false);
-                }
+        let groups = missing.chunk_by(|one, next| one + 1 == *next && next % PIECES_TOGETHER != 0);
+        let groups: Vec<_> = groups.map(|numbers| self.keep_group(store, key, object_bytes, numbers)).collect();
+        let mut kept = futures::stream::iter(groups).buffer_unordered(GROUPS_AT_ONCE);
+        while let Some(is_kept) = kept.try_next().await? {
+            if !is_kept {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Fetches consecutive pieces with one request. False: one is not kept.
+    async fn keep_group(
+        &self,
+        store: &ObjectStore,
+        key: &str,
+        object_bytes: u64,
+        numbers: &[u64],
+    ) -> Result<bool, ObjectError> {
+        let range = numbers[0] * PIECE_BYTES..((numbers[numbers.len() - 1] + 1) * PIECE_BYTES).min(object_bytes);
+        let fetched = store.get_range(key, range).await?;
+        for (number, piece) in numbers.iter().zip(0..) {
+            let from = piece * PIECE_BYTES as usize;
+            let content = fetched.slice(from..(from + PIECE_BYTES as usize).min(fetched.len()));
+            if !self.keep_piece(Arc::from(piece_name(key, *number)), content).await {
+                return Ok(false);
             }
         }
         Ok(true)
@@ -186,10 +216,12 @@ impl DiskCache {
     ) -> Result<Bytes, ObjectError> {
         let numbers = range.start / PIECE_BYTES..range.end.div_ceil(PIECE_BYTES);
         let first_offset = numbers.start * PIECE_BYTES;
-        let mut pieces = Vec::new();
-        for number in numbers {
-            pieces.push(self.piece(store, key, object_bytes, number).await?);
-        }
+        let read = |number| {
+            let name: Arc<str> = Arc::from(piece_name(key, number));
+            let range = number * PIECE_BYTES..((number + 1) * PIECE_BYTES).min(object_bytes);
+            self.reads.run(name.clone(), self.piece(store, key, name, range))
+        };
+        let pieces = try_join_all(numbers.map(read)).await?;
         let local = |offset: u64| usize::try_from(offset - first_offset).expect("within what was read");
         let wanted = local(range.start)..local(range.end);
         let joined = match pieces.as_slice() {
@@ -213,11 +245,9 @@ impl DiskCache {
         &self,
         store: &ObjectStore,
         key: &str,
-        object_bytes: u64,
-        number: u64,
+        name: Arc<str>,
+        range: Range<u64>,
     ) -> Result<Bytes, ObjectError> {
-        let name: Arc<str> = Arc::from(piece_name(key, number));
-        let range = number * PIECE_BYTES..((number + 1) * PIECE_BYTES).min(object_bytes);
         let bytes = usize::try_from(range.end.saturating_sub(range.start)).expect("a piece is small");
         let mut damaged = false;
         if self.pieces.get(&name).is_some() {
@@ -228,6 +258,7 @@ impl DiskCache {
                 Some(Piece::Missing) | None => {}
             }
         }
+        let _permit = self.requests.acquire().await;
         let fetched = store.get_range(key, range).await?;
         if damaged {
             self.count_repair();

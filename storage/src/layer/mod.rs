@@ -16,9 +16,12 @@ mod disk_cache;
 mod page_entries;
 mod reader;
 mod scan;
+mod single_flight;
 mod writer;
 mod xor;
 
+#[cfg(test)]
+mod cold_tests;
 #[cfg(test)]
 mod tests;
 

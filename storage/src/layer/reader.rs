@@ -4,6 +4,7 @@ use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use futures::{StreamExt, TryStreamExt};
 
 use super::format::{self, Entries, LayerIdentity, LayerIndex};
 use super::scan::LayerScan;
@@ -11,10 +12,16 @@ use super::{DiskCache, LayerCache, LayerDescriptor, LayerEntry, LayerError};
 use crate::object::{ObjectError, ObjectStore};
 use crate::{Lsn, PageNo};
 
-/// Blocks that lie side by side are fetched together, up to this many bytes.
+/// Neighbouring blocks are fetched with one request, up to this many bytes.
 const FETCH_BYTES: u64 = 1 << 20;
-/// A page with entries in more blocks than that is read from the newest block back: most of it may not be needed.
-const FEW_BLOCKS: usize = 3;
+/// Most bytes between two blocks that are read in vain to save a request.
+const GAP_BYTES: u64 = 64 << 10;
+/// Requests that one read of a layer has under way.
+const FETCHES_AT_ONCE: usize = 64;
+/// A page's blocks are read from the newest back, since the older ones may not be needed: this many in the first round.
+const FIRST_BLOCKS: usize = 3;
+/// Each further round takes this many times the blocks of the one before.
+const ROUND_GROWTH: usize = 8;
 
 /// Reads layers, of any branch and shard.
 #[derive(Clone, Debug)]
@@ -101,17 +108,20 @@ impl LayerReader {
 
     /// Where a layer's blocks lie and which pages they hold.
     pub async fn index(&self, layer: &LayerDescriptor) -> Result<Arc<LayerIndex>, LayerError> {
-        let id = layer.id();
-        if let Some(index) = self.cache.index(id) {
-            return Ok(index);
+        match self.cache.index(layer.id()) {
+            Some(index) => Ok(index),
+            None => self.cache.index_reads.run(layer.id(), self.fetch_index(layer)).await,
         }
+    }
+
+    async fn fetch_index(&self, layer: &LayerDescriptor) -> Result<Arc<LayerIndex>, LayerError> {
         let least = (format::HEAD_BYTES + format::FOOTER_BYTES) as u64;
         if layer.size_bytes < least {
             return Err(self.damaged(layer, &format!("a layer of {} bytes", layer.size_bytes)));
         }
         let footer_at = layer.size_bytes - format::FOOTER_BYTES as u64;
         // One request suffices for most: the index lies before the footer.
-        let guess_at = footer_at.saturating_sub(64 << 10);
+        let guess_at = footer_at.saturating_sub((layer.size_bytes / 256).clamp(64 << 10, 4 << 20));
         let unknown_version = parking_lot::Mutex::new(None);
         let decode_tail = |tail: &Bytes| {
             let footer_bytes = &tail[tail.len() - format::FOOTER_BYTES..];
@@ -137,61 +147,49 @@ impl LayerReader {
             }
         };
         let index = Arc::new(index);
-        self.cache.keep_index(id, index.clone());
+        self.cache.keep_index(layer.id(), index.clone());
         Ok(index)
     }
 
-    /// The blocks of these numbers (ascending), decoded. Neighbours that are not in the cache are fetched together.
+    /// The blocks of these numbers (ascending), decoded. Those that are not in the cache are fetched at the same time.
     async fn blocks(
         &self,
         layer: &LayerDescriptor,
         index: &LayerIndex,
         numbers: &[usize],
     ) -> Result<Vec<Bytes>, LayerError> {
-        let id = layer.id();
-        let number_of = |number: usize| u32::try_from(number).expect("an index is limited in length");
-        let mut found: Vec<Option<Bytes>> =
-            numbers.iter().map(|number| self.cache.block(id, number_of(*number))).collect();
-        let mut at = 0;
-        while at < numbers.len() {
-            if found[at].is_some() {
-                at += 1;
-                continue;
-            }
-            let (first, begin) = (at, index.blocks[numbers[at]].offset);
-            let mut end = begin;
-            while at < numbers.len()
-                && found[at].is_none()
-                && index.blocks[numbers[at]].offset == end
-                && (at == first || end - begin < FETCH_BYTES)
-            {
-                end += u64::from(index.blocks[numbers[at]].stored_bytes);
-                at += 1;
-            }
-            let together = &numbers[first..at];
-            let decode = |stored: &Bytes| {
-                let block = |number: &usize| {
-                    let block = &index.blocks[*number];
-                    let from = usize::try_from(block.offset - begin).expect("within what was read");
-                    let stored = &stored[from..from + block.stored_bytes as usize];
-                    format::decode_block(
-                        index.version,
-                        &identity_of(layer),
-                        number_of(*number),
-                        block.first_page,
-                        stored,
-                        BytesMut::new(),
-                    )
-                };
-                together.iter().map(block).collect::<Result<Vec<_>, _>>()
+        let cached: Vec<_> = numbers.iter().map(|number| self.cache.block(layer.id(), block_number(*number))).collect();
+        let missing = numbers.iter().zip(&cached).filter(|(_, cached)| cached.is_none());
+        let missing: Vec<usize> = missing.map(|(number, _)| *number).collect();
+        let fetches: Vec<_> = coalesce(index, &missing).map(|run| self.fetch_blocks(layer, index, run)).collect();
+        let fetched: Vec<Vec<Bytes>> = futures::stream::iter(fetches).buffered(FETCHES_AT_ONCE).try_collect().await?;
+        let mut fetched = fetched.into_iter().flatten();
+        Ok(cached.into_iter().map(|block| block.or_else(|| fetched.next()).expect("fetched above")).collect())
+    }
+
+    /// Fetches blocks (ascending, at least one) with one request, and puts them into the cache.
+    async fn fetch_blocks(
+        &self,
+        layer: &LayerDescriptor,
+        index: &LayerIndex,
+        numbers: &[usize],
+    ) -> Result<Vec<Bytes>, LayerError> {
+        let (begin, end) = (index.blocks[numbers[0]].offset, end_of(index, numbers[numbers.len() - 1]));
+        let decode = |stored: &Bytes| {
+            let block = |number: &usize| {
+                let block = &index.blocks[*number];
+                let from = usize::try_from(block.offset - begin).expect("within what was read");
+                let stored = &stored[from..from + block.stored_bytes as usize];
+                let (identity, number) = (identity_of(layer), block_number(*number));
+                format::decode_block(index.version, &identity, number, block.first_page, stored, BytesMut::new())
             };
-            let decoded = self.fetch_decoded(layer, begin..end, decode).await?;
-            for ((number, found), raw) in together.iter().zip(&mut found[first..at]).zip(decoded) {
-                self.cache.keep_block(id, number_of(*number), raw.clone());
-                *found = Some(raw);
-            }
+            numbers.iter().map(block).collect::<Result<Vec<_>, _>>()
+        };
+        let decoded = self.fetch_decoded(layer, begin..end, decode).await?;
+        for (number, raw) in numbers.iter().zip(&decoded) {
+            self.cache.keep_block(layer.id(), block_number(*number), raw.clone());
         }
-        Ok(found.into_iter().map(|block| block.expect("fetched above")).collect())
+        Ok(decoded)
     }
 
     /// Entries of one page with `LSN ≤ up_to` that are visible, in order, and no more than from the last that is `enough`
@@ -205,7 +203,7 @@ impl LayerReader {
         Ok(self.pages(layer, &[wanted], enough).await?.pop().expect("one answer for one page"))
     }
 
-    /// The same for many pages, in ascending order: each block is read once.
+    /// The same for many pages, in ascending order: each round of requests serves all of them.
     pub async fn pages(
         &self,
         layer: &LayerDescriptor,
@@ -217,40 +215,31 @@ impl LayerReader {
             let first = index.blocks.partition_point(|block| block.last_page < page);
             first..index.blocks.partition_point(|block| block.first_page <= page).max(first)
         };
-        let ranges: Vec<Range<usize>> = wanted.iter().map(|(page, _)| blocks_of(*page)).collect();
-        let mut numbers: Vec<usize> =
-            ranges.iter().filter(|range| range.len() <= FEW_BLOCKS).cloned().flatten().collect();
-        numbers.sort_unstable();
-        numbers.dedup();
-        let blocks = self.blocks(layer, &index, &numbers).await?;
-        let mut answers = Vec::with_capacity(wanted.len());
-        for ((page, up_to), range) in wanted.iter().zip(ranges) {
-            let up_to = (*up_to).min(layer.visible_lsn);
-            let entries_of = |number: usize, raw: &Bytes| {
-                let first_page = index.blocks[number].first_page;
-                let entries = Entries::new(raw.clone(), layer.start_lsn, first_page);
-                entries_of_page(entries, *page, up_to).map_err(|reason| self.damaged(layer, &reason))
-            };
-            let mut answer = Vec::new();
-            if range.len() <= FEW_BLOCKS {
-                for number in range {
-                    let at = numbers.binary_search(&number).expect("read above");
-                    answer.append(&mut entries_of(number, &blocks[at])?);
-                }
-            } else {
-                let mut newest_first = Vec::new();
-                for number in range.rev() {
-                    let raw = self.blocks(layer, &index, &[number]).await?.remove(0);
-                    let entries = entries_of(number, &raw)?;
-                    let last = entries.iter().any(&enough);
+        let mut unread: Vec<Range<usize>> = wanted.iter().map(|(page, _)| blocks_of(*page)).collect();
+        let mut answers = vec![Vec::new(); wanted.len()];
+        let mut most = FIRST_BLOCKS;
+        while unread.iter().any(|range| !range.is_empty()) {
+            let newest = move |range: &Range<usize>| range.end.saturating_sub(most).max(range.start)..range.end;
+            let mut numbers: Vec<usize> = unread.iter().flat_map(newest).collect();
+            numbers.sort_unstable();
+            numbers.dedup();
+            let blocks = self.blocks(layer, &index, &numbers).await?;
+            for (((page, up_to), unread), answer) in wanted.iter().zip(&mut unread).zip(&mut answers) {
+                let mut newest_first = vec![std::mem::take(answer)];
+                for number in newest(unread).rev() {
+                    let raw = blocks[numbers.binary_search(&number).expect("read above")].clone();
+                    let entries = Entries::new(raw, layer.start_lsn, index.blocks[number].first_page);
+                    let entries = entries_of_page(entries, *page, (*up_to).min(layer.visible_lsn));
+                    let entries = entries.map_err(|reason| self.damaged(layer, &reason))?;
+                    unread.end = if entries.iter().any(&enough) { unread.start } else { number };
                     newest_first.push(entries);
-                    if last {
+                    if unread.start == unread.end {
                         break;
                     }
                 }
-                answer = newest_first.into_iter().rev().flatten().collect();
+                *answer = newest_first.into_iter().rev().flatten().collect();
             }
-            answers.push(answer);
+            most = most.saturating_mul(ROUND_GROWTH);
         }
         Ok(answers)
     }
@@ -260,6 +249,29 @@ impl LayerReader {
         let index = self.index(layer).await?;
         Ok(LayerScan::new(self.clone(), layer.clone(), index, pages))
     }
+}
+
+fn block_number(number: usize) -> u32 {
+    u32::try_from(number).expect("an index is limited in length")
+}
+
+/// The offset behind a block.
+fn end_of(index: &LayerIndex, number: usize) -> u64 {
+    index.blocks[number].offset + u64::from(index.blocks[number].stored_bytes)
+}
+
+/// Splits blocks (ascending) into the runs that one request each fetches.
+fn coalesce<'a>(index: &'a LayerIndex, mut numbers: &'a [usize]) -> impl Iterator<Item = &'a [usize]> {
+    std::iter::from_fn(move || {
+        let begin = index.blocks[*numbers.first()?].offset;
+        let joins = |pair: &&[usize]| {
+            let end = end_of(index, pair[0]);
+            end - begin < FETCH_BYTES && index.blocks[pair[1]].offset <= end + GAP_BYTES
+        };
+        let run;
+        (run, numbers) = numbers.split_at(1 + numbers.windows(2).take_while(joins).count());
+        Some(run)
+    })
 }
 
 fn entries_of_page(mut entries: Entries, page: PageNo, up_to: Lsn) -> Result<Vec<LayerEntry>, String> {

@@ -1,0 +1,111 @@
+//! Reads from a distant object store: the number of requests that follow one another, on a paused clock.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::try_join_all;
+use object_store::memory::InMemory;
+use object_store::throttle::{ThrottleConfig, ThrottledStore};
+use tokio::time::Instant;
+
+use super::format::LayerIdentity;
+use super::*;
+use crate::object::faults::{Fate, FaultyStore};
+use crate::object::{ObjectStore, RetryPolicy};
+
+const LATENCY: Duration = Duration::from_millis(20);
+const PAGES: u64 = 1500;
+
+/// Bytes that do not compress.
+fn content(page: u64, lsn: u64) -> Bytes {
+    let mut state = page << 32 | lsn;
+    let mut next = || {
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        (state ^ state >> 29).to_le_bytes()
+    };
+    (0..1024).flat_map(|_| next()).collect()
+}
+
+struct Cold {
+    store: ObjectStore,
+    requests: Arc<AtomicU64>,
+    layer: LayerDescriptor,
+    versions: u64,
+}
+
+impl Cold {
+    /// One delta layer with `versions` entries of 8 KiB for each of `pages`.
+    async fn new(pages: u64, versions: u64) -> Cold {
+        let requests = Arc::new(AtomicU64::new(0));
+        let counted = requests.clone();
+        let slow = ThrottleConfig { wait_get_per_call: LATENCY, ..ThrottleConfig::default() };
+        let inner = FaultyStore::new(Arc::new(ThrottledStore::new(InMemory::new(), slow)), move |_| {
+            counted.fetch_add(1, Ordering::Relaxed);
+            Fate::Answered
+        });
+        let store = ObjectStore::new(Arc::new(inner), "".into(), RetryPolicy::none());
+        let identity =
+            LayerIdentity { branch: BranchId(1), kind: LayerKind::Delta, start_lsn: Lsn(0), end_lsn: Lsn(versions) };
+        let all = PageNo(0)..=PageNo(u64::MAX);
+        let settings = RunSettings { shard: ShardId(0), identity, level: 1, pages: all, layer_target_bytes: u64::MAX };
+        let mut writer = RunWriter::new(&store, settings, || LayerName { generation: Generation(1), sequence: 0 });
+        for (page, lsn) in (0..pages).flat_map(|page| (1..=versions).map(move |lsn| (page, lsn))) {
+            writer.push(PageNo(page), Lsn(lsn), &content(page, lsn)).await.expect("memory takes it");
+        }
+        let layer = writer.finish().await.expect("memory takes it").remove(0);
+        Cold { store, requests, layer, versions }
+    }
+
+    fn reader(&self) -> LayerReader {
+        LayerReader::new(self.store.clone(), LayerCache::new(64 << 20, 1 << 20))
+    }
+
+    /// Reads and checks batches of pages at the same time. Returns the round trips waited for, and the requests made.
+    async fn read(&self, reader: &LayerReader, batches: &[Vec<u64>]) -> (u128, u64) {
+        let (started, before) = (Instant::now(), self.requests.load(Ordering::Relaxed));
+        let read = async |pages: &Vec<u64>| {
+            let wanted: Vec<Wanted> = pages.iter().map(|page| (PageNo(*page), Lsn::MAX)).collect();
+            reader.pages(&self.layer, &wanted, |_| false).await
+        };
+        let found = try_join_all(batches.iter().map(read)).await.expect("pages");
+        for (page, entries) in batches.iter().flatten().zip(found.into_iter().flatten()) {
+            let expected = (1..=self.versions).map(|lsn| content(*page, lsn));
+            assert!(entries.into_iter().map(|entry| entry.bytes).eq(expected), "page {page}");
+        }
+        (started.elapsed().as_millis() / LATENCY.as_millis(), self.requests.load(Ordering::Relaxed) - before)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn scattered_pages_take_one_round_trip_after_the_index() {
+    let (cold, directory) = (Cold::new(PAGES, 1).await, tempfile::tempdir().expect("directory"));
+    let disk = DiskCache::open(directory.path(), 1 << 30).expect("opens");
+    let scattered = [(0..PAGES).step_by(47).collect::<Vec<_>>()];
+    assert_eq!(cold.read(&cold.reader(), &scattered).await.0, 2);
+    assert_eq!(cold.read(&cold.reader().with_disk_cache(disk), &scattered).await.0, 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn neighbouring_blocks_share_a_request() {
+    let cold = Cold::new(PAGES, 1).await;
+    // Every other block of 800 KiB.
+    assert_eq!(cold.read(&cold.reader(), &[(0..100).step_by(8).collect()]).await, (2, 2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn concurrent_readers_share_their_requests() {
+    let (cold, directory) = (Cold::new(PAGES, 1).await, tempfile::tempdir().expect("directory"));
+    let reader = cold.reader().with_disk_cache(DiskCache::open(directory.path(), 1 << 30).expect("opens"));
+    let (round_trips, requests) = cold.read(&reader, &(0..24).map(|page| vec![page]).collect::<Vec<_>>()).await;
+    // The index may lie in two pieces.
+    assert!(round_trips == 2 && requests <= 3, "{round_trips} round trips, {requests} requests");
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_histories_are_read_together() {
+    // Eight pages of 25 blocks each.
+    let cold = Cold::new(8, 100).await;
+    assert_eq!(cold.read(&cold.reader(), &[(0..8).collect()]).await.0, 3);
+}
