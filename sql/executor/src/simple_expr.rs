@@ -58,6 +58,12 @@ impl Evaluator {
         Self { eval: eval.clone(), context: Context::detached(eval, &Shape::default()) }
     }
 
+    /// The value of integer arithmetic over the variables, without a [`Datum`]. `None`: [`Evaluator::evaluate`] must be called.
+    #[inline]
+    pub fn integer(&self, expr: &SimpleExpr, variables: &[Datum]) -> Option<i64> {
+        expr.code.integer(variables, &self.context)
+    }
+
     /// The value of an expression for these values of the variables.
     #[inline]
     pub fn evaluate(&self, expr: &SimpleExpr, variables: &[Datum]) -> Result<Datum> {

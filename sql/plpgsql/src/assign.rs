@@ -26,6 +26,7 @@ impl Interpreter<'_> {
     #[inline]
     pub(crate) fn assignment(&mut self, variable: PlVariableId, steps: &[PlStep], value: PlQueryId) -> Result<()> {
         match steps {
+            [] if self.compute_in_place(variable, value) => Ok(()),
             [] if self.instance.slots[variable].data_type.array && self.append_in_place(variable, value)? => Ok(()),
             [] => self.evaluate(value).and_then(|value| self.assign(variable, value)),
             [PlStep::Field(field)] => {

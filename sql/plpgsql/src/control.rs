@@ -148,7 +148,10 @@ impl Interpreter<'_> {
                     let Some(value) = next.filter(|value| if *reverse { *value >= to } else { *value <= to }) else {
                         return Ok(false);
                     };
-                    this.values[*variable] = Datum::Int4(value);
+                    match &mut this.values[*variable] {
+                        Datum::Int4(old) => *old = value,
+                        other => *other = Datum::Int4(value),
+                    }
                     next = value.checked_add(if *reverse { -step } else { step });
                     Ok(true)
                 })?

@@ -216,6 +216,23 @@ impl Interpreter<'_> {
         Ok(Some(value))
     }
 
+    /// Assigns integer arithmetic to a variable of its type that has a value. False if the assignment is any other.
+    #[inline]
+    pub(crate) fn compute_in_place(&mut self, variable: PlVariableId, id: PlQueryId) -> bool {
+        let planned = self.ready[id].as_ref().filter(|planned| planned.shapes.is_empty());
+        let Some(simple) = planned.and_then(|planned| planned.simple.as_ref()) else { return false };
+        let Some(value) = self.evaluator.integer(&simple.expr, &self.values) else { return false };
+        if simple.data_type != self.instance.slots[variable].data_type {
+            return false;
+        }
+        match &mut self.values[variable] {
+            Datum::Int8(old) => *old = value,
+            Datum::Int4(old) => *old = value as i32,
+            _ => return false,
+        }
+        true
+    }
+
     /// Whether an array variable can take any element of an array of this type, without a conversion or a check.
     fn takes_elements(&self, variable: PlVariableId, array: DataType) -> bool {
         let declared = self.instance.slots[variable].data_type;

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use super::{Compiler, Scope};
 use crate::error::{Result, SqlError};
-use crate::executor::expr::{Arithmetic, CompiledExpr, ConstantList, ListSource, SubqueryCode, SubqueryQuestion};
+use crate::executor::expr::{
+    Arithmetic, CompiledExpr, ConstantList, IntegerTree, ListSource, SubqueryCode, SubqueryQuestion,
+};
 use crate::functions::{Builtin, FunctionRef, Intrinsic, Volatility, operand};
 use crate::plan::{Expr, Node, Plan, Subquery, SubqueryKind};
 use crate::types::{BaseType, DataType, Datum};
@@ -125,11 +127,12 @@ impl Compiler {
                 return Ok(CompiledExpr::Compare { comparison, left, right });
             }
             if let Some(operation) = Arithmetic::of(function)
-                && has_fast_arithmetic(types.0, types.1)
+                && let integers = IntegerTree::over((&codes[0], types.0), (&codes[1], types.1))
+                && (integers.is_some() || has_fast_arithmetic(types.0, types.1))
             {
                 let right = Box::new(codes.pop().expect("two arguments"));
                 let left = Box::new(codes.pop().expect("two arguments"));
-                return Ok(CompiledExpr::Arithmetic { operation, function: function.clone(), left, right });
+                return Ok(CompiledExpr::Arithmetic { operation, integers, function: function.clone(), left, right });
             }
         }
         let types = if function.is_typed() { args.iter().map(Expr::data_type).collect() } else { Box::default() };

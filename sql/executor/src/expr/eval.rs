@@ -18,7 +18,12 @@ impl CompiledExpr {
             CompiledExpr::Column(index) => Ok(row[*index].clone()),
             CompiledExpr::Parameter(index) => cx.parameter(*index).cloned(),
             CompiledExpr::Outer { depth, index } => Ok(cx.outer(*depth, *index)),
-            CompiledExpr::Arithmetic { operation, function, left, right } => {
+            CompiledExpr::Arithmetic { operation, integers, function, left, right } => {
+                if let Some(tree) = integers
+                    && let Some(value) = self.integer(row, cx)
+                {
+                    return Ok(tree.width.datum(value));
+                }
                 let (mut left_value, mut right_value) = (Datum::Null, Datum::Null);
                 let left = left.operand(row, cx, &mut left_value)?;
                 let right = right.operand(row, cx, &mut right_value)?;
@@ -268,6 +273,8 @@ impl Arithmetic {
             Intrinsic::Add => Arithmetic::Add,
             Intrinsic::Subtract => Arithmetic::Subtract,
             Intrinsic::Multiply => Arithmetic::Multiply,
+            Intrinsic::Divide => Arithmetic::Divide,
+            Intrinsic::Modulo => Arithmetic::Modulo,
             _ => return None,
         })
     }
@@ -276,23 +283,16 @@ impl Arithmetic {
     #[inline]
     fn apply(self, left: &Datum, right: &Datum) -> Option<Datum> {
         match (left, right) {
-            (Datum::Int4(a), Datum::Int4(b)) => match self {
-                Arithmetic::Add => a.checked_add(*b),
-                Arithmetic::Subtract => a.checked_sub(*b),
-                Arithmetic::Multiply => a.checked_mul(*b),
+            (Datum::Int4(a), Datum::Int4(b)) => {
+                self.on_integers(i64::from(*a), i64::from(*b))?.try_into().ok().map(Datum::Int4)
             }
-            .map(Datum::Int4),
-            (Datum::Int8(a), Datum::Int8(b)) => match self {
-                Arithmetic::Add => a.checked_add(*b),
-                Arithmetic::Subtract => a.checked_sub(*b),
-                Arithmetic::Multiply => a.checked_mul(*b),
-            }
-            .map(Datum::Int8),
+            (Datum::Int8(a), Datum::Int8(b)) => self.on_integers(*a, *b).map(Datum::Int8),
             (Datum::Float8(a), Datum::Float8(b)) => {
                 let value = match self {
                     Arithmetic::Add => a + b,
                     Arithmetic::Subtract => a - b,
                     Arithmetic::Multiply => a * b,
+                    Arithmetic::Divide | Arithmetic::Modulo => return None,
                 };
                 // Zero may be an underflow, which is an error too.
                 (value.is_finite() && (value != 0.0 || self != Arithmetic::Multiply)).then_some(Datum::Float8(value))

@@ -6,6 +6,7 @@
 
 mod compare;
 mod eval;
+mod integer;
 mod list;
 mod subquery;
 
@@ -15,6 +16,7 @@ use crate::functions::{Comparison, FunctionRef};
 use crate::types::{DataType, Datum, RowType};
 
 pub(crate) use compare::compare;
+pub(crate) use integer::IntegerTree;
 pub(crate) use list::{ConstantList, ListSource};
 pub(super) use subquery::{SubqueryCode, SubqueryQuestion, SubqueryState};
 
@@ -35,6 +37,8 @@ pub(crate) enum CompiledExpr {
     },
     Arithmetic {
         operation: Arithmetic,
+        /// Present if the operands are integers without side effects.
+        integers: Option<IntegerTree>,
         function: FunctionRef,
         left: Box<CompiledExpr>,
         right: Box<CompiledExpr>,
@@ -135,4 +139,6 @@ pub(crate) enum Arithmetic {
     Add,
     Subtract,
     Multiply,
+    Divide,
+    Modulo,
 }
