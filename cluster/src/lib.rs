@@ -17,6 +17,7 @@
 
 pub mod agent;
 mod computes;
+pub mod events;
 mod metadata;
 pub mod operation;
 pub mod plan;
