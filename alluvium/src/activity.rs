@@ -5,12 +5,12 @@ use std::sync::Arc;
 use cluster::{Computes, NodeState};
 use control::status::{ActivityStatus, ColumnarStatus, StatementStatus};
 use logstore::secret::Secret;
+use pageserver::cluster::agent::MAIN_NAME;
 use sql::session::Server;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::admin::status_token;
-use crate::shell::MAIN_BRANCH;
 
 /// Statements, and tables, that are told.
 const SHOWN: usize = 5;
@@ -52,7 +52,7 @@ pub fn of(server: &Arc<Server>) -> ActivityStatus {
 pub async fn of_primary(computes: &Computes, secret: &Secret) -> Option<ActivityStatus> {
     let (instances, _) = computes.instances().await.ok()?;
     let mut nodes =
-        instances.iter().filter(|instance| instance.branch == MAIN_BRANCH).flat_map(|instance| &instance.nodes);
+        instances.iter().filter(|instance| instance.branch_name == MAIN_NAME).flat_map(|instance| &instance.nodes);
     let primary = nodes.find(|node| node.is_present && node.node.state == NodeState::Primary)?;
     let mut stream = TcpStream::connect(&primary.node.admin_address).await.ok()?;
     let headers = format!("Host: localhost\r\nAuthorization: Bearer {}\r\nConnection: close", status_token(secret));

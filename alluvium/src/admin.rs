@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
 use axum::serve::Listener;
@@ -17,6 +18,9 @@ use pageserver::config::WallClock;
 use sha2::{Digest, Sha256};
 
 use crate::shell;
+
+/// Interval at which expired branches and restore points are deleted.
+const EXPIRE_EVERY: Duration = Duration::from_secs(1);
 
 /// Access to the admin port of a tier: reading only, with the cluster token or [`status_token`]. A cluster without a token is open
 /// to its own machine anyway, so there a loopback port needs none, and any other port accepts none.
@@ -50,7 +54,17 @@ pub fn api(
 ) -> Admin {
     let computes = Computes::new(log.clone(), metadata.clone(), WallClock::default());
     let storage = Arc::new(Storage::new(log, metadata, pages, shell::clock_since_1970));
-    Admin { cluster: cluster.to_owned(), computes: Arc::new(computes), storage, access }
+    Admin { cluster: cluster.to_owned(), computes: Arc::new(computes), storage, access, write_address: None }
+}
+
+/// Deletes branches and restore points when they expire, without end.
+pub async fn expire(storage: Arc<Storage>) {
+    loop {
+        tokio::time::sleep(EXPIRE_EVERY).await;
+        if let Err(error) = storage.expire().await {
+            tracing::warn!(%error, "expired branches and restore points are not deleted yet");
+        }
+    }
 }
 
 /// Serves the status routes and `routes` until the process ends. Without it the database goes on, unseen.

@@ -18,6 +18,7 @@ use tokio::time::timeout;
 use wire::Authentication;
 
 use crate::backpressure::BackpressureArguments;
+use crate::branch_computes::BranchSettings;
 use crate::directory::DataDirectory;
 use crate::front::FrontArguments;
 use crate::host::{Port, PostgresHost};
@@ -192,8 +193,19 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
         None => None,
     };
     let clients = Clients { log: log.clone(), metadata: log.clone(), pages: pages.clone() };
+    let front = Arc::new(arguments.front);
+    let branches = BranchSettings {
+        front: front.clone(),
+        clients: clients.clone(),
+        objects: objects.clone(),
+        secret: remote.secret.clone(),
+        compute: compute.clone(),
+        process_memory_bytes: arguments.memory,
+        temporary: directory.emptied("branches")?,
+    };
     let host = PostgresHost {
-        arguments: Arc::new(arguments.front),
+        arguments: front,
+        branches: Some(branches),
         port: Port { address, is_shared: false, listener: Mutex::new(Some(listener)) },
         // Also on loopback: a proxy on this machine would make a superuser of everybody.
         authentication: Authentication::ScramSha256,

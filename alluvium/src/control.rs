@@ -7,11 +7,14 @@ use std::time::Duration;
 
 use clap::Args;
 use cluster::scaling::Scaler;
+use control::admin::Admin;
+use failover::Clients;
 
 use crate::certificates::{TlsArguments, TlsListener};
+use crate::log_options::check_address;
 use crate::remote::ClusterArguments;
 use crate::server_log::say;
-use crate::status::Tiers;
+use crate::status::{Tiers, follow_main};
 use crate::{admin, shell};
 
 /// Settings of `alluvium control`.
@@ -35,6 +38,11 @@ pub struct ControlArguments {
     /// What the cluster is called in the API.
     #[arg(long, env = "ALLUVIUM_CLUSTER_NAME", default_value = "main")]
     cluster_name: String,
+
+    /// Address at which clients reach the primary of main, such as a load balancer's, for the connection strings of branches.
+    /// Without it, the address that the primary advertises.
+    #[arg(long, env = "ALLUVIUM_WRITE_ADDRESS", value_parser = check_address)]
+    write_address: Option<String>,
 }
 
 /// Interval at which unfinished operations are completed and read pools scaled.
@@ -56,8 +64,11 @@ async fn serve(arguments: ControlArguments) -> Result<(), String> {
     let log = remote.log()?;
     let pages = Arc::new(remote.pages(log.clone()));
     let api = admin::api(&arguments.cluster_name, (log.clone(), log.clone()), pages.clone(), access);
+    let api = Admin { write_address: arguments.write_address, ..api };
+    tokio::spawn(admin::expire(api.storage.clone()));
     let computes = api.computes.clone();
     let tiers = Tiers {
+        served: follow_main(Clients { log: log.clone(), metadata: log.clone(), pages: pages.clone() }),
         pages: Some(pages),
         computes: Some((computes.clone(), remote.secret.clone())),
         ..Tiers::without_compute(log.clone())

@@ -11,6 +11,7 @@ use crate::ctl_compactors::CompactorsArguments;
 use crate::ctl_instance::InstanceArguments;
 use crate::ctl_local::{HealthArguments, SecretsArguments, health, secrets};
 use crate::ctl_pages::ShardArguments;
+use crate::ctl_restore_point::RestorePointArguments;
 use crate::ctl_status::StatusArguments;
 use crate::log_options::{ClusterOptions, check_address};
 use crate::store::{self, PrepareArguments};
@@ -40,6 +41,8 @@ enum CtlCommand {
     Instance(InstanceArguments),
     /// Branches: the database as it was at some point, going its own way from there.
     Branch(BranchArguments),
+    /// Restore points: named states of a branch, to branch from or to restore to.
+    RestorePoint(RestorePointArguments),
     /// Shards and the page servers that serve them.
     Shard(ShardArguments),
     /// Shows the compactors that page servers have heard of, and what there is to rewrite.
@@ -102,6 +105,7 @@ pub fn run(arguments: CtlArguments) -> Result<(), String> {
         CtlCommand::Log(arguments) => runtime.block_on(log(arguments)),
         CtlCommand::Instance(arguments) => runtime.block_on(crate::ctl_instance::run(arguments)),
         CtlCommand::Branch(arguments) => runtime.block_on(crate::ctl_branch::run(arguments)),
+        CtlCommand::RestorePoint(arguments) => runtime.block_on(crate::ctl_restore_point::run(arguments)),
         CtlCommand::Shard(arguments) => runtime.block_on(crate::ctl_pages::run(arguments)),
         CtlCommand::Compactors(arguments) => runtime.block_on(crate::ctl_compactors::run(arguments)),
     }

@@ -1,46 +1,112 @@
-//! `alluvium ctl branch`: making, listing and deleting branches.
+//! `alluvium ctl branch`: creates, lists, restores and deletes branches.
 
+use std::io::IsTerminal;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::http::Method;
 use clap::{Args, Subcommand};
-use cluster::Storage;
-use pageserver::client::PageClient;
-use pageserver::cluster::branches::{BranchPoint, Branches, NewBranch};
+use control::admin::percent_encoded;
+use jiff::Timestamp;
+use pageserver::cluster::branches::Branches;
 use pageserver::cluster::directory::Directory;
+use serde_json::{Value, json};
 use storage::Lsn;
 
-use crate::remote::ClusterArguments;
+use crate::ctl_api::{ApiArguments, short_name, short_time, text};
 use crate::{shell, size};
 
 /// Settings of `alluvium ctl branch`.
 #[derive(Args)]
 pub struct BranchArguments {
     #[command(flatten)]
-    cluster: ClusterArguments,
+    api: ApiArguments,
 
     #[command(subcommand)]
     command: BranchCommand,
 }
 
+/// A point in a branch's history. Without any option: now.
+#[derive(Args)]
+#[group(multiple = false)]
+pub struct PointArguments {
+    /// The state at this LSN, such as 0/16B3748.
+    #[arg(long)]
+    at: Option<Lsn>,
+    /// The state at this time, such as 2026-11-20T14:00:00Z or the result of now().
+    #[arg(long)]
+    time: Option<Timestamp>,
+    /// The state so long ago, such as 5min.
+    #[arg(long, value_parser = size::parse_duration)]
+    ago: Option<Duration>,
+}
+
+impl PointArguments {
+    /// The fields `lsn` and `time` of a request.
+    pub fn fields(&self) -> Result<Value, String> {
+        let earlier = self.ago.map(|ago| Timestamp::now().checked_sub(ago)).transpose().map_err(told)?;
+        let time = self.time.or(earlier).map(|time| time.to_string());
+        Ok(json!({ "lsn": self.at.map(|lsn| lsn.to_string()), "time": time }))
+    }
+}
+
+/// The field `ttl` of a request.
+pub fn ttl(time: Option<Duration>) -> Value {
+    time.map(|time| format!("{}s", time.as_secs().max(1))).into()
+}
+
 #[derive(Subcommand)]
 enum BranchCommand {
-    /// Makes a branch of another one, of any size, in a moment: nothing is copied. Open it with `alluvium compute --branch`.
+    /// Makes a branch of any size in a moment, and prints its connection string. Nothing is copied.
     Create {
         /// Its name.
         name: String,
-        /// The branch it comes from, by name or number.
-        #[arg(long, default_value = "main")]
-        parent: String,
-        /// Leave the parent at this LSN, such as 0/16B3748. Without --at and --time: at the end of what is durable.
-        #[arg(long, conflicts_with = "time")]
-        at: Option<Lsn>,
-        /// Leave the parent at this time, such as 2026-11-20T14:00:00Z: to within half a second, never after it.
+        /// The branch it comes from, by name or number; main by default.
         #[arg(long)]
-        time: Option<jiff::Timestamp>,
+        parent: Option<String>,
+        #[command(flatten)]
+        point: PointArguments,
+        /// The state of this restore point.
+        #[arg(long, conflicts_with_all = ["parent", "at", "time", "ago"])]
+        restore_point: Option<String>,
+        /// Delete the branch after this time, such as 12h.
+        #[arg(long, value_parser = size::parse_duration)]
+        expires_in: Option<Duration>,
     },
-    /// Shows all branches.
+    /// Shows all branches, and how far back each can be restored.
     List,
+    /// Prints the connection string of a branch.
+    ConnectionString {
+        /// Its name or number.
+        name: String,
+    },
+    /// Restores a branch in place: it keeps its address, its sessions end, and its former state is kept as another branch.
+    Restore {
+        /// Its name.
+        name: String,
+        /// Take the state from this branch instead of its own history.
+        #[arg(long)]
+        from: Option<String>,
+        #[command(flatten)]
+        point: PointArguments,
+        /// The state of this restore point.
+        #[arg(long, conflicts_with_all = ["from", "at", "time", "ago"])]
+        restore_point: Option<String>,
+        /// The name for the former state; NAME-before-NUMBER by default.
+        #[arg(long)]
+        save_as: Option<String>,
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Sets the time after which a branch is deleted. Without a time it never is.
+    ExpireIn {
+        /// Its name or number.
+        name: String,
+        /// Such as 12h.
+        #[arg(value_parser = size::parse_duration)]
+        time: Option<Duration>,
+    },
     /// Says how much of a branch's history is kept: as long as either of the two asks for.
     Retention {
         /// Its name or number.
@@ -80,76 +146,117 @@ enum BranchCommand {
     },
 }
 
-/// How long a new branch may take to be served before it is said that it is not yet.
-const SERVED_WITHIN: Duration = Duration::from_secs(10);
-
 fn told(error: impl std::fmt::Display) -> String {
     error.to_string()
 }
 
-/// Does one thing and ends.
+fn path(name: &str) -> String {
+    format!("branches/{}", percent_encoded(name))
+}
+
+/// Does one thing and ends. Only a connection string or a list goes to standard output, so that scripts can use it.
 pub async fn run(arguments: BranchArguments) -> Result<(), String> {
-    let cluster = arguments.cluster.cluster()?;
-    let log = cluster.log()?;
-    let directory = Directory::new(log.clone());
-    let pages = Arc::new(cluster.pages(log.clone()));
-    let metadata = log.clone();
-    let branches = Branches::new(directory.clone(), log.clone(), pages.clone());
-    let microseconds = |time: jiff::Timestamp| u64::try_from(time.as_microsecond()).unwrap_or(0);
-    let now_us = microseconds(jiff::Timestamp::now());
-    match arguments.command {
-        BranchCommand::Create { name, parent, at, time } => {
-            let point = match (at, time) {
-                (Some(lsn), _) => BranchPoint::At(lsn),
-                (None, Some(time)) => BranchPoint::Time(microseconds(time)),
-                (None, None) => BranchPoint::Now,
-            };
-            let wanted = NewBranch { name: &name, parent: &parent, point, now_us };
-            let record = branches.create(&wanted).await.map_err(told)?;
-            let (parent_branch, branch_lsn) = record.parent.ok_or("the branch has no parent")?;
-            println!("branch {name} is number {}, from {parent} ({parent_branch}) at {branch_lsn}", record.branch);
-            let served = async {
-                while pages.status(record.branch).await.is_err() {
-                    tokio::time::sleep(Duration::from_millis(50)).await;
-                }
-            };
-            if tokio::time::timeout(SERVED_WITHIN, served).await.is_err() {
-                println!("no page server serves all of it yet");
+    let BranchArguments { api, command } = arguments;
+    let call = async |method, path: &str, body| api.connect().await?.call(method, path, body).await;
+    match command {
+        BranchCommand::Create { name, parent, point, restore_point, expires_in } => {
+            let mut body = point.fields()?;
+            body["parent"] = parent.into();
+            body["restorePoint"] = restore_point.into();
+            body["ttl"] = ttl(expires_in);
+            let made = call(Method::POST, &format!("branches?branchId={}", percent_encoded(&name)), body).await?;
+            eprintln!(
+                "branch {name} is number {}, from {} at {}",
+                made["number"],
+                text(&made, "parent"),
+                text(&made, "lsn")
+            );
+            match made["connectionString"].as_str() {
+                Some(uri) => println!("{uri}"),
+                None => eprintln!("main has no primary instance: open the branch with `alluvium compute --branch`"),
             }
         }
-        BranchCommand::List => {
-            let snapshot = directory.load().await.map_err(told)?;
-            println!("{:>6}  {:<24} {:<24} {:<18} made", "number", "name", "parent", "at");
-            for record in snapshot.branches.values() {
-                let name_of = |branch| snapshot.branches.get(&branch).map_or("?", |record| record.name.as_str());
-                let (parent, at) =
-                    record.parent.map_or(("", String::new()), |(parent, lsn)| (name_of(parent), lsn.to_string()));
-                let made = i64::try_from(record.created_us).ok().filter(|made| *made > 0);
-                let made = made.and_then(|made| jiff::Timestamp::from_microsecond(made).ok());
-                let made = made.map_or_else(String::new, |made| made.to_string());
-                let state = if record.deleting { " (being deleted)" } else { "" };
-                println!("{:>6}  {:<24} {parent:<24} {at:<18} {made}{state}", record.branch, record.name);
+        BranchCommand::List => list(&call(Method::GET, "branches", Value::Null).await?),
+        BranchCommand::ConnectionString { name } => {
+            let found = call(Method::GET, &path(&name), Value::Null).await?;
+            let unknown = "no address is known: the branch is being deleted, or main has no primary and --write-address is not set";
+            println!("{}", found["connectionString"].as_str().ok_or(unknown)?);
+        }
+        BranchCommand::Restore { name, from, point, restore_point, save_as, yes } => {
+            let mut body = point.fields()?;
+            body["source"] = from.into();
+            body["restorePoint"] = restore_point.into();
+            body["saveAs"] = save_as.into();
+            if !yes {
+                confirm(&name)?;
+            }
+            let done = call(Method::POST, &format!("{}:restore", path(&name)), body).await?;
+            let saved = short_name(&done["saved"]);
+            eprintln!(
+                "branch {name} is restored to {}; its former state is the branch {saved}",
+                text(&done["branch"], "lsn")
+            );
+            eprintln!("to undo this: alluvium ctl branch restore {name} --from {saved}");
+        }
+        BranchCommand::ExpireIn { name, time } => {
+            let changed = call(Method::PATCH, &path(&name), json!({ "ttl": ttl(time) })).await?;
+            match time {
+                Some(_) => eprintln!("branch {name} expires at {}", short_time(&changed, "expireTime")),
+                None => eprintln!("branch {name} does not expire"),
             }
         }
         BranchCommand::Retention { name, bytes, time } => {
             let retention = bytes.zip(time).map(|(bytes, time)| size::retention(bytes, time));
-            branches.retain(&name, retention).await.map_err(told)?;
-            println!("the retention of branch {name} is set");
+            branches(&api)?.retain(&name, retention).await.map_err(told)?;
+            eprintln!("the retention of branch {name} is set");
         }
         BranchCommand::Lease { name, lsn, branch, time } => {
+            let now_us = shell::clock_since_1970();
             let until_us = now_us.saturating_add(u64::try_from(time.as_micros()).unwrap_or(u64::MAX));
-            branches.lease(&name, &branch, lsn, until_us, now_us).await.map_err(told)?;
-            println!("branch {branch} stays readable from {lsn} on for {} s", time.as_secs());
+            branches(&api)?.lease(&name, &branch, lsn, until_us, now_us).await.map_err(told)?;
+            eprintln!("branch {branch} stays readable from {lsn} on for {} s", time.as_secs());
         }
         BranchCommand::Release { name, branch } => {
-            branches.release(&name, &branch).await.map_err(told)?;
-            println!("lease {name} is given up");
+            branches(&api)?.release(&name, &branch).await.map_err(told)?;
+            eprintln!("lease {name} is given up");
         }
         BranchCommand::Delete { name } => {
-            let storage = Storage::new(log, metadata, pages, shell::clock_since_1970);
-            storage.delete(&name).await.map_err(told)?;
-            println!("branch {name} is deleted");
+            call(Method::DELETE, &path(&name), Value::Null).await?;
+            eprintln!("branch {name} is deleted");
         }
     }
     Ok(())
+}
+
+fn branches(api: &ApiArguments) -> Result<Branches, String> {
+    let cluster = api.cluster()?;
+    let log = cluster.log()?;
+    Ok(Branches::new(Directory::new(log.clone()), log.clone(), Arc::new(cluster.pages(log))))
+}
+
+fn confirm(name: &str) -> Result<(), String> {
+    let effect = format!("the sessions of branch {name} end, and its later commits remain only in the saved branch");
+    if !std::io::stdin().is_terminal() {
+        return Err(format!("{effect}: confirm with --yes"));
+    }
+    eprint!("With a restore, {effect}. Go on? [y/N] ");
+    let mut answer = String::new();
+    std::io::stdin().read_line(&mut answer).map_err(told)?;
+    if matches!(answer.trim(), "y" | "yes") { Ok(()) } else { Err("nothing was restored".to_owned()) }
+}
+
+fn list(found: &Value) {
+    println!(
+        "{:>6}  {:<20} {:<20} {:<12} {:<21} {:<21} expires",
+        "number", "name", "parent", "at", "made", "restorable from"
+    );
+    for branch in found["branches"].as_array().into_iter().flatten() {
+        let (number, name) = (branch["number"].to_string(), short_name(branch));
+        let (parent, at) = (text(branch, "parent"), text(branch, "lsn"));
+        let [made, from, expires] =
+            ["createTime", "earliestRestoreTime", "expireTime"].map(|field| short_time(branch, field));
+        let end = if branch["state"] == "DELETING" { "(being deleted)" } else { &expires };
+        let line = format!("{number:>6}  {name:<20} {parent:<20} {at:<12} {made:<21} {from:<21} {end}");
+        println!("{}", line.trim_end());
+    }
 }

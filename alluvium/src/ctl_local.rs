@@ -76,7 +76,8 @@ fn ask(mut stream: impl Read + Write, path: &str) -> std::io::Result<String> {
     }
 }
 
-fn encrypted(
+/// A TLS session with `host`, for which a certificate in the file `authority` vouches.
+pub fn encrypted(
     stream: TcpStream,
     host: &str,
     authority: &Path,

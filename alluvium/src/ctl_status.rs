@@ -5,13 +5,14 @@ use std::sync::Arc;
 use clap::Args;
 use cluster::{BranchStatus, Computes, InstanceStatus, NodeStatus, PageServerStatus, Storage};
 use control::admin::{Branch, InstanceResource, Node, PageServer};
+use pageserver::cluster::agent::MAIN_NAME;
 use pageserver::cluster::directory::Directory;
 use pageserver::config::WallClock;
 use serde_json::json;
 
 use crate::ctl_instance::show_instances;
 use crate::remote::ClusterArguments;
-use crate::shell::{self, CLUSTER, MAIN_BRANCH};
+use crate::shell::{self, CLUSTER};
 use crate::status::log_status;
 
 /// Settings of `alluvium ctl status`.
@@ -30,11 +31,14 @@ pub async fn run(arguments: StatusArguments) -> Result<(), String> {
     let cluster = arguments.cluster.cluster()?;
     let log = cluster.log()?;
     let computes = Computes::new(log.clone(), log.clone(), WallClock::default());
-    let storage = Storage::new(log.clone(), log.clone(), Arc::new(cluster.pages(log.clone())), shell::clock_since_1970);
+    let pages = Arc::new(cluster.pages(log.clone()));
+    let storage = Storage::new(log.clone(), log.clone(), pages.clone(), shell::clock_since_1970);
     let text = |error: cluster::Refusal| error.to_string();
     let (instances, idle) = computes.instances().await.map_err(text)?;
     let (branches, servers) = storage.load().await.map_err(text)?;
-    let written = log_status(&*log, MAIN_BRANCH).await.map_err(|error| error.to_string())?;
+    let clients = failover::Clients { log: log.clone(), metadata: log.clone(), pages };
+    let main = failover::Branch::find(MAIN_NAME, &clients).await.map_err(|error| error.to_string())?;
+    let written = log_status(&*main.log, main.id).await.map_err(|error| error.to_string())?;
     if arguments.json {
         println!("{:#}", as_json(&instances, &idle, &branches, &servers));
         return Ok(());

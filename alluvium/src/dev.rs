@@ -4,35 +4,36 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use clap::Args;
-use cluster::agent::PRIMARY;
-use cluster::{Computes, Node, NodeState};
-use compute::{Compute, ComputeConfig};
+use cluster::{Computes, Node, NodeState, Storage};
+use compute::ComputeConfig;
 use control::admin::{Access, Admin};
-use failover::{Clients, FrontEnd, register_local_primary};
+use failover::{Clients, register_local_primary};
 use logstore::archive::give_up;
 use logstore::secret::Secret;
 use logstore::{LogStore, LogStoreConfig};
-use pageserver::cluster::agent::MAIN_NAME;
+use pageserver::PageServerConfig;
 use pageserver::cluster::directory::Directory;
 use pageserver::config::WallClock;
-use pageserver::{PageServer, PageServerConfig};
-use sql::store::Store;
+use parking_lot::Mutex;
 use storage::object::ObjectStore;
 use tokio::sync::watch;
 use uuid::Uuid;
-use wire::{Authentication, WireConfig};
+use wire::Authentication;
 
 use crate::archive::ArchiveArguments;
 use crate::backpressure::BackpressureArguments;
+use crate::branch_computes::BranchSettings;
+use crate::dev_primary::Primary;
 use crate::dev_replicas::{MAX_REPLICAS, ReplicaSettings};
 use crate::directory::DataDirectory;
-use crate::front::{Columns, Front, FrontArguments};
+use crate::front::FrontArguments;
+use crate::host::{Port, PostgresHost};
 use crate::server_log::say;
 use crate::status::{Served, Tiers};
-use crate::{admin, archive, shell, size};
+use crate::{admin, archive, dev_pages, shell, size};
 
 /// Settings of `alluvium dev`.
 #[derive(Args)]
@@ -149,10 +150,7 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
 
     // Without a cache on disk: the object store is on the same one.
     let page_config = PageServerConfig::new(shell::MAIN_BRANCH, arguments.memory / 4);
-    let pages = PageServer::start(page_config, objects.clone(), log.client())
-        .await
-        .map_err(|error| format!("cannot start the page server: {error}"))?;
-    let pages = Arc::new(pages);
+    let (pages, mut placing) = dev_pages::start(page_config, &objects, &log).await?;
     step("page server attached");
 
     let compute_memory = usize::try_from(arguments.memory / 16 * 7).map_err(|_| "--memory is too large".to_owned())?;
@@ -163,36 +161,42 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
         backpressure: arguments.backpressure.config(),
         ..ComputeConfig::new(shell::MAIN_BRANCH, compute_memory)
     };
-    let compute = Compute::start(compute_config, log.client(), pages.client())
-        .await
-        .map_err(|error| format!("cannot start the compute: {error}"))?;
-    let store: Arc<dyn Store> = compute.clone();
-    // The quarter that neither the compute nor the page server nor the log has.
-    let hash_memory = arguments.memory / 4;
     let authentication = arguments.authentication();
     // The replicas run fragments of queries at ports of this machine, which are for this process alone.
     #[expect(clippy::disallowed_methods, reason = "the shell is where randomness comes from")]
     let secret = Secret::new(&Uuid::new_v4().to_string());
     let computes = || Computes::new(log.client(), log.metadata(), WallClock::default());
-    let columns = Columns {
-        branch: shell::MAIN_BRANCH,
+    let clients = Clients { log: log.client(), metadata: log.metadata(), pages: pages.clone() };
+    let front = Arc::new(arguments.front);
+    let branches = BranchSettings {
+        front: front.clone(),
+        clients: clients.clone(),
         objects: Some(objects.clone()),
-        computes: computes(),
         secret: secret.clone(),
-        own_address: String::new(),
+        compute: compute_config.clone(),
+        process_memory_bytes: arguments.memory,
+        temporary: directory.emptied("tmp-branches")?,
     };
-    let wire = WireConfig { authentication, branch: MAIN_NAME.to_owned(), ..WireConfig::default() };
-    let front = Front::start(&arguments.front, listener, store, temporary, hash_memory, wire, columns)?;
-    step("compute open for writes");
-    let settings = ReplicaSettings {
-        front: Arc::new(arguments.front),
+    let host = PostgresHost {
+        arguments: front.clone(),
+        port: Port { address, is_shared: false, listener: Mutex::new(None) },
         authentication,
-        listen: arguments.read_listen,
-        memory_bytes: arguments.memory / 16,
-        clients: Clients { log: log.client(), metadata: log.metadata(), pages: pages.client() },
-        objects,
-        secret,
+        clients: clients.clone(),
+        objects: Some(objects.clone()),
+        secret: secret.clone(),
+        peer_address: String::new(),
+        temporary,
+        // The quarter that neither the compute nor the page server nor the log has.
+        hash_memory_bytes: arguments.memory / 4,
+        branches: Some(branches),
     };
+    let listener = listener.into_std().map_err(|error| format!("cannot use {address}: {error}"))?;
+    let served = watch::Sender::new(Served::new(shell::MAIN_BRANCH, log.client()));
+    let primary = Primary { host, config: compute_config, listener, served };
+    let mut serving = primary.open().await?;
+    step("compute open for writes");
+    let (listen, memory_bytes) = (arguments.read_listen, arguments.memory / 16);
+    let settings = ReplicaSettings { front, authentication, listen, memory_bytes, clients, objects, secret };
     let record = Node {
         admin_address: shell::reachable(admin_address),
         ..Node::new(shell::reachable(address), NodeState::Primary)
@@ -201,37 +205,46 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
     let replicas = settings.start(&directory, &computes(), arguments.replicas).await?;
     let own = pages.clone();
     let tiers = Tiers {
-        served: watch::Sender::new(Served {
-            branch_name: MAIN_NAME.to_owned(),
-            instance: PRIMARY.to_owned(),
-            compute: Some(compute.clone()),
-            server: Some(front.server()),
-            ..Served::new(shell::MAIN_BRANCH, log.client())
-        })
-        .subscribe(),
-        pages: Some(pages.client()),
+        served: primary.served.subscribe(),
+        pages: Some(pages.clone()),
         page_problems: Some(Box::new(move || own.problems())),
         computes: None,
     };
-    let api = admin::api("dev", (log.client(), log.metadata()), pages.client(), access);
-    let api = Admin { computes: Arc::new(computes().of_one_process(MAX_REPLICAS)), ..api };
+    let api = admin::api("dev", (log.client(), log.metadata()), pages.clone(), access);
+    let storage = Storage::new(log.client(), log.metadata(), pages.clone(), shell::clock_since_1970);
+    let api = Admin {
+        computes: Arc::new(computes().of_one_process(MAX_REPLICAS)),
+        storage: Arc::new(storage.of_one_process()),
+        ..api
+    };
+    let expiring = tokio::spawn(admin::expire(api.storage.clone()));
     admin::serve(admin_listener, metrics, tiers, api.access.clone(), control::admin::router(api));
     let mut signals = shell::Signals::listen()?;
     banner(&arguments.data_dir, address, replicas.address, admin_address);
 
-    tokio::select! {
-        signal = signals.next() => tracing::info!("{signal}: stopping"),
-        // After a disk failure the log acknowledges nothing more: end, and let a start find what is durable.
-        reason = archive::run(&log, archive) => return Err(reason),
-        reason = log.stopped() => return Err(format!("the log service has stopped: {reason}")),
+    {
+        let (archiving, log_stopped) = (archive::run(&log, archive), log.stopped());
+        tokio::pin!(archiving, log_stopped);
+        loop {
+            tokio::select! {
+                signal = signals.next() => break tracing::info!("{signal}: stopping"),
+                // After a disk failure the log acknowledges nothing more: end, and let a start find what is durable.
+                reason = &mut archiving => return Err(reason),
+                reason = &mut log_stopped => return Err(format!("the log service has stopped: {reason}")),
+                ended = &mut placing => return Err(ended.map_or_else(|error| error.to_string(), |error| error.to_string())),
+                () = serving.branch.renamed() => {}
+            }
+            serving = primary.reopen(serving).await?;
+        }
     }
     registered.abort();
+    expiring.abort();
     replicas.pool.stop().await;
-    front.stop(Duration::ZERO).await?;
-    let flushed = compute.shutdown().await;
+    let flushed = serving.stop().await;
+    placing.abort();
     pages.shutdown().await;
     tokio::task::block_in_place(|| log.shutdown());
-    flushed.map_err(|error| format!("the last commits may not be durable: {error}"))?;
+    flushed?;
     tracing::info!("stopped");
     Ok(())
 }

@@ -107,6 +107,7 @@ impl ReplicaSettings {
             peer_address,
             temporary,
             hash_memory_bytes: self.memory_bytes,
+            branches: None,
         };
         Ok(ComputeNode { host, clients: self.clients.clone(), config, record: watch::Sender::new(record), served })
     }

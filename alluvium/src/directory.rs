@@ -48,4 +48,11 @@ impl DataDirectory {
         std::fs::create_dir_all(&path).map_err(|error| format!("cannot create {}: {error}", path.display()))?;
         std::path::absolute(&path).map_err(|error| format!("cannot resolve {}: {error}", path.display()))
     }
+
+    /// The same without what an earlier process has left in it.
+    pub fn emptied(&self, name: &str) -> Result<PathBuf, String> {
+        let path = self.sub(name)?;
+        std::fs::remove_dir_all(&path).map_err(|error| format!("cannot empty {}: {error}", path.display()))?;
+        self.sub(name)
+    }
 }

@@ -17,8 +17,9 @@ use storage::object::ObjectStore;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use wire::{Authentication, WireConfig};
+use wire::{Authentication, OtherBranches, WireConfig};
 
+use crate::branch_computes::BranchComputes;
 use crate::certificates::TlsArguments;
 use crate::{shell, size};
 
@@ -64,6 +65,15 @@ pub struct FrontArguments {
     /// ALLUVIUM_INITIAL_PASSWORD can hold the password itself.
     #[arg(long, env = "ALLUVIUM_INITIAL_PASSWORD_FILE")]
     pub initial_password_file: Option<PathBuf>,
+
+    /// Branches without an instance that the primary of main serves at once, each with a compute of its own; 0: none. Clients
+    /// choose one with the start-up option `-c alluvium.branch=NAME`.
+    #[arg(long, env = "ALLUVIUM_BRANCH_COMPUTES", default_value_t = 8)]
+    pub branch_computes: usize,
+
+    /// Memory of each of these computes, in addition to --memory; 64MiB at least. Without it, a sixteenth of --memory.
+    #[arg(long, env = "ALLUVIUM_BRANCH_MEMORY", value_parser = size::parse)]
+    pub branch_memory: Option<u64>,
 }
 
 impl FrontArguments {
@@ -123,11 +133,47 @@ pub struct Front {
     server: Arc<Server>,
     stop: watch::Sender<Option<Duration>>,
     serving: JoinHandle<()>,
+    /// The computes that it starts for other branches.
+    pub branches: Option<Arc<BranchComputes>>,
 }
 
 impl Front {
-    /// Opens the catalog and serves. Sorts spill into `temporary`, which is emptied; the hash tables of all statements
-    /// together may take `hash_memory_bytes`. `wire` supplies the settings that `arguments` lack.
+    /// Opens the catalog. Sorts spill into `temporary`, which is emptied; the hash tables of all statements together may take
+    /// `hash_memory_bytes`. The limits of the columnar engine in `arguments` are those of the process's own compute.
+    pub fn open_server(
+        arguments: &FrontArguments,
+        store: Arc<dyn Store>,
+        temporary: PathBuf,
+        hash_memory_bytes: u64,
+        columns: Columns,
+        is_own: bool,
+    ) -> Result<Arc<Server>, String> {
+        let server = tokio::task::block_in_place(|| Server::open(store, temporary, Arc::new(shell::clock)))
+            .map_err(|error| format!("cannot open the catalog: {error}"))?
+            .with_hash_memory(usize::try_from(hash_memory_bytes).unwrap_or(usize::MAX));
+        #[cfg(feature = "columnar")]
+        let server =
+            match arguments.columnar_memory.filter(|bytes| is_own || *bytes == 0).unwrap_or(hash_memory_bytes / 2) {
+                0 => server,
+                bytes => {
+                    let disk_bytes = arguments.columnar_disk.filter(|_| is_own).unwrap_or(bytes.saturating_mul(32));
+                    let engine = columns.engine(columnar::Limits {
+                        memory_bytes: usize::try_from(bytes).unwrap_or(usize::MAX),
+                        disk_bytes: usize::try_from(disk_bytes).unwrap_or(usize::MAX),
+                        directory: server.temporary_directory.to_path_buf(),
+                        hash_memory: server.hash_memory.clone(),
+                    });
+                    server.with_engine(Arc::new(
+                        engine.map_err(|error| format!("cannot start the columnar engine: {error}"))?,
+                    ))
+                }
+            };
+        #[cfg(not(feature = "columnar"))]
+        drop((arguments, columns, is_own));
+        Ok(Arc::new(server))
+    }
+
+    /// [`Front::open_server`], and serves. `wire` supplies the settings that `arguments` lack.
     pub fn start(
         arguments: &FrontArguments,
         listener: TcpListener,
@@ -137,28 +183,7 @@ impl Front {
         wire: WireConfig,
         columns: Columns,
     ) -> Result<Front, String> {
-        let server = tokio::task::block_in_place(|| Server::open(store, temporary, Arc::new(shell::clock)))
-            .map_err(|error| format!("cannot open the catalog: {error}"))?
-            .with_hash_memory(usize::try_from(hash_memory_bytes).unwrap_or(usize::MAX));
-        #[cfg(feature = "columnar")]
-        let server = match arguments.columnar_memory.unwrap_or(hash_memory_bytes / 2) {
-            0 => server,
-            bytes => {
-                let disk_bytes = arguments.columnar_disk.unwrap_or(bytes.saturating_mul(32));
-                let engine = columns.engine(columnar::Limits {
-                    memory_bytes: usize::try_from(bytes).unwrap_or(usize::MAX),
-                    disk_bytes: usize::try_from(disk_bytes).unwrap_or(usize::MAX),
-                    directory: server.temporary_directory.to_path_buf(),
-                    hash_memory: server.hash_memory.clone(),
-                });
-                server.with_engine(Arc::new(
-                    engine.map_err(|error| format!("cannot start the columnar engine: {error}"))?,
-                ))
-            }
-        };
-        #[cfg(not(feature = "columnar"))]
-        drop(columns);
-        let server = Arc::new(server);
+        let server = Front::open_server(arguments, store, temporary, hash_memory_bytes, columns, true)?;
         if let Some(password) = arguments.initial_password()?.filter(|_| !server.store.is_standby()) {
             match tokio::task::block_in_place(|| server.set_first_password(&password)) {
                 Ok(true) => tracing::info!("the role postgres has its first password"),
@@ -179,7 +204,7 @@ impl Front {
             ..wire
         };
         let serving = tokio::spawn(wire::serve(listener, server.clone(), wire, stopped));
-        Ok(Front { server, stop, serving })
+        Ok(Front { server, stop, serving, branches: None })
     }
 }
 
@@ -193,12 +218,16 @@ impl FrontEnd for Front {
 
     fn sessions(&self) -> Sessions {
         let (any_open, opened) = self.server.activity.connections();
-        Sessions { any_open, opened }
+        let has_others = self.branches.as_ref().is_some_and(|branches| !branches.in_use().is_empty());
+        Sessions { any_open: any_open || has_others, opened }
     }
 
     async fn stop(self, drain_timeout: Duration) -> Result<(), String> {
         // There is no receiver any more only when serving has ended by itself.
         let _ = self.stop.send(Some(drain_timeout));
+        if let Some(branches) = &self.branches {
+            branches.stop().await;
+        }
         self.serving.await.map_err(|error| format!("the front end ended abnormally: {error}"))
     }
 }

@@ -10,6 +10,7 @@ use cluster::Computes;
 use compute::Compute;
 use failover::{Clients, Host};
 use logstore::secret::Secret;
+use pageserver::cluster::agent::MAIN_NAME;
 use pageserver::config::WallClock;
 use parking_lot::Mutex;
 use sql::catalog::is_initialized;
@@ -18,8 +19,9 @@ use storage::object::ObjectStore;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use tokio::net::TcpListener;
-use wire::{Authentication, WireConfig};
+use wire::{Authentication, OtherBranches, WireConfig};
 
+use crate::branch_computes::{BranchComputes, BranchSettings};
 use crate::front::{Columns, Front, FrontArguments};
 use crate::shell;
 
@@ -54,6 +56,8 @@ pub struct PostgresHost {
     pub temporary: PathBuf,
     /// Memory of the hash tables of all statements together.
     pub hash_memory_bytes: u64,
+    /// Settings of the computes that the primary of `main` starts for other branches; none: it never is that primary.
+    pub branches: Option<BranchSettings>,
 }
 
 #[async_trait]
@@ -66,8 +70,15 @@ impl Host for PostgresHost {
     }
 
     fn open(&self, compute: &Arc<Compute>, branch: BranchId, branch_name: &str) -> Result<Front, String> {
-        let wire =
-            WireConfig { authentication: self.authentication, branch: branch_name.to_owned(), ..WireConfig::default() };
+        // One place for each branch: two would fence each other.
+        let branches = self.branches.clone().filter(|_| branch_name == MAIN_NAME && !compute.is_replica());
+        let branches = branches.map(BranchComputes::start);
+        let wire = WireConfig {
+            authentication: self.authentication,
+            branch: branch_name.to_owned(),
+            other_branches: branches.clone().map(|branches| branches as Arc<dyn OtherBranches>),
+            ..WireConfig::default()
+        };
         let columns = Columns {
             branch,
             objects: self.objects.clone(),
@@ -76,7 +87,10 @@ impl Host for PostgresHost {
             own_address: self.peer_address.clone(),
         };
         let (listener, temporary) = (self.port.take_listener()?, self.temporary.clone());
-        Front::start(&self.arguments, listener, compute.clone(), temporary, self.hash_memory_bytes, wire, columns)
+        let mut front =
+            Front::start(&self.arguments, listener, compute.clone(), temporary, self.hash_memory_bytes, wire, columns)?;
+        front.branches = branches;
+        Ok(front)
     }
 
     fn listen(&self) -> Result<(), String> {

@@ -153,6 +153,7 @@ async fn serve(arguments: PageServerArguments) -> Result<(), String> {
     let routes = Routes::new(cluster.secret.asked_by(PageService::new(pages.clone())))
         .add_service(cluster.secret.asked_by(JobService::new(offers)));
     let mut serving = tokio::spawn(serve_calls(Server::builder(), routes, incoming_calls(listener, &cluster.secret)));
+    tokio::spawn(agent.watch_branches());
     let (stop, stopped) = watch::channel(false);
     let mut taking_part = tokio::spawn(agent.run(layout, stopped));
     let own = pages.clone();

@@ -12,10 +12,10 @@ use cluster::{Computes, InstanceType, Node, NodeState};
 use logstore::LogStore;
 use logstore::grpc::Operator;
 use logstore::stream::Credentials;
+use pageserver::cluster::agent::MAIN_NAME;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use crate::shell::MAIN_BRANCH;
 use crate::status::Served;
 
 /// Limit of one check, including a follower's wait for the leader's commit index.
@@ -57,7 +57,8 @@ async fn check_compute(state: NodeState, lag_bytes: u64, computes: Arc<Computes>
         NodeState::Idle => {
             let (instances, _) = computes.instances().await.map_err(|_| "the log service does not answer")?;
             let lacks_nodes = instances.iter().any(|found| {
-                (found.branch, found.instance.instance_type) == (MAIN_BRANCH, InstanceType::Primary)
+                found.branch_name == MAIN_NAME
+                    && found.instance.instance_type == InstanceType::Primary
                     && found.ready() < found.instance.wanted_nodes()
             });
             if lacks_nodes { Err("waiting for the primary and its standby") } else { Ok(()) }

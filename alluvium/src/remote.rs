@@ -36,6 +36,11 @@ pub struct ClusterArguments {
 }
 
 impl ClusterArguments {
+    /// For a command whose `--log` is optional.
+    pub fn new(log: Vec<String>, secret: SecretOptions) -> ClusterArguments {
+        ClusterArguments { log, secret }
+    }
+
     /// The cluster of a process that only calls others.
     pub fn cluster(self) -> Result<Cluster, String> {
         self.serving_at(&[])

@@ -9,9 +9,11 @@ use compute::Compute;
 use control::status::{
     Assignment, ClusterStatus, ComputeStatus, LimitStatus, LogStatus, PageServerStatus, Role, StatusSource,
 };
+use failover::{Branch, Clients};
 use logstore::client::{BranchStatus, LogClient, LogError};
 use logstore::secret::Secret;
 use pageserver::client::PageClient;
+use pageserver::cluster::agent::MAIN_NAME;
 use sql::session::Server;
 use sql::store::LogLimit;
 use storage::{BranchId, Lsn};
@@ -54,6 +56,24 @@ impl Tiers {
     fn compute(&self) -> Option<Arc<Compute>> {
         self.served.borrow().compute.clone()
     }
+}
+
+/// The branch that is named `main`, through all restores in place.
+pub fn follow_main(clients: Clients) -> watch::Receiver<Served> {
+    let (served, receiver) = watch::channel(Served::new(MAIN_BRANCH, clients.log.clone()));
+    tokio::spawn(async move {
+        while !served.is_closed() {
+            match Branch::find(MAIN_NAME, &clients).await {
+                Ok(branch) => {
+                    served.send_replace(Served::new(branch.id, branch.log.clone()));
+                    branch.renamed().await;
+                }
+                // The status reports the outage of the log service.
+                Err(_) => tokio::time::sleep(ANSWER_WITHIN).await,
+            }
+        }
+    });
+    receiver
 }
 
 #[async_trait]

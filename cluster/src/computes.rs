@@ -198,8 +198,13 @@ impl Computes {
                     return refuse(RefusalKind::NotFound, format!("there is no instance {id:?}"));
                 }
                 let branch = self.check_wanted(id, &wanted, &view.found).await?;
-                // A name may mean another branch one day.
-                let branch = if branch == MAIN_BRANCH { MAIN_NAME.to_owned() } else { branch.to_string() };
+                // The instance follows the name through a restore in place. The branch cannot be deleted under it.
+                let branch = self
+                    .directory()
+                    .await?
+                    .branches
+                    .remove(&branch)
+                    .map_or(wanted.branch.clone(), |record| record.name);
                 let is_suspended = wanted.is_suspended && wanted.suspend_after_seconds.is_some();
                 Ok(changed(Instance { branch, is_suspended, ..wanted }, None))
             }
@@ -244,7 +249,7 @@ impl Computes {
         let Some(branch) = self.branch(&wanted.branch).await? else {
             return refuse(RefusalKind::NotFound, format!("there is no branch {:?}", wanted.branch));
         };
-        if self.replicas_within.is_some() && branch != MAIN_BRANCH {
+        if self.replicas_within.is_some() && branch != self.directory().await?.main_branch() {
             return refuse(
                 RefusalKind::FailedPrecondition,
                 "the read address of `alluvium dev` serves the branch main",

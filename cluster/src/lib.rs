@@ -6,6 +6,8 @@
 //! compute/places/<id>       the nodes that hold the instance's slots, in order    Vec<String>
 //! compute/nodes/<name>      the addresses and the state of a node                 Node
 //! compute/operations/<id>   a requested change                                    Operation
+//! branches/expiry/<number>  the time at which a branch is deleted                 u64
+//! branches/points/<name>    a named point in a branch's history                   RestorePoint
 //! ```
 //!
 //! These are values of the log service's metadata map, as JSON. There is no scheduler: each node runs an [`agent`] that
@@ -18,11 +20,14 @@
 pub mod agent;
 mod computes;
 pub mod events;
+mod expiry;
 mod metadata;
 pub mod operation;
 pub mod plan;
 pub mod presence;
 pub mod record;
+mod restore;
+mod restore_points;
 mod role;
 pub mod scaling;
 mod storage;
@@ -31,8 +36,9 @@ mod view;
 pub use computes::Computes;
 pub use operation::{Operation, Progress, Refusal, RefusalKind, Request, Verb};
 pub use record::{AutoScaling, Instance, InstanceType, Node, NodeState, Order, OrderKind};
+pub use restore_points::RestorePoint;
 pub use role::{Role, RoleKind};
-pub use storage::{BranchPoint, BranchStatus, PageServerStatus, Storage};
+pub use storage::{BranchPoint, BranchStatus, PageServerStatus, Source, Storage};
 pub use view::{InstanceStatus, NodeStatus};
 
 #[cfg(test)]

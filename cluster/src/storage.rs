@@ -1,23 +1,41 @@
 //! [`Storage`]: branches, and the page servers that serve them.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::time::Duration;
 
 use logstore::client::{LogClient, MetadataClient};
 use pageserver::client::PageClient;
-use pageserver::cluster::agent::DEAD_AFTER;
+use pageserver::cluster::agent::{DEAD_AFTER, MAIN_NAME};
 use pageserver::cluster::branches::{Branches, NewBranch};
 use pageserver::cluster::directory::{Directory, DirectoryError, Snapshot};
 use pageserver::cluster::record::BranchRecord;
 use parking_lot::Mutex;
-use storage::Lsn;
-use tokio::time::Instant;
+use storage::{BranchId, Lsn};
+use tokio::time::{Instant, sleep, timeout};
 
 pub use pageserver::cluster::branches::BranchPoint;
 
+use crate::events::{self, Event};
 use crate::metadata::{INSTANCES, decode};
 use crate::operation::{Refusal, RefusalKind};
 use crate::record::Instance;
+
+/// How long a change waits until page servers or computes have followed it.
+pub(crate) const FOLLOWED_WITHIN: Duration = Duration::from_secs(10);
+/// Interval at which it asks them.
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// How long a listing waits for the page servers.
+const WINDOW_WITHIN: Duration = Duration::from_secs(1);
+
+/// A state to begin a branch with.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Source {
+    /// A point in the history of a branch, which is given by name or number.
+    Branch(String, BranchPoint),
+    /// The restore point of this name.
+    RestorePoint(String),
+}
 
 /// A branch.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,6 +50,8 @@ pub struct BranchStatus {
     pub created_us: u64,
     /// It is being deleted.
     pub deleting: bool,
+    /// Wall clock at which it is deleted, in microseconds since 1970 UTC; none: never.
+    pub expires_us: Option<u64>,
 }
 
 /// A page server.
@@ -49,13 +69,17 @@ pub struct PageServerStatus {
 
 /// What a cluster keeps, and where.
 pub struct Storage {
-    directory: Directory,
-    metadata: Arc<dyn MetadataClient>,
-    branches: Branches,
+    pub(crate) directory: Directory,
+    pub(crate) metadata: Arc<dyn MetadataClient>,
+    pub(crate) log: Arc<dyn LogClient>,
+    pages: Arc<dyn PageClient>,
+    pub(crate) branches: Branches,
     /// Microseconds since 1970 UTC.
     clock: fn() -> u64,
     /// The last beat of each page server, and when it was first seen.
     beats: Mutex<HashMap<String, (u64, Instant)>>,
+    /// The page server runs in this process, and sends no heartbeats.
+    is_one_process: bool,
 }
 
 impl From<DirectoryError> for Refusal {
@@ -70,7 +94,12 @@ impl From<DirectoryError> for Refusal {
     }
 }
 
-fn shown(found: &Snapshot, record: &BranchRecord) -> BranchStatus {
+/// The record of a branch that is not being deleted, by name or number.
+pub(crate) fn live<'a>(found: &'a Snapshot, name: &str) -> Result<&'a BranchRecord, Refusal> {
+    found.branch(name).ok_or_else(|| Refusal::new(RefusalKind::NotFound, format!("there is no branch {name:?}")))
+}
+
+fn shown(found: &Snapshot, expiries: &BTreeMap<BranchId, u64>, record: &BranchRecord) -> BranchStatus {
     let name_of = |branch| found.branches.get(&branch).map_or_else(String::new, |record| record.name.clone());
     BranchStatus {
         number: record.branch.0,
@@ -78,6 +107,7 @@ fn shown(found: &Snapshot, record: &BranchRecord) -> BranchStatus {
         parent: record.parent.map(|(parent, at)| (name_of(parent), at)),
         created_us: record.created_us,
         deleting: record.deleting,
+        expires_us: expiries.get(&record.branch).copied(),
     }
 }
 
@@ -91,25 +121,42 @@ impl Storage {
     ) -> Storage {
         let directory = Directory::new(metadata.clone());
         Storage {
-            branches: Branches::new(directory.clone(), log, pages),
+            branches: Branches::new(directory.clone(), log.clone(), pages.clone()),
             directory,
             metadata,
+            log,
+            pages,
             clock,
             beats: Mutex::default(),
+            is_one_process: false,
         }
+    }
+
+    /// The same where all tiers run in one process.
+    pub fn of_one_process(self) -> Storage {
+        Storage { is_one_process: true, ..self }
+    }
+
+    /// The wall clock, in microseconds since 1970 UTC.
+    pub fn now_us(&self) -> u64 {
+        (self.clock)()
+    }
+
+    pub(crate) async fn record(&self, event: Event) {
+        events::record(&*self.metadata, self.now_us(), event).await;
     }
 
     /// All branches by number, and all page servers by id.
     pub async fn load(&self) -> Result<(Vec<BranchStatus>, Vec<PageServerStatus>), Refusal> {
-        let found = self.directory.load().await?;
+        let (found, expiries) = (self.directory.load().await?, self.expiries().await?);
         let owners = || found.branches.values().flat_map(BranchRecord::shards).map(|(_, placement)| &placement.owner);
         let servers = found.servers.iter().map(|(id, server)| PageServerStatus {
             id: id.clone(),
             address: server.address.clone(),
             shards: owners().filter(|owner| *owner == id).count(),
-            is_present: self.is_present(id, server.beat),
+            is_present: self.is_one_process || self.is_present(id, server.beat),
         });
-        Ok((found.branches.values().map(|record| shown(&found, record)).collect(), servers.collect()))
+        Ok((found.branches.values().map(|record| shown(&found, &expiries, record)).collect(), servers.collect()))
     }
 
     fn is_present(&self, id: &str, beat: u64) -> bool {
@@ -127,31 +174,90 @@ impl Storage {
         let found = self.directory.load().await?;
         let deleting = || found.branches.values().find(|record| record.name == name);
         match found.branch(name).or_else(deleting) {
-            Some(record) => Ok(shown(&found, record)),
+            Some(record) => Ok(shown(&found, &self.expiries().await?, record)),
             None => Err(Refusal::new(RefusalKind::NotFound, format!("there is no branch {name:?}"))),
         }
     }
 
-    /// Makes a branch of another one. Nothing is copied.
-    pub async fn create(&self, name: &str, parent: &str, point: BranchPoint) -> Result<BranchStatus, Refusal> {
-        if self.directory.load().await?.branches.values().any(|record| record.name == name) {
-            return Err(Refusal::new(RefusalKind::AlreadyExists, format!("there is a branch {name:?}")));
-        }
-        self.branches.create(&NewBranch { name, parent, point, now_us: (self.clock)() }).await?;
-        self.branch(name).await
+    /// The beginning of a branch's window of restore, in microseconds since 1970 UTC; none while page servers do not tell it.
+    pub async fn earliest_time_us(&self, branch: &BranchStatus) -> Option<u64> {
+        timeout(WINDOW_WITHIN, self.pages.lsn_at(BranchId(branch.number), 0)).await.ok()?.ok()?.earliest_us
     }
 
-    /// Deletes a branch that no other comes from.
-    pub async fn delete(&self, name: &str) -> Result<(), Refusal> {
-        let branch = self.branch(name).await?;
+    /// Makes a branch, and waits some seconds at most until page servers serve it. Nothing is copied.
+    pub async fn create(&self, name: &str, source: &Source, expires_us: Option<u64>) -> Result<BranchStatus, Refusal> {
+        self.check_expiry(expires_us)?;
+        let record = self.make(name, source).await?;
+        self.store_expiry(record.branch, expires_us).await?;
+        self.wait_until_served(record.branch, Lsn::ZERO).await;
+        let made = self.branch(&record.branch.to_string()).await?;
+        if let Some((parent, lsn)) = &made.parent {
+            let message = format!("branch {name} was created from {parent} at {lsn}");
+            self.record(Event::info("branch.created", name, message)).await;
+        }
+        Ok(made)
+    }
+
+    pub(crate) async fn make(&self, name: &str, source: &Source) -> Result<BranchRecord, Refusal> {
+        let (parent, point) = match source {
+            Source::Branch(parent, point) => (parent.clone(), *point),
+            Source::RestorePoint(point) => {
+                let point = self.restore_point(point).await?;
+                (point.branch.to_string(), BranchPoint::At(point.position()))
+            }
+        };
+        let found = self.directory.load().await?;
+        for record in found.branches.values().filter(|record| record.name == name) {
+            if !record.deleting {
+                return Err(Refusal::new(RefusalKind::AlreadyExists, format!("there is a branch {name:?} already")));
+            }
+            self.directory.release_name(record.branch).await?;
+        }
+        // The parent may itself be new.
+        self.wait_until_served(live(&found, &parent)?.branch, Lsn::ZERO).await;
+        Ok(self.branches.create(&NewBranch { name, parent: &parent, point, now_us: self.now_us() }).await?)
+    }
+
+    /// Waits until all shards of a branch have read the log up to `lsn`; false after [`FOLLOWED_WITHIN`].
+    pub(crate) async fn wait_until_served(&self, branch: BranchId, lsn: Lsn) -> bool {
+        let served = async {
+            while !self.pages.status(branch).await.is_ok_and(|status| status.ingested_lsn >= lsn) {
+                sleep(POLL_INTERVAL).await;
+            }
+        };
+        timeout(FOLLOWED_WITHIN, served).await.is_ok()
+    }
+
+    /// The instances that serve a branch, by id.
+    pub(crate) async fn instances_of(&self, branch: &BranchRecord) -> Result<Vec<(String, Instance)>, Refusal> {
+        let mut instances = Vec::new();
         for (key, value) in self.metadata.list(INSTANCES).await? {
             let instance: Instance = decode(&key, &value)?;
-            if instance.branch == branch.number.to_string() || instance.branch == branch.name {
-                let id = key.trim_start_matches(INSTANCES);
-                let message = format!("instance {id} serves branch {:?}: delete that first", branch.name);
-                return Err(Refusal::new(RefusalKind::FailedPrecondition, message));
+            if instance.branch == branch.branch.to_string() || instance.branch == branch.name {
+                instances.push((key.trim_start_matches(INSTANCES).to_owned(), instance));
             }
         }
-        Ok(self.branches.delete(name).await?)
+        Ok(instances)
+    }
+
+    /// Deletes a branch that no other comes from, with its restore points.
+    pub async fn delete(&self, name: &str) -> Result<(), Refusal> {
+        let name = self.remove(name).await?;
+        self.record(Event::info("branch.deleted", &name, format!("branch {name} was deleted"))).await;
+        Ok(())
+    }
+
+    /// Returns the name that the branch had.
+    pub(crate) async fn remove(&self, name: &str) -> Result<String, Refusal> {
+        let found = self.directory.load().await?;
+        let record = live(&found, name)?;
+        if let Some((id, _)) = self.instances_of(record).await?.first().filter(|_| record.name != MAIN_NAME) {
+            let message = format!("instance {id} serves branch {:?}: delete that first", record.name);
+            return Err(Refusal::new(RefusalKind::FailedPrecondition, message));
+        }
+        self.branches.delete(&record.branch.to_string()).await?;
+        self.forget_restore_points(record.branch).await?;
+        self.store_expiry(record.branch, None).await?;
+        Ok(record.name.clone())
     }
 }

@@ -33,6 +33,8 @@ pub struct ComputeConfig {
     pub silence_limit: Option<Duration>,
     /// Wall clock, for commit times.
     pub clock: WallClock,
+    /// Whether the process's gauges and totals are those of this compute.
+    pub publishes_metrics: bool,
 }
 
 impl ComputeConfig {
@@ -50,6 +52,7 @@ impl ComputeConfig {
             backpressure: BackpressureConfig::default(),
             silence_limit: None,
             clock: WallClock::default(),
+            publishes_metrics: true,
         }
     }
 }

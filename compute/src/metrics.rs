@@ -23,7 +23,7 @@ impl Metrics {
         let task = tokio::spawn(async move {
             loop {
                 {
-                    let Some(engine) = weak.upgrade() else { return };
+                    let Some(engine) = weak.upgrade().filter(|engine| engine.config.publishes_metrics) else { return };
                     publish(&engine);
                 }
                 tokio::time::sleep(PERIOD).await;

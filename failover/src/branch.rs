@@ -5,39 +5,54 @@ use std::sync::Arc;
 use logstore::client::LogClient;
 use pageserver::cluster::agent::{MAIN_BRANCH, MAIN_NAME};
 use pageserver::cluster::branches::log_of;
-use pageserver::cluster::directory::Directory;
+use pageserver::cluster::directory::{Directory, DirectoryError};
 use storage::BranchId;
 
 use crate::{Clients, NodeError};
 
 /// A branch of the directory.
-pub(crate) struct Branch {
-    pub(crate) id: BranchId,
-    pub(crate) name: String,
+pub struct Branch {
+    /// Its number.
+    pub id: BranchId,
+    /// Its name when it was looked up.
+    pub name: String,
+    directory: Directory,
     /// The log, in the branch's LSNs.
-    pub(crate) log: Arc<dyn LogClient>,
+    pub log: Arc<dyn LogClient>,
 }
 
 impl Branch {
     /// Finds a branch by its name or number.
-    pub(crate) async fn find(name: &str, clients: &Clients) -> Result<Branch, NodeError> {
-        let directory = Directory::new(clients.metadata.clone()).load().await;
-        let directory =
-            directory.map_err(|error| NodeError::Branch(format!("branches cannot be looked up: {error}")))?;
+    pub async fn find(name: &str, clients: &Clients) -> Result<Branch, NodeError> {
+        let directory = Directory::new(clients.metadata.clone());
+        let found = directory.load().await.map_err(unknown)?;
         let log = clients.log.clone();
-        match directory.branch(name) {
+        match found.branch(name) {
             Some(record) => {
-                let log =
-                    log_of(&directory, record.branch, log).map_err(|error| NodeError::Branch(error.to_string()))?;
-                Ok(Branch { id: record.branch, name: record.name.clone(), log })
+                let log = log_of(&found, record.branch, log).map_err(|error| NodeError::Branch(error.to_string()))?;
+                Ok(Branch { id: record.branch, name: record.name.clone(), directory, log })
             }
             // No page server has registered the first branch yet.
-            None if name == MAIN_NAME && directory.branches.is_empty() => {
-                Ok(Branch { id: MAIN_BRANCH, name: MAIN_NAME.to_owned(), log })
+            None if name == MAIN_NAME && found.branches.is_empty() => {
+                Ok(Branch { id: MAIN_BRANCH, name: MAIN_NAME.to_owned(), directory, log })
             }
             None => {
                 Err(NodeError::Branch(format!("there is no branch {name:?}; `alluvium ctl branch list` shows them")))
             }
         }
     }
+
+    /// Whether a restore in place has given it another name. A primary asks after it has taken its epoch, and before it serves.
+    pub async fn is_renamed(&self) -> Result<bool, NodeError> {
+        self.directory.is_renamed(self.id, &self.name).await.map_err(unknown)
+    }
+
+    /// Resolves when that is so.
+    pub async fn renamed(&self) {
+        self.directory.renamed(self.id, &self.name).await;
+    }
+}
+
+fn unknown(error: DirectoryError) -> NodeError {
+    NodeError::Branch(format!("branches cannot be looked up: {error}"))
 }

@@ -23,6 +23,7 @@ mod machine;
 mod node;
 mod served;
 
+pub use branch::Branch;
 pub use error::NodeError;
 pub use host::{FrontEnd, Host, Sessions};
 pub use local_pool::{LocalPool, register_local_primary};

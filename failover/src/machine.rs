@@ -10,7 +10,7 @@
 //! ```
 //!
 //! A front end is stopped before its compute is promoted or shut down. Every other change of role shuts the compute down and
-//! starts a new one: only a promotion keeps the cache.
+//! starts a new one: only a promotion keeps the cache. So does a restore in place, which gives the role's name to another branch.
 
 mod suspension;
 
@@ -35,6 +35,8 @@ const RESTART_DELAY: Duration = Duration::from_secs(1);
 const DRAIN_NOTICE: Duration = Duration::from_millis(500);
 /// How long a primary that was ordered to hand over stays out of the election. If no standby takes over, it writes again.
 const ELECTION_HOLDOFF: Duration = Duration::from_secs(3);
+/// How long a failed compute waits to learn whether a restore in place was the cause.
+const RENAME_CHECK_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Resolves once the node is to stop.
 type Stop = Shared<BoxFuture<'static, ()>>;
@@ -62,6 +64,8 @@ enum Reason {
     Stop,
     Role(Option<Role>),
     Failure(String),
+    /// A restore in place has changed the name of its branch.
+    Renamed,
 }
 
 /// An event while a compute serves.
@@ -159,7 +163,9 @@ impl<'a, H: Host> RoleMachine<'a, H> {
             started = self.start(&role, &branch) => started?,
             () = self.stop.clone() => return Ok(Next::Stop),
             _ = self.next_role(&role) => return Ok(Next::Role),
+            () = branch.renamed() => return Ok(Next::Role),
         };
+        let Some(compute) = unless_renamed(compute, &branch).await? else { return Ok(Next::Role) };
         let mut serving = self.open(compute, &role, &branch)?;
         if role.is_suspended {
             self.resume(&role).await;
@@ -168,7 +174,16 @@ impl<'a, H: Host> RoleMachine<'a, H> {
         loop {
             match self.next_event(&serving, &role, &branch).await {
                 Event::Unused => self.set_suspended(&role, true).await,
-                Event::Elected => serving = self.promote(serving, &role, &branch).await?,
+                Event::Elected => match self.promote(serving, &role, &branch).await? {
+                    Some(primary) => serving = primary,
+                    None => return Ok(Next::Role),
+                },
+                // A restore fences the primary, which may notice that first.
+                Event::Leave(Reason::Failure(message)) => {
+                    let is_renamed = timeout(RENAME_CHECK_TIMEOUT, branch.is_renamed()).await;
+                    let reason = if let Ok(Ok(true)) = is_renamed { Reason::Renamed } else { Reason::Failure(message) };
+                    return self.leave(serving, reason).await;
+                }
                 // A client has connected since the instance was found unused.
                 Event::Leave(Reason::Role(Some(next)))
                     if next.is_suspended && serving.front_end.sessions().any_open =>
@@ -260,6 +275,7 @@ impl<'a, H: Host> RoleMachine<'a, H> {
             biased;
             () = self.stop.clone() => Event::Leave(Reason::Stop),
             next = self.next_role(role) => Event::Leave(Reason::Role(next)),
+            () = branch.renamed() => Event::Leave(Reason::Renamed),
             failure = serving.compute.failed() => Event::Leave(Reason::Failure(failure.message().to_owned())),
             () = self.elected(branch), if role.kind == RoleKind::Standby && !is_primary => Event::Elected,
             () = wait_until_unused(&serving.front_end, suspend_after), if is_primary => Event::Unused,
@@ -278,25 +294,30 @@ impl<'a, H: Host> RoleMachine<'a, H> {
         }
     }
 
-    /// Makes an elected standby the primary.
+    /// Makes an elected standby the primary; none if the branch has been renamed meanwhile.
     async fn promote(
         &self,
         standby: Serving<H::FrontEnd>,
         role: &Role,
         branch: &Branch,
-    ) -> Result<Serving<H::FrontEnd>, NodeError> {
+    ) -> Result<Option<Serving<H::FrontEnd>>, NodeError> {
         tracing::warn!("the primary is silent or has left: taking over");
         standby.front_end.stop(Duration::ZERO).await.map_err(NodeError::Host)?;
         let pages = self.node.clients.pages.clone();
         let promoted = standby.compute.promote(self.compute_config(branch), branch.log.clone(), pages).await;
-        if promoted.is_err() {
+        let promoted = match promoted {
+            Ok(primary) => unless_renamed(primary, branch).await,
+            Err(error) => Err(NodeError::Promotion(error)),
+        };
+        if !matches!(promoted, Ok(Some(_))) {
             // Without a front end it must not pass the health checks of a replica.
             self.node.served.send_modify(|served| (served.compute, served.server) = (None, None));
             self.report(NodeState::Starting, None);
         }
-        let primary = self.open(promoted.map_err(NodeError::Promotion)?, role, branch)?;
+        let Some(primary) = promoted? else { return Ok(None) };
+        let primary = self.open(primary, role, branch)?;
         tracing::info!("this compute is the primary now");
-        Ok(primary)
+        Ok(Some(primary))
     }
 
     /// Drains the front end and shuts the compute down.
@@ -313,7 +334,7 @@ impl<'a, H: Host> RoleMachine<'a, H> {
             (Reason::Role(_), _) => config.drain_timeout,
             // The clients of a replica outside a pool have no other node to move to meanwhile.
             (Reason::Stop, _) if is_primary || self.is_of_pool() => config.drain_timeout,
-            (Reason::Stop | Reason::Failure(_), _) => Duration::ZERO,
+            (Reason::Stop | Reason::Failure(_) | Reason::Renamed, _) => Duration::ZERO,
         };
         if let Some(OrderKind::Drain | OrderKind::Yield) = order {
             self.holdoff_until = Instant::now() + ELECTION_HOLDOFF;
@@ -338,7 +359,21 @@ impl<'a, H: Host> RoleMachine<'a, H> {
                 flushed.map(|()| Next::Stop).map_err(|error| NodeError::NotDurable(error.to_string()))
             }
             Reason::Stop => Ok(Next::Stop),
-            Reason::Role(_) => Ok(Next::Role),
+            Reason::Role(_) | Reason::Renamed => Ok(Next::Role),
         }
     }
+}
+
+/// Shuts down a new primary whose branch has lost its name to a restore in place.
+async fn unless_renamed(compute: Arc<Compute>, branch: &Branch) -> Result<Option<Arc<Compute>>, NodeError> {
+    if compute.is_replica() {
+        return Ok(Some(compute));
+    }
+    let is_renamed = branch.is_renamed().await;
+    if let Ok(false) = is_renamed {
+        return Ok(Some(compute));
+    }
+    // It has served no client, so no commit waits.
+    let _ = compute.shutdown().await;
+    is_renamed.map(|_| None)
 }

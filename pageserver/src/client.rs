@@ -143,6 +143,8 @@ pub struct CommitAt {
     pub knows_later: bool,
     /// How far the log had been read.
     pub read_lsn: Lsn,
+    /// Without `lsn`: the earliest commit time that is known, in microseconds since 1970 UTC.
+    pub earliest_us: Option<u64>,
 }
 
 impl CommitAt {
@@ -153,6 +155,7 @@ impl CommitAt {
             lsn: self.lsn.max(other.lsn),
             knows_later: self.knows_later || other.knows_later,
             read_lsn: self.read_lsn.max(other.read_lsn),
+            earliest_us: self.earliest_us.max(other.earliest_us),
         }
     }
 }

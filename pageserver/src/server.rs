@@ -234,7 +234,8 @@ impl PageClient for LocalPageClient {
         }
         let lsn = marks.iter().rfind(|mark| mark.commit_time_us <= time_us).map(|mark| mark.lsn);
         let knows_later = marks.iter().any(|mark| mark.commit_time_us > time_us);
-        Ok(CommitAt { lsn, knows_later, read_lsn })
+        let earliest_us = marks.first().filter(|_| lsn.is_none()).map(|mark| mark.commit_time_us);
+        Ok(CommitAt { lsn, knows_later, read_lsn, earliest_us })
     }
 
     async fn status(&self, branch: BranchId) -> Result<PageServerStatus, PageError> {

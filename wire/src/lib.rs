@@ -10,6 +10,7 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 mod backend;
+mod branches;
 mod client_gone;
 mod connection;
 mod frontend;
@@ -42,6 +43,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
+use branches::{BRANCH_SETTING, Relay};
+pub use branches::{Destination, Hosted, OtherBranches};
 use client_gone::{ClientStream, Watchers};
 use connection::{Connection, End};
 use startup::{Opening, OpeningError, Startup};
@@ -74,6 +77,8 @@ pub struct WireConfig {
     pub proxy_protocol: bool,
     /// Name of the branch that is served. A connection whose PROXY header names another one is refused.
     pub branch: String,
+    /// The branches that a client can ask for instead; none: it is refused.
+    pub other_branches: Option<Arc<dyn OtherBranches>>,
 }
 
 impl Default for WireConfig {
@@ -86,6 +91,7 @@ impl Default for WireConfig {
             requires_tls: false,
             proxy_protocol: false,
             branch: String::new(),
+            other_branches: None,
         }
     }
 }
@@ -103,6 +109,16 @@ struct Front {
     sessions: AtomicUsize,
     opening: Openings,
     watchers: Watchers,
+    stop: watch::Receiver<Option<Duration>>,
+}
+
+/// The outcome of a start-up.
+#[expect(clippy::large_enum_variant, reason = "it is returned once and taken apart")]
+enum Admitted<'a> {
+    /// An authenticated session, with the messages that the client gets first.
+    Session(Vec<u8>, sql::session::Session, (Slot<'a>, Option<Arc<Hosted>>)),
+    /// A connection for another compute.
+    Relay(Relay, Slot<'a>),
 }
 
 /// Connections that are being opened, oldest first.
@@ -169,6 +185,7 @@ pub async fn serve(
         sessions: AtomicUsize::new(0),
         opening: Openings::default(),
         watchers: Watchers::default(),
+        stop: stop.clone(),
     });
     let watching = {
         let front = front.clone();
@@ -232,7 +249,14 @@ impl Front {
         };
         drop(opening);
         let (connection_output, session, _place) = match opened {
-            Ok(Ok(Some(opened))) => opened,
+            Ok(Ok(Some(Admitted::Session(output, session, place)))) => (output, session, place),
+            Ok(Ok(Some(Admitted::Relay(relay, _slot)))) => {
+                let mut stop = self.stop.clone();
+                return tokio::select! {
+                    () = relay.run(stream, &input) => {}
+                    _ = asked_to_stop(&mut stop) => {}
+                };
+            }
             Ok(Ok(None)) => return,
             Ok(Err(OpeningError::Tell(error))) => {
                 tracing::debug!(%peer, %error, "connection refused");
@@ -256,7 +280,7 @@ impl Front {
         stream: &mut Stream,
         input: &mut BytesMut,
         (peer, server): (SocketAddr, String),
-    ) -> Result<Option<(Vec<u8>, sql::session::Session, Slot<'_>)>, OpeningError> {
+    ) -> Result<Option<Admitted<'_>>, OpeningError> {
         let Some(origin) = proxy::origin(stream, input, peer, self.config.proxy_protocol).await? else {
             return Ok(None);
         };
@@ -267,7 +291,7 @@ impl Front {
             stream.encrypt(&tls).await?;
             opening = startup::open(stream, input, false).await?;
         }
-        let startup = match opening {
+        let mut startup = match opening {
             Opening::Startup(startup) if self.config.requires_tls && !stream.is_encrypted() => {
                 let message = format!("role \"{}\" must connect with TLS: sslmode=require", startup.user);
                 return Err(SqlError::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message).into());
@@ -275,11 +299,29 @@ impl Front {
             Opening::Startup(startup) => startup,
             Opening::Cancel { process, secret } => {
                 self.server.activity.cancel(process, secret);
+                if let Some(others) = &self.config.other_branches {
+                    branches::cancel(others.in_use(), peer, process, secret).await;
+                }
                 return Ok(None);
             }
             Opening::Closed | Opening::Encryption => return Ok(None),
         };
         origin.check_branch(&self.config.branch)?;
+        let branch = branches::take_option(&mut startup).unwrap_or_else(|| self.config.branch.clone());
+        let ordinary_limit = self.config.max_connections - self.config.reserved_connections;
+        let hosted = match self.destination(&branch).await? {
+            None => None,
+            Some(Destination::Hosted(hosted)) => Some(hosted),
+            Some(Destination::Remote(_)) if stream.is_encrypted() => {
+                let error = SqlError::unsupported("relaying a TLS connection to a branch's own instance");
+                return Err(error.with_hint("Connect to the address of that instance.").into());
+            }
+            Some(Destination::Remote(address)) => {
+                let slot = self.slot(ordinary_limit)?;
+                return Ok(Some(Admitted::Relay(Relay::open(address, (peer, &branch), &startup).await?, slot)));
+            }
+        };
+        let target = hosted.as_ref().map_or(&self.server, |hosted| &hosted.server);
         if startup.minor_version > 0 || !startup.unknown_options.is_empty() {
             let mut out = Vec::new();
             backend::negotiate_protocol_version(&mut out, &startup.unknown_options);
@@ -288,25 +330,22 @@ impl Front {
         }
         let trusted = self.config.authentication == Authentication::TrustLoopback && peer.ip().is_loopback();
         if !trusted {
-            let verifier = self.server.verifier(&startup.user)?;
+            let verifier = target.verifier(&startup.user)?;
             let binding = stream.binding().map(<[u8]>::to_vec);
             startup::authenticate_scram(stream, input, &startup.user, verifier.as_deref(), binding.as_deref()).await?;
         }
         let Startup { user, database, settings, .. } = startup;
-        let limit = if self.server.is_superuser(&user)? {
-            self.config.max_connections
-        } else {
-            self.config.max_connections - self.config.reserved_connections
-        };
-        let slot = Slot::take(&self.sessions, limit)
-            .ok_or_else(|| SqlError::new(SqlState::TOO_MANY_CONNECTIONS, "sorry, too many clients already"))?;
+        // The reserved connections are for superusers of the port's own branch.
+        let is_superuser = hosted.is_none() && target.is_superuser(&user)?;
+        let slot = self.slot(if is_superuser { self.config.max_connections } else { ordinary_limit })?;
         #[expect(clippy::disallowed_methods, reason = "a secret must not repeat, also not in tests")]
         let secret = rand::rng().random();
         let client = peer.to_string();
         let encryption = stream.encryption();
         let request = ConnectionRequest { user, database, settings, client, server, secret, encryption };
-        let server = &self.server;
-        let session = tokio::task::block_in_place(|| server.connect(request))?;
+        let session = tokio::task::block_in_place(|| target.connect(request))?;
+        hosted.as_deref().map(Hosted::check_open).transpose()?;
+        session.context().settings.lock().overwrite(BRANCH_SETTING, &branch);
 
         let mut out = Vec::with_capacity(1024);
         backend::authentication_ok(&mut out);
@@ -314,7 +353,25 @@ impl Front {
             backend::parameter_status(&mut out, name, value);
         }
         backend::backend_key_data(&mut out, session.context().activity.process, secret);
-        Ok(Some((out, session, slot)))
+        Ok(Some(Admitted::Session(out, session, (slot, hosted))))
+    }
+
+    fn slot(&self, limit: usize) -> Result<Slot<'_>, SqlError> {
+        Slot::take(&self.sessions, limit)
+            .ok_or_else(|| SqlError::new(SqlState::TOO_MANY_CONNECTIONS, "sorry, too many clients already"))
+    }
+
+    /// The destination of a connection that asks for a branch; none for the port's own.
+    async fn destination(&self, branch: &str) -> Result<Option<Destination>, SqlError> {
+        match &self.config.other_branches {
+            _ if branch == self.config.branch => Ok(None),
+            Some(others) => others.route(branch).await.map(Some),
+            None => {
+                let message = format!("this compute does not serve branch {branch:?}");
+                Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, message)
+                    .with_hint("Other branches are reached through the primary of the branch main."))
+            }
+        }
     }
 }
 

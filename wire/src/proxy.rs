@@ -12,16 +12,16 @@ use tokio::io::AsyncRead;
 
 use super::startup::{OpeningError, fill};
 
-const SIGNATURE: &[u8; 12] = b"\r\n\r\n\0\r\nQUIT\n";
+pub(crate) const SIGNATURE: &[u8; 12] = b"\r\n\r\n\0\r\nQUIT\n";
 /// Signature, version and command, family, length.
 const HEAD_BYTES: usize = 16;
 /// Longest rest: addresses, and what else proxies tell.
 const MAX_REST_BYTES: usize = 4096;
 
 /// Type of the optional field PP2_TYPE_UNIQUE_ID, the one that every HAProxy since 2.2 can fill with a text.
-const UNIQUE_ID: u8 = 5;
+pub(crate) const UNIQUE_ID: u8 = 5;
 /// Prefix of that field when it names a branch.
-const BRANCH_PREFIX: &[u8] = b"alluvium-branch=";
+pub(crate) const BRANCH_PREFIX: &[u8] = b"alluvium-branch=";
 
 /// The origin of a connection.
 #[derive(Debug, PartialEq, Eq)]

@@ -15,7 +15,7 @@ use super::{backend, limits};
 
 const SSL_REQUEST: u32 = 80_877_103;
 const GSSENC_REQUEST: u32 = 80_877_104;
-const CANCEL_REQUEST: u32 = 80_877_102;
+pub const CANCEL_REQUEST: u32 = 80_877_102;
 
 /// What a new connection wants.
 #[derive(Debug, PartialEq, Eq)]

@@ -4,14 +4,145 @@ use std::sync::Arc;
 
 use axum::body::Bytes;
 use axum::extract::{Path, RawQuery, State};
-use axum::http::HeaderMap;
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
-use cluster::BranchPoint;
+use cluster::{BranchPoint, BranchStatus, NodeState, Source};
+use futures::future::join_all;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use super::error::ErrorBody;
 use super::query::Query;
-use super::resource::Branch;
+use super::resource::{Branch, time};
 use super::{Admin, Answer, Scope, json, openapi};
+
+/// The branch whose primary leads to all others.
+pub(super) const MAIN: &str = "main";
+
+/// The state that a branch is restored to: `restorePoint`, or else a point of `source`.
+#[derive(Debug, Default, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
+pub(super) struct RestoreRequest {
+    /// The branch whose history is used; by default the restored one. Without `time` and `lsn`: its present state.
+    source: Option<String>,
+    /// A time, as in RFC 3339.
+    time: Option<String>,
+    /// A position in the log, such as `0/16B3748`.
+    lsn: Option<String>,
+    /// The name of a restore point.
+    restore_point: Option<String>,
+    /// The name for the former state; by default `NAME-before-NUMBER`.
+    save_as: Option<String>,
+}
+
+/// The result of a restore in place.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct Restored {
+    /// The branch that has the name now.
+    branch: Branch,
+    /// The branch that holds the former state.
+    saved: Branch,
+}
+
+/// A request's body; an empty one has the defaults.
+pub(super) fn body<T: DeserializeOwned + Default>(bytes: &Bytes) -> Result<T, ErrorBody> {
+    if bytes.is_empty() {
+        return Ok(T::default());
+    }
+    serde_json::from_slice(bytes).map_err(|error| ErrorBody::invalid(format!("the body is not valid: {error}")))
+}
+
+fn microseconds(field: &str, text: &str) -> Result<u64, ErrorBody> {
+    let time = text.parse::<jiff::Timestamp>().ok().and_then(|time| u64::try_from(time.as_microsecond()).ok());
+    time.ok_or_else(|| ErrorBody::invalid(format!("{field}: {text:?} is not a time such as 2026-11-20T14:00:00Z")))
+}
+
+/// The point that the fields `lsn` and `time` name.
+pub(super) fn point(lsn: Option<&str>, time: Option<&str>) -> Result<BranchPoint, ErrorBody> {
+    match (lsn, time) {
+        (None, None) => Ok(BranchPoint::Now),
+        (Some(lsn), None) => {
+            let invalid = |_| ErrorBody::invalid(format!("lsn: {lsn:?} is not a position such as 0/16B3748"));
+            lsn.parse().map(BranchPoint::At).map_err(invalid)
+        }
+        (None, Some(time)) => microseconds("time", time).map(BranchPoint::Time),
+        (Some(_), Some(_)) => Err(ErrorBody::invalid("lsn and time exclude each other")),
+    }
+}
+
+fn source(
+    branch: Option<String>,
+    default: &str,
+    point: BranchPoint,
+    restore_point: Option<String>,
+) -> Result<Source, ErrorBody> {
+    match restore_point {
+        None => Ok(Source::Branch(branch.unwrap_or_else(|| default.to_owned()), point)),
+        Some(name) if branch.is_none() && point == BranchPoint::Now => Ok(Source::RestorePoint(name)),
+        Some(_) => Err(ErrorBody::invalid("restorePoint excludes a branch, lsn and time")),
+    }
+}
+
+/// Text as a part of a URI.
+pub fn percent_encoded(text: &str) -> String {
+    let encoded = |byte: u8| match byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
+        true => char::from(byte).to_string(),
+        false => format!("%{byte:02X}"),
+    };
+    text.bytes().map(encoded).collect()
+}
+
+fn connection_string(address: &str, branch: &str) -> String {
+    let server = format!("postgresql://postgres@{address}/postgres");
+    if branch == MAIN {
+        return server;
+    }
+    let escaped = |one: char| (one == '\\' || one.is_whitespace()).then_some('\\').into_iter().chain([one]);
+    let option: String = "-c alluvium.branch=".chars().chain(branch.chars().flat_map(escaped)).collect();
+    format!("{server}?options={}", percent_encoded(&option))
+}
+
+impl Admin {
+    /// The time that the fields `expireTime` and `ttl` name, in microseconds since 1970 UTC.
+    pub(super) fn expiry(&self, expire_time: Option<&str>, ttl: Option<&str>) -> Result<Option<u64>, ErrorBody> {
+        match (expire_time, ttl) {
+            (None, None) => Ok(None),
+            (Some(time), None) => microseconds("expireTime", time).map(Some),
+            (None, Some(ttl)) => match ttl.strip_suffix('s').and_then(|seconds| seconds.parse::<u32>().ok()) {
+                Some(seconds) => Ok(Some(self.storage.now_us() + u64::from(seconds) * 1_000_000)),
+                None => Err(ErrorBody::invalid(format!("ttl: {ttl:?} is not a number of seconds such as 3600s"))),
+            },
+            (Some(_), Some(_)) => Err(ErrorBody::invalid("expireTime and ttl exclude each other")),
+        }
+    }
+
+    async fn client_address(&self) -> Option<String> {
+        if self.write_address.is_some() {
+            return self.write_address.clone();
+        }
+        let (instances, _) = self.computes.instances().await.ok()?;
+        let mut nodes = instances.into_iter().filter(|found| found.branch_name == MAIN).flat_map(|found| found.nodes);
+        let takes_writes = |state| matches!(state, NodeState::Primary | NodeState::Suspended);
+        nodes.find(|found| found.is_present && takes_writes(found.node.state)).map(|found| found.node.address)
+    }
+
+    async fn show_branch(&self, found: &BranchStatus, address: Option<&str>) -> Branch {
+        let shown = Branch::of(&self.cluster, found);
+        if found.deleting {
+            return shown;
+        }
+        Branch {
+            earliest_restore_time: self.storage.earliest_time_us(found).await.map(time),
+            connection_string: address.map(|address| connection_string(address, &found.name)),
+            ..shown
+        }
+    }
+
+    async fn answer_branch(&self, found: &BranchStatus) -> Answer {
+        Ok(json(&self.show_branch(found, self.client_address().await.as_deref()).await))
+    }
+}
 
 /// All branches.
 #[utoipa::path(get, path = "/v1/clusters/{cluster}/branches", params(("cluster" = String, Path)),
@@ -23,7 +154,9 @@ pub(super) async fn list_branches(
 ) -> Answer {
     admin.check(&headers, Scope::Read, &cluster)?;
     let (branches, _) = admin.storage.load().await?;
-    Ok(json(&openapi::Branches { branches: branches.iter().map(|found| Branch::of(&cluster, found)).collect() }))
+    let address = admin.client_address().await;
+    let branches = join_all(branches.iter().map(|found| admin.show_branch(found, address.as_deref()))).await;
+    Ok(json(&openapi::Branches { branches }))
 }
 
 /// One branch.
@@ -36,11 +169,10 @@ pub(super) async fn get_branch(
     headers: HeaderMap,
 ) -> Answer {
     admin.check(&headers, Scope::Read, &cluster)?;
-    Ok(json(&Branch::of(&cluster, &admin.storage.branch(&branch).await?)))
+    admin.answer_branch(&admin.storage.branch(&branch).await?).await
 }
 
-/// Makes a branch of any size in a moment: nothing is copied. An instance of type `PRIMARY` opens it. Restoring to a point in
-/// time is making a branch there.
+/// Makes a branch of any size in a moment: nothing is copied. Its connection string works as soon as the answer has come.
 #[utoipa::path(post, path = "/v1/clusters/{cluster}/branches", params(("cluster" = String, Path),
         ("branchId" = String, Query, description = "Its name")),
     request_body = Branch, responses((status = 200, body = Branch), openapi::Failures))]
@@ -52,30 +184,71 @@ pub(super) async fn create_branch(
     bytes: Bytes,
 ) -> Answer {
     admin.check(&headers, Scope::Operate, &cluster)?;
-    let query = Query::parse(query.as_deref(), &["branchId"])?;
+    let query = Query::parse_immediate(query.as_deref(), &["branchId"])?;
     let name = query.branch_id.ok_or_else(|| ErrorBody::invalid("branchId is missing"))?;
-    let given: Branch = match bytes.is_empty() {
-        true => Branch::default(),
-        false => serde_json::from_slice(&bytes)
-            .map_err(|error| ErrorBody::invalid(format!("the body is no branch: {error}")))?,
-    };
-    let point = match (&given.lsn, &given.time) {
-        (None, None) => BranchPoint::Now,
-        (Some(lsn), None) => {
-            BranchPoint::At(lsn.parse().map_err(|_| ErrorBody::invalid(format!("lsn: {lsn:?} is none")))?)
-        }
-        (None, Some(time)) => {
-            let invalid = || ErrorBody::invalid(format!("time: {time:?} is none, such as 2026-11-20T14:00:00Z"));
-            let time: jiff::Timestamp = time.parse().map_err(|_| invalid())?;
-            BranchPoint::Time(u64::try_from(time.as_microsecond()).map_err(|_| invalid())?)
-        }
-        (Some(_), Some(_)) => return Err(ErrorBody::invalid("lsn and time exclude each other")),
-    };
-    let made = admin.storage.create(&name, given.parent.as_deref().unwrap_or("main"), point).await?;
-    Ok(json(&Branch::of(&cluster, &made)))
+    let given: Branch = body(&bytes)?;
+    let point = point(given.lsn.as_deref(), given.time.as_deref())?;
+    let expires_us = admin.expiry(given.expire_time.as_deref(), given.ttl.as_deref())?;
+    let source = source(given.parent, MAIN, point, given.restore_point)?;
+    admin.answer_branch(&admin.storage.create(&name, &source, expires_us).await?).await
 }
 
-/// Deletes a branch that no other comes from. It cannot be brought back.
+/// Sets the time at which a branch is deleted. Without `expireTime` and `ttl` it never is.
+#[utoipa::path(patch, path = "/v1/clusters/{cluster}/branches/{branch}",
+    params(("cluster" = String, Path), ("branch" = String, Path)),
+    request_body = Branch, responses((status = 200, body = Branch), openapi::Failures))]
+pub(super) async fn update_branch(
+    State(admin): State<Arc<Admin>>,
+    Path((cluster, branch)): Path<(String, String)>,
+    RawQuery(query): RawQuery,
+    headers: HeaderMap,
+    bytes: Bytes,
+) -> Answer {
+    admin.check(&headers, Scope::Operate, &cluster)?;
+    Query::parse_immediate(query.as_deref(), &[])?;
+    let given: Branch = body(&bytes)?;
+    if [&given.parent, &given.lsn, &given.time, &given.restore_point].iter().any(|field| field.is_some()) {
+        return Err(ErrorBody::invalid("only expireTime and ttl can be changed"));
+    }
+    let expires_us = admin.expiry(given.expire_time.as_deref(), given.ttl.as_deref())?;
+    admin.answer_branch(&admin.storage.set_expiry(&branch, expires_us).await?).await
+}
+
+/// Restores a branch in place. It keeps its name, address and instances, and its sessions end. Its former state is kept as another
+/// branch.
+#[utoipa::path(post, path = "/v1/clusters/{cluster}/branches/{branch}:restore",
+    params(("cluster" = String, Path), ("branch" = String, Path)),
+    request_body = RestoreRequest, responses((status = 200, body = Restored), openapi::Failures))]
+pub(super) async fn restore_branch(
+    State(admin): State<Arc<Admin>>,
+    Path((cluster, target)): Path<(String, String)>,
+    RawQuery(query): RawQuery,
+    headers: HeaderMap,
+    bytes: Bytes,
+) -> Answer {
+    admin.check(&headers, Scope::Operate, &cluster)?;
+    let Some(name) = target.strip_suffix(":restore").map(str::to_owned) else {
+        let message = format!("POST needs a verb after the name: {target}:restore");
+        return Err(ErrorBody::new(StatusCode::NOT_FOUND, "NOT_FOUND", message));
+    };
+    Query::parse_immediate(query.as_deref(), &[])?;
+    let given: RestoreRequest = body(&bytes)?;
+    let point = point(given.lsn.as_deref(), given.time.as_deref())?;
+    let source = source(given.source, &name, point, given.restore_point)?;
+    if source == Source::Branch(name.clone(), BranchPoint::Now) {
+        return Err(ErrorBody::invalid("a restore needs time, lsn, restorePoint or another branch as its source"));
+    }
+    // A task of its own: a caller that disconnects must not stop the restore between its steps.
+    let storage = admin.storage.clone();
+    let restoring = tokio::spawn(async move { storage.restore(&name, &source, given.save_as.as_deref()).await });
+    let failed = |_| ErrorBody::new(StatusCode::INTERNAL_SERVER_ERROR, "INTERNAL", "the restore has ended abnormally");
+    let (branch, saved) = restoring.await.map_err(failed)??;
+    let address = admin.client_address().await;
+    let branch = admin.show_branch(&branch, address.as_deref()).await;
+    Ok(json(&Restored { branch, saved: admin.show_branch(&saved, address.as_deref()).await }))
+}
+
+/// Deletes a branch that no other comes from, with its restore points. It cannot be brought back.
 #[utoipa::path(delete, path = "/v1/clusters/{cluster}/branches/{branch}",
     params(("cluster" = String, Path), ("branch" = String, Path)),
     responses((status = 200), openapi::Failures))]
@@ -86,7 +259,7 @@ pub(super) async fn delete_branch(
     headers: HeaderMap,
 ) -> Result<Response, ErrorBody> {
     admin.check(&headers, Scope::Operate, &cluster)?;
-    Query::parse(query.as_deref(), &[])?;
+    Query::parse_immediate(query.as_deref(), &[])?;
     admin.storage.delete(&branch).await?;
     Ok(json(&serde_json::Map::new()))
 }

@@ -11,6 +11,7 @@ mod query;
 #[cfg(test)]
 mod reference_tests;
 mod resource;
+mod restore_points;
 #[cfg(test)]
 mod tests;
 
@@ -21,11 +22,12 @@ use axum::body::Bytes;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{Html, IntoResponse, Response};
-use axum::routing::get;
+use axum::routing::{delete, get};
 use cluster::{AutoScaling, Computes, Instance, InstanceType, Operation, Progress, Request, Storage, Verb};
 use serde::Serialize;
 
 pub use access::{Access, Scope};
+pub use branches::percent_encoded;
 pub use error::{ErrorAnswer, ErrorBody};
 pub use openapi::document;
 use query::Query;
@@ -48,6 +50,8 @@ pub struct Admin {
     pub storage: Arc<Storage>,
     /// Who may call.
     pub access: Access,
+    /// The address at which clients reach the primary of `main`, host:port; none: the one that its compute advertises.
+    pub write_address: Option<String>,
 }
 
 type Shared = State<Arc<Admin>>;
@@ -66,7 +70,18 @@ pub fn router(admin: Admin) -> Router {
             get(get_instance).patch(update_instance).delete(delete_instance).post(order),
         )
         .route("/v1/clusters/{cluster}/branches", get(branches::list_branches).post(branches::create_branch))
-        .route("/v1/clusters/{cluster}/branches/{branch}", get(branches::get_branch).delete(branches::delete_branch))
+        .route(
+            "/v1/clusters/{cluster}/branches/{branch}",
+            get(branches::get_branch)
+                .patch(branches::update_branch)
+                .delete(branches::delete_branch)
+                .post(branches::restore_branch),
+        )
+        .route(
+            "/v1/clusters/{cluster}/restorePoints",
+            get(restore_points::list_restore_points).post(restore_points::create_restore_point),
+        )
+        .route("/v1/clusters/{cluster}/restorePoints/{restorePoint}", delete(restore_points::delete_restore_point))
         .route("/v1/operations", get(list_operations))
         .route("/v1/operations/{operation}", get(get_operation))
         .layer(axum::middleware::map_response(in_json))

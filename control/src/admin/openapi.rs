@@ -81,7 +81,12 @@ impl Modify for Bearer {
         super::branches::list_branches,
         super::branches::get_branch,
         super::branches::create_branch,
-        super::branches::delete_branch
+        super::branches::update_branch,
+        super::branches::restore_branch,
+        super::branches::delete_branch,
+        super::restore_points::list_restore_points,
+        super::restore_points::create_restore_point,
+        super::restore_points::delete_restore_point
     ),
     components(schemas(ErrorAnswer)),
     modifiers(&Bearer),

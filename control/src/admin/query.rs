@@ -14,6 +14,7 @@ pub(super) struct Query {
     pub(super) update_mask: Option<String>,
     pub(super) node: Option<String>,
     pub(super) branch_id: Option<String>,
+    pub(super) restore_point_id: Option<String>,
 }
 
 /// What the OpenAPI document says of those that all have.
@@ -49,9 +50,19 @@ impl Query {
                 "instanceId" if also.contains(&name) => query.instance_id = Some(value),
                 "updateMask" if also.contains(&name) => query.update_mask = Some(value),
                 "branchId" if also.contains(&name) => query.branch_id = Some(value),
+                "restorePointId" if also.contains(&name) => query.restore_point_id = Some(value),
                 "node" if also.contains(&name) => query.node = Some(value),
                 _ => return Err(ErrorBody::invalid(format!("this request has no parameter {name:?}"))),
             }
+        }
+        Ok(query)
+    }
+
+    /// The same for a change that is no operation, and so has none of [`Common`].
+    pub(super) fn parse_immediate(text: Option<&str>, also: &[&str]) -> Result<Query, ErrorBody> {
+        let query = Query::parse(text, also)?;
+        if query.etag.is_some() || query.request_id.is_some() || query.validate_only {
+            return Err(ErrorBody::invalid("etag, requestId and validateOnly are for changes of instances"));
         }
         Ok(query)
     }

@@ -66,6 +66,21 @@ pub struct Branch {
     /// In a request, in place of `lsn`: the time at which it leaves its parent, as in RFC 3339.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub time: Option<String>,
+    /// In a request, in place of `parent`, `lsn` and `time`: the restore point at which it begins.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restore_point: Option<String>,
+    /// The time at which it is deleted, as in RFC 3339. It stays while it has descendants or an instance.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expire_time: Option<String>,
+    /// In a request, in place of `expireTime`: seconds from now, such as `3600s`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ttl: Option<String>,
+    /// Output. The beginning of its window of restore, which reaches from there to now.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub earliest_restore_time: Option<String>,
+    /// Output. A URI for libpq and other drivers, without the password. Absent while no address is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub connection_string: Option<String>,
     /// Output. When it was made.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub create_time: String,
@@ -82,9 +97,10 @@ impl Branch {
             number: found.number,
             parent: found.parent.as_ref().map(|(parent, _)| parent.clone()),
             lsn: found.parent.as_ref().map(|(_, lsn)| lsn.to_string()),
-            time: None,
+            expire_time: found.expires_us.map(time),
             create_time: if found.created_us == 0 { String::new() } else { time(found.created_us) },
             state: if found.deleting { "DELETING" } else { "READY" }.to_owned(),
+            ..Branch::default()
         }
     }
 }
@@ -228,7 +244,7 @@ pub struct OperationMetadata {
     pub waits_for: String,
 }
 
-fn time(us: u64) -> String {
+pub(super) fn time(us: u64) -> String {
     let time = i64::try_from(us).ok().and_then(|us| Timestamp::from_microsecond(us).ok());
     time.map_or_else(String::new, |time| time.to_string())
 }

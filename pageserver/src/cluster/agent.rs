@@ -1,18 +1,22 @@
 //! A server's part in the cluster: it sends heartbeats, reads those of others, and serves the shards assigned to it.
 
+mod alone;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::future::join_all;
 use storage::layout::ShardLayout;
 use storage::{BranchId, Lsn};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::directory::{Directory, DirectoryError, Snapshot};
+use super::directory::{BRANCHES, Directory, DirectoryError, Snapshot};
+use super::names::WATCH_AGAIN;
 use super::plan::{ShardKey, Sight, Step, steps};
 use super::record::{BranchRecord, Placement, ServerRecord};
 use super::store_identity::other_log;
@@ -57,6 +61,8 @@ pub struct Agent {
     targets: BTreeMap<ShardKey, Lsn>,
     /// Branches that are being deleted, and since when that was seen.
     deleting: HashMap<BranchId, Instant>,
+    /// Begins the next round early.
+    wake: Arc<Notify>,
 }
 
 /// Another process has taken this server's name.
@@ -97,7 +103,28 @@ async fn beat(identity: Identity, directory: Directory) -> DirectoryError {
 impl Agent {
     /// Of a server that is about to begin.
     pub fn new(identity: Identity, directory: Directory, host: Arc<PageHost>) -> Agent {
-        Agent { identity, directory, host, seen: HashMap::new(), targets: BTreeMap::new(), deleting: HashMap::new() }
+        let (seen, targets, deleting) = (HashMap::new(), BTreeMap::new(), HashMap::new());
+        Agent { identity, directory, host, seen, targets, deleting, wake: Arc::default() }
+    }
+
+    /// A task without end that makes the agent serve a new branch at once, instead of in its next round.
+    pub fn watch_branches(&self) -> BoxFuture<'static, ()> {
+        let (metadata, wake) = (self.directory.metadata.clone(), self.wake.clone());
+        Box::pin(async move {
+            let mut known = Vec::new();
+            loop {
+                if let Ok(mut states) = metadata.watch(BRANCHES).await {
+                    while let Some(Ok(state)) = states.next().await {
+                        let keys: Vec<String> = state.values.into_iter().map(|(key, _)| key).collect();
+                        if keys != known {
+                            known = keys;
+                            wake.notify_one();
+                        }
+                    }
+                }
+                tokio::time::sleep(WATCH_AGAIN).await;
+            }
+        })
     }
 
     /// Takes part until told to stop. An error means that this server must end: another one has its name, or the log is not
@@ -148,7 +175,11 @@ impl Agent {
     async fn work(&mut self, database: &str) -> DirectoryError {
         let mut rounds = rounds();
         loop {
-            rounds.tick().await;
+            tokio::select! {
+                biased;
+                _ = rounds.tick() => {}
+                () = self.wake.notified() => {}
+            }
             match self.round(database).await {
                 Ok(()) => {}
                 Err(mismatch @ DirectoryError::Mismatch(_)) => return mismatch,

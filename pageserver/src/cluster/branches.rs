@@ -7,8 +7,10 @@ use logstore::branch_offset::ShiftedLog;
 use logstore::client::LogClient;
 use storage::layout::MAX_SHARDS;
 use storage::{BranchId, Lsn};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
+use super::agent::MAIN_NAME;
+use super::commit_times::last_commit;
 use super::directory::{Directory, DirectoryError, Snapshot};
 use super::record::{BranchRecord, LeaseRecord, MAX_TEXT_BYTES, Placement};
 use crate::client::{CommitAt, PageClient, PageError};
@@ -88,7 +90,7 @@ pub async fn find_time(
 ) -> Result<Option<Lsn>, DirectoryError> {
     let deadline = Instant::now() + READ_WITHIN;
     loop {
-        let CommitAt { lsn, knows_later, read_lsn } = pages.lsn_at(branch, time_us).await.map_err(unanswered)?;
+        let CommitAt { lsn, knows_later, read_lsn, .. } = pages.lsn_at(branch, time_us).await.map_err(unanswered)?;
         if knows_later || read_lsn >= end {
             return Ok(lsn);
         }
@@ -114,10 +116,6 @@ impl Branches {
             let rule = "1 to 255 bytes without slashes, and not a mere number";
             return refused(format!("{name:?} cannot be a branch's name: {rule}"));
         }
-        if matches!(wanted.point, BranchPoint::Time(time_us) if time_us > wanted.now_us.saturating_add(CLOCKS_DIFFER_US))
-        {
-            return refused("a branch cannot begin in the future".to_owned());
-        }
         let snapshot = self.directory.load().await?;
         if snapshot.branches.values().any(|record| record.name == name) {
             return refused(format!("there is a branch {name:?} already"));
@@ -125,7 +123,7 @@ impl Branches {
         let Some(parent) = snapshot.branch(wanted.parent) else {
             return refused(format!("there is no branch {:?}", wanted.parent));
         };
-        let branch_lsn = self.branch_lsn(&snapshot, parent, wanted.point).await?;
+        let branch_lsn = self.locate(&snapshot, parent, wanted.point, wanted.now_us).await?;
         let branch = self.directory.new_number(&snapshot).await?;
         // The parent's server has its layers at hand.
         let same = |placement: &Placement| Placement { moving_to: String::new(), ..placement.clone() };
@@ -188,11 +186,23 @@ impl Branches {
         until_us: u64,
         now_us: u64,
     ) -> Result<(), DirectoryError> {
-        if name.is_empty() || name.len() > MAX_TEXT_BYTES || name.contains('/') {
-            return refused(format!("{name:?} cannot be a lease's name"));
-        }
         if until_us > now_us.saturating_add(MAX_LEASE_US) {
             return refused(format!("a lease lasts {} hours at most", MAX_LEASE_US / 3_600_000_000));
+        }
+        self.hold(name, branch, lsn, until_us, now_us).await
+    }
+
+    /// [`Branches::lease`] for any length of time. The caller keeps a record of it that operators can see.
+    pub async fn hold(
+        &self,
+        name: &str,
+        branch: &str,
+        lsn: Lsn,
+        until_us: u64,
+        now_us: u64,
+    ) -> Result<(), DirectoryError> {
+        if name.is_empty() || name.len() > MAX_TEXT_BYTES || name.contains('/') {
+            return refused(format!("{name:?} cannot be a lease's name"));
         }
         let snapshot = self.directory.load().await?;
         let Some(record) = snapshot.branch(branch) else { return refused(format!("there is no branch {branch:?}")) };
@@ -248,23 +258,48 @@ impl Branches {
         self.directory.change_branch(record.branch, &change).await
     }
 
-    async fn branch_lsn(
+    /// Gives `new` the name of `old` and the other way round, and fences the primary of `old`.
+    pub async fn replace(&self, old: &BranchRecord, new: &BranchRecord) -> Result<(), DirectoryError> {
+        let inherit = |found: BranchRecord| BranchRecord { retention: old.retention, ..found };
+        self.directory.change_branch(new.branch, &|found| Ok(found.map(inherit))).await?;
+        self.directory.swap_names(old, new).await?;
+        self.log.acquire_epoch(old.branch).await?;
+        // A deletion under the previous name may have overlapped with the swap.
+        self.directory.keep_branch(new.branch).await?;
+        self.directory.copy_name(old.branch, &new.name).await?;
+        self.directory.copy_name(new.branch, &old.name).await
+    }
+
+    /// The LSN of a point in a branch's history. Refused if the point lies in the future, or is no longer kept.
+    pub async fn locate(
         &self,
         snapshot: &Snapshot,
         parent: &BranchRecord,
         point: BranchPoint,
+        now_us: u64,
     ) -> Result<Lsn, DirectoryError> {
         let log = log_of(snapshot, parent.branch, self.log.clone())?;
         let end = log.status(parent.branch).await?.durable_lsn;
+        let horizon = self.pages.status(parent.branch).await.map_err(unanswered)?.horizon_lsn;
         let lsn = match point {
             BranchPoint::Now => end,
             BranchPoint::At(lsn) => lsn,
-            BranchPoint::Time(time_us) => match find_time(&*self.pages, parent.branch, time_us, end).await? {
-                Some(lsn) => lsn,
-                None => return refused("history from before that time is not kept".to_owned()),
-            },
+            BranchPoint::Time(time_us) if time_us > now_us.saturating_add(CLOCKS_DIFFER_US) => {
+                return refused("that time is in the future".to_owned());
+            }
+            BranchPoint::Time(time_us) => {
+                let not_kept =
+                    || refused(format!("history of branch {} from before that time is not kept", parent.name));
+                let marked = find_time(&*self.pages, parent.branch, time_us, end).await?;
+                let Some(from) = marked.or((horizon == Lsn::ZERO).then_some(Lsn::ZERO)) else { return not_kept() };
+                let history = snapshot.branch_history(parent.branch).expect("its log was found");
+                match timeout(READ_WITHIN, last_commit(&*log, &history, (from, end), time_us)).await {
+                    Ok(Ok(Lsn::ZERO)) => return not_kept(),
+                    Ok(found) => found?,
+                    Err(_) => return refused("the log service does not send the commits around that time".to_owned()),
+                }
+            }
         };
-        let horizon = self.pages.status(parent.branch).await.map_err(unanswered)?.horizon_lsn;
         if lsn == Lsn::ZERO {
             return refused(format!("branch {} is empty at {lsn}", parent.name));
         }
@@ -282,6 +317,9 @@ impl Branches {
         let snapshot = self.directory.load().await?;
         let Some(record) = snapshot.branch(name) else { return refused(format!("there is no branch {name:?}")) };
         let branch = record.branch;
+        if record.name == MAIN_NAME {
+            return refused(format!("branch {MAIN_NAME:?} cannot be deleted"));
+        }
         if record.parent.is_none() {
             return refused(format!("branch {:?} is the one that the database began with", record.name));
         }
@@ -294,6 +332,10 @@ impl Branches {
         if !now.descendants(branch).is_empty() {
             self.directory.keep_branch(branch).await?;
             return refused(format!("a branch was made from {:?} meanwhile", record.name));
+        }
+        if now.branches.get(&branch).is_some_and(|now| now.name != record.name && !now.is_unnamed()) {
+            self.directory.keep_branch(branch).await?;
+            return refused(format!("branch {:?} was restored meanwhile", record.name));
         }
         // Whoever still writes to it must not be told that anything is kept.
         self.log.acquire_epoch(branch).await?;

@@ -9,15 +9,17 @@ use storage::layout::ShardLayout;
 use storage::object::ObjectError;
 use storage::{BranchId, Lsn, ShardId};
 
+use super::names::NAMES;
 use super::record::{
-    BranchRecord, HorizonRecord, LeaseRecord, Placement, RecordError, ServerRecord, decode_number, encode_number,
+    BranchRecord, HorizonRecord, LeaseRecord, Placement, RecordError, ServerRecord, decode_names, decode_number,
+    encode_number,
 };
 use super::store_identity::{REFUSAL, STORE, text};
 use crate::branch_history::BranchHistory;
 
 const PREFIX: &str = "pages/";
 const SERVERS: &str = "pages/servers/";
-const BRANCHES: &str = "pages/branches/";
+pub(super) const BRANCHES: &str = "pages/branches/";
 const LEASES: &str = "pages/leases/";
 const HORIZONS: &str = "pages/horizons/";
 const NEXT_BRANCH: &str = "pages/next-branch";
@@ -149,7 +151,7 @@ impl Directory {
 
     /// Reads everything.
     pub async fn load(&self) -> Result<Snapshot, DirectoryError> {
-        let mut snapshot = Snapshot::default();
+        let (mut snapshot, mut names) = (Snapshot::default(), BTreeMap::new());
         for (key, value) in self.metadata.list(PREFIX).await? {
             if let Some(id) = key.strip_prefix(SERVERS) {
                 snapshot.servers.insert(id.to_owned(), ServerRecord::decode(&value.bytes)?);
@@ -171,6 +173,13 @@ impl Directory {
                 snapshot.refusal = Some(text(&value.bytes));
             } else if key == NEXT_BRANCH {
                 snapshot.next_branch = decode_number(&value.bytes)?;
+            } else if key == NAMES {
+                names = decode_names(&value.bytes)?;
+            }
+        }
+        for (branch, name) in names {
+            if let Some(record) = snapshot.branches.get_mut(&branch).filter(|record| !record.is_unnamed()) {
+                record.name = name;
             }
         }
         Ok(snapshot)
@@ -263,7 +272,7 @@ impl Directory {
         Ok(taken.into_inner())
     }
 
-    async fn change<T>(
+    pub(super) async fn change<T>(
         &self,
         key: &str,
         decode: &(dyn Fn(&Bytes) -> Result<T, RecordError> + Send + Sync),

@@ -3,6 +3,7 @@
 //! ```text
 //! pages/servers/<id>       one for each server: its address, and a number that it raises every half second
 //! pages/branches/<branch>  one for each branch: its layout, its parent, and the owner of each shard
+//! pages/names              the names that restores in place have given to branches
 //! pages/store              the identity of the object store that all of them use
 //! pages/refusal            why a server found that this log and its store do not belong together
 //! ```
@@ -15,8 +16,10 @@
 
 pub mod agent;
 pub mod branches;
+mod commit_times;
 pub mod descendants;
 pub mod directory;
+mod names;
 pub mod plan;
 pub mod record;
 pub mod routes;

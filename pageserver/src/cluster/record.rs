@@ -8,11 +8,14 @@
 //!         shards (4) · stripe pages (4) · retention: bytes (8) · µs (8) · name · (owner · moving to)* · crc32 of everything before (4)
 //! number: version (1) · 'N' · the next branch's number (8) · crc32 of everything before (4)
 //! lease:  version (1) · 'L' · LSN (8) · end, µs since 1970 (8) · crc32 of everything before (4)
+//! names:  version (1) · 'M' · (branch (8) · name)* · crc32 of everything before (4)
 //! horizon: version (1) · 'H' · generation (8) · LSN (8) · crc32 of everything before (4)
 //! ```
 //!
 //! A retention of all ones in both numbers is that of the page servers' options. Version 1 of a branch, which is still read,
 //! has no retention. A branch's fate is 0: in use, 1: being deleted, 2: being deleted, and what it had may be gone already.
+
+use std::collections::BTreeMap;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use storage::layout::ShardLayout;
@@ -176,6 +179,26 @@ pub fn decode_number(bytes: &[u8]) -> Result<BranchId, RecordError> {
     Ok(next)
 }
 
+/// The names that replace those in the branches' own records, as they are stored.
+pub fn encode_names(names: &BTreeMap<BranchId, String>) -> Bytes {
+    let mut bytes = BytesMut::new();
+    bytes.put_slice(&[VERSION, b'M']);
+    for (branch, name) in names {
+        bytes.put_u64_le(branch.0);
+        put_text(&mut bytes, name);
+    }
+    finish(bytes)
+}
+
+/// Checks and reads what [`encode_names`] gave.
+pub fn decode_names(bytes: &[u8]) -> Result<BTreeMap<BranchId, String>, RecordError> {
+    let (mut input, mut names) = (Input::new(bytes, b'M')?, BTreeMap::new());
+    while !input.0.is_empty() {
+        names.insert(BranchId(input.u64()?), input.text()?);
+    }
+    Ok(names)
+}
+
 impl LeaseRecord {
     /// As it is stored.
     pub fn encode(&self) -> Bytes {
@@ -249,6 +272,11 @@ impl BranchRecord {
             layout,
             placements: layout.ids().map(|_| Placement::default()).collect(),
         }
+    }
+
+    /// Whether it has given up its name, which leaves it its number as one.
+    pub fn is_unnamed(&self) -> bool {
+        self.name.parse() == Ok(self.branch.0)
     }
 
     /// The server of a shard.

@@ -160,8 +160,8 @@ impl PageClient for GrpcPageClient {
             Ok(answer) => answer.map_err(|status| unavailable(status.message()))?.into_inner(),
             Err(_) => return Err(unavailable(format!("no answer within {} ms", self.timeout.as_millis()))),
         };
-        let LsnAtResponse { lsn, knows_later, read_lsn } = answer;
-        Ok(CommitAt { lsn: lsn.map(Lsn), knows_later, read_lsn: Lsn(read_lsn) })
+        let LsnAtResponse { lsn, knows_later, read_lsn, earliest_us } = answer;
+        Ok(CommitAt { lsn: lsn.map(Lsn), knows_later, read_lsn: Lsn(read_lsn), earliest_us })
     }
 
     async fn status(&self, branch: BranchId) -> Result<PageServerStatus, PageError> {

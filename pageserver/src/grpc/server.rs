@@ -134,8 +134,8 @@ impl page_service_server::PageService for PageService {
         let LsnAtRequest { branch, time_us } = request.into_inner();
         let found = self.pages.lsn_at(BranchId(branch), time_us).await;
         let found = found.map_err(|error| Status::unavailable(error.to_string()))?;
-        let CommitAt { lsn, knows_later, read_lsn } = found;
-        Ok(Response::new(LsnAtResponse { lsn: lsn.map(|lsn| lsn.0), knows_later, read_lsn: read_lsn.0 }))
+        let CommitAt { lsn, knows_later, read_lsn, earliest_us } = found;
+        Ok(Response::new(LsnAtResponse { lsn: lsn.map(|lsn| lsn.0), knows_later, read_lsn: read_lsn.0, earliest_us }))
     }
 
     async fn status(&self, request: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {

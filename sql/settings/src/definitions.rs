@@ -208,6 +208,7 @@ const fn is_before(left: &str, right: &str) -> bool {
 
 /// Settings with their full effect, sorted by name.
 const OWN: &[Definition] = &[
+    internal("alluvium.branch", "", "The branch of the session. As a start-up option it chooses the branch."),
     user(
         "alluvium.columnar",
         Kind::Enum(&["off", "on", "force"]),

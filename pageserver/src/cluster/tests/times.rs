@@ -44,7 +44,7 @@ impl PageClient for Server {
         let (reached, time) = (self.reached()?, time_us / 1000);
         let before = time.min(reached);
         let lsn = (before >= 10).then_some(Lsn(before / 10 * 10));
-        Ok(CommitAt { lsn, knows_later: reached / 10 * 10 > time, read_lsn: Lsn(reached) })
+        Ok(CommitAt { lsn, knows_later: reached / 10 * 10 > time, read_lsn: Lsn(reached), earliest_us: None })
     }
 
     async fn status(&self, _: BranchId) -> Result<PageServerStatus, PageError> {
@@ -101,7 +101,7 @@ async fn a_time_is_found_by_whoever_has_read_that_far() {
     // One that does not answer may be the one that knows: what is left of the knowledge is not enough.
     state.lock().insert("first:1".to_owned(), None);
     let left = pages.lsn_at(BRANCH, 145_000).await.expect("the second answers");
-    assert_eq!(left, CommitAt { lsn: Some(Lsn(100)), knows_later: false, read_lsn: Lsn(100) });
+    assert_eq!(left, CommitAt { lsn: Some(Lsn(100)), knows_later: false, read_lsn: Lsn(100), earliest_us: None });
     state.lock().insert("second:1".to_owned(), None);
     assert!(pages.lsn_at(BRANCH, 145_000).await.is_err());
 }

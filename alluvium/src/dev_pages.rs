@@ -1,0 +1,30 @@
+//! The page server of `alluvium dev`. It serves all branches, by the same directory as the page servers of a cluster.
+
+use std::sync::Arc;
+
+use logstore::LogStore;
+use pageserver::cluster::agent::{Agent, Identity};
+use pageserver::cluster::descendants::RegisteredDescendants;
+use pageserver::cluster::directory::{Directory, DirectoryError};
+use pageserver::{PageHost, PageServerConfig};
+use storage::layout::ShardLayout;
+use storage::object::ObjectStore;
+use tokio::task::JoinHandle;
+use uuid::Uuid;
+
+/// Starts it, and returns once the branch `main` is served. The task ends only with a reason to stop the process.
+pub async fn start(
+    config: PageServerConfig,
+    objects: &ObjectStore,
+    log: &LogStore,
+) -> Result<(Arc<PageHost>, JoinHandle<DirectoryError>), String> {
+    let directory = Directory::new(log.metadata());
+    let descendants = Arc::new(RegisteredDescendants::new(directory.clone(), objects.clone()));
+    let config = PageServerConfig { descendants: Some(descendants), ..config };
+    let host = Arc::new(PageHost::new(config, objects.clone(), log.client()));
+    #[expect(clippy::disallowed_methods, reason = "the shell is where randomness comes from")]
+    let identity = Identity { id: "dev".to_owned(), address: String::new(), incarnation: Uuid::new_v4() };
+    let serving = Agent::new(identity, directory, host.clone()).start_alone(ShardLayout::SINGLE).await;
+    let serving = serving.map_err(|error| format!("cannot start the page server: {error}"))?;
+    Ok((host, tokio::spawn(serving)))
+}

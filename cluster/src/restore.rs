@@ -1,0 +1,76 @@
+//! Restore in place: a branch's name, and with it its address and its instances, pass to a new branch of an earlier state.
+//!
+//! ```text
+//! new branch made under the name for the former state ──► served ──► names swapped, old primary fenced ──► computes follow
+//! ```
+//!
+//! Only the swap has an effect on clients. A restore that ends before it leaves an ordinary branch, which can be deleted.
+
+use pageserver::cluster::record::BranchRecord;
+use storage::Epoch;
+use tokio::time::{sleep, timeout};
+
+use crate::events::Event;
+use crate::metadata::{INSTANCES, change};
+use crate::operation::{Refusal, RefusalKind};
+use crate::record::{Instance, InstanceType};
+use crate::storage::{BranchStatus, FOLLOWED_WITHIN, POLL_INTERVAL, Source, Storage, live};
+
+impl Storage {
+    /// Restores the branch `name` to `source`, and keeps its former state as the branch `saved_as`, by default `NAME-before-NUMBER`.
+    /// Returns both, the restored one first.
+    pub async fn restore(
+        &self,
+        name: &str,
+        source: &Source,
+        saved_as: Option<&str>,
+    ) -> Result<(BranchStatus, BranchStatus), Refusal> {
+        let found = self.directory.load().await?;
+        let old = live(&found, name)?;
+        let saved_as = saved_as.map_or_else(|| format!("{}-before-{}", old.name, old.branch), str::to_owned);
+        let new = self.make(&saved_as, source).await?;
+        let has_primary = match self.prepare(old, &new).await {
+            Ok(has_primary) => has_primary,
+            Err(error) => {
+                if let Err(error) = self.remove(&new.branch.to_string()).await {
+                    tracing::warn!(%error, branch = saved_as, "the branch of a failed restore is left over");
+                }
+                return Err(error);
+            }
+        };
+        self.branches.replace(old, &new).await?;
+        let restored = self.branch(&new.branch.to_string()).await?;
+        if let Some((parent, lsn)) = &restored.parent {
+            let message =
+                format!("branch {} was restored to {lsn} of {parent}; its former state is {saved_as}", old.name);
+            self.record(Event::warning("branch.restored", &old.name, message)).await;
+        }
+        let opened = async {
+            while has_primary && !self.log.status(new.branch).await.is_ok_and(|status| status.epoch > Epoch(0)) {
+                sleep(POLL_INTERVAL).await;
+            }
+        };
+        // The restore stands, whether or not a compute is there to serve it.
+        let _ = timeout(FOLLOWED_WITHIN, opened).await;
+        Ok((restored, self.branch(&old.branch.to_string()).await?))
+    }
+
+    /// Gets `new` ready to take the place of `old`. Returns whether a primary instance will open it at once.
+    async fn prepare(&self, old: &BranchRecord, new: &BranchRecord) -> Result<bool, Refusal> {
+        // A read replica begins where page servers are, which must be in the new branch's own stream.
+        let (_, branch_lsn) = new.parent.expect("it was made of another");
+        if !self.wait_until_served(new.branch, branch_lsn).await {
+            return Err(Refusal::new(RefusalKind::Unavailable, "page servers do not serve the earlier state yet"));
+        }
+        self.store_expiry(new.branch, self.expiries().await?.get(&old.branch).copied()).await?;
+        let instances = self.instances_of(old).await?;
+        // Instances of earlier versions name their branch by its number.
+        for (id, _) in instances.iter().filter(|(_, instance)| instance.branch != old.name) {
+            let by_name = |instance: Instance| Instance { branch: old.name.clone(), ..instance };
+            change(&*self.metadata, &format!("{INSTANCES}{id}"), |found| found.map(by_name)).await?;
+        }
+        Ok(instances
+            .iter()
+            .any(|(_, instance)| instance.instance_type == InstanceType::Primary && !instance.is_suspended))
+    }
+}

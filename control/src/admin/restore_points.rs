@@ -1,0 +1,113 @@
+//! Restore points over HTTP.
+
+use axum::body::Bytes;
+use axum::extract::{Path, RawQuery, State};
+use axum::http::HeaderMap;
+use cluster::BranchStatus;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::branches::{MAIN, body, point};
+use super::error::ErrorBody;
+use super::query::Query;
+use super::resource::time;
+use super::{Answer, Scope, Shared, json, openapi};
+
+/// A named point in the history of a branch. The branch's history is kept from there on, whatever its retention is. Fields that are
+/// marked as output are ignored in requests.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
+pub(super) struct RestorePoint {
+    /// Output. `clusters/{cluster}/restorePoints/{restorePoint}`
+    name: String,
+    /// Its branch; `main` by default. After a restore in place: the branch that holds the former state.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    branch: Option<String>,
+    /// Its position in the log. Without this and `time`: the end of what is durable.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lsn: Option<String>,
+    /// The time that it stands for, as in RFC 3339.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    time: Option<String>,
+    /// The time at which it is deleted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expire_time: Option<String>,
+    /// In a request, in place of `expireTime`: seconds from now, such as `3600s`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ttl: Option<String>,
+    /// Output. The time of its creation.
+    create_time: String,
+}
+
+/// All restore points.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct RestorePoints {
+    restore_points: Vec<RestorePoint>,
+}
+
+impl RestorePoint {
+    fn of(cluster: &str, found: &cluster::RestorePoint, branches: &[BranchStatus]) -> RestorePoint {
+        RestorePoint {
+            name: format!("clusters/{cluster}/restorePoints/{}", found.name),
+            branch: branches.iter().find(|branch| branch.number == found.branch).map(|branch| branch.name.clone()),
+            lsn: Some(found.position().to_string()),
+            time: found.time_us.map(time),
+            expire_time: found.expires_us.map(time),
+            ttl: None,
+            create_time: time(found.created_us),
+        }
+    }
+}
+
+/// All restore points.
+#[utoipa::path(get, path = "/v1/clusters/{cluster}/restorePoints", params(("cluster" = String, Path)),
+    responses((status = 200, body = RestorePoints), openapi::Failures))]
+pub(super) async fn list_restore_points(
+    State(admin): Shared,
+    Path(cluster): Path<String>,
+    headers: HeaderMap,
+) -> Answer {
+    admin.check(&headers, Scope::Read, &cluster)?;
+    let (points, (branches, _)) = (admin.storage.restore_points().await?, admin.storage.load().await?);
+    let restore_points = points.iter().map(|found| RestorePoint::of(&cluster, found, &branches)).collect();
+    Ok(json(&RestorePoints { restore_points }))
+}
+
+/// Makes a restore point.
+#[utoipa::path(post, path = "/v1/clusters/{cluster}/restorePoints", params(("cluster" = String, Path),
+        ("restorePointId" = String, Query, description = "Its name")),
+    request_body = RestorePoint, responses((status = 200, body = RestorePoint), openapi::Failures))]
+pub(super) async fn create_restore_point(
+    State(admin): Shared,
+    Path(cluster): Path<String>,
+    RawQuery(query): RawQuery,
+    headers: HeaderMap,
+    bytes: Bytes,
+) -> Answer {
+    admin.check(&headers, Scope::Operate, &cluster)?;
+    let query = Query::parse_immediate(query.as_deref(), &["restorePointId"])?;
+    let name = query.restore_point_id.ok_or_else(|| ErrorBody::invalid("restorePointId is missing"))?;
+    let given: RestorePoint = body(&bytes)?;
+    let at = (given.branch.as_deref().unwrap_or(MAIN), point(given.lsn.as_deref(), given.time.as_deref())?);
+    let expires_us = admin.expiry(given.expire_time.as_deref(), given.ttl.as_deref())?;
+    let made = admin.storage.create_restore_point(&name, at, expires_us).await?;
+    let (branches, _) = admin.storage.load().await?;
+    Ok(json(&RestorePoint::of(&cluster, &made, &branches)))
+}
+
+/// Deletes a restore point.
+#[utoipa::path(delete, path = "/v1/clusters/{cluster}/restorePoints/{restorePoint}",
+    params(("cluster" = String, Path), ("restorePoint" = String, Path)),
+    responses((status = 200), openapi::Failures))]
+pub(super) async fn delete_restore_point(
+    State(admin): Shared,
+    Path((cluster, name)): Path<(String, String)>,
+    RawQuery(query): RawQuery,
+    headers: HeaderMap,
+) -> Answer {
+    admin.check(&headers, Scope::Operate, &cluster)?;
+    Query::parse_immediate(query.as_deref(), &[])?;
+    admin.storage.delete_restore_point(&name).await?;
+    Ok(json(&serde_json::Map::new()))
+}

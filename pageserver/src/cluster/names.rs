@@ -1,0 +1,95 @@
+//! Names of branches, which a restore in place exchanges.
+//!
+//! A branch's number and history never change. A restore makes a new branch and swaps its name with that of the old one. Both names
+//! change in one record, which overrides the branches' own records, so every name has exactly one branch at all times.
+//!
+//! A restore swaps the names, then takes the old branch's next epoch. A primary takes its epoch, then checks its name. One of them
+//! always sees the other, so no commit is acknowledged under the old name once the restore has returned.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::StreamExt;
+use storage::BranchId;
+
+use super::agent::{MAIN_BRANCH, MAIN_NAME};
+use super::directory::{Directory, DirectoryError, Snapshot};
+use super::record::{BranchRecord, decode_names, encode_names};
+
+pub(super) const NAMES: &str = "pages/names";
+/// Pause before a broken watch is opened again.
+pub(super) const WATCH_AGAIN: Duration = Duration::from_millis(250);
+
+impl Snapshot {
+    /// The branch named `main`: the first one, until a restore in place replaces it.
+    pub fn main_branch(&self) -> BranchId {
+        self.branch(MAIN_NAME).map_or(MAIN_BRANCH, |record| record.branch)
+    }
+}
+
+impl Directory {
+    /// [`Snapshot::main_branch`] as of now.
+    pub async fn main_branch(&self) -> Result<BranchId, DirectoryError> {
+        Ok(self.load().await?.main_branch())
+    }
+
+    /// Exchanges the names of two branches. Refused if either has been renamed since its record was read.
+    pub(super) async fn swap_names(&self, old: &BranchRecord, new: &BranchRecord) -> Result<(), DirectoryError> {
+        let snapshot = self.load().await?;
+        let swap = |found: Option<BTreeMap<BranchId, String>>| {
+            let mut names = found.unwrap_or_default();
+            names.retain(|branch, _| !snapshot.is_gone(*branch));
+            for (record, other) in [(old, new), (new, old)] {
+                if names.insert(record.branch, other.name.clone()).is_some_and(|name| name != record.name) {
+                    return Err(DirectoryError::Refused(format!("branch {:?} was restored meanwhile", record.name)));
+                }
+            }
+            Ok(Some(names))
+        };
+        self.change(NAMES, &|bytes| decode_names(bytes), &encode_names, &swap).await
+    }
+
+    /// Writes a name into the branch's own record, where programs from before `pages/names` read it.
+    pub(super) async fn copy_name(&self, branch: BranchId, name: &str) -> Result<(), DirectoryError> {
+        let rename = |found: BranchRecord| match found.is_unnamed() {
+            true => found,
+            false => BranchRecord { name: name.to_owned(), ..found },
+        };
+        self.change_branch(branch, &|found| Ok(found.map(rename))).await
+    }
+
+    /// Takes the name from a branch that is being deleted, so that a new one can have it.
+    pub async fn release_name(&self, branch: BranchId) -> Result<(), DirectoryError> {
+        let release = |found: BranchRecord| match found.deleting {
+            true => BranchRecord { name: branch.to_string(), ..found },
+            false => found,
+        };
+        self.change_branch(branch, &|found| Ok(found.map(release))).await
+    }
+
+    /// Whether a branch that had `name` has another one now.
+    pub async fn is_renamed(&self, branch: BranchId, name: &str) -> Result<bool, DirectoryError> {
+        let Some(found) = self.metadata.get(NAMES).await? else { return Ok(false) };
+        Ok(decode_names(&found.bytes)?.get(&branch).is_some_and(|now| now != name))
+    }
+
+    /// Resolves when [`Directory::is_renamed`] holds. Waits through outages of the log service.
+    pub async fn renamed(&self, branch: BranchId, name: &str) {
+        loop {
+            if let Ok(mut states) = self.metadata.watch(NAMES).await {
+                while let Some(Ok(state)) = states.next().await {
+                    if state.values.is_empty() {
+                        continue;
+                    }
+                    // A watch may show a state that is older than `name`.
+                    match self.is_renamed(branch, name).await {
+                        Ok(true) => return,
+                        Ok(false) => {}
+                        Err(_) => break,
+                    }
+                }
+            }
+            tokio::time::sleep(WATCH_AGAIN).await;
+        }
+    }
+}

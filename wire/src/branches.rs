@@ -1,0 +1,143 @@
+//! Connections that ask for another branch than the port's own, by the start-up option `alluvium.branch`.
+//!
+//! The client authenticates against the roles of the branch that it asks for.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use sql::error::{SqlError, SqlState};
+use sql::session::Server;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use crate::proxy::{BRANCH_PREFIX, SIGNATURE, UNIQUE_ID};
+use crate::startup::{CANCEL_REQUEST, Startup};
+
+/// The start-up option, which is also a read-only setting.
+pub(crate) const BRANCH_SETTING: &str = "alluvium.branch";
+/// Limit for reaching another compute.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The branches that can be reached through a port besides its own.
+pub trait OtherBranches: Send + Sync {
+    /// The destination of a connection to the branch `name`. May start a compute.
+    fn route<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Destination, SqlError>>;
+
+    /// The destinations that have connections.
+    fn in_use(&self) -> Vec<Destination>;
+}
+
+/// The place where a branch is served. A connection holds its `Arc` for as long as it lasts.
+#[derive(Clone)]
+pub enum Destination {
+    /// A compute in this process.
+    Hosted(Arc<Hosted>),
+    /// The compute at this address, host:port.
+    Remote(Arc<str>),
+}
+
+/// The SQL server of a branch whose compute runs in this process.
+pub struct Hosted {
+    /// Its sessions and catalogs.
+    pub server: Arc<Server>,
+    is_closed: AtomicBool,
+}
+
+impl Hosted {
+    /// A server that takes connections.
+    pub fn new(server: Arc<Server>) -> Hosted {
+        Hosted { server, is_closed: AtomicBool::new(false) }
+    }
+
+    /// Terminates its sessions, and refuses those that are still being opened.
+    pub fn close(&self) {
+        self.is_closed.store(true, Ordering::SeqCst);
+        self.server.activity.terminate_all();
+    }
+
+    /// To be called after a session has entered: either [`Hosted::close`] has seen the session, or this fails with 57P03.
+    pub(crate) fn check_open(&self) -> Result<(), SqlError> {
+        match self.is_closed.load(Ordering::SeqCst) {
+            true => Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, "the branch's compute is stopping: connect again")),
+            false => Ok(()),
+        }
+    }
+}
+
+/// Removes the option from a start-up packet, and returns its last value.
+pub(crate) fn take_option(startup: &mut Startup) -> Option<String> {
+    let options = startup.settings.extract_if(.., |(name, _)| name.eq_ignore_ascii_case(BRANCH_SETTING));
+    options.map(|(_, value)| value).reduce(|_, later| later)
+}
+
+/// A connection that is passed on to another compute.
+pub(crate) struct Relay {
+    upstream: TcpStream,
+    _address: Arc<str>,
+}
+
+impl Relay {
+    /// Connects, and repeats the start-up packet behind a PROXY header that names the client and the branch.
+    pub(crate) async fn open(
+        address: Arc<str>,
+        (client, branch): (SocketAddr, &str),
+        startup: &Startup,
+    ) -> Result<Relay, SqlError> {
+        let mut body = [3, startup.minor_version].map(u16::to_be_bytes).concat();
+        let fixed = [("user", startup.user.as_str()), ("database", startup.database.as_str())];
+        let settings = startup.settings.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        let unknown = startup.unknown_options.iter().map(|name| (name.as_str(), ""));
+        for (name, value) in fixed.into_iter().chain(settings).chain(unknown) {
+            body.extend([name.as_bytes(), b"\0", value.as_bytes(), b"\0"].concat());
+        }
+        body.push(0);
+        match send(&address, (client, branch), &body).await {
+            Ok(upstream) => Ok(Relay { upstream, _address: address }),
+            Err(error) => {
+                let message = format!("the compute of branch {branch:?} does not answer: {error}");
+                Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, message))
+            }
+        }
+    }
+
+    /// Copies in both directions until the connection ends. `input` has been read from the client already.
+    pub(crate) async fn run(mut self, mut client: impl AsyncRead + AsyncWrite + Unpin, input: &[u8]) {
+        if self.upstream.write_all(input).await.is_ok() {
+            // Either side reports its own errors.
+            let _ = tokio::io::copy_bidirectional(&mut client, &mut self.upstream).await;
+        }
+    }
+}
+
+/// Passes a cancel request to all destinations: it names no branch, and only its own session knows the secret.
+pub(crate) async fn cancel(destinations: Vec<Destination>, client: SocketAddr, process: u32, secret: u32) {
+    let body = [CANCEL_REQUEST, process, secret].map(u32::to_be_bytes).concat();
+    for destination in destinations {
+        match destination {
+            Destination::Hosted(hosted) => hosted.server.activity.cancel(process, secret),
+            // A cancel request has no answer.
+            Destination::Remote(address) => drop(send(&address, (client, ""), &body).await),
+        }
+    }
+}
+
+/// Opens a connection with a PROXY header and a first packet.
+async fn send(address: &str, (client, branch): (SocketAddr, &str), body: &[u8]) -> std::io::Result<TcpStream> {
+    // The destination's address and port are left zero: computes do not read them.
+    let (family, mut rest) = match client.ip() {
+        IpAddr::V4(ip) => (0x11, [ip.octets(), [0; 4]].concat()),
+        IpAddr::V6(ip) => (0x21, [ip.octets(), [0; 16]].concat()),
+    };
+    rest.extend([client.port().to_be_bytes(), [0; 2]].concat());
+    let field = [BRANCH_PREFIX, branch.as_bytes()].concat();
+    rest.extend([&[UNIQUE_ID][..], &(field.len() as u16).to_be_bytes(), &field].concat());
+    let header = [&SIGNATURE[..], &[0x21, family], &(rest.len() as u16).to_be_bytes(), &rest].concat();
+    let mut upstream = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await??;
+    upstream.set_nodelay(true)?;
+    upstream.write_all(&[&header[..], &(body.len() as u32 + 4).to_be_bytes(), body].concat()).await?;
+    Ok(upstream)
+}
