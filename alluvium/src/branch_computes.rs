@@ -24,6 +24,7 @@ use tokio::time::{Instant, sleep, timeout};
 use wire::{Destination, Hosted, OtherBranches};
 
 use crate::front::{Columns, Front, FrontArguments};
+use crate::history::BranchHistory;
 
 /// Interval at which running computes are compared with the directory.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -243,6 +244,7 @@ impl Shared {
         let compute = Compute::start(config, branch.log.clone(), clients.pages.clone()).await;
         let compute = compute.map_err(|error| error.to_string())?;
         let columns = Columns {
+            history: Arc::new(BranchHistory::new(clients, branch.id)),
             branch: branch.id,
             objects: self.settings.objects.clone(),
             computes: Computes::new(clients.log.clone(), clients.metadata.clone(), WallClock::default()),

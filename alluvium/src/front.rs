@@ -10,7 +10,7 @@ use clap::Args;
 use cluster::Computes;
 use failover::{FrontEnd, Sessions};
 use logstore::secret::Secret;
-use sql::session::Server;
+use sql::session::{History, Server};
 use sql::store::Store;
 use storage::BranchId;
 use storage::object::ObjectStore;
@@ -105,10 +105,12 @@ impl FrontArguments {
     }
 }
 
-/// What queries on columns use beside the store.
+/// The parts of the cluster that queries use besides the store.
 #[cfg_attr(not(feature = "columnar"), expect(dead_code))]
 pub struct Columns {
     pub branch: BranchId,
+    /// The branch's past, which the row engine reads.
+    pub history: Arc<dyn History>,
     /// Keeps copies of tables, in the branch's part.
     pub objects: Option<ObjectStore>,
     /// Finds the branch's read replicas, which run fragments of queries.
@@ -122,7 +124,7 @@ pub struct Columns {
 #[cfg(feature = "columnar")]
 impl Columns {
     fn engine(self, limits: columnar::Limits) -> std::io::Result<columnar::Columnar> {
-        let Columns { branch, objects, computes, secret, own_address } = self;
+        let Columns { branch, objects, computes, secret, own_address, .. } = self;
         let peers = crate::peers::Peers { computes, branch, own_address, secret, known: Default::default() };
         columnar::Columnar::new(limits, objects.map(|objects| (objects, branch)), Some(Arc::new(peers)))
     }
@@ -150,6 +152,7 @@ impl Front {
     ) -> Result<Arc<Server>, String> {
         let server = tokio::task::block_in_place(|| Server::open(store, temporary, Arc::new(shell::clock)))
             .map_err(|error| format!("cannot open the catalog: {error}"))?
+            .with_history(columns.history.clone())
             .with_hash_memory(usize::try_from(hash_memory_bytes).unwrap_or(usize::MAX));
         #[cfg(feature = "columnar")]
         let server =

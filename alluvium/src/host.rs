@@ -23,6 +23,7 @@ use wire::{Authentication, OtherBranches, WireConfig};
 
 use crate::branch_computes::{BranchComputes, BranchSettings};
 use crate::front::{Columns, Front, FrontArguments};
+use crate::history::BranchHistory;
 use crate::shell;
 
 /// The port at which Postgres clients reach a node.
@@ -80,6 +81,7 @@ impl Host for PostgresHost {
             ..WireConfig::default()
         };
         let columns = Columns {
+            history: Arc::new(BranchHistory::new(&self.clients, branch)),
             branch,
             objects: self.objects.clone(),
             computes: Computes::new(self.clients.log.clone(), self.clients.metadata.clone(), WallClock::default()),

@@ -28,6 +28,7 @@ mod directory;
 mod documentation_tests;
 mod fragments;
 mod front;
+mod history;
 mod host;
 mod load;
 mod log_options;

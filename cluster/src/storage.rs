@@ -184,6 +184,12 @@ impl Storage {
         timeout(WINDOW_WITHIN, self.pages.lsn_at(BranchId(branch.number), 0)).await.ok()?.ok()?.earliest_us
     }
 
+    /// The LSN of the last commit of a branch at or before a time, in microseconds since 1970 UTC.
+    pub async fn lsn_at(&self, branch: &str, time_us: u64) -> Result<Lsn, Refusal> {
+        let found = self.directory.load().await?;
+        Ok(self.branches.locate(&found, live(&found, branch)?, BranchPoint::Time(time_us), self.now_us()).await?)
+    }
+
     /// Makes a branch, and waits some seconds at most until page servers serve it. Nothing is copied.
     pub async fn create(&self, name: &str, source: &Source, expires_us: Option<u64>) -> Result<BranchStatus, Refusal> {
         self.check_expiry(expires_us)?;

@@ -58,7 +58,7 @@ pub fn blocking<R>(wait: impl FnOnce() -> R) -> R {
 
 /// Waits for a future from synchronous code, until the statement of this thread is interrupted: the future is
 /// dropped then. The engine is never run on a current-thread runtime's own thread, where this would wait for itself.
-pub(crate) fn block_on<F: Future>(runtime: &Handle, future: F) -> Result<F::Output> {
+pub fn block_on<F: Future>(runtime: &Handle, future: F) -> Result<F::Output> {
     let Some(interrupt) = CURRENT.with(|current| current.borrow().clone()) else {
         return Ok(blocking(|| threads::block_on(runtime, future)));
     };

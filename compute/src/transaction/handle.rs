@@ -43,6 +43,7 @@ pub(crate) struct EngineTransaction {
     /// Since SET TRANSACTION READ ONLY.
     read_only: AtomicBool,
     temporary_writes: AtomicBool,
+    reads_history: AtomicBool,
     owner: OwnerId,
     /// The registration of one open statement, or of the last one. Statements beside it have their own.
     snapshot: Snapshot,
@@ -151,6 +152,7 @@ impl EngineTransaction {
             options,
             read_only: AtomicBool::new(false),
             temporary_writes: AtomicBool::new(false),
+            reads_history: AtomicBool::new(false),
             owner,
             snapshot: engine.snapshots.register(lsn),
             builds_on: AtomicU64::new(0),
@@ -332,6 +334,17 @@ fn over() -> SqlError {
     SqlError::new(SqlState::INVALID_TRANSACTION_STATE, "the transaction has ended")
 }
 
+impl EngineTransaction {
+    /// The LSN at which the trees of the transaction's catalog exist.
+    fn estimated_at(&self) -> Option<Lsn> {
+        if self.reads_history() {
+            self.shared.state.lock().transaction_snapshot
+        } else {
+            Some(self.engine.positions.durable())
+        }
+    }
+}
+
 impl Transaction for EngineTransaction {
     fn transaction_snapshot(&self) -> Result<Option<Lsn>> {
         if self.options.isolation.is_by_statement() {
@@ -359,7 +372,7 @@ impl Transaction for EngineTransaction {
     }
 
     fn allow_temporary_writes(&self) {
-        self.temporary_writes.store(self.engine.standby.is_none(), Ordering::Release);
+        self.temporary_writes.store(self.engine.standby.is_none() && !self.reads_history(), Ordering::Release);
     }
 
     fn read_at(&self, lsn: Lsn) -> Result<()> {
@@ -370,6 +383,16 @@ impl Transaction for EngineTransaction {
         state.transaction_snapshot = Some(lsn);
         self.snapshot.set(lsn);
         Ok(())
+    }
+
+    fn read_history(&self, lsn: Lsn) -> Result<()> {
+        self.make_read_only();
+        self.reads_history.store(true, Ordering::Relaxed);
+        self.read_at(lsn)
+    }
+
+    fn reads_history(&self) -> bool {
+        self.reads_history.load(Ordering::Relaxed)
     }
 
     fn savepoint(&self) -> SavepointId {
@@ -579,13 +602,13 @@ impl Transaction for EngineTransaction {
     fn estimated_rows(&self, tree: TreeId) -> Result<Option<f64>> {
         // Statements are planned before they have a snapshot.
         let own = self.shared.state.lock().trees.own(tree).map(|own| own.loaded);
-        let at = own.unwrap_or_else(|| Some(self.engine.positions.durable()));
+        let at = own.unwrap_or_else(|| self.estimated_at());
         at.map_or(Ok(None), |at| read::estimate_rows(&self.engine.cache, tree, at))
     }
 
     fn estimated_pages(&self, tree: TreeId) -> Result<Option<f64>> {
         let own = self.shared.state.lock().trees.own(tree).map(|own| own.loaded);
-        let at = own.unwrap_or_else(|| Some(self.engine.positions.durable()));
+        let at = own.unwrap_or_else(|| self.estimated_at());
         at.map_or(Ok(None), |at| read::estimate_pages(&self.engine.cache, tree, at))
     }
 

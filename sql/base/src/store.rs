@@ -266,6 +266,14 @@ pub trait Transaction: Statements + Send + Sync {
     /// Makes a REPEATABLE READ transaction in which no statement has begun read at an older LSN. Whether history still
     /// reaches it is told by the first read.
     fn read_at(&self, lsn: Lsn) -> Result<()>;
+    /// [`Transaction::read_at`] for a transaction whose trees are those of that LSN. It writes nothing, temporary tables included.
+    fn read_history(&self, lsn: Lsn) -> Result<()> {
+        Err(SqlError::unsupported(format!("reading a store without history as of {lsn}")))
+    }
+    /// Whether [`Transaction::read_history`] has been called.
+    fn reads_history(&self) -> bool {
+        false
+    }
     /// Marks a point to return to.
     fn savepoint(&self) -> SavepointId;
     /// Drops all writes after the point, which stays, ends the statements begun since and gives back the locks taken since.

@@ -39,6 +39,7 @@ pub mod object;
 pub mod older_snapshot;
 mod operator;
 mod operator_class;
+mod past;
 mod pinned;
 mod policy;
 mod predefined;
@@ -84,9 +85,11 @@ pub use long_value::{LONG_BYTES, may_be_long};
 pub use manager::{CatalogChanges, CatalogManager, POSTGRES_DATABASE_OID, TEMPLATE_DATABASE_OID, is_initialized};
 pub use operator::{Cast, CastMethod, Operator, OperatorHints};
 pub use operator_class::OperatorClass;
+pub use past::PastCatalog;
 pub use policy::{Policy, PolicyCommand, RowSecurity};
 pub use predefined::{
-    CHECKPOINT_OID, DATABASE_OWNER_OID, READ_ALL_STATS_OID, SIGNAL_BACKEND_OID, WRITE_SERVER_FILES_OID, is_predefined,
+    CHECKPOINT_OID, DATABASE_OWNER_OID, READ_ALL_STATS_OID, READ_HISTORY_OID, SIGNAL_BACKEND_OID,
+    WRITE_SERVER_FILES_OID, is_predefined,
 };
 pub use relation::{Relation, TableIndex};
 pub use rights::{Access, denied};

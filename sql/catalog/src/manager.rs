@@ -19,6 +19,7 @@ use storage::Lsn;
 use super::counter::OidAllocator;
 use super::object::{Object, ObjectKey, ObjectKind, UNBOUND_VERSION, decode_row};
 use super::older_snapshot::SnapshotTables;
+use super::past::PastCatalog;
 use super::pinned::PinnedCatalog;
 use super::progress::IndexBuilds;
 use super::sequence::Sequences;
@@ -50,6 +51,7 @@ pub struct CatalogChanges {
     rows: Vec<(Bytes, Option<Bytes>)>,
     merged: Option<Merged>,
     pinned: Option<PinnedCatalog>,
+    past: Option<Arc<PastCatalog>>,
     pub(super) snapshot_tables: SnapshotTables,
 }
 
@@ -82,9 +84,14 @@ impl CatalogChanges {
         self.pinned = Some(PinnedCatalog::new(catalog));
     }
 
-    /// Whether [`CatalogChanges::pin`] has been called.
+    /// The transaction reads the past, with this catalog.
+    pub fn pin_past(&mut self, catalog: Arc<PastCatalog>) {
+        self.past = Some(catalog);
+    }
+
+    /// Whether [`CatalogChanges::pin`] or [`CatalogChanges::pin_past`] has been called.
     pub fn is_pinned(&self) -> bool {
-        self.pinned.is_some()
+        self.pinned.is_some() || self.past.is_some()
     }
 
     /// Whether the transaction has changed the catalog.
@@ -182,6 +189,9 @@ impl CatalogManager {
     /// same `Arc` comes back as long as nothing has changed.
     pub fn catalog(&self, database: Oid, changes: &mut CatalogChanges) -> Result<Arc<Catalog>> {
         let committed = self.committed(database)?;
+        if let Some(past) = &changes.past {
+            return Ok(past.with_rights_of(&committed));
+        }
         if let Some(pinned) = &mut changes.pinned {
             return Ok(pinned.with_rights_of(&committed));
         }

@@ -65,8 +65,9 @@ impl CatalogManager {
     ) -> Result<Option<AdaptedCatalog>> {
         let Some(snapshot) = transaction.transaction_snapshot()? else { return Ok(None) };
         let store = &**self.store();
-        // On a replica the whole catalog is that of the snapshot.
-        if store.is_standby() || store.catalog_version() <= snapshot.0 && changes.lock().is_empty() {
+        // On a replica, and in the past, the whole catalog is that of the snapshot.
+        if store.is_standby() || catalog.is_past() || store.catalog_version() <= snapshot.0 && changes.lock().is_empty()
+        {
             return Ok(None);
         }
         let comparison = Comparison { store, transaction, snapshot, database: catalog.database_oid() };

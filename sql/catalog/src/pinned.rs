@@ -32,7 +32,7 @@ impl PinnedCatalog {
     }
 }
 
-fn update_cluster(catalog: &mut Catalog, old: &Catalog, newest: &Catalog) {
+pub(super) fn update_cluster(catalog: &mut Catalog, old: &Catalog, newest: &Catalog) {
     for role in old.roles().filter(|role| newest.role(role.oid).is_none()) {
         // A dropped role may own objects of the snapshot: only its name stays.
         catalog.insert(Object::Role(Role { superuser: false, member_of: Vec::new(), ..Role::clone(role) }));
@@ -42,7 +42,7 @@ fn update_cluster(catalog: &mut Catalog, old: &Catalog, newest: &Catalog) {
     newest.databases().for_each(|database| catalog.insert(Object::Database(Database::clone(database))));
 }
 
-fn update_privileges(catalog: &mut Catalog, old: &Catalog, newest: &Catalog) {
+pub(super) fn update_privileges(catalog: &mut Catalog, old: &Catalog, newest: &Catalog) {
     for (old, new) in old.schemas().filter_map(|old| Some((old, newest.schema(old.oid)?))) {
         catalog.insert(Object::Schema(Schema { name: old.name.clone(), ..Schema::clone(new) }));
     }

@@ -70,6 +70,11 @@ impl Catalog {
         if !self.is_subject_to_policies(role, table) {
             return Ok(false);
         }
+        if self.past.as_ref().is_some_and(|refused| refused.contains(&table.oid)) {
+            let message = format!("the policies of table \"{}\" cannot be applied as of that time", table.name);
+            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
+                .with_detail("They use a column, view or function that has been created or changed since."));
+        }
         if session.setting("row_security")? == "on" {
             return Ok(true);
         }

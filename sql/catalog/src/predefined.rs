@@ -16,6 +16,8 @@ pub const READ_ALL_STATS_OID: Oid = 3375;
 pub const WRITE_SERVER_FILES_OID: Oid = 4570;
 /// `pg_checkpoint`
 pub const CHECKPOINT_OID: Oid = 4544;
+/// `pg_read_history`, which PostgreSQL does not have: its members may set `alluvium.as_of`.
+pub const READ_HISTORY_OID: Oid = 9900;
 
 const MONITOR_OID: Oid = 3373;
 const READ_ALL_SETTINGS_OID: Oid = 3374;
@@ -34,6 +36,7 @@ const ROLES: &[(Oid, &str)] = &[
     (DATABASE_OWNER_OID, "pg_database_owner"),
     (READ_ALL_DATA_OID, "pg_read_all_data"),
     (WRITE_ALL_DATA_OID, "pg_write_all_data"),
+    (READ_HISTORY_OID, "pg_read_history"),
 ];
 
 /// Whether a role is one of them: it can be neither altered nor dropped.

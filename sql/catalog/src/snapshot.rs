@@ -66,6 +66,8 @@ pub struct Catalog {
     versions: SharedMap<(ObjectKind, Oid), RowVersion>,
     /// The committed catalog below a transaction's own changes; none if this one is committed.
     pub committed: Option<Arc<Catalog>>,
+    /// Only in a catalog of the past: the tables whose present policies need objects that it lacks.
+    pub(super) past: Option<Arc<[Oid]>>,
 }
 
 impl Catalog {

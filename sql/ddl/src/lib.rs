@@ -172,7 +172,9 @@ pub fn execute_with(
     context: &DdlContext<'_>,
 ) -> Result<CommandTag> {
     if context.transaction.options().read_only
-        && (context.manager.store().is_standby() || !maintenance::is_plain_vacuum(statement))
+        && (context.manager.store().is_standby()
+            || context.transaction.reads_history()
+            || !maintenance::is_plain_vacuum(statement))
     {
         let message = format!("cannot execute {} in a read-only transaction", statement.tag());
         return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));

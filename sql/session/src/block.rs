@@ -104,6 +104,10 @@ impl Session {
     pub(super) fn runner(&mut self) -> Result<&Runner> {
         self.check_not_failed()?;
         self.begin_implicit()?;
+        if self.context.uses_past() {
+            let is_started = self.block.open().is_some_and(|open| open.started);
+            self.follow_as_of(is_started)?;
+        }
         let open = self.block.open().expect("neither idle nor failed");
         open.started = true;
         Ok(&open.runner)

@@ -119,7 +119,9 @@ impl Server {
             }),
         });
         self.activity.enter(activity.clone(), role, database)?;
-        let context = Arc::new(SessionContext::new(self.clone(), settings, activity, login_role, database));
+        let context = Arc::new_cyclic(|own| {
+            SessionContext::new(self.clone(), settings, activity, login_role, database, own.clone())
+        });
         context.settings_changed();
         invalid.into_iter().for_each(|error| context.notify(Severity::Warning, error));
         Ok(Session {

@@ -63,6 +63,11 @@ pub struct SessionContext {
     pub(super) inbox: Arc<Inbox>,
     /// Whether the running transaction has exported a snapshot.
     pub(super) has_exported: AtomicBool,
+    /// Whether `alluvium.as_of` has ever had a value.
+    pub(super) uses_past: AtomicBool,
+    pub(super) past: Mutex<super::history::PastState>,
+    /// This context, for methods that need an [`EvalContext`] and have only a reference.
+    pub(super) own: Weak<SessionContext>,
     /// Whether the running transaction has done more than point work.
     pub(super) heavy: AtomicBool,
     /// Whether a statement is running on a socket thread.
@@ -107,6 +112,7 @@ impl SessionContext {
         activity: Arc<SessionActivity>,
         login_role: SettingRole,
         database: &crate::catalog::Database,
+        own: Weak<SessionContext>,
     ) -> Self {
         let (database, lock_space) = (database.oid, database.lock_space());
         let now = Arc::new(PlanEnvironment { database, ..PlanEnvironment::default() });
@@ -119,6 +125,9 @@ impl SessionContext {
             instances: Default::default(),
             call_stack: Default::default(),
             has_exported: AtomicBool::new(false),
+            uses_past: AtomicBool::new(settings.typed().as_of.is_some()),
+            past: Mutex::default(),
+            own,
             heavy: AtomicBool::new(false),
             is_quick: AtomicBool::new(false),
             in_security_definer: AtomicBool::new(false),

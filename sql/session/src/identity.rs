@@ -73,6 +73,10 @@ impl SessionContext {
                 let catalog = self.catalog()?;
                 set_role(&mut self.settings.lock(), &catalog, self.login_role, name, value, scope)
             }
+            Some(value) if name.eq_ignore_ascii_case(super::history::AS_OF) && !value.is_empty() => {
+                let time = self.check_as_of(value)?;
+                self.settings.lock().set(name, &time, scope)
+            }
             Some(value) if name.eq_ignore_ascii_case(DEFAULT_SETTING) => {
                 let qualified = self.catalog()?.configuration_setting(value, &self.search_path())?;
                 self.settings.lock().set(name, &qualified, scope)

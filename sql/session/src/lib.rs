@@ -48,6 +48,7 @@ mod first_password;
 mod foreign_keys;
 mod format;
 mod fragment;
+mod history;
 mod identity;
 mod maintenance;
 mod nested;
@@ -86,6 +87,7 @@ pub use activity::{Activity, ActivityState, Now, SessionActivity};
 pub use connect::ConnectionRequest;
 pub use context::SessionContext;
 pub use format::{Format, Severity, TransactionStatus};
+pub use history::History;
 pub use notifications::Notification;
 pub use portal::{Fetched, RowSink, SchedulingClass};
 pub use prepared::{Described, Prepared};
@@ -131,6 +133,7 @@ pub struct Server {
     channels: notifications::Channels,
     /// Runs queries that read much, where it can.
     engine: Option<Arc<dyn Engine>>,
+    history: Option<Arc<dyn History>>,
 }
 
 impl Server {
@@ -161,6 +164,7 @@ impl Server {
             channels: notifications::Channels::default(),
             exported_snapshots: Default::default(),
             engine: None,
+            history: None,
             clock,
             temporary_directory: Arc::from(temporary_directory),
             store,

@@ -76,7 +76,7 @@ impl PlanDependencies {
     ) -> Self {
         // The policies that apply depend on the attributes and memberships of roles, which have no versions.
         let mut tables = planned.tables.iter().filter_map(|(oid, _)| catalog.table(*oid));
-        reads.catalog |= tables.any(|table| table.row_security.enabled);
+        reads.catalog |= catalog.is_past() || tables.any(|table| table.row_security.enabled);
         let oids = planned.tables.iter().map(|(oid, _)| *oid).chain(planned.relations.iter().copied());
         let relations = oids.map(|oid| UsedRelation::observe(oid, catalog, &environment.search_path)).collect();
         // Compiled index expressions and generated columns keep the catalog in which they look up types and text search objects.
@@ -106,6 +106,7 @@ impl PlanDependencies {
         }
         let path = &environment.search_path;
         let same = !self.reads.catalog
+            && !catalog.is_past()
             && self.types.is_none_or(|version| version == catalog.types_version())
             && self.routines == catalog.routines_version(&self.reads.functions)
             && self.relations.iter().all(|used| UsedRelation::observe(used.oid, catalog, path) == *used)

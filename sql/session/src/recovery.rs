@@ -21,6 +21,9 @@ impl SessionContext {
 
     /// Gives a REPEATABLE READ transaction on a replica its snapshot and the catalog as of it, unless it has them.
     pub(super) fn pin_catalog(&self, transaction: &Arc<dyn Transaction>) -> Result<()> {
+        if self.uses_past() {
+            self.require_same_time(&**transaction)?;
+        }
         let store = &*self.server.store;
         if !store.is_standby() || transaction.options().isolation.is_by_statement() || self.changes.lock().is_pinned() {
             return Ok(());

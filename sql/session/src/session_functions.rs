@@ -128,7 +128,7 @@ impl SessionFunctions for SessionContext {
             | (F::TxidCurrentSnapshot | F::PgCurrentSnapshot | F::TxidStatus | F::PgXactStatus, _) => {
                 self.transaction_information(function, args, context)
             }
-            (F::PgCurrentWalLsn | F::PgCurrentWalFlushLsn | F::PgCurrentWalInsertLsn, [])
+            (F::PgCurrentWalLsn | F::PgCurrentWalFlushLsn | F::PgCurrentWalInsertLsn | F::PgCreateRestorePoint, _)
                 if self.server.store.is_standby() =>
             {
                 let error = SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "recovery is in progress");
@@ -139,6 +139,7 @@ impl SessionFunctions for SessionContext {
             }
             (F::PgLastWalReplayLsn | F::PgLastWalReceiveLsn | F::PgLastXactReplayTimestamp, [])
             | (F::PgIsWalReplayPaused | F::PgGetWalReplayPauseState, []) => self.recovery_information(function),
+            (F::PgCreateRestorePoint, [Datum::Text(name)]) => self.create_restore_point(name),
             (F::PgExportSnapshot, []) => self.export_snapshot(),
             (F::PgIsInRecovery, []) => Ok(Datum::Bool(self.server.store.is_standby())),
             (F::PgPostmasterStartTime, []) => Ok(Datum::Timestamptz(self.server.started_us)),
@@ -300,7 +301,7 @@ impl SessionContext {
 
     fn position_of(&self, sequence: &Sequence) -> Result<SequencePosition> {
         let (store, counters) = (&*self.server.store, self.catalog()?.counters());
-        match self.transaction().filter(|_| store.is_standby()) {
+        match self.transaction().filter(|transaction| store.is_standby() || transaction.reads_history()) {
             Some(transaction) => sequence.logged_position(store, &*transaction.begin_query()?, counters),
             None => self.server.catalogs.sequences().position(store, counters, sequence),
         }

@@ -29,6 +29,10 @@ impl SessionContext {
     pub(super) fn export_snapshot(&self) -> Result<Datum> {
         let transaction =
             self.transaction().ok_or_else(|| SqlError::internal("a function ran without a transaction"))?;
+        // The importer would need no privilege for the past, and would read it with today's catalog.
+        if transaction.reads_history() {
+            return Err(SqlError::unsupported("exporting a snapshot while alluvium.as_of is set"));
+        }
         let lsn = transaction.retain_snapshot()?;
         let mut exported = self.server.exported_snapshots.lock();
         let own = exported.entry((self.database, self.activity.process)).or_default();

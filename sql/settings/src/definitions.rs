@@ -208,6 +208,12 @@ const fn is_before(left: &str, right: &str) -> bool {
 
 /// Settings with their full effect, sorted by name.
 const OWN: &[Definition] = &[
+    user(
+        "alluvium.as_of",
+        Kind::Text,
+        "",
+        "A time in the past: transactions are read-only, and read the database as it was then. For members of pg_read_history.",
+    ),
     internal("alluvium.branch", "", "The branch of the session. As a start-up option it chooses the branch."),
     user(
         "alluvium.columnar",

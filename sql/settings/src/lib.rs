@@ -119,6 +119,8 @@ pub struct Typed {
     pub distributed: EngineUse,
     /// What a read replica must have applied before a transaction begins.
     pub read_after: Lsn,
+    /// The time at which transactions read, as it was written; none: now.
+    pub as_of: Option<Arc<str>>,
     /// How old the state may be that a read replica shows; 0: as old as it is.
     pub max_lag_ms: u64,
 }

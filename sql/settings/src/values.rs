@@ -46,6 +46,7 @@ pub fn defaults() -> Typed {
         columnar: EngineUse::On,
         distributed: EngineUse::Off,
         read_after: Lsn::ZERO,
+        as_of: None,
         max_lag_ms: 0,
     }
 }
@@ -169,6 +170,10 @@ fn apply(name: &str, text: &str) -> Option<Apply> {
         "extra_float_digits" => {
             let value = i32::try_from(number()).expect("the range was checked");
             Box::new(move |typed| typed.extra_float_digits = value)
+        }
+        "alluvium.as_of" => {
+            let value = (!text.is_empty()).then(|| std::sync::Arc::from(text));
+            Box::new(move |typed| typed.as_of = value)
         }
         "alluvium.read_after" => {
             let value = text.parse().unwrap_or(Lsn::ZERO);

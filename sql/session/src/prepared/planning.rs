@@ -73,7 +73,7 @@ impl Runner {
 
     fn other_engine<'e>(&self, engine: &'e Option<Arc<dyn Engine>>) -> Option<OtherEngine<'e>> {
         let used = self.context.settings.lock().typed().columnar;
-        let engine = engine.as_deref().filter(|_| used != EngineUse::Off)?;
+        let engine = engine.as_deref().filter(|_| used != EngineUse::Off && !self.transaction.reads_history())?;
         Some(OtherEngine { engine, used })
     }
 

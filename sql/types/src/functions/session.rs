@@ -49,6 +49,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     session(F::PgTerminateBackend, &[T::INT4, T::INT8], T::BOOL).volatile(),
     session(F::PgReloadConf, &[], T::BOOL).volatile(),
     session(F::PgIsInRecovery, &[], T::BOOL).volatile(),
+    session(F::PgCreateRestorePoint, &[T::TEXT], T::PG_LSN).volatile(),
     session(F::PgCurrentWalLsn, &[], T::PG_LSN).volatile(),
     session(F::PgCurrentWalInsertLsn, &[], T::PG_LSN).volatile(),
     session(F::PgCurrentWalFlushLsn, &[], T::PG_LSN).volatile(),

@@ -69,6 +69,7 @@ session_functions! {
     PgConversionIsVisible "pg_conversion_is_visible",
     PgCurrentWalFlushLsn "pg_current_wal_flush_lsn",
     PgCurrentWalInsertLsn "pg_current_wal_insert_lsn",
+    PgCreateRestorePoint "pg_create_restore_point",
     PgCurrentWalLsn "pg_current_wal_lsn",
     PgCurrentXactId "pg_current_xact_id",
     PgCurrentXactIdIfAssigned "pg_current_xact_id_if_assigned",
