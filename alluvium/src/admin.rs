@@ -8,7 +8,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::serve::Listener;
 use cluster::{Computes, Storage};
-use control::admin::{Access, Admin, Scope};
+use control::admin::{Access, Admin, CurrentAccess, Scope};
 use control::metrics::Metrics;
 use control::status::StatusSource;
 use logstore::client::{LogClient, MetadataClient};
@@ -16,8 +16,9 @@ use logstore::secret::Secret;
 use pageserver::client::PageClient;
 use pageserver::config::WallClock;
 use sha2::{Digest, Sha256};
+use tokio::sync::watch;
 
-use crate::shell;
+use crate::{shell, tokens};
 
 /// Interval at which expired branches and restore points are deleted.
 const EXPIRE_EVERY: Duration = Duration::from_secs(1);
@@ -28,21 +29,33 @@ pub fn tier_access(secret: &Secret, address: SocketAddr) -> Access {
     if secret.is_empty() {
         return if address.ip().is_loopback() { Access::Look } else { Access::Tokens(Vec::new()) };
     }
-    let reader = |token: &str| (Sha256::digest(token).into(), Scope::Read);
-    Access::Tokens(vec![reader(secret.text()), reader(&status_token(secret))])
+    let secret = secret.clone();
+    Access::Current(CurrentAccess(Arc::new(move || {
+        let readers = |token: Arc<str>| [token.to_string(), derived_token(&token)];
+        let tokens = secret.tokens().into_iter().flat_map(readers);
+        Access::Tokens(tokens.map(|token| (Sha256::digest(token).into(), Scope::Read)).collect())
+    })))
 }
 
 /// The token with which one process reads another's status. Admin ports are not encrypted, so it is derived from the cluster
 /// token and grants nothing else.
 pub fn status_token(secret: &Secret) -> String {
-    Sha256::digest(format!("status:{}", secret.text())).iter().map(|byte| format!("{byte:02x}")).collect()
+    derived_token(&secret.text())
 }
 
-/// Reads the file of a `--tokens` option.
+fn derived_token(token: &str) -> String {
+    tokens::sha256(&format!("status:{token}"))
+}
+
+/// Reads the file of a `--tokens` option, and again whenever it changes. To be called within a tokio runtime.
 pub fn read_tokens(path: &Path) -> Result<Access, String> {
+    let shown = path.display().to_string();
+    let parse = move |text: &str| Access::parse(text).map_err(|error| format!("{shown}: {error}"));
     let text = std::fs::read_to_string(path)
         .map_err(|error| format!("cannot read the tokens in {}: {error}", path.display()))?;
-    Access::parse(&text).map_err(|error| format!("{}: {error}", path.display()))
+    let (changes, current) = watch::channel(parse(&text)?);
+    tokens::follow(path.to_owned(), "api", move |text| parse(text).map(|access| drop(changes.send_replace(access))));
+    Ok(Access::Current(CurrentAccess(Arc::new(move || current.borrow().clone()))))
 }
 
 /// What the admin API works on: the cluster that a log service belongs to.

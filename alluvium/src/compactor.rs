@@ -37,6 +37,7 @@ pub async fn serve(arguments: PageServerArguments) -> Result<(), String> {
     if name.is_empty() || name.len() > MAX_TEXT_BYTES {
         return Err(format!("--id has 1 to {MAX_TEXT_BYTES} bytes"));
     }
+    crate::tokens::report(log.clone(), "compactor", name.clone(), cluster.secret.clone());
     let directory = Directory::new(log.clone());
     wait_for_servers(&directory, &store).await?;
     let servers = Discovery::new(directory, move |address| cluster.jobs(address));

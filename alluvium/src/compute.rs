@@ -165,6 +165,7 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
     let memory = usize::try_from(arguments.memory / 4 * 3).map_err(|_| "--memory is too large".to_owned())?;
     let temporary = directory.sub("spilled")?;
     let name = arguments.node_name.clone().unwrap_or_else(|| shell::own_name(address));
+    crate::tokens::report(log.clone(), cluster::processes::COMPUTE, name.clone(), remote.secret.clone());
     let compute = ComputeConfig {
         name,
         spill_directory: Some(temporary.clone()),

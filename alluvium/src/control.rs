@@ -28,7 +28,7 @@ pub struct ControlArguments {
     listen: SocketAddr,
 
     /// File with the tokens that callers may show, a line for each: read or operate, the SHA-256 of the token in hexadecimal
-    /// digits, and a name for people. `openssl rand -hex 32 | tee token | tr -d '\n' | sha256sum` makes one.
+    /// digits, and a name for people. `openssl rand -hex 32 | tee token | tr -d '\n' | sha256sum` makes one. Changes take effect within a second.
     #[arg(long, env = "ALLUVIUM_TOKENS")]
     tokens: PathBuf,
 
@@ -62,6 +62,7 @@ async fn serve(arguments: ControlArguments) -> Result<(), String> {
     let remote = arguments.cluster.cluster()?;
     remote.renew_certificates()?;
     let log = remote.log()?;
+    crate::tokens::report(log.clone(), "control", shell::own_name(address), remote.secret.clone());
     let pages = Arc::new(remote.pages(log.clone()));
     let api = admin::api(&arguments.cluster_name, (log.clone(), log.clone()), pages.clone(), access);
     let api = Admin { write_address: arguments.write_address, ..api };

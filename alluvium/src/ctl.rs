@@ -6,12 +6,14 @@ use logstore::client::{LogClient, MetadataClient};
 use logstore::grpc::{Operator, RemoteConfig, RemoteLog};
 
 use crate::certificates::{self, CertificatesArguments};
+use crate::ctl_api::ApiArguments;
 use crate::ctl_branch::BranchArguments;
 use crate::ctl_compactors::CompactorsArguments;
 use crate::ctl_instance::InstanceArguments;
-use crate::ctl_local::{HealthArguments, SecretsArguments, health, secrets};
+use crate::ctl_local::{HealthArguments, health};
 use crate::ctl_pages::ShardArguments;
 use crate::ctl_restore_point::RestorePointArguments;
+use crate::ctl_secrets::{RotateArguments, SecretsArguments, rotate, secrets};
 use crate::ctl_status::StatusArguments;
 use crate::log_options::{ClusterOptions, check_address};
 use crate::store::{self, PrepareArguments};
@@ -33,6 +35,10 @@ enum CtlCommand {
     Health(HealthArguments),
     /// Makes the passwords and tokens of a new cluster, as files, and prints those that people need.
     Secrets(SecretsArguments),
+    /// Replaces the cluster token and the tokens of the admin API while the cluster runs.
+    RotateTokens(RotateArguments),
+    /// Shows the running processes, with their versions and the cluster tokens that they accept.
+    Processes(ApiArguments),
     /// Waits for the object store, creates the bucket on a store with --store-endpoint, and checks conditional PUT.
     PrepareStore(PrepareArguments),
     /// Makes certificates for trials: an authority, and one certificate that all processes can use.
@@ -99,6 +105,8 @@ pub fn run(arguments: CtlArguments) -> Result<(), String> {
     match arguments.command {
         CtlCommand::Health(arguments) => health(&arguments),
         CtlCommand::Secrets(arguments) => secrets(&arguments),
+        CtlCommand::RotateTokens(arguments) => runtime.block_on(rotate(arguments)),
+        CtlCommand::Processes(arguments) => runtime.block_on(crate::ctl_processes::run(arguments)),
         CtlCommand::PrepareStore(arguments) => runtime.block_on(store::prepare(arguments)),
         CtlCommand::Status(arguments) => runtime.block_on(crate::ctl_status::run(arguments)),
         CtlCommand::Certificates(arguments) => certificates::make(arguments),

@@ -1,4 +1,4 @@
-//! `alluvium ctl health` and `alluvium ctl secrets`: what an image without a shell needs besides the program.
+//! `alluvium ctl health`, and private files: an image without a shell has no other tools for them.
 
 use std::fs::{File, OpenOptions};
 use std::io::{Read, Write};
@@ -12,7 +12,6 @@ use clap::Args;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
-use sha2::{Digest, Sha256};
 
 /// Settings of `alluvium ctl health`.
 #[derive(Args)]
@@ -26,19 +25,6 @@ pub struct HealthArguments {
     /// What to ask for: /healthz, /readyz, /primary, /replica or /read-only.
     #[arg(default_value = "/healthz")]
     path: String,
-}
-
-/// Settings of `alluvium ctl secrets`.
-#[derive(Args)]
-pub struct SecretsArguments {
-    /// Directory for the files. Those that are there stay as they are.
-    directory: PathBuf,
-    /// Access key of an existing S3 store. With --store-secret-key it replaces the stored credentials.
-    #[arg(long, env = "ALLUVIUM_STORE_ACCESS_KEY", requires = "store_secret_key")]
-    store_access_key: Option<String>,
-    /// Secret key of that store.
-    #[arg(long, env = "ALLUVIUM_STORE_SECRET_KEY", hide_env_values = true, requires = "store_access_key")]
-    store_secret_key: Option<String>,
 }
 
 /// A process answers at once, or is not well.
@@ -98,12 +84,6 @@ pub fn encrypted(
     Ok(StreamOwned::new(session, stream))
 }
 
-fn random_text() -> String {
-    #[expect(clippy::disallowed_methods, reason = "a secret must not repeat")]
-    let bytes: [u8; 24] = rand::random();
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 fn open_new(path: &Path) -> std::io::Result<File> {
     OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)
 }
@@ -112,52 +92,4 @@ fn open_new(path: &Path) -> std::io::Result<File> {
 pub fn create(path: &Path, text: &str) -> Result<(), String> {
     let written = open_new(path).and_then(|mut file| file.write_all(text.as_bytes()));
     written.map_err(|error| format!("{}: {error}", path.display()))
-}
-
-/// The text of a file, which is made if it is not there. Only its owner may read it.
-fn kept(directory: &Path, name: &str, make: impl FnOnce() -> String) -> Result<String, String> {
-    let path = directory.join(name);
-    let cannot = |error: std::io::Error| format!("{}: {error}", path.display());
-    match open_new(&path) {
-        Ok(mut file) => {
-            let text = make();
-            file.write_all(text.as_bytes()).map_err(cannot)?;
-            Ok(text)
-        }
-        Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {
-            std::fs::read_to_string(&path).map_err(cannot)
-        }
-        Err(error) => Err(cannot(error)),
-    }
-}
-
-/// Makes the secrets of a cluster that are missing, and tells those that people need.
-pub fn secrets(arguments: &SecretsArguments) -> Result<(), String> {
-    let directory = &arguments.directory;
-    std::fs::create_dir_all(directory).map_err(|error| format!("{}: {error}", directory.display()))?;
-    kept(directory, "cluster-token", random_text)?;
-    let password = kept(directory, "postgres-password", random_text)?;
-    let user = kept(directory, "s3-user", || "alluvium".to_owned())?;
-    let secret = kept(directory, "s3-password", random_text)?;
-    let credentials =
-        |key: &str, secret: &str| format!("[default]\naws_access_key_id = {key}\naws_secret_access_key = {secret}\n");
-    kept(directory, "s3-credentials", || credentials(&user, &secret))?;
-    if let (Some(key), Some(secret)) = (&arguments.store_access_key, &arguments.store_secret_key) {
-        // The file exists by now, and keeps its mode.
-        let path = directory.join("s3-credentials");
-        std::fs::write(&path, credentials(key, secret)).map_err(|error| format!("{}: {error}", path.display()))?;
-    }
-    let tokens = [("operate", "operator-token"), ("read", "reader-token")]
-        .map(|(scope, name)| kept(directory, name, random_text).map(|token| (scope, name, token)));
-    let [operator, reader] = tokens;
-    let (operator, reader) = (operator?, reader?);
-    let line = |(scope, name, token): &(&str, &str, String)| {
-        let hash: String = Sha256::digest(token).iter().map(|byte| format!("{byte:02x}")).collect();
-        format!("{scope} {hash} {name}\n")
-    };
-    kept(directory, "tokens", || line(&operator) + &line(&reader))?;
-    println!("password of the role postgres    {password}");
-    println!("admin API, token to operate      {}", operator.2);
-    println!("admin API, token to read         {}", reader.2);
-    Ok(())
 }

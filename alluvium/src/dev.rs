@@ -217,6 +217,7 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
         storage: Arc::new(storage.of_one_process()),
         ..api
     };
+    crate::tokens::report(log.client(), "dev", "dev".to_owned(), Secret::default());
     let expiring = tokio::spawn(admin::expire(api.storage.clone()));
     admin::serve(admin_listener, metrics, tiers, api.access.clone(), control::admin::router(api));
     let mut signals = shell::Signals::listen()?;

@@ -10,6 +10,7 @@ use logstore::secret::Secret;
 use logstore::tls::Tls;
 
 use crate::certificates::{at_hangups, read};
+use crate::tokens;
 
 /// Which log cluster, and how one proves to belong to it.
 #[derive(Args, Clone)]
@@ -26,7 +27,7 @@ pub struct ClusterOptions {
 #[derive(Args, Clone)]
 pub struct SecretOptions {
     /// File with the secret that all processes of the cluster share, of 16 characters at least. Without it only loopback
-    /// addresses are accepted.
+    /// addresses are accepted. Of several lines the first is shown and all are accepted; changes take effect within a second.
     #[arg(long, env = "ALLUVIUM_CLUSTER_TOKEN_FILE")]
     cluster_token_file: Option<PathBuf>,
 
@@ -61,8 +62,15 @@ impl SecretOptions {
         }
     }
 
-    /// Reads the certificates again on SIGHUP, for as long as the process runs. To be called within a tokio runtime.
+    /// Reads the tokens again when they change and the certificates on SIGHUP, for as long as the process runs. To be called within a
+    /// tokio runtime.
     pub fn renew(&self, secret: &Secret) -> Result<(), String> {
+        if let Some(path) = self.cluster_token_file.clone() {
+            let secret = secret.clone();
+            tokens::follow(path.clone(), "cluster", move |text| {
+                tokens::cluster_tokens(text, &path).map(|tokens| secret.replace(&tokens))
+            });
+        }
         let Some(tls) = secret.tls().cloned() else { return Ok(()) };
         let options = self.clone();
         at_hangups(move || {
@@ -94,12 +102,9 @@ impl SecretOptions {
 }
 
 fn read_secret(path: &Path) -> Result<Secret, String> {
-    let text = std::fs::read_to_string(path).map_err(|error| format!("cannot read {}: {error}", path.display()))?;
-    let token = text.trim();
-    if token.len() < 16 {
-        return Err(format!("the secret in {} must have at least 16 characters", path.display()));
-    }
-    Ok(Secret::new(token))
+    let secret = Secret::default();
+    secret.replace(&tokens::cluster_tokens(&tokens::read(path)?, path)?);
+    Ok(secret)
 }
 
 /// Host of `host:port`, when it is a loopback address or `localhost`.

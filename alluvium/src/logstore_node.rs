@@ -10,6 +10,7 @@ use async_trait::async_trait;
 use clap::Args;
 use control::status::{ClusterStatus, StatusSource};
 use logstore::cluster::{LogMember, MemberConfig};
+use logstore::grpc::{RemoteConfig, RemoteLog};
 use logstore::stream::{Credentials, Incoming, serve_calls};
 use logstore::{LogStore, LogStoreConfig};
 use pageserver::stream_filter::PageFiltering;
@@ -119,6 +120,9 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
         ..LogStoreConfig::new(directory.sub("log")?)
     };
     let nodes = peers.len();
+    let all = RemoteConfig { secret: token.clone(), ..RemoteConfig::new(peers.values().cloned().collect()) };
+    let leader = RemoteLog::open(all).map_err(|error| format!("--peers: {error}"))?;
+    crate::tokens::report(Arc::new(leader), "log", node_id.to_string(), token.clone());
     let access = admin::tier_access(&token, admin_address);
     let credentials = Credentials { cluster: cluster.cluster_id, token, node_id };
     let config =

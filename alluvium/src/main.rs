@@ -17,7 +17,9 @@ mod ctl_compactors;
 mod ctl_instance;
 mod ctl_local;
 mod ctl_pages;
+mod ctl_processes;
 mod ctl_restore_point;
+mod ctl_secrets;
 mod ctl_status;
 mod dev;
 mod dev_pages;
@@ -43,6 +45,7 @@ mod shell;
 mod size;
 mod status;
 mod store;
+mod tokens;
 
 use std::process::ExitCode;
 

@@ -147,6 +147,7 @@ async fn serve(arguments: PageServerArguments) -> Result<(), String> {
     if identity.id.is_empty() || identity.id.len() > MAX_TEXT_BYTES || address.len() > MAX_TEXT_BYTES {
         return Err(format!("--id and --advertise have 1 to {MAX_TEXT_BYTES} bytes"));
     }
+    crate::tokens::report(log.clone(), ::cluster::processes::PAGES, identity.id.clone(), cluster.secret.clone());
     let pages = Arc::new(PageHost::new(config, store, log.clone()));
     let agent = Agent::new(identity, directory_of_servers, pages.clone());
 

@@ -62,7 +62,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Reads the certificates again on SIGHUP.
+    /// Reads the tokens again when they change, and the certificates on SIGHUP.
     pub fn renew_certificates(&self) -> Result<(), String> {
         self.options.renew(&self.secret)
     }

@@ -25,6 +25,7 @@ mod metadata;
 pub mod operation;
 pub mod plan;
 pub mod presence;
+pub mod processes;
 pub mod record;
 mod restore;
 mod restore_points;

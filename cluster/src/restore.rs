@@ -25,6 +25,11 @@ impl Storage {
         source: &Source,
         saved_as: Option<&str>,
     ) -> Result<(BranchStatus, BranchStatus), Refusal> {
+        if let Some(compute) = self.outdated_compute().await? {
+            let message =
+                format!("compute {compute} runs a version that cannot follow a restore in place: upgrade it first");
+            return Err(Refusal::new(RefusalKind::FailedPrecondition, message));
+        }
         let found = self.directory.load().await?;
         let old = live(&found, name)?;
         let saved_as = saved_as.map_or_else(|| format!("{}-before-{}", old.name, old.branch), str::to_owned);

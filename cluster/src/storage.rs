@@ -79,7 +79,7 @@ pub struct Storage {
     /// The last beat of each page server, and when it was first seen.
     beats: Mutex<HashMap<String, (u64, Instant)>>,
     /// The page server runs in this process, and sends no heartbeats.
-    is_one_process: bool,
+    pub(crate) is_one_process: bool,
 }
 
 impl From<DirectoryError> for Refusal {

@@ -3,23 +3,38 @@
 //! Without it, any process that reaches a log node could take the epoch from the primary and read the log, and any that
 //! reaches a page server could read pages. Calls carry the secret in a header, streams of writers and log nodes in their
 //! hello ([`crate::stream`]). A cluster may have certificates besides ([`crate::tls`]).
+//!
+//! A secret is a list of tokens, which can be replaced while it is in use. A process shows the first and accepts all, so a cluster
+//! changes its token in three steps: all accept the new one, all show it, all drop the old one.
+//!
+//! Calls also carry the versions of the tiers' services that their client speaks, and a service refuses a client with which it has
+//! none in common.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use http::Uri;
 use hyper_util::rt::TokioIo;
+use parking_lot::RwLock;
 use tokio::net::TcpStream;
-use tonic::metadata::MetadataValue;
+use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
 
+use crate::stream::{Parties, SERVICE_VERSIONS, Versions};
 use crate::tls::{Protocol, Tls};
 
 /// Takes any bytes, as the names of headers that end like this do.
 const HEADER: &str = "cluster-secret-bin";
+/// The oldest and the newest of [`SERVICE_VERSIONS`], `1-1`. Without it, the client is older than the header.
+const VERSIONS_HEADER: &str = "service-versions";
+const SERVICE_AND_CALLER: Parties<'_> =
+    Parties { own: "the server", other: "the caller", protocol: "protocol between tiers" };
+
+static OWN_VERSIONS: LazyLock<MetadataValue<Ascii>> =
+    LazyLock::new(|| SERVICE_VERSIONS.to_string().parse().expect("digits and a hyphen make a header's value"));
 
 /// The error for a wrong or missing secret.
 pub(crate) const MISMATCH: &str =
@@ -28,21 +43,36 @@ pub(crate) const MISMATCH: &str =
 /// See the module. The default one is empty: for clusters whose addresses are all on loopback.
 #[derive(Clone, Default)]
 pub struct Secret {
-    text: Arc<str>,
+    /// Shared by all clones.
+    tokens: Arc<RwLock<Vec<Arc<str>>>>,
     tls: Option<Tls>,
 }
 
 /// Without the secret: it must not get into logs.
 impl fmt::Debug for Secret {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(if self.text.is_empty() { "none" } else { "hidden" })
+        formatter.write_str(if self.is_empty() { "none" } else { "hidden" })
     }
 }
 
 impl Secret {
     /// A secret of these characters.
     pub fn new(text: &str) -> Secret {
-        Secret { text: text.into(), tls: None }
+        let secret = Secret::default();
+        secret.replace(&[text]);
+        secret
+    }
+
+    /// Replaces the tokens of this secret and of all its clones. The first is shown, and all are accepted. Connections and streams
+    /// that are open stay so.
+    pub fn replace(&self, tokens: &[impl AsRef<str>]) {
+        *self.tokens.write() =
+            tokens.iter().map(AsRef::as_ref).filter(|token| !token.is_empty()).map(Arc::from).collect();
+    }
+
+    /// The accepted tokens in clear text, the shown one first. They must not get into logs.
+    pub fn tokens(&self) -> Vec<Arc<str>> {
+        self.tokens.read().clone()
     }
 
     /// The same for processes that encrypt what they say to each other.
@@ -72,19 +102,23 @@ impl Secret {
 
     /// Whether there is none.
     pub fn is_empty(&self) -> bool {
-        self.text.is_empty()
+        self.tokens.read().is_empty()
     }
 
-    /// The secret in clear text. It must not get into logs.
-    pub fn text(&self) -> &str {
-        &self.text
+    /// The token that is shown now, in clear text. It must not get into logs.
+    pub fn text(&self) -> Arc<str> {
+        self.tokens.read().first().cloned().unwrap_or_default()
     }
 
     /// Compares in a time that does not depend on where the texts differ. Without a secret of its own, a process takes
     /// whatever is shown: its cluster may be getting one just now.
     pub(crate) fn accepts(&self, shown: &[u8]) -> bool {
-        let differences = shown.iter().zip(self.text.as_bytes()).fold(0, |seen, (a, b)| seen | (a ^ b));
-        self.text.is_empty() || shown.len() == self.text.len() && std::hint::black_box(differences) == 0
+        let is_shown = |token: &Arc<str>| {
+            let differences = shown.iter().zip(token.as_bytes()).fold(0, |seen, (a, b)| seen | (a ^ b));
+            shown.len() == token.len() && std::hint::black_box(differences) == 0
+        };
+        let tokens = self.tokens.read();
+        tokens.is_empty() || tokens.iter().any(is_shown)
     }
 
     /// A channel whose calls show the secret.
@@ -98,29 +132,81 @@ impl Secret {
     }
 }
 
-/// Adds the secret to calls.
+/// Adds the secret and the versions to calls.
 #[derive(Clone)]
 pub struct ShowSecret(Secret);
 
 impl Interceptor for ShowSecret {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        if !self.0.text().is_empty() {
-            request.metadata_mut().insert_bin(HEADER, MetadataValue::from_bytes(self.0.text().as_bytes()));
+        let token = self.0.text();
+        if !token.is_empty() {
+            request.metadata_mut().insert_bin(HEADER, MetadataValue::from_bytes(token.as_bytes()));
         }
+        request.metadata_mut().insert(VERSIONS_HEADER, OWN_VERSIONS.clone());
         Ok(request)
     }
 }
 
-/// Refuses calls without it.
+/// Refuses calls without the secret, or without a common version.
 #[derive(Clone)]
 pub struct AskSecret(Secret);
 
 impl Interceptor for AskSecret {
     fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
         let shown = request.metadata().get_bin(HEADER).and_then(|value| value.to_bytes().ok()).unwrap_or_default();
-        match self.0.accepts(&shown) {
-            true => Ok(request),
-            false => Err(Status::unauthenticated(MISMATCH)),
+        if !self.0.accepts(&shown) {
+            return Err(Status::unauthenticated(MISMATCH));
         }
+        let told = match request.metadata().get(VERSIONS_HEADER) {
+            None => Some(Versions::told(0, 0)),
+            Some(value) => value.to_str().ok().and_then(Versions::parse),
+        };
+        let told =
+            told.ok_or_else(|| Status::invalid_argument(format!("{VERSIONS_HEADER} is no range of versions")))?;
+        SERVICE_VERSIONS.check(told, SERVICE_AND_CALLER).map_err(Status::failed_precondition)?;
+        Ok(request)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn call(caller: &Secret, server: &Secret, versions: Option<&'static str>) -> Result<(), Status> {
+        let mut request = ShowSecret(caller.clone()).call(Request::new(())).unwrap();
+        match versions {
+            Some("") => drop(request.metadata_mut().remove(VERSIONS_HEADER)),
+            Some(versions) => {
+                drop(request.metadata_mut().insert(VERSIONS_HEADER, MetadataValue::from_static(versions)))
+            }
+            None => {}
+        }
+        AskSecret(server.clone()).call(request).map(drop)
+    }
+
+    #[test]
+    fn neighbouring_steps_of_a_rotation_accept_each_other() {
+        let steps: [&[&str]; 4] = [&["old"], &["old", "new"], &["new", "old"], &["new"]];
+        let (caller, server) = (Secret::new("old"), Secret::new("old"));
+        for (at_caller, tokens) in steps.iter().enumerate() {
+            caller.replace(tokens);
+            for (at_server, accepted) in steps.iter().enumerate() {
+                server.clone().replace(accepted);
+                let is_accepted = call(&caller, &server, None).is_ok();
+                assert_eq!(is_accepted, accepted.contains(&tokens[0]), "{tokens:?} at {accepted:?}");
+                assert!(is_accepted || at_caller.abs_diff(at_server) > 1);
+            }
+        }
+    }
+
+    #[test]
+    fn a_caller_without_a_common_version_is_refused() {
+        let secret = Secret::new("token");
+        for accepted in [None, Some(""), Some("1-999")] {
+            assert!(call(&secret, &secret, accepted).is_ok(), "{accepted:?}");
+        }
+        let refused = call(&secret, &secret, Some("998-999")).unwrap_err();
+        assert!(refused.message().ends_with("upgrade the server first"), "{refused}");
+        assert_eq!(call(&secret, &secret, Some("x")).unwrap_err().code(), tonic::Code::InvalidArgument);
     }
 }

@@ -1,6 +1,8 @@
 //! Who may do what: bearer tokens, of which the server knows the hashes.
 
+use std::fmt;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use axum::http::{HeaderMap, StatusCode, header};
 use sha2::{Digest, Sha256};
@@ -25,7 +27,27 @@ pub enum Access {
     Look,
     /// Only holders of these tokens, each given by the SHA-256 of its text.
     Tokens(Vec<([u8; 32], Scope)>),
+    /// Tokens that change while the process runs.
+    Current(CurrentAccess),
 }
+
+/// A function that returns the tokens of the moment, called for each request.
+#[derive(Clone)]
+pub struct CurrentAccess(pub Arc<dyn Fn() -> Access + Send + Sync>);
+
+impl fmt::Debug for CurrentAccess {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        (self.0)().fmt(formatter)
+    }
+}
+
+impl PartialEq for CurrentAccess {
+    fn eq(&self, other: &CurrentAccess) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl Eq for CurrentAccess {}
 
 impl Access {
     /// Reads lines of a scope (`read` or `operate`), the SHA-256 of a token in hexadecimal digits, and whatever helps people
@@ -53,6 +75,7 @@ impl Access {
     pub(crate) fn check(&self, headers: &HeaderMap, needed: Scope) -> Result<(), ErrorBody> {
         let tokens = match self {
             Access::Tokens(tokens) => tokens,
+            Access::Current(current) => return (current.0)().check(headers, needed),
             Access::Look if needed > Scope::Read => {
                 let message = "this port is for looking only: ask alluvium control";
                 return Err(ErrorBody::new(StatusCode::FORBIDDEN, "PERMISSION_DENIED", message));

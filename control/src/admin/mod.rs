@@ -7,6 +7,7 @@ mod access;
 mod branches;
 mod error;
 mod openapi;
+mod processes;
 mod query;
 #[cfg(test)]
 mod reference_tests;
@@ -26,7 +27,7 @@ use axum::routing::{delete, get};
 use cluster::{AutoScaling, Computes, Instance, InstanceType, Operation, Progress, Request, Storage, Verb};
 use serde::Serialize;
 
-pub use access::{Access, Scope};
+pub use access::{Access, CurrentAccess, Scope};
 pub use branches::percent_encoded;
 pub use error::{ErrorAnswer, ErrorBody};
 pub use openapi::document;
@@ -82,6 +83,7 @@ pub fn router(admin: Admin) -> Router {
             get(restore_points::list_restore_points).post(restore_points::create_restore_point),
         )
         .route("/v1/clusters/{cluster}/restorePoints/{restorePoint}", delete(restore_points::delete_restore_point))
+        .route("/v1/clusters/{cluster}/processes", get(processes::list_processes))
         .route("/v1/operations", get(list_operations))
         .route("/v1/operations/{operation}", get(get_operation))
         .layer(axum::middleware::map_response(in_json))

@@ -76,6 +76,7 @@ impl Modify for Bearer {
         super::update_instance,
         super::delete_instance,
         super::order,
+        super::processes::list_processes,
         super::list_operations,
         super::get_operation,
         super::branches::list_branches,

@@ -205,7 +205,7 @@ impl Shared {
         let (version, lowest_version) = (CLIENT_VERSIONS.newest, CLIENT_VERSIONS.lowest);
         let Writer { near, secret } = writer;
         let mut stream = open(&self.address, &secret).await?;
-        let token = secret.text().to_owned();
+        let token = secret.text().to_string();
         let hello = wire::StreamHello { introduction: None, near, version, lowest_version, token };
         greet(&mut stream, &hello).await?;
         Ok(stream)

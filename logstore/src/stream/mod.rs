@@ -30,8 +30,8 @@ pub(crate) use append::{Append, AppendStream, Queued, Writer};
 pub(crate) use connection::Connection;
 pub use incoming::{Incoming, incoming, incoming_calls, serve_calls};
 pub use peers::{Credentials, PeerTransport};
-pub(crate) use versions::NODE_AND_CLIENT;
-pub use versions::{CLIENT_VERSIONS, PEER_VERSIONS, Versions};
+pub use versions::{CLIENT_VERSIONS, PEER_VERSIONS, SERVICE_VERSIONS, Versions};
+pub(crate) use versions::{NODE_AND_CLIENT, Parties};
 
 use std::time::Duration;
 

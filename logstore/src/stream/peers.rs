@@ -53,7 +53,7 @@ impl Credentials {
     pub(crate) fn introduction(&self) -> wire::Introduction {
         wire::Introduction {
             cluster: self.cluster.clone(),
-            token: self.token.text().to_owned(),
+            token: self.token.text().to_string(),
             node_id: self.node_id,
             version: PEER_VERSIONS.newest,
             lowest_version: PEER_VERSIONS.lowest,

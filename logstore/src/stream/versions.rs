@@ -19,6 +19,8 @@ pub struct Versions {
 pub const PEER_VERSIONS: Versions = Versions { newest: 1, lowest: 1 };
 /// Between log nodes and the log's writers and readers: computes, page servers and tools.
 pub const CLIENT_VERSIONS: Versions = Versions { newest: 1, lowest: 1 };
+/// Between the clients and the servers of all gRPC services: pages, compaction jobs, query fragments and the log.
+pub const SERVICE_VERSIONS: Versions = Versions { newest: 1, lowest: 1 };
 /// The version of a peer that names none: it predates this handshake.
 const UNTOLD: u32 = 1;
 

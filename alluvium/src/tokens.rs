@@ -1,0 +1,80 @@
+//! Files of tokens, which are read again while the process runs, and the process's report of its version and tokens.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster::processes::{self, Process};
+use logstore::client::LogClient;
+use logstore::secret::Secret;
+use logstore::stream::SERVICE_VERSIONS;
+use metrics::gauge;
+use sha2::{Digest, Sha256};
+
+/// Interval at which a file of tokens is read. Mounted secrets change without a signal.
+const READ_EVERY: Duration = Duration::from_millis(500);
+const LEAST_TOKEN_BYTES: usize = 16;
+/// A rotation needs two.
+const MAX_TOKENS: usize = 4;
+
+/// The SHA-256 of a text, in hexadecimal digits.
+pub fn sha256(text: &str) -> String {
+    Sha256::digest(text).iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// A short name for a token, which may be shown.
+pub fn fingerprint(token: &str) -> String {
+    sha256(&format!("fingerprint:{token}"))[..8].to_owned()
+}
+
+/// The text of a file of tokens.
+pub fn read(path: &Path) -> Result<String, String> {
+    std::fs::read_to_string(path).map_err(|error| format!("cannot read {}: {error}", path.display()))
+}
+
+/// The tokens of a `--cluster-token-file`, one for each line.
+pub fn cluster_tokens(text: &str, path: &Path) -> Result<Vec<String>, String> {
+    let tokens: Vec<String> = text.lines().map(str::trim).filter(|line| !line.is_empty()).map(str::to_owned).collect();
+    if tokens.is_empty() || tokens.iter().any(|token| token.len() < LEAST_TOKEN_BYTES) {
+        return Err(format!("the secret in {} must have at least {LEAST_TOKEN_BYTES} characters", path.display()));
+    }
+    if tokens.len() > MAX_TOKENS {
+        return Err(format!("{} has more than {MAX_TOKENS} tokens, one for each line", path.display()));
+    }
+    Ok(tokens)
+}
+
+/// Calls `apply` with the text of a file, now and after each change, for as long as the process runs. While the file is missing or
+/// `apply` refuses it, the tokens stay as they were. `kind` labels the metric.
+pub fn follow(path: PathBuf, kind: &'static str, apply: impl Fn(&str) -> Result<(), String> + Send + 'static) {
+    tokio::spawn(async move {
+        let (mut last, mut is_valid) = (None, true);
+        loop {
+            let file = path.clone();
+            let Ok(text) = tokio::task::spawn_blocking(move || read(&file)).await else { return };
+            if last.as_ref() != Some(&text) {
+                let applied = text.as_deref().map_err(String::clone).and_then(&apply);
+                match &applied {
+                    Ok(()) if last.is_none() => {}
+                    Ok(()) => tracing::info!("the tokens in {} were read again", path.display()),
+                    Err(error) => tracing::error!(error, "the tokens stay as they were"),
+                }
+                (last, is_valid) = (Some(text), applied.is_ok());
+            }
+            gauge!("alluvium_token_file_valid", "file" => kind).set(f64::from(u8::from(is_valid)));
+            tokio::time::sleep(READ_EVERY).await;
+        }
+    });
+}
+
+/// Lists this process in `alluvium ctl processes`, for as long as it runs.
+pub fn report(log: Arc<dyn LogClient>, tier: &'static str, name: String, secret: Secret) {
+    let describe = move || Process {
+        tier: tier.to_owned(),
+        name: name.clone(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        protocol: SERVICE_VERSIONS.to_string(),
+        tokens: secret.tokens().iter().map(|token| fingerprint(token)).collect(),
+    };
+    tokio::spawn(async move { processes::report(&*log, describe).await });
+}

@@ -1,0 +1,41 @@
+//! The running processes over HTTP.
+
+use axum::extract::{Path, State};
+use axum::http::HeaderMap;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::{Answer, Scope, Shared, json, openapi};
+
+/// A running process.
+#[derive(Serialize, ToSchema)]
+pub(super) struct RunningProcess {
+    /// `log`, `pages`, `compactor`, `cache`, `compute` or `control`; `dev` for all in one.
+    tier: String,
+    /// Its name within the tier.
+    name: String,
+    /// The version of its program; empty if that is too old to report it.
+    version: String,
+    /// The oldest and the newest version of the protocol between tiers that it speaks, such as `1-1`.
+    protocol: String,
+    /// Fingerprints of the cluster tokens that it accepts. It shows the first.
+    tokens: Vec<String>,
+}
+
+/// All running processes.
+#[derive(Serialize, ToSchema)]
+pub(super) struct RunningProcesses {
+    processes: Vec<RunningProcess>,
+}
+
+/// The processes that have reported in the last two seconds, with their versions and tokens.
+#[utoipa::path(get, path = "/v1/clusters/{cluster}/processes", params(("cluster" = String, Path)),
+    responses((status = 200, body = RunningProcesses), openapi::Failures))]
+pub(super) async fn list_processes(State(admin): Shared, Path(cluster): Path<String>, headers: HeaderMap) -> Answer {
+    admin.check(&headers, Scope::Read, &cluster)?;
+    let shown = |found| {
+        let cluster::processes::Process { tier, name, version, protocol, tokens } = found;
+        RunningProcess { tier, name, version, protocol, tokens }
+    };
+    Ok(json(&RunningProcesses { processes: admin.storage.processes().await?.into_iter().map(shown).collect() }))
+}
