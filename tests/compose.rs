@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -29,8 +29,10 @@ fn text(value: &Value) -> String {
         other => {
             let text = other.as_str().unwrap_or_else(|| panic!("a text: {other:?}"));
             // `${VARIABLE:-default}` in an empty environment.
-            let default = text.strip_prefix("${").and_then(|rest| rest.strip_suffix('}')?.split_once(":-"));
-            default.map_or(text, |(_, default)| default).to_owned()
+            let parts = text
+                .split_once("${")
+                .and_then(|(start, rest)| Some((start, rest.strip_suffix('}')?.split_once(":-")?)));
+            parts.map_or(text.to_owned(), |(start, (_, default))| format!("{start}{default}"))
         }
     }
 }
@@ -51,20 +53,19 @@ fn own_services(file: &Value) -> Vec<(String, &Value)> {
     services.filter(|(_, found)| text(&found["image"]) == "alluvium").map(|(name, found)| (text(name), found)).collect()
 }
 
-/// What the file says of a service, with directories below `volumes` in place of its volumes.
-fn service(found: &Value, volumes: &Path) -> Service {
-    let mounts = found["volumes"].as_sequence().into_iter().flatten().map(text);
-    let mounts: Vec<(String, String)> = mounts
-        .map(|mount| {
-            let mut parts = mount.split(':');
-            let (volume, target) = (parts.next().expect("a volume"), parts.next().expect("where it is mounted"));
-            (target.to_owned(), volumes.join(volume).display().to_string())
-        })
-        .collect();
-    let place = |text: String| {
-        let moved = mounts.iter().find_map(|(target, volume)| Some(format!("{volume}{}", text.strip_prefix(target)?)));
-        moved.unwrap_or(text)
-    };
+/// What the file says of a service. Its paths lie below a root of its own, which has links to its volumes and to no others.
+fn service(name: &str, found: &Value, volumes: &Path) -> Service {
+    let root = volumes.join("roots").join(name).display().to_string();
+    for mount in found["volumes"].as_sequence().into_iter().flatten().map(text) {
+        let mut parts = mount.split(':');
+        let volume = volumes.join(parts.next().expect("a volume"));
+        let link = PathBuf::from(format!("{root}{}", parts.next().expect("where it is mounted")));
+        for directory in [&volume, link.parent().expect("below the root")] {
+            std::fs::create_dir_all(directory).expect("the directory can be written");
+        }
+        std::os::unix::fs::symlink(volume, link).expect("each service starts once");
+    }
+    let place = |text: String| if text.starts_with('/') { format!("{root}{text}") } else { text };
     let environment = found["environment"].as_mapping().expect("an environment").iter();
     Service {
         arguments: text(&found["command"]).split_whitespace().map(|word| place(word.to_owned())).collect(),
@@ -94,7 +95,7 @@ async fn the_compose_file_brings_up_a_cluster() {
 
     let directory = tempfile::tempdir().expect("a temporary directory");
     let command = |name: &str, found: &Value| {
-        let service = service(found, directory.path());
+        let service = service(name, found, directory.path());
         let mut command = Command::new("ip");
         command.args(["netns", "exec", &network.name(nodes[name]), &binary()]).args(&service.arguments);
         command.envs(&service.environment).env("ALLUVIUM_LOG", "warn");
@@ -174,6 +175,40 @@ fn the_image_is_built_once_and_has_every_mount_point() {
     }
     let endpoint = file["x-alluvium"]["environment"]["ALLUVIUM_STORE_ENDPOINT"].as_str().expect("a text");
     assert!(endpoint.starts_with("${ALLUVIUM_STORE_ENDPOINT:-"), "the shell cannot set {endpoint}");
+}
+
+#[test]
+fn every_container_gets_only_its_own_secrets() {
+    let file = yaml(&read("compose/compose.yaml"));
+    for (name, found) in file["services"].as_mapping().expect("services") {
+        let name = text(name);
+        for mount in found["volumes"].as_sequence().into_iter().flatten().map(text).filter(|_| name != "secrets") {
+            let is_own = match mount.split(':').next().expect("a volume") {
+                "secrets" => false,
+                "secrets-api" => name == "control",
+                "secrets-postgres" => name.starts_with("compute"),
+                "secrets-store-root" => name == "store",
+                "secrets-grafana" => name == "grafana",
+                "secrets-cluster" | "secrets-store" => text(&found["image"]) == "alluvium",
+                _ => continue,
+            };
+            assert!(is_own && mount.ends_with(":ro"), "{name} mounts {mount}");
+        }
+    }
+    for name in ["log", "pages", "compactor", "compute", "control"] {
+        let objects: Vec<Value> = read(&format!("kubernetes/{name}.yaml")).split("\n---\n").map(yaml).collect();
+        let volumes = objects.iter().filter_map(|object| object["spec"]["template"]["spec"]["volumes"].as_sequence());
+        let secret = volumes.flatten().find(|volume| volume["name"] == "secrets").expect("it has secrets");
+        for key in
+            secret["secret"]["items"].as_sequence().expect("it names its keys").iter().map(|item| text(&item["key"]))
+        {
+            let is_own = matches!(
+                (key.as_str(), name),
+                ("cluster-token" | "s3-credentials", _) | ("postgres-password", "compute") | ("tokens", "control")
+            );
+            assert!(is_own, "{name} mounts {key}");
+        }
+    }
 }
 
 #[test]

@@ -4,6 +4,8 @@
 #     docker compose -f deploy/compose/compose.yaml up --build -d
 #     docker compose -f deploy/compose/compose.yaml run --rm secrets        prints the passwords
 #
+# The volume `secrets` has all secrets, and only the service `secrets` mounts it. The others get copies of those that they need.
+#
 # With --profile metrics also Prometheus (port 9090) and Grafana (port 3000).
 #
 # For an existing S3 store, export ALLUVIUM_STORE_ENDPOINT, ALLUVIUM_STORE_ACCESS_KEY and ALLUVIUM_STORE_SECRET_KEY, if necessary
@@ -19,16 +21,23 @@ x-alluvium: &alluvium
   depends_on: {bucket: {condition: service_completed_successfully}}
   environment: &environment
     ALLUVIUM_CLUSTER_ID: compose
-    ALLUVIUM_CLUSTER_TOKEN_FILE: /secrets/cluster-token
+    ALLUVIUM_CLUSTER_TOKEN_FILE: /secrets/cluster/cluster-token
     ALLUVIUM_LOG_SERVICE: log1:6300,log2:6300,log3:6300
     ALLUVIUM_PEERS: 1=log1:6300,2=log2:6300,3=log3:6300
     ALLUVIUM_STORE: ${ALLUVIUM_STORE:-s3://alluvium/database}
     ALLUVIUM_STORE_ENDPOINT: ${ALLUVIUM_STORE_ENDPOINT:-http://store:9000}
     ALLUVIUM_STORE_REGION: ${ALLUVIUM_STORE_REGION:-us-east-1}
-    ALLUVIUM_STORE_CREDENTIALS: /secrets/s3-credentials
-    ALLUVIUM_INITIAL_PASSWORD_FILE: /secrets/postgres-password
+    ALLUVIUM_STORE_CREDENTIALS: /secrets/store/s3-credentials
+    ALLUVIUM_INITIAL_PASSWORD_FILE: /secrets/postgres/postgres-password
+    # For the connection strings of branches.
+    ALLUVIUM_WRITE_ADDRESS: 127.0.0.1:${ALLUVIUM_WRITE_PORT:-5432}
     ALLUVIUM_ADMIN_LISTEN: 0.0.0.0:8432
     ALLUVIUM_PAGESERVER_ADMIN_LISTEN: 0.0.0.0:8432
+
+x-secrets:
+  - &cluster secrets-cluster:/secrets/cluster:ro
+  - &store secrets-store:/secrets/store:ro
+  - &postgres secrets-postgres:/secrets/postgres:ro
 
 services:
   # Creates the secrets that are missing, and prints the passwords.
@@ -38,12 +47,23 @@ services:
     restart: "no"
     depends_on: []
     healthcheck: {disable: true}
-    command: ctl secrets /secrets
-    # Without a value: taken from the shell, if they are set there.
+    # It prints passwords, which must not stay in a log.
+    logging: {driver: none}
+    command: ctl secrets /all-secrets
     environment:
+      <<: *environment
+      ALLUVIUM_DISTRIBUTE_SECRETS: /secrets
+      # Without a value: taken from the shell, if they are set there.
       ALLUVIUM_STORE_ACCESS_KEY:
       ALLUVIUM_STORE_SECRET_KEY:
-    volumes: ["secrets:/secrets"]
+    volumes:
+      - secrets:/all-secrets
+      - secrets-cluster:/secrets/cluster
+      - secrets-store:/secrets/store
+      - secrets-postgres:/secrets/postgres
+      - secrets-api:/secrets/api
+      - secrets-store-root:/secrets/store-root
+      - secrets-grafana:/secrets/grafana
 
   # MinIO's maintained fork, with MinIO's variables and routes. Any store that honours conditional PUT will do.
   store:
@@ -52,7 +72,7 @@ services:
     depends_on: {secrets: {condition: service_completed_successfully}}
     command: server /data
     environment: {MINIO_ROOT_USER_FILE: /secrets/s3-user, MINIO_ROOT_PASSWORD_FILE: /secrets/s3-password}
-    volumes: ["store:/data", "secrets:/secrets:ro"]
+    volumes: ["store:/data", "secrets-store-root:/secrets:ro"]
 
   # The store's health check, which also fits an external store: waits for it, creates the bucket and tries conditional PUT.
   bucket:
@@ -62,26 +82,26 @@ services:
     healthcheck: {disable: true}
     command: ctl prepare-store --wait 2min
     environment: {<<: *environment, ALLUVIUM_LOG: error}
-    volumes: ["secrets:/secrets:ro"]
+    volumes: [*store]
 
-  log1: {<<: *alluvium, command: "logstore --node-id 1 --listen 0.0.0.0:6300 --data-dir /data", volumes: ["log1:/data", "secrets:/secrets:ro"]}
-  log2: {<<: *alluvium, command: "logstore --node-id 2 --listen 0.0.0.0:6300 --data-dir /data", volumes: ["log2:/data", "secrets:/secrets:ro"]}
-  log3: {<<: *alluvium, command: "logstore --node-id 3 --listen 0.0.0.0:6300 --data-dir /data", volumes: ["log3:/data", "secrets:/secrets:ro"]}
+  log1: {<<: *alluvium, command: "logstore --node-id 1 --listen 0.0.0.0:6300 --data-dir /data", volumes: ["log1:/data", *cluster, *store]}
+  log2: {<<: *alluvium, command: "logstore --node-id 2 --listen 0.0.0.0:6300 --data-dir /data", volumes: ["log2:/data", *cluster, *store]}
+  log3: {<<: *alluvium, command: "logstore --node-id 3 --listen 0.0.0.0:6300 --data-dir /data", volumes: ["log3:/data", *cluster, *store]}
 
-  pages1: {<<: *alluvium, command: "pageserver --id pages1 --listen 0.0.0.0:6400 --advertise pages1:6400 --data-dir /data --memory 512MiB", volumes: ["pages1:/data", "secrets:/secrets:ro"]}
-  pages2: {<<: *alluvium, command: "pageserver --id pages2 --listen 0.0.0.0:6400 --advertise pages2:6400 --data-dir /data --memory 512MiB", volumes: ["pages2:/data", "secrets:/secrets:ro"]}
-  compactor: {<<: *alluvium, command: "pageserver --role compactor --memory 256MiB", volumes: ["secrets:/secrets:ro"]}
+  pages1: {<<: *alluvium, command: "pageserver --id pages1 --listen 0.0.0.0:6400 --advertise pages1:6400 --data-dir /data --memory 512MiB", volumes: ["pages1:/data", *cluster, *store]}
+  pages2: {<<: *alluvium, command: "pageserver --id pages2 --listen 0.0.0.0:6400 --advertise pages2:6400 --data-dir /data --memory 512MiB", volumes: ["pages2:/data", *cluster, *store]}
+  compactor: {<<: *alluvium, command: "pageserver --role compactor --memory 256MiB", volumes: [*cluster, *store]}
 
-  compute1: {<<: *alluvium, command: "compute --pool --node-name compute1 --advertise-host compute1 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute1:/data", "secrets:/secrets:ro"]}
-  compute2: {<<: *alluvium, command: "compute --pool --node-name compute2 --advertise-host compute2 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute2:/data", "secrets:/secrets:ro"]}
-  compute3: {<<: *alluvium, command: "compute --pool --node-name compute3 --advertise-host compute3 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute3:/data", "secrets:/secrets:ro"]}
-  compute4: {<<: *alluvium, command: "compute --pool --node-name compute4 --advertise-host compute4 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute4:/data", "secrets:/secrets:ro"]}
+  compute1: {<<: *alluvium, command: "compute --pool --node-name compute1 --advertise-host compute1 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute1:/data", *cluster, *store, *postgres]}
+  compute2: {<<: *alluvium, command: "compute --pool --node-name compute2 --advertise-host compute2 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute2:/data", *cluster, *store, *postgres]}
+  compute3: {<<: *alluvium, command: "compute --pool --node-name compute3 --advertise-host compute3 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute3:/data", *cluster, *store, *postgres]}
+  compute4: {<<: *alluvium, command: "compute --pool --node-name compute4 --advertise-host compute4 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute4:/data", *cluster, *store, *postgres]}
 
   control:
     <<: *alluvium
-    command: control --listen 0.0.0.0:8430 --tokens /secrets/tokens
+    command: control --listen 0.0.0.0:8430 --tokens /secrets/api/tokens
     healthcheck: {test: [CMD, /alluvium, ctl, health, "127.0.0.1:8430"]}
-    volumes: ["secrets:/secrets:ro"]
+    volumes: [*cluster, *store, "secrets-api:/secrets/api:ro"]
     ports: ["127.0.0.1:${ALLUVIUM_CONTROL_PORT:-8430}:8430"]
 
   # Both ports belong to the branch main: 5432 leads to its primary, 5433 to its read pool `reads`, or else to the standby.
@@ -101,9 +121,10 @@ services:
     image: docker.io/grafana/grafana:12.1.0
     profiles: [metrics]
     depends_on: {secrets: {condition: service_completed_successfully}}
-    environment: {GF_SECURITY_ADMIN_PASSWORD__FILE: /secrets/postgres-password}
+    environment: {GF_SECURITY_ADMIN_PASSWORD__FILE: /secrets/grafana-password}
     user: "0"
-    volumes: ["./grafana:/etc/grafana/provisioning:ro", "secrets:/secrets:ro"]
+    volumes: ["./grafana:/etc/grafana/provisioning:ro", "secrets-grafana:/secrets:ro"]
     ports: ["127.0.0.1:3000:3000"]
 
-volumes: {secrets: , store: , log1: , log2: , log3: , pages1: , pages2: , compute1: , compute2: , compute3: , compute4: , prometheus: }
+volumes: {secrets: , secrets-cluster: , secrets-store: , secrets-postgres: , secrets-api: , secrets-store-root: , secrets-grafana: ,
+  store: , log1: , log2: , log3: , pages1: , pages2: , compute1: , compute2: , compute3: , compute4: , prometheus: }

@@ -19,4 +19,9 @@ spec:
           ports: [{name: admin, containerPort: 8432}]
           readinessProbe: {httpGet: {path: /healthz, port: admin}, periodSeconds: 2, timeoutSeconds: 2}
           volumeMounts: [{name: secrets, mountPath: /secrets, readOnly: true}]
-      volumes: [{name: secrets, secret: {secretName: alluvium, defaultMode: 0440}}]
+      volumes:
+        - name: secrets
+          secret:
+            secretName: alluvium
+            defaultMode: 0440
+            items: [{key: cluster-token, path: cluster-token}, {key: s3-credentials, path: s3-credentials}]

@@ -41,7 +41,13 @@ spec:
           readinessProbe: {httpGet: {path: /readyz, port: admin}, periodSeconds: 2, timeoutSeconds: 2}
           livenessProbe: {httpGet: {path: /metrics, port: admin}, periodSeconds: 5, timeoutSeconds: 5, failureThreshold: 6}
           volumeMounts: [{name: data, mountPath: /data}, {name: secrets, mountPath: /secrets, readOnly: true}]
-      volumes: [{name: secrets, secret: {secretName: alluvium, defaultMode: 0440}}, {name: data, emptyDir: {sizeLimit: 32Gi}}]
+      volumes:
+        - name: secrets
+          secret:
+            secretName: alluvium
+            defaultMode: 0440
+            items: [{key: cluster-token, path: cluster-token}, {key: s3-credentials, path: s3-credentials}, {key: postgres-password, path: postgres-password}]
+        - {name: data, emptyDir: {sizeLimit: 32Gi}}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

@@ -20,9 +20,18 @@ spec:
           imagePullPolicy: IfNotPresent
           args: [control, --listen, "0.0.0.0:8430", --tokens, /secrets/tokens]
           envFrom: [{configMapRef: {name: cluster}}]
+          env:
+            - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+            # For the connection strings of branches. Change it if clients reach the service `postgres` by another address.
+            - {name: ALLUVIUM_WRITE_ADDRESS, value: "postgres.$(NAMESPACE).svc:5432"}
           ports: [{name: http, containerPort: 8430}]
           resources: {requests: {cpu: 50m, memory: 128Mi}, limits: {memory: 256Mi}}
           # Not /healthz, which reports on the cluster: the console must stay reachable during an outage.
           readinessProbe: {httpGet: {path: /metrics, port: http}, periodSeconds: 2}
           volumeMounts: [{name: secrets, mountPath: /secrets, readOnly: true}]
-      volumes: [{name: secrets, secret: {secretName: alluvium, defaultMode: 0440}}]
+      volumes:
+        - name: secrets
+          secret:
+            secretName: alluvium
+            defaultMode: 0440
+            items: [{key: cluster-token, path: cluster-token}, {key: s3-credentials, path: s3-credentials}, {key: tokens, path: tokens}]

@@ -32,7 +32,12 @@ spec:
           ports: [{name: pages, containerPort: 6400}, {name: admin, containerPort: 8432}]
           readinessProbe: {httpGet: {path: /healthz, port: admin}, periodSeconds: 2, timeoutSeconds: 2}
           volumeMounts: [{name: data, mountPath: /data}, {name: secrets, mountPath: /secrets, readOnly: true}]
-      volumes: [{name: secrets, secret: {secretName: alluvium, defaultMode: 0440}}]
+      volumes:
+        - name: secrets
+          secret:
+            secretName: alluvium
+            defaultMode: 0440
+            items: [{key: cluster-token, path: cluster-token}, {key: s3-credentials, path: s3-credentials}]
   volumeClaimTemplates:
     - metadata: {name: data}
       spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 64Gi}}}
