@@ -101,10 +101,10 @@ class Server:
 class Alluvium(Server):
     name = "alluvium"
 
-    def __init__(self, directory, binary, memory=MEMORY, options=(), prefix=()):
+    def __init__(self, directory, binary, memory=MEMORY, options=(), prefix=(), admin="127.0.0.1:0"):
         port = free_port()
         self.url = f"postgresql://postgres@127.0.0.1:{port}/postgres"
-        command = [*prefix, binary, "dev", "--listen", f"127.0.0.1:{port}", "--admin-listen", "127.0.0.1:0"]
+        command = [*prefix, binary, "dev", "--listen", f"127.0.0.1:{port}", "--admin-listen", admin]
         command += ["--memory", memory, "--data-dir", os.path.join(directory, "alluvium"), *options]
         self.process = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         self.wait()

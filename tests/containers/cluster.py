@@ -23,6 +23,7 @@ class Cluster:
     def __init__(self, engine, images):
         self.engine, self.images = engine, images
         self.is_reusable = False
+        self.old_services = set()  # Those that run the old image.
         self.override = engine.directory / "override.json"
         self.override.write_text('{"services": {}}')
         with contextlib.ExitStack() as held:
@@ -47,20 +48,25 @@ class Cluster:
             self.remove()
             self.write_override(log_disk_mib)
             self.compose("up", "--detach", "--no-build")
-            printed = self.compose("run", "--rm", "-T", "secrets")
-            os.environ["PGPASSWORD"] = re.search(r"role postgres +(\S+)", printed)[1]
-            self.token = re.search(r"to operate +(\S+)", printed)[1]
+            self.read_secrets()
             self.is_reusable = not log_disk_mib
         wait_for("a primary and its standby", lambda: self.api("clusters/main/instances/primary")["state"] == "READY")
         for service in LOG_NODES:
             wait_for(f"{service} to be ready", lambda: self.health(service, "/readyz"))
         wait_for("the write address", lambda: self.sql("SELECT pg_is_in_recovery()") == "f")
 
+    def read_secrets(self):
+        printed = self.compose("run", "--rm", "-T", "secrets")
+        os.environ["PGPASSWORD"] = re.search(r"role postgres +(\S+)", printed)[1]
+        self.token = re.search(r"to operate +(\S+)", printed)[1]
+
     def write_override(self, log_disk_mib):
         # A relative parent keeps podman's containers within the resource limits of this process.
         services = {name: {"cgroup_parent": "."} if self.engine.name == "podman" else {} for name in self.services}
         for name in ("store", "balancer"):
             services[name]["image"] = self.images[name]
+        for name in self.old_services:
+            services[name]["image"] = self.images["old"]
         volumes = {}
         for name in LOG_NODES if log_disk_mib else []:
             # Not `size`, which podman takes for a quota.

@@ -9,14 +9,10 @@ import time
 
 from .cluster import LOG_NODES, Writer
 from .engine import Failure, program, run, succeeds, wait_for
+from .operations import drop_table, expect, rotation, upgrade
 
 COMPUTES = ["compute1", "compute2", "compute3", "compute4"]
 PAGE_SERVERS = ["pages1", "pages2"]
-
-
-def expect(condition, message):
-    if not condition:
-        raise Failure(message)
 
 
 def image(cluster, _):
@@ -56,8 +52,6 @@ def branch(cluster, options):
     """Writes and reads stay on main beside a restored branch, even before the balancer's first check."""
     cluster.start()
     cluster.sql("DROP TABLE IF EXISTS orders; CREATE TABLE orders (id int); CREATE TABLE dropped AS SELECT 1 AS id")
-    # A branch of a time may begin up to half a second before it.
-    time.sleep(1)
     moment = cluster.sql("SELECT to_json(now()) #>> '{}'")
     cluster.sql("DROP TABLE dropped")
     cluster.api("clusters/main/branches?branchId=restored", "POST", {"time": moment})
@@ -192,4 +186,4 @@ def full_disk(cluster, options):
 
 
 # Those that spoil the cluster come last, so that the others share one.
-DRILLS = {drill.__name__.replace("_", "-"): drill for drill in (image, admin_ports, branch, kill_primary, kill_leader, load, lost_log, full_disk)}
+DRILLS = {drill.__name__.replace("_", "-"): drill for drill in (image, admin_ports, branch, kill_primary, kill_leader, load, upgrade, rotation, drop_table, lost_log, full_disk)}

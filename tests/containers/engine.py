@@ -147,8 +147,8 @@ class Engine:
         self.cleanup.callback(service.terminate)
         wait_for("podman's socket", socket.exists)
 
-    def prepare_images(self, binary, pull):
-        """Returns the names of the images `alluvium`, `build`, `store` and `balancer`."""
+    def prepare_images(self, binary, old_binary, pull):
+        """Returns the names of the images `alluvium`, `old`, `build`, `store` and `balancer`."""
 
         def is_available(image):
             return succeeds(self.name, "image", "inspect", image) or pull and succeeds(self.name, "pull", image)
@@ -163,23 +163,29 @@ class Engine:
                 version = " ".join(run(program(name), "-v").split()[:3])
                 print(f"stand-in: {images[service]} is not available; using this machine's {version}")
                 images[service] = self.stand_in(service, {name: program(name)}, settings)
+        images["alluvium"], images["build"] = self.build("alluvium", binary, images["build"])
+        images["old"] = self.build("old", old_binary, images["build"])[0] if old_binary else images["alluvium"]
+        return images
+
+    def build(self, name, binary, build_image):
+        """Builds the Dockerfile, around `binary` if there is one. Returns the names of the image and of its build image."""
         context = REPOSITORY
         if binary:
-            print(f"stand-in: {images['build']} is not used; `cargo build` is replaced by a copy of {binary}")
-            context = self.directory / "context"
+            print(f"stand-in: the build image is not used; `cargo build` is replaced by a copy of {binary}")
+            context = self.directory / f"{name}-context"
             context.mkdir()
             cargo = context / "cargo"
             cargo.write_text('#!/bin/sh\nmkdir -p "target/$PROFILE" && cp /bin/alluvium "target/$PROFILE/"\n')
             cargo.chmod(0o755)
-            tools = {name: program(name) for name in BUILD_TOOLS}
-            images["build"] = self.stand_in("build", {**tools, "cargo": cargo, "alluvium": binary.resolve()}, [])
-        images["alluvium"] = self.tag("alluvium")
-        options = ["--file", DOCKERFILE, "--tag", images["alluvium"], "--build-arg", f"BUILD_IMAGE={images['build']}"]
+            tools = {tool: program(tool) for tool in BUILD_TOOLS}
+            build_image = self.stand_in(f"{name}-build", {**tools, "cargo": cargo, "alluvium": binary.resolve()}, [])
+        image = self.tag(name)
+        options = ["--file", DOCKERFILE, "--tag", image, "--build-arg", f"BUILD_IMAGE={build_image}"]
         if self.name == "podman":
             # The OCI format has no HEALTHCHECK.
             options += ["--format=docker", "--isolation=chroot", "--layers=false", *(f"--ulimit={limit}" for limit in self.limits)]
         self.call("build", *options, context, timeout=4 * 3600)
-        return images
+        return image, build_image
 
     def tag(self, name):
         """A name for an image that is removed at the end."""
