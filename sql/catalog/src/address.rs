@@ -132,6 +132,10 @@ impl Address<'_> {
                     ..Found::named(object.kind().noun(), Some(object.schema), &object.name)
                 })
             }
+            class::COLLATION => catalog.collation(oid).map(|found| Found {
+                shown: catalog.collation_name(oid, path).unwrap_or_default(),
+                ..Found::named("collation", Some(found.schema), &found.name)
+            }),
             class::TEXT_SEARCH_TEMPLATE => {
                 Template::ALL.into_iter().find(|template| *template as Oid == oid).and_then(|template| {
                     Some(Found::named(

@@ -65,6 +65,9 @@ pub struct RangeType {
 pub struct Domain {
     /// The type beneath, with its modifier.
     pub data_type: DataType,
+    /// COLLATE, where it is not the collation of the type beneath.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub collation: Option<Oid>,
     /// NOT NULL.
     pub not_null: bool,
     /// DEFAULT, for columns without one of their own.
@@ -219,6 +222,9 @@ impl Catalog {
         for found in self.custom_types() {
             (found.oid, self.row_version(ObjectKind::Type, found.oid)).hash(&mut hasher);
             self.schema_name(found.schema).hash(&mut hasher);
+        }
+        for found in self.user_collations() {
+            (self.row_version(ObjectKind::Collation, found.oid), self.schema_name(found.schema)).hash(&mut hasher);
         }
         for found in self.text_search_objects() {
             (self.row_version(ObjectKind::TextSearch, found.oid), self.schema_name(found.schema)).hash(&mut hasher);

@@ -92,7 +92,7 @@ impl Deparser<'_> {
         let table = &index.table;
         let column = |at: usize| {
             let class = index.class(at).map(|class| self.operator_class_name(class));
-            Ok(self.index_column(index, at, pretty)? + &index_column_options(index, at, class))
+            Ok(self.index_column(index, at, pretty)? + &index_column_options(self, index, at, class))
         };
         let columns: Vec<_> = (0..index.columns().len()).map(column).collect::<Result<_>>()?;
         let method = index.index.as_ref().map_or(IndexMethod::BTree, |index| index.method).name();
@@ -189,7 +189,7 @@ impl Deparser<'_> {
         let index = self.catalog.index_by_oid(definition.oid).ok_or_else(missing)?;
         let element = |(at, symbol): (usize, &String)| {
             let class = index.class(at).map(|class| self.operator_class_name(class));
-            let key = self.index_column(&index, at, pretty)? + &index_column_options(&index, at, class);
+            let key = self.index_column(&index, at, pretty)? + &index_column_options(self, &index, at, class);
             let owner = index.attribute(&definition.columns[at]).1.extension();
             Ok(match owner.and_then(|owner| self.extension_schema(owner)) {
                 Some(schema) => format!("{key} WITH OPERATOR({}.{symbol})", quote_identifier(schema)),
@@ -349,11 +349,12 @@ fn not_valid(not_valid: bool) -> &'static str {
 }
 
 /// The collation, operator class and order that follow a column of an index.
-fn index_column_options(index: &TableIndex, at: usize, class: Option<String>) -> String {
+fn index_column_options(shown: &Deparser<'_>, index: &TableIndex, at: usize, class: Option<String>) -> String {
     let (column, definition, mut text) = (index.columns()[at], index.index.as_ref(), String::new());
     let collation = definition.and_then(|index| index.collations.iter().find(|(of, _)| *of == at));
-    if let Some(name) = collation.and_then(|(_, collation)| super::collation::name(*collation)) {
-        _ = write!(text, " COLLATE {}", quote_identifier(&name));
+    if let Some(name) = collation.and_then(|(_, collation)| shown.catalog.collation_name(*collation, shown.search_path))
+    {
+        _ = write!(text, " COLLATE {name}");
     }
     if let Some(class) = class {
         _ = write!(text, " {class}");

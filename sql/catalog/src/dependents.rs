@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use super::collation;
 use super::stored::{Definition, Dependency};
 use super::{Catalog, CustomType, CustomTypeKind, Oid, Relation, Sequence, Table, View};
 use crate::OperatorClass;
@@ -117,11 +118,15 @@ impl Table {
             let typed =
                 if self.materialized.is_some() { Dependent::Query(self.oid) } else { Dependent::Column(self.oid, at) };
             edges.extend(of_type(column.data_type).map(|dependency| (typed, dependency)));
+            edges.extend(collation::dependency(column.collation).map(|dependency| (typed, dependency)));
             add(&mut edges, Dependent::Default(self.oid, at), &column.default);
             add(&mut edges, Dependent::Generated(self.oid, at), &column.generated);
         }
         for definition in self.inheritance.key.iter().flat_map(|key| key.definitions()) {
             add(&mut edges, Dependent::Typed(self.oid), [definition]);
+        }
+        for part in self.inheritance.key.iter().flat_map(|key| &key.parts) {
+            edges.extend(collation::dependency(part.collation).map(|on| (Dependent::Typed(self.oid), on)));
         }
         for check in &self.checks {
             add(&mut edges, Dependent::Check(self.oid, check.oid), [&check.expression]);
@@ -133,6 +138,8 @@ impl Table {
         for index in &self.indexes {
             let dependent = Dependent::Index(self.oid, index.oid);
             add(&mut edges, dependent, index.definitions());
+            let collations = index.collations.iter().filter_map(|(_, oid)| collation::dependency(Some(*oid)));
+            edges.extend(collations.map(|dependency| (dependent, dependency)));
             let owners = (0..index.columns.len()).filter_map(|at| OperatorClass::of_column(index, self, at)?.extension);
             edges.extend(owners.map(|owner| (dependent, Dependency::Extension(owner.to_owned()))));
         }
@@ -163,15 +170,22 @@ impl CustomType {
             CustomTypeKind::Range(range) => {
                 let difference =
                     (range.difference >= super::FIRST_USER_OID).then_some(Dependency::Function(range.difference));
-                let dependencies = of_type(range.subtype).into_iter().chain(difference);
+                let dependencies =
+                    of_type(range.subtype).into_iter().chain(difference).chain(collation::dependency(range.collation));
                 return dependencies.map(|dependency| (Dependent::Domain(self.oid), dependency)).collect();
             }
             CustomTypeKind::Composite(composite) => {
-                let types = composite.live_attributes().filter_map(|(at, own)| Some((at, of_type(own.data_type)?)));
+                let types = composite.live_attributes().flat_map(|(at, own)| {
+                    of_type(own.data_type)
+                        .into_iter()
+                        .chain(collation::dependency(own.collation))
+                        .map(move |on| (at, on))
+                });
                 return types.map(|(at, dependency)| (Dependent::Attribute(self.oid, at), dependency)).collect();
             }
         };
         let mut edges = Vec::from_iter(of_type(domain.data_type).map(|base| (Dependent::Domain(self.oid), base)));
+        edges.extend(collation::dependency(domain.collation).map(|on| (Dependent::Domain(self.oid), on)));
         add(&mut edges, Dependent::Domain(self.oid), &domain.default);
         for check in &domain.checks {
             add(&mut edges, Dependent::DomainCheck(self.oid, check.oid), [&check.expression]);

@@ -303,13 +303,19 @@ pub struct Index {
     /// COLLATE of its columns where it is not that of the table's column, by position in [`Index::columns`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub collations: Vec<(usize, Oid)>,
+    /// The columns that are stored as sort keys, by position in [`Index::columns`]. All others are in byte order.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub collators: Vec<(usize, crate::types::collation::Collator)>,
+    /// The version of the collators that made the keys.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub collator_version: String,
     /// UNIQUE NULLS NOT DISTINCT.
     #[serde(default, skip_serializing_if = "is_default")]
     pub nulls_not_distinct: bool,
     /// Of a deferrable UNIQUE or PRIMARY KEY constraint: when it is checked.
     #[serde(default, skip_serializing_if = "is_default")]
     pub deferral: Deferral,
-    /// Of a deferrable PRIMARY KEY constraint. Any other primary key is the table's own order.
+    /// Of a PRIMARY KEY constraint that is deferrable or has a nondeterministic collation. Any other one is the table's own order.
     #[serde(default, skip_serializing_if = "is_default")]
     pub primary: bool,
     /// Of an EXCLUDE constraint: the symbol of a built-in operator for each column.
@@ -634,6 +640,9 @@ pub struct View {
     pub owner: Oid,
     /// Output columns.
     pub columns: Vec<(String, DataType)>,
+    /// The collations of the columns where they are not those of their types, by position.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub collations: Vec<(usize, Oid)>,
     /// The defining query.
     pub query: Definition,
     pub privileges: Vec<Grant>,
@@ -696,7 +705,7 @@ pub struct Database {
     pub template: bool,
     /// -1 is no limit.
     pub connection_limit: i32,
-    /// The locale that was asked for, where it is one that orders by bytes.
+    /// The locale of its default collation.
     #[serde(default, skip_serializing_if = "is_default")]
     pub locale: Locale,
     /// Whether it was copied from a template, whose objects have the same OIDs as its own.

@@ -253,6 +253,7 @@ impl Function {
             strict: self.strict,
             volatility: self.volatility,
             leakproof: self.leakproof,
+            collation: None,
             body: match self.kind {
                 RoutineKind::Aggregate => RoutineBody::Aggregate(None),
                 _ if self.returns_set => RoutineBody::Table { expands: false },

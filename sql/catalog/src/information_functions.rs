@@ -106,12 +106,18 @@ pub fn call(
             Ok(Datum::Null)
         }
         (F::PgTypeIsVisible, [Datum::Oid(oid)]) => Ok(Datum::Bool(catalog.is_type_visible(*oid, search_path))),
+        (F::PgCollationIsVisible, [Datum::Oid(oid)]) => {
+            let found = catalog.collation(*oid);
+            Ok(found.map_or(Datum::Null, |found| Datum::Bool(catalog.is_collation_visible(found, search_path))))
+        }
+        (F::PgCollationActualVersion, [Datum::Oid(oid)]) => {
+            text(catalog.collation(*oid).and_then(|found| found.actual_version()).map(str::to_owned))
+        }
+        (F::PgDatabaseCollationActualVersion, [Datum::Oid(oid)]) => {
+            text(catalog.database(*oid).and_then(|found| found.locale.version()).map(str::to_owned))
+        }
         (
-            F::PgFunctionIsVisible
-            | F::PgOperatorIsVisible
-            | F::PgOpclassIsVisible
-            | F::PgOpfamilyIsVisible
-            | F::PgCollationIsVisible,
+            F::PgFunctionIsVisible | F::PgOperatorIsVisible | F::PgOpclassIsVisible | F::PgOpfamilyIsVisible,
             [Datum::Oid(_)],
         ) => Ok(Datum::Bool(true)),
         (

@@ -80,6 +80,9 @@ pub struct KeyPart {
     /// COLLATE, where it is not that of the column.
     #[serde(default, skip_serializing_if = "is_default")]
     pub collation: Option<Oid>,
+    /// The collator by which bounds are compared; `None`: by bytes.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub collator: Option<crate::types::collation::Collator>,
     /// The operator class, where it is not the default one.
     #[serde(default, skip_serializing_if = "is_default")]
     pub class: Option<String>,

@@ -120,6 +120,8 @@ pub mod class {
     pub const OPERATOR: Oid = 2617;
     /// `pg_cast`
     pub const CAST: Oid = 2605;
+    /// `pg_collation`
+    pub const COLLATION: Oid = 3456;
     /// `pg_class`
     pub const RELATION: Oid = 1259;
     /// `pg_rewrite`

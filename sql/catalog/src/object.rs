@@ -48,14 +48,15 @@ pub enum ObjectKind {
     Operator = 21,
     Cast = 22,
     TextSearch = 40,
+    Collation = 45,
 }
 
 impl ObjectKind {
-    const ALL: [ObjectKind; 15] = {
+    const ALL: [ObjectKind; 16] = {
         use ObjectKind::*;
         [
             Counters, Database, Role, Schema, Statistics, Table, View, Sequence, Comment, Extension, Type, Function,
-            Operator, Cast, TextSearch,
+            Operator, Cast, TextSearch, Collation,
         ]
     };
 
@@ -131,6 +132,7 @@ pub enum Object {
     },
     Extension(Extension),
     TextSearch(TextSearchObject),
+    Collation(super::collation::Collation),
     Type(CustomType),
     Function(super::Function),
     Operator(super::Operator),
@@ -150,6 +152,7 @@ impl Object {
             Object::View(object) => ObjectKey::new(ObjectKind::View, database, object.oid),
             Object::Sequence(object) => ObjectKey::new(ObjectKind::Sequence, database, object.oid),
             Object::Comment { class, object, sub, .. } => comment_key(database, *class, *object, *sub),
+            Object::Collation(object) => ObjectKey::new(ObjectKind::Collation, database, object.oid),
             Object::TextSearch(object) => ObjectKey::new(ObjectKind::TextSearch, database, object.oid),
             Object::Extension(object) => ObjectKey::new(ObjectKind::Extension, database, object.oid),
             Object::Type(object) => ObjectKey::new(ObjectKind::Type, database, object.oid),
@@ -193,6 +196,7 @@ impl Object {
             Object::View(object) => serde_json::to_vec(object),
             Object::Sequence(object) => serde_json::to_vec(object),
             Object::Comment { text, .. } => serde_json::to_vec(text),
+            Object::Collation(object) => serde_json::to_vec(object),
             Object::TextSearch(object) => serde_json::to_vec(object),
             Object::Extension(object) => serde_json::to_vec(object),
             Object::Type(object) => serde_json::to_vec(object),
@@ -250,6 +254,7 @@ pub fn decode_row(key: ObjectKey, bytes: &[u8]) -> Result<Object> {
         ObjectKind::Comment => {
             Object::Comment { class: key.oid, object: key.object, sub: key.sub, text: parse(key, body)? }
         }
+        ObjectKind::Collation => Object::Collation(parse(key, body)?),
         ObjectKind::TextSearch => Object::TextSearch(parse(key, body)?),
         ObjectKind::Extension => Object::Extension(parse(key, body)?),
         ObjectKind::Type => Object::Type(parse(key, body)?),

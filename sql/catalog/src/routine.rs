@@ -282,6 +282,7 @@ impl Catalog {
             strict: function.is_strict(),
             volatility: function.volatility(),
             leakproof: function.is_leakproof(),
+            collation: None,
             body: RoutineBody::Builtin(function.clone()),
         });
         Some(Arc::new(Routine {

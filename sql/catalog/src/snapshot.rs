@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use storage::TreeId;
 
+use super::collation::Collation;
 use super::dependents::{Dependents, referenced};
 use super::object::{Object, ObjectKey, ObjectKind, decode_row};
 use super::system;
@@ -43,6 +44,9 @@ pub struct Catalog {
     views: SharedMap<Oid, Arc<View>>,
     sequences: SharedMap<Oid, Arc<Sequence>>,
     text_search_objects: SharedMap<Oid, Arc<TextSearchObject>>,
+    user_collations: SharedMap<Oid, Arc<Collation>>,
+    /// The objects that have a collation: see [`Catalog::has_collations`].
+    collated: SharedMap<Oid, ()>,
     extensions: SharedMap<Oid, Arc<Extension>>,
     custom_types: SharedMap<Oid, Arc<CustomType>>,
     pub(crate) routines: super::routine::Routines,
@@ -106,6 +110,12 @@ impl Catalog {
         self.counters
     }
 
+    /// Whether the database, a column or a type has a collation. If not, only a COLLATE clause can make a statement depend on one.
+    #[inline]
+    pub fn has_collations(&self) -> bool {
+        self.collated.find(|_| std::cmp::Ordering::Equal).is_some()
+    }
+
     pub(super) fn set_version(&mut self, version: u64) {
         self.version = version;
     }
@@ -143,7 +153,11 @@ impl Catalog {
     /// Adds or replaces an object.
     pub fn insert(&mut self, object: Object) {
         self.remove(object.key(self.database));
+        if let Some(oid) = object.with_collation(self.database) {
+            self.collated.insert(oid, ());
+        }
         match object {
+            Object::Collation(collation) => _ = self.user_collations.insert(collation.oid, Arc::new(collation)),
             Object::Counters(tree) => self.counters = tree,
             Object::Database(database) => _ = self.databases.insert(database.oid, Arc::new(database)),
             Object::Role(role) => _ = self.roles.insert(role.oid, Arc::new(role)),
@@ -207,7 +221,11 @@ impl Catalog {
     /// Takes an object away; a missing one is no error.
     pub fn remove(&mut self, key: ObjectKey) {
         let oid = key.oid;
+        if matches!(key.kind, ObjectKind::Database | ObjectKind::Table | ObjectKind::View | ObjectKind::Type) {
+            self.collated.remove(&oid);
+        }
         match key.kind {
+            ObjectKind::Collation => _ = self.user_collations.remove(&oid),
             ObjectKind::Counters => {}
             ObjectKind::Database => _ = self.databases.remove(&oid),
             ObjectKind::Role => _ = self.roles.remove(&oid),
@@ -344,6 +362,8 @@ collections! {
     schema, schemas: Schema;
     /// The text search configuration or dictionary of this OID, if users have made it.
     text_search_object, text_search_objects: TextSearchObject;
+    /// The collation of this OID, if users have made it.
+    user_collation, user_collations: Collation;
     /// The extension of this OID.
     extension, extensions: Extension;
     /// The type of this OID, if users have made it.

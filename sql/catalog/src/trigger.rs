@@ -200,6 +200,7 @@ impl View {
     /// Its columns and triggers as a table without storage: the target of a statement that its triggers carry out.
     pub fn as_table(&self) -> Table {
         let mut columns: Vec<_> = self.columns.iter().map(|(name, data_type)| Column::new(name, *data_type)).collect();
+        self.collations.iter().for_each(|(at, collation)| columns[*at].collation = Some(*collation));
         self.defaults.iter().for_each(|(at, default)| columns[*at].default = Some(default.clone()));
         let table = Table::new(self.oid, self.schema, &self.name, columns, TreeId(PageNo(0)));
         Table { owner: self.owner, triggers: self.triggers.clone(), ..table }

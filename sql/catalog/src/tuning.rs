@@ -60,16 +60,19 @@ impl ReplicaIdentity {
     }
 }
 
-/// `datcollate` and `datctype`.
+/// `datcollate`, `datctype` and `daticulocale`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(missing_docs)]
 pub struct Locale {
     pub collate: String,
     pub ctype: String,
+    /// Set where the provider is ICU.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub icu: Option<String>,
 }
 
 impl Default for Locale {
     fn default() -> Self {
-        Self { collate: "C.UTF-8".to_owned(), ctype: "C.UTF-8".to_owned() }
+        Self { collate: "C.UTF-8".to_owned(), ctype: "C.UTF-8".to_owned(), icu: None }
     }
 }

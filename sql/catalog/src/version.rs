@@ -24,10 +24,11 @@ pub struct RelationVersion {
 
 /// The version of a row; `None` for kinds that no plan holds.
 pub(super) fn of_row(key: ObjectKey, value: &[u8]) -> Option<RowVersion> {
-    let planned = matches!(
-        key.kind,
-        ObjectKind::Table | ObjectKind::View | ObjectKind::Statistics | ObjectKind::TextSearch | ObjectKind::Type
-    ) || matches!(key.kind, ObjectKind::Function | ObjectKind::Operator | ObjectKind::Cast);
+    let planned =
+        matches!(
+            key.kind,
+            ObjectKind::Table | ObjectKind::View | ObjectKind::Statistics | ObjectKind::TextSearch | ObjectKind::Type
+        ) || matches!(key.kind, ObjectKind::Function | ObjectKind::Operator | ObjectKind::Cast | ObjectKind::Collation);
     planned.then(|| [1, 2].map(|seed| FixedState::with_seed(seed).hash_one(value)))
 }
 

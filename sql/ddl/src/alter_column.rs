@@ -32,7 +32,9 @@ impl DdlTransaction<'_> {
                 table.columns[at].not_null = true;
             }
             ColumnAction::SetNotNull(false) => {
-                if old.primary_key.as_ref().is_some_and(|key| key.columns.contains(&at)) {
+                if old.primary_key.as_ref().is_some_and(|key| key.columns.contains(&at))
+                    || old.indexes.iter().any(|index| index.primary && index.columns.iter().any(|key| key.column == at))
+                {
                     let message = format!("column \"{}\" is in a primary key", column.name);
                     return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
                 }
@@ -173,10 +175,7 @@ impl DdlTransaction<'_> {
             return Err(SqlError::new(SqlState::INVALID_COLUMN_DEFINITION, message)
                 .with_detail(format!("Column \"{}\" is a generated column.", column.name)));
         }
-        let collation = match collation {
-            Some(name) => self.collation_of_column(name, target)?,
-            None => None,
-        };
+        let collation = self.declared_collation(collation, target)?;
         if let Some(reader) = self.column_readers(old, at).first() {
             let (user, rule) = match reader {
                 super::drop::Target::Policy(..) => ("in a policy definition", ""),
@@ -225,7 +224,15 @@ impl DdlTransaction<'_> {
             self.check_condition(&check.expression, &table)?;
         }
         let keeps_values = using.is_none_or(|expr| expr.as_name().is_some_and(|name| name.name == column.name));
-        if keeps_values && same_values(column.data_type, target) {
+        let is_moved = self.separate_primary_key(&mut table)?;
+        let keeps_rows = keeps_values && same_values(column.data_type, target) && !is_moved;
+        let is_recollated = self.catalog.column_collation(column) != self.catalog.column_collation(&table.columns[at]);
+        let has_new_keys = |index: &Index| {
+            old.index(index.oid)
+                .is_some_and(|old| old.collators != index.collators || old.collator_version != index.collator_version)
+                || is_recollated && index.definitions().any(|definition| definition.reads(at))
+        };
+        if keeps_rows && !is_recollated && !table.indexes.iter().any(|index| has_new_keys(index)) {
             return self.put_table(table);
         }
         // Both sides of a foreign key must still compare, and have the same values.
@@ -259,7 +266,10 @@ impl DdlTransaction<'_> {
         };
         let computed = self.bind(&value, Some(old), Some(target))?;
         let is_computed = |index: &Arc<Index>| index.definitions().any(|definition| definition.reads(at));
-        if keeps_values
+        if keeps_rows {
+            self.refuse_pending_duplicates(old)?;
+            self.rebuild_indexes(table, has_new_keys)?;
+        } else if keeps_values
             && same_instants(column.data_type, target, self.context.eval)
             && !old.indexes.iter().any(is_computed)
         {

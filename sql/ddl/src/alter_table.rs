@@ -409,7 +409,7 @@ impl DdlTransaction<'_> {
         if let Some(index) = index {
             self.release_index(index, &format!("constraint {name} on table {}", old.name), cascade)?;
         }
-        if matches!(found, Some(FoundConstraint::PrimaryKey)) {
+        if index.is_some_and(|oid| old.index(oid).is_none_or(|index| index.primary)) {
             self.release_grouped_views(old, name, cascade)?;
         }
         // A foreign key of the table to itself may have gone.

@@ -6,13 +6,13 @@ use syntax::ast::{
     AttributeAction, CollationName, ColumnAction, Ident, Qualifiers, TableAction, TypeName, TypedColumn,
 };
 
-use super::create_table::{column_collation, column_type};
+use super::create_table::column_type;
 use super::drop::Target;
 use super::transaction::{DdlTransaction, QualifiedName, duplicate_relation, undefined_relation};
 use super::typed_table::column_definition;
 use crate::catalog::object::{Object, comment_key};
 use crate::catalog::stored::Dependency;
-use crate::catalog::{Attribute, Composite, CustomType, CustomTypeKind, Oid, class, collation};
+use crate::catalog::{Attribute, Composite, CustomType, CustomTypeKind, Oid, class};
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
 
@@ -46,10 +46,7 @@ fn attribute(
     collation: Option<&CollationName>,
 ) -> Result<Attribute> {
     let data_type = column_type(work, type_name, &name.name)?;
-    let collation = collation.map_or(Ok(None), |name| column_collation(name, data_type, work.context.eval))?;
-    if collation.is_some_and(|oid| !collation::is_by_bytes(oid)) {
-        return Err(SqlError::unsupported("a language's collation of an attribute"));
-    }
+    let collation = work.declared_collation(collation, data_type)?;
     Ok(Attribute { name: name.name.clone(), data_type, collation, dropped: false })
 }
 

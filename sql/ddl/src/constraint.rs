@@ -184,11 +184,10 @@ impl DdlTransaction<'_> {
                 let (columns, include) = keys_and_included(table, &key, self.context.eval)?;
                 let name = self.index_name(table, constraint.name, &[], "pkey")?;
                 columns.iter().for_each(|column| table.columns[*column].not_null = true);
-                if deferral.is_deferrable() {
-                    // Rows are stored by a primary key that always holds only.
-                    let index =
-                        Index { primary: true, deferral, include, ..self.constraint_index(table, name, &columns)? };
-                    table.indexes.push(Arc::new(index));
+                // Rows are stored only by a key that always holds, and that no new version of a collator changes.
+                if deferral.is_deferrable() || columns.iter().any(|at| self.is_nondeterministic(&table.columns[*at])) {
+                    let (index, unique) = (self.constraint_index(table, name, &columns)?, !deferral.is_deferrable());
+                    table.indexes.push(Arc::new(Index { primary: true, unique, deferral, include, ..index }));
                     return Ok(());
                 }
                 let (oid, constraint_oid) = (self.allocate_oid()?, self.allocate_oid()?);
@@ -229,9 +228,9 @@ impl DdlTransaction<'_> {
     }
 
     /// The index of a new constraint, with a new tree.
-    fn constraint_index(&self, table: &Table, name: String, columns: &[usize]) -> Result<Index> {
+    pub fn constraint_index(&self, table: &Table, name: String, columns: &[usize]) -> Result<Index> {
         let ascending = |column: &usize| IndexColumn { column: *column, descending: false, nulls_first: false };
-        Ok(Index {
+        let mut index = Index {
             oid: self.allocate_oid()?,
             constraint_oid: self.allocate_oid()?,
             name,
@@ -241,7 +240,9 @@ impl DdlTransaction<'_> {
             tree: self.context.transaction.create_tree()?.0.0,
             valid: true,
             ..Index::default()
-        })
+        };
+        self.collate_index(table, &mut index)?;
+        Ok(index)
     }
 
     /// The given name of an index, if it is free, or a generated one. The name is locked.

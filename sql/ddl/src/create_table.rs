@@ -1,8 +1,6 @@
 //! CREATE TABLE.
 
-use syntax::ast::{
-    self, CollationName, ColumnDefinition, CreateTable, Persistence, TableElement, TableOrigin, TypeName,
-};
+use syntax::ast::{self, ColumnDefinition, CreateTable, Persistence, TableElement, TableOrigin, TypeName};
 
 use super::constraint::{ConstraintKind, NewConstraint, refuse_unsupported_attributes};
 
@@ -11,9 +9,8 @@ use super::options::table_options;
 use super::sequence::{SequenceSpec, define};
 use super::transaction::{DdlTransaction, duplicate_relation, qualified};
 use crate::catalog::stored::Definition;
-use crate::catalog::{Column, Identity, Oid, Table, collation};
+use crate::catalog::{Column, Identity, Oid, Table};
 use crate::error::{Result, SqlError, SqlState};
-use crate::functions::EvalContext;
 use crate::plan::Expr as BoundExpr;
 use crate::table::require_immutable;
 use crate::types::{BaseType, DataType};
@@ -186,9 +183,7 @@ impl DdlTransaction<'_> {
         if let Some(method) = &definition.compression {
             super::tuning::set_compression(&mut column, &method.name, self.context.eval)?;
         }
-        if let Some(collation) = &definition.qualifiers.collation {
-            column.collation = self.collation_of_column(collation, data_type)?;
-        }
+        column.collation = self.declared_collation(definition.qualifiers.collation.as_ref(), data_type)?;
         let (mut constraints, mut nullable, mut identity) = (Vec::new(), None, None);
         for constraint in &definition.qualifiers.constraints {
             if !matches!(constraint.kind, ast::ConstraintKind::Check(_)) {
@@ -268,27 +263,6 @@ impl DdlTransaction<'_> {
         Ok(NewColumn { column, constraints })
     }
 
-    /// COLLATE of a column or index, with a WARNING for a language's collation.
-    pub fn declared_collation(&self, name: &CollationName, data_type: DataType) -> Result<Option<Oid>> {
-        self.require_named_schema(&name.0)?;
-        let found = column_collation(name, data_type, self.context.eval)?;
-        if let Some(name) = found.filter(|oid| !collation::is_by_bytes(*oid)).and_then(collation::name) {
-            self.warning(format!("collation \"{name}\" is recorded, but ordering by it is not supported"));
-        }
-        Ok(found)
-    }
-
-    /// COLLATE of a column, with a WARNING also for a collation that PostgreSQL would limit to the letters of ASCII.
-    pub fn collation_of_column(&self, name: &CollationName, data_type: DataType) -> Result<Option<Oid>> {
-        let found = self.declared_collation(name, data_type)?;
-        if let Some(name) = found.filter(|oid| collation::has_ascii_classes(*oid)).and_then(collation::name) {
-            self.warning(format!(
-                "collation \"{name}\" orders by bytes, but case and character classes follow Unicode"
-            ));
-        }
-        Ok(found)
-    }
-
     /// Binds the expression of a column if it is generated: it may read all columns but generated ones.
     pub fn define_generated(&mut self, table: &mut Table, at: usize) -> Result<Option<BoundExpr>> {
         let data_type = table.columns[at].data_type;
@@ -365,13 +339,4 @@ fn conflicting_null(table: &Table, column: &str) -> SqlError {
 fn multiple(what: &str, table: &Table, column: &str) -> SqlError {
     let message = format!("multiple {what} specified for column \"{column}\" of table \"{}\"", table.name);
     SqlError::new(SqlState::SYNTAX_ERROR, message)
-}
-
-/// What COLLATE says of a column of a type; `None`: the type's own collation.
-pub(super) fn column_collation(name: &CollationName, data_type: DataType, eval: &EvalContext) -> Result<Option<Oid>> {
-    if !collation::is_collatable(data_type) {
-        let message = format!("collations are not supported by type {}", data_type.name(eval));
-        return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
-    }
-    Ok(Some(collation::find(&name.0.name)?).filter(|oid| *oid != collation::DEFAULT))
 }

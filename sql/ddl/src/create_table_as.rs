@@ -72,16 +72,6 @@ impl DdlTransaction<'_> {
         Ok(self.plan_query(&statement)?.plan)
     }
 
-    /// Gives the columns of a new table the collations of the query that fills it.
-    pub fn inherit_collations(&self, table: &mut Table, query: &Query) -> Result<()> {
-        let bound = crate::planner::bind_without_policies(&Dml::Query(Box::new(query.clone())), &self.plan_context())?;
-        for (at, (column, output)) in table.columns.iter_mut().zip(&bound.query.output).enumerate() {
-            let declared = bound.columns.table_column(output.id).and_then(|(from, at)| from.columns[at].collation);
-            column.collation = bound.collations.get(at).copied().flatten().or(declared);
-        }
-        Ok(())
-    }
-
     /// Like `locked_plan`, but under REPEATABLE READ the step is at the transaction's snapshot.
     pub fn snapshot_plan(&mut self, query: &Query, role: Oid) -> Result<Arc<Plan>> {
         let plan = self.locked_plan(query, role)?;

@@ -9,6 +9,7 @@ use crate::catalog::object::{Object, ObjectKind};
 use crate::catalog::{Database, Locale, Schema, TEMPLATE_DATABASE_OID, class};
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
+use crate::types::collation::locale;
 
 /// Applies the options of CREATE or ALTER DATABASE. TEMPLATE is left to the caller.
 fn options(work: &DdlTransaction<'_>, options: &[DatabaseOption], database: &mut Database) -> Result<()> {
@@ -29,6 +30,11 @@ fn options(work: &DdlTransaction<'_>, options: &[DatabaseOption], database: &mut
         "oid",
     ];
     let is_new = work.catalog.database(database.oid).is_none();
+    let text = |name: &str| {
+        options.iter().find(|option| option.name.name == name)?.value.as_ref().map(super::options::literal_text)
+    };
+    let uses_icu =
+        text("locale_provider").map_or(database.locale.icu.is_some(), |name| name.eq_ignore_ascii_case("icu"));
     let mut given = Vec::new();
     for option in options {
         let name = &option.name.name;
@@ -71,9 +77,14 @@ fn options(work: &DdlTransaction<'_>, options: &[DatabaseOption], database: &mut
             "encoding" if matches!(plain.as_str(), "utf8" | "unicode" | "6") => {}
             "tablespace" if value == "pg_default" => {}
             "tablespace" => return Err(super::options::undefined_tablespace(&value)),
-            "locale_provider" if matches!(plain.as_str(), "libc" | "builtin") => {}
+            "locale_provider" if matches!(plain.as_str(), "libc" | "builtin" | "icu") => {}
+            "icu_locale" => {}
+            // An index records the version of its own keys.
+            "collation_version" => {}
             // Both strategies give the same database.
             "strategy" if matches!(plain.as_str(), "wal_log" | "file_copy") => {}
+            // It names ICU's locale, which the C library need not have.
+            "locale" if uses_icu && !locale::is_libc_name(&value) && !locale::is_bytewise(&value) => {}
             "locale" | "builtin_locale" | "lc_collate" | "lc_ctype" => {
                 let name = locale(work, word, value)?;
                 let is_given = |other: &str| other != word && options.iter().any(|option| option.name.name == other);
@@ -87,7 +98,18 @@ fn options(work: &DdlTransaction<'_>, options: &[DatabaseOption], database: &mut
             _ => return Err(SqlError::unsupported(format!("{} \"{value}\"", word.replace('_', " ")))),
         }
     }
-    Ok(())
+    let icu = text("icu_locale").or_else(|| text("locale")).or_else(|| database.locale.icu.take());
+    database.locale.icu = match icu {
+        None if uses_icu => {
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "ICU locale must be specified"));
+        }
+        _ if !uses_icu && text("icu_locale").is_some() => {
+            let message = "ICU locale cannot be specified unless locale provider is ICU";
+            return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
+        }
+        icu => icu.filter(|_| uses_icu),
+    };
+    database.locale.rules().map(|_| ())
 }
 
 /// The locale that a database gets for the one that is asked for. A WARNING tells of every difference; 42809 for no locale's name.
@@ -101,7 +123,8 @@ fn locale(work: &DdlTransaction<'_>, option: &str, name: String) -> Result<Strin
             warn("orders by bytes, but case and character classes follow Unicode")
         }
         "c" | "posix" | "c.utf8" => {}
-        // `en_US.UTF-8`, or `English_United States.1252` from Windows.
+        _ if locale::is_libc_name(&name) => {}
+        // Another encoding, as in `English_United States.1252` from Windows.
         _ if name.contains(['_', '-']) || name.is_empty() => {
             warn("is not supported: the database uses C.UTF-8 and orders text by bytes");
             return Ok(Locale::default().collate);
@@ -164,11 +187,29 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateDatabase) 
     }
     options(work, &statement.options, &mut database)?;
     work.require_new_owner(database.owner, 0)?;
+    if let Some(template) = &template {
+        require_template_locale(work, template, &database.locale)?;
+    }
     match template {
         Some(template) => database.shares_oids = super::template::copy(work, &template, database.oid)?,
         None => work.put_in(database.oid, Object::Schema(Schema::public()))?,
     }
     work.put(Object::Database(database))
+}
+
+/// 22023 if a copy would compare text otherwise than the tables and types of its template were made for.
+fn require_template_locale(work: &DdlTransaction<'_>, template: &Database, new: &Locale) -> Result<()> {
+    let inside = work.context.manager.committed(template.oid)?;
+    if new.rules()? == template.locale.rules()?
+        || inside.tables().next().is_none() && inside.custom_types().next().is_none()
+    {
+        return Ok(());
+    }
+    let name = |locale: &Locale| locale.icu.clone().unwrap_or_else(|| locale.collate.clone());
+    let (new, old) = (name(new), name(&template.locale));
+    let message = format!("new collation ({new}) is incompatible with the collation of the template database ({old})");
+    Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
+        .with_hint("Use the same collation as in the template database, or use template0 as template."))
 }
 
 fn duplicate(name: &str) -> SqlError {

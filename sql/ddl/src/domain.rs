@@ -5,7 +5,7 @@ use std::sync::Arc;
 use syntax::ast::{AlterDomain, Constraint, ConstraintKind, CreateDomain, DomainAction, Ident};
 
 use super::constraint::refuse_unsupported_attributes;
-use super::create_table::{column_collation, column_type};
+use super::create_table::column_type;
 use super::expression::domain_scope;
 use super::transaction::{DdlTransaction, qualified};
 use crate::binder::{ScalarColumns, bind_scalar};
@@ -25,14 +25,15 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateDomain) ->
     if data_type.scope == DomainScope::NestedArrays {
         return Err(SqlError::unsupported("a domain over an array of a domain over an array"));
     }
-    let mut domain =
-        Domain { data_type, not_null: false, default: None, checks: Vec::new(), program: Default::default() };
-    if let Some(collation) = &statement.qualifiers.collation
-        && column_collation(collation, data_type, work.context.eval)?
-            .is_some_and(|oid| !crate::catalog::collation::is_by_bytes(oid))
-    {
-        return Err(SqlError::unsupported("a language's collation of a domain"));
-    }
+    let collation = work.declared_collation(statement.qualifiers.collation.as_ref(), data_type)?;
+    let mut domain = Domain {
+        data_type,
+        collation,
+        not_null: false,
+        default: None,
+        checks: Vec::new(),
+        program: Default::default(),
+    };
     add_constraints(work, &mut domain, &name.name, &statement.qualifiers.constraints)?;
     let has_default = statement.qualifiers.constraints.iter().any(|own| matches!(own.kind, ConstraintKind::Default(_)));
     if let Some(base) = work.catalog.custom_type(data_type.custom).and_then(|found| found.domain())
@@ -117,7 +118,8 @@ fn free_name(domain: &Domain, name: &str) -> String {
 fn require_condition(work: &DdlTransaction<'_>, domain: &Domain, condition: &Definition) -> Result<()> {
     let columns = domain_scope(domain.data_type);
     let columns = ScalarColumns { relation: "", columns: &columns };
-    let found = bind_scalar(&condition.expression(None)?, columns, None, &work.plan_context())?.data_type();
+    let found = bind_scalar(&condition.expression(None)?, columns, &[domain.collation], None, &work.plan_context())?
+        .data_type();
     if found.same_type(DataType::BOOL) {
         return Ok(());
     }
@@ -209,7 +211,9 @@ impl DdlTransaction<'_> {
                 let mut row: Vec<_> = table.columns.iter().map(|column| (String::new(), column.data_type)).collect();
                 row[at] = ("value".to_owned(), column.data_type.beneath());
                 let columns = ScalarColumns { relation: "", columns: &row };
-                let obeys = bind_scalar(&condition.expression(None)?, columns, None, &self.plan_context())?;
+                let collations = vec![self.catalog.type_collation(domain.data_type()); row.len()];
+                let obeys =
+                    bind_scalar(&condition.expression(None)?, columns, &collations, None, &self.plan_context())?;
                 if self.has_row(table, Expr::Not(Box::new(obeys)))? {
                     let message = format!(
                         "column \"{}\" of table \"{}\" contains values that violate the new constraint",

@@ -29,6 +29,7 @@ pub(super) enum Target {
     Function(Oid),
     Operator(Oid),
     Cast(Oid),
+    Collation(Oid),
     /// A text search configuration or dictionary.
     TextSearch(Oid),
     /// An index that belongs to no constraint, by table and index.
@@ -67,7 +68,7 @@ impl Target {
         match self {
             Target::Schema(oid) | Target::Table(oid) | Target::View(oid) | Target::Sequence(oid) => oid,
             Target::Function(oid) | Target::Operator(oid) | Target::Cast(oid) => oid,
-            Target::TextSearch(oid) => oid,
+            Target::TextSearch(oid) | Target::Collation(oid) => oid,
             Target::Type(oid) | Target::Extension(oid) | Target::Index(_, oid) => oid,
             Target::ForeignKey(_, oid)
             | Target::Policy(_, oid)
@@ -134,6 +135,7 @@ pub(super) fn drop(work: &mut DdlTransaction<'_>, statement: &DropObjects) -> Re
             Kind::TextSearchConfiguration | Kind::TextSearchDictionary => {
                 name().and_then(|name| super::text_search::find_root(work, kind, &name, if_exists))?
             }
+            Kind::Collation => name().and_then(|name| super::collation::find_root(work, &name, if_exists))?,
             Kind::Operator => super::operator::find_root(work, object, if_exists)?,
             Kind::Cast => super::cast::find_root(work, object, if_exists)?,
             Kind::Schema => name().and_then(|name| find_schema(work, &name.name, if_exists))?,
@@ -353,6 +355,7 @@ impl DdlTransaction<'_> {
                         | Target::View(oid)
                         | Target::Sequence(oid)
                         | Target::TextSearch(oid)
+                        | Target::Collation(oid)
                         | Target::Type(oid)
                         | Target::Function(oid)
                         | Target::Operator(oid)
@@ -398,6 +401,8 @@ impl DdlTransaction<'_> {
                 found.extend(functions.map(|function| (Target::Function(function.oid), false)));
                 let operators = catalog.operators().filter(|operator| inside(operator.schema));
                 found.extend(operators.map(|operator| (Target::Operator(operator.oid), false)));
+                let collations = catalog.user_collations().filter(|collation| inside(collation.schema));
+                found.extend(collations.map(|collation| (Target::Collation(collation.oid), false)));
                 found.extend(self.text_search_targets(|object| inside(object.schema)));
                 let extensions = catalog.extensions().filter(|extension| inside(extension.schema));
                 found.extend(extensions.map(|extension| (Target::Extension(extension.oid), false)));
@@ -432,7 +437,7 @@ impl DdlTransaction<'_> {
                 found.extend(others);
             }
             Target::Function(oid) | Target::Operator(oid) | Target::Cast(oid) => found.extend(users(oid)),
-            Target::View(oid) | Target::Sequence(oid) => found.extend(users(oid)),
+            Target::View(oid) | Target::Sequence(oid) | Target::Collation(oid) => found.extend(users(oid)),
             Target::Type(oid) => {
                 if let Some(types) = catalog.range_types(oid) {
                     let constructors = catalog.functions().filter(|function| function.constructed_type() == Some(oid));
@@ -596,6 +601,7 @@ impl DdlTransaction<'_> {
                 let kind = self.catalog.relation_by_oid(oid).map_or("relation", |relation| relation.kind_name());
                 format!("{kind} {}", self.shown_name(oid))
             }
+            Target::Collation(oid) => self.describe_collation(oid),
             Target::TextSearch(oid) => self.describe_text_search(oid),
             Target::ForeignKey(table, key) => self.describe_foreign_key((table, key)),
             Target::Policy(table, policy) => self.describe_policy(table, policy),
@@ -705,6 +711,7 @@ impl DdlTransaction<'_> {
                 self.remove_index(&mut table, index)?;
                 self.put_table(table)
             }
+            Target::Collation(oid) => self.drop_collation(oid),
             Target::TextSearch(oid) => self.drop_text_search(oid),
             Target::ForeignKey(table, key) => self.drop_foreign_key(table, key),
             Target::Policy(table, policy) => self.drop_policy(table, policy),

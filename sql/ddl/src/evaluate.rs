@@ -7,7 +7,7 @@ use syntax::ast::{self, Dml};
 use super::build::EachRow;
 use super::transaction::DdlTransaction;
 use crate::binder::VariableScope;
-use crate::binder::{Binder, ScalarColumns, bind_scalar};
+use crate::binder::{ScalarColumns, bind_scalar};
 use crate::catalog::Table;
 use crate::catalog::stored::Definition;
 use crate::engine::EngineUse;
@@ -44,12 +44,8 @@ impl DdlTransaction<'_> {
     pub fn bind(&self, written: &ast::Expr, table: Option<&Table>, target: Option<DataType>) -> Result<Expr> {
         let columns = table.map(scope).unwrap_or_default();
         let relation = table.map_or("", |table| &table.name);
-        let context = self.plan_context();
-        let expr = bind_scalar(written, ScalarColumns { relation, columns: &columns }, target, &context)?;
-        if let Some(table) = table {
-            Binder::new(&context).refuse_language_order_in(written, table)?;
-        }
-        Ok(expr)
+        let collations: Vec<_> = table.iter().flat_map(|table| &table.columns).map(|column| column.collation).collect();
+        bind_scalar(written, ScalarColumns { relation, columns: &columns }, &collations, target, &self.plan_context())
     }
 
     /// Refuses a default that does not fit its column: 42804.

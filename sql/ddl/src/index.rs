@@ -156,7 +156,7 @@ fn check_class_options(method: IndexMethod, given: &[syntax::ast::Definition]) -
     Ok(())
 }
 
-/// Operator classes that order as the default ones do: text compares by bytes here.
+/// The operator class of a column of a B-tree, if it is not the default one. Those for patterns order text by its bytes.
 pub(super) fn operator_class(class: &str, data_type: DataType, eval: &EvalContext) -> Result<Option<String>> {
     let own = format!("{}_ops", data_type.internal_name(eval));
     let text = !data_type.array && matches!(data_type.base, BaseType::Text | BaseType::Varchar);
@@ -196,10 +196,13 @@ impl DdlTransaction<'_> {
             }
         }
         self.check_exclusion_operators(table, &index)?;
+        let types: Vec<DataType> = index.columns.iter().map(|column| index.data_type(table, column)).collect();
+        index.collations.retain(|(at, _)| crate::catalog::collation::is_collatable(types[*at]));
+        self.collate_index(table, &mut index)?;
         Ok(index)
     }
 
-    /// Checks the number of columns of a new index, and adds its condition.
+    /// Checks the number of columns of a new index, and adds its condition and its collators.
     pub fn finish_index(
         &mut self,
         table: &Table,
@@ -215,7 +218,7 @@ impl DdlTransaction<'_> {
             require_immutable(&self.bind_condition(&condition, table, "WHERE")?, "index predicate")?;
             index.predicate = Some(condition);
         }
-        Ok(())
+        self.collate_index(table, index)
     }
 
     /// The operator class of a column of an inverted index, if it is not the default one of its type.
@@ -282,10 +285,9 @@ impl DdlTransaction<'_> {
         };
         index.classes.extend(class.map(|class| (index.columns.len(), class)));
         if let Some(name) = collation {
-            let own = added.expression().is_none().then(|| table.columns[added.column].collation).flatten();
-            let given = self.declared_collation(name, data_type)?;
-            if given != own {
-                index.collations.push((index.columns.len(), given.unwrap_or(crate::catalog::collation::DEFAULT)));
+            let given = self.named_collation(name, data_type)?;
+            if self.own_key_collation(table, index, &added).ok() != Some(Some(given)) {
+                index.collations.push((index.columns.len(), given));
             }
         }
         index.columns.push(added);

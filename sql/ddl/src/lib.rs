@@ -31,6 +31,8 @@ mod analyze;
 mod attributes;
 mod build;
 mod cast;
+mod collated;
+mod collation;
 mod comment;
 mod composite_type;
 mod constraint;
@@ -270,7 +272,7 @@ fn dispatch(statement: &Ddl, work: &mut DdlTransaction<'_>) -> Result<CommandTag
         Ddl::CreateTrigger(create) => trigger::create(work, create),
         Ddl::MoveAll(_) => Err(SqlError::unsupported("moving relations to another tablespace")),
         Ddl::Cluster(cluster) => tuning::cluster(work, cluster),
-        Ddl::CreateCollation(_) => Err(SqlError::unsupported(statement.tag())),
+        Ddl::CreateCollation(create) => collation::create(work, create),
     }?;
     Ok(CommandTag(statement.tag()))
 }
@@ -290,6 +292,7 @@ fn alter_object(work: &mut DdlTransaction<'_>, AlterObject { kind, object, actio
         (ObjectKind::Function | ObjectKind::Procedure | ObjectKind::Routine | ObjectKind::Aggregate, _) => {
             routine::alter(work, *kind, object, action)
         }
+        (ObjectKind::Collation, _) => collation::alter(work, name_of(object)?, action),
         (ObjectKind::Operator, _) => operator::alter(work, object, action),
         (ObjectKind::Role, ast::ObjectAction::Rename(to)) => role::rename(work, &name_of(object)?.name, &to.name),
         _ => Err(SqlError::unsupported(format!("ALTER {}", kind.sql()))),

@@ -159,6 +159,7 @@ impl DdlTransaction<'_> {
         for definition in copied.expressions.iter_mut().map(|key| &mut key.definition).chain(&mut copied.predicate) {
             *definition = self.define_over(&definition.expression(Some(source))?, table, None)?;
         }
+        self.collate_index(table, &mut copied)?;
         Ok(copied)
     }
 }

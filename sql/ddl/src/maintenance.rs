@@ -275,7 +275,9 @@ fn rebuild(work: &mut DdlTransaction<'_>, table: Oid, only: Option<Oid>, concurr
     for index in old.indexes.iter().filter(|index| is_chosen(index)) {
         work.context.transaction.drop_tree(index.tree())?;
         let method = if index.method == IndexMethod::OrderedHash { IndexMethod::Hash } else { index.method };
-        chosen.push(Index { method, ..Index::clone(index) });
+        let mut index = Index { method, ..Index::clone(index) };
+        work.collate_index(&old, &mut index)?;
+        chosen.push(index);
     }
     let built = match concurrently {
         // Readers are locked out, too: one that has planned with an old tree must not take its snapshot after the switch.

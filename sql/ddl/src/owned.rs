@@ -7,6 +7,7 @@ use syntax::ast::{DropOwned, ReassignOwned, RoleSpec};
 use super::drop::Target;
 use super::transaction::DdlTransaction;
 use crate::catalog::acl::{Privileges, Securable, grants_of_new_owner};
+use crate::catalog::collation::Collation;
 use crate::catalog::object::Object;
 use crate::catalog::{
     Catalog, CustomType, DATABASE_OWNER_OID, Database, Extension, Function, Grant, Oid, Operator, Privilege, Relation,
@@ -46,6 +47,9 @@ pub(super) fn reassign(work: &mut DdlTransaction<'_>, statement: &ReassignOwned)
         for operator in work.catalog.operators().filter(|found| found.owner == role).cloned().collect::<Vec<_>>() {
             work.put(Object::Operator(Operator { owner: to.oid, ..Operator::clone(&operator) }))?;
         }
+        for found in work.catalog.user_collations().filter(|found| found.owner == role).cloned().collect::<Vec<_>>() {
+            work.put(Object::Collation(Collation { owner: to.oid, ..Collation::clone(&found) }))?;
+        }
         for object in
             work.catalog.text_search_objects().filter(|object| object.owner == role).cloned().collect::<Vec<_>>()
         {
@@ -83,6 +87,7 @@ pub(super) fn drop(work: &mut DdlTransaction<'_>, statement: &DropOwned) -> Resu
     let extensions =
         work.catalog.extensions().filter(|extension| owned(extension.owner) && extension.name != "plpgsql");
     targets.extend(extensions.map(|extension| Target::Extension(extension.oid)));
+    targets.extend(work.catalog.user_collations().filter(|it| owned(it.owner)).map(|it| Target::Collation(it.oid)));
     let searches = work.text_search_targets(|object| owned(object.owner) && object.extension.is_none());
     targets.extend(searches.into_iter().map(|(target, _)| target));
     work.drop_targets(targets, statement.cascade)?;
@@ -237,6 +242,10 @@ impl DdlTransaction<'_> {
             for operator in catalog.operators().filter(|operator| operator.owner == role) {
                 let name = catalog.operator_name(operator.oid, true, self.context.search_path).unwrap_or_default();
                 found.push(format!("owner of operator {name}"));
+            }
+            for collation in catalog.user_collations().filter(|collation| collation.owner == role) {
+                let name = catalog.collation_name(collation.oid, self.context.search_path).unwrap_or_default();
+                found.push(format!("owner of collation {name}"));
             }
             for object in
                 catalog.text_search_objects().filter(|object| object.owner == role && object.extension.is_none())

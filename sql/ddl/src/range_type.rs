@@ -2,7 +2,6 @@
 
 use syntax::ast::{self, CollationName, Definition, DefinitionValue, Literal, TypeName};
 
-use super::create_table::column_collation;
 use super::transaction::{DdlTransaction, QualifiedName, qualified};
 use crate::catalog::object::Object;
 use crate::catalog::{
@@ -47,6 +46,11 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, name: QualifiedName, written
         return Err(SqlError::unsupported("SUBTYPE_OPCLASS or CANONICAL of a range type"));
     }
     let collation = collation.map_or(Ok(None), |name| checked_collation(work, name, subtype))?;
+    if work.rules_of(collation.or_else(|| work.catalog.type_collation(subtype)))?.collator.is_some() {
+        return Err(
+            SqlError::unsupported("a range type that is not ordered by bytes").with_hint("Add COLLATION = \"C\".")
+        );
+    }
     let difference = difference.map_or(Ok(0), |name| difference_function(work, &name.name, subtype))?;
 
     let (oid, multirange, owner) = (work.allocate_oid()?, work.allocate_oid()?, work.context.role);
@@ -96,16 +100,12 @@ fn checked_subtype(work: &mut DdlTransaction<'_>, name: &TypeName) -> Result<Dat
     Ok(if subtype.has_domain() { subtype } else { subtype.bare() })
 }
 
-fn checked_collation(work: &DdlTransaction<'_>, name: TypeName, subtype: DataType) -> Result<Option<Oid>> {
+fn checked_collation(work: &mut DdlTransaction<'_>, name: TypeName, subtype: DataType) -> Result<Option<Oid>> {
     if !collation::is_collatable(subtype) {
         let message = "range collation specified but subtype does not support collation";
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
     }
-    let found = column_collation(&CollationName(name.name), subtype, work.context.eval)?;
-    if found.is_some_and(|oid| !collation::is_by_bytes(oid)) {
-        return Err(SqlError::unsupported("a language's collation of a range type"));
-    }
-    Ok(found)
+    work.declared_collation(Some(&CollationName(name.name)), subtype)
 }
 
 /// The function of SUBTYPE_DIFF.

@@ -52,7 +52,7 @@ pub(super) fn create_unaccent(work: &mut DdlTransaction<'_>, extension: &Extensi
     })
 }
 
-fn text_value(option: &Definition) -> Result<String> {
+pub(super) fn text_value(option: &Definition) -> Result<String> {
     match &option.value {
         Some(DefinitionValue::Name(name)) => Ok(name.name.dotted()),
         Some(DefinitionValue::Operator(name)) => Ok(name.0.dotted()),

@@ -47,28 +47,32 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateView) -> R
         Some(_) => return Err(super::transaction::duplicate_relation(&name.name)),
     };
     work.require_free_type_name(schema, &name.name)?;
-    let outputs = work.query_columns(&*query.query(&work.catalog)?)?;
+    let named = query.query(&work.catalog)?;
+    let outputs = work.query_columns(&named)?;
     if statement.columns.len() > outputs.len() {
         let message = "CREATE VIEW specifies more column names than columns";
         return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
     }
     let columns = name_columns(&outputs, &statement.columns)?;
+    let collations = work.query_collations(&named, &columns, true)?;
 
     if let Some(old) = &existing {
         require_same_columns(old, &columns, work.context.eval)?;
+        require_same_collations(work, old, &collations)?;
         if reads(work, &query, old.oid) {
             let message = format!("infinite recursion detected in rules for relation \"{}\"", old.name);
             return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
         }
     }
     let view = match existing {
-        Some(old) => View { columns, query, options, ..View::clone(&old) },
+        Some(old) => View { columns, collations, query, options, ..View::clone(&old) },
         None => View {
             oid: work.allocate_oid()?,
             schema,
             name: name.name,
             owner: work.context.role,
             columns,
+            collations,
             query,
             privileges: Vec::new(),
             triggers: Vec::new(),
@@ -128,6 +132,26 @@ fn reads(work: &DdlTransaction<'_>, query: &Definition, wanted: Oid) -> bool {
         }
     }
     false
+}
+
+/// OR REPLACE cannot change the collation of a column.
+fn require_same_collations(work: &DdlTransaction<'_>, old: &View, new: &[(usize, Oid)]) -> Result<()> {
+    // A view of an earlier version has no record of its collations.
+    let known = work.query_collations(&*old.query.query(&work.catalog)?, &old.columns, true).unwrap_or_default();
+    for (at, (column, data_type)) in old.columns.iter().enumerate() {
+        let of = |list: &[(usize, Oid)]| {
+            let own = list.iter().find(|(of, _)| *of == at).map(|(_, oid)| *oid);
+            own.or_else(|| work.catalog.type_collation(*data_type)).and_then(|oid| work.catalog.collation(oid))
+        };
+        if let Some((from, to)) = of(&known).zip(of(new)).filter(|(from, to)| from.oid != to.oid) {
+            let message = format!(
+                "cannot change collation of view column \"{column}\" from \"{}\" to \"{}\"",
+                from.name, to.name
+            );
+            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+        }
+    }
+    Ok(())
 }
 
 /// OR REPLACE may only add columns at the end.

@@ -186,7 +186,9 @@ impl Compiler {
 
     fn search_keys(&mut self, exprs: &[Expr], columns: &[DataType], nulls: &[usize]) -> Result<Box<[SearchKey]>> {
         let key = |(at, (expr, column)): (usize, (&Expr, &DataType))| {
-            let foreign = !expr.data_type().same_type(*column);
+            // A sort key is in the form that the index stores.
+            let foreign =
+                !expr.data_type().same_type(*column) && expr.data_type().base != crate::types::BaseType::Bytea;
             Ok(SearchKey { value: self.expr(expr)?, foreign, null: nulls.contains(&at) })
         };
         exprs.iter().zip(columns).enumerate().map(key).collect()
@@ -414,7 +416,8 @@ impl Compiler {
         Ok(AggregateFunctionCode {
             function: self.called(&call.function),
             args: self.exprs(&call.args)?,
-            types: call.args.iter().map(Expr::data_type).collect(),
+            types: call.args.iter().map(|arg| keyed(arg).unwrap_or(arg).data_type()).collect(),
+            has_keys: call.args.iter().any(|arg| keyed(arg).is_some()),
             distinct: call.distinct,
             filter: self.optional(call.filter.as_ref())?,
             order,
@@ -515,5 +518,13 @@ impl Compiler {
                 super::hierarchy::Members::new(&target.table, members, crate::store::TableLockMode::RowShare)
             }),
         })
+    }
+}
+
+/// The operand of a sort key.
+fn keyed(expr: &Expr) -> Option<&Expr> {
+    match expr {
+        Expr::Call { function, args, .. } if function.is(&crate::functions::collation::SORT_KEY) => args.first(),
+        _ => None,
     }
 }

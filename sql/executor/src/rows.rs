@@ -15,6 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use super::hash::row_bytes;
 use crate::error::{Result, SqlError, SqlState};
 use crate::types::codec::{decode_ranges, decode_value, encode_value};
+use crate::types::collation::Collated;
 use crate::types::{Array, BaseType, DataType, Datum, Record, Row, RowType};
 
 /// Buffer of one open run, bytes.
@@ -218,12 +219,18 @@ fn scalar_tag(value: &Datum) -> u8 {
         Datum::Enum(_) => 23,
         Datum::Citext(_) => 24,
         Datum::Money(_) => 25,
-        Datum::Null | Datum::Extension(_) | Datum::Range(_) | Datum::Array(_) | Datum::Record(_) => {
+        Datum::Null
+        | Datum::Collated(_)
+        | Datum::Extension(_)
+        | Datum::Range(_)
+        | Datum::Array(_)
+        | Datum::Record(_) => {
             unreachable!("{value:?} is not a scalar")
         }
     }
 }
 
+const TAG_COLLATED: u8 = 26;
 const TAG_EXTENSION: u8 = 27;
 const TAG_RANGE: u8 = 28;
 const TAG_NULL: u8 = 29;
@@ -247,6 +254,11 @@ fn take_json<T: serde::de::DeserializeOwned>(rest: &mut &[u8]) -> Result<T> {
 fn write_tagged(datum: &Datum, out: &mut Vec<u8>) {
     match datum {
         Datum::Null => out.push(TAG_NULL),
+        Datum::Collated(collated) => {
+            out.push(TAG_COLLATED);
+            write_tagged(&Datum::Bytea(collated.key.clone()), out);
+            write_tagged(&collated.value, out);
+        }
         Datum::Range(ranges) => {
             out.push(TAG_RANGE);
             put_json(&ranges.subtype, out);
@@ -294,6 +306,10 @@ fn read_tagged(rest: &mut &[u8]) -> Result<Datum> {
     *rest = tail;
     match *tag {
         TAG_NULL => Ok(Datum::Null),
+        TAG_COLLATED => {
+            let Datum::Bytea(key) = read_tagged(rest)? else { return Err(damaged()) };
+            Ok(Datum::Collated(Arc::new(Collated { key, value: read_tagged(rest)?, rule: None })))
+        }
         TAG_RANGE => {
             let subtype: DataType = take_json(rest)?;
             let length = take_u32(rest)? as usize;

@@ -15,7 +15,7 @@ use crate::binder::scalar::{ColumnId, Order, Scalar};
 use crate::catalog::IndexColumn;
 use crate::error::Result;
 use crate::plan::{IndexRange, Node, RangeEnd, ScanOutput};
-use crate::types::codec::key_is_exact;
+use crate::types::collation::key_holds_value;
 
 /// An OR of more branches than this is not answered by a search for each.
 const MOST_SEARCHES: usize = 16;
@@ -49,7 +49,7 @@ impl Planner<'_> {
     fn scan_table(&mut self, scan: &Scan, predicates: &[Scalar], demand: &Demand<'_>, split: bool) -> Result<Physical> {
         let own = ColumnSet::output_of_scan(scan);
         let outside = |value: &Scalar| is_search_value(value, &own);
-        let searching = Searching { scan, predicates, outside: &outside, listed: &[] };
+        let searching = Searching { scan, predicates, outside: &outside, listed: &[], listed_by: None };
         let rows = self.table_rows(&scan.table);
         let total = (rows * self.selectivity_of_all(predicates)).max(1.0);
         let mut paths = self.index_paths(searching);
@@ -284,9 +284,11 @@ impl Planner<'_> {
         };
         let mut backward: Option<bool> = None;
         let mut at = fixed;
+        let collator = |at: usize| path.and_then(|path| path.collator(at));
         for key in order {
-            let Scalar::Column { id, .. } = &key.expr else { return None };
-            if columns[..fixed].iter().any(|column| scan.first + column.column == *id) {
+            let (Scalar::Column { id, .. }, by) = key.expr.ordered_by() else { return None };
+            let is_single = |at: usize| collator(at).is_none_or(|own| own.is_deterministic() || by == Some(own));
+            if (0..fixed).any(|at| scan.first + columns[at].column == *id && is_single(at)) {
                 continue;
             }
             let Some(column) = columns.get(at) else {
@@ -295,7 +297,7 @@ impl Planner<'_> {
                     && columns[fixed..].iter().all(|column| scan.table.columns[column.column].not_null);
                 return (unique && without_nulls).then_some(backward.unwrap_or(false));
             };
-            if scan.first + column.column != *id {
+            if scan.first + column.column != *id || collator(at) != by {
                 return None;
             }
             let flipped = key.descending != column.descending;
@@ -316,8 +318,9 @@ impl Planner<'_> {
 fn covers(scan: &Scan, path: &IndexPath, predicates: &[Scalar], demand: &Demand<'_>) -> bool {
     let holds = |id: ColumnId| {
         !scan.columns().contains(&id)
-            || path.columns.iter().any(|column| {
-                scan.first + column.column == id && key_is_exact(scan.table.columns[column.column].data_type)
+            || path.columns.iter().enumerate().any(|(at, column)| {
+                scan.first + column.column == id
+                    && key_holds_value(scan.table.columns[column.column].data_type, path.collator(at))
             })
     };
     // A change of the row needs to know whether it has long values, which only the row tells.

@@ -1,6 +1,7 @@
 //! [`Expr`] → SQL text, as EXPLAIN shows it.
 
 use crate::functions::EvalContext;
+use crate::functions::collation::{KEY_VALUE, SORT_KEY};
 use crate::plan::{AggregateCall, Expr, SortKey, SubqueryKind};
 use crate::types::{DataType, Datum, text};
 
@@ -21,7 +22,17 @@ pub(super) fn deparse(expr: &Expr, names: &Names<'_>) -> String {
     let show = |expr: &Expr| deparse(expr, names);
     let list = |exprs: &[Expr]| exprs.iter().map(show).collect::<Vec<_>>().join(", ");
     match expr {
+        Expr::Literal { value: Datum::Collated(key), .. } => literal(&key.value, DataType::TEXT, names.eval),
         Expr::Literal { value, data_type } => literal(value, *data_type, names.eval),
+        Expr::Call { function, args, .. } if function.is(&SORT_KEY) || function.is(&KEY_VALUE) => match args.get(1) {
+            Some(Expr::Literal { value: Datum::Collated(rule), .. }) if let Some(name) = rule.value.as_str() => {
+                format!("{} COLLATE {name}", show(&args[0]))
+            }
+            _ => show(&args[0]),
+        },
+        Expr::Call { function, args, .. } if function.is_case_mapping() => {
+            format!("{}({})", function.name(), show(&args[0]))
+        }
         Expr::Column { index, .. } => names.input.get(*index).cloned().unwrap_or_else(|| format!("column {index}")),
         Expr::Outer { depth, index, .. } => names
             .outer
@@ -151,7 +162,7 @@ fn literal_array(values: &[Expr], eval: &EvalContext) -> Option<String> {
     let mut element = None;
     for value in values {
         let Expr::Literal { value, data_type } = value else { return None };
-        element.get_or_insert(*data_type);
+        element.get_or_insert(if matches!(value, Datum::Collated(_)) { DataType::TEXT } else { *data_type });
         shown.push(if value.is_null() {
             "NULL".to_owned()
         } else {

@@ -3,10 +3,11 @@
 use super::Planner;
 use super::cost;
 use super::histogram::part_of_bucket;
-use super::simplify::{column, comparisons};
+use super::simplify::{column, comparisons, key_comparisons};
 use crate::binder::scalar::{ColumnId, Scalar};
 use crate::catalog::{ColumnStatistics, Table};
 use crate::functions::{Comparison, Intrinsic, Volatility};
+use crate::types::collation::Collator;
 use crate::types::{DataType, Datum, Place, SearchEnd, cast, place, search_fit};
 
 /// Selectivity of an equality nothing is known about.
@@ -166,7 +167,7 @@ impl Planner<'_> {
                 if *negated { 1.0 - nulls } else { nulls }
             }
             Scalar::InList { expr, list, negated } => {
-                let each: f64 = match column(expr) {
+                let each: f64 = match column(expr.ordered_by().0) {
                     Some((id, _)) => list.iter().map(|value| self.equal_to(id, value)).sum(),
                     None => EQUAL * list.len() as f64,
                 };
@@ -197,7 +198,7 @@ impl Planner<'_> {
 
     fn operator_selectivity(&self, predicate: &Scalar, operator: Intrinsic, args: &[Scalar]) -> f64 {
         match operator {
-            Intrinsic::EQUAL => match (column(&args[0]), column(&args[1])) {
+            Intrinsic::EQUAL => match (column(args[0].ordered_by().0), column(args[1].ordered_by().0)) {
                 (Some((a, _)), Some((b, _))) => 1.0 / self.distinct(a).max(self.distinct(b)).max(1.0),
                 (Some((id, _)), None) => self.equal_to(id, &args[1]),
                 (None, Some((id, _))) => self.equal_to(id, &args[0]),
@@ -206,8 +207,10 @@ impl Planner<'_> {
             Intrinsic::NOT_EQUAL => 1.0 - EQUAL,
             Intrinsic::Compare(_) => match inequality(predicate) {
                 Some((operator, id, value)) => {
-                    let below =
-                        self.known_value(value).and_then(|known| self.share_below(id, &known, value.data_type()));
+                    let below = self.known_value(value).and_then(|known| match key_comparisons(predicate).next() {
+                        Some((.., collator, _)) => self.share_below_key(id, &known, collator),
+                        None => self.share_below(id, &known, value.data_type()),
+                    });
                     match below {
                         Some(below) if operator.is_upper_bound() => below,
                         Some(below) => 1.0 - below,
@@ -268,6 +271,17 @@ impl Planner<'_> {
         (rest / others).clamp(1e-9, 1.0)
     }
 
+    /// Share of rows below a sort key. The histogram is in byte order, so its bounds serve as a sample of the values.
+    fn share_below_key(&self, id: ColumnId, key: &Datum, collator: &Collator) -> Option<f64> {
+        let statistics = self.statistics(id).filter(|own| !own.histogram.is_empty() || !own.common.is_empty())?;
+        let rest = 1.0 - statistics.null_fraction - statistics.common.iter().map(|(_, share)| share).sum::<f64>();
+        let bounds =
+            statistics.histogram.iter().map(|bound| (bound, rest.max(0.0) / statistics.histogram.len() as f64));
+        let sample = statistics.common.iter().map(|(value, share)| (value, *share)).chain(bounds);
+        let below: f64 = sample.filter(|(value, _)| collator.apply(value) < *key).map(|(_, share)| share).sum();
+        Some(below.clamp(0.0001, 1.0))
+    }
+
     /// Share of rows below a value, from common values and the histogram.
     fn share_below(&self, id: ColumnId, value: &Datum, from: DataType) -> Option<f64> {
         let statistics = self.statistics(id)?;
@@ -302,7 +316,9 @@ impl Planner<'_> {
 
 /// A column compared with something by `<`, `<=`, `>` or `>=`.
 fn inequality(predicate: &Scalar) -> Option<(Comparison, ColumnId, &Scalar)> {
-    comparisons(predicate).find(|(operator, ..)| *operator != Comparison::Equal)
+    let keyed =
+        key_comparisons(predicate).filter_map(|(operator, own, _, value)| Some((operator, column(own)?.0, value)));
+    comparisons(predicate).chain(keyed).find(|(operator, ..)| *operator != Comparison::Equal)
 }
 
 /// Whether a column alone is unique in its table.

@@ -52,7 +52,7 @@ impl Planner<'_> {
                 output.push(*id);
             }
         }
-        let is_own = |key: &Order| matches!(&key.expr, Scalar::Column { id, .. } if output.contains(id));
+        let is_own = |key: &Order| matches!(key.expr.ordered_by().0, Scalar::Column { id, .. } if output.contains(id));
         let order = if demand.order.iter().all(is_own) { demand.order } else { &[] };
         let follows_bounds = root.as_ref().is_some_and(|root| follows_bounds(scan, root, order));
         if let Some(root) = root.as_mut().filter(|_| follows_bounds && order[0].descending) {
@@ -131,7 +131,7 @@ impl Planner<'_> {
                 let mut key = members::bound_key(table, &scan.table, self.context)?;
                 let own: Vec<_> = scan.columns().map(|id| (id - scan.first, self.columns.scalar(id))).collect();
                 key.iter_mut().for_each(|part| substitute(part, &own));
-                operands.condition(predicates, &key, partitions.types())
+                operands.condition(predicates, &key, &partitions)
             }
         };
         let mut branches = Vec::new();
@@ -216,7 +216,9 @@ fn follows_bounds(scan: &Scan, root: &PruningLevel, order: &[Order]) -> bool {
     key.parts.len() <= order.len()
         && root.branches.iter().all(is_plain)
         && key.parts.iter().zip(order).all(|(part, by)| {
+            let (expr, collator) = by.expr.ordered_by();
             by.descending == order[0].descending
-                && matches!((&part.source, &by.expr), (KeySource::Column(at), Scalar::Column { id, .. }) if *id == scan.first + at)
+                && part.collator.as_ref() == collator
+                && matches!((&part.source, expr), (KeySource::Column(at), Scalar::Column { id, .. }) if *id == scan.first + at)
         })
 }

@@ -379,7 +379,7 @@ impl<'p, 'c, 'g, 'r> Orderer<'p, 'c, 'g, 'r> {
         let table_rows = self.infos[right].table_rows?;
         let from_left = |path: &IndexPath| path.decided.iter().any(|at| *at >= own.len()) && !path.equal.is_empty();
         self.planner
-            .index_paths(Searching { scan, predicates: &predicates, outside: &outside, listed: &[] })
+            .index_paths(Searching { scan, predicates: &predicates, outside: &outside, listed: &[], listed_by: None })
             .into_iter()
             .filter(from_left)
             .min_by(|a, b| a.cost(a.rows(table_rows)).total_cmp(&b.cost(b.rows(table_rows))))

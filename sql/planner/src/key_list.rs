@@ -53,8 +53,12 @@ impl Planner<'_> {
             let Some(list) = self.key_list(searching, at) else { continue };
             let listed: Vec<(usize, Scalar)> =
                 list.columns.iter().map(|(position, id)| (*position, self.columns.scalar(*id))).collect();
+            let listed_by = match &searching.predicates[at] {
+                Scalar::InList { expr, .. } | Scalar::Quantified { expr, .. } => expr.ordered_by().1,
+                _ => None,
+            };
             let mut found: Option<(f64, IndexPath, Vec<usize>)> = None;
-            for path in self.index_paths(Searching { listed: &listed, ..searching }) {
+            for path in self.index_paths(Searching { listed: &listed, listed_by, ..searching }) {
                 let reads = |(_, key): &(usize, Scalar)| path.equal.iter().any(|equal| equal.same(key));
                 let used: Vec<usize> = (0..listed.len()).filter(|at| reads(&listed[*at])).collect();
                 let cost = list.count * (path.cost(path.rows(rows)) + cost::HASH_BUILD);
@@ -74,9 +78,10 @@ impl Planner<'_> {
     fn key_list(&mut self, searching: Searching<'_>, at: usize) -> Option<KeyList> {
         let scan = searching.scan;
         let fits = |expr: &Scalar, value: DataType| {
-            let (id, data_type) = column(expr)?;
+            let (operand, collator) = expr.ordered_by();
+            let (id, data_type) = column(operand)?;
             let position = id.checked_sub(scan.first).filter(|position| *position < scan.table.columns.len())?;
-            (search_fit(data_type, value) == Some(SearchFit::Exact)).then_some(position)
+            (collator.is_some() || search_fit(data_type, value) == Some(SearchFit::Exact)).then_some(position)
         };
         let (columns, keys, count, complete) = match &searching.predicates[at] {
             Scalar::InList { expr, list, negated: false } => {

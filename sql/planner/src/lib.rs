@@ -211,4 +211,7 @@ fn note_null_extended(rel: &Rel, set: &mut ColumnSet) {
     if matches!(rel, Rel::Aggregate { sets: Some(_), .. } | Rel::SetOp { .. }) {
         set.union_with(&ColumnSet::output(rel));
     }
+    if let Rel::Map { exprs, .. } = rel {
+        exprs.iter().filter(|(_, expr)| expr.is_group_value()).for_each(|(id, _)| _ = set.insert(*id));
+    }
 }

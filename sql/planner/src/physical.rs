@@ -480,7 +480,8 @@ impl Planner<'_> {
             Intrinsic::Max => true,
             _ => return None,
         };
-        let [Scalar::Column { id, .. }] = aggregate.args.as_slice() else { return None };
+        let [key] = aggregate.args.as_slice() else { return None };
+        let column @ Scalar::Column { id, .. } = key.ordered_by().0 else { return None };
         if aggregate.filter.is_some() || input.is_volatile() {
             return None;
         }
@@ -503,12 +504,11 @@ impl Planner<'_> {
         if !indexed {
             return None;
         }
-        let column = Scalar::Column { id: *id, data_type: aggregate.args[0].data_type() };
         let mut rel = input.clone();
         if !scan.table.columns[position].not_null {
             rel = rel.filtered(vec![Scalar::IsNull { expr: Box::new(column.clone()), negated: true }]);
         }
-        let keys = vec![Order { expr: column, descending, nulls_first: descending }];
+        let keys = vec![Order { expr: key.clone(), descending, nulls_first: descending }];
         let one = Scalar::Literal { value: Datum::Int8(1), data_type: crate::types::DataType::INT8 };
         Some(Rel::Limit {
             input: Box::new(Rel::Sort { input: Box::new(rel), keys }),

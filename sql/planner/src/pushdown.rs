@@ -35,7 +35,7 @@ impl Planner<'_> {
             Rel::Map { input, exprs } => {
                 let fixed: ColumnSet = exprs
                     .iter()
-                    .filter(|(_, expr)| expr.is_volatile() || expr.has_subquery())
+                    .filter(|(_, expr)| expr.is_volatile() || expr.has_subquery() || expr.is_group_value())
                     .map(|(id, _)| *id)
                     .collect();
                 let (stay, mut go) = split(predicates, |p| ColumnSet::of(p).intersects(&fixed) || p.is_volatile());

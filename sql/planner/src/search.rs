@@ -8,11 +8,13 @@ use std::sync::Arc;
 use super::Planner;
 use super::column_set::ColumnSet;
 use super::cost;
-use super::simplify::{column, comparisons};
+use super::simplify::{column, comparisons, key_comparisons};
+use crate::binder::is_key_of;
 use crate::binder::logical::Scan;
 use crate::binder::scalar::{ColumnId, Scalar};
 use crate::catalog::{Index, IndexColumn, IndexMethod, Table};
 use crate::functions::{Comparison, Intrinsic, Volatility};
+use crate::types::collation::Collator;
 use crate::types::{BaseType, Datum, SearchFit, search_fit};
 
 /// An index, the primary key included, with what it is searched by.
@@ -61,6 +63,11 @@ impl IndexPath {
         self.index.as_ref().is_some_and(|index| index.method == IndexMethod::Hash)
     }
 
+    /// The collator by which one of its columns is ordered; `None`: by bytes.
+    pub fn collator(&self, at: usize) -> Option<&Collator> {
+        self.index.as_ref()?.collator(at)
+    }
+
     /// Whether a unique key is given in full.
     pub fn unique_key(&self) -> bool {
         self.unique && self.equal.len() == self.columns.len() && self.nulls.is_empty()
@@ -80,10 +87,20 @@ pub(super) fn indexes(table: &Table) -> Vec<(Option<Arc<Index>>, Vec<IndexColumn
         let column = |&column: &usize| IndexColumn { column, descending: false, nulls_first: false };
         found.push((None, key.columns.iter().map(column).collect(), true));
     }
-    for index in table.indexes.iter().filter(|index| index.valid && index.is_by_value() && index.is_plain()) {
+    for index in table.indexes.iter().filter(|index| is_searchable(index) && index.is_plain()) {
         found.push((Some(index.clone()), index.columns.clone(), index.unique));
     }
     found
+}
+
+/// Whether an index may be searched by value.
+pub(super) fn is_searchable(index: &Index) -> bool {
+    index.valid && index.is_by_value() && !index.has_stale_keys()
+}
+
+/// The collator of a column, if equality in the index differs from that of bytes.
+fn nondeterministic(collator: Option<&Collator>) -> Option<&Collator> {
+    collator.filter(|collator| !collator.is_deterministic())
 }
 
 /// Whether a scalar reads none of `own` and gives one value as long as a search with it runs.
@@ -107,20 +124,34 @@ pub(super) struct Searching<'a> {
     pub outside: &'a dyn Fn(&Scalar) -> bool,
     /// Keys from a list that is looked up one by one: column position and key.
     pub listed: &'a [(usize, Scalar)],
+    /// The nondeterministic collator whose sort keys are listed.
+    pub listed_by: Option<&'a Collator>,
 }
 
 impl<'a> Searching<'a> {
-    /// What a predicate compares a column with, and how well a search answers it.
-    fn compared(&self, predicate: &'a Scalar, position: usize) -> Option<(Comparison, &'a Scalar, SearchFit)> {
+    /// What a predicate compares a column with, and how well a search answers it. `collator` orders the column in the index.
+    fn compared(
+        &self,
+        predicate: &'a Scalar,
+        position: usize,
+        collator: Option<&Collator>,
+    ) -> Option<(Comparison, &'a Scalar, SearchFit)> {
         let id = self.scan.first + position;
         let data_type = self.scan.table.columns[position].data_type;
-        comparisons(predicate)
-            .filter(|(_, column, value)| *column == id && (self.outside)(value))
-            .find_map(|(operator, _, value)| search_fit(data_type, value.data_type()).map(|fit| (operator, value, fit)))
+        let plain =
+            comparisons(predicate).filter(|(_, column, value)| *column == id && (self.outside)(value)).find_map(
+                |(operator, _, value)| search_fit(data_type, value.data_type()).map(|fit| (operator, value, fit)),
+            );
+        let Some(collator) = collator else { return plain };
+        let keyed = key_comparisons(predicate).find(|(_, operand, by, value)| {
+            *by == collator && column(operand).is_some_and(|(own, _)| own == id) && (self.outside)(value)
+        });
+        let equal = plain.filter(|(operator, ..)| *operator == Comparison::Equal && collator.is_deterministic());
+        keyed.map(|(operator, .., value)| (operator, value, SearchFit::Exact)).or(equal)
     }
 
     /// The one value that a predicate demands of a column, and whether that is NULL.
-    fn equal(&self, predicate: &'a Scalar, position: usize) -> Option<(Scalar, bool)> {
+    fn equal(&self, predicate: &'a Scalar, position: usize, collator: Option<&Collator>) -> Option<(Scalar, bool)> {
         let id = self.scan.first + position;
         let data_type = self.scan.table.columns[position].data_type;
         let is_column = |scalar: &Scalar| matches!(scalar, Scalar::Column { id: column, .. } if *column == id);
@@ -128,17 +159,19 @@ impl<'a> Searching<'a> {
             Scalar::Column { .. } if is_column(predicate) => Some((Scalar::bool(true), false)),
             Scalar::Not(inner) if is_column(inner) => Some((Scalar::bool(false), false)),
             Scalar::IsNull { expr, negated: false } if is_column(expr) => Some((Scalar::null(data_type), true)),
-            Scalar::InList { expr, list, negated: false } => match list.as_slice() {
-                [value]
-                    if column(expr).is_some_and(|(column, _)| column == id)
-                        && (self.outside)(value)
-                        && search_fit(data_type, value.data_type()) == Some(SearchFit::Exact) =>
-                {
-                    Some((value.clone(), false))
+            Scalar::InList { expr, list, negated: false } if nondeterministic(collator).is_none() => {
+                match list.as_slice() {
+                    [value]
+                        if column(expr).is_some_and(|(column, _)| column == id)
+                            && (self.outside)(value)
+                            && search_fit(data_type, value.data_type()) == Some(SearchFit::Exact) =>
+                    {
+                        Some((value.clone(), false))
+                    }
+                    _ => None,
                 }
-                _ => None,
-            },
-            predicate => match self.compared(predicate, position)? {
+            }
+            predicate => match self.compared(predicate, position, collator)? {
                 (Comparison::Equal, value, SearchFit::Exact) => Some((value.clone(), false)),
                 _ => None,
             },
@@ -146,25 +179,25 @@ impl<'a> Searching<'a> {
     }
 
     /// `(a, b) > (1, 2)`, which is bound as `a > 1 OR (a = 1 AND b > 2)`: whether it is a lower end, its values for as
-    /// many columns of the index as it covers, and whether those say all.
-    fn row_end(&self, predicate: &'a Scalar, columns: &[IndexColumn]) -> Option<(bool, PathEnd, bool)> {
-        let (next, rest) = columns.split_first()?;
+    /// many columns of the index from `at` on as it covers, and whether those say all.
+    fn row_end(&self, predicate: &'a Scalar, path: &IndexPath, at: usize) -> Option<(bool, PathEnd, bool)> {
+        let ((next, rest), collator) = (path.columns[at..].split_first()?, path.collator(at));
         if let Scalar::Or(branches) = predicate
             && let [first, Scalar::And(second)] = branches.as_slice()
             && let [equal, within] = second.as_slice()
         {
-            let (operator, value, SearchFit::Exact) = self.compared(first, next.column)? else { return None };
+            let (operator, value, SearchFit::Exact) = self.compared(first, next.column, collator)? else { return None };
             let lower = match operator {
                 Comparison::Greater => true,
                 Comparison::Less => false,
                 _ => return None,
             };
-            let (Comparison::Equal, same, _) = self.compared(equal, next.column)? else { return None };
-            if !value.same(same) {
+            let (Comparison::Equal, same, _) = self.compared(equal, next.column, collator)? else { return None };
+            if !is_key_of(value, same) {
                 return None;
             }
             let mut values = vec![value.clone()];
-            return Some(match self.row_end(within, rest) {
+            return Some(match self.row_end(within, path, at + 1) {
                 Some((within_lower, end, complete))
                     if within_lower == lower && rest[0].descending == next.descending =>
                 {
@@ -177,7 +210,7 @@ impl<'a> Searching<'a> {
                 _ => (lower, PathEnd { values, included: true }, false),
             });
         }
-        let (operator, value, fit) = self.compared(predicate, next.column)?;
+        let (operator, value, fit) = self.compared(predicate, next.column, collator)?;
         let lower = match operator {
             Comparison::Greater | Comparison::GreaterOrEqual => true,
             Comparison::Less | Comparison::LessOrEqual => false,
@@ -221,10 +254,11 @@ impl Planner<'_> {
         };
         for at in 0..path.columns.len() {
             let position = path.columns[at].column;
-            let predicates = searching.predicates.iter().enumerate();
-            let equal = predicates
-                .filter(|(at, _)| !path.decided.contains(at))
-                .find_map(|(at, predicate)| searching.equal(predicate, position).map(|(key, null)| (at, key, null)));
+            let (predicates, collator) = (searching.predicates.iter().enumerate(), path.collator(at));
+            let takes_list = nondeterministic(collator) == searching.listed_by;
+            let equal = predicates.filter(|(at, _)| !path.decided.contains(at)).find_map(|(at, predicate)| {
+                searching.equal(predicate, position, collator).map(|(key, null)| (at, key, null))
+            });
             if let Some((predicate, key, null)) = equal {
                 path.selectivity *= self.selectivity(&searching.predicates[predicate]);
                 path.decided.push(predicate);
@@ -234,7 +268,7 @@ impl Planner<'_> {
                 path.equal.push(key);
                 continue;
             }
-            if let Some((_, key)) = searching.listed.iter().find(|(column, _)| *column == position) {
+            if let Some((_, key)) = searching.listed.iter().find(|(column, _)| *column == position && takes_list) {
                 path.selectivity /= self.distinct(searching.scan.first + position).max(1.0);
                 path.equal.push(key.clone());
                 continue;
@@ -246,14 +280,13 @@ impl Planner<'_> {
     }
 
     fn bound_range(&self, searching: Searching<'_>, at: usize, path: &mut IndexPath) {
-        let columns = path.columns[at..].to_vec();
-        let position = columns[0].column;
+        let (first, position, collator) = (at, path.columns[at].column, path.collator(at));
         let id = searching.scan.first + position;
         // Each end with the predicate that it decides.
         let (mut lower, mut upper): (Option<(PathEnd, Option<usize>)>, Option<(PathEnd, Option<usize>)>) = (None, None);
         let mut used = Vec::new();
         for (at, predicate) in searching.predicates.iter().enumerate() {
-            if let Some((low, high)) = prefix_range(predicate, id)
+            if let Some((low, high)) = prefix_range(predicate, id).filter(|_| collator.is_none())
                 && lower.is_none()
                 && upper.is_none()
             {
@@ -263,7 +296,8 @@ impl Planner<'_> {
                 used.push(at);
                 continue;
             }
-            if let Some((Comparison::Equal, value, SearchFit::Loose)) = searching.compared(predicate, position)
+            if let Some((Comparison::Equal, value, SearchFit::Loose)) =
+                searching.compared(predicate, position, collator)
                 && lower.is_none()
                 && upper.is_none()
             {
@@ -272,7 +306,7 @@ impl Planner<'_> {
                 used.push(at);
                 continue;
             }
-            let Some((is_lower, end, complete)) = searching.row_end(predicate, &columns) else { continue };
+            let Some((is_lower, end, complete)) = searching.row_end(predicate, path, first) else { continue };
             let place = if is_lower { &mut lower } else { &mut upper };
             // A row says more than its first column.
             if place.as_ref().is_some_and(|(present, _)| present.values.len() >= end.values.len()) {

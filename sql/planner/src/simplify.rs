@@ -4,6 +4,7 @@ use super::column_set::ColumnSet;
 use crate::binder::constant;
 use crate::binder::scalar::{ColumnId, Scalar};
 use crate::functions::{Comparison, FunctionRef};
+use crate::types::collation::Collator;
 use crate::types::{DataType, Datum, keeps_order};
 
 /// Replaces columns by what defines them.
@@ -159,4 +160,16 @@ pub(super) fn comparison(predicate: &Scalar) -> Option<(Comparison, &Scalar, &Sc
 /// The comparison that a function is, if it selects a range of values.
 pub(super) fn searchable(function: &FunctionRef) -> Option<Comparison> {
     function.comparison().filter(|comparison| *comparison != Comparison::NotEqual)
+}
+
+/// Operator, operand, collator and other side of a comparison of sort keys, with the operand moved to the left.
+pub(super) fn key_comparisons(predicate: &Scalar) -> impl Iterator<Item = (Comparison, &Scalar, &Collator, &Scalar)> {
+    let sides = match predicate {
+        Scalar::Call { function, args, .. } => searchable(function)
+            .map(|operator| [(operator, &args[0], &args[1]), (operator.commutator(), &args[1], &args[0])]),
+        _ => None,
+    };
+    sides.into_iter().flatten().filter_map(|(operator, own, other)| {
+        own.as_sort_key().map(|(operand, collator)| (operator, operand, collator, other))
+    })
 }

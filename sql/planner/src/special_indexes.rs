@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use super::Planner;
 use super::implication::implies;
-use super::search::{IndexPath, PathEnd, Searching};
-use super::simplify::searchable;
+use super::search::{IndexPath, PathEnd, Searching, is_searchable};
+use super::simplify::{key_comparisons, searchable};
 use crate::binder::logical::Scan;
 use crate::binder::scalar::Scalar;
 use crate::catalog::Index;
 use crate::functions::Comparison;
+use crate::types::collation::Collator;
 use crate::types::{BaseType, DataType};
 
 /// An expression over a table's row as one over a scan of it.
@@ -26,8 +27,7 @@ pub(super) fn over(scan: &Scan, expression: &Scalar) -> Scalar {
 impl Planner<'_> {
     /// The paths that predicates open by such indexes.
     pub(super) fn special_index_paths(&self, searching: Searching<'_>) -> Vec<IndexPath> {
-        let special =
-            searching.scan.table.indexes.iter().filter(|index| index.valid && index.is_by_value() && !index.is_plain());
+        let special = searching.scan.table.indexes.iter().filter(|index| is_searchable(index) && !index.is_plain());
         special.filter_map(|index| self.special_index_path(searching, index)).collect()
     }
 
@@ -61,7 +61,8 @@ impl Planner<'_> {
             selectivity: share,
             covered: false,
         };
-        for column in &index.columns {
+        for (number, column) in index.columns.iter().enumerate() {
+            let collator = index.collator(number);
             let data_type = index.data_type(&scan.table, column);
             let key = match column.expression() {
                 Some(number) => over(scan, &bound.expressions[number]),
@@ -70,7 +71,7 @@ impl Planner<'_> {
             let compared = |wanted: fn(Comparison) -> bool| {
                 let key = &key;
                 predicates.iter().enumerate().filter_map(move |(at, predicate)| {
-                    let (operator, value) = compared_with(predicate, key, data_type)?;
+                    let (operator, value) = compared_under(predicate, key, data_type, collator)?;
                     (wanted(operator) && outside(value)).then_some((at, operator, value))
                 })
             };
@@ -99,6 +100,20 @@ impl Planner<'_> {
 
 /// Share of the rows that one end of a range on an expression leaves: there are no statistics of expressions.
 const RANGE_SHARE: f64 = 0.33;
+
+/// As [`compared_with`], for an expression that `collator` orders in the index.
+fn compared_under<'p>(
+    predicate: &'p Scalar,
+    key: &Scalar,
+    data_type: DataType,
+    collator: Option<&Collator>,
+) -> Option<(Comparison, &'p Scalar)> {
+    let plain = compared_with(predicate, key, data_type);
+    let Some(collator) = collator else { return plain };
+    let keyed = key_comparisons(predicate).find(|(_, operand, by, _)| *by == collator && operand.same(key));
+    let equal = plain.filter(|(operator, _)| *operator == Comparison::Equal && collator.is_deterministic());
+    keyed.map(|(operator, .., value)| (operator, value)).or(equal)
+}
 
 /// The operator and the other side of a comparison of an expression with a value of its type.
 fn compared_with<'p>(predicate: &'p Scalar, key: &Scalar, data_type: DataType) -> Option<(Comparison, &'p Scalar)> {

@@ -156,6 +156,11 @@ impl Interpreter<'_> {
             if data_type.is_pseudo_record() && shapes.iter().all(|(known, _)| *known != variable) {
                 shapes.push((variable, shape.clone()));
             }
+            let slot = &self.instance.slots[variable];
+            let collation = match source.as_ref().ok().and_then(|source| source.field) {
+                Some(at) => slot.field_collations.get(at).copied().flatten(),
+                None => slot.collation,
+            };
             let parameter = source.map(|source| {
                 sources.iter().position(|known| *known == source).unwrap_or_else(|| {
                     sources.push(source);
@@ -165,6 +170,7 @@ impl Interpreter<'_> {
             entries.push(Variable {
                 names: names.clone(),
                 parameter,
+                collation,
                 row_type: shape.filter(|_| target.field.is_none()),
             });
         }

@@ -7,7 +7,8 @@ use catalog::{Catalog, Oid};
 use parking_lot::Mutex;
 use planner::binder::{VariableConflict, data_type_of};
 use planner::plan::OutputColumn;
-use syntax::ast::{PlTarget, PlType, QualifiedName, RaiseLevel};
+use syntax::ast::{PlTarget, PlType, PlVariable, QualifiedName, RaiseLevel};
+use types::functions::collation::{is_collatable, not_collatable};
 use types::{BaseType, DataType, RowType};
 
 use crate::expression::Planned;
@@ -26,6 +27,8 @@ pub struct Types {
     pub parameters: Vec<DataType>,
     /// That of the result; for a trigger function, that of its table's rows.
     pub result: DataType,
+    /// The collation of the arguments, where it is not the default one. Variables without one of their own have it.
+    pub collation: Option<Oid>,
 }
 
 /// The type of a variable.
@@ -34,6 +37,10 @@ pub(crate) struct Slot {
     pub data_type: DataType,
     /// The fields of a named row type. A variable of type `record` has those of its value.
     pub row_type: Option<Arc<RowType>>,
+    /// Its collation, where that is not the one of its type.
+    pub collation: Option<Oid>,
+    /// The same for the fields of a named row type.
+    pub field_collations: Vec<Option<Oid>>,
 }
 
 /// See the module.
@@ -77,8 +84,17 @@ impl Instance {
     }
 
     /// Whether it was made from this program for these types.
-    pub fn is_for(&self, program: &Arc<Program>, parameters: &[DataType], result: DataType) -> bool {
-        self.is_of(program) && self.types.parameters == parameters && self.types.result == result
+    pub fn is_for(
+        &self,
+        program: &Arc<Program>,
+        parameters: &[DataType],
+        result: DataType,
+        collation: Option<Oid>,
+    ) -> bool {
+        self.is_of(program)
+            && self.types.parameters == parameters
+            && self.types.result == result
+            && self.types.collation == collation
     }
 
     /// Whether its variables would have the same types in this catalog, which is the host's.
@@ -153,6 +169,8 @@ fn resolve(program: &Program, types: &Types, host: &dyn Host) -> Result<Vec<Slot
                 resolver.slot(data_type)
             }),
         };
+        let slot = slot
+            .and_then(|slot| Ok(Slot { collation: resolver.collation(variable, &slot)?.or(types.collation), ..slot }));
         resolver.slots.push(slot.map_err(|error| match (error.fields().position, variable.place) {
             (None, Some(place)) => {
                 let (name, line) = (&program.declaration.name, tree.places[place].0);
@@ -181,7 +199,33 @@ struct Resolver<'a> {
 impl Resolver<'_> {
     fn slot(&self, data_type: DataType) -> Result<Slot> {
         let is_named = data_type.is_record() && !data_type.is_pseudo_record();
-        Ok(Slot { data_type, row_type: is_named.then(|| self.host.eval().row_type(data_type)).transpose()? })
+        let row_type = is_named.then(|| self.host.eval().row_type(data_type)).transpose()?;
+        let fields = self.catalog.field_collations(data_type).filter(|_| is_named).unwrap_or_default();
+        Ok(Slot {
+            data_type,
+            row_type,
+            collation: None,
+            field_collations: fields.into_iter().map(|(_, own)| own).collect(),
+        })
+    }
+
+    /// The collation that a declaration gives: by COLLATE, or with %TYPE.
+    fn collation(&self, variable: &PlVariable, slot: &Slot) -> Result<Option<Oid>> {
+        if let Some(name) = &variable.collation {
+            if !is_collatable(slot.data_type) {
+                return Err(not_collatable(slot.data_type, self.host.eval()));
+            }
+            return self.catalog.require_collation(name, self.search_path).map(|found| Some(found.oid));
+        }
+        let of_field = |row: &Slot, name: &String| {
+            *row.field_collations.get(row.row_type.as_ref()?.columns.iter().position(|(own, _)| own == name)?)?
+        };
+        Ok(match &variable.data_type {
+            PlType::OfVariable(PlTarget { variable, field: None }) => self.slots[*variable].collation,
+            PlType::OfVariable(PlTarget { variable, field: Some(field) }) => of_field(&self.slots[*variable], field),
+            PlType::OfColumn(relation, column) => of_field(&self.slot(self.row_of(relation)?)?, column),
+            _ => None,
+        })
     }
 
     fn data_type(&self, written: &PlType, source: &str) -> Result<DataType> {

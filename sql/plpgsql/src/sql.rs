@@ -36,6 +36,7 @@ impl Dynamic {
         let variable = |(at, (value, _)): (usize, &Typed)| Variable {
             names: vec![format!("${}", at + 1)],
             parameter: Ok(at),
+            collation: None,
             row_type: if let Datum::Record(record) = value { Some(record.row_type.clone()) } else { None },
         };
         let variables =

@@ -10,7 +10,7 @@
 use std::sync::Arc;
 
 use super::runner::{Frame, Runner};
-use crate::catalog::ForeignKeyAction;
+use crate::catalog::{Catalog, ForeignKeyAction, collation};
 use crate::error::Result;
 use crate::executor::{AfterTriggers, DeletedKeys, Execution, TakenKey};
 use crate::functions::EvalContext;
@@ -90,7 +90,7 @@ impl Runner {
         let table = format!("{only}{}", catalog.qualified_name(child.schema, &child.name));
         let names: Vec<String> =
             constraint.columns.iter().map(|column| quote_identifier(&child.columns[*column].name)).collect();
-        let text = statement(&table, &names, &key.constraint, action, key.new.is_some());
+        let text = statement(&table, &names, &key.constraint, action, key.new.is_some(), &catalog);
         let missing = key.missing.then(|| old.clone());
         let (mut values, mut types) = (old, types);
         if let (ForeignKeyAction::Cascade, Some(new)) = (action, &key.new) {
@@ -183,6 +183,20 @@ fn cast_to_parent((child, parent): (DataType, DataType)) -> String {
     format!("::pg_catalog.{}", parent.beneath().builtin_internal_name())
 }
 
+/// The COLLATE clause that makes a referencing column equal to the values that the referenced key is equal to.
+fn collate_clause(access: &ForeignKeyAccess, at: usize, catalog: &Catalog) -> String {
+    if !catalog.has_collations() {
+        return String::new();
+    }
+    let key = access.constraint();
+    let own = catalog.column_collation(&access.child().columns[key.columns[at]]).and_then(|oid| catalog.collation(oid));
+    match access.nondeterministic_collation(key.parent_columns[at], catalog) {
+        Some(oid) => format!(" COLLATE {}", quote_identifier(&collation::identity(oid))),
+        None if own.is_some_and(|own| !own.deterministic) => " COLLATE pg_catalog.\"C\"".to_owned(),
+        None => String::new(),
+    }
+}
+
 /// The statement of an action: `$1` … are the old key, then comes the new one.
 fn statement(
     table: &str,
@@ -190,12 +204,15 @@ fn statement(
     access: &ForeignKeyAccess,
     action: ForeignKeyAction,
     update: bool,
+    catalog: &Catalog,
 ) -> String {
     let list = |between: &str, item: &dyn Fn(usize, &str) -> String| {
         names.iter().enumerate().map(|(at, name)| item(at, name)).collect::<Vec<_>>().join(between)
     };
     let casts: Vec<String> = access.child_types().zip(access.parent_types()).map(cast_to_parent).collect();
-    let filter = list(" AND ", &|at, name| format!("{name}{} OPERATOR(pg_catalog.=) ${}", casts[at], at + 1));
+    let filter = list(" AND ", &|at, name| {
+        format!("{name}{} OPERATOR(pg_catalog.=) ${}{}", casts[at], at + 1, collate_clause(access, at, catalog))
+    });
     let width = names.len();
     match action {
         ForeignKeyAction::NoAction | ForeignKeyAction::Restrict => {

@@ -39,13 +39,14 @@ impl Server {
         let options = TransactionOptions { isolation: IsolationLevel::RepeatableRead, read_only: true };
         let transaction = self.store.begin(options, interrupt.clone())?;
         transaction.read_at(lsn)?;
+        let catalog = self.catalogs.committed(database)?;
         Ok(ExecContext {
             statement: transaction.begin_query()?.detach(),
             runner: None,
             store: self.store.clone(),
-            catalog: self.catalogs.committed(database)?,
+            eval: Arc::new(EvalContext::detached_with(Some(catalog.clone()))),
+            catalog,
             params: Arc::from([]),
-            eval: Arc::new(EvalContext::detached()),
             row_ids: self.row_ids.clone(),
             work_mem_bytes: WORK_MEM_BYTES,
             hash_memory: self.hash_memory.clone(),

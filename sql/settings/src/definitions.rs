@@ -298,7 +298,7 @@ const OWN: &[Definition] = &[
     reported(internal("integer_datetimes", "on", "Whether datetimes are 64-bit integers.")),
     reported(user("IntervalStyle", INTERVAL_STYLES, "postgres", "Output format of intervals.")),
     reported(internal("is_superuser", "off", "Whether the session's role is a superuser.")),
-    internal("lc_collate", "C", "Collation of text: by bytes."),
+    internal("lc_collate", "C", "Locale by which the database orders text."),
     internal("lc_ctype", "C.UTF-8", "Character classes of text."),
     timeout("lock_timeout", "Longest wait for one lock (55P03). 0 is without end."),
     superuser(user("log_duration", Kind::Bool, "off", "Logs the duration of every statement, without its text.")),

@@ -213,6 +213,7 @@ pub fn encode(value: &Datum, data_type: DataType, context: &EvalContext, out: &m
         }
         Datum::Inet(value) => out.extend(value.to_wire(data_type.base == BaseType::Cidr)),
         Datum::Extension(value) => (value.of.send)(&value.bytes, out),
+        Datum::Collated(collated) => out.extend_from_slice(&collated.key),
         Datum::Money(cents) => out.extend_from_slice(&cents.to_be_bytes()),
         Datum::Bits(value) => {
             out.extend_from_slice(&value.len().to_be_bytes());

@@ -75,6 +75,8 @@ pub enum Datum {
     Array(Arc<Array>),
     /// a row
     Record(Arc<Record>),
+    /// a text with its sort key; never stored, and never a result
+    Collated(Arc<super::collation::Collated>),
 }
 
 /// interval: months, days and microseconds apart, as Postgres keeps them.

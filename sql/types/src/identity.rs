@@ -16,6 +16,7 @@ impl Datum {
             (Numeric(a), Numeric(b)) => a.scale() == b.scale() && a == b,
             (Bpchar(a), Bpchar(b)) | (Citext(a), Citext(b)) => a == b,
             (Interval(a), Interval(b)) => a == b,
+            (Collated(a), Collated(b)) => a.key == b.key && (a.rule.is_some() || a.value.is_identical(&b.value)),
             (Extension(a), Extension(b)) => a.of.info.base == b.of.info.base && a.bytes == b.bytes,
             // Numbers in a document are compared by their digits.
             (Jsonb(a), Jsonb(b)) => a == b,

@@ -12,6 +12,7 @@ pub mod binary;
 mod bits;
 pub mod cast;
 pub mod codec;
+pub mod collation;
 pub mod custom;
 mod data_type;
 pub mod datetime;

@@ -50,6 +50,7 @@ impl Datum {
             (Bits(a), Bits(b)) => a.cmp(b),
             (Enum(a), Enum(b)) => a.cmp(b),
             (Range(a), Range(b)) => a.compare(b),
+            (Collated(a), Collated(b)) => a.key.cmp(&b.key),
             (Array(a), Array(b)) => compare_arrays(a, b),
             (Record(a), Record(b)) => compare_lists(&a.values, &b.values),
             _ => self.compare_mixed(other),
@@ -107,6 +108,7 @@ impl Datum {
             Enum(_) => 23,
             Range(_) => 24,
             Money(_) => 25,
+            Collated(_) => 26,
         }
     }
 
@@ -165,6 +167,7 @@ impl Datum {
             Datum::Bits(bits) => 48 + bits.bytes().len(),
             Datum::Jsonb(value) => json::heap_bytes(value),
             Datum::Range(ranges) => ranges.heap_bytes(),
+            Datum::Collated(collated) => 96 + 2 * collated.key.len() + collated.value.heap_bytes(),
             Datum::Array(array) => {
                 64 + array.elements.iter().map(|item| size_of::<Datum>() + item.heap_bytes()).sum::<usize>()
             }
@@ -255,6 +258,7 @@ impl Hash for Datum {
             Bits(value) => value.hash(state),
             Enum(value) => state.write_u64(*value),
             Range(value) => value.hash(state),
+            Collated(value) => state.write(&value.key),
             Array(value) => value.elements.hash(state),
             Record(value) => value.values.hash(state),
         }

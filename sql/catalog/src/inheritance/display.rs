@@ -18,8 +18,8 @@ impl Deparser<'_> {
         let Some(key) = &table.inheritance.key else { return Ok(None) };
         let part = |part: &KeyPart| {
             let mut text = self.key_part(table, part, false)?;
-            if let Some(name) = part.collation.and_then(crate::collation::name) {
-                text += &format!(" COLLATE {}", quote_identifier(&name));
+            if let Some(name) = part.collation.and_then(|oid| self.catalog.collation_name(oid, self.search_path)) {
+                text += &format!(" COLLATE {name}");
             }
             Ok(part.class.iter().fold(text, |text, class| format!("{text} {class}")))
         };

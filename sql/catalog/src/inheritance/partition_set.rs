@@ -7,10 +7,11 @@ use std::sync::Arc;
 
 use foldhash::quality::FixedState;
 
-use super::{PartitionBound, PartitionKey, PartitionStrategy, RangeValue};
+use super::{BoundValue, PartitionBound, PartitionKey, PartitionStrategy, RangeValue};
 use crate::catalog::{Oid, Table};
 use crate::error::Result;
 use crate::functions::partition_hash;
+use crate::types::collation::Collator;
 use crate::types::{DataType, Datum};
 
 /// The partitions of a table. They are numbered in the order of their bounds, and the default partition is the last.
@@ -18,6 +19,8 @@ use crate::types::{DataType, Datum};
 pub struct PartitionSet {
     strategy: PartitionStrategy,
     types: Vec<DataType>,
+    /// One entry for each column of the key; empty if all compare by bytes. The bounds have the sort keys of their values.
+    collators: Vec<Option<Collator>>,
     members: Vec<(Oid, PartitionBound)>,
     /// The values of list partitions, ascending, each with its partition's number.
     listed: Vec<(Datum, usize)>,
@@ -103,10 +106,36 @@ fn hash_of(bound: &PartitionBound) -> (u32, u32) {
     }
 }
 
+/// A bound with the sort keys of its values.
+fn collated(bound: &PartitionBound, collators: &[Option<Collator>]) -> PartitionBound {
+    let mut bound = bound.clone();
+    let apply = |at: usize, BoundValue { value, .. }: &mut BoundValue| {
+        if let Some(Some(collator)) = collators.get(at) {
+            *value = collator.apply(value);
+        }
+    };
+    match &mut bound {
+        PartitionBound::List(values) => values.iter_mut().for_each(|value| apply(0, value)),
+        PartitionBound::Range { from, to } => {
+            for (at, end) in from.iter_mut().enumerate().chain(to.iter_mut().enumerate()) {
+                if let RangeValue::Value(value) = end {
+                    apply(at, value);
+                }
+            }
+        }
+        PartitionBound::Default | PartitionBound::Hash { .. } => {}
+    }
+    bound
+}
+
 impl PartitionSet {
     pub(super) fn new<'a>(key: &PartitionKey, partitions: impl Iterator<Item = &'a Arc<Table>>) -> Self {
-        let mut members: Vec<_> =
-            partitions.filter_map(|table| Some((table.oid, table.inheritance.bound.clone()?))).collect();
+        let mut collators: Vec<_> = key.parts.iter().map(|part| part.collator.clone()).collect();
+        if collators.iter().all(Option::is_none) {
+            collators.clear();
+        }
+        let member = |table: &Arc<Table>| Some((table.oid, collated(table.inheritance.bound.as_ref()?, &collators)));
+        let mut members: Vec<_> = partitions.filter_map(member).collect();
         members.sort_by(|(_, a), (_, b)| match (a, b) {
             (PartitionBound::List(a), PartitionBound::List(b)) => a.iter().min().cmp(&b.iter().min()),
             (PartitionBound::Range { from: a, .. }, PartitionBound::Range { from: b, .. }) => a.cmp(b),
@@ -135,6 +164,7 @@ impl PartitionSet {
         Self {
             strategy: key.strategy,
             types: key.parts.iter().map(|part| part.data_type).collect(),
+            collators,
             members,
             listed,
             moduli,
@@ -155,6 +185,16 @@ impl PartitionSet {
     /// The types of the key.
     pub fn types(&self) -> &[DataType] {
         &self.types
+    }
+
+    /// The collator of a column of the key.
+    pub fn collator(&self, column: usize) -> Option<&Collator> {
+        self.collators.get(column)?.as_ref()
+    }
+
+    /// Whether a range has no keys.
+    pub fn is_empty_range(&self, bound: &PartitionBound) -> bool {
+        matches!(collated(bound, &self.collators), PartitionBound::Range { from, to } if from >= to)
     }
 
     /// The partitions with their bounds, by number.
@@ -184,7 +224,14 @@ impl PartitionSet {
 
     /// The partition of a row with this key.
     pub fn route(&self, key: &[Datum]) -> Result<Option<Oid>> {
-        Ok(self.find(key)?.or_else(|| self.default_partition()).map(|number| self.members[number].0))
+        let found = if self.collators.is_empty() {
+            self.find(key)?
+        } else {
+            let apply =
+                |(at, value): (usize, &Datum)| self.collator(at).map_or_else(|| value.clone(), |by| by.apply(value));
+            self.find(&key.iter().enumerate().map(apply).collect::<Vec<_>>())?
+        };
+        Ok(found.or_else(|| self.default_partition()).map(|number| self.members[number].0))
     }
 
     /// The number of the partition whose bound has a key.
@@ -213,7 +260,8 @@ impl PartitionSet {
         })
     }
 
-    /// Adds the numbers of the partitions that may have rows whose key has its columns in these intervals.
+    /// Adds the numbers of the partitions that may have rows whose key has its columns in these intervals. The ends are sort
+    /// keys where a column has a collator.
     pub fn select(&self, key: &[KeyInterval], found: &mut Vec<usize>) -> Result<()> {
         let fixed: Vec<&Datum> = key.iter().map_while(KeyInterval::as_point).collect();
         if fixed.len() == key.len() {
@@ -275,6 +323,7 @@ impl PartitionSet {
 
     /// A partition that has rows in common with a new one of this bound.
     pub fn overlapping(&self, new: &PartitionBound) -> Option<Oid> {
+        let new = &collated(new, &self.collators);
         if let PartitionBound::List(values) = new {
             let listed = |value: &Datum| self.listed.binary_search_by(|(known, _)| known.compare(value)).ok();
             return values.iter().find_map(|value| listed(&value.value)).map(|at| self.members[self.listed[at].1].0);

@@ -220,6 +220,16 @@ impl Shown<'_> {
 }
 
 impl VisitorMut for Shown<'_> {
+    fn collation(&mut self, ast::CollationName(name): &mut ast::CollationName) -> Result<()> {
+        let Deparser { catalog, search_path, .. } = self.deparser;
+        if let Some(found) = catalog.collation_named(name.schema(), &name.name, &[]) {
+            let schema =
+                catalog.schema_name(found.schema).filter(|_| !catalog.is_collation_visible(found, search_path));
+            *name = QualifiedName::new(schema, &found.name);
+        }
+        Ok(())
+    }
+
     fn select(&mut self, select: &mut Select) -> Result<()> {
         for Target { expr, alias } in &mut select.targets {
             let own_name = match &expr.kind {

@@ -12,7 +12,7 @@
 //! | USING, NATURAL | `ON "#using"(name => left = right)` |
 //! | implicit cast | `"#cast"(operand::type)`, for display only |
 //! | output name in ORDER BY and GROUP BY | the position or the column |
-//! | enum, domain | `"#16400"` |
+//! | enum, domain, user-defined collation | `"#16400"` |
 //! | built-in function | `pg_catalog.name`; its typed arguments select the signature |
 //! | built-in operator | its symbol, whatever the search path has |
 //! | user-defined function, operator | `"#16400".name`, `OPERATOR("#16400".===)`; the name is not read |
@@ -84,6 +84,8 @@ pub enum Dependency {
     Operator(Oid),
     /// A user-defined cast.
     Cast(Oid),
+    /// A user-defined collation.
+    Collation(Oid),
 }
 
 impl Dependency {
@@ -93,7 +95,7 @@ impl Dependency {
             Self::Relation(oid) | Self::Column(oid, _) | Self::Regclass(oid) => Some(oid),
             Self::Function(oid) | Self::Operator(oid) | Self::Cast(oid) => Some(oid),
             Self::Attributes(oid) | Self::PrimaryKey(oid) => Some(oid),
-            Self::TextSearch(oid) => Some(oid),
+            Self::TextSearch(oid) | Self::Collation(oid) => Some(oid),
             Self::Type(oid) => Some(crate::relation_of_type(oid).map_or(oid, |(relation, _)| relation)),
             Self::OwnColumn(_) | Self::Extension(_) => None,
         }
@@ -257,6 +259,11 @@ impl Identities {
 }
 
 impl Visitor for Identities {
+    fn collation(&mut self, name: &ast::CollationName) -> Result<()> {
+        self.0.extend(super::collation::oid_of_identity(&name.0.name).map(Dependency::Collation));
+        Ok(())
+    }
+
     fn relation(&mut self, relation: &RelationRef) -> Result<()> {
         self.0.extend(identity::relation_of(&relation.name).map(Dependency::Relation));
         Ok(())

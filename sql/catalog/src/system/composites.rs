@@ -1,9 +1,8 @@
 //! Views of `information_schema` about composite types.
 
 use super::SystemContext;
-use super::information_schema::{schema, sizes, type_name};
+use super::information_schema::{schema, shown_collation, sizes, type_name};
 use super::rows::{Rows, row, system_views};
-use crate::catalog::collation;
 use crate::error::Result;
 
 system_views! { "information_schema"
@@ -34,7 +33,7 @@ fn attributes(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for found in context.catalog.custom_types() {
         for (at, attribute) in found.composite().into_iter().flat_map(|composite| composite.live_attributes()) {
             let data_type = attribute.data_type;
-            let (sizes, collation) = (sizes(data_type), attribute.collation.and_then(collation::name));
+            let (sizes, collation) = (sizes(data_type), shown_collation(context, attribute.collation, data_type));
             let home =
                 context.catalog.type_address(data_type.custom).map_or("pg_catalog", |(oid, _)| schema(context, oid));
             let kind = if data_type.is_domain() { "USER-DEFINED".to_owned() } else { type_name(data_type) };
@@ -43,7 +42,8 @@ fn attributes(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
                 attribute_name: &attribute.name, ordinal_position: at as i32 + 1, is_nullable: "YES", data_type: kind,
                 character_maximum_length: sizes.characters, character_octet_length: sizes.octets,
                 collation_catalog: collation.is_some().then_some(database),
-                collation_schema: collation.is_some().then_some("pg_catalog"), collation_name: collation,
+                collation_schema: collation.map(|found| schema(context, found.schema)),
+                collation_name: collation.map(|found| &found.name),
                 numeric_precision: sizes.precision, numeric_precision_radix: sizes.radix, numeric_scale: sizes.scale,
                 datetime_precision: sizes.digits, attribute_udt_catalog: database, attribute_udt_schema: home,
                 attribute_udt_name: data_type.internal_name(context.eval), dtd_identifier: (at + 1).to_string(),

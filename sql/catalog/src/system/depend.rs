@@ -73,6 +73,7 @@ fn referenced(catalog: &Catalog, dependent: Dependent, dependency: &Dependency) 
         (&Dependency::Function(oid), _) => (class::FUNCTION, oid, 0),
         (&Dependency::Operator(oid), _) => (class::OPERATOR, oid, 0),
         (&Dependency::Cast(oid), _) => (class::CAST, oid, 0),
+        (&Dependency::Collation(oid), _) => (class::COLLATION, oid, 0),
         (&Dependency::PrimaryKey(table), _) => {
             (class::CONSTRAINT, catalog.table(table)?.primary_key.as_ref()?.constraint_oid, 0)
         }
@@ -149,6 +150,9 @@ pub(super) fn pg_depend(context: &SystemContext<'_>, rows: &mut Rows) -> Result<
         if let Some(oid) = function.constructed_type() {
             add((class::FUNCTION, function.oid, 0), (class::TYPE, oid, 0), "i");
         }
+    }
+    for collation in catalog.user_collations() {
+        add((class::COLLATION, collation.oid, 0), (class::SCHEMA, collation.schema, 0), "n");
     }
     for operator in catalog.operators() {
         add((class::OPERATOR, operator.oid, 0), (class::SCHEMA, operator.schema, 0), "n");

@@ -31,13 +31,16 @@ fn domains(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for found in context.catalog.custom_types() {
         let Some(domain) = found.domain() else { continue };
         let sizes = sizes(domain.data_type);
+        let collation = super::information_schema::shown_collation(context, domain.collation, domain.data_type);
         let kind = if domain.data_type.is_domain() { "USER-DEFINED".to_owned() } else { type_name(domain.data_type) };
         row!(rows,
             domain_catalog: database, domain_schema: schema(context, found.schema), domain_name: &found.name,
             data_type: kind, character_maximum_length: sizes.characters,
             character_octet_length: sizes.octets, numeric_precision: sizes.precision,
             numeric_precision_radix: sizes.radix, numeric_scale: sizes.scale, datetime_precision: sizes.digits,
-            domain_default: default_of_domain(context, domain)?,
+            domain_default: default_of_domain(context, domain)?, collation_catalog: collation.map(|_| database),
+            collation_schema: collation.map(|found| schema(context, found.schema)),
+            collation_name: collation.map(|found| &found.name),
             udt_catalog: database, udt_schema: type_schema(context, found.data_type()), udt_name: domain.data_type.internal_name(context.eval),
             dtd_identifier: "1");
     }

@@ -233,6 +233,16 @@ pub(super) fn type_schema<'a>(context: &SystemContext<'a>, data_type: DataType) 
     custom.and_then(|(schema, _)| context.catalog.schema_name(schema)).unwrap_or("pg_catalog")
 }
 
+/// The collation of a column or domain, unless it is the default one.
+pub(super) fn shown_collation<'a>(
+    context: &'a SystemContext<'_>,
+    declared: Option<crate::Oid>,
+    data_type: DataType,
+) -> Option<&'a crate::collation::Collation> {
+    let oid = declared.or_else(|| context.catalog.type_collation(data_type))?;
+    context.catalog.collation(oid).filter(|_| oid != crate::collation::DEFAULT)
+}
+
 fn columns(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     let database = context.database_name();
     for table in visible_tables(context) {
@@ -242,7 +252,7 @@ fn columns(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             let shown = context.deparse(|shown| shown.default_definition(table, column))?;
             let (default, generated) = if column.generated.is_some() { (None, shown) } else { (shown, None) };
             let sequence = column.identity.and_then(|identity| context.catalog.sequence(identity.sequence));
-            let collation = column.collation.and_then(crate::catalog::collation::name);
+            let collation = shown_collation(context, column.collation, column.data_type);
             row!(rows,
                 table_catalog: database, table_schema: schema(context, table.schema), table_name: &table.name,
                 column_name: &column.name, ordinal_position: at as i32 + 1, column_default: default,
@@ -251,7 +261,8 @@ fn columns(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
                 numeric_precision: sizes.precision, numeric_precision_radix: sizes.radix,
                 numeric_scale: sizes.scale, datetime_precision: sizes.digits,
                 collation_catalog: collation.is_some().then_some(database),
-                collation_schema: collation.is_some().then_some("pg_catalog"), collation_name: collation,
+                collation_schema: collation.map(|found| schema(context, found.schema)),
+                collation_name: collation.map(|found| &found.name),
                 udt_catalog: database, udt_schema: type_schema(context, column.data_type),
                 udt_name: udt(context, column.data_type).internal_name(context.eval), domain_catalog: domain.map(|_| database),
                 domain_schema: domain.map(|found| schema(context, found.schema)),

@@ -39,7 +39,8 @@ fn pg_partitioned_table(context: &SystemContext<'_>, rows: &mut Rows) -> Result<
             KeySource::Expression(_) => None,
         };
         let collation = |part: &KeyPart| {
-            part.collation.or_else(|| table.columns[column(part)?].collation).unwrap_or(type_layout(part.data_type).2)
+            let of_column = || context.catalog.column_collation(&table.columns[column(part)?]);
+            part.collation.or_else(of_column).unwrap_or(type_layout(part.data_type).2)
         };
         // pg_dump looks for hashed enums: their rows must be routed again when they are restored.
         let class = |part: &KeyPart| match key.strategy {

@@ -256,9 +256,16 @@ pub(super) fn by_value(data_type: DataType) -> bool {
     !data_type.array && matches!(data_type.length(), 1 | 2 | 4 | 8)
 }
 
-fn add_attribute(rows: &mut Rows, relation: Oid, number: i16, column: &Column, acl: Option<Vec<String>>) {
+fn add_attribute(
+    catalog: &crate::Catalog,
+    rows: &mut Rows,
+    relation: Oid,
+    number: i16,
+    column: &Column,
+    acl: Option<Vec<String>>,
+) {
     let data_type = column.data_type;
-    let (align, storage, collation) = type_layout(data_type);
+    let (align, storage, _) = type_layout(data_type);
     let name = match column.dropped {
         true => format!("........pg.dropped.{number}........"),
         false => column.name.clone(),
@@ -273,7 +280,7 @@ fn add_attribute(rows: &mut Rows, relation: Oid, number: i16, column: &Column, a
         atthasmissing: !column.missing.is_null(),
         attidentity: column.identity.map_or("", |identity| if identity.always { "a" } else { "d" }),
         attgenerated: if column.generated.is_some() { "s" } else { "" },
-        attisdropped: column.dropped, attislocal: true, attcollation: column.collation.unwrap_or(collation),
+        attisdropped: column.dropped, attislocal: true, attcollation: catalog.column_collation(column).unwrap_or(0),
         attacl: acl_items(acl));
 }
 
@@ -283,12 +290,19 @@ pub const SEQUENCE_COLUMNS: &[(&str, DataType)] =
 
 fn pg_attribute(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     let add_plain = |rows: &mut Rows, oid: Oid, at: usize, name: &str, data_type: DataType, not_null: bool| {
-        add_attribute(rows, oid, at as i16 + 1, &Column { not_null, ..Column::new(name, data_type) }, None);
+        add_attribute(
+            context.catalog,
+            rows,
+            oid,
+            at as i16 + 1,
+            &Column { not_null, ..Column::new(name, data_type) },
+            None,
+        );
     };
     for table in context.tables() {
         for (at, column) in table.columns.iter().enumerate() {
             let acl = context.catalog.acl_items(Securable::Column, table.owner, &table.privileges, Some(at));
-            add_attribute(rows, table.oid, at as i16 + 1, column, acl);
+            add_attribute(context.catalog, rows, table.oid, at as i16 + 1, column, acl);
             if !table.inheritance.parents.is_empty() && !column.dropped {
                 rows.amend("attislocal", Datum::Bool(!table.inheritance.inherited_columns.contains(&at)));
                 rows.amend(
@@ -304,20 +318,24 @@ fn pg_attribute(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
                 index.columns().iter().map(|column| index.attribute(column)).chain(included).collect();
             for (at, (name, data_type)) in columns.iter().enumerate() {
                 add_plain(rows, index.oid(), at, name, *data_type, false);
+                if let Some(of_type) = context.catalog.type_collation(*data_type).filter(|_| at < index.columns().len())
+                {
+                    rows.amend("attcollation", Datum::Oid(index.collation(at, of_type)));
+                }
             }
         }
     }
     for view in context.views() {
         for (at, column) in view.as_table().live_columns() {
             let acl = context.catalog.acl_items(Securable::Column, view.owner, &view.privileges, Some(at));
-            add_attribute(rows, view.oid, at as i16 + 1, column, acl);
+            add_attribute(context.catalog, rows, view.oid, at as i16 + 1, column, acl);
         }
     }
     for (_, composite) in composites(context) {
         for (at, own) in composite.attributes.iter().enumerate() {
             let column =
                 Column { collation: own.collation, dropped: own.dropped, ..Column::new(&own.name, own.data_type) };
-            add_attribute(rows, composite.relation, at as i16 + 1, &column, None);
+            add_attribute(context.catalog, rows, composite.relation, at as i16 + 1, &column, None);
         }
     }
     for sequence in context.sequences() {
@@ -369,7 +387,7 @@ fn pg_index(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
                 i16::from(column.descending) | i16::from(column.nulls_first) << 1
             };
             row!(rows,
-                indexrelid: index.oid(), indrelid: table.oid, 
+                indexrelid: index.oid(), indrelid: table.oid,
                 indnatts: (columns.len() + index.included().len()) as i16,
                 indnkeyatts: columns.len() as i16, indisunique: index.unique(), indisprimary: index.is_primary(),
                 indnullsnotdistinct: definition.is_some_and(|index| index.nulls_not_distinct),
@@ -377,7 +395,7 @@ fn pg_index(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
                 indisclustered: table.marks.clustered == Some(index.oid()),
                 indisreplident: table.marks.replica_identity == crate::catalog::ReplicaIdentity::Index(index.oid()), indisvalid: valid, indisready: true,
                 indislive: true, indkey: int2_vector(columns.iter().map(attribute).chain(included)),
-                indcollation: oid_vector((0..columns.len()).map(|at| index.collation(at, type_layout(data_type(&columns[at])).2))),
+                indcollation: oid_vector((0..columns.len()).map(|at| index.collation(at, context.catalog.type_collation(data_type(&columns[at])).unwrap_or(0)))),
                 indclass: oid_vector((0..columns.len()).map(|at| match definition.filter(|index| !index.is_by_value()) {
                     Some(inverted) => crate::OperatorClass::of_column(inverted, table, at).map_or(0, |class| class.oid),
                     None => operator_class(data_type(&columns[at]), index.class(at)),

@@ -169,10 +169,10 @@ fn character_sets(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 }
 
 fn collations(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for collation in crate::catalog::collation::all() {
+    for collation in context.catalog.all_collations() {
         row!(rows,
-            collation_catalog: context.database_name(), collation_schema: "pg_catalog", collation_name: collation.name,
-            pad_attribute: "NO PAD");
+            collation_catalog: context.database_name(), collation_schema: context.catalog.schema_name(collation.schema),
+            collation_name: &collation.name, pad_attribute: "NO PAD");
     }
     Ok(())
 }

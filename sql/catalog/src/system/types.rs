@@ -5,7 +5,7 @@ use super::operator_classes::operator_class;
 use super::relations::{by_value, type_layout};
 use super::rows::{Rows, ToDatum, acl_items, row, system_views};
 use crate::catalog::acl::Securable;
-use crate::catalog::{CustomTypeKind, Domain, Oid, PG_CATALOG_OID, collation, row_array_oid, row_type_oid};
+use crate::catalog::{CustomTypeKind, Domain, Oid, PG_CATALOG_OID, collation::Provider, row_array_oid, row_type_oid};
 use crate::error::Result;
 use crate::functions::oids::{TypeFunctions, function_oid, type_functions};
 use crate::types::cast::{CastContext, cast_context};
@@ -163,7 +163,8 @@ fn add_custom_types(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
                 typrelid: found.composite().filter(|_| !is_array).map_or(0, |composite| composite.relation),
                 typarray: if is_array { 0 } else { array.oid() }, typinput: functions.input,
                 typoutput: functions.output, typreceive: functions.receive, typsend: functions.send,
-                typalign: align, typstorage: storage, typtypmod: -1i32, typcollation: collation);
+                typalign: align, typstorage: storage, typtypmod: -1i32,
+                typcollation: context.catalog.type_collation(data_type).unwrap_or(collation));
             let acl = context.catalog.acl_items(Securable::Type, found.owner, &found.privileges, None);
             rows.amend("typacl", acl_items(acl.filter(|_| !is_array)));
             let Some(domain) = found.domain().filter(|_| !is_array) else { continue };
@@ -243,22 +244,25 @@ fn pg_range(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         let CustomTypeKind::Range(range) = &found.kind else { continue };
         row!(rows,
             rngtypid: found.oid, rngsubtype: range.subtype.declared_oid(), rngmultitypid: range.multirange,
-            rngcollation: range.collation.unwrap_or(type_layout(range.subtype).2),
+            rngcollation: range.collation.or(context.catalog.type_collation(range.subtype)).unwrap_or(0),
             rngsubopc: operator_class(range.subtype, None), rngcanonical: 0u32, rngsubdiff: range.difference);
     }
     Ok(())
 }
 
-fn pg_collation(_: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for collation in collation::all() {
-        let (icu, plain) = match collation.provider {
-            "i" => (collation.locale, None),
-            _ => (None, collation.locale),
+fn pg_collation(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for found in context.catalog.all_collations() {
+        let (provider, encoding) = match found.provider {
+            Provider::Default => ("d", -1i32),
+            Provider::Icu => ("i", -1),
+            Provider::Libc => ("c", if matches!(found.name.as_str(), "C" | "POSIX") { -1 } else { 6 }),
         };
+        let (is_libc, is_icu) = (found.provider == Provider::Libc, found.provider == Provider::Icu);
         row!(rows,
-            oid: collation.oid, collname: collation.name, collnamespace: PG_CATALOG_OID, collowner: 10u32,
-            collprovider: collation.provider, collisdeterministic: true, collencoding: -1i32, collcollate: plain,
-            collctype: plain, colliculocale: icu);
+            oid: found.oid, collname: &found.name, collnamespace: found.schema, collowner: found.owner,
+            collprovider: provider, collisdeterministic: found.deterministic, collencoding: encoding,
+            collcollate: is_libc.then_some(&found.locale), collctype: is_libc.then_some(&found.ctype),
+            colliculocale: is_icu.then_some(&found.locale), collversion: found.version.as_ref());
     }
     Ok(())
 }

@@ -38,7 +38,7 @@ impl DdlTransaction<'_> {
             (ast::PartitionBound::Range { from, to }, PartitionStrategy::Range) => {
                 let (from, to) =
                     (self.range_end(parent, &key.parts, from, "FROM")?, self.range_end(parent, &key.parts, to, "TO")?);
-                if from >= to {
+                if others.is_empty_range(&PartitionBound::Range { from: from.clone(), to: to.clone() }) {
                     let (from, to) = (self.deparser().range_end(&from)?, self.deparser().range_end(&to)?);
                     let message = format!("empty range bound specified for partition \"{name}\"");
                     return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message).with_detail(format!(

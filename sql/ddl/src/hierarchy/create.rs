@@ -7,7 +7,7 @@ use syntax::ast::{self, CreateTable, Qualifiers, TableElement, TableOrigin};
 use super::link::NewLink;
 use super::{by_names, error, wrong_kind};
 use crate::catalog::stored::Definition;
-use crate::catalog::{Column, Relation, Table, collation};
+use crate::catalog::{Column, Relation, Table};
 use crate::constraint::NewConstraint;
 use crate::create_table::add_column;
 use crate::error::{Result, SqlError, SqlState};
@@ -98,8 +98,12 @@ impl DdlTransaction<'_> {
                 .with_detail(detail));
         }
         if known.collation != other.collation {
-            let shown =
-                |column: &Column| column.collation.and_then(collation::name).unwrap_or_else(|| "default".to_owned());
+            let shown = |column: &Column| {
+                self.catalog
+                    .column_collation(column)
+                    .and_then(|oid| self.catalog.collation(oid))
+                    .map_or("", |found| &found.name)
+            };
             return Err(SqlError::new(
                 SqlState::COLLATION_MISMATCH,
                 format!("{noun} \"{name}\" has a collation conflict"),

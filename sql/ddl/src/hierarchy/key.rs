@@ -3,7 +3,7 @@
 use syntax::ast::{self, ExprKind, IndexElement, PartitionBy};
 
 use super::{error, invalid, wrong_kind};
-use crate::catalog::{KeyPart, KeySource, PartitionKey, PartitionStrategy, Table, collation};
+use crate::catalog::{KeyPart, KeySource, PartitionKey, PartitionStrategy, Table};
 use crate::constraint::MAX_KEY_COLUMNS;
 use crate::create_table::refuse_system_column;
 use crate::error::{Result, SqlError, SqlState};
@@ -87,22 +87,26 @@ impl DdlTransaction<'_> {
                 data_type.name(self.context.eval)
             )));
         }
-        let inherited =
-            columns.iter().find_map(|at| table.columns[*at].collation).filter(|_| collation::is_collatable(data_type));
-        let effective = match written_collation {
-            Some(name) => self.declared_collation(name, data_type)?,
-            None => inherited,
+        let inherited = match &source {
+            KeySource::Column(at) => Ok(self.catalog.column_collation(&table.columns[*at])),
+            KeySource::Expression(key) => self.expression_collation(key, table, data_type, "partition expression"),
         };
-        if strategy == PartitionStrategy::Range && effective.is_some_and(|oid| !collation::is_by_bytes(oid)) {
-            return Err(SqlError::unsupported("range partitioning under a linguistic collation"));
-        }
+        let effective = match written_collation {
+            Some(name) => Some(self.named_collation(name, data_type)?),
+            None => inherited.clone()?,
+        };
         let class = element
             .class
             .as_ref()
             .map(|class| operator_class(&class.name, data_type, self.context.eval))
             .transpose()?;
-        let collation = (effective != inherited).then(|| effective.unwrap_or(collation::DEFAULT));
-        Ok(KeyPart { source, data_type, collation, class: class.flatten() })
+        let (class, collation) = (class.flatten(), effective.filter(|_| inherited.ok() != Some(effective)));
+        let is_ordered = strategy == PartitionStrategy::Range && class.is_none();
+        let collator = self.rules_of(effective)?.collator.filter(|collator| is_ordered || !collator.is_deterministic());
+        if strategy == PartitionStrategy::Hash && collator.is_some() {
+            return Err(SqlError::unsupported("hash partitioning under a nondeterministic collation"));
+        }
+        Ok(KeyPart { source, data_type, collation, collator, class })
     }
 
     /// Refuses the constraints and options that a partitioned table cannot have.
@@ -117,7 +121,16 @@ impl DdlTransaction<'_> {
             );
         }
         for index in table.indexes.iter().filter(|index| index.unique || index.deferral.is_deferrable()) {
-            let columns: Vec<usize> = index.columns.iter().map(|column| column.column).collect();
+            // Values that are equal under a nondeterministic collation meet in one partition only if the key has it too.
+            let meet = |(at, column): &(usize, &crate::catalog::IndexColumn)| {
+                let own = index.collator(*at).filter(|collator| !collator.is_deterministic());
+                let mut parts = table.inheritance.key.iter().flat_map(|key| &key.parts);
+                own.is_none()
+                    || parts
+                        .all(|part| part.source != KeySource::Column(column.column) || part.collator.as_ref() == own)
+            };
+            let columns: Vec<usize> =
+                index.columns.iter().enumerate().filter(meet).map(|(_, key)| key.column).collect();
             require_whole_key(table, if index.primary { "PRIMARY KEY" } else { "UNIQUE" }, &columns)?;
         }
         if !table.inheritance.private_checks.is_empty() {

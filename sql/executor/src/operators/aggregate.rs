@@ -17,6 +17,8 @@ pub(crate) struct AggregateFunctionCode {
     pub(crate) args: Vec<CompiledExpr>,
     /// Their declared types.
     pub(crate) types: Vec<DataType>,
+    /// Whether some arguments are the sort keys of values of these types.
+    pub(crate) has_keys: bool,
     pub(crate) distinct: bool,
     pub(crate) filter: Option<CompiledExpr>,
     /// ORDER BY inside the call, over a row of the arguments followed by the computed keys.
@@ -49,7 +51,7 @@ impl CallState {
 
 impl AggregateFunctionCode {
     fn plain_state(&self) -> Box<dyn AggregateState> {
-        let mut state = self.function.state();
+        let mut state = if self.has_keys { self.function.state_over_keys() } else { self.function.state() };
         state.declare(&self.types);
         state
     }

@@ -10,7 +10,7 @@ use crate::error::{Result, SqlError};
 use crate::executor::{CompiledExpr, Context};
 use crate::plan::ScanOutput;
 use crate::table::{IndexAccess, KeyColumn, TableAccess, stored_key};
-use crate::types::codec::{decode_key, skip_key};
+use crate::types::collation::key_holds_value;
 use crate::types::{Datum, Row};
 
 /// The compiled scan.
@@ -32,9 +32,12 @@ impl IndexOnlyScanCode {
         filter: Option<CompiledExpr>,
     ) -> Result<Self> {
         let index = searched.index.as_ref().ok_or_else(|| SqlError::internal("an index-only scan without an index"))?;
-        let place = |column: &KeyColumn| output.columns.iter().position(|position| *position == column.column);
-        let mut columns: Vec<_> = index.columns().iter().map(|column| (*column, place(column))).collect();
-        if columns.iter().filter(|(_, place)| place.is_some()).count() != output.columns.len() {
+        let place = |column: &KeyColumn| {
+            let place = output.columns.iter().position(|position| *position == column.column);
+            place.filter(|_| key_holds_value(column.data_type, column.collator.as_ref()))
+        };
+        let mut columns: Vec<_> = index.columns().iter().map(|column| (column.clone(), place(column))).collect();
+        if !(0..output.columns.len()).all(|at| columns.iter().any(|(_, place)| *place == Some(at))) {
             return Err(SqlError::internal("an index-only scan of columns that its index lacks"));
         }
         let read = columns.iter().rposition(|(_, place)| place.is_some()).map_or(0, |last| last + 1);
@@ -50,8 +53,8 @@ impl IndexOnlyScanCode {
         let mut reader = KeyReader::new(key);
         for (column, place) in &self.columns {
             match place {
-                Some(place) => out[*place] = decode_key(&mut reader, column.data_type, column.order)?,
-                None => skip_key(&mut reader, column.data_type, column.order)?,
+                Some(place) => out[*place] = column.decode(&mut reader)?,
+                None => column.skip(&mut reader)?,
             }
         }
         if self.with_key {

@@ -8,7 +8,6 @@ use crate::error::{Result, SqlError, SqlState};
 use crate::executor::{CompiledExpr, Context};
 use crate::store::{Cursor, Direction, KeyRange};
 use crate::table::{IndexAccess, IndexCursor, KeyColumn, RunContext, TableAccess, ValueRange, key_range, stored_key};
-use crate::types::codec::encode_key;
 use crate::types::{Datum, Place, Row, SearchEnd, place};
 
 /// A compiled [`crate::plan::IndexRange`].
@@ -123,13 +122,13 @@ impl Searched {
                 return Ok(false);
             }
             if !code.foreign {
-                encode_key(value, column.data_type, column.order, key)?;
+                column.encode(value, key)?;
                 continue;
             }
             let Place::At(value) = place(value, column.data_type, SearchEnd::Equal, cx.eval()) else {
                 return Ok(false);
             };
-            encode_key(&value, column.data_type, column.order, key)?;
+            column.encode(&value, key)?;
         }
         Ok(true)
     }

@@ -14,8 +14,15 @@ fn program<'a>(domain: &'a Domain, eval: &EvalContext) -> Result<&'a RowProgram>
         let columns = [("value".to_owned(), domain.data_type)];
         let columns = ScalarColumns { relation: "", columns: &columns };
         let context = detached_context(eval);
-        let bind =
-            |check: &Check| bind_scalar(&check.expression.expression(None)?, columns, Some(DataType::BOOL), &context);
+        let bind = |check: &Check| {
+            bind_scalar(
+                &check.expression.expression(None)?,
+                columns,
+                &[domain.collation],
+                Some(DataType::BOOL),
+                &context,
+            )
+        };
         let conditions: Result<Vec<_>> = domain.checks.iter().map(bind).collect();
         RowProgram::new(&conditions?)
     })

@@ -184,8 +184,22 @@ impl ForeignKeyAccess {
     pub fn looks_different(&self, old: &[Datum], new: &[Datum], eval: &EvalContext) -> bool {
         self.referenced_columns().iter().zip(self.parent_types()).any(|(column, data_type)| {
             let shown = |row: &[Datum]| text::to_string(&row[*column], data_type, eval).ok();
-            !key_is_exact(data_type) && shown(old) != shown(new)
+            (!key_is_exact(data_type) || self.has_collators()) && shown(old) != shown(new)
         })
+    }
+
+    fn has_collators(&self) -> bool {
+        matches!(self.key, UniqueKey::Index(at) if !self.parent.indexes()[at].index().collators.is_empty())
+    }
+
+    /// The collation under which a referenced column is unique, if it is nondeterministic.
+    pub fn nondeterministic_collation(&self, column: usize, catalog: &Catalog) -> Option<Oid> {
+        let UniqueKey::Index(position) = self.key else { return None };
+        let index = self.parent.indexes()[position].index();
+        let at = index.columns.iter().position(|own| own.column == column)?;
+        index.collator(at).filter(|collator| !collator.is_deterministic())?;
+        let written = index.collations.iter().find(|(of, _)| *of == at).map(|(_, oid)| *oid);
+        written.or_else(|| catalog.column_collation(&self.parent().columns[column]))
     }
 
     /// Takes the key lock until the transaction ends. False only with [`WaitPolicy::Skip`].

@@ -12,22 +12,52 @@ use super::MAX_KEY_BYTES;
 use super::codec::check_key_length;
 use super::computed::CompiledIndex;
 use super::constraint::unique_violation;
-use super::long_key::{IndexCursor, MAX_FULL_KEY_BYTES, RunContext, abbreviate};
+use super::long_key::{IndexCursor, MAX_FULL_KEY_BYTES, RunContext, abbreviate, indexed_columns};
 use super::terms::{self, TermClass, put_term};
 use crate::catalog::{Index, IndexColumn, IndexMethod, Table};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
 use crate::store::{Direction, KeyRange};
 use crate::types::codec::{decode_key, encode_key, skip_key};
+use crate::types::collation::{Collator, VERSION, key_type};
 use crate::types::{DataType, Datum, Row};
 
 /// A column of a key.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct KeyColumn {
     /// Position in the table.
     pub column: usize,
     pub(crate) data_type: DataType,
     pub(crate) order: KeyOrder,
+    /// Set where the key holds the sort key of the value.
+    pub(crate) collator: Option<Collator>,
+}
+
+impl KeyColumn {
+    /// Appends a value, or its sort key.
+    #[inline]
+    pub(crate) fn encode(&self, value: &Datum, out: &mut Vec<u8>) -> Result<()> {
+        match &self.collator {
+            None => encode_key(value, self.data_type, self.order, out),
+            Some(collator) => encode_key(&collator.index_key(value), key_type(self.data_type), self.order, out),
+        }
+    }
+
+    /// Reads a value. With a collator, only where [`crate::types::collation::key_holds_value`].
+    #[inline]
+    pub(crate) fn decode(&self, reader: &mut KeyReader<'_>) -> Result<Datum> {
+        if self.collator.is_none() {
+            return decode_key(reader, self.data_type, self.order);
+        }
+        let Datum::Bytea(key) = decode_key(reader, DataType::BYTEA, self.order)? else { return Ok(Datum::Null) };
+        let damaged = || SqlError::new(SqlState::DATA_CORRUPTED, "a sort key in an index has no text");
+        Collator::text_of_key(&key).map(Datum::text).ok_or_else(damaged)
+    }
+
+    #[inline]
+    pub(crate) fn skip(&self, reader: &mut KeyReader<'_>) -> Result<()> {
+        skip_key(reader, if self.collator.is_some() { key_type(self.data_type) } else { self.data_type }, self.order)
+    }
 }
 
 /// The columns of a primary key, in order.
@@ -38,6 +68,7 @@ pub(super) fn primary_key_columns(table: &Table) -> Vec<KeyColumn> {
             column: *column,
             data_type: table.columns[*column].data_type,
             order: KeyOrder::ASCENDING,
+            collator: None,
         })
         .collect()
 }
@@ -68,7 +99,7 @@ pub struct IndexAccess {
     index: Arc<Index>,
     columns: Vec<KeyColumn>,
     tree: TreeId,
-    /// Of a partial index or one on expressions.
+    /// Of a partial index or one on expressions. An error is raised for every entry that is asked for.
     bound: Option<Result<CompiledIndex>>,
     /// Of an inverted index: how each column is taken apart.
     terms: Option<Vec<TermClass>>,
@@ -77,12 +108,16 @@ pub struct IndexAccess {
 impl IndexAccess {
     /// An index of the table.
     pub fn new(table: &Table, index: &Arc<Index>, eval: &EvalContext) -> Self {
-        let columns = index.columns.iter().map(|column| KeyColumn {
+        let columns = index.columns.iter().enumerate().map(|(at, column)| KeyColumn {
             column: column.column,
             data_type: index.data_type(table, column),
             order: KeyOrder { descending: column.descending, nulls_first: column.nulls_first },
+            collator: index.collator(at).cloned(),
         });
-        let bound = (!index.is_plain()).then(|| CompiledIndex::new(index, table, eval));
+        let bound = match index.has_stale_keys() {
+            true => Some(Err(stale_keys(index))),
+            false => (!index.is_plain()).then(|| CompiledIndex::new(index, table, eval)),
+        };
         let terms = TermClass::of_index(index, table);
         Self { index: Arc::clone(index), columns: columns.collect(), tree: index.tree(), bound, terms }
     }
@@ -165,13 +200,13 @@ impl IndexAccess {
             for column in &self.columns {
                 let datum = &row[column.column];
                 has_null |= datum.is_null();
-                encode_key(datum, column.data_type, column.order, out)?;
+                column.encode(datum, out)?;
             }
         } else {
             let Some(values) = self.values(eval, row)? else { return Ok(Entry::Absent) };
             for (column, datum) in self.columns.iter().zip(&values) {
                 has_null |= datum.is_null();
-                encode_key(datum, column.data_type, column.order, out)?;
+                column.encode(datum, out)?;
             }
         }
         if self.is_hashed() {
@@ -195,7 +230,7 @@ impl IndexAccess {
         assert_eq!(values.len(), self.columns.len(), "hash index {} is searched by equality", self.index.name);
         let mut key = Vec::new();
         for (column, value) in self.columns.iter().zip(values) {
-            encode_key(value, column.data_type, column.order, &mut key)?;
+            column.encode(value, &mut key)?;
         }
         replace_by_hash(&mut key, 0);
         Ok(KeyRange::prefix(key.into()))
@@ -274,9 +309,15 @@ impl IndexAccess {
                 last.extend_from_slice(own);
                 continue;
             }
-            let mut reader = KeyReader::new(key);
-            let values = self.columns.iter().map(|column| decode_key(&mut reader, column.data_type, column.order));
-            let values = values.collect::<Result<Row>>()?;
+            let values = if self.index.collators.is_empty() {
+                let mut reader = KeyReader::new(key);
+                self.columns.iter().map(|column| column.decode(&mut reader)).collect::<Result<Row>>()?
+            } else {
+                let stored = context.statement.get(context.table.tree, self.row_key(key, value)?)?;
+                let stored = stored.ok_or_else(|| self.dangling_entry())?;
+                let row = indexed_columns(self, context.table, &stored, context.statement)?;
+                self.values(context.eval, &row)?.unwrap_or_default()
+            };
             if self.index.nulls_not_distinct || !values.iter().any(Datum::is_null) {
                 return Ok(Some(values));
             }
@@ -298,10 +339,19 @@ impl IndexAccess {
         }
         let mut reader = KeyReader::new(key);
         for column in &self.columns {
-            skip_key(&mut reader, column.data_type, column.order)?;
+            column.skip(&mut reader)?;
         }
         Ok(reader.rest())
     }
+}
+
+/// 55000 for a write to an index whose sort keys are of another version.
+#[cold]
+fn stale_keys(index: &Index) -> SqlError {
+    let message = format!("index \"{}\" has a collation version mismatch", index.name);
+    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+        .with_detail(format!("It was built with version {}, but this server has {VERSION}.", index.collator_version))
+        .with_hint("Rebuild it with REINDEX.")
 }
 
 const HASH_BYTES: usize = 32;
@@ -327,7 +377,7 @@ pub(crate) struct ValueRange<'a> {
 pub(crate) fn key_range(columns: &[KeyColumn], range: &ValueRange<'_>) -> Result<KeyRange> {
     let mut prefix = Vec::with_capacity(64);
     for (column, value) in columns.iter().zip(range.equal) {
-        encode_key(value, column.data_type, column.order, &mut prefix)?;
+        column.encode(value, &mut prefix)?;
     }
     if range.lower.is_none() && range.upper.is_none() {
         return Ok(if prefix.is_empty() { KeyRange::ALL } else { KeyRange::prefix(prefix.into()) });
@@ -336,7 +386,7 @@ pub(crate) fn key_range(columns: &[KeyColumn], range: &ValueRange<'_>) -> Result
     let encoded = |values: &[Datum]| -> Result<Bytes> {
         let mut bytes = prefix.clone();
         for (column, value) in next.iter().zip(values) {
-            encode_key(value, column.data_type, column.order, &mut bytes)?;
+            column.encode(value, &mut bytes)?;
         }
         Ok(Bytes::from(bytes))
     };

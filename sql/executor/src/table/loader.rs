@@ -244,7 +244,7 @@ impl TableLoader {
         context: WriteContext<'_>,
     ) -> Result<SqlError> {
         let index = &self.access.indexes()[position];
-        if is_abbreviated(key) {
+        if is_abbreviated(key) || !index.index().collators.is_empty() {
             let stored = context.statement.get_latest(self.access.tree(), row_key)?;
             let stored = stored.ok_or_else(|| SqlError::internal("a loaded row is missing"))?;
             let row = indexed_columns(index, self.access.table(), &stored, context.statement)?;

@@ -95,11 +95,7 @@ impl Binder<'_> {
         }
         require_plain_call(function).map_err(|error| place(self, error))?;
         let bound = bound.map_or_else(|| self.args(call.args, scope), Ok)?;
-        self.plain_call(&call, bound, scope).map_err(|error| {
-            let missing =
-                super::special::missing_syntax(function).filter(|_| error.state() == SqlState::UNDEFINED_FUNCTION);
-            self.place_call(missing.map_or(error, SqlError::unsupported), call.args, pos)
-        })
+        self.plain_call(&call, bound, scope).map_err(|error| self.place_call(error, call.args, pos))
     }
 
     /// A call of a built-in function whose last argument is `VARIADIC array`.
@@ -186,6 +182,7 @@ impl Binder<'_> {
             let set = SetCall { column, function: resolved.function, args: coerced, row_type };
             return Ok(self.add_set(set, scope));
         }
+        self.has_collations |= name == "pg_collation_for";
         match call.overloads.function(&types) {
             // An untyped literal is reported as such, not as the text that other functions take it for.
             Ok(resolved)
@@ -308,7 +305,7 @@ impl Binder<'_> {
                     "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list",
                 ));
             }
-            order_by.push(order::key(scalar, item, &self.context.eval)?);
+            order_by.push(self.order_key(scalar, item)?);
         }
         Ok(Aggregate {
             function: resolved.function,

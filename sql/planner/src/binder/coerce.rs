@@ -130,6 +130,7 @@ impl Binder<'_> {
     }
 
     fn resolve_unknown(&mut self, scalar: Scalar, to: DataType, context: Context) -> Result<Scalar> {
+        let is_marker = super::collation::is_marker(&scalar);
         match scalar {
             Scalar::Literal { value: Datum::Null, .. } => Ok(Scalar::null(to)),
             Scalar::Literal { value: Datum::Text(text), .. } => {
@@ -167,6 +168,15 @@ impl Binder<'_> {
                     return Ok(self.cast(parameter, to, context));
                 }
                 Ok(parameter)
+            }
+            Scalar::Call { function, mut args, .. } if is_marker => {
+                let value = self.coerce(args.remove(0), to, context)?;
+                if !crate::catalog::collation::is_collatable(to) {
+                    return Ok(value);
+                }
+                let data_type = value.data_type();
+                args.insert(0, value);
+                Ok(Scalar::Call { function, args, data_type })
             }
             other => Ok(Scalar::Cast { expr: Box::new(other), to, explicit: context == Context::Explicit }),
         }

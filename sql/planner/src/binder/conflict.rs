@@ -9,7 +9,7 @@ use super::names::{Clause, Item, Level, Namespace, Scope};
 use super::scalar::{ColumnId, Scalar};
 use super::write_target::{Write, WriteTarget};
 use super::{Binder, bind_over_row};
-use crate::catalog::{Index, Table, collation};
+use crate::catalog::{Index, Table};
 use crate::error::{Result, SqlError, SqlState};
 use crate::planner::implies;
 use crate::types::{BaseType, DataType, Datum};
@@ -142,9 +142,12 @@ impl Binder<'_> {
         let bind = |expr: &Expr| bind_over_row(expr, table, None, self.context);
         let wanted: Vec<Scalar> = keys.iter().map(|key| bind(&key.expr)).collect::<Result<_>>()?;
         let condition: Vec<Scalar> = predicate.into_iter().map(bind).collect::<Result<_>>()?;
-        // All collations, and all operator classes that accept a key's type, agree on which values are equal.
+        // All deterministic collations, and all operator classes that accept a key's type, agree on which values are equal.
+        let mut collated = Vec::new();
         for (key, bound) in keys.iter().zip(&wanted) {
-            key.collation.iter().try_for_each(|name| collation::find(&name.0.name).map(drop))?;
+            if let Some(name) = &key.collation {
+                collated.push((bound, self.context.catalog.collation_rules(self.collation_named(name)?)?));
+            }
             if key.class.as_ref().is_some_and(|class| !class_accepts(&class.name, bound.data_type())) {
                 return Err(no_arbiter());
             }
@@ -155,6 +158,7 @@ impl Binder<'_> {
         };
         let column = |at: usize| Scalar::Column { id: at, data_type: table.columns[at].data_type };
         if let Some(key) = &table.primary_key
+            && collated.iter().all(|(_, rules)| rules.nondeterministic().is_none())
             && matches(&key.columns.iter().map(|at| column(*at)).collect::<Vec<_>>())
         {
             return Ok(None);
@@ -165,7 +169,13 @@ impl Binder<'_> {
                 Some(number) => bound.expressions[number].clone(),
                 None => column(key.column),
             });
-            if matches(&keys.collect::<Vec<_>>())
+            let keys: Vec<Scalar> = keys.collect();
+            let compares_alike = |(at, key): (usize, &Scalar)| {
+                let own = index.collator(at).filter(|collator| !collator.is_deterministic());
+                collated.iter().all(|(bound, rules)| !bound.same(key) || rules.nondeterministic() == own)
+            };
+            if matches(&keys)
+                && keys.iter().enumerate().all(compares_alike)
                 && bound.predicate.as_ref().is_none_or(|predicate| implies(&condition, predicate))
             {
                 return Ok(Some(index.clone()));

@@ -8,7 +8,7 @@ use crate::types::{DataType, Datum};
 impl Binder<'_> {
     /// Evaluates an immutable call of literals. One that fails is left for run time: it may never be reached.
     pub(super) fn fold_call(&self, scalar: Scalar) -> Scalar {
-        fold(scalar, &self.context.eval)
+        if self.awaits_collation(&scalar) { scalar } else { fold(scalar, &self.context.eval) }
     }
 }
 

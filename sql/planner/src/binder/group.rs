@@ -411,9 +411,10 @@ fn replace_keys(scalar: &mut Scalar, keys: &[(ColumnId, Scalar)]) {
 fn depends_on_key(id: ColumnId, namespace: &Namespace, keys: &[(ColumnId, Scalar)]) -> bool {
     namespace.items.iter().any(|item| match &item.columns {
         ItemColumns::Table(scan) if (scan.first..=scan.key()).contains(&id) => {
-            scan.table.primary_key.as_ref().is_some_and(|key| {
-                key.columns.iter().all(|column| keys.iter().any(|(key, _)| *key == scan.first + column))
-            })
+            let is_grouped = |column: usize| keys.iter().any(|(key, _)| *key == scan.first + column);
+            let mut indexes = scan.table.indexes.iter().filter(|index| index.primary && index.is_key());
+            scan.table.primary_key.as_ref().is_some_and(|key| key.columns.iter().copied().all(is_grouped))
+                || indexes.any(|index| index.columns.iter().all(|key| is_grouped(key.column)))
         }
         _ => false,
     })

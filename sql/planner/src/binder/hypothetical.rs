@@ -6,7 +6,7 @@ use syntax::ast;
 use super::names::{Clause, Scope};
 use super::resolve::Context;
 use super::scalar::{Aggregate, Scalar};
-use super::{Binder, constant, expr, order};
+use super::{Binder, constant, expr};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::Overloads;
 use crate::types::DataType;
@@ -88,7 +88,7 @@ impl Binder<'_> {
             }
             let (both, _) = self.unify(vec![key, given], "WITHIN GROUP")?;
             let (key, given) = (both[0].clone(), both[1].clone());
-            let order = order::key(key.clone(), item, &self.context.eval)?;
+            let order = self.order_key(key.clone(), item)?;
             let is_null = |value: &Scalar, negated| Scalar::IsNull { expr: Box::new(value.clone()), negated };
             let by_null = constant::and(vec![is_null(&key, !order.nulls_first), is_null(&given, order.nulls_first)]);
             let by_value = self.operator(if order.descending { ">" } else { "<" }, key.clone(), given.clone())?;

@@ -346,7 +346,8 @@ impl Binder<'_> {
     pub(crate) fn member_checks(&mut self, table: &std::sync::Arc<Table>) -> Result<(Scan, Vec<(RowCheck, Scalar)>)> {
         let first = self.columns.add_table(table, &table.name);
         let row = Scan { table: table.clone(), first, alias: table.name.clone(), inherit: false };
-        let checks = self.checks(&row)?;
+        let mut checks = self.checks(&row)?;
+        checks.iter_mut().try_for_each(|(_, check)| self.apply_collations_in(check).map(drop))?;
         Ok((row, checks))
     }
 

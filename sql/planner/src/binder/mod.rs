@@ -69,13 +69,15 @@ use syntax::ast::{Dml, Pos};
 
 use crate::catalog::updatable;
 pub(crate) use coerce::fold_cast;
+pub use collation::OutputCollation;
+pub(crate) use collation::is_key_of;
 pub(crate) use comparison::same_type_operator;
 pub use data_types::{built_in_type, data_type_of, existing_built_in_type};
 pub use definition::Definer;
 pub(crate) use resolve::{add_int8, equal_operator, unnest};
 pub use routine_call::{procedure_query, scalar_function};
 pub(crate) use scalar_entry::bind_over_row;
-pub use scalar_entry::{ScalarColumns, bind_scalar};
+pub use scalar_entry::{ScalarColumns, bind_scalar, collation_over_row};
 pub(crate) use trigger::bind_trigger_condition;
 pub use variables::{Variable, VariableConflict, VariableScope, VariableValues, Variables};
 
@@ -109,6 +111,8 @@ pub struct Columns {
     rows: HashMap<ColumnId, Arc<RowType>>,
     /// The same for parameters, by index.
     parameter_rows: HashMap<usize, Arc<RowType>>,
+    /// The declared collations of columns that are not a table's.
+    collations: HashMap<ColumnId, Oid>,
 }
 
 impl Columns {
@@ -199,8 +203,8 @@ pub struct Query {
 pub struct Bound {
     /// The query or DML.
     pub query: Query,
-    /// The language's collation of each output column; empty if none has one.
-    pub collations: Vec<Option<Oid>>,
+    /// The collation of each output column; empty if all have those of their types.
+    pub collations: Vec<OutputCollation>,
     /// All columns of it.
     pub columns: Columns,
     /// Parameter types.
@@ -252,6 +256,8 @@ pub struct Binder<'c> {
     recorder: Option<Box<definition::Recorder>>,
     /// The column of `MERGE_ACTION()`, while the RETURNING list of a MERGE is bound.
     merge_action: Option<ColumnId>,
+    /// Whether the catalog or the statement so far has a collation.
+    has_collations: bool,
 }
 
 impl<'c> Binder<'c> {
@@ -278,6 +284,7 @@ impl<'c> Binder<'c> {
             in_stored: false,
             recorder: None,
             merge_action: None,
+            has_collations: collation::catalog_of(context).has_collations(),
         }
     }
 
@@ -306,9 +313,9 @@ impl<'c> Binder<'c> {
         }
     }
 
-    fn finish(self, mut query: Query, kind: StatementKind) -> Result<Bound> {
+    fn finish(mut self, mut query: Query, kind: StatementKind) -> Result<Bound> {
         self.drop_markers(&mut query.rel);
-        let collations = self.refuse_language_order(&query)?;
+        let collations = self.apply_collations(&mut query)?;
         if let Some(index) = self.parameters.iter().position(|data_type| data_type.is_unknown()) {
             return Err(SqlError::new(
                 SqlState::INDETERMINATE_DATATYPE,

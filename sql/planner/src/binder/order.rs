@@ -2,28 +2,33 @@
 
 use syntax::ast::{Direction, Expr, Literal, OrderBy};
 
+use super::Binder;
 use super::scalar::{Order, Scalar};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
 use crate::types::{BaseType, DataType};
 
-/// A sort key: NULLs come last ascending and first descending, unless told.
-pub(super) fn key(expr: Scalar, item: &OrderBy, eval: &EvalContext) -> Result<Order> {
-    if !is_comparable(expr.data_type()) || expr.data_type().base == BaseType::Cid {
-        let error = no_operator("ordering", expr.data_type(), eval);
-        return Err(error.with_hint("Use an explicit ordering operator or modify the query."));
-    }
-    let descending = match &item.direction {
-        Direction::Default | Direction::Ascending => false,
-        Direction::Descending => true,
-        Direction::Using(op) if matches!(op.0.name.as_str(), "<" | ">") => op.0.name == ">",
-        // Text is ordered by its bytes, as these operators compare it.
-        Direction::Using(op) if matches!(op.0.name.as_str(), "~<~" | "~>~") && has_pattern_order(expr.data_type()) => {
-            op.0.name == "~>~"
+impl Binder<'_> {
+    /// A sort key: NULLs come last ascending and first descending, unless told.
+    pub(super) fn order_key(&mut self, mut expr: Scalar, item: &OrderBy) -> Result<Order> {
+        if !is_comparable(expr.data_type()) || expr.data_type().base == BaseType::Cid {
+            let error = no_operator("ordering", expr.data_type(), &self.context.eval);
+            return Err(error.with_hint("Use an explicit ordering operator or modify the query."));
         }
-        Direction::Using(op) => return Err(SqlError::unsupported(format!("ORDER BY with USING {op}"))),
-    };
-    Ok(Order { expr, descending, nulls_first: item.nulls_first.unwrap_or(descending) })
+        let descending = match &item.direction {
+            Direction::Default | Direction::Ascending => false,
+            Direction::Descending => true,
+            Direction::Using(op) if matches!(op.0.name.as_str(), "<" | ">") => op.0.name == ">",
+            Direction::Using(op)
+                if matches!(op.0.name.as_str(), "~<~" | "~>~") && has_pattern_order(expr.data_type()) =>
+            {
+                expr = self.bytewise(expr);
+                op.0.name == "~>~"
+            }
+            Direction::Using(op) => return Err(SqlError::unsupported(format!("ORDER BY with USING {op}"))),
+        };
+        Ok(Order { expr, descending, nulls_first: item.nulls_first.unwrap_or(descending) })
+    }
 }
 
 /// 42883 unless values of the type can be grouped, as GROUP BY, DISTINCT, PARTITION BY and set operations need.

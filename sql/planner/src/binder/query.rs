@@ -81,7 +81,7 @@ impl Binder<'_> {
                 if let Some(position) = output.iter().position(|column| column.id == id) {
                     self.record_output(&item.expr, position);
                 }
-                keys.push(super::order::key(self.columns.scalar(id), item, &self.context.eval)?);
+                keys.push(self.order_key(self.columns.scalar(id), item)?);
             }
             rel = Rel::Sort { input: Box::new(rel), keys };
         }

@@ -10,7 +10,7 @@ use super::names::{Clause, Level, Namespace, Scope};
 use super::resolve::Context;
 use super::routine_call::{BoundCall, argument_name};
 use super::scalar::{ColumnId, Scalar};
-use super::{Binder, constant, fold_cast};
+use super::{Binder, fold_cast};
 use crate::catalog::acl::PUBLIC_ROLE;
 use crate::catalog::{Dependent, Function, Language};
 use crate::error::{Result, SqlError};
@@ -161,7 +161,7 @@ impl Binder<'_> {
                     Some(at) => relabel(args[at].clone(), data_type),
                     None => Scalar::Column { id, data_type },
                 },
-                other => fold_cast(constant::fold(other, eval), eval),
+                other => fold_cast(self.fold_call(other), eval),
             };
         });
         Some(if body.data_type() == routine.result { body } else { relabel(body, routine.result) })

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use syntax::ast;
 
-use super::Binder;
 use super::names::{Clause, Item, ItemColumns, Level, Namespace, Scope};
 use super::resolve::Context;
 use super::scalar::Scalar;
-use crate::catalog::{Column, Table};
+use super::{Binder, OutputCollation};
+use crate::catalog::{Column, Oid, Table};
 use crate::error::{Result, SqlError, SqlState};
 use crate::plan::Expr;
 use crate::planner::{PlanContext, lower_over};
@@ -25,14 +25,15 @@ pub struct ScalarColumns<'a> {
 
 /// Binds an SQL expression over a row of `columns`; column *i* becomes [`Expr::Column`] *i*. With a
 /// `target`, the result is coerced to it as in an assignment (42804 when it cannot be). Subqueries,
-/// aggregates and parameters are refused, as in defaults and CHECK.
+/// aggregates and parameters are refused, as in defaults and CHECK. `collations` are the COLLATE clauses of the first columns.
 pub fn bind_scalar(
     expr: &ast::Expr,
     columns: ScalarColumns<'_>,
+    collations: &[Option<Oid>],
     target: Option<DataType>,
     context: &PlanContext<'_>,
 ) -> Result<Expr> {
-    let scalar = bind_columns(expr, columns, target, context)?;
+    let (scalar, _) = bind_columns(expr, columns, collations, target, context)?;
     let ids: Vec<usize> = (0..columns.columns.len()).collect();
     lower_over(&scalar, &ids, context)
 }
@@ -44,20 +45,39 @@ pub(crate) fn bind_over_row(
     target: Option<DataType>,
     context: &PlanContext<'_>,
 ) -> Result<Scalar> {
+    bind_table_columns(expr, table, target, context).map(|(scalar, _)| scalar)
+}
+
+/// The collation of an expression over the rows of a table.
+pub fn collation_over_row(expr: &ast::Expr, table: &Table, context: &PlanContext<'_>) -> Result<OutputCollation> {
+    bind_table_columns(expr, table, None, context).map(|(_, collation)| collation)
+}
+
+fn bind_table_columns(
+    expr: &ast::Expr,
+    table: &Table,
+    target: Option<DataType>,
+    context: &PlanContext<'_>,
+) -> Result<(Scalar, OutputCollation)> {
     let name = |column: &Column| if column.dropped { String::new() } else { column.name.clone() };
     let columns: Vec<_> = table.columns.iter().map(|column| (name(column), column.data_type)).collect();
-    bind_columns(expr, ScalarColumns { relation: &table.name, columns: &columns }, target, context)
+    let collations: Vec<_> = table.columns.iter().map(|column| column.collation).collect();
+    bind_columns(expr, ScalarColumns { relation: &table.name, columns: &columns }, &collations, target, context)
 }
 
 fn bind_columns(
     expr: &ast::Expr,
     columns: ScalarColumns<'_>,
+    collations: &[Option<Oid>],
     target: Option<DataType>,
     context: &PlanContext<'_>,
-) -> Result<Scalar> {
+) -> Result<(Scalar, OutputCollation)> {
     let mut binder = Binder::new(context);
     binder.has_source = false;
-    binder.over_columns(expr, columns, target)
+    collations.iter().enumerate().for_each(|(id, collation)| binder.declare_collation(id, *collation));
+    let mut scalar = binder.over_columns(expr, columns, target)?;
+    let collation = binder.apply_collations_in(&mut scalar)?;
+    Ok((scalar, collation))
 }
 
 impl Binder<'_> {

@@ -180,7 +180,7 @@ impl Binder<'_> {
                     Target::Item(position) => items[position].scalar.clone(),
                     Target::Scalar(scalar) => scalar,
                 };
-                order::key(scalar, item, &self.context.eval)
+                self.order_key(scalar, item)
             });
             let keys: Vec<Order> = keys.collect::<Result<_>>()?;
             if !keys.is_empty() {
@@ -218,7 +218,7 @@ impl Binder<'_> {
         for (target, item) in sort {
             let scalar = resolve(self, target);
             let scalar = self.settle(scalar)?;
-            keys.push(order::key(scalar, item, &self.context.eval)?);
+            keys.push(self.order_key(scalar, item)?);
         }
         let on = distinct_on.map(|targets| targets.into_iter().map(|t| resolve(self, t)).collect::<Vec<_>>());
         if let Some(on) = &on {

@@ -1,6 +1,6 @@
 //! Expressions with a syntax of their own: COALESCE, NULLIF, GROUPING, CURRENT_DATE, LIKE and the like.
 
-use syntax::ast::{Call, Expr, LikeKind, Pos, SpecialForm, ValueFunction};
+use syntax::ast::{Expr, LikeKind, Pos, SpecialForm, ValueFunction};
 
 use super::call::{owner_of, without_sets};
 use super::names::Scope;
@@ -9,15 +9,6 @@ use super::scalar::Scalar;
 use super::{Binder, constant, resolve};
 use crate::error::{Result, SqlError, SqlState};
 use crate::types::DataType;
-
-/// The feature that a call with keywords stands for, where only some or none of its functions exist.
-pub(super) fn missing_syntax(call: &Call) -> Option<&'static str> {
-    Some(match (call.name.0.name.as_str(), call.args.len()) {
-        _ if !call.sql_syntax => return None,
-        ("pg_collation_for", _) => "COLLATION FOR",
-        _ => return None,
-    })
-}
 
 impl Binder<'_> {
     pub(super) fn special_form(&mut self, form: SpecialForm, args: &[Expr], scope: &Scope<'_>) -> Result<Scalar> {

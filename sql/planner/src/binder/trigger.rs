@@ -38,7 +38,8 @@ pub(crate) fn bind_trigger_condition(
 ) -> Result<(Scalar, Vec<ColumnId>)> {
     let mut binder = Binder::new(context);
     binder.has_source = false;
-    let (condition, rows) = binder.trigger_condition(&stored.condition(&context.catalog)?.expr, table)?;
+    let (mut condition, rows) = binder.trigger_condition(&stored.condition(&context.catalog)?.expr, table)?;
+    binder.apply_collations_in(&mut condition)?;
     Ok((condition, rows.iter().flat_map(Scan::columns).collect()))
 }
 
@@ -128,6 +129,7 @@ impl Binder<'_> {
         let (mut ids, mut columns) = (Vec::new(), Vec::new());
         for (_, column) in table.live_columns() {
             let id = self.columns.add(column.data_type, &column.name);
+            self.declare_collation(id, column.collation);
             ids.push(id);
             columns.push((column.name.clone(), self.columns.scalar(id)));
         }

@@ -7,6 +7,8 @@ use syntax::ast::{ColumnRef, Ident};
 use super::Binder;
 use super::names::Scope;
 use super::scalar::Scalar;
+use crate::catalog::Oid;
+use crate::catalog::collation::is_collatable;
 use crate::error::{Result, SqlError, SqlState};
 use crate::types::{DataType, Datum, RowType};
 
@@ -31,6 +33,8 @@ pub struct Variable {
     pub parameter: Result<usize>,
     /// The fields of a value of type `record`, where they are known.
     pub row_type: Option<Arc<RowType>>,
+    /// Its collation, where that is not the one of its type. Ignored for a type without one.
+    pub collation: Option<Oid>,
 }
 
 /// The variables that a statement can name. `$n` is valid only if it is one of them.
@@ -72,7 +76,8 @@ impl Variables {
     pub fn of_arguments(routine: &str, names: &[Option<&str>]) -> Self {
         let mut entries = Vec::new();
         for (index, name) in names.iter().enumerate() {
-            let mut add = |names| entries.push(Variable { names, parameter: Ok(index), row_type: None });
+            let mut add =
+                |names| entries.push(Variable { names, parameter: Ok(index), row_type: None, collation: None });
             add(vec![format!("${}", index + 1)]);
             if let Some(name) = name {
                 add(vec![(*name).to_owned()]);
@@ -107,6 +112,14 @@ impl<'c> Binder<'c> {
     }
 
     fn variable_value(&mut self, variable: &Variable) -> Result<Scalar> {
+        let value = self.plain_variable_value(variable)?;
+        Ok(match variable.collation.filter(|_| is_collatable(value.data_type())) {
+            Some(oid) => self.with_collation(value, oid, false),
+            None => value,
+        })
+    }
+
+    fn plain_variable_value(&mut self, variable: &Variable) -> Result<Scalar> {
         let index = variable.parameter.clone()?;
         let data_type = self.parameter_type(index);
         if let VariableScope::Constants(constants) = self.context.variables {

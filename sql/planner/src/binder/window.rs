@@ -77,7 +77,7 @@ impl Binder<'_> {
         for item in &spec.order_by {
             let scalar = self.expr(&item.expr, scope)?;
             let scalar = self.settle(scalar)?;
-            order_by.push(order::key(scalar, item, &self.context.eval)?);
+            order_by.push(self.order_key(scalar, item)?);
         }
         let frame = self.frame(spec, &order_by, scope)?;
         let window =

@@ -2,6 +2,7 @@
 
 use crate::binder::logical::Scan;
 use crate::binder::scalar::Scalar;
+use crate::catalog::PartitionSet;
 use crate::column_set::ColumnSet;
 use crate::functions::Comparison;
 use crate::plan::{KeyComparison, KeyCondition};
@@ -21,7 +22,7 @@ pub(super) struct Operands {
 #[derive(Clone, Copy)]
 struct Key<'a> {
     parts: &'a [Scalar],
-    types: &'a [DataType],
+    set: &'a PartitionSet,
 }
 
 impl Key<'_> {
@@ -31,6 +32,15 @@ impl Key<'_> {
             Scalar::Cast { expr, to, .. } if keeps_order(expr.data_type(), *to) => self.column(expr),
             _ => None,
         })
+    }
+
+    /// The column that a scalar is, if the operator compares it as the bounds are compared.
+    fn compared(&self, scalar: &Scalar, operator: Comparison) -> Option<usize> {
+        let (operand, by) = scalar.ordered_by();
+        let column = self.column(operand)?;
+        let is_equality = by.is_none() && matches!(operator, Comparison::Equal | Comparison::NotEqual);
+        let own = self.set.collator(column);
+        (own == by || is_equality && own.is_some_and(|own| own.is_deterministic())).then_some(column)
     }
 }
 
@@ -65,9 +75,9 @@ impl Operands {
     }
 
     /// The restrictions that predicates place on a key.
-    pub(super) fn condition(&mut self, predicates: &[Scalar], parts: &[Scalar], types: &[DataType]) -> KeyCondition {
+    pub(super) fn condition(&mut self, predicates: &[Scalar], parts: &[Scalar], set: &PartitionSet) -> KeyCondition {
         KeyCondition::And(
-            predicates.iter().filter_map(|predicate| self.reduce(predicate, true, Key { parts, types })).collect(),
+            predicates.iter().filter_map(|predicate| self.reduce(predicate, true, Key { parts, set })).collect(),
         )
     }
 
@@ -98,13 +108,14 @@ impl Operands {
                 let (operator, [left, right]) = (as_wanted(function.comparison()?), args.as_slice()) else {
                     return None;
                 };
-                let forward = key.column(left).and_then(|column| self.compare(column, operator, right, key));
+                let forward =
+                    key.compared(left, operator).and_then(|column| self.compare(column, operator, right, key));
                 forward
-                    .or_else(|| self.compare(key.column(right)?, operator.commutator(), left, key))
+                    .or_else(|| self.compare(key.compared(right, operator)?, operator.commutator(), left, key))
                     .map(KeyCondition::Compare)
             }
             Scalar::InList { expr, list, negated } => {
-                let (column, is_among) = (key.column(expr)?, *negated != wanted);
+                let (column, is_among) = (key.compared(expr, Comparison::Equal)?, *negated != wanted);
                 let operator = if is_among { Comparison::Equal } else { Comparison::NotEqual };
                 combine(
                     list.iter().map(|value| self.compare(column, operator, value, key).map(KeyCondition::Compare)),
@@ -113,7 +124,7 @@ impl Operands {
             }
             Scalar::Quantified { expr, operator, array, all } => {
                 let (operator, element) = (as_wanted(operator.comparison()?), array.data_type().element()?);
-                let comparison = self.operand(key.column(expr)?, operator, (array, element), key)?;
+                let comparison = self.operand(key.compared(expr, operator)?, operator, (array, element), key)?;
                 Some(KeyCondition::Quantified { comparison, all: *all == wanted })
             }
             _ => None,
@@ -132,7 +143,9 @@ impl Operands {
         (value, data_type): (&Scalar, DataType),
         key: Key<'_>,
     ) -> Option<KeyComparison> {
-        let own_type = key.types[column];
+        let own_type = key.set.types()[column];
+        let is_sort_key = key.set.collator(column).is_some() && data_type.base == BaseType::Bytea;
+        let data_type = if is_sort_key { own_type } else { data_type };
         let fit = search_fit(own_type, data_type)?;
         let is_correlated =
             |part: &Scalar| matches!(part, Scalar::Subquery(subquery) if !ColumnSet::free(&subquery.query).is_empty());

@@ -20,7 +20,7 @@ pub fn constraints_imply_bounds(table: &Arc<Table>, context: &PlanContext<'_>) -
         let may_be_null = |part: &Scalar| match part {
             Scalar::Column { id, .. } => !table.columns[*id].not_null,
             Scalar::Literal { value, .. } => value.is_null(),
-            Scalar::Call { function, .. } => function.comparison().is_none(),
+            Scalar::Call { function, .. } => function.comparison().is_none() && part.as_sort_key().is_none(),
             Scalar::And(_) | Scalar::Or(_) | Scalar::InList { .. } => false,
             _ => true,
         };
@@ -32,7 +32,7 @@ pub fn constraints_imply_bounds(table: &Arc<Table>, context: &PlanContext<'_>) -
         && let Some(set) = context.catalog.partitions(parent.oid)
     {
         let (set, mut operands) = (set.with_default_partition(), Operands::new(&scan));
-        let condition = operands.condition(&facts, &bound_key(parent, table, context)?, set.types());
+        let condition = operands.condition(&facts, &bound_key(parent, table, context)?, &set);
         let is_own = |number: &usize| set.members()[*number].0 == child.oid;
         let is_hashed = matches!(child.inheritance.bound, Some(PartitionBound::Hash { .. }));
         if is_hashed || !condition.partitions(&set, operands.literals(), &context.eval)?.iter().all(is_own) {

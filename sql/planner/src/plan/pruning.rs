@@ -11,6 +11,7 @@ use super::Expr;
 use crate::catalog::{KeyInterval, Oid, PartitionSet};
 use crate::error::Result;
 use crate::functions::{Comparison, EvalContext};
+use crate::types::collation::key_type;
 use crate::types::{DataType, Datum, Place, SearchEnd, place};
 
 /// Most alternatives that a conjunction is multiplied out to. Further terms are ignored.
@@ -128,7 +129,7 @@ impl KeyCondition {
         eval: &EvalContext,
     ) -> Result<Vec<usize>> {
         let mut found = Vec::new();
-        for key in self.alternatives(set.types(), values, eval) {
+        for key in self.alternatives(set, values, eval) {
             set.select(&key, &mut found)?;
             if found.len() > 2 * set.members().len() {
                 found.sort_unstable();
@@ -150,7 +151,8 @@ impl KeyCondition {
         }
     }
 
-    fn alternatives(&self, types: &[DataType], values: &[Option<Datum>], eval: &EvalContext) -> Alternatives {
+    fn alternatives(&self, set: &PartitionSet, values: &[Option<Datum>], eval: &EvalContext) -> Alternatives {
+        let types = set.types();
         let any_key = || vec![vec![KeyInterval::ALL; types.len()]];
         let of_column = |column: usize, interval: KeyInterval| {
             let mut key = vec![KeyInterval::ALL; types.len()];
@@ -158,14 +160,18 @@ impl KeyCondition {
             key
         };
         let compared = |with: &KeyComparison, value: &Datum| -> Alternatives {
-            let intervals = with.intervals(value, types[with.column], eval);
+            let intervals = match set.collator(with.column) {
+                // The sort key has the declared type bytea, for which it needs no conversion.
+                Some(collator) => with.intervals(&collator.apply(value), key_type(types[with.column]), eval),
+                None => with.intervals(value, types[with.column], eval),
+            };
             intervals.into_iter().flatten().map(|interval| of_column(with.column, interval)).collect()
         };
         match self {
             Self::And(terms) => {
-                terms.iter().map(|term| term.alternatives(types, values, eval)).reduce(both).unwrap_or_else(any_key)
+                terms.iter().map(|term| term.alternatives(set, values, eval)).reduce(both).unwrap_or_else(any_key)
             }
-            Self::Or(terms) => terms.iter().flat_map(|term| term.alternatives(types, values, eval)).collect(),
+            Self::Or(terms) => terms.iter().flat_map(|term| term.alternatives(set, values, eval)).collect(),
             Self::IsNull { column, negated: false } => vec![of_column(*column, KeyInterval::point(Datum::Null))],
             Self::IsNull { column, negated: true } => {
                 vec![of_column(*column, KeyInterval { lower: Unbounded, upper: Excluded(Datum::Null) })]

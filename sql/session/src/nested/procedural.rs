@@ -73,7 +73,7 @@ impl Runner {
         let chooses_row = call.trigger.for_each_row && call.trigger.timing != catalog::TriggerTiming::After;
         let returned = self.context.in_routine(&function, || {
             let mut nested = Nested::new(self.clone(), call.eval, snapshot);
-            let instance = nested.instance(&function, &[], DataType::row_of(call.table.oid))?;
+            let instance = nested.instance(&function, &[], DataType::row_of(call.table.oid), None)?;
             let call = Call { arguments: &[], row_type: chooses_row.then_some(call.row_type), trigger: Some(call) };
             instance
                 .call(&mut nested, call, &mut |_| Err(SqlError::unsupported("a trigger function that returns a set")))
@@ -90,17 +90,24 @@ impl Nested<'_> {
     }
 
     /// The session's instance of a routine for these types.
-    fn instance(&self, function: &Function, parameters: &[DataType], result: DataType) -> Result<Arc<Instance>> {
+    fn instance(
+        &self,
+        function: &Function,
+        parameters: &[DataType],
+        result: DataType,
+        collation: Option<catalog::Oid>,
+    ) -> Result<Arc<Instance>> {
         let (program, key, instances) =
             (program_of(function)?, (function.oid, result), &self.runner.context.instances.0);
-        let is_wanted = |known: &&Arc<Instance>| known.is_for(program, parameters, result);
+        let is_wanted = |known: &&Arc<Instance>| known.is_for(program, parameters, result, collation);
         let known = instances.lock().get(&key).and_then(|known| known.iter().find(is_wanted).cloned());
         if let Some(known) = known
             && known.is_current(&self.catalog()?, self)
         {
             return Ok(known);
         }
-        let instance = Arc::new(self.new_instance(function, Types { parameters: parameters.to_vec(), result })?);
+        let instance =
+            Arc::new(self.new_instance(function, Types { parameters: parameters.to_vec(), result, collation })?);
         let mut instances = instances.lock();
         if instances.len() >= MAX_ROUTINES {
             instances.clear();
@@ -122,7 +129,7 @@ impl Nested<'_> {
             )
             .add_context(format!("compilation of PL/pgSQL function \"{}\" near line 1", function.name)));
         }
-        let instance = self.instance(function, &call.parameters, call.result)?;
+        let instance = self.instance(function, &call.parameters, call.result, call.collation)?;
         instance.call(self, Call { arguments: args, row_type: call.row_type.as_ref(), trigger: None }, emit)
     }
 
@@ -135,7 +142,8 @@ impl Nested<'_> {
             _ => declared,
         };
         let parameters = function.parameters.iter().map(|parameter| concrete(parameter.data_type)).collect();
-        self.new_instance(function, Types { parameters, result: concrete(function.result) })?.check_shadowing(self)
+        self.new_instance(function, Types { parameters, result: concrete(function.result), collation: None })?
+            .check_shadowing(self)
     }
 
     /// Runs a DO statement of the query string `source`.
@@ -151,7 +159,8 @@ impl Nested<'_> {
             }
         }
         let declaration = Declaration::inline();
-        let (signature, types) = (declaration.name.clone(), Types { parameters: Vec::new(), result: DataType::VOID });
+        let (signature, types) =
+            (declaration.name.clone(), Types { parameters: Vec::new(), result: DataType::VOID, collation: None });
         let instance = Program::parse(&code.body, declaration)
             .and_then(|program| Instance::new(Arc::new(program), signature, 0, types, self))
             .map_err(|error| in_source(error, source))?;

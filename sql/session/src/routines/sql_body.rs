@@ -21,17 +21,21 @@ const MAX_VARIANTS: usize = 16;
 /// The statements of a body for arguments of some types.
 struct Variant {
     types: Vec<DataType>,
+    collation: Option<crate::catalog::Oid>,
     /// The catalog whose names a bound body was given. A body in a string keeps its own.
     catalog: Option<Weak<Catalog>>,
     statements: Arc<[NestedStatement]>,
 }
 
 /// The statements of a body, each with its plans.
-fn statements(nested: &Nested<'_>, function: &Function, types: &[DataType]) -> Result<Arc<[NestedStatement]>> {
+fn statements(nested: &Nested<'_>, function: &Function, call: &Routine) -> Result<Arc<[NestedStatement]>> {
+    let (types, collation) = (call.args.as_slice(), call.collation);
     let variants: &Mutex<Vec<Variant>> = function.compiled.get_or_compute(|| Ok(Mutex::default()))?;
     let catalog = function.body.as_ref().map(|_| nested.runner.context.catalog()).transpose()?;
     let is_current = |known: &Variant| known.catalog.as_ref().map(Weak::as_ptr) == catalog.as_ref().map(Arc::as_ptr);
-    if let Some(known) = variants.lock().iter().find(|known| known.types == types && is_current(known)) {
+    if let Some(known) =
+        variants.lock().iter().find(|known| known.types == types && known.collation == collation && is_current(known))
+    {
         return Ok(Arc::clone(&known.statements));
     }
     let parsed = match (&function.body, &catalog) {
@@ -46,13 +50,15 @@ fn statements(nested: &Nested<'_>, function: &Function, types: &[DataType]) -> R
     };
     let names: Vec<_> =
         function.inputs().map(|input| Some(input.name.as_str()).filter(|name| !name.is_empty())).collect();
-    let variables = Arc::new(Variables::of_arguments(&function.name, &names));
+    let mut variables = Variables::of_arguments(&function.name, &names);
+    variables.entries.iter_mut().for_each(|variable| variable.collation = collation);
+    let variables = Arc::new(variables);
     let statements: Arc<[NestedStatement]> =
         parsed.into_iter().map(|parsed| NestedStatement::new(parsed, types.to_vec(), Arc::clone(&variables))).collect();
     let mut variants = variants.lock();
     variants.truncate(if catalog.is_some() { 0 } else { MAX_VARIANTS - 1 });
     let catalog = catalog.as_ref().map(Arc::downgrade);
-    variants.insert(0, Variant { types: types.to_vec(), catalog, statements: Arc::clone(&statements) });
+    variants.insert(0, Variant { types: types.to_vec(), collation, catalog, statements: Arc::clone(&statements) });
     Ok(statements)
 }
 
@@ -65,7 +71,7 @@ fn in_function(error: SqlError, function: &Function, place: &str) -> SqlError {
 pub(super) fn validate(nested: &mut Nested<'_>, function: &Function) -> Result<()> {
     let check = || {
         let mut call = function.declared_call();
-        let statements = statements(nested, function, &call.args)?;
+        let statements = statements(nested, function, &call)?;
         if function.is_polymorphic() {
             return Ok(());
         }
@@ -88,7 +94,7 @@ pub(super) fn validate(nested: &mut Nested<'_>, function: &Function) -> Result<(
 pub(super) fn call(nested: &mut Nested<'_>, invocation: &Invocation<'_>, emit: Emit<'_>) -> Result<Datum> {
     let Invocation { function, call, args, .. } = *invocation;
     let starting = |error| in_function(error, function, " during startup");
-    let statements = statements(nested, function, &call.args).map_err(starting)?;
+    let statements = statements(nested, function, call).map_err(starting)?;
     if statements.is_empty() {
         return ResultForm::of(function, call, None, &nested.eval).map(|_| Datum::Null).map_err(starting);
     }

@@ -76,6 +76,8 @@ pub struct PlVariable {
     pub place: Option<PlPlace>,
     /// Its type.
     pub data_type: PlType,
+    /// `COLLATE`.
+    pub collation: Option<QualifiedName>,
     /// `CONSTANT`.
     pub constant: bool,
     /// `NOT NULL`.

@@ -83,6 +83,7 @@ pub fn encode_value(value: &Datum, out: &mut Vec<u8>) {
         }
         Datum::Inet(value) => out.extend(value.to_wire(false)),
         Datum::Extension(value) => out.extend_from_slice(&value.bytes),
+        Datum::Collated(collated) => encode_value(&collated.value, out),
         Datum::Money(cents) => out.extend_from_slice(&cents.to_le_bytes()),
         Datum::Bits(value) => {
             out.extend_from_slice(&value.len().to_le_bytes());

@@ -1,6 +1,6 @@
 //! Properties of built-in functions that the planner and the engines rely on: [`Intrinsic`] tags, and which calls are quick.
 //!
-//! This is the only place that derives a property from a function's name, and it is applied to built-in functions only. Other
+//! Only this file and `collation.rs` derive a property from a function's name, and only for built-in functions. Other
 //! code matches on the tag: a user may define a `max` or an `=` that does anything.
 
 use std::cmp::Ordering;
@@ -102,6 +102,9 @@ pub enum Intrinsic {
     Extract,
     Left,
     Substring,
+    /// [`super::collation::SORT_KEY`].
+    SortKey,
+    /// A function of its argument's type or collation, which an untyped literal does not have.
     TypeOf,
     /// `pg_current_snapshot`, which needs the statement that calls it.
     Snapshot,
@@ -201,7 +204,8 @@ impl Intrinsic {
             "left" => Self::Left,
             "substr" | "substring" => Self::Substring,
             "pg_current_snapshot" | "txid_current_snapshot" => Self::Snapshot,
-            "pg_typeof" => Self::TypeOf,
+            "pg_typeof" | "pg_collation_for" => Self::TypeOf,
+            "sort key" => Self::SortKey,
             "avg" => Self::Average,
             "count" => Self::Count,
             "regr_count" => Self::CountPairs,
@@ -253,6 +257,7 @@ pub(super) const QUICK_FUNCTIONS: &[&str] = &[
     "random",
     "right",
     "session_user",
+    "sort key",
     "statement_timestamp",
     "substr",
     "substring",

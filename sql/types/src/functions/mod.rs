@@ -14,6 +14,7 @@ mod bits;
 mod byte_string;
 mod check;
 pub mod citext;
+pub mod collation;
 mod crypt;
 mod datetime;
 pub mod define;

@@ -201,10 +201,10 @@ impl<F: Builtin> FunctionRef<F> {
         }
     }
 
-    /// Whether it reveals nothing about its arguments except by its result. Of the built-in functions, the comparisons do.
+    /// Whether it reveals nothing about its arguments except by its result. Of the built-in functions, comparisons and sort keys do.
     pub fn is_leakproof(&self) -> bool {
         match &self.0 {
-            Target::Builtin { intrinsic, .. } => matches!(intrinsic, Some(Intrinsic::Compare(_))),
+            Target::Builtin { intrinsic, .. } => matches!(intrinsic, Some(Intrinsic::Compare(_) | Intrinsic::SortKey)),
             Target::Routine(routine) => routine.leakproof,
         }
     }
@@ -315,7 +315,7 @@ impl<F: Builtin> PartialEq for FunctionRef<F> {
     fn eq(&self, other: &Self) -> bool {
         match (&self.0, &other.0) {
             (Target::Builtin { function, .. }, _) => other.is(function),
-            (Target::Routine(own), Target::Routine(other)) => own.oid == other.oid,
+            (Target::Routine(own), Target::Routine(other)) => own.oid == other.oid && own.collation == other.collation,
             (Target::Routine(_), Target::Builtin { .. }) => false,
         }
     }

@@ -19,6 +19,7 @@ static TOPICS: &[&[ScalarFunction]] = &[
     super::array_order::FUNCTIONS,
     super::binary_string::FUNCTIONS,
     super::byte_string::FUNCTIONS,
+    super::collation::FUNCTIONS,
     super::hash::FUNCTIONS,
     super::hierarchy::FUNCTIONS,
     super::bits::FUNCTIONS,

@@ -30,6 +30,8 @@ pub struct Routine {
     pub volatility: Volatility,
     /// See [`super::FunctionRef::is_leakproof`].
     pub leakproof: bool,
+    /// The collation of the arguments, where it is not the default one. The parameters have it.
+    pub collation: Option<u32>,
     /// The way in which it is called.
     pub body: RoutineBody,
 }

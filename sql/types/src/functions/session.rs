@@ -93,6 +93,8 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     session(F::PgOperatorIsVisible, &[T::OID], T::BOOL),
     session(F::PgOpclassIsVisible, &[T::OID], T::BOOL),
     session(F::PgOpfamilyIsVisible, &[T::OID], T::BOOL),
+    session(F::PgCollationActualVersion, &[T::OID], T::TEXT).volatile(),
+    session(F::PgDatabaseCollationActualVersion, &[T::OID], T::TEXT).volatile(),
     session(F::PgCollationIsVisible, &[T::OID], T::BOOL),
     session(F::PgConversionIsVisible, &[T::OID], T::BOOL),
     session(F::PgStatisticsObjIsVisible, &[T::OID], T::BOOL),

@@ -63,6 +63,8 @@ session_functions! {
     PgBlockingPids "pg_blocking_pids",
     PgCancelBackend "pg_cancel_backend",
     PgCharToEncoding "pg_char_to_encoding",
+    PgCollationActualVersion "pg_collation_actual_version",
+    PgDatabaseCollationActualVersion "pg_database_collation_actual_version",
     PgCollationIsVisible "pg_collation_is_visible",
     PgColumnIsUpdatable "pg_column_is_updatable",
     PgConfLoadTime "pg_conf_load_time",

@@ -204,6 +204,7 @@ pub fn format(value: &Datum, data_type: DataType, context: &EvalContext, out: &m
         Datum::Timetz(us, west) => datetime::format_timetz(*us, *west, out),
         Datum::Inet(value) => value.format(data_type.base == BaseType::Cidr, out),
         Datum::Extension(value) => (value.of.output)(&value.bytes, context, out),
+        Datum::Collated(collated) => out.push_str(collated.value.as_str().unwrap_or_default()),
         Datum::Money(cents) => money::format(*cents, out),
         Datum::Bits(value) => value.format(out),
         Datum::Enum(position) => out.push_str(&custom::label(*position, data_type.base_oid(), context)),

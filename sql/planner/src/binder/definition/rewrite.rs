@@ -225,6 +225,15 @@ impl Rewrite<'_> {
 }
 
 impl VisitorMut for Rewrite<'_> {
+    fn collation(&mut self, name: &mut syntax::ast::CollationName) -> Result<()> {
+        let found = self.context.catalog.require_collation(&name.0, self.context.search_path)?;
+        name.0.qualifiers.clear();
+        if found.oid >= crate::catalog::FIRST_USER_OID {
+            name.0.name = crate::catalog::collation::identity(found.oid);
+        }
+        Ok(())
+    }
+
     fn dml(&mut self, statement: &mut syntax::ast::Dml) -> Result<()> {
         let written = self.store_target(statement)?;
         self.implied.extend(written);

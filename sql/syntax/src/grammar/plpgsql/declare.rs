@@ -1,15 +1,12 @@
 //! Declarations of PL/pgSQL: variables, aliases and bound cursors.
 
-use base::error::{Result, SqlError, SqlState};
+use base::error::{Result, SqlState};
 
 use super::PlParser;
 use super::scope::{Scope, ScopeKind, built_in, lookup};
 use crate::ast::{Ident, PlCursor, PlTarget, PlType, PlVariable, PlVariableId, QualifiedName};
 use crate::keyword::Kw;
 use crate::token::Tk;
-
-/// The collations that order as the database does.
-const BYTEWISE_COLLATIONS: &[&str] = &["C", "POSIX", "default", "ucs_basic"];
 
 impl PlParser<'_> {
     /// `[DECLARE declaration; …]`. Returns the variables to initialise.
@@ -62,13 +59,20 @@ impl PlParser<'_> {
         let scroll = self.scroll();
         let declared = if scroll.is_some() || self.sql.at(Kw::Cursor) {
             let (cursor, data_type) = (Some(self.bound_cursor(&name, scroll)?), built_in("refcursor"));
-            PlVariable { name, place, data_type, constant: false, not_null: false, default: None, cursor }
+            PlVariable {
+                name,
+                place,
+                data_type,
+                collation: None,
+                constant: false,
+                not_null: false,
+                default: None,
+                cursor,
+            }
         } else {
             let constant = self.sql.eat_word("constant");
             let data_type = self.data_type()?;
-            if self.sql.eat(Kw::Collate) && !BYTEWISE_COLLATIONS.contains(&self.sql.any_name()?.name.as_str()) {
-                return Err(SqlError::unsupported("a variable with the collation of a language"));
-            }
+            let collation = self.sql.eat(Kw::Collate).then(|| self.sql.any_name()).transpose()?;
             let not_null_at = self.sql.pos();
             let not_null = self.sql.eat([Kw::Not, Kw::Null]);
             let has_default = self.sql.eat(Tk::Assign) || self.sql.eat(Tk::Eq) || self.sql.eat(Kw::Default);
@@ -77,7 +81,7 @@ impl PlParser<'_> {
                 return Err(self.sql.error(not_null_at, SqlState::NULL_VALUE_NOT_ALLOWED, message));
             }
             let default = has_default.then(|| self.expression(&[";"])).transpose()?;
-            PlVariable { name, place, data_type, constant, not_null, default, cursor: None }
+            PlVariable { name, place, data_type, collation, constant, not_null, default, cursor: None }
         };
         let variable = self.variables.len();
         self.bind_name(&declared.name, variable);

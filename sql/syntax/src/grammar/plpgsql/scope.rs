@@ -83,8 +83,16 @@ impl PlParser<'_> {
     /// A variable that has no name in any scope yet.
     pub(super) fn add_variable(&mut self, name: &str, data_type: PlType) -> PlVariableId {
         let name = name.to_owned();
-        let variable =
-            PlVariable { name, place: None, data_type, constant: false, not_null: false, default: None, cursor: None };
+        let variable = PlVariable {
+            name,
+            place: None,
+            data_type,
+            collation: None,
+            constant: false,
+            not_null: false,
+            default: None,
+            cursor: None,
+        };
         self.variables.push(variable);
         self.variables.len() - 1
     }

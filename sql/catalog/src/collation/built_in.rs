@@ -1,0 +1,59 @@
+//! The collations that every database has in `pg_catalog`.
+
+use std::sync::LazyLock;
+
+use super::{C, Collation, DEFAULT, Provider};
+use crate::catalog::{BOOTSTRAP_ROLE_OID, Oid, PG_CATALOG_OID};
+use crate::types::collation::{VERSION, locale};
+
+/// OID, name, provider and locale.
+const FIXED: &[(Oid, &str, Provider, &str)] = &[
+    (DEFAULT, "default", Provider::Default, ""),
+    (811, "pg_c_utf8", Provider::Libc, "C.utf8"),
+    (C, "C", Provider::Libc, "C"),
+    (951, "POSIX", Provider::Libc, "POSIX"),
+    (963, "unicode", Provider::Icu, "und"),
+    (12_340, "ucs_basic", Provider::Libc, "C"),
+    (12_341, "C.utf8", Provider::Libc, "C.utf8"),
+    (12_342, "C.UTF-8", Provider::Libc, "C.UTF-8"),
+];
+
+/// The locales of CLDR. New ones go to the end: their positions are their OIDs.
+const LOCALES: &str = include_str!("locales.txt");
+
+/// The OID of the first `<locale>-x-icu`.
+const FIRST_ICU: Oid = 14_000;
+/// The OID of the first locale under its names in the C library. Each has two: `de_DE.utf8` and `de_DE`.
+const FIRST_LIBC: Oid = 15_000;
+
+/// All of them, by OID.
+pub(super) fn all() -> &'static [Collation] {
+    static ALL: LazyLock<Vec<Collation>> = LazyLock::new(|| {
+        let fixed = FIXED.iter().map(|(oid, name, provider, locale)| new(*oid, (*name).to_owned(), *provider, locale));
+        let icu = (FIRST_ICU..).zip(LOCALES.split_whitespace());
+        let icu = icu.map(|(oid, locale)| new(oid, format!("{locale}-x-icu"), Provider::Icu, locale));
+        let regional = LOCALES.split_whitespace().map(|locale| locale.replace('-', "_"));
+        let mut libc: Vec<Collation> = Vec::new();
+        for (oid, name) in (FIRST_LIBC..).step_by(2).zip(regional.filter(|name| locale::is_libc_name(name))) {
+            let full = format!("{name}.utf8");
+            libc.extend([new(oid, full.clone(), Provider::Libc, &full), new(oid + 1, name, Provider::Libc, &full)]);
+        }
+        fixed.chain(icu).chain(libc).collect()
+    });
+    &ALL
+}
+
+fn new(oid: Oid, name: String, provider: Provider, locale: &str) -> Collation {
+    let is_versioned = provider != Provider::Default && !locale::is_bytewise(locale);
+    Collation {
+        oid,
+        schema: PG_CATALOG_OID,
+        name,
+        owner: BOOTSTRAP_ROLE_OID,
+        provider,
+        locale: locale.to_owned(),
+        ctype: locale.to_owned(),
+        deterministic: true,
+        version: is_versioned.then(|| VERSION.to_owned()),
+    }
+}

@@ -1,0 +1,261 @@
+//! Collations: their rows, their lookup, and the collations of types, columns and databases.
+//!
+//! ICU4X implements every collation that does not order by bytes, also those that are named after a locale of the C library.
+
+mod built_in;
+
+use serde::{Deserialize, Serialize};
+
+use super::stored::Dependency;
+use super::{Catalog, Column, CustomTypeKind, FIRST_USER_OID, Index, Locale, Oid, PG_CATALOG_OID};
+use crate::error::{Result, SqlError, SqlState};
+pub use crate::functions::collation::is_collatable;
+use crate::types::collation::{Collator, VERSION, case, locale};
+use crate::types::text::quote_identifier;
+use crate::types::{BaseType, DataType};
+
+/// The OID of the database's default collation.
+pub const DEFAULT: Oid = 100;
+
+/// The OID of the collation "C".
+pub const C: Oid = 950;
+
+/// `pg_collation.collprovider`
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[allow(missing_docs)]
+pub enum Provider {
+    Default,
+    Libc,
+    Icu,
+}
+
+/// A row of `pg_collation`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[allow(missing_docs)]
+pub struct Collation {
+    pub oid: Oid,
+    pub schema: Oid,
+    pub name: String,
+    pub owner: Oid,
+    pub provider: Provider,
+    /// `collcollate` or `colliculocale`.
+    pub locale: String,
+    /// `collctype`; ICU has none.
+    pub ctype: String,
+    pub deterministic: bool,
+    /// The version of the collator when it was created or refreshed.
+    pub version: Option<String>,
+}
+
+/// The behaviour of a collation.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Rules {
+    /// `None`: text is ordered by its bytes.
+    pub collator: Option<Collator>,
+    /// See [`case`]. `None`: each character is mapped on its own, as Unicode has it.
+    pub case: Option<&'static str>,
+}
+
+impl Rules {
+    fn of_icu(locale: &str, deterministic: bool) -> Result<Self> {
+        Ok(Self { collator: Some(Collator::new(locale, deterministic)?), case: Some(case::rules_of(locale)) })
+    }
+
+    fn of_libc(collate: &str, ctype: &str) -> Result<Self> {
+        let collator = (!locale::is_bytewise(collate)).then(|| Collator::new(collate, true)).transpose()?;
+        Ok(Self { collator, case: Some(case::rules_of(ctype)).filter(|rules| case::is_turkic(rules)) })
+    }
+
+    /// The collator, if texts with different bytes can be equal under it.
+    pub fn nondeterministic(&self) -> Option<&Collator> {
+        self.collator.as_ref().filter(|collator| !collator.is_deterministic())
+    }
+}
+
+impl Collation {
+    /// Its behaviour, unless it is the default collation. 22023 or 0A000 for a locale that has no collator.
+    pub fn rules(&self) -> Result<Rules> {
+        if self.provider == Provider::Icu {
+            return Rules::of_icu(&self.locale, self.deterministic);
+        }
+        let rules = Rules::of_libc(&self.locale, &self.ctype)?;
+        Ok(if matches!(self.ctype.as_str(), "C" | "POSIX") {
+            Rules { case: Some(case::ASCII), ..rules }
+        } else {
+            rules
+        })
+    }
+
+    /// The version of its collator now; `None` if it has none.
+    pub fn actual_version(&self) -> Option<&'static str> {
+        let is_versioned =
+            self.provider == Provider::Icu || self.provider == Provider::Libc && !locale::is_bytewise(&self.locale);
+        is_versioned.then_some(VERSION)
+    }
+}
+
+impl Locale {
+    /// The behaviour of the default collation of a database with this locale.
+    pub fn rules(&self) -> Result<Rules> {
+        match &self.icu {
+            Some(icu) => Rules::of_icu(icu, true),
+            None => Rules::of_libc(&self.collate, &self.ctype),
+        }
+    }
+
+    /// The version of its collator; `None` if it orders by bytes.
+    pub fn version(&self) -> Option<&'static str> {
+        (self.icu.is_some() || !locale::is_bytewise(&self.collate)).then_some(VERSION)
+    }
+}
+
+impl Index {
+    /// The collator whose sort keys are stored for one of its columns.
+    pub fn collator(&self, at: usize) -> Option<&Collator> {
+        self.collators.iter().find(|(of, _)| *of == at).map(|(_, collator)| collator)
+    }
+
+    /// Whether its sort keys were made by another version of the collator. It is then neither read nor written until REINDEX.
+    pub fn has_stale_keys(&self) -> bool {
+        !self.collators.is_empty() && self.collator_version != VERSION
+    }
+}
+
+/// The dependency on a collation, if users have made it.
+pub(crate) fn dependency(collation: Option<Oid>) -> Option<Dependency> {
+    collation.filter(|oid| *oid >= FIRST_USER_OID).map(Dependency::Collation)
+}
+
+/// The name of a user-defined collation in a stored definition.
+pub fn identity(oid: Oid) -> String {
+    format!("#{oid}")
+}
+
+/// The inverse of [`identity`].
+pub(crate) fn oid_of_identity(name: &str) -> Option<Oid> {
+    name.strip_prefix('#')?.parse().ok()
+}
+
+/// 42704 for a collation that does not exist.
+pub fn undefined(name: &str) -> SqlError {
+    SqlError::new(SqlState::UNDEFINED_OBJECT, format!("collation \"{name}\" for encoding \"UTF8\" does not exist"))
+}
+
+impl Catalog {
+    /// The built-in collations, then the others.
+    pub fn all_collations(&self) -> impl Iterator<Item = &Collation> {
+        let built_in: &[Collation] = built_in::all();
+        built_in.iter().chain(self.user_collations().map(|found| &**found))
+    }
+
+    /// The collation of an OID.
+    pub fn collation(&self, oid: Oid) -> Option<&Collation> {
+        if oid >= FIRST_USER_OID {
+            return self.user_collation(oid).map(|found| &**found);
+        }
+        let all = built_in::all();
+        all.binary_search_by_key(&oid, |found| found.oid).ok().map(|at| &all[at])
+    }
+
+    /// The collation of a name in a schema.
+    pub fn collation_in(&self, schema: Oid, name: &str) -> Option<&Collation> {
+        let built_in = if schema == PG_CATALOG_OID { built_in::all() } else { &[] };
+        let mut all = built_in.iter().chain(self.user_collations().map(|found| &**found));
+        all.find(|found| found.schema == schema && found.name == name)
+    }
+
+    /// The collation of a name or an [`identity`]: in `schema`, or else along the path.
+    pub fn collation_named(&self, schema: Option<&str>, name: &str, search_path: &[String]) -> Option<&Collation> {
+        let stored = oid_of_identity(name).filter(|_| schema.is_none()).and_then(|oid| self.collation(oid));
+        stored.or_else(|| self.searched_schemas(schema, search_path).find_map(|schema| self.collation_in(schema, name)))
+    }
+
+    /// As [`Catalog::collation_named`]; 42704 if there is none.
+    pub fn require_collation(&self, name: &syntax::ast::QualifiedName, search_path: &[String]) -> Result<&Collation> {
+        self.collation_named(name.schema(), &name.name, search_path).ok_or_else(|| undefined(&name.dotted()))
+    }
+
+    /// Whether the path finds a collation by its name alone.
+    pub fn is_collation_visible(&self, collation: &Collation, search_path: &[String]) -> bool {
+        self.collation_named(None, &collation.name, search_path).is_some_and(|found| found.oid == collation.oid)
+    }
+
+    /// The name of a collation as SQL must write it: quoted if needed, and qualified if the path does not find it.
+    pub fn collation_name(&self, oid: Oid, search_path: &[String]) -> Option<String> {
+        let found = self.collation(oid)?;
+        Some(match self.is_collation_visible(found, search_path) {
+            true => quote_identifier(&found.name),
+            false => self.qualified_name(found.schema, &found.name),
+        })
+    }
+
+    /// The behaviour of a collation in this database.
+    pub fn collation_rules(&self, oid: Oid) -> Result<Rules> {
+        match oid {
+            DEFAULT => self.database(self.database_oid()).map_or(Ok(Rules::default()), |own| own.locale.rules()),
+            _ => self.collation(oid).ok_or_else(|| undefined(&identity(oid)))?.rules(),
+        }
+    }
+
+    /// `pg_type.typcollation`; `None` for a type without one.
+    pub fn type_collation(&self, data_type: DataType) -> Option<Oid> {
+        if !is_collatable(data_type) {
+            return None;
+        }
+        let mut of = data_type;
+        while let Some(domain) = self.custom_type(of.custom).and_then(|found| found.domain()) {
+            if domain.collation.is_some() {
+                return domain.collation;
+            }
+            of = domain.data_type;
+        }
+        Some(if data_type.base == BaseType::Name { C } else { DEFAULT })
+    }
+
+    /// `pg_attribute.attcollation`; `None` for a type without one.
+    pub fn column_collation(&self, column: &Column) -> Option<Oid> {
+        column.collation.or_else(|| self.type_collation(column.data_type))
+    }
+
+    /// The type and the COLLATE clause of each field of a named row type.
+    pub fn field_collations(&self, data_type: DataType) -> Option<Vec<(DataType, Option<Oid>)>> {
+        let object = DataType::composite(data_type.base_oid()).defining_object()?;
+        if let Some(table) = self.table(object) {
+            return Some(table.live_columns().map(|(_, column)| (column.data_type, column.collation)).collect());
+        }
+        if let Some(view) = self.view(object) {
+            return Some(view.columns.iter().enumerate().map(|(at, (_, of))| (*of, view.collation(at))).collect());
+        }
+        match self.custom_type(object).map(|found| &found.kind) {
+            Some(CustomTypeKind::Composite(composite)) => {
+                Some(composite.live_attributes().map(|(_, own)| (own.data_type, own.collation)).collect())
+            }
+            _ => Some(self.attributes(object)?.into_iter().map(|(.., of)| (of, None)).collect()),
+        }
+    }
+}
+
+impl super::View {
+    /// The collation of a column, where it is not that of its type.
+    pub fn collation(&self, at: usize) -> Option<Oid> {
+        self.collations.iter().find(|(of, _)| *of == at).map(|(_, collation)| *collation)
+    }
+}
+
+impl super::object::Object {
+    /// Its OID, if it gives values of the database another collation than the byte order of C.UTF-8.
+    pub(crate) fn with_collation(&self, database: Oid) -> Option<Oid> {
+        let (oid, has_one) = match self {
+            Self::Database(own) => (own.oid, own.oid == database && own.locale.rules().ok() != Some(Rules::default())),
+            Self::Table(table) => (table.oid, table.columns.iter().any(|column| column.collation.is_some())),
+            Self::View(view) => (view.oid, !view.collations.is_empty()),
+            Self::Type(custom) => {
+                let mut attributes = custom.composite().into_iter().flat_map(|composite| &composite.attributes);
+                let of_domain = custom.domain().is_some_and(|domain| domain.collation.is_some());
+                (custom.oid, of_domain || attributes.any(|own| own.collation.is_some()))
+            }
+            _ => return None,
+        };
+        has_one.then_some(oid)
+    }
+}

@@ -1,0 +1,87 @@
+//! [`Derivation`]: the collation of an expression, and PostgreSQL's rules for combining those of operands.
+
+use crate::catalog::{Oid, collation};
+
+/// The precedence of a collation, ascending.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Strength {
+    /// The database's default.
+    Default,
+    /// That of the type `name` and of the system catalogs: the byte order of C.UTF-8.
+    System,
+    /// That of a column, a domain or a variable.
+    Implicit,
+    /// An explicit one, as a column that an operator of the same query has computed passes it on.
+    Passed,
+    /// A COLLATE clause.
+    Explicit,
+}
+
+/// The collation of an expression.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) enum Derivation {
+    /// Its type has none.
+    #[default]
+    None,
+    Known(Oid, Strength),
+    /// Its operands have these two implicit ones.
+    Conflict(Oid, Oid),
+    /// Those of the fields of a row, or of the rows in an array.
+    Row(Vec<Derivation>),
+}
+
+impl Derivation {
+    pub const DEFAULT: Self = Self::Known(collation::DEFAULT, Strength::Default);
+    pub const SYSTEM: Self = Self::Known(collation::C, Strength::System);
+
+    /// The derivation of a column with a collation.
+    pub fn implicit(oid: Oid) -> Self {
+        if oid == collation::DEFAULT { Self::DEFAULT } else { Self::Known(oid, Strength::Implicit) }
+    }
+
+    /// The same with at most this strength.
+    pub fn weakened(self, most: Strength) -> Self {
+        match self {
+            Self::Known(oid, strength) if strength > most && most == Strength::Implicit => Self::implicit(oid),
+            Self::Known(oid, strength) => Self::Known(oid, strength.min(most)),
+            other => other,
+        }
+    }
+
+    /// The derivation of two operands together. The error has two different explicit collations.
+    pub fn merge(self, other: Self) -> Result<Self, (Oid, Oid)> {
+        Ok(match (self, other) {
+            (Self::None, one) | (one, Self::None) => one,
+            (Self::Row(left), Self::Row(right)) => {
+                Self::Row(left.into_iter().zip(right).map(|(left, right)| left.merge(right)).collect::<Result<_, _>>()?)
+            }
+            (Self::Known(left, a), Self::Known(right, b)) if a == b && left != right => match a {
+                Strength::Explicit => return Err((left, right)),
+                _ => Self::Conflict(left, right),
+            },
+            (Self::Known(left, a), Self::Known(right, b)) => Self::Known(if a >= b { left } else { right }, a.max(b)),
+            (Self::Known(oid, strength), _) | (_, Self::Known(oid, strength)) if strength >= Strength::Passed => {
+                Self::Known(oid, strength)
+            }
+            (one @ Self::Conflict(..), _) | (_, one @ Self::Conflict(..)) => one,
+            (row @ Self::Row(_), _) | (_, row @ Self::Row(_)) => row,
+        })
+    }
+
+    /// Two implicit collations that conflict in it.
+    pub fn conflict(&self) -> Option<(Oid, Oid)> {
+        match self {
+            Self::Conflict(left, right) => Some((*left, *right)),
+            Self::Row(fields) => fields.iter().find_map(Self::conflict),
+            _ => None,
+        }
+    }
+
+    /// The collation, if a definition or a clause has chosen one other than the default.
+    pub fn chosen(&self) -> Option<Oid> {
+        match self {
+            Self::Known(oid, strength) if *strength >= Strength::Implicit && *oid != collation::DEFAULT => Some(*oid),
+            _ => None,
+        }
+    }
+}

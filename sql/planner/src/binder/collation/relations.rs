@@ -1,0 +1,280 @@
+//! The collation pass over relational operators.
+//!
+//! An operator that removes duplicates under a nondeterministic collation works on sort keys in columns of their own. A projection
+//! above it turns them back into text, under the ids that the rest of the query reads.
+
+use super::derivation::{Derivation, Strength};
+use super::may_hold_text;
+use super::scalars::{Need, Pass, key_value};
+use crate::binder::logical::{Cte, Rel, WindowFunction};
+use crate::binder::scalar::{Aggregate, ColumnId, Order, Scalar};
+use crate::error::{SqlError, SqlState};
+use crate::functions::Intrinsic;
+use crate::plan::SetOperation;
+use crate::types::collation::key_type;
+
+/// Computed columns with their expressions.
+type Computed = Vec<(ColumnId, Scalar)>;
+
+fn add_columns(rel: &mut Rel, exprs: Computed) {
+    *rel = std::mem::replace(rel, Rel::unit()).mapped(exprs);
+}
+
+fn returning(rel: &mut Rel) -> Option<&mut Option<Computed>> {
+    match rel {
+        Rel::Insert(insert) => Some(&mut insert.returning),
+        Rel::Update(update) => Some(&mut update.returning),
+        Rel::Delete(delete) => Some(&mut delete.returning),
+        Rel::Merge(merge) => Some(&mut merge.returning),
+        _ => None,
+    }
+}
+
+impl Pass<'_> {
+    /// Applies the collations in a tree, and notes those of the columns that it computes.
+    pub(super) fn relation(&mut self, rel: &mut Rel) {
+        if !self.may_descend() {
+            return;
+        }
+        if let Rel::With { ctes, input } = rel {
+            ctes.iter_mut().for_each(|cte| self.cte(cte));
+            return self.relation(input);
+        }
+        rel.for_each_input_mut(&mut |input| self.relation(input));
+        // The texts of the sort keys that the operator puts out.
+        let mut values = Computed::new();
+        match rel {
+            Rel::System { columns, .. } => {
+                let texts = columns.iter().filter(|id| may_hold_text(self.columns.infos[**id].data_type));
+                self.computed.extend(texts.map(|id| (*id, Derivation::SYSTEM)));
+            }
+            Rel::Values { rows, columns } => {
+                let mut derived = vec![Derivation::None; columns.len()];
+                for (at, value) in rows.iter_mut().flat_map(|row| row.iter_mut().enumerate()) {
+                    let own = self.scalar(value).weakened(Strength::Passed);
+                    if let Some(so_far) = derived.get_mut(at) {
+                        *so_far = self.merge(std::mem::take(so_far), own);
+                    }
+                }
+                self.computed.extend(columns.iter().copied().zip(derived));
+            }
+            Rel::Function { function, args, ordinality, columns, .. } => {
+                let input = self.scalars(args.iter_mut());
+                self.operands(function, args.iter_mut().collect(), &input);
+                if columns.len() == 1 + usize::from(*ordinality) && !self.columns.collations.contains_key(&columns[0]) {
+                    self.define(columns[0], input.weakened(Strength::Implicit));
+                }
+            }
+            Rel::ProjectSet { sets, .. } => {
+                for set in sets {
+                    let input = self.scalars(set.args.iter_mut());
+                    self.operands(&mut set.function, set.args.iter_mut().collect(), &input);
+                    self.define(set.column, input);
+                }
+            }
+            Rel::Cte { id, columns, .. } => {
+                for (column, (derived, is_key)) in
+                    columns.iter_mut().zip(self.ctes.get(&*id).cloned().unwrap_or_default())
+                {
+                    self.computed.insert(*column, derived);
+                    values.extend(is_key.then(|| self.key_column(column)));
+                }
+            }
+            Rel::Map { exprs, .. } => self.compute(exprs),
+            Rel::Aggregate { keys, aggregates, .. } => {
+                for (id, aggregate) in aggregates {
+                    let input = self.aggregate(aggregate);
+                    self.define(*id, input);
+                }
+                for (id, key) in keys {
+                    let derived = self.scalar(key);
+                    let is_key = self.ordering_key(key, &derived, Need::Equality);
+                    self.computed.insert(*id, derived);
+                    values.extend(is_key.then(|| self.key_column(id)));
+                }
+            }
+            Rel::Window { calls, .. } => {
+                for (id, call) in calls {
+                    self.group_keys(&mut call.partition_by);
+                    self.sort_keys(&mut call.order_by);
+                    call.frame.exprs_mut().for_each(|offset| _ = self.scalar(offset));
+                    let mut input = self.scalars(call.args.iter_mut());
+                    if let WindowFunction::Aggregate(aggregate) = &mut call.function {
+                        input = self.aggregate(aggregate);
+                    }
+                    self.define(*id, input);
+                }
+            }
+            Rel::Distinct { on: Some(on), .. } => self.group_keys(on),
+            Rel::Distinct { input, columns, on: None } => {
+                let mut keys = Computed::new();
+                for id in columns.clone() {
+                    let (derived, mut key) = (self.column(id), self.columns.scalar(id));
+                    if columns.contains(&id) && self.ordering_key(&mut key, &derived, Need::Equality) {
+                        let mut new = id;
+                        values.push(self.key_column(&mut new));
+                        keys.push((new, key));
+                        columns.iter_mut().filter(|column| **column == id).for_each(|column| *column = new);
+                    }
+                }
+                add_columns(input, keys);
+            }
+            Rel::Sort { keys, .. } => self.sort_keys(keys),
+            Rel::Limit { limit, offset, ties, .. } => {
+                self.scalars(limit.iter_mut().chain(offset));
+                self.sort_keys(ties);
+            }
+            Rel::SetOp { operation, all, left, left_columns, right, right_columns, columns } => {
+                let (mut left_keys, mut right_keys) = (Computed::new(), Computed::new());
+                for ((id, from_left), from_right) in columns.iter_mut().zip(left_columns).zip(right_columns) {
+                    let sides = (self.written(*from_left, left), self.written(*from_right, right));
+                    let derived = self.merge(sides.0, sides.1);
+                    let compares = !*all || *operation != SetOperation::Union;
+                    self.computed.insert(*id, derived.clone().weakened(Strength::Passed));
+                    if compares && self.input_key(from_left, &derived, &mut left_keys) {
+                        self.input_key(from_right, &derived, &mut right_keys);
+                        values.push(self.key_column(id));
+                    }
+                }
+                add_columns(left, left_keys);
+                add_columns(right, right_keys);
+            }
+            _ => {
+                let mut returned = returning(rel).and_then(Option::take);
+                rel.for_each_scalar_mut(&mut |scalar| _ = self.scalar(scalar));
+                returned.iter_mut().for_each(|exprs| self.compute(exprs));
+                returning(rel).into_iter().for_each(|place| *place = returned.take());
+            }
+        }
+        add_columns(rel, values);
+    }
+
+    /// The derivation of an output of a side of a set operation. A COLLATE clause in its select list is still explicit.
+    fn written(&mut self, id: ColumnId, mut side: &Rel) -> Derivation {
+        while let Rel::Distinct { input, .. } | Rel::Sort { input, .. } | Rel::Limit { input, .. } = side {
+            side = input;
+        }
+        let is_own = matches!(side, Rel::Map { exprs, .. } if exprs.iter().any(|(own, _)| *own == id));
+        match self.column(id) {
+            Derivation::Known(oid, Strength::Implicit | Strength::Default) if self.explicit.contains(&id) => {
+                Derivation::Known(oid, if is_own { Strength::Explicit } else { Strength::Passed })
+            }
+            derived => derived.weakened(Strength::Passed),
+        }
+    }
+
+    /// Visits a select list. To the query around it, the collations of its columns are implicit.
+    fn compute(&mut self, exprs: &mut Computed) {
+        for (id, expr) in exprs {
+            let derived = self.scalar(expr);
+            if matches!(derived, Derivation::Known(_, Strength::Passed | Strength::Explicit)) {
+                self.explicit.insert(*id);
+            }
+            self.computed.insert(*id, derived.weakened(Strength::Implicit));
+        }
+    }
+
+    /// Notes the collation of a column that is computed from operands with `input`.
+    fn define(&mut self, id: ColumnId, input: Derivation) {
+        let derived = self.result(input, self.columns.infos[id].data_type);
+        self.computed.insert(id, derived);
+    }
+
+    /// Replaces an output column by a new one for its sort key. Returns the definition of the old one.
+    fn key_column(&mut self, id: &mut ColumnId) -> (ColumnId, Scalar) {
+        let (old, data_type) = (*id, self.columns.infos[*id].data_type);
+        *id = self.columns.add(key_type(data_type), &self.columns.name(old));
+        (old, key_value(self.columns.scalar(*id), data_type))
+    }
+
+    /// Replaces an input column by a new one for its sort key, if equality needs that.
+    fn input_key(&mut self, id: &mut ColumnId, derived: &Derivation, keys: &mut Computed) -> bool {
+        let mut key = self.columns.scalar(*id);
+        let is_key = self.ordering_key(&mut key, derived, Need::Equality);
+        if is_key {
+            self.key_column(id);
+            keys.push((*id, key));
+        }
+        is_key
+    }
+
+    /// [`Pass::key`] for a key of a sort or a grouping, where a conflict is an error at once.
+    fn ordering_key(&mut self, key: &mut Scalar, derived: &Derivation, need: Need) -> bool {
+        let Some((left, right)) = derived.conflict() else { return self.key(key, derived, need) };
+        let (left, right) = (self.name(left), self.name(right));
+        let message = format!("collation mismatch between implicit collations \"{left}\" and \"{right}\"");
+        let hint = "You can choose the collation by applying the COLLATE clause to one or both expressions.";
+        self.fail(SqlError::new(SqlState::COLLATION_MISMATCH, message).with_hint(hint));
+        false
+    }
+
+    fn sort_keys(&mut self, keys: &mut [Order]) {
+        for Order { expr, .. } in keys {
+            let derived = self.scalar(expr);
+            self.ordering_key(expr, &derived, Need::Order);
+        }
+    }
+
+    fn group_keys(&mut self, keys: &mut [Scalar]) {
+        for key in keys {
+            let derived = self.scalar(key);
+            self.ordering_key(key, &derived, Need::Equality);
+        }
+    }
+
+    /// Visits an aggregate call, and returns the derivation of its arguments. The executor turns sort keys back into text.
+    fn aggregate(&mut self, call: &mut Aggregate) -> Derivation {
+        self.scalars(call.filter.iter_mut());
+        self.sort_keys(&mut call.order_by);
+        let intrinsic = call.function.intrinsic();
+        // DISTINCT sorts the input, which shows in the aggregates that collect it.
+        let lists = call.order_by.is_empty() && (intrinsic == Some(Intrinsic::Collect) || !call.function.is_builtin());
+        let mut input = Derivation::None;
+        for arg in &mut call.args {
+            let derived = self.scalar(arg);
+            match intrinsic {
+                _ if arg.is_stable_constant() => {}
+                Some(Intrinsic::Min | Intrinsic::Max) => _ = self.key(arg, &derived, Need::Order),
+                Some(Intrinsic::OrderedSet) => _ = self.ordering_key(arg, &derived, Need::Equality),
+                _ if call.distinct => {
+                    _ = self.ordering_key(arg, &derived, if lists { Need::Order } else { Need::Equality })
+                }
+                _ => {}
+            }
+            input = self.merge(input, derived);
+        }
+        input
+    }
+
+    fn cte(&mut self, cte: &mut Cte) {
+        self.relation(&mut cte.query);
+        let is_distinct = cte.recursive.as_ref().is_some_and(|(.., all)| !all);
+        let (mut columns, mut keys) = (Vec::new(), Computed::new());
+        for id in &mut cte.output {
+            let derived = self.column(*id).weakened(Strength::Implicit);
+            let is_key = is_distinct && self.input_key(id, &derived, &mut keys);
+            columns.push((derived, is_key));
+        }
+        add_columns(&mut cte.query, keys);
+        self.ctes.insert(cte.id, columns.clone());
+        let Some((term, output, _)) = &mut cte.recursive else { return };
+        self.relation(term);
+        let mut keys = Computed::new();
+        for (at, (id, (first, is_key))) in output.iter_mut().zip(columns).enumerate() {
+            if let (Derivation::Known(own, Strength::Default), Some(other)) = (&first, self.column(*id).chosen()) {
+                let (name, own, other) = (&cte.name, self.name(*own), self.name(other));
+                let message = format!(
+                    "recursive query \"{name}\" column {} has collation \"{own}\" in non-recursive term but collation \
+                     \"{other}\" overall",
+                    at + 1
+                );
+                let hint = "Use the COLLATE clause to set the collation of the non-recursive term.";
+                self.fail(SqlError::new(SqlState::COLLATION_MISMATCH, message).with_hint(hint));
+            }
+            if is_key {
+                self.input_key(id, &first, &mut keys);
+            }
+        }
+        add_columns(term, keys);
+    }
+}

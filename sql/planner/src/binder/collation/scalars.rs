@@ -1,0 +1,401 @@
+//! The collation pass over expressions.
+
+use std::sync::Arc;
+
+use hashbrown::{HashMap, HashSet};
+
+use super::derivation::{Derivation, Strength};
+use super::{MARKER, OutputCollation, catalog_of, may_hold_text};
+use crate::binder::scalar::{ColumnId, Scalar, Subquery, SubqueryKind};
+use crate::binder::{Columns, constant, fold_cast};
+use crate::catalog::collation::{self, Rules};
+use crate::catalog::{Catalog, Oid};
+use crate::error::{Result, SqlError, SqlState};
+use crate::functions::collation::{
+    CollationUse, INDETERMINATE, KEY_VALUE, LOWER, NONDETERMINISTIC, SORT_KEY, is_collatable,
+};
+use crate::functions::operand::{OPERAND, WITH_OPERAND};
+use crate::functions::{Builtin, FunctionRef, Intrinsic, Overloads, Routine, ScalarFunction, field_function};
+use crate::planner::PlanContext;
+use crate::types::collation::{Rule, case, key_type};
+use crate::types::{BaseType, DataType, Datum};
+
+/// The comparisons that are made between values.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Need {
+    Equality,
+    Order,
+}
+
+/// The state of the pass over one statement.
+pub(super) struct Pass<'a> {
+    context: &'a PlanContext<'a>,
+    catalog: &'a Catalog,
+    pub columns: &'a mut Columns,
+    /// The derivations of computed columns.
+    pub computed: HashMap<ColumnId, Derivation>,
+    /// The columns of select lists that have a COLLATE clause.
+    pub explicit: HashSet<ColumnId>,
+    /// For each column of each common table expression, its derivation and whether it holds sort keys.
+    pub ctes: HashMap<usize, Vec<(Derivation, bool)>>,
+    /// The derivations of shared operands, by slot.
+    operands: HashMap<Datum, Derivation>,
+    rules: HashMap<Oid, Rules>,
+    /// The first error. The visitors of the tree cannot return one.
+    failure: Option<SqlError>,
+}
+
+fn text(value: &str) -> Scalar {
+    Scalar::Literal { value: Datum::text(value), data_type: DataType::TEXT }
+}
+
+pub(super) fn take(scalar: &mut Scalar) -> Scalar {
+    std::mem::replace(scalar, Scalar::bool(false))
+}
+
+/// Replaces a scalar by a call of it and a constant.
+fn wrap(scalar: &mut Scalar, function: &'static ScalarFunction, constant: Scalar, data_type: DataType) {
+    *scalar = Scalar::Call { function: FunctionRef::builtin(function), args: vec![take(scalar), constant], data_type };
+}
+
+/// The value of a sort key.
+pub(super) fn key_value(key: Scalar, data_type: DataType) -> Scalar {
+    Scalar::Call { function: FunctionRef::builtin(&KEY_VALUE), args: vec![key], data_type }
+}
+
+/// Makes an operand raise an error when it is evaluated, which is when PostgreSQL raises it.
+fn refuse(operand: &mut Scalar, error: &'static ScalarFunction, operation: &str) {
+    let data_type = operand.data_type();
+    wrap(operand, error, text(operation), data_type);
+}
+
+impl<'a> Pass<'a> {
+    pub fn new(context: &'a PlanContext<'a>, columns: &'a mut Columns) -> Self {
+        let (computed, explicit, ctes, operands, rules) = Default::default();
+        Self {
+            context,
+            catalog: catalog_of(context),
+            columns,
+            computed,
+            explicit,
+            ctes,
+            operands,
+            rules,
+            failure: None,
+        }
+    }
+
+    pub fn finish(self) -> Result<()> {
+        self.failure.map_or(Ok(()), Err)
+    }
+
+    pub fn fail(&mut self, error: SqlError) {
+        self.failure.get_or_insert(error);
+    }
+
+    /// Whether the stack has room for another level.
+    pub fn may_descend(&mut self) -> bool {
+        crate::stack::check().map_err(|error| self.fail(error)).is_ok()
+    }
+
+    pub fn name(&self, oid: Oid) -> &'a str {
+        self.catalog.collation(oid).map_or("", |found| &found.name)
+    }
+
+    /// The behaviour of a derivation that has one collation.
+    fn rules(&mut self, derived: &Derivation) -> Rules {
+        let oid = match derived {
+            Derivation::Known(oid, strength) if *strength != Strength::System => *oid,
+            _ => return Rules::default(),
+        };
+        if !self.rules.contains_key(&oid) {
+            let rules = self.catalog.collation_rules(oid).map_err(|error| self.fail(error)).unwrap_or_default();
+            self.rules.insert(oid, rules);
+        }
+        self.rules[&oid].clone()
+    }
+
+    /// The collation that a column of a new table or view gets.
+    pub fn output(&mut self, derived: &Derivation) -> OutputCollation {
+        match derived {
+            Derivation::Conflict(..) => OutputCollation::Indeterminate,
+            Derivation::Known(_, Strength::System) if self.rules(&Derivation::DEFAULT).collator.is_none() => {
+                OutputCollation::OfType
+            }
+            Derivation::Known(oid, _) => OutputCollation::Derived(*oid),
+            Derivation::None | Derivation::Row(_) => OutputCollation::OfType,
+        }
+    }
+
+    /// The derivation of a column of a type, with its COLLATE clause.
+    fn declared(&mut self, data_type: DataType, declared: Option<Oid>) -> Derivation {
+        if data_type.custom != 0 && may_hold_text(data_type) {
+            // The plan now depends on the user-defined types.
+            self.context.eval.types();
+        }
+        if data_type.base == BaseType::Record {
+            let Some(fields) = self.catalog.field_collations(data_type).filter(|_| self.may_descend()) else {
+                return Derivation::DEFAULT;
+            };
+            return Derivation::Row(fields.into_iter().map(|(of, declared)| self.declared(of, declared)).collect());
+        }
+        match (declared, self.catalog.type_collation(data_type)) {
+            (_, None) => Derivation::None,
+            (None, Some(collation::C)) if data_type.base == BaseType::Name => Derivation::SYSTEM,
+            (Some(oid), _) | (None, Some(oid)) => Derivation::implicit(oid),
+        }
+    }
+
+    /// The derivation of a column, with the strength that the operator which computes it has given it.
+    pub fn column(&mut self, id: ColumnId) -> Derivation {
+        if let Some(derived) = self.computed.get(&id).filter(|derived| **derived != Derivation::None) {
+            return derived.clone();
+        }
+        let of_table = || self.columns.table_column(id).and_then(|(table, at)| table.columns[at].collation);
+        let declared = self.columns.collations.get(&id).copied().or_else(of_table);
+        self.declared(self.columns.infos[id].data_type, declared)
+    }
+
+    /// The derivation of a result whose operands have `input`.
+    pub fn result(&mut self, input: Derivation, data_type: DataType) -> Derivation {
+        match input {
+            Derivation::Row(_) if data_type.is_pseudo_record() => input,
+            Derivation::Known(..) | Derivation::Conflict(..) if is_collatable(data_type) => input,
+            _ => self.declared(data_type, None),
+        }
+    }
+
+    pub fn merge(&mut self, left: Derivation, right: Derivation) -> Derivation {
+        left.merge(right).unwrap_or_else(|(left, right)| {
+            let (left, right) = (self.name(left), self.name(right));
+            let message = format!("collation mismatch between explicit collations \"{left}\" and \"{right}\"");
+            self.fail(SqlError::new(SqlState::COLLATION_MISMATCH, message));
+            Derivation::None
+        })
+    }
+
+    /// Visits some operands, and returns their common derivation.
+    pub fn scalars<'s>(&mut self, scalars: impl IntoIterator<Item = &'s mut Scalar>) -> Derivation {
+        scalars.into_iter().fold(Derivation::None, |input, scalar| {
+            let own = self.scalar(scalar);
+            self.merge(input, own)
+        })
+    }
+
+    fn rule(&mut self, derived: &Derivation, need: Need) -> Option<Rule> {
+        if let Derivation::Row(fields) = derived {
+            let rules: Vec<_> = fields.iter().map(|field| self.rule(field, need)).collect();
+            return rules.iter().any(Option::is_some).then_some(Rule::Row(rules));
+        }
+        let collator = self.rules(derived).collator;
+        collator.filter(|collator| need == Need::Order || !collator.is_deterministic()).map(Rule::Text)
+    }
+
+    /// Replaces an operand by its sort key, unless its bytes compare as the collation does. Returns whether it has.
+    pub fn key(&mut self, operand: &mut Scalar, derived: &Derivation, need: Need) -> bool {
+        if derived.conflict().is_some() {
+            refuse(operand, &INDETERMINATE, "string comparison");
+            return false;
+        }
+        let Some(rule) = self.rule(derived, need) else { return false };
+        let name = derived.chosen().and_then(|oid| self.catalog.collation_name(oid, self.context.search_path));
+        let rule = Scalar::Literal { value: rule.constant(name.as_deref()), data_type: DataType::BYTEA };
+        let data_type = key_type(operand.data_type());
+        wrap(operand, &SORT_KEY, rule, data_type);
+        *operand = constant::fold(take(operand), &self.context.eval);
+        true
+    }
+
+    /// Replaces those of some operands that hold text by their sort keys. Returns whether it has.
+    fn keys<'s>(&mut self, operands: impl IntoIterator<Item = &'s mut Scalar>, input: &Derivation, need: Need) -> bool {
+        let is_text = |operand: &&mut Scalar| may_hold_text(operand.data_type()) || operand.data_type().is_unknown();
+        operands.into_iter().filter(is_text).fold(false, |any, operand| self.key(operand, input, need) | any)
+    }
+
+    /// Applies the collations in an expression, and returns its own.
+    pub fn scalar(&mut self, scalar: &mut Scalar) -> Derivation {
+        if !self.may_descend() {
+            return Derivation::None;
+        }
+        let data_type = scalar.data_type();
+        let input = match scalar {
+            Scalar::Column { id, .. } => return self.column(*id).weakened(Strength::Passed),
+            Scalar::Call { .. } => return self.call(scalar),
+            Scalar::Subquery(subquery) => self.subquery(subquery),
+            Scalar::Record { fields, .. } => {
+                Derivation::Row(fields.iter_mut().map(|field| self.scalar(field).weakened(Strength::Passed)).collect())
+            }
+            Scalar::Distinct { left, right, .. } => {
+                let input = self.scalars([&mut **left, &mut **right]);
+                self.keys([&mut **left, &mut **right], &input, Need::Equality);
+                input
+            }
+            Scalar::InList { expr, list, .. } => {
+                let input = self.scalars([&mut **expr].into_iter().chain(list.iter_mut()));
+                self.keys([&mut **expr].into_iter().chain(list), &input, Need::Equality);
+                input
+            }
+            Scalar::Quantified { expr, operator, array, .. } => {
+                let input = self.scalars([&mut **expr, &mut **array]);
+                self.operands(operator, vec![&mut **expr, &mut **array], &input);
+                input
+            }
+            Scalar::Extremum { args, data_type: result, .. } => {
+                let input = self.scalars(args.iter_mut());
+                if self.keys(args, &input, Need::Order) {
+                    *result = key_type(data_type);
+                    *scalar = key_value(take(scalar), data_type);
+                }
+                input
+            }
+            Scalar::Cast { expr, .. } => {
+                let input = self.scalar(expr);
+                *scalar = fold_cast(take(scalar), &self.context.eval);
+                input
+            }
+            _ => {
+                let mut input = Derivation::None;
+                scalar.for_each_child_mut(&mut |child| {
+                    let own = self.scalar(child);
+                    input = self.merge(std::mem::take(&mut input), own);
+                });
+                input
+            }
+        };
+        self.result(input, data_type)
+    }
+
+    fn call(&mut self, scalar: &mut Scalar) -> Derivation {
+        let Scalar::Call { function, args, data_type } = scalar else { return Derivation::None };
+        let result = *data_type;
+        match args.as_mut_slice() {
+            [value, Scalar::Literal { value: Datum::Oid(oid), .. }, explicit] if function.is(&MARKER) => {
+                let derived = match constant::known(explicit) {
+                    Some(Some(true)) => Derivation::Known(*oid, Strength::Explicit),
+                    _ => Derivation::implicit(*oid),
+                };
+                self.scalar(value);
+                let value = take(value);
+                *scalar = value;
+                return derived;
+            }
+            [Scalar::Literal { value: slot, .. }] if function.is(&OPERAND) => {
+                return self.operands.get(&*slot).cloned().unwrap_or_default();
+            }
+            [Scalar::Literal { value: slot, .. }, value, body] if function.is(&WITH_OPERAND) => {
+                let derived = self.scalar(value);
+                self.operands.insert(slot.clone(), derived);
+                return self.scalar(body);
+            }
+            [row, Scalar::Literal { value: Datum::Int4(at), .. }] if *function == field_function() => {
+                return match self.scalar(row) {
+                    Derivation::Row(mut fields) if (*at as usize) < fields.len() => fields.swap_remove(*at as usize),
+                    _ => self.declared(result, None),
+                };
+            }
+            _ => {}
+        }
+        let input = self.scalars(args.iter_mut());
+        if function.is_domain_cast() {
+            let own = self.declared(result, None);
+            return if own == Derivation::DEFAULT { self.result(input, result) } else { own };
+        }
+        let has_text = args.iter().any(|arg| may_hold_text(arg.data_type()));
+        match function.collation_use().filter(|_| has_text) {
+            Some(CollationUse::Name) if is_collatable(args[0].data_type()) => {
+                let oid = if let Derivation::Known(oid, _) = input { Some(oid) } else { None };
+                let name = oid.and_then(|oid| self.catalog.collation_name(oid, self.context.search_path));
+                *scalar = Scalar::Literal { value: name.map(Datum::text).unwrap_or_default(), data_type: result };
+            }
+            Some(CollationUse::Case(variant)) => {
+                if input.conflict().is_some() {
+                    refuse(&mut args[0], &INDETERMINATE, &format!("{}() function", variant.name));
+                } else if let Some(rules) = self.rules(&input).case {
+                    *function = FunctionRef::builtin(variant);
+                    args.push(text(rules));
+                }
+            }
+            Some(CollationUse::Match(_)) if let Some(like) = self.caseless_match(function, args, &input) => {
+                *scalar = like
+            }
+            _ => {
+                if self.operands(function, args.iter_mut().collect(), &input) && may_hold_text(result) {
+                    *data_type = key_type(result);
+                    *scalar = key_value(take(scalar), result);
+                }
+            }
+        }
+        if matches!(scalar, Scalar::Call { function, .. } if function.intrinsic() != Some(Intrinsic::TypeOf)) {
+            *scalar = constant::fold(take(scalar), &self.context.eval);
+        }
+        self.result(input, result)
+    }
+
+    /// Prepares a function and its operands for their collation. Returns whether the operands have become sort keys.
+    pub fn operands<F: Builtin>(
+        &mut self,
+        function: &mut FunctionRef<F>,
+        mut operands: Vec<&mut Scalar>,
+        input: &Derivation,
+    ) -> bool {
+        if let Some(routine) = function.as_routine().filter(|_| input.chosen().is_some()) {
+            let routine = Arc::new(Routine { collation: input.chosen(), ..Routine::clone(routine) });
+            FunctionRef::routine(&routine).into_iter().for_each(|collated| *function = collated);
+        }
+        match function.collation_use() {
+            Some(CollationUse::Order) => return self.keys(operands, input, Need::Order),
+            Some(CollationUse::Equality) => return self.keys(operands, input, Need::Equality),
+            Some(CollationUse::Match(operation)) if !operands.is_empty() => {
+                if input.conflict().is_some() {
+                    refuse(operands[0], &INDETERMINATE, operation.trim_end_matches('s'));
+                } else if self.rules(input).nondeterministic().is_some() {
+                    refuse(operands[0], &NONDETERMINISTIC, operation);
+                }
+            }
+            _ => {}
+        }
+        false
+    }
+
+    /// ILIKE as LIKE of lower case, where the collation pairs other letters than Unicode does.
+    fn caseless_match(&mut self, function: &FunctionRef, args: &[Scalar], input: &Derivation) -> Option<Scalar> {
+        let rules = self.rules(input);
+        let is_special =
+            |own: &&str| (*own == case::ASCII || case::is_turkic(own)) && rules.nondeterministic().is_none();
+        let (own, intrinsic) = (rules.case.filter(is_special)?, function.intrinsic()?);
+        let symbol = match intrinsic {
+            Intrinsic::ILike => "~~",
+            Intrinsic::NotILike => "!~~",
+            _ => return None,
+        };
+        let lower = |arg: &Scalar| {
+            let mut arg = arg.clone();
+            wrap(&mut arg, &LOWER, text(own), DataType::TEXT);
+            constant::fold(arg, &self.context.eval)
+        };
+        let like = Overloads::builtin(symbol).operator(Some(DataType::TEXT), DataType::TEXT).ok()?.function;
+        let exact = Scalar::Call { function: like, args: args.iter().map(lower).collect(), data_type: DataType::BOOL };
+        // The original finds at least the same rows, and a trigram index serves it.
+        let wider = Scalar::Call { function: function.clone(), args: args.to_vec(), data_type: DataType::BOOL };
+        let keeps_original = own == case::ASCII && intrinsic == Intrinsic::ILike && !wider.is_volatile();
+        Some(if keeps_original { Scalar::And(vec![wider, exact]) } else { exact })
+    }
+
+    fn subquery(&mut self, Subquery { kind, query, output, .. }: &mut Subquery) -> Derivation {
+        self.relation(query);
+        let SubqueryKind::Quantified { left, operators, .. } = kind else {
+            return output.first().map_or(Derivation::None, |id| self.column(*id).weakened(Strength::Implicit));
+        };
+        let mut keys = Vec::new();
+        for ((value, operator), id) in left.iter_mut().zip(operators).zip(output) {
+            let (own, other) = (self.scalar(value), self.column(*id).weakened(Strength::Implicit));
+            let (input, mut read) = (self.merge(own, other), self.columns.scalar(*id));
+            if self.operands(operator, vec![value, &mut read], &input) {
+                *id = self.columns.add(read.data_type(), &self.columns.name(*id));
+                keys.push((*id, read));
+            }
+        }
+        *query = std::mem::replace(query, crate::binder::logical::Rel::unit()).mapped(keys);
+        Derivation::None
+    }
+}

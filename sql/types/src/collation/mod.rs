@@ -1,0 +1,121 @@
+//! Comparison of text under a collation.
+//!
+//! [`Datum::compare`] and the trees order text by its bytes. Where another collation applies, the binder replaces each operand by
+//! a [`Collated`] value: a sort key that carries its text. Sorts, hash tables and comparisons then need no knowledge of collations.
+
+pub mod case;
+mod collator;
+pub mod locale;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+pub use collator::{Collator, VERSION};
+
+use crate::types::{Array, BaseType, DataType, Datum, Record};
+
+/// A text that compares and hashes by its sort key. It exists only while a statement runs, and its declared type is `bytea`.
+#[derive(Debug)]
+pub struct Collated {
+    /// See [`Collator::key`].
+    pub key: Bytes,
+    /// The text.
+    pub value: Datum,
+    /// Set only in the constant of [`Rule::constant`].
+    pub rule: Option<Rule>,
+}
+
+/// The collators of the texts in a value. The rule of an array is that of its elements.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Rule {
+    /// One collator for all of them.
+    Text(Collator),
+    /// A rule for each field of a row. `None`: the field compares as it is.
+    Row(Vec<Option<Rule>>),
+}
+
+impl Rule {
+    /// The rule as an argument of a call. `name` is the collation that EXPLAIN shows.
+    pub fn constant(self, name: Option<&str>) -> Datum {
+        let (key, value) = (format!("{self:?}").into(), name.map(Datum::text).unwrap_or_default());
+        Datum::Collated(Arc::new(Collated { key, value, rule: Some(self) }))
+    }
+
+    /// The inverse of [`Rule::constant`].
+    pub fn of(constant: &Datum) -> Option<&Self> {
+        match constant {
+            Datum::Collated(collated) => collated.rule.as_ref(),
+            _ => None,
+        }
+    }
+
+    /// The value with each of its texts replaced by a [`Collated`].
+    pub fn apply(&self, value: &Datum) -> Datum {
+        match (self, value) {
+            (Self::Text(collator), _) => collator.apply(value),
+            (_, Datum::Array(array)) => map_elements(array, |element| self.apply(element)),
+            (Self::Row(rules), Datum::Record(record)) => {
+                let rule = |at: usize| rules.get(at).and_then(Option::as_ref);
+                let fields = record.values.iter().enumerate();
+                let fields = fields.map(|(at, field)| rule(at).map_or_else(|| field.clone(), |rule| rule.apply(field)));
+                Record::datum(&record.row_type, fields.collect())
+            }
+            _ => value.clone(),
+        }
+    }
+}
+
+impl Collator {
+    /// The value with each of its texts replaced by a [`Collated`]. Fields of type `name` keep their byte order.
+    pub fn apply(&self, value: &Datum) -> Datum {
+        match value {
+            Datum::Array(array) => map_elements(array, |element| self.apply(element)),
+            Datum::Record(record) => {
+                let is_text = |of: DataType| !matches!(of.base, BaseType::Name | BaseType::InternalChar);
+                let fields =
+                    record.fields().map(|(field, of)| if is_text(of) { self.apply(field) } else { field.clone() });
+                Record::datum(&record.row_type, fields.collect())
+            }
+            value => match self.key(value) {
+                Some(key) => Datum::Collated(Arc::new(Collated { key, value: value.clone(), rule: None })),
+                None => value.clone(),
+            },
+        }
+    }
+
+    /// A text or an array of texts as an index stores it: a value of [`key_type`].
+    pub fn index_key(&self, value: &Datum) -> Datum {
+        match value {
+            Datum::Array(array) => map_elements(array, |element| self.index_key(element)),
+            value => self.key(value).map_or(Datum::Null, Datum::Bytea),
+        }
+    }
+}
+
+/// The declared type of the sort keys of a type's values.
+pub fn key_type(data_type: DataType) -> DataType {
+    DataType { array: data_type.array, ..DataType::BYTEA }
+}
+
+/// Whether the value of an index's column can be read from its key.
+pub fn key_holds_value(data_type: DataType, collator: Option<&Collator>) -> bool {
+    let is_text = !data_type.array && matches!(data_type.base, BaseType::Text | BaseType::Varchar | BaseType::Name);
+    collator.map_or_else(|| crate::codec::key_is_exact(data_type), |collator| collator.is_deterministic() && is_text)
+}
+
+/// The inverse of [`Rule::apply`].
+pub fn plain(value: &Datum) -> Datum {
+    match value {
+        Datum::Collated(collated) => collated.value.clone(),
+        Datum::Array(array) => map_elements(array, plain),
+        Datum::Record(record) => Record::datum(&record.row_type, record.values.iter().map(plain).collect()),
+        value => value.clone(),
+    }
+}
+
+fn map_elements(array: &Array, map: impl Fn(&Datum) -> Datum) -> Datum {
+    let elements = array.elements.iter().map(map).collect();
+    Datum::Array(Arc::new(Array { element: array.element, dimensions: array.dimensions.clone(), elements }))
+}
