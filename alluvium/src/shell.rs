@@ -22,6 +22,10 @@ pub const CLUSTER: &str = "main";
 
 /// A connection between tiers that does not come about in this time counts as failed.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// HTTP/2 flow control: a batch of pages, 8 MiB, must arrive without waiting for a window update.
+const RECEIVE_WINDOW_BYTES: u32 = 16 << 20;
+/// The longest HTTP/2 frame received. With the default of 16 KiB, every two pages cost a system call.
+const FRAME_BYTES: u32 = 1 << 20;
 /// An idle connection between tiers is probed this often: the death of a machine shows in no other way.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
 
@@ -151,6 +155,9 @@ pub fn endpoint(address: &str, option: &str) -> Result<Endpoint, String> {
         .map_err(|error| format!("{option}: {address:?} is not an address such as localhost:6400: {error}"))?;
     Ok(endpoint
         .connect_timeout(CONNECT_TIMEOUT)
+        .initial_stream_window_size(RECEIVE_WINDOW_BYTES)
+        .initial_connection_window_size(RECEIVE_WINDOW_BYTES)
+        .max_frame_size(FRAME_BYTES)
         .http2_keep_alive_interval(KEEP_ALIVE)
         .keep_alive_timeout(KEEP_ALIVE)
         .keep_alive_while_idle(true))

@@ -7,7 +7,8 @@ use async_trait::async_trait;
 use cluster::Computes;
 use compute::Compute;
 use control::status::{
-    Assignment, ClusterStatus, ComputeStatus, LimitStatus, LogStatus, PageServerStatus, Role, StatusSource,
+    Assignment, ClusterStatus, ComputeStatus, LimitStatus, LogStatus, PageReadsStatus, PageServerStatus, Role,
+    StatusSource,
 };
 use failover::{Branch, Clients};
 use logstore::client::{BranchStatus, LogClient, LogError};
@@ -25,6 +26,9 @@ use crate::shell::MAIN_BRANCH;
 
 /// A tier that has not answered by then is left out.
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
+
+/// The time that the working set of the status covers.
+const WORKING_SET_WINDOW: Duration = Duration::from_secs(300);
 
 /// Longer than it takes the log's leader to hear from all nodes.
 const SILENT_FOR: Duration = Duration::from_millis(250);
@@ -175,6 +179,11 @@ impl StatusSource for Tiers {
                 durable_lsn: durable.to_string(),
                 unconfirmed_bytes: bytes_between(durable, applied),
                 limits: limits.iter().map(limit_status).collect(),
+                page_reads: compute.as_ref().map_or_else(Default::default, |compute| {
+                    let [memory, disk, cache_node, page_server] = compute.total_page_reads().pages;
+                    PageReadsStatus { memory, disk, cache_node, page_server }
+                }),
+                working_set_bytes: compute.as_ref().map_or(0, |compute| compute.working_set_bytes(WORKING_SET_WINDOW)),
             }),
             activity,
             log: log.map(|log| LogStatus {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use base::catalog_history::CatalogDelta;
 use base::error::{Result, SqlError, SqlState};
+use base::page_reads::PageReads;
 use base::store::{
     AdvisoryKey, ChangedKeys, Interrupt, LockStatus, LogLimit, ReplayStatus, ReplicaStatus, Store, Transaction,
     TransactionOptions, WaitPolicy,
@@ -299,6 +300,16 @@ impl Compute {
         self.engine.standby.is_some()
     }
 
+    /// The page reads of all statements since the start.
+    pub fn total_page_reads(&self) -> PageReads {
+        self.engine.cache.counters.reads.get()
+    }
+
+    /// The estimated size of the distinct pages that were used in the last `window`.
+    pub fn working_set_bytes(&self, window: Duration) -> u64 {
+        self.engine.cache.working_set_bytes(window)
+    }
+
     /// Bytes of the log that a read replica has not applied yet; zero on a primary.
     pub fn lag_bytes(&self) -> u64 {
         let standby = self.engine.standby.as_ref();
@@ -397,6 +408,18 @@ impl ChangedKeys for Compute {
 }
 
 impl Store for Compute {
+    fn page_reads(&self) -> PageReads {
+        crate::cache::thread_reads()
+    }
+
+    fn cache_pages(&self) -> Option<usize> {
+        Some(self.engine.cache.capacity_pages() as usize)
+    }
+
+    fn batch_pages(&self) -> usize {
+        self.engine.cache.batch_pages()
+    }
+
     fn changed_keys(&self) -> Option<&dyn ChangedKeys> {
         // A replica applies changes of pages, not of keys.
         (!self.is_replica()).then_some(self)

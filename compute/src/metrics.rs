@@ -5,12 +5,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use base::page_reads::Tier;
 use metrics::{counter, gauge};
 use tokio::task::JoinHandle;
 
 use crate::engine::Engine;
 
 const PERIOD: Duration = Duration::from_secs(1);
+/// The windows of the working set, by label.
+const WINDOWS_SECONDS: [(&str, u64); 3] = [("1m", 60), ("5m", 300), ("1h", 3600)];
 
 /// The copying task; ends when dropped.
 pub(crate) struct Metrics {
@@ -54,7 +57,18 @@ fn publish(engine: &Engine) {
         gauge!("alluvium_replica_lag_seconds").set(standby.lag.age().as_secs_f64());
     }
     let cache = &engine.cache;
-    counter!("alluvium_cache_misses_total").absolute(cache.counters.misses.load(Ordering::Relaxed));
+    let reads = cache.counters.reads.get();
+    counter!("alluvium_cache_misses_total").absolute(reads.misses());
+    for tier in Tier::ALL {
+        counter!("alluvium_cache_pages_read_total", "tier" => tier.name()).absolute(reads.of(tier));
+    }
+    counter!("alluvium_cache_round_trips_total").absolute(reads.round_trips);
+    counter!("alluvium_cache_read_wait_us_total").absolute(reads.wait_us);
+    cache.sweep_working_set();
+    for (window, seconds) in WINDOWS_SECONDS {
+        let bytes = cache.working_set_bytes(Duration::from_secs(seconds));
+        gauge!("alluvium_cache_working_set_bytes", "window" => window).set(bytes as f64);
+    }
     counter!("alluvium_cache_evictions_total").absolute(cache.counters.evictions.load(Ordering::Relaxed));
     counter!("alluvium_cache_versions_collected_total")
         .absolute(cache.counters.versions_collected.load(Ordering::Relaxed));

@@ -42,6 +42,8 @@ fn state(reasons: &[&str]) -> ClusterStatus {
             sealed_lsn: "0/20".to_owned(),
             durable_lsn: "0/10".to_owned(),
             unconfirmed_bytes: 32,
+            page_reads: Default::default(),
+            working_set_bytes: 0,
             limits: Vec::new(),
         }),
         activity: None,

@@ -40,6 +40,23 @@ pub struct ComputeStatus {
     pub unconfirmed_bytes: u64,
     /// Log consumers so far behind that writers are slowed. Empty when there are none.
     pub limits: Vec<LimitStatus>,
+    /// Pages read since the compute took its role.
+    pub page_reads: PageReadsStatus,
+    /// The estimated size of the distinct pages used in the last five minutes.
+    pub working_set_bytes: u64,
+}
+
+/// Pages read, by the tier that had them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct PageReadsStatus {
+    /// From the compute's memory.
+    pub memory: u64,
+    /// From its local disk.
+    pub disk: u64,
+    /// From cache nodes.
+    pub cache_node: u64,
+    /// From page servers.
+    pub page_server: u64,
 }
 
 /// What clients of the primary, or of this process's compute, do.

@@ -127,6 +127,7 @@ impl Client {
                 variables: Default::default(),
                 source: &statement.text,
                 row_estimate: None,
+                cache_pages: None,
                 other_engine: None,
                 scans: Default::default(),
             },

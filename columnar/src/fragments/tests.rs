@@ -161,6 +161,7 @@ fn routines_with_built_in_names_are_neither_translated_nor_sent() {
                 variables: Default::default(),
                 source: query,
                 row_estimate: None,
+                cache_pages: None,
                 other_engine: None,
                 scans: Default::default(),
             };

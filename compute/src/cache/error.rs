@@ -28,6 +28,17 @@ pub(crate) enum CacheError {
     NoRoom,
 }
 
+impl CacheError {
+    /// The outcome of reading ahead. Damage and missing pages are left to the read that needs them, if there is one.
+    pub(crate) fn in_read_ahead(self) -> Result<(), CacheError> {
+        match self {
+            Self::Tree(_) | Self::Damaged { .. } => Ok(()),
+            Self::Page(error) if !error.is_transient() => Ok(()),
+            error => Err(error),
+        }
+    }
+}
+
 impl From<CacheError> for SqlError {
     fn from(error: CacheError) -> Self {
         let text = error.to_string();

@@ -1,20 +1,22 @@
-//! Misses: a page from the page server, once however many ask.
+//! Cache misses. Concurrent requests for a page share one fetch.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use base::page_reads::Tier;
 use crossbeam_epoch as epoch;
 use hashbrown::HashMap;
+use hashbrown::hash_map::Entry;
 use pageserver::client::{GetPage, PageError, PageImage, Priority};
 use parking_lot::{Condvar, Mutex};
-use storage::btree::MOST_LEAVES_AHEAD;
+use smallvec::SmallVec;
 use storage::page::{Page, PageDamage};
 use storage::{Lsn, PageNo};
 use tokio::time::Instant;
 
 use super::pool::Frame;
-use super::{CacheError, PageCache, PinnedPage};
+use super::{CacheError, PageCache, PinnedPage, statistics};
 use crate::blocking::{INTERRUPT_POLL, block_on, blocking, check_interrupt};
 use crate::threads;
 
@@ -24,8 +26,17 @@ const FIRST_RETRY: Duration = Duration::from_millis(2);
 const LAST_RETRY: Duration = Duration::from_millis(250);
 /// How long a miss waits for memory: for commits to become durable, pins to end.
 const ROOM_DEADLINE: Duration = Duration::from_secs(30);
-/// Pages asked for ahead at a time.
-const PREFETCH_LIMIT: usize = MOST_LEAVES_AHEAD;
+
+/// A page or the reason for its absence, and the tier that gave it.
+pub(super) type Answer = (Result<PageImage, PageError>, Tier);
+
+/// The tiers that a request goes to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Route {
+    /// Cache nodes, then page servers.
+    AnyTier,
+    PageServers,
+}
 
 /// Fetches under way.
 #[derive(Default)]
@@ -39,16 +50,18 @@ struct PendingFetch {
     wake: Condvar,
 }
 
-/// Ends a flight when dropped, whatever came of it.
-struct FetchGuard {
+/// The right to fetch some pages. Dropping it wakes the threads that wait for them, whatever the outcome.
+pub(super) struct FetchGuard {
     cache: Arc<PageCache>,
-    page: PageNo,
+    pub(super) pages: SmallVec<[PageNo; 1]>,
     flight: Arc<PendingFetch>,
 }
 
 impl Drop for FetchGuard {
     fn drop(&mut self) {
-        self.cache.flights.pages.lock().remove(&self.page);
+        let mut flights = self.cache.flights.pages.lock();
+        self.pages.iter().for_each(|page| drop(flights.remove(page)));
+        drop(flights);
         *self.flight.landed.lock() = true;
         self.flight.wake.notify_all();
     }
@@ -72,13 +85,18 @@ impl PageCache {
             if let Some(found) = self.pin_version(page, at) {
                 return Ok(found);
             }
-            if let Some(_landing) = self.begin_fetch(page)? {
-                // It may have landed between the two looks.
-                if let Some(found) = self.pin_version(page, at) {
-                    return Ok(found);
-                }
-                return self.fetch(page, at, take(self)?);
+            let Some(_guard) = self.claim(&[page]) else {
+                self.wait_for_fetch(page)?;
+                continue;
+            };
+            // It may have landed between the two looks.
+            if let Some(found) = self.pin_version(page, at) {
+                return Ok(found);
             }
+            let (frame, tier) = self.fetch(page, at, take)?;
+            self.counters.reads.fetched(tier, 1);
+            statistics::charge(tier, 1);
+            return Ok(PinnedPage::new(self.pool.clone(), frame));
         }
     }
 
@@ -87,77 +105,129 @@ impl PageCache {
         let guard = epoch::pin();
         let frame = self.find(page, at, &guard)?;
         self.pool.pin(frame);
+        let prefetched_from = &self.pool.header(frame).prefetched_from;
+        match prefetched_from.load(Ordering::Relaxed) {
+            0 => self.counters.reads.hit(),
+            _ => statistics::charge(Tier::ALL[usize::from(prefetched_from.swap(0, Ordering::Relaxed))], 1),
+        }
         Some(PinnedPage::new(self.pool.clone(), frame))
     }
 
-    /// Begins the fetch of a page, or waits for the one that is under way (`None`: look again).
-    fn begin_fetch(self: &Arc<Self>, page: PageNo) -> Result<Option<FetchGuard>, CacheError> {
-        let other = {
-            let mut pages = self.flights.pages.lock();
-            match pages.get(&page) {
-                Some(flight) => flight.clone(),
-                None => {
-                    let flight = Arc::<PendingFetch>::default();
-                    pages.insert(page, flight.clone());
-                    return Ok(Some(FetchGuard { cache: self.clone(), page, flight }));
-                }
+    /// Claims the pages that are not being fetched yet; `None` if all are.
+    pub(super) fn claim(self: &Arc<Self>, pages: &[PageNo]) -> Option<FetchGuard> {
+        let (flight, mut claimed) = (Arc::<PendingFetch>::default(), SmallVec::new());
+        let mut flights = self.flights.pages.lock();
+        for page in pages {
+            if let Entry::Vacant(vacant) = flights.entry(*page) {
+                vacant.insert(flight.clone());
+                claimed.push(*page);
             }
-        };
-        blocking(|| {
-            let mut landed = other.landed.lock();
-            while !*landed {
-                check_interrupt().map_err(CacheError::Interrupted)?;
-                threads::wait_for(&other.wake, &mut landed, INTERRUPT_POLL);
-            }
-            Ok(None)
-        })
+        }
+        drop(flights);
+        (!claimed.is_empty()).then(|| FetchGuard { cache: self.clone(), pages: claimed, flight })
     }
 
-    fn fetch(self: &Arc<Self>, page: PageNo, at: Lsn, frame: Frame) -> Result<PinnedPage, CacheError> {
+    /// Waits for the fetch of a page that is under way, if there still is one.
+    fn wait_for_fetch(&self, page: PageNo) -> Result<(), CacheError> {
+        let Some(flight) = self.flights.pages.lock().get(&page).cloned() else { return Ok(()) };
         let began = Instant::now();
-        let answer = block_on(&self.runtime, self.request(page, at, Priority::Foreground));
-        self.counters.misses.fetch_add(1, Ordering::Relaxed);
-        self.counters.fetch_latency_us.record(began.elapsed().as_micros() as f64);
-        let answer = match answer {
-            Ok(answer) => answer.map_err(CacheError::Page),
-            Err(interrupted) => Err(CacheError::Interrupted(interrupted)),
+        let outcome = blocking(|| {
+            let mut landed = flight.landed.lock();
+            while !*landed {
+                check_interrupt().map_err(CacheError::Interrupted)?;
+                threads::wait_for(&flight.wake, &mut landed, INTERRUPT_POLL);
+            }
+            Ok(())
+        });
+        self.counters.reads.waited(1, began.elapsed());
+        outcome
+    }
+
+    /// Fetches a claimed page from the nearest tier that has it, and returns its frame, pinned. A damaged copy in a cache is a miss.
+    fn fetch(
+        &self,
+        page: PageNo,
+        at: Lsn,
+        take: impl Fn(&Self) -> Result<Frame, CacheError>,
+    ) -> Result<(Frame, Tier), CacheError> {
+        let began = Instant::now();
+        if let Some(image) = self.lower.read_local(&self.request_for(page, at, Priority::Foreground))
+            && let Ok(frame) = self.accept(page, at, take(self)?, &image)
+        {
+            self.counters.reads.waited(0, began.elapsed());
+            return Ok((frame, Tier::Disk));
+        }
+        let from = |route| {
+            let answer = self.round_trip(self.request_one(page, at, Priority::Foreground, route))?;
+            Ok::<_, CacheError>((answer.0?, answer.1))
         };
-        match answer {
-            Ok(image) => {
-                let frame = self.accept(page, at, frame, &image)?;
-                Ok(PinnedPage::new(self.pool.clone(), frame))
+        let (image, tier) = from(Route::AnyTier)?;
+        match self.accept(page, at, take(self)?, &image) {
+            Err(_) if tier != Tier::PageServer => {
+                let (image, tier) = from(Route::PageServers)?;
+                Ok((self.accept(page, at, take(self)?, &image)?, tier))
             }
-            Err(error) => {
-                self.pool.give_back(frame);
-                Err(error)
-            }
+            accepted => Ok((accepted?, tier)),
         }
     }
 
-    /// Asks until there is an answer that retrying would not change.
-    async fn request(&self, page: PageNo, at: Lsn, priority: Priority) -> Result<PageImage, PageError> {
+    /// Waits for requests over the network, and counts the wait.
+    pub(super) fn round_trip<T>(&self, requests: impl Future<Output = T>) -> Result<T, CacheError> {
+        let began = Instant::now();
+        let answer = block_on(&self.runtime, requests);
+        let waited = began.elapsed();
+        self.counters.reads.waited(1, waited);
+        self.counters.fetch_latency_us.record(waited.as_micros() as f64);
+        answer.map_err(CacheError::Interrupted)
+    }
+
+    /// Asks once. Returns one answer for each page.
+    pub(super) async fn ask(&self, pages: &[PageNo], at: Lsn, priority: Priority, route: Route) -> Vec<Answer> {
+        let requests: SmallVec<[GetPage; 1]> = pages.iter().map(|page| self.request_for(*page, at, priority)).collect();
+        let mut answers = match route {
+            Route::AnyTier => self.lower.get_pages(&requests).await,
+            Route::PageServers => {
+                let answers = self.client.get_pages(self.branch, &requests).await;
+                answers.into_iter().map(|answer| (answer, Tier::PageServer)).collect()
+            }
+        };
+        let missing = || (Err(PageError::Unavailable { reason: "empty answer".into() }), Tier::PageServer);
+        answers.resize_with(pages.len(), missing);
+        answers
+    }
+
+    /// Asks until each page has an answer that retrying would not change.
+    pub(super) async fn request(&self, pages: &[PageNo], at: Lsn, priority: Priority, route: Route) -> Vec<Answer> {
         let mut deadline = Instant::now() + FETCH_DEADLINE;
         let mut furthest = Lsn::ZERO;
         let mut pause = FIRST_RETRY;
+        let mut answers = self.ask(pages, at, priority, route).await;
         loop {
-            let request = self.request_for(page, at, priority);
-            let answer = self.client.get_pages(self.branch, &[request]).await.pop();
-            let answer = answer.unwrap_or_else(|| Err(PageError::Unavailable { reason: "empty answer".into() }));
-            if let Err(PageError::Behind { reached, .. }) = &answer
-                && *reached > furthest
-            {
-                // It is on its way: what it is asked for is a finite piece of log away.
-                furthest = *reached;
-                deadline = Instant::now() + FETCH_DEADLINE;
-            }
-            match answer {
-                Err(error) if error.is_transient() && Instant::now() < deadline => {
-                    tokio::time::sleep(pause).await;
-                    pause = (pause * 2).min(LAST_RETRY);
+            let is_open = |number: &usize| answers[*number].0.as_ref().is_err_and(PageError::is_transient);
+            let open: Vec<usize> = (0..pages.len()).filter(is_open).collect();
+            for (answer, _) in &answers {
+                if let Err(PageError::Behind { reached, .. }) = answer
+                    && *reached > furthest
+                {
+                    // The page server makes progress, and the log that it lacks is finite.
+                    furthest = *reached;
+                    deadline = Instant::now() + FETCH_DEADLINE;
                 }
-                answer => return answer,
+            }
+            if open.is_empty() || Instant::now() >= deadline {
+                return answers;
+            }
+            tokio::time::sleep(pause).await;
+            pause = (pause * 2).min(LAST_RETRY);
+            let again: Vec<PageNo> = open.iter().map(|number| pages[*number]).collect();
+            for (number, answer) in open.into_iter().zip(self.ask(&again, at, priority, route).await) {
+                answers[number] = answer;
             }
         }
+    }
+
+    async fn request_one(&self, page: PageNo, at: Lsn, priority: Priority, route: Route) -> Answer {
+        self.request(&[page], at, priority, route).await.pop().expect("one answer for one page")
     }
 
     /// Pages as the page servers hold them at an LSN, past this cache.
@@ -175,8 +245,11 @@ impl PageCache {
                 // Alone, and with patience.
                 Some(Err(error)) if !error.is_transient() => Err(error),
                 Some(Ok(image)) => Ok(image),
-                _ => block_on(&self.runtime, self.request(*page, at, Priority::Background))
-                    .map_err(CacheError::Interrupted)?,
+                _ => {
+                    block_on(&self.runtime, self.request_one(*page, at, priority, Route::PageServers))
+                        .map_err(CacheError::Interrupted)?
+                        .0
+                }
             }?;
             let damaged = |_| CacheError::Damaged { page: *page, reason: "what the page server sent is damaged" };
             Page::open(&image.bytes, self.branch, *page).map_err(damaged)
@@ -202,7 +275,7 @@ impl PageCache {
         Some(Box::new(unsafe { self.pool.page(frame) }.clone()))
     }
 
-    fn request_for(&self, page: PageNo, at: Lsn, priority: Priority) -> GetPage {
+    pub(super) fn request_for(&self, page: PageNo, at: Lsn, priority: Priority) -> GetPage {
         let guard = epoch::pin();
         let has_current = self.current(page, &guard).is_some();
         let evicted = self.directory.slot(page).evicted_lsn.load(Ordering::Acquire);
@@ -213,7 +286,7 @@ impl PageCache {
     }
 
     /// Checks an answer's bytes and publishes them. The frame is used or given back.
-    fn accept(&self, page: PageNo, at: Lsn, frame: Frame, image: &PageImage) -> Result<Frame, CacheError> {
+    pub(super) fn accept(&self, page: PageNo, at: Lsn, frame: Frame, image: &PageImage) -> Result<Frame, CacheError> {
         // SAFETY: taken by the caller and not published yet.
         let loaded = unsafe { self.pool.page_mut(frame) };
         let damaged = |damage: PageDamage| {
@@ -233,6 +306,7 @@ impl PageCache {
             self.pool.give_back(frame);
             return Err(error);
         }
+        self.working_set.add(page);
         self.install(page, frame, lsn, at)
     }
 
@@ -244,14 +318,8 @@ impl PageCache {
         blocking(|| {
             let deadline = Instant::now() + ROOM_DEADLINE;
             loop {
-                self.wake_upkeep();
-                self.make_room();
-                // Frames come back an epoch or two after they were unlinked.
-                for _ in 0..8 {
-                    epoch::pin().flush();
-                    if let Some(frame) = self.pool.take() {
-                        return Ok(frame);
-                    }
+                if let Some(frame) = self.evict_for_frame() {
+                    return Ok(frame);
                 }
                 check_interrupt().map_err(CacheError::Interrupted)?;
                 if Instant::now() >= deadline {
@@ -259,6 +327,17 @@ impl PageCache {
                 }
                 threads::sleep(Duration::from_micros(200));
             }
+        })
+    }
+
+    /// Evicts some versions, and takes a frame if one becomes free without waiting.
+    pub(super) fn evict_for_frame(&self) -> Option<Frame> {
+        self.wake_upkeep();
+        self.make_room();
+        // Frames come back an epoch or two after they were unlinked.
+        (0..8).find_map(|_| {
+            epoch::pin().flush();
+            self.pool.take()
         })
     }
 
@@ -290,42 +369,6 @@ impl PageCache {
             }
         }
         Ok(())
-    }
-
-    /// Asks for pages that a scan will soon need, without waiting.
-    pub(crate) fn prefetch(self: &Arc<Self>, pages: &mut dyn Iterator<Item = PageNo>, at: Lsn) {
-        let mut landings = Vec::new();
-        {
-            let guard = epoch::pin();
-            let missing = pages.take(PREFETCH_LIMIT).filter(|page| self.find(*page, at, &guard).is_none());
-            for page in missing {
-                let mut flights = self.flights.pages.lock();
-                if !flights.contains_key(&page) {
-                    let flight = Arc::<PendingFetch>::default();
-                    flights.insert(page, flight.clone());
-                    landings.push(FetchGuard { cache: self.clone(), page, flight });
-                }
-            }
-        }
-        if landings.is_empty() {
-            return;
-        }
-        let cache = self.clone();
-        self.runtime.spawn(async move {
-            let ahead = |landing: &FetchGuard| cache.request_for(landing.page, at, Priority::Prefetch);
-            let requests: Vec<GetPage> = landings.iter().map(ahead).collect();
-            let answers = cache.client.get_pages(cache.branch, &requests).await;
-            for (landing, answer) in landings.into_iter().zip(answers) {
-                cache.counters.misses.fetch_add(1, Ordering::Relaxed);
-                // Whatever goes wrong here goes wrong again, and is told, when the page is really needed.
-                if let Ok(image) = answer
-                    && let Some(frame) = cache.pool.take()
-                    && let Ok(frame) = cache.accept(landing.page, at, frame, &image)
-                {
-                    cache.pool.unpin(frame);
-                }
-            }
-        });
     }
 
     /// Makes sure that the current version of a page is in memory, and pins it there for a commit. What is newer than the

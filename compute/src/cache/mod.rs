@@ -16,15 +16,19 @@
 //! Readers walk chains under an epoch guard, pinned per page. Chains change under the page's `chain` lock.
 //! What leaves a chain is reused an epoch later, or when its last pin is gone.
 
+mod batch;
 mod directory;
 mod error;
 mod eviction;
 mod fetch;
+mod lower;
 mod pool;
 mod reader;
 mod region;
+mod statistics;
 #[cfg(test)]
 mod tests;
+mod working_set;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
@@ -42,12 +46,16 @@ pub(crate) use error::{CacheError, tree_error};
 pub(crate) use eviction::Eviction;
 pub(crate) use pool::Frame;
 pub(crate) use reader::{GuardedReader, PinnedPage, SnapshotReader};
+pub(crate) use statistics::thread_reads;
 
 use crate::positions::Positions;
 use crate::snapshot::{Snapshot, Snapshots};
 use directory::Directory;
 use fetch::Flights;
+use lower::LowerTiers;
 use pool::{CURRENT, FramePool, PENDING};
+use statistics::ReadTotals;
+use working_set::WorkingSet;
 
 /// See the module.
 pub(crate) struct PageCache {
@@ -59,8 +67,10 @@ pub(crate) struct PageCache {
     /// End of the log when this compute opened: pages it has not changed have no record above.
     opened_at: Lsn,
     client: Arc<dyn PageClient>,
+    lower: LowerTiers,
     runtime: Handle,
     flights: Flights,
+    working_set: WorkingSet,
     /// Versions that got a successor and have not been looked at by the collector.
     replaced: Mutex<Vec<Replaced>>,
     /// Held while current versions are evicted, and by a batch from its preparation to its stamping: what was
@@ -73,9 +83,9 @@ pub(crate) struct PageCache {
     pub(crate) counters: Counters,
 }
 
-/// What happened so far, for metrics. Hits are not counted: that would cost more than the hit.
+/// Totals for metrics.
 pub(crate) struct Counters {
-    pub(crate) misses: AtomicU64,
+    pub(crate) reads: ReadTotals,
     pub(crate) evictions: AtomicU64,
     pub(crate) versions_collected: AtomicU64,
     /// Versions kept for snapshots or for the gap between durable and applied, now.
@@ -118,15 +128,17 @@ impl PageCache {
             snapshots,
             branch: config.branch,
             opened_at: grant.end_lsn,
+            lower: LowerTiers { branch: config.branch, client: config.client.clone() },
             client: config.client,
             runtime: config.runtime,
             flights: Flights::default(),
+            working_set: WorkingSet::new(),
             replaced: Mutex::new(Vec::new()),
             residency: Mutex::new(()),
             hand: AtomicU32::new(0),
             eviction: Mutex::new(None),
             counters: Counters {
-                misses: AtomicU64::new(0),
+                reads: ReadTotals::default(),
                 evictions: AtomicU64::new(0),
                 versions_collected: AtomicU64::new(0),
                 old_versions: AtomicU64::new(0),
@@ -279,6 +291,8 @@ impl PageCache {
         header.page.store(page.0, Ordering::Relaxed);
         header.older.store(older.map_or(0, |older| older.0), Ordering::Relaxed);
         header.referenced.store(true, Ordering::Relaxed);
+        header.used.store(true, Ordering::Relaxed);
+        header.prefetched_from.store(0, Ordering::Relaxed);
         header.linked.store(true, Ordering::Release);
         match newer {
             Some(newer) => self.pool.header(newer).older.store(frame.0, Ordering::Release),

@@ -12,7 +12,7 @@
 //! ```
 
 use std::ptr::NonNull;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use storage::page::{PAGE_SIZE_BYTES, Page};
@@ -50,6 +50,10 @@ pub(super) struct FrameHeader {
     pins: AtomicU32,
     /// Read since the clock's hand last came by.
     pub(super) referenced: AtomicBool,
+    /// Read since the last sweep of the working set.
+    pub(super) used: AtomicBool,
+    /// The tier from which it was prefetched, until a statement is charged for it; else 0.
+    pub(super) prefetched_from: AtomicU8,
     /// In some chain: the clock's hand may look at it.
     pub(super) linked: AtomicBool,
 }
@@ -80,6 +84,9 @@ impl FrameHeader {
     pub(super) fn touch(&self) {
         if !self.referenced.load(Ordering::Relaxed) {
             self.referenced.store(true, Ordering::Relaxed);
+        }
+        if !self.used.load(Ordering::Relaxed) {
+            self.used.store(true, Ordering::Relaxed);
         }
     }
 }

@@ -94,11 +94,10 @@ impl PageReader for GuardedReader<'_> {
     #[inline]
     fn page(&self, page: PageNo) -> Result<PageRef<'_>, CacheError> {
         let guard = epoch::pin();
-        match self.cache.find(page, self.at, &guard) {
-            // SAFETY: it holds `at`, so it is sealed; the reference lives no longer than the guard beside it.
-            Some(frame) => Ok(PageRef { page: unsafe { self.cache.pool.page(frame) }, _hold: Hold::Guard(guard) }),
-            None => self.missing(page),
-        }
+        let Some(frame) = self.cache.find(page, self.at, &guard) else { return self.missing(page) };
+        self.cache.counters.reads.hit();
+        // SAFETY: it holds `at`, so it is sealed; the reference lives no longer than the guard beside it.
+        Ok(PageRef { page: unsafe { self.cache.pool.page(frame) }, _hold: Hold::Guard(guard) })
     }
 
     fn page_owned(&self, page: PageNo) -> Result<SealedPage, CacheError> {
@@ -141,5 +140,9 @@ impl PageReader for SnapshotReader {
 
     fn prefetch(&self, pages: &mut dyn Iterator<Item = PageNo>) {
         self.cache.prefetch(pages, self.at);
+    }
+
+    fn load(&self, pages: &[PageNo]) -> Result<(), CacheError> {
+        self.cache.load_batch(pages, self.at)
     }
 }

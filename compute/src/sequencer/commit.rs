@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crossbeam_epoch as epoch;
 use parking_lot::MutexGuard;
 use smallvec::SmallVec;
-use storage::btree::{self, LocatedPages, Prepared};
+use storage::btree::{self, Depth, LocatedPages, Prepared};
 use storage::page::PAGE_SIZE_BYTES;
 use storage::{Lsn, TreeId};
 
@@ -144,10 +144,16 @@ impl Sequencer {
     /// Outside: finds the pages to be touched, brings in the missing ones, copies leaves ahead.
     fn gather(&self, commit: &Commit, supplies: &mut Supplies, attempt: u32) -> Result<()> {
         supplies.copies.clear();
-        for tree in &commit.trees {
+        let mut is_loaded = false;
+        for (number, tree) in commit.trees.iter().enumerate() {
             let pages = match self.locate_in_memory(tree) {
                 Ok(pages) if attempt == 0 => pages,
-                Ok(_) | Err(CacheError::Missing { .. }) => self.gather_slowly(tree, supplies)?,
+                Ok(_) | Err(CacheError::Missing { .. }) => {
+                    if !std::mem::replace(&mut is_loaded, true) {
+                        self.load_written(&commit.trees[number..], Depth::Leaves)?;
+                    }
+                    self.gather_slowly(tree, supplies)?
+                }
                 Err(error) => {
                     // A tree that is younger than the sealed boundary, or damaged: the inside will tell.
                     tracing::trace!(%error, tree = %tree.tree, "cannot locate ahead");
@@ -159,6 +165,18 @@ impl Sequencer {
         }
         supplies.copies.sort_unstable_by_key(|copy| copy.page);
         Ok(())
+    }
+
+    /// Loads the newest pages on the paths to the ascending keys of some trees, level by level.
+    pub(crate) fn load_paths(&self, trees: &[(TreeId, Vec<&[u8]>)], depth: Depth) -> Result<()> {
+        let at = self.positions.sealed();
+        let _protected = self.cache.protect(at);
+        Ok(self.cache.load_paths(trees, at, depth)?)
+    }
+
+    /// [`Sequencer::load_paths`] for writes that are all in memory.
+    pub(crate) fn load_written(&self, trees: &[CommitTree], depth: Depth) -> Result<()> {
+        self.load_paths(&trees.iter().map(|tree| (tree.tree, tree.keys().collect())).collect::<Vec<_>>(), depth)
     }
 
     /// The pages that a tree's writes will touch, if they are in memory. No snapshot protects the sealed LSN: when
@@ -248,6 +266,7 @@ impl Sequencer {
     /// Outside: brings in and pins the pages that writes will touch.
     pub(crate) fn pin_for(&self, trees: &[CommitTree]) -> Result<Vec<PinnedPage>> {
         let mut supplies = Supplies::default();
+        self.load_written(trees, Depth::Leaves)?;
         for tree in trees {
             self.gather_slowly(tree, &mut supplies)?;
         }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use base::error::Result;
-use base::store::{Cursor, Direction, KeyRange};
+use base::store::{Cursor, Direction, KeyRange, PeekVisitor};
 use parking_lot::Mutex;
 use storage::TreeId;
 
@@ -46,6 +46,10 @@ impl<C: Cursor> Cursor for RecordingCursor<C> {
 
     fn value(&self) -> &[u8] {
         self.cursor.value()
+    }
+
+    fn peek(&self, visit: &mut PeekVisitor<'_>) -> Result<()> {
+        self.cursor.peek(visit)
     }
 }
 

@@ -5,13 +5,14 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use base::error::Result;
-use base::store::{Cursor, Direction, Interrupt, KeyRange};
+use base::store::{Cursor, Direction, Interrupt, KeyRange, PeekVisitor};
+use bytes::Bytes;
 use storage::btree;
 use storage::{Lsn, TreeId};
 
 use super::read::existing;
 use super::writes::{Write, WritesCursor};
-use crate::cache::{PageCache, SnapshotReader};
+use crate::cache::{CacheError, PageCache, SnapshotReader};
 
 /// Committed rows of a range at one LSN.
 struct Base {
@@ -23,12 +24,24 @@ struct Base {
 }
 
 impl Base {
+    fn new(cache: &Arc<PageCache>, tree: TreeId, at: Lsn) -> Self {
+        let cursor = btree::Cursor::new(SnapshotReader::new(cache.clone(), at), tree);
+        Base { cache: cache.clone(), tree, at, cursor, started: false }
+    }
+
     /// Steps to the next row of the range; false at its end.
     fn step(&mut self, range: &KeyRange, direction: Direction) -> Result<bool> {
-        let outcome = if std::mem::replace(&mut self.started, true) {
+        let outcome = self.move_cursor(range, direction);
+        let on_row = existing(&self.cache, self.tree, self.at, outcome)?.unwrap_or(false);
+        Ok(on_row && within(self.cursor.key(), range, direction))
+    }
+
+    #[inline(always)]
+    fn move_cursor(&mut self, range: &KeyRange, direction: Direction) -> Result<bool, CacheError> {
+        if std::mem::replace(&mut self.started, true) {
             match direction {
-                Direction::Forward => self.cursor.next_row(),
-                Direction::Backward => self.cursor.previous_row(),
+                Direction::Forward => self.cursor.next_row_until(&range.upper),
+                Direction::Backward => self.cursor.previous_row_until(&range.lower),
             }
         } else {
             match direction {
@@ -43,9 +56,28 @@ impl Base {
                     Bound::Unbounded => self.cursor.seek_last(),
                 },
             }
-        };
-        let on_row = existing(&self.cache, self.tree, self.at, outcome)?.unwrap_or(false);
-        Ok(on_row && within(self.cursor.key(), range, direction))
+        }
+    }
+}
+
+/// See [`base::store::Statement::peek`].
+pub(super) fn peek(
+    cache: &Arc<PageCache>,
+    (tree, at): (TreeId, Lsn),
+    range: &KeyRange,
+    direction: Direction,
+    visit: &mut PeekVisitor<'_>,
+) -> Result<()> {
+    let mut base = Base::new(cache, tree, at);
+    loop {
+        match base.move_cursor(range, direction) {
+            Ok(true) if within(base.cursor.key(), range, direction) => {}
+            Ok(_) => return Ok(()),
+            Err(error) => return Ok(error.in_read_ahead()?),
+        }
+        if !visit(base.cursor.key(), base.cursor.value()) {
+            return Ok(());
+        }
     }
 }
 
@@ -81,7 +113,7 @@ pub(super) struct MergeCursor {
 enum Current {
     None,
     Base,
-    Own { key: Box<[u8]>, value: bytes::Bytes },
+    Own { key: Box<[u8]>, value: Bytes },
 }
 
 impl MergeCursor {
@@ -95,10 +127,7 @@ impl MergeCursor {
         direction: Direction,
         interrupt: Arc<Interrupt>,
     ) -> Self {
-        let base = base_at.map(|at| {
-            let cursor = btree::Cursor::new(SnapshotReader::new(cache.clone(), at), tree);
-            Base { cache: cache.clone(), tree, at, cursor, started: false }
-        });
+        let base = base_at.map(|at| Base::new(cache, tree, at));
         Self { range, direction, interrupt, base, base_ready: false, overlay, current: Current::None }
     }
 
@@ -193,5 +222,19 @@ impl Cursor for MergeCursor {
             Current::Own { value, .. } => value,
             Current::None => panic!("the cursor is on no row"),
         }
+    }
+
+    fn peek(&self, visit: &mut PeekVisitor<'_>) -> Result<()> {
+        let Some(base) = &self.base else { return Ok(()) };
+        let mut rest = self.range.clone();
+        if base.cursor.on_row() {
+            let key = Bytes::copy_from_slice(base.cursor.key());
+            let start = if self.base_ready { Bound::Included(key) } else { Bound::Excluded(key) };
+            match self.direction {
+                Direction::Forward => rest.lower = start,
+                Direction::Backward => rest.upper = start,
+            }
+        }
+        peek(&base.cache, (base.tree, base.at), &rest, self.direction, visit)
     }
 }

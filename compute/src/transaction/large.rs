@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use base::error::{Result, SqlError, SqlState};
 use base::store::Interrupt;
-use storage::btree::{self, LeafFinder, PageReader};
+use storage::btree::{self, Depth, LeafFinder, PageReader};
 use storage::bulk::LeafRebuilder;
 use storage::page::{MAX_INLINE_VALUE_BYTES, PAGE_SIZE_BYTES};
 use storage::pending_frees::PendingFree;
@@ -24,7 +24,7 @@ use storage::{PageNo, TreeId};
 
 use super::sink::{LoadError, PageSink};
 use super::writes::{TreeWrites, Write, Writes};
-use crate::cache::{PinnedPage, SnapshotReader};
+use crate::cache::{PinnedPage, SnapshotReader, thread_reads};
 use crate::engine::Engine;
 use crate::sequencer::{Attached, Commit, CommitTree, LargeBatch, PageRun, RebuiltLeaf, RebuiltLeaves};
 
@@ -91,6 +91,7 @@ pub(super) fn is_large(engine: &Engine, commit: &Commit) -> Result<bool> {
     if writes <= pages / 8 && bytes < DENSE_BYTES {
         return Ok(false);
     }
+    engine.sequencer.load_written(&commit.trees, Depth::InnerPages)?;
     let most = pages / 4;
     let mut leaves = 0;
     for tree in &commit.trees {
@@ -171,6 +172,7 @@ impl<'a> Work<'a> {
         let tree = self.rebuilt[number].tree;
         let mut writes = self.sources[number].cursor(lower, upper, true)?;
         let mut leaves = LeafFinder::default();
+        let (mut round_trips, mut loaded_until) = (thread_reads().round_trips, Box::<[u8]>::default());
         while writes.peek().is_some() {
             let at = self.engine.positions.durable();
             let _protected = self.engine.cache.protect(at);
@@ -178,6 +180,10 @@ impl<'a> Work<'a> {
             for _ in 0..LEAVES_PER_SNAPSHOT {
                 let Some((key, _)) = writes.peek() else { break };
                 self.interrupt.check()?;
+                if key > &*loaded_until && thread_reads().round_trips > round_trips {
+                    round_trips = thread_reads().round_trips;
+                    loaded_until = self.load_ahead(number, key, upper)?;
+                }
                 let leaf = leaves.find(&reader, tree, key)?;
                 let end = leaf.upper.clone();
                 let from = self.sink.allocated();
@@ -195,6 +201,20 @@ impl<'a> Work<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Loads the leaves of the next writes from `first` on, and returns the last of their keys.
+    fn load_ahead(&self, number: usize, first: &[u8], upper: Bound<&[u8]>) -> Result<Box<[u8]>> {
+        let mut writes = self.sources[number].cursor(Bound::Included(first), upper, true)?;
+        let mut keys = Vec::new();
+        while keys.len() < self.engine.cache.batch_pages()
+            && let Some((key, _)) = writes.pop()?
+        {
+            keys.push(key);
+        }
+        let batch = (self.rebuilt[number].tree, keys.iter().map(|key| &**key).collect());
+        self.engine.sequencer.load_paths(&[batch], Depth::Leaves)?;
+        Ok(keys.pop().unwrap_or_default())
     }
 
     /// Tries until no leaf has changed since it was built.

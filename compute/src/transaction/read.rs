@@ -1,11 +1,14 @@
 //! Point reads of committed rows: at a snapshot, and the newest.
 
+use std::hash::BuildHasher;
+use std::ops::Bound;
 use std::sync::Arc;
 
 use base::error::Result;
-use base::store::Leaf;
+use base::store::{KeyRange, Leaf, LeafSample};
 use bytes::Bytes;
-use storage::btree::{self, PageReader, TreeError};
+use foldhash::quality::FixedState;
+use storage::btree::{self, Depth, PageReader, TreeError};
 use storage::page::{EntryValue, Page};
 use storage::{Lsn, PageNo, TreeId};
 
@@ -55,6 +58,25 @@ pub(super) fn leaves(engine: &Engine, tree: TreeId, at: Lsn) -> Result<Vec<Leaf>
         leaves.push(Leaf { page, lower: lower.into(), last_change });
     });
     Ok(existing(cache, tree, at, outcome)?.map_or_else(Vec::new, |()| leaves))
+}
+
+/// See [`base::store::Statement::sample_leaves`].
+pub(super) fn sample_leaves(cache: &Arc<PageCache>, tree: TreeId, at: Lsn, share: f64) -> Result<Option<LeafSample>> {
+    let (mut sample, mut is_chosen) = (LeafSample::default(), false);
+    let threshold = (share * u64::MAX as f64) as u64;
+    let outcome = btree::leaves(&SnapshotReader::new(cache.clone(), at), tree, &mut |_, lower| {
+        if let Some(before) = sample.ranges.last_mut().filter(|_| is_chosen) {
+            before.upper = Bound::Excluded(Bytes::copy_from_slice(lower));
+        }
+        is_chosen = FixedState::with_seed(2).hash_one(sample.leaves) <= threshold;
+        if is_chosen {
+            sample
+                .ranges
+                .push(KeyRange { lower: Bound::Included(Bytes::copy_from_slice(lower)), upper: Bound::Unbounded });
+        }
+        sample.leaves += 1;
+    });
+    Ok(existing(cache, tree, at, outcome)?.map(|()| sample))
 }
 
 /// Tells a tree that did not exist at that LSN (`None`) from an error.
@@ -191,8 +213,16 @@ pub(crate) fn get_newest(sequencer: &Sequencer, tree: TreeId, key: &[u8]) -> Res
 /// Whether nothing stands at any of the keys, as of the newest commit. They ascend, and the caller holds their row
 /// locks. One descent for all keys of a leaf.
 pub(crate) fn none_stands(sequencer: &Sequencer, tree: TreeId, mut keys: &[&[u8]]) -> Result<bool> {
+    // The number of keys after those whose pages have been loaded.
+    let mut not_loaded = keys.len();
     while let Some(first) = keys.first() {
         let passed = match absent_in_leaf(&sequencer.cache, tree, keys, sequencer.positions.sealed()) {
+            Err(CacheError::Missing { .. }) if (2..=not_loaded).contains(&keys.len()) => {
+                let batch = &keys[..keys.len().min(sequencer.cache.batch_pages())];
+                sequencer.load_paths(&[(tree, batch.to_vec())], Depth::Leaves)?;
+                not_loaded = keys.len() - batch.len();
+                0
+            }
             Ok(Absent::Keys(keys)) => keys,
             Ok(Absent::NotAll) => return Ok(false),
             // Not in memory, or not as it was when it was sealed.

@@ -139,11 +139,11 @@ impl PageClient for GrpcPageClient {
                 Err(_) => Err(unavailable(format!("no answer within {} ms", self.timeout.as_millis()))),
             };
             match answers {
-                Ok(answers) => answers.into_iter().map(super::outcome).collect(),
+                Ok(answers) => answers.into_iter().map(super::outcome).collect::<Vec<_>>(),
                 Err(error) => vec![Err(error); batch.len()],
             }
         });
-        futures::future::join_all(batches).await.concat()
+        futures::future::join_all(batches).await.into_iter().flatten().collect()
     }
 
     /// Waits as long as it takes.

@@ -11,6 +11,7 @@ use proto::pageserver::{
     StatusResponse,
 };
 use storage::{BranchId, ShardId};
+use tokio::task::JoinSet;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::MAX_PAGES_PER_REQUEST;
@@ -23,6 +24,9 @@ use crate::scrub::ScrubReport;
 const PAGES_IN_FLIGHT: [usize; Priority::ALL.len()] = [4096, 1024, 512];
 /// Messages of one stream worked on at a time: never fewer than the pages above.
 const MESSAGES_IN_FLIGHT: usize = PAGES_IN_FLIGHT[0] + PAGES_IN_FLIGHT[1] + PAGES_IN_FLIGHT[2];
+
+/// A message with more pages gets a task of its own: it then neither delays single pages nor is limited to one core.
+const INLINE_PAGES: usize = 8;
 
 /// Pages of a stream in flight, by priority.
 #[derive(Default)]
@@ -81,7 +85,13 @@ fn take_on(
     });
     async move {
         let (share, asked, requests) = taken?;
-        answer_request(pages, share, &asked, &requests).await
+        if requests.len() <= INLINE_PAGES {
+            return answer_request(pages, share, &asked, &requests).await;
+        }
+        // Dropping the set aborts the task when the stream ends.
+        let mut task = JoinSet::new();
+        task.spawn(async move { answer_request(pages, share, &asked, &requests).await });
+        task.join_next().await.expect("one task").map_err(|error| Status::internal(error.to_string()))?
     }
 }
 

@@ -10,6 +10,7 @@ pub mod catalog_history;
 mod condition;
 pub mod error;
 pub mod interrupt;
+pub mod page_reads;
 pub mod priority;
 pub mod scram;
 pub mod stack;

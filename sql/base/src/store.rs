@@ -10,6 +10,7 @@
 //! which has a snapshot of its own.
 
 mod differences;
+mod key_batch;
 mod statement;
 
 use std::ops::Bound;
@@ -21,8 +22,10 @@ use storage::{Lsn, PageNo, TreeId};
 
 use crate::catalog_history::CatalogDelta;
 use crate::error::{Result, SqlError};
+use crate::page_reads::PageReads;
 
 pub use self::differences::{changed_ranges, snapshot_reader};
+pub use self::key_batch::KeyBatch;
 pub use self::statement::{OpenStatement, Statement, StatementId, StatementMode, StatementOutcome, Statements};
 
 /// SQL isolation levels.
@@ -168,6 +171,12 @@ impl KeyRange {
     /// Every key.
     pub const ALL: KeyRange = KeyRange { lower: Bound::Unbounded, upper: Bound::Unbounded };
 
+    /// One key.
+    pub fn point(key: &[u8]) -> Self {
+        let key = Bytes::copy_from_slice(key);
+        Self { lower: Bound::Included(key.clone()), upper: Bound::Included(key) }
+    }
+
     /// All keys that begin with `prefix`.
     pub fn prefix(prefix: Bytes) -> Self {
         let mut end = prefix.to_vec();
@@ -196,6 +205,18 @@ pub struct Leaf {
     pub last_change: Lsn,
 }
 
+/// Some leaves of a tree, for ANALYZE.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LeafSample {
+    /// The keys of each chosen leaf, ascending.
+    pub ranges: Vec<KeyRange>,
+    /// The number of all leaves.
+    pub leaves: u64,
+}
+
+/// Receives the key and value of a row that is read ahead, and returns whether it wants the next one.
+pub type PeekVisitor<'a> = dyn FnMut(&[u8], &[u8]) -> bool + 'a;
+
 /// A position in a tree, at one snapshot. Begins before the first row of its range.
 pub trait Cursor: Send {
     /// Steps to the next row; false at the end. After an error the cursor is at its end.
@@ -204,6 +225,11 @@ pub trait Cursor: Send {
     fn key(&self) -> &[u8];
     /// The current value, large ones assembled.
     fn value(&self) -> &[u8];
+    /// [`Statement::peek`] at the rows after the current one. The cursor does not move.
+    fn peek(&self, visit: &mut PeekVisitor<'_>) -> Result<()> {
+        let _ = visit;
+        Ok(())
+    }
 }
 
 /// Fills a tree that this transaction has created, bottom-up, without holding it in memory.
@@ -503,6 +529,18 @@ pub trait Store: Send + Sync {
     fn unlock_for_session(&self, session: &Interrupt, key: AdvisoryKey, exclusive: bool);
     /// The locks of all sessions. Row locks only where a transaction waits for them: there may be millions of others.
     fn locks(&self) -> Vec<LockStatus>;
+    /// The page reads of the calling thread since it began. Only differences between two calls on one thread have a meaning.
+    fn page_reads(&self) -> PageReads {
+        PageReads::default()
+    }
+    /// The number of pages that fit into memory; `None` if all do.
+    fn cache_pages(&self) -> Option<usize> {
+        None
+    }
+    /// The number of leaves that one [`Statement::load`] should need at most, so that they stay in memory until they are used.
+    fn batch_pages(&self) -> usize {
+        1
+    }
     /// What commits write; none where that is not noted.
     fn changed_keys(&self) -> Option<&dyn ChangedKeys> {
         None

@@ -1,6 +1,7 @@
 //! ANALYZE: statistics of a table from a sample of its rows.
 
 use std::hash::BuildHasher;
+use std::ops::Bound;
 
 use foldhash::quality::FixedState;
 use hashbrown::HashMap;
@@ -9,14 +10,18 @@ use super::transaction::DdlTransaction;
 use crate::catalog::object::Object;
 use crate::catalog::{ColumnStatistics, Oid, Table, TableStatistics};
 use crate::error::{Result, SqlState};
-use crate::store::{Direction, KeyRange, TableLockMode, WaitPolicy};
+use crate::store::{Direction, KeyBatch, KeyRange, TableLockMode, WaitPolicy};
 use crate::table::{RowCodec, decode_columns};
 use crate::types::{Datum, Row};
 
 /// Rows sampled: Postgres' 300 for each of 100 buckets.
 const SAMPLE_ROWS: usize = 30_000;
+/// Leaves read for each unit of the statistics target, as in PostgreSQL.
+const LEAVES_PER_TARGET: f64 = 300.0;
 /// Buckets of a histogram, and most common values kept.
 const TARGET: usize = 100;
+/// The values of the upper half of a hash.
+const HALF_HASHES: f64 = (1u64 << 32) as f64;
 /// A value wider than this is counted but not kept.
 const MAX_KEPT_BYTES: usize = 1024;
 
@@ -46,51 +51,117 @@ pub(super) fn analyze(work: &mut DdlTransaction<'_>, table: &Table, wait: WaitPo
     work.put(Object::Statistics(table.oid, statistics))
 }
 
-/// Reads the table once, keeping every row while they are few and one in n when they are many. A hash of the row's number chooses, so the
-/// sample is the same for the same rows. Taking every n-th would miss values that repeat in neighbouring rows or with a period.
+/// Rows of a table, and the number of the chosen leaf that each came from.
+struct Sample {
+    rows: Vec<(u64, Row)>,
+    /// The share of the leaves that was read.
+    share: f64,
+}
+
+/// The share of the leaves of some tables to be read.
+fn share_of_leaves(work: &DdlTransaction<'_>, table: &Table, sources: &[&Table]) -> Result<f64> {
+    let targets = table.live_columns().map(|(_, column)| column.tuning.statistics_target.filter(|target| *target >= 0));
+    let target = targets.map(|target| target.map_or(TARGET as f64, f64::from)).fold(1.0, f64::max);
+    let mut pages = 0.0;
+    for source in sources {
+        pages += work.context.transaction.estimated_pages(source.tree)?.unwrap_or(0.0);
+    }
+    // The estimate may be off by a factor of two, and reading all leaves gives exact counts.
+    let share = target * LEAVES_PER_TARGET / f64::max(pages, 1.0);
+    Ok(if share < 0.5 { share } else { 1.0 })
+}
+
+/// Samples in two stages: leaves of a large table, then rows, keeping every row while they are few and one in n when they are many.
+/// A hash of the number chooses, so the sample is the same for the same rows. Taking every n-th would miss values that repeat in
+/// neighbouring rows or with a period.
 fn sample(work: &DdlTransaction<'_>, table: &Table, partitions: &[Oid]) -> Result<TableStatistics> {
     let statement = work.statement();
-
-    let (mut rows, mut bytes, mut step) = (0u64, 0u64, 1u64);
-    let mut kept: Vec<(u64, Row)> = Vec::new();
-    for source in
-        partitions.iter().filter_map(|oid| work.catalog.table(*oid)).map(|partition| &**partition).chain([table])
-    {
+    let partitions = partitions.iter().filter_map(|oid| work.catalog.table(*oid)).map(|partition| &**partition);
+    let sources: Vec<&Table> = partitions.chain([table]).collect();
+    let share = share_of_leaves(work, table, &sources)?;
+    let (mut seen, mut bytes, mut step, mut leaf) = (0u64, 0u64, 1u64, 0u64);
+    let (mut rows, mut kept) = (0.0, Vec::<(u64, (u64, Row))>::new());
+    for source in sources {
         let (codec, positions) = (RowCodec::new(source), table.positions_in(source));
         let long: Vec<usize> = (0..source.columns.len()).filter(|at| source.columns[*at].may_be_long()).collect();
         let decoders = codec.all_decoders(&long);
-        let mut cursor = statement.scan(source.tree, KeyRange::ALL, Direction::Forward)?;
-        while cursor.advance()? {
-            statement.interrupt().check()?;
-            bytes += cursor.value().len() as u64;
-            let hash = FixedState::with_seed(1).hash_one(rows);
-            if hash.is_multiple_of(step) {
-                let mut row = Row::with_capacity(table.columns.len());
-                decode_columns(&codec.reader(cursor.value())?, &decoders, &statement, &mut row)?;
-                kept.push((
-                    hash,
-                    positions.iter().map(|at| at.map_or(Datum::Null, |at| std::mem::take(&mut row[at]))).collect(),
-                ));
-                if kept.len() > 2 * SAMPLE_ROWS {
-                    step *= 2;
-                    kept.retain(|(hash, _)| hash.is_multiple_of(step));
+        let chosen = if share < 1.0 { statement.sample_leaves(source.tree, share)? } else { None };
+        let (ranges, scale) = match chosen.filter(|chosen| !chosen.ranges.is_empty()) {
+            Some(chosen) => {
+                let scale = chosen.leaves as f64 / chosen.ranges.len() as f64;
+                (chosen.ranges, Some(scale))
+            }
+            None => (vec![KeyRange::ALL], None),
+        };
+        let seen_before = seen;
+        for ranges in ranges.chunks(work.context.manager.store().batch_pages()) {
+            let mut leaves = KeyBatch::default();
+            for range in ranges {
+                if let Bound::Included(first) = &range.lower {
+                    leaves.push(source.tree, first);
                 }
             }
-            rows += 1;
+            statement.load(&leaves)?;
+            for range in ranges {
+                leaf += 1;
+                let mut cursor = statement.scan(source.tree, range.clone(), Direction::Forward)?;
+                while cursor.advance()? {
+                    statement.interrupt().check()?;
+                    bytes += cursor.value().len() as u64;
+                    let hash = FixedState::with_seed(1).hash_one(seen);
+                    seen += 1;
+                    // A partition that is read whole must not outweigh the sampled ones.
+                    let is_whole = scale.is_none();
+                    if !hash.is_multiple_of(step)
+                        || is_whole && share < 1.0 && (hash >> 32) as f64 >= share * HALF_HASHES
+                    {
+                        continue;
+                    }
+                    let mut row = Row::with_capacity(table.columns.len());
+                    decode_columns(&codec.reader(cursor.value())?, &decoders, &statement, &mut row)?;
+                    let row = positions.iter().map(|at| at.map_or(Datum::Null, |at| std::mem::take(&mut row[at])));
+                    // Its rows are chosen one by one, as if each had a leaf of its own.
+                    leaf += u64::from(is_whole);
+                    kept.push((hash, (leaf, row.collect())));
+                    if kept.len() > 2 * SAMPLE_ROWS {
+                        step *= 2;
+                        kept.retain(|(hash, _)| hash.is_multiple_of(step));
+                    }
+                }
+            }
         }
+        rows += ((seen - seen_before) as f64 * scale.unwrap_or(1.0)).round();
     }
-    let kept: Vec<Row> = kept.into_iter().map(|(_, row)| row).collect();
-    let columns = (0..table.columns.len()).map(|at| column_statistics(table, at, &kept, rows as f64));
-    let row_bytes = if rows == 0 { 0.0 } else { bytes as f64 / rows as f64 };
-    Ok(TableStatistics { rows: rows as f64, row_bytes, columns: columns.collect() })
+    let sample = Sample { rows: kept.into_iter().map(|(_, row)| row).collect(), share };
+    let columns = (0..table.columns.len()).map(|at| column_statistics(table, at, &sample, rows));
+    let row_bytes = if seen == 0 { 0.0 } else { bytes as f64 / seen as f64 };
+    Ok(TableStatistics { rows, row_bytes, columns: columns.collect() })
 }
 
-fn column_statistics(table: &Table, at: usize, sample: &[Row], rows: f64) -> ColumnStatistics {
+impl Sample {
+    /// A correction for sampling by leaf: how many more distinct values, and values that occur once, a sample of single rows would
+    /// have. A value that repeats within one leaf only would repeat there with the probability `share`.
+    fn clustering(&self, at: usize, counts: &HashMap<&Datum, usize>) -> (f64, f64) {
+        let (mut values, mut rows) = (0, 0);
+        for leaf in self.rows.chunk_by(|a, b| a.0 == b.0).filter(|leaf| leaf.len() > 1) {
+            let mut within: HashMap<&Datum, usize> = HashMap::new();
+            leaf.iter().for_each(|(_, row)| *within.entry(&row[at]).or_default() += 1);
+            for (_, count) in within.iter().filter(|(value, count)| **count > 1 && counts.get(**value) == Some(*count))
+            {
+                (values, rows) = (values + 1, rows + count);
+            }
+        }
+        ((1.0 - self.share) * (rows - values) as f64, (1.0 - self.share) * rows as f64)
+    }
+}
+
+fn column_statistics(table: &Table, at: usize, sampled: &Sample, rows: f64) -> ColumnStatistics {
+    let sample = &sampled.rows;
     let column = &table.columns[at];
     let mut found = ColumnStatistics { data_type: column.data_type, ..ColumnStatistics::default() };
     let unique = table.primary_key.as_ref().is_some_and(|key| key.columns == [at])
         || table.indexes.iter().any(|index| index.is_key() && index.columns.iter().all(|column| column.column == at));
-    let mut values: Vec<&Datum> = sample.iter().map(|row| &row[at]).filter(|value| !value.is_null()).collect();
+    let mut values: Vec<&Datum> = sample.iter().map(|(_, row)| &row[at]).filter(|value| !value.is_null()).collect();
     if column.dropped || sample.is_empty() {
         return found;
     }
@@ -107,8 +178,10 @@ fn column_statistics(table: &Table, at: usize, sample: &[Row], rows: f64) -> Col
     values.iter().for_each(|value| *counts.entry(value).or_default() += 1);
     let non_null_rows = rows * (1.0 - found.null_fraction);
     let once = (counts.values().filter(|count| **count == 1).count() + long) as f64;
+    let (more_distinct, more_once) = sampled.clustering(at, &counts);
+    let different = (counts.len() + long) as f64 + more_distinct;
     let estimate =
-        if unique { non_null_rows } else { distinct(read as f64, (counts.len() + long) as f64, once, non_null_rows) };
+        if unique { non_null_rows } else { distinct(read as f64, different, once + more_once, non_null_rows) };
     found.distinct = column.tuning.distinct(rows).unwrap_or(estimate);
     // Such values cannot be read without their column's descriptor.
     if column.shape.is_some() {

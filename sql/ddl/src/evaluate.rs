@@ -124,6 +124,7 @@ impl DdlTransaction<'_> {
             variables: self.variables.map_or(VariableScope::None, VariableScope::Constants),
             source: self.variables.map_or("", |variables| variables.source),
             row_estimate: None,
+            cache_pages: None,
             other_engine: None,
             scans: Default::default(),
         }

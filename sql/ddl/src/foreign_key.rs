@@ -8,11 +8,12 @@ use super::constraint::{MAX_KEY_COLUMNS, names};
 use super::transaction::{DdlTransaction, qualified, system_relation, undefined_relation};
 use crate::catalog::{Deferral, ForeignKey, ForeignKeyAction, Index, Oid, Privilege, Relation, Table, class, denied};
 use crate::error::{Result, SqlError, SqlState};
+use crate::executor::Window;
 use crate::functions::EvalContext;
-use crate::store::TableLockMode;
+use crate::store::{KeyBatch, TableLockMode};
 use crate::table::{ForeignKeyAccess, Wanted};
 use crate::types::cast::{CastContext, can_cast};
-use crate::types::{BaseType, DataType};
+use crate::types::{BaseType, DataType, Row};
 
 /// A FOREIGN KEY as written.
 #[derive(Clone, Debug)]
@@ -259,24 +260,43 @@ impl DdlTransaction<'_> {
         self.next_step_at_newest()?;
         // Neighbouring rows often refer to the same key.
         let (mut last, statement) = (Wanted::Nothing, self.statement());
+        let (eval, store) = (self.context.eval, &**self.context.manager.store());
+        let check = |references: &mut Vec<(Wanted, Row)>| {
+            let mut places = Vec::with_capacity(references.len());
+            for (wanted, row) in references.iter() {
+                let values = || access.referenced_values(row, eval);
+                places.push(match wanted {
+                    Wanted::Key(key) => Some(access.place(key, values, |_| Ok(self.catalog.clone()), eval)?),
+                    Wanted::Nothing | Wanted::Mixed | Wanted::Impossible => None,
+                });
+            }
+            if places.len() > 1 {
+                let mut keys = KeyBatch::default();
+                places.iter().flatten().for_each(|place| place.add_to(&mut keys));
+                statement.load(&keys)?;
+            }
+            for (place, (wanted, row)) in places.into_iter().zip(references.iter()) {
+                if !place.map_or(Ok(false), |place| place.exists_at(&statement))? {
+                    return Err(access.missing(row, *wanted == Wanted::Mixed, eval));
+                }
+            }
+            references.clear();
+            Ok(())
+        };
+        let (mut window, mut batch, mut references) = (Window::new(false), 1, Vec::new());
         self.for_each_row(table, &constraint.columns, |_, row| {
-            let wanted = access.wanted(row, self.context.eval)?;
+            let wanted = access.wanted(row, eval)?;
             if wanted == Wanted::Nothing || wanted == last {
                 return Ok(());
             }
-            let found = match &wanted {
-                Wanted::Key(key) => {
-                    let values = || access.referenced_values(row, self.context.eval);
-                    access.place(key, values, |_| Ok(self.catalog.clone()), self.context.eval)?.exists_at(&statement)?
-                }
-                Wanted::Nothing | Wanted::Mixed | Wanted::Impossible => false,
-            };
-            if !found {
-                return Err(access.missing(row, wanted == Wanted::Mixed, self.context.eval));
+            if references.is_empty() {
+                batch = window.advance(store).unwrap_or(1);
             }
-            last = wanted;
-            Ok(())
-        })
+            last = wanted.clone();
+            references.push((wanted, row.to_vec()));
+            if references.len() < batch { Ok(()) } else { check(&mut references) }
+        })?;
+        check(&mut references)
     }
 
     /// What refers to an index, and the shown names of constraint and table.

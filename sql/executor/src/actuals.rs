@@ -22,12 +22,14 @@ impl Measured {
 
 impl Operator for Measured {
     fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
+        let reads_before = cx.exec().store.page_reads();
         let started_us = (cx.eval().clock)();
         let result = self.inner.next(cx, out);
         let elapsed_us = (cx.eval().clock)().saturating_sub(started_us).max(0) as u64;
         cx.measure(self.identity, |node| {
             node.loops += u64::from(!self.begun);
             node.total_us += elapsed_us;
+            node.reads += cx.exec().store.page_reads() - reads_before;
             if !self.got_row {
                 node.startup_us += elapsed_us;
             }

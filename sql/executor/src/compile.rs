@@ -82,6 +82,8 @@ struct CteBinding {
     reruns: bool,
     /// Number of enclosing rows where its WITH stands.
     level: usize,
+    /// Reading it has no side effects, and comes to an end.
+    is_pure: bool,
 }
 
 struct Compiler {
@@ -99,6 +101,10 @@ struct Compiler {
     accesses: HashMap<*const Table, Arc<TableAccess>>,
     /// Where the answers of subqueries that are run once lie.
     run_once: HashMap<*const Plan, usize>,
+    /// The consumer of the node being compiled may stop early.
+    is_limited: bool,
+    /// Counts the volatile calls, row locks, writes and reads of impure CTEs compiled so far.
+    side_effects: usize,
 }
 
 impl Compiler {
@@ -113,6 +119,8 @@ impl Compiler {
             ctes: HashMap::new(),
             accesses: HashMap::new(),
             run_once: HashMap::new(),
+            is_limited: false,
+            side_effects: 0,
         }
     }
 
@@ -139,6 +147,20 @@ impl Compiler {
         let result = work(self);
         self.level -= 1;
         result
+    }
+
+    /// Compiles something whose consumer may, or will not, stop early.
+    fn limited<T>(&mut self, is_limited: bool, work: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+        let outside = std::mem::replace(&mut self.is_limited, is_limited);
+        let result = work(self);
+        self.is_limited = outside;
+        result
+    }
+
+    /// Compiles something, and returns whether it is free of side effects: it may then run ahead of its consumer.
+    fn pure<T>(&mut self, work: impl FnOnce(&mut Self) -> Result<T>) -> Result<(T, bool)> {
+        let before = self.side_effects;
+        Ok((work(self)?, self.side_effects == before))
     }
 
     fn order(&mut self, keys: &[SortKey], width: usize) -> Result<SortOrder> {
@@ -181,6 +203,7 @@ impl Compiler {
             index: index.map(|index| IndexAccess::new(table, index, &self.eval)),
             range: code,
             backward,
+            is_limited: self.is_limited,
         })
     }
 
@@ -205,7 +228,12 @@ impl Compiler {
 
     /// Compiles a node. `main`: it is the statement itself.
     fn node(&mut self, plan: &Plan, main: bool) -> Result<Node> {
-        let factory = self.factory(plan, main)?;
+        let is_limited = match plan.node {
+            plan::Node::Limit { .. } => true,
+            plan::Node::Sort { .. } | plan::Node::Aggregate { .. } => false,
+            _ => self.is_limited,
+        };
+        let factory = self.limited(is_limited, |inner| inner.factory(plan, main))?;
         Ok(Node::new(factory, identity(plan)))
     }
 
@@ -225,9 +253,10 @@ impl Compiler {
                 };
                 Arc::new(SystemScanCode { view, wanted, filter: self.optional(filter.as_ref())? })
             }
-            plan::Node::SeqScan { table, output, filter } => {
-                Arc::new(SeqScanCode { output: self.output(table, output, filter.as_ref())? })
-            }
+            plan::Node::SeqScan { table, output, filter } => Arc::new(SeqScanCode {
+                output: self.output(table, output, filter.as_ref())?,
+                is_limited: self.is_limited,
+            }),
             plan::Node::IndexScan { table, index, range, backward, covered: true, output, filter } => {
                 Arc::new(IndexOnlyScanCode::new(
                     self.access(table),
@@ -245,6 +274,7 @@ impl Compiler {
             plan::Node::InvertedScan { table, index, conditions, output, filter } => Arc::new(InvertedScanCode {
                 output: self.output(table, output, filter.as_ref())?,
                 index: IndexAccess::new(table, index, &self.eval),
+                is_limited: self.is_limited,
                 conditions: conditions
                     .iter()
                     .map(|condition| Ok(condition.with_value(self.expr(&condition.value)?)))
@@ -295,10 +325,15 @@ impl Compiler {
                 if matches!(kind, JoinKind::Right | JoinKind::Full) {
                     return Err(SqlError::internal("a join by index keeps its left side only"));
                 }
+                let ((left, mut searched), may_read_ahead) =
+                    self.pure(|inner| Ok((inner.boxed(left)?, inner.searched(table, index.as_ref(), range, false)?)))?;
+                searched.is_limited |= matches!(kind, JoinKind::Semi | JoinKind::Anti);
                 Arc::new(IndexJoinCode {
                     kind: *kind,
-                    left: self.boxed(left)?,
-                    searched: self.searched(table, index.as_ref(), range, false)?,
+                    left,
+                    searched,
+                    may_read_ahead,
+                    is_limited: self.is_limited,
                     output: self.output(table, output, None)?,
                     filter: self.optional(filter.as_ref())?,
                 })
@@ -471,9 +506,9 @@ impl Compiler {
         let slot = self.shape.ctes;
         self.shape.ctes += 1;
         let reruns = self.level > 0 || self.recursive_terms > 0;
-        let binding = CteBinding { slot, working: false, reruns, level: self.level };
+        let binding = CteBinding { slot, working: false, reruns, level: self.level, is_pure: true };
         let modifies = matches!(cte.plan.node, plan::Node::Insert(_) | plan::Node::Update(_) | plan::Node::Delete(_));
-        let node = self.boxed(&cte.plan)?;
+        let (node, is_pure) = self.pure(|inner| inner.boxed(&cte.plan))?;
         let recursive = match &cte.recursive {
             None => None,
             Some((term, all)) => {
@@ -484,12 +519,13 @@ impl Compiler {
                 Some((term?, *all))
             }
         };
-        self.ctes.insert(cte.id, binding);
+        self.ctes.insert(cte.id, CteBinding { is_pure: is_pure && recursive.is_none(), ..binding });
         Ok(Arc::new(CteCode { slot, node, recursive, modifies }))
     }
 
     fn cte_scan(&mut self, id: usize) -> Result<Arc<dyn Factory>> {
         let binding = *self.ctes.get(&id).ok_or_else(|| SqlError::internal(format!("CTE {id} is not in scope")))?;
+        self.side_effects += usize::from(!binding.is_pure);
         for scope in &mut self.scopes {
             // A CTE inside the subquery is part of it; one outside stands still unless its WITH runs again.
             if binding.level < scope.level && (binding.working || binding.reruns) {
@@ -504,6 +540,7 @@ impl Compiler {
     }
 
     fn lock_target(&mut self, target: &plan::LockTarget) -> Result<LockTargetCode> {
+        self.side_effects += 1;
         let access = self.access(&target.table);
         let columns: Vec<usize> = target.table.live_columns().map(|(position, _)| position).collect();
         Ok(LockTargetCode {

@@ -25,6 +25,8 @@ pub(super) struct Shape {
     pub(super) ctes: usize,
     pub(super) lists: usize,
     pub(super) constants: usize,
+    /// The INSERT, UPDATE, DELETE and MERGE nodes.
+    pub(super) writers: usize,
     /// The greatest volatility of the user-defined functions that it calls, if it calls any.
     pub(super) routines: Option<Volatility>,
 }
@@ -54,6 +56,8 @@ pub(crate) struct Context {
     pub(super) allowance: Cell<u32>,
     /// Whether it calls a VOLATILE routine, which may read and write any table.
     pub(super) calls_volatile_routine: bool,
+    /// Whether a query of its WITH writes, beside the statement itself.
+    pub(super) has_several_writers: bool,
 }
 
 impl Context {
@@ -77,6 +81,7 @@ impl Context {
             members: RefCell::default(),
             allowance: Cell::new(u32::MAX),
             calls_volatile_routine: shape.routines == Some(Volatility::Volatile),
+            has_several_writers: shape.writers > 1,
         }
     }
 
@@ -98,6 +103,7 @@ impl Context {
             members: RefCell::default(),
             allowance: Cell::new(u32::MAX),
             calls_volatile_routine: shape.routines == Some(Volatility::Volatile),
+            has_several_writers: shape.writers > 1,
         }
     }
 

@@ -4,6 +4,9 @@
 //! all its work, since a later row of the same statement may be what it refers to. A deleted key is locked and
 //! recorded, and the rows that refer to it are left to the [`StatementRunner`](super::StatementRunner). So is the key
 //! that a reference of a deferrable constraint did not find: it may still come before the commit.
+//!
+//! A statement that only inserts cannot remove a referenced key. Once it has waited for the network, it gathers its references
+//! and looks them up together.
 
 use std::cell::{RefCell, RefMut};
 use std::collections::{HashMap, HashSet};
@@ -12,12 +15,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::read_ahead::{RowLoader, Window};
 use super::rows::{RowBuffer, RowPosition};
 use super::{AfterTriggers, Context, ExecContext};
 use crate::catalog::{ForeignKeyAction, Oid};
 use crate::error::{Result, SqlError};
-use crate::store::{RowLockMode, TableLockMode, WaitPolicy};
-use crate::table::{ForeignKeyAccess, KeyPlace, Wanted};
+use crate::functions::EvalContext;
+use crate::store::{KeyBatch, RowLockMode, Store, TableLockMode, Transaction, WaitPolicy};
+use crate::table::{ForeignKeyAccess, KeyPlace, TableAccess, Wanted};
 use crate::types::{Datum, Row};
 
 /// Keys of one constraint that a statement remembers to have found, so that it does not look for them again.
@@ -31,6 +36,7 @@ const MAX_KEY_LOCKS: usize = 100_000;
 pub(super) struct References {
     found: RefCell<HashMap<Oid, Found>>,
     open: RefCell<Option<Kept>>,
+    gathered: RefCell<Option<Box<Gathered>>>,
     taken: RefCell<Option<Kept>>,
     /// Keys of deferrable unique constraints that were written: the index' OID, and the key.
     unique: RefCell<Option<RowBuffer>>,
@@ -42,6 +48,14 @@ impl References {
         let new = || RowBuffer::new(exec.work_mem_bytes, &exec.temporary_directory);
         self.unique.borrow_mut().get_or_insert_with(new).push(key)
     }
+}
+
+/// References that are looked up together. Of their rows only the referring columns are kept.
+struct Gathered {
+    window: Window,
+    /// The size of the batch being gathered.
+    wanted: usize,
+    references: Vec<(Arc<ForeignKeyAccess>, Wanted, Row)>,
 }
 
 /// What is known of the keys of one constraint.
@@ -171,6 +185,49 @@ impl DeletedKeys {
         Ok(Some(TakenKey { constraint, missing, old: row, new: (!new.is_empty()).then_some(new) }))
     }
 
+    /// To be called before each [`DeletedKeys::next_key`] that is acted on: loads the rows that refer to the coming keys.
+    pub fn read_ahead(
+        &self,
+        window: &mut Window,
+        transaction: &Arc<dyn Transaction>,
+        store: &dyn Store,
+        eval: &EvalContext,
+    ) -> Result<()> {
+        let Some(wanted) = window.advance(store) else { return Ok(()) };
+        let (mut position, mut coming) = (self.position.fork(), Vec::new());
+        let mut row = Row::new();
+        while coming.len() < wanted
+            && let Some((constraint, missing)) = self.kept.next(&mut position, &mut row)?
+        {
+            row.truncate(constraint.constraint().parent_columns.len());
+            coming.push((constraint, missing, std::mem::take(&mut row)));
+        }
+        if coming.len() < 2 {
+            return Ok(());
+        }
+        let (statement, mut covered) = (transaction.begin_query()?, coming.len());
+        let mut parents = KeyBatch::default();
+        for constraint in &self.kept.constraints {
+            let keys = || coming.iter().enumerate().filter(|(_, (of, ..))| Arc::ptr_eq(of, constraint));
+            // A key that was missing has usually been inserted since, and then needs no search for references.
+            keys().filter(|(_, key)| key.1).for_each(|(_, key)| constraint.add_key(&key.2, &mut parents));
+            let keys = || keys().filter(|(_, key)| !key.1);
+            let access = TableAccess::new(constraint.child(), eval);
+            let Some((index, columns)) = constraint.referring_index(&access) else { continue };
+            let ranges: Vec<_> = keys().map(|(_, key)| constraint.referring_range(columns, &key.2, eval)).collect();
+            let loader = RowLoader {
+                statement: &statement,
+                access: &access,
+                long_columns: &[],
+                batch_pages: store.batch_pages(),
+            };
+            let loaded = loader.load_searches(index, &ranges)?;
+            covered = keys().nth(loaded).map_or(covered, |(number, _)| covered.min(number));
+        }
+        window.cover(covered);
+        statement.load(&parents)
+    }
+
     /// Adds what another statement took away.
     pub fn append(&mut self, mut other: DeletedKeys) -> Result<()> {
         while let Some(key) = other.next_key()? {
@@ -201,12 +258,74 @@ impl Context {
             {
                 continue;
             }
-            if !self.finds(reference, &wanted, row)? {
-                let mut open = self.references.open.borrow_mut();
-                open.get_or_insert_with(|| Kept::new(self)).push(reference, true, row.iter().cloned())?;
+            if !self.gathers() {
+                self.look_up(reference, &wanted, row)?;
+                continue;
+            }
+            let mut referring = vec![Datum::Null; row.len()];
+            reference.constraint().columns.iter().for_each(|column| referring[*column].clone_from(&row[*column]));
+            let is_full = self.references.gathered.borrow_mut().as_mut().is_some_and(|gathered| {
+                gathered.references.push((Arc::clone(reference), wanted, referring));
+                gathered.references.len() >= gathered.wanted
+            });
+            if is_full {
+                self.look_up_gathered()?;
             }
         }
         Ok(())
+    }
+
+    /// Lets references be looked up in batches, for a statement that inserts and runs neither triggers nor volatile routines.
+    pub(super) fn batch_references(&self) {
+        if !self.has_several_writers {
+            let gathered = Gathered { window: Window::new(false), wanted: 0, references: Vec::new() };
+            self.references.gathered.replace(Some(Box::new(gathered)));
+        }
+    }
+
+    /// Whether the next reference joins a batch.
+    fn gathers(&self) -> bool {
+        let mut gathered = self.references.gathered.borrow_mut();
+        let Some(gathered) = gathered.as_mut() else { return false };
+        if gathered.references.is_empty() {
+            gathered.wanted = gathered.window.advance(&*self.exec().store).unwrap_or(0);
+        }
+        gathered.wanted > 0
+    }
+
+    fn look_up_gathered(&self) -> Result<()> {
+        let taken =
+            self.references.gathered.borrow_mut().as_mut().map(|gathered| std::mem::take(&mut gathered.references));
+        let Some(references) = taken else { return Ok(()) };
+        let mut keys = KeyBatch::default();
+        for (reference, wanted, row) in &references {
+            self.add_referenced_key(reference, wanted, row, &mut keys)?;
+        }
+        self.statement().load(&keys)?;
+        references.iter().try_for_each(|(reference, wanted, row)| self.look_up(reference, wanted, row))
+    }
+
+    /// Adds the key that a row refers to.
+    pub(super) fn add_referenced_key(
+        &self,
+        reference: &ForeignKeyAccess,
+        wanted: &Wanted,
+        row: &[Datum],
+        keys: &mut KeyBatch,
+    ) -> Result<()> {
+        if let Wanted::Key(key) = wanted {
+            self.place(reference, key, row, TableLockMode::RowShare)?.add_to(keys);
+        }
+        Ok(())
+    }
+
+    /// Looks up a reference, and keeps it for the end of the statement if it is not found.
+    fn look_up(&self, reference: &Arc<ForeignKeyAccess>, wanted: &Wanted, row: &[Datum]) -> Result<()> {
+        if self.finds(reference, wanted, row)? {
+            return Ok(());
+        }
+        let mut open = self.references.open.borrow_mut();
+        open.get_or_insert_with(|| Kept::new(self)).push(reference, true, row.iter().cloned())
     }
 
     /// Forgets which referenced keys exist: a nested statement may have deleted some.
@@ -264,6 +383,9 @@ impl Context {
 
     /// The statement has done all its work: 23503 for a reference to what is not there, unless that can wait.
     pub(crate) fn finish_references(&self) -> Result<()> {
+        if self.references.gathered.borrow().is_some() {
+            self.look_up_gathered()?;
+        }
         let Some(open) = self.references.open.borrow_mut().take() else { return Ok(()) };
         let (mut position, mut row) = (RowPosition::default(), Row::new());
         while let Some((reference, _)) = open.next(&mut position, &mut row)? {

@@ -13,6 +13,7 @@
 //! only in the time at which a duplicate key is found.
 
 mod members;
+mod read_ahead;
 
 use std::sync::Arc;
 
@@ -21,6 +22,7 @@ use bytes::Bytes;
 use super::trigger::Triggers;
 pub(super) use members::MemberRow;
 use members::PartitionBuffers;
+pub(super) use read_ahead::{EarlyValues, WriteForecast};
 
 use super::hierarchy::{Members, PartitionLevel};
 use super::{CompiledExpr, Context};
@@ -197,8 +199,11 @@ impl RowWriter {
         if self.triggers.is_some() || self.is_view || cx.calls_volatile_routine {
             return InsertBuffer::None;
         }
+        if self.members().is_some_and(Members::have_triggers) {
+            return InsertBuffer::None;
+        }
+        cx.batch_references();
         match self.members() {
-            Some(members) if members.have_triggers() => InsertBuffer::None,
             Some(_) => InsertBuffer::Partitions(Box::default()),
             None => self.buffer_or_load(true, cx),
         }

@@ -438,6 +438,11 @@ pub(super) struct RowPosition {
 }
 
 impl RowPosition {
+    /// A second reader at the same row.
+    pub(super) fn fork(&self) -> Self {
+        Self { next: self.next, reader: None }
+    }
+
     /// Replaces `out` by the next row; false when all rows there are have been read.
     pub(super) fn next(&mut self, buffer: &RowBuffer, out: &mut Row) -> Result<bool> {
         if self.next >= buffer.len() {

@@ -61,8 +61,7 @@ impl Planner<'_> {
             return self.index_scan(scan, path.clone(), predicates, demand, false, total.min(1.0), rows);
         }
         let wanted = demand.fetched(total);
-        let sequential =
-            self.table_pages(&scan.table) * cost::PAGE + rows * (cost::ROW + cost::OPERATOR * predicates.len() as f64);
+        let sequential = self.pages_cost(&scan.table) + rows * (cost::ROW + cost::OPERATOR * predicates.len() as f64);
         let sort = if demand.order.is_empty() { 0.0 } else { cost::sort(total, demand.limit) };
         let (mut least, mut best) = match self.key_order(scan, None, demand.order) {
             Some(false) => (sequential * wanted / total.max(1.0), Access::Sequential),
@@ -78,7 +77,7 @@ impl Planner<'_> {
             let pages = if path.covered {
                 found * ENTRY_BYTES * path.columns.len() as f64 / cost::PAGE_BYTES
             } else if path.index.is_none() && !path.unique_key() {
-                self.table_pages(&scan.table) * path.selectivity * cost::PAGE
+                self.pages_cost(&scan.table) * path.selectivity
             } else {
                 0.0
             };

@@ -29,6 +29,8 @@ pub struct PlanContext<'a> {
     pub source: &'a str,
     /// The current number of rows of a table, where the store knows it better than ANALYZE.
     pub row_estimate: Option<&'a RowEstimate<'a>>,
+    /// The pages that fit into memory; `None`: all tables do.
+    pub cache_pages: Option<usize>,
     /// An engine that may run parts of queries that read much.
     pub other_engine: Option<OtherEngine<'a>>,
     /// The access methods that the session has enabled.

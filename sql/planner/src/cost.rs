@@ -1,7 +1,7 @@
 //! Cost units, as Postgres names them: one is reading a page in sequence.
 //!
 //! Pages come from a cache and indexes are trees like tables are, so a lookup costs about as much as
-//! twenty rows of a scan, not four disk reads.
+//! twenty rows of a scan, not four disk reads. A table that exceeds the cache adds the cost of its misses.
 
 /// Handling one row.
 pub(super) const ROW: f64 = 0.01;
@@ -11,6 +11,10 @@ pub(super) const OPERATOR: f64 = 0.0025;
 pub(super) const PAGE: f64 = 1.0;
 /// Finding one key in a tree.
 pub(super) const LOOKUP: f64 = 0.25;
+/// Fetching a page that is not in memory, as one of a batch of scattered pages.
+pub(super) const RANDOM_MISS: f64 = 4.0;
+/// The same for a page of a scan, whose neighbours come with it.
+pub(super) const SEQUENTIAL_MISS: f64 = 2.0;
 /// Putting a row into a hash table.
 pub(super) const HASH_BUILD: f64 = 0.02;
 /// Probing a hash table with a row.

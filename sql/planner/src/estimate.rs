@@ -44,6 +44,21 @@ impl Planner<'_> {
         (self.table_rows(table) * width / cost::PAGE_BYTES).ceil().max(1.0)
     }
 
+    /// The share of a table's pages that cannot be in memory.
+    fn miss_rate(&self, table: &Table) -> f64 {
+        self.context.cache_pages.map_or(0.0, |cached| (1.0 - cached as f64 / self.table_pages(table)).max(0.0))
+    }
+
+    /// The cost of finding one key in a table.
+    pub(super) fn lookup_cost(&self, table: &Table) -> f64 {
+        cost::LOOKUP + self.miss_rate(table) * cost::RANDOM_MISS
+    }
+
+    /// The cost of reading all pages of a table.
+    pub(super) fn pages_cost(&self, table: &Table) -> f64 {
+        self.table_pages(table) * (cost::PAGE + self.miss_rate(table) * cost::SEQUENTIAL_MISS)
+    }
+
     fn statistics(&self, id: ColumnId) -> Option<&ColumnStatistics> {
         let (table, position) = self.columns.table_column(id)?;
         table.statistics.as_ref()?.columns.get(position)

@@ -5,10 +5,12 @@
 
 use std::cell::RefCell;
 
+use base::page_reads::PageReads;
 use serde_json::{Map, Value, json};
 use syntax::ast::UtilityOption;
 
 use super::deparse::{Names, aggregate, deparse, sort_key};
+use super::explain_buffers;
 use super::explain_format::ExplainFormat;
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
@@ -26,6 +28,8 @@ pub struct ExplainOptions {
     pub costs: bool,
     /// Show times (with ANALYZE).
     pub timing: bool,
+    /// Show page reads (with ANALYZE).
+    pub buffers: bool,
     /// Show the summary; by default with ANALYZE.
     pub summary: bool,
     /// FORMAT.
@@ -36,7 +40,8 @@ impl ExplainOptions {
     /// The options of an EXPLAIN statement.
     pub fn of(options: &[UtilityOption]) -> Result<Self> {
         let format = ExplainFormat::Text;
-        let mut found = Self { analyze: false, verbose: false, costs: true, timing: true, summary: false, format };
+        let mut found =
+            Self { analyze: false, verbose: false, costs: true, timing: true, buffers: false, summary: false, format };
         let (mut summary, mut timing, mut wal) = (None, None, false);
         for option in options {
             match option.name.name.as_str() {
@@ -46,7 +51,8 @@ impl ExplainOptions {
                 "timing" => timing = Some(option.boolean()?),
                 "summary" => summary = Some(option.boolean()?),
                 "wal" => wal = option.boolean()?,
-                "buffers" | "settings" => _ = option.boolean()?,
+                "buffers" => found.buffers = option.boolean()?,
+                "settings" => _ = option.boolean()?,
                 "format" => found.format = ExplainFormat::named(&option.text()?)?,
                 name @ ("generic_plan" | "memory" | "serialize") => {
                     return Err(SqlError::unsupported(format!("EXPLAIN option {}", name.to_uppercase())));
@@ -77,6 +83,8 @@ struct Shown {
     children: Vec<(Option<String>, Shown)>,
     estimate: Option<(f64, f64, f64, usize)>,
     actual: Option<(f64, f64, f64, u64)>,
+    /// For BUFFERS.
+    reads: Option<PageReads>,
     never_run: bool,
 }
 
@@ -108,14 +116,14 @@ pub fn explain(
     }
     if options.format != ExplainFormat::Text {
         let mut top = Map::new();
-        top.insert("Plan".into(), to_json(&shown, None));
+        top.insert("Plan".into(), to_json(&shown, None, options));
         if options.summary && options.analyze {
             top.insert("Execution Time".into(), json!(execution_us as f64 / 1000.0));
         }
         return options.format.write(top).into_iter().collect();
     }
     let mut lines = Vec::new();
-    write_lines(&shown, 0, None, &mut lines);
+    write_lines(&shown, 0, None, options, &mut lines);
     if options.summary && options.analyze {
         lines.push(format!("Execution Time: {:.3} ms", execution_us as f64 / 1000.0));
     }
@@ -212,6 +220,7 @@ impl Explainer<'_> {
         if let Some(actuals) = self.actuals {
             match measured(plan, actuals) {
                 Some(node) if node.loops > 0 => {
+                    shown.reads = self.options.buffers.then_some(node.reads);
                     let per_loop = |us: u64| us as f64 / 1000.0 / node.loops as f64;
                     shown.actual = Some((
                         per_loop(node.startup_us),
@@ -361,6 +370,7 @@ impl Explainer<'_> {
                     children: Vec::new(),
                     estimate: None,
                     actual: None,
+                    reads: None,
                     never_run: false,
                 };
                 children.push((None, inner));
@@ -383,6 +393,7 @@ impl Explainer<'_> {
                     properties: Vec::new(),
                     estimate: inner.estimate,
                     actual: inner.actual,
+                    reads: None,
                     never_run: inner.never_run,
                     children: vec![(None, inner)],
                 };
@@ -465,6 +476,7 @@ impl Explainer<'_> {
                             properties: Vec::new(),
                             estimate: inner.estimate,
                             actual: inner.actual,
+                            reads: None,
                             never_run: inner.never_run,
                             children: vec![(None, inner), (None, term)],
                         };
@@ -523,7 +535,7 @@ impl Explainer<'_> {
                 format!("Delete on {}", delete.target.table.name)
             }
         };
-        Shown { title, properties, children, estimate: None, actual: None, never_run: false }
+        Shown { title, properties, children, estimate: None, actual: None, reads: None, never_run: false }
     }
 
     /// An input that is shown as part of its parent.
@@ -653,7 +665,7 @@ fn find_subplan(plan: &Plan, pointer: *const Plan) -> Option<&Plan> {
     found.or_else(|| single_input(plan).and_then(|input| find_subplan(input, pointer)))
 }
 
-fn write_lines(shown: &Shown, indent: usize, label: Option<&str>, lines: &mut Vec<String>) {
+fn write_lines(shown: &Shown, indent: usize, label: Option<&str>, options: &ExplainOptions, lines: &mut Vec<String>) {
     let mut indent = indent;
     if let Some(label) = label {
         lines.push(format!("{}{label}", " ".repeat(indent)));
@@ -671,15 +683,16 @@ fn write_lines(shown: &Shown, indent: usize, label: Option<&str>, lines: &mut Ve
     }
     lines.push(line);
     let inner = indent + if arrow.is_empty() { 2 } else { 6 };
-    for (name, value) in &shown.properties {
+    let buffers = shown.reads.map(|reads| explain_buffers::lines(&reads, options.timing)).unwrap_or_default();
+    for (name, value) in shown.properties.iter().chain(&buffers) {
         lines.push(format!("{}{name}: {value}", " ".repeat(inner)));
     }
     for (label, child) in &shown.children {
-        write_lines(child, inner, label.as_deref(), lines);
+        write_lines(child, inner, label.as_deref(), options, lines);
     }
 }
 
-fn to_json(shown: &Shown, label: Option<&str>) -> Value {
+fn to_json(shown: &Shown, label: Option<&str>, options: &ExplainOptions) -> Value {
     let mut node = Map::new();
     let title = shown.title.as_str();
     let (kind, relation) = title.split_once(" on ").map_or((title, None), |(kind, relation)| (kind, Some(relation)));
@@ -710,8 +723,11 @@ fn to_json(shown: &Shown, label: Option<&str>) -> Value {
     for (name, value) in &shown.properties {
         node.insert((*name).to_owned(), json!(value));
     }
+    if let Some(reads) = &shown.reads {
+        explain_buffers::add_fields(reads, options.timing, &mut node);
+    }
     if !shown.children.is_empty() {
-        let children = shown.children.iter().map(|(label, child)| to_json(child, label.as_deref())).collect();
+        let children = shown.children.iter().map(|(label, child)| to_json(child, label.as_deref(), options)).collect();
         node.insert("Plans".into(), Value::Array(children));
     }
     Value::Object(node)

@@ -55,7 +55,7 @@ impl Planner<'_> {
                 }
                 conditions.extend(condition);
             }
-            let each = cost::ROW + cost::LOOKUP + cost::OPERATOR * predicates.len() as f64;
+            let each = cost::ROW + self.lookup_cost(&searching.scan.table) + cost::OPERATOR * predicates.len() as f64;
             let cost = 2.0 * cost::LOOKUP + found.max(1.0) * each;
             if !conditions.is_empty() && best.as_ref().is_none_or(|best| cost < best.cost) {
                 best = Some(InvertedSearch { index: index.clone(), conditions, cost });

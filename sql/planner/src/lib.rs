@@ -29,6 +29,7 @@ mod decorrelate;
 mod deparse;
 mod estimate;
 mod explain;
+mod explain_buffers;
 mod explain_format;
 mod hierarchy;
 mod histogram;

@@ -36,6 +36,8 @@ pub(super) struct IndexPath {
     pub selectivity: f64,
     /// The index holds every column that is read.
     pub covered: bool,
+    /// The cost of finding one row of the table by its key.
+    pub lookup_cost: f64,
 }
 
 /// One end of a range, see [`crate::plan::RangeEnd`].
@@ -54,8 +56,10 @@ impl IndexPath {
     /// Cost of one search that finds `found` rows.
     pub fn cost(&self, found: f64) -> f64 {
         let looked_up = self.index.is_some() && !self.covered;
-        let each = if looked_up { cost::ROW + cost::LOOKUP } else { cost::ROW };
-        cost::LOOKUP + found * each
+        let each = if looked_up { cost::ROW + self.lookup_cost } else { cost::ROW };
+        // A secondary index is much smaller than its table, and is taken to be in memory.
+        let descent = if self.index.is_some() { cost::LOOKUP } else { self.lookup_cost };
+        descent + found * each
     }
 
     /// Whether it is a hash index, which has neither the values nor their order.
@@ -251,6 +255,7 @@ impl Planner<'_> {
             decided: Vec::new(),
             selectivity: 1.0,
             covered: false,
+            lookup_cost: self.lookup_cost(&searching.scan.table),
         };
         for at in 0..path.columns.len() {
             let position = path.columns[at].column;

@@ -60,6 +60,7 @@ impl Planner<'_> {
             decided: Vec::new(),
             selectivity: share,
             covered: false,
+            lookup_cost: self.lookup_cost(&scan.table),
         };
         for (number, column) in index.columns.iter().enumerate() {
             let collator = index.collator(number);

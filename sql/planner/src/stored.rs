@@ -22,6 +22,7 @@ pub fn detached_context(eval: &EvalContext) -> PlanContext<'static> {
         variables: Default::default(),
         source: "",
         row_estimate: None,
+        cache_pages: None,
         other_engine: None,
         scans: Default::default(),
     }

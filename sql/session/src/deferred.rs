@@ -10,7 +10,7 @@ use super::runner::Runner;
 use super::triggers::{DeferredTriggers, TriggerMark};
 use crate::catalog::{Deferral, ForeignKeyAction, Oid};
 use crate::error::{Result, SqlError, SqlState};
-use crate::executor::{DeletedKeys, TakenKey};
+use crate::executor::{DeletedKeys, TakenKey, Window};
 use crate::store::KeyRange;
 use crate::table::{Exclusion, IndexAccess, RunContext};
 use crate::types::DataType;
@@ -172,7 +172,10 @@ impl Runner {
     fn check_keys(&self, keys: &mut DeletedKeys, only: Option<&[Oid]>) -> Result<DeletedKeys> {
         let eval = self.context.eval_context();
         let (mut others, mut first) = (self.check_unique(keys, only)?, true);
-        while let Some(key) = keys.next_key()? {
+        let mut window = Window::new(false);
+        loop {
+            keys.read_ahead(&mut window, &self.transaction, &*self.context.server.store, &eval)?;
+            let Some(key) = keys.next_key()? else { break };
             if only.is_some_and(|only| !only.contains(&key.constraint.constraint().oid)) {
                 others.push(key)?;
             } else if let Some(key) = self.key_as_of_now(key)? {

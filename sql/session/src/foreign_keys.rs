@@ -12,7 +12,7 @@ use std::sync::Arc;
 use super::runner::{Frame, Runner};
 use crate::catalog::{Catalog, ForeignKeyAction, collation};
 use crate::error::Result;
-use crate::executor::{AfterTriggers, DeletedKeys, Execution, TakenKey};
+use crate::executor::{AfterTriggers, DeletedKeys, Execution, TakenKey, Window};
 use crate::functions::EvalContext;
 use crate::store::{StatementMode, TableLockMode, WaitPolicy};
 use crate::table::{ForeignKeyAccess, KeyPlace};
@@ -33,8 +33,10 @@ impl Runner {
         loop {
             self.settle_unique(&mut taken)?;
             let mut next: Option<DeletedKeys> = None;
-            let mut first = true;
-            while let Some(key) = taken.next_key()? {
+            let (mut first, mut window) = (true, Window::new(false));
+            loop {
+                taken.read_ahead(&mut window, transaction, &*self.context.server.store, &eval)?;
+                let Some(key) = taken.next_key()? else { break };
                 transaction.interrupt().check()?;
                 let constraint = key.constraint.constraint();
                 let action = match &key.new {

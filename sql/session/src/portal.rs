@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use base::page_reads::PageReads;
 use parking_lot::Mutex;
 use syntax::ast::{ParsedStatement, Statement, TransactionControl};
 
@@ -32,6 +33,8 @@ pub struct Portal {
     pub(super) rows: u64,
     /// How long it has run so far, in microseconds.
     pub(super) spent_us: i64,
+    /// The page reads of its earlier fetches.
+    pub(super) reads: Option<Box<PageReads>>,
     /// It has turned out to read more than was thought.
     pub(super) is_long: bool,
     /// Its plan only reads, and that much.
@@ -346,20 +349,26 @@ impl Session {
     /// On an error the caller must call [`Session::statement_failed`].
     pub fn fetch(&mut self, name: &str, limit: &mut u64, sink: &mut dyn RowSink) -> Result<Fetched> {
         // COMMIT takes its portal with it.
-        let prepared = self.portals.get(name).map(|portal| (portal.prepared.clone(), portal.spent_us));
+        let prepared =
+            self.portals.get_mut(name).map(|portal| (portal.prepared.clone(), portal.spent_us, portal.reads.take()));
+        let reads_before = self.context.server.store.page_reads();
         let begun_us = (self.context.server.clock)();
         let fetched = self.advance(name, limit, sink).map_err(|error| self.with_schema_name(error))?;
-        let Some((prepared, before_us)) = prepared else { return Ok(fetched) };
+        let Some((prepared, before_us, earlier_reads)) = prepared else { return Ok(fetched) };
+        let mut reads = self.context.server.store.page_reads() - reads_before;
+        if let Some(earlier) = earlier_reads {
+            reads += *earlier;
+        }
         let spent_us = before_us + (self.context.server.clock)().saturating_sub(begun_us).max(0);
         if let Fetched::Complete(tag) = &fetched {
             if !prepared.unchecked {
                 let rows = tag.rsplit(' ').next().and_then(|rows| rows.parse().ok()).unwrap_or(0);
                 let (role, database) = (self.context.role(), self.context.activity.database_oid);
                 let statements = &self.context.server.statements;
-                statements.add(role, database, prepared.shaped(), spent_us as f64 / 1e3, rows);
+                statements.add(role, database, prepared.shaped(), spent_us as f64 / 1e3, rows, reads);
             }
         } else if let Some(portal) = self.portals.get_mut(name) {
-            portal.spent_us = spent_us;
+            (portal.spent_us, portal.reads) = (spent_us, Some(Box::new(reads)));
         }
         Ok(fetched)
     }
@@ -625,6 +634,7 @@ impl Portal {
             state: State::New,
             rows: 0,
             spent_us: 0,
+            reads: None,
             is_long: false,
             is_bulk: false,
             plan: None,

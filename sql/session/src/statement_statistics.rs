@@ -3,6 +3,7 @@
 use std::hash::BuildHasher;
 use std::sync::Arc;
 
+use base::page_reads::PageReads;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 
@@ -39,7 +40,7 @@ pub(super) struct StatementStatistics {
 
 impl StatementStatistics {
     /// Adds an execution that took so long and returned or changed so many rows.
-    pub(super) fn add(&self, role: u32, database: u32, shaped: &Shaped, ms: f64, rows: u64) {
+    pub(super) fn add(&self, role: u32, database: u32, shaped: &Shaped, ms: f64, rows: u64, reads: PageReads) {
         let mut shard = self.shards[shaped.id as usize % SHARDS].lock();
         let key = (role, database, shaped.id);
         if shard.len() >= MAX_STATEMENTS && !shard.contains_key(&key) {
@@ -67,6 +68,7 @@ impl StatementStatistics {
         totals.mean_ms += before / totals.calls as f64;
         totals.squares += before * (ms - totals.mean_ms);
         totals.total_ms += ms;
+        totals.reads += reads;
         totals.least_ms = totals.least_ms.min(ms);
         totals.most_ms = totals.most_ms.max(ms);
         totals.rows = totals.rows.saturating_add(i64::try_from(rows).unwrap_or(i64::MAX));
@@ -95,7 +97,7 @@ mod tests {
     fn statements_of_one_shape_are_one() {
         let statistics = StatementStatistics::default();
         for (text, ms) in [("SELECT 1 FROM t WHERE a = 'x'", 1.0), ("SELECT 2 FROM t WHERE a = 'y'", 3.0)] {
-            statistics.add(10, 5, &Shaped::new(text), ms, 2);
+            statistics.add(10, 5, &Shaped::new(text), ms, 2, PageReads::default());
         }
         let all = statistics.all();
         let [one] = all.as_slice() else { panic!("{all:?}") };
@@ -112,9 +114,9 @@ mod tests {
     fn those_that_run_most_stay() {
         let statistics = StatementStatistics::default();
         let often = Shaped::new("SELECT often");
-        (0..10).for_each(|_| statistics.add(1, 1, &often, 1.0, 1));
+        (0..10).for_each(|_| statistics.add(1, 1, &often, 1.0, 1, PageReads::default()));
         for number in 0..2 * SHARDS * MAX_STATEMENTS {
-            statistics.add(1, 1, &Shaped::new(&format!("SELECT c{number}")), 1.0, 1);
+            statistics.add(1, 1, &Shaped::new(&format!("SELECT c{number}")), 1.0, 1, PageReads::default());
         }
         let all = statistics.all();
         assert!(all.len() <= SHARDS * MAX_STATEMENTS, "{}", all.len());

@@ -66,6 +66,7 @@ impl Engine {
             variables: Default::default(),
             source: &statement.source,
             row_estimate: None,
+            cache_pages: None,
             other_engine: None,
             scans: Default::default(),
         };

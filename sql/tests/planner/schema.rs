@@ -70,6 +70,7 @@ impl Database {
             variables: Default::default(),
             source: text,
             row_estimate: Some(&estimate),
+            cache_pages: None,
             other_engine: None,
             scans: Default::default(),
         };
@@ -84,6 +85,7 @@ impl Database {
     /// EXPLAIN (COSTS OFF), or the error.
     pub fn explain(&self, text: &str) -> String {
         let options = ExplainOptions {
+            buffers: false,
             analyze: false,
             verbose: false,
             costs: false,

@@ -45,6 +45,10 @@ pub trait PageReader {
     fn page_owned(&self, page: PageNo) -> Result<Self::Owned, Self::Error>;
     /// These pages will be asked for soon.
     fn prefetch(&self, _pages: &mut dyn Iterator<Item = PageNo>) {}
+    /// These pages are needed now: waits for all of them together. One that cannot be read is reported when it is asked for.
+    fn load(&self, _pages: &[PageNo]) -> Result<(), Self::Error> {
+        Ok(())
+    }
 }
 
 impl<R: PageReader> PageReader for &R {
@@ -65,6 +69,10 @@ impl<R: PageReader> PageReader for &R {
 
     fn prefetch(&self, pages: &mut dyn Iterator<Item = PageNo>) {
         (**self).prefetch(pages);
+    }
+
+    fn load(&self, pages: &[PageNo]) -> Result<(), Self::Error> {
+        (**self).load(pages)
     }
 }
 

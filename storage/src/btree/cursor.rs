@@ -1,5 +1,8 @@
 //! Cursors: rows in key order, either way, at one snapshot.
 
+use std::ops::Bound;
+
+use bytes::Bytes;
 use smallvec::SmallVec;
 
 use super::PageReader;
@@ -7,6 +10,9 @@ use super::read::{check_child, check_root, read_overflow};
 use super::read_ahead::ReadAhead;
 use crate::ids::{PageNo, TreeId};
 use crate::page::{EntryValue, Page};
+
+/// Rows after a value out of line whose first pages are prefetched.
+const VALUES_AHEAD: usize = 16;
 
 /// A position in a tree: on a row, or on none.
 ///
@@ -70,61 +76,73 @@ impl<R: PageReader> Cursor<R> {
     /// row when there is none or an error came up.
     pub fn seek_first(&mut self) -> Result<bool, R::Error> {
         self.descend(|_| 0)?;
-        self.settle_forward()
+        self.settle_forward(&Bound::Unbounded)
     }
 
     /// Goes to the last row.
     pub fn seek_last(&mut self) -> Result<bool, R::Error> {
         self.descend(|page| page.slot_count() - 1)?;
         self.slot = self.leaf_count();
-        self.settle_backward()
+        self.settle_backward(&Bound::Unbounded)
     }
 
     /// Goes to the first row whose key is `key` or above.
     pub fn seek_at_or_above(&mut self, key: &[u8]) -> Result<bool, R::Error> {
         let slot = self.search(key)?;
         self.slot = slot.unwrap_or_else(|slot| slot);
-        self.settle_forward()
+        self.settle_forward(&Bound::Unbounded)
     }
 
     /// Goes to the first row whose key is above `key`.
     pub fn seek_above(&mut self, key: &[u8]) -> Result<bool, R::Error> {
         let slot = self.search(key)?;
         self.slot = slot.map_or_else(|slot| slot, |slot| slot + 1);
-        self.settle_forward()
+        self.settle_forward(&Bound::Unbounded)
     }
 
     /// Goes to the last row whose key is `key` or below.
     pub fn seek_at_or_below(&mut self, key: &[u8]) -> Result<bool, R::Error> {
         let slot = self.search(key)?;
         self.slot = slot.map_or_else(|slot| slot, |slot| slot + 1);
-        self.settle_backward()
+        self.settle_backward(&Bound::Unbounded)
     }
 
     /// Goes to the last row whose key is below `key`.
     pub fn seek_below(&mut self, key: &[u8]) -> Result<bool, R::Error> {
         let slot = self.search(key)?;
         self.slot = slot.unwrap_or_else(|slot| slot);
-        self.settle_backward()
+        self.settle_backward(&Bound::Unbounded)
     }
 
     /// Steps to the next row. From no row: stays there.
     #[inline]
     pub fn next_row(&mut self) -> Result<bool, R::Error> {
+        self.next_row_until(&Bound::Unbounded)
+    }
+
+    /// [`Cursor::next_row`] that reads no leaf whose keys all lie above `end`. The row itself may lie above it.
+    #[inline]
+    pub fn next_row_until(&mut self, end: &Bound<Bytes>) -> Result<bool, R::Error> {
         if self.leaf.is_none() {
             return Ok(false);
         }
         self.slot += 1;
-        self.settle_forward()
+        self.settle_forward(end)
     }
 
     /// Steps to the row before. From no row: stays there.
     #[inline]
     pub fn previous_row(&mut self) -> Result<bool, R::Error> {
+        self.previous_row_until(&Bound::Unbounded)
+    }
+
+    /// [`Cursor::previous_row`] that reads no leaf whose keys all lie below `end`. The row itself may lie below it.
+    #[inline]
+    pub fn previous_row_until(&mut self, end: &Bound<Bytes>) -> Result<bool, R::Error> {
         if self.leaf.is_none() {
             return Ok(false);
         }
-        self.settle_backward()
+        self.settle_backward(end)
     }
 
     fn leaf_count(&self) -> usize {
@@ -142,6 +160,7 @@ impl<R: PageReader> Cursor<R> {
         self.path.clear();
         self.read_ahead = ReadAhead::default();
         self.slot = 0;
+        self.assembled = None;
         let page = self.reader.page(self.tree.0)?;
         check_root(&page, self.tree)?;
         if page.is_leaf() {
@@ -179,39 +198,49 @@ impl<R: PageReader> Cursor<R> {
 
     /// Onto the row in `slot`, or the first one of a later leaf.
     #[inline]
-    fn settle_forward(&mut self) -> Result<bool, R::Error> {
+    fn settle_forward(&mut self, end: &Bound<Bytes>) -> Result<bool, R::Error> {
         while self.slot >= self.leaf_count() {
-            if !self.step_leaf(true)? {
+            if !self.step_leaf(true, end)? {
                 return Ok(false);
             }
             self.slot = 0;
         }
-        self.load_row()
+        self.load_row(true)
     }
 
     /// Onto the row before `slot`, or the last one of an earlier leaf.
     #[inline]
-    fn settle_backward(&mut self) -> Result<bool, R::Error> {
+    fn settle_backward(&mut self, end: &Bound<Bytes>) -> Result<bool, R::Error> {
         while self.slot == 0 {
-            if !self.step_leaf(false)? {
+            if !self.step_leaf(false, end)? {
                 return Ok(false);
             }
             self.slot = self.leaf_count();
         }
         self.slot -= 1;
-        self.load_row()
+        self.load_row(false)
     }
 
-    /// To the neighbouring leaf; false, and on no row, at the tree's end.
-    fn step_leaf(&mut self, forward: bool) -> Result<bool, R::Error> {
+    /// To the neighbouring leaf; false, and on no row, at the tree's end or beyond `end`.
+    fn step_leaf(&mut self, forward: bool, end: &Bound<Bytes>) -> Result<bool, R::Error> {
         self.leaf = None;
         while let Some((number, slot)) = self.path.pop() {
             let page = self.reader.page(number)?;
-            let next = if forward { Some(slot + 1) } else { slot.checked_sub(1) };
-            let Some(slot) = next.filter(|&slot| slot < page.slot_count()) else { continue };
+            let step = |slot: usize| {
+                let next = if forward { Some(slot + 1) } else { slot.checked_sub(1) };
+                next.filter(|&slot| slot < page.slot_count())
+            };
+            let Some(slot) = step(slot) else { continue };
+            let last = last_slot(&page, forward, end);
+            let is_wanted = |slot: &usize| last.is_none_or(|last| if forward { *slot <= last } else { *slot >= last });
+            if !is_wanted(&slot) {
+                return Ok(false);
+            }
             let (child, level) = (page.child(slot), page.level());
             if level == 1 {
-                self.read_ahead.pass(&self.reader, number, &page, slot, forward);
+                self.read_ahead.pass(&self.reader, number, &page, slot, forward, last);
+            } else if self.read_ahead.is_long() {
+                self.reader.prefetch(&mut step(slot).filter(is_wanted).map(|slot| page.child(slot)).into_iter());
             }
             drop(page);
             self.path.push((number, slot));
@@ -222,11 +251,14 @@ impl<R: PageReader> Cursor<R> {
     }
 
     #[inline]
-    fn load_row(&mut self) -> Result<bool, R::Error> {
+    fn load_row(&mut self, forward: bool) -> Result<bool, R::Error> {
         let leaf = self.leaf.as_ref().expect("settled on a leaf");
         leaf.read_key(self.slot, &mut self.key);
-        self.assembled = None;
+        let follows_overflow = self.assembled.take().is_some();
         if let EntryValue::Overflow(reference) = leaf.value(self.slot) {
+            if follows_overflow {
+                prefetch_values(&self.reader, leaf, self.slot, forward);
+            }
             let mut value = Vec::new();
             if let Err(error) = read_overflow(&self.reader, self.tree, reference, &mut value) {
                 self.leaf = None;
@@ -236,4 +268,26 @@ impl<R: PageReader> Cursor<R> {
         }
         Ok(true)
     }
+}
+
+/// The last child of an inner page that a scan up to `end` needs; `None` without an end.
+fn last_slot(page: &Page, forward: bool, end: &Bound<Bytes>) -> Option<usize> {
+    match end {
+        Bound::Unbounded => None,
+        Bound::Excluded(key) if forward => Some(page.search(key).unwrap_or_else(|slot| slot).saturating_sub(1)),
+        Bound::Included(key) | Bound::Excluded(key) => Some(page.child_slot(key)),
+    }
+}
+
+/// Prefetches the first pages of the values out of line that follow `slot`.
+#[cold]
+fn prefetch_values<R: PageReader>(reader: &R, leaf: &Page, slot: usize, forward: bool) {
+    let slots = match forward {
+        true => slot + 1..leaf.slot_count().min(slot + 1 + VALUES_AHEAD),
+        false => slot.saturating_sub(VALUES_AHEAD)..slot,
+    };
+    reader.prefetch(&mut slots.filter_map(|slot| match leaf.value(slot) {
+        EntryValue::Overflow(value) => Some(value.first),
+        EntryValue::Inline(_) => None,
+    }));
 }

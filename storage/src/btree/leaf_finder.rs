@@ -43,7 +43,7 @@ impl LeafFinder {
                 upper = Some(separator);
             }
             if page.level() == 1 {
-                self.read_ahead.pass(reader, number, &page, slot, true);
+                self.read_ahead.pass(reader, number, &page, slot, true, None);
             }
             parent_level = Some(page.level());
             number = page.child(slot);

@@ -21,6 +21,9 @@ pub fn leaves<R: PageReader>(reader: &R, tree: TreeId, found: &mut dyn FnMut(Pag
             path.pop();
             continue;
         }
+        if *next == 0 && page.level() > 1 {
+            reader.load(&(0..page.slot_count()).map(|slot| page.child(slot)).collect::<Vec<_>>())?;
+        }
         // The first child begins where its parent does.
         if *next > 0 {
             lower.clear();

@@ -8,6 +8,7 @@
 //! | to … | use |
 //! |---|---|
 //! | read one row, or many sorted ones | [`get`], [`get_many`] |
+//! | bring the pages of many keys into memory together | [`load_paths`] |
 //! | scan | [`Cursor`] |
 //! | guess how many rows there are | [`estimate_rows`] |
 //! | find out, outside the sequencer, which pages a change will touch | [`locate`] |
@@ -25,6 +26,7 @@ mod check;
 mod cursor;
 mod leaf_finder;
 mod leaves;
+mod load_paths;
 mod merge;
 mod overflow;
 mod prepare;
@@ -43,6 +45,7 @@ pub use check::{TreeReport, TreeSummary, TreeVisitor, check_tree, visit_tree};
 pub use cursor::Cursor;
 pub use leaf_finder::{LeafAt, LeafFinder};
 pub use leaves::leaves;
+pub use load_paths::{Depth, load_paths};
 pub use overflow::{free_overflow, write_overflow, write_overflow_to};
 pub(crate) use prepare::is_inline;
 pub use prepare::{Prepared, check_limits, prepare};

@@ -25,7 +25,12 @@ pub(super) struct ReadAhead {
 }
 
 impl ReadAhead {
-    /// The leaf in `slot` of its parent is next: asks for those beyond it.
+    /// Whether the scan has passed so many leaves that it will probably go on.
+    pub(super) fn is_long(&self) -> bool {
+        self.passed >= FIRST_LEAVES
+    }
+
+    /// The leaf in `slot` of its parent is next: asks for those beyond it. `last` is the slot in which the scan ends, if that is known.
     pub(super) fn pass<R: PageReader>(
         &mut self,
         reader: &R,
@@ -33,6 +38,7 @@ impl ReadAhead {
         parent: &Page,
         slot: usize,
         forward: bool,
+        last: Option<usize>,
     ) {
         let beyond = if forward { parent.slot_count() - 1 - slot } else { slot };
         let distance = match self.last.replace((number, beyond, forward)) {
@@ -44,10 +50,11 @@ impl ReadAhead {
         self.asked = self.asked.saturating_sub(distance);
         self.passed = if distance <= NEAR_LEAVES { self.passed + 1 } else { 1 };
         let wanted = match self.passed {
-            0..2 => return,
+            0..2 if last.is_none() => return,
             passed if passed < FIRST_LEAVES => FIRST_LEAVES,
             _ => MOST_LEAVES_AHEAD,
         };
+        let beyond = last.map_or(beyond, |last| last.abs_diff(slot));
         // A quarter of them at a time.
         if self.asked > wanted - wanted / 4 || self.asked >= beyond {
             return;

@@ -62,6 +62,10 @@ impl Page {
         }
         let mut suffix = Vec::new();
         for number in self.first_key_slot() + 1..count {
+            // Heads decide the order where they differ.
+            if self.slot(number - 1).head < self.slot(number).head {
+                continue;
+            }
             suffix.clear();
             self.append_suffix(number, &mut suffix);
             if self.compare_suffix(self.slot(number - 1), &suffix) != Ordering::Less {

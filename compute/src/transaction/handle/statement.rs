@@ -4,17 +4,18 @@ use std::sync::atomic::Ordering;
 
 use base::error::{Result, SqlError, SqlState};
 use base::store::{
-    Cursor, CursorMark, Direction, KeyRange, Leaf, LockedRow, PageProblem, RowLockMode, SavepointId, StatementId,
-    StatementMode, StatementOutcome, Statements, WaitPolicy,
+    Cursor, CursorMark, Direction, KeyBatch, KeyRange, Leaf, LeafSample, LockedRow, PageProblem, PeekVisitor,
+    RowLockMode, SavepointId, StatementId, StatementMode, StatementOutcome, Statements, WaitPolicy,
 };
 use bytes::Bytes;
+use storage::btree::Depth;
 use storage::{Lsn, TreeId};
 
 use super::{EngineTransaction, State, over};
 use crate::cache::tree_error;
 use crate::serializable::RecordingCursor;
 use crate::transaction::check::check_pages;
-use crate::transaction::cursor::MergeCursor;
+use crate::transaction::cursor::{self, MergeCursor};
 use crate::transaction::own_trees::TreesMark;
 use crate::transaction::read;
 use crate::transaction::statements::Open;
@@ -276,6 +277,33 @@ impl Statements for EngineTransaction {
         self.settle()?;
         let at = self.base_of(&self.shared.state.lock(), id, tree)?;
         at.map_or(Ok(Vec::new()), |at| read::leaves(&self.engine, tree, at))
+    }
+
+    // Reading ahead does not settle the snapshot: the pages of an earlier one are nearly all the same.
+    fn load(&self, id: StatementId, keys: &KeyBatch) -> Result<()> {
+        let mut groups: Vec<(Lsn, Vec<_>)> = Vec::new();
+        for (tree, keys) in keys.by_tree() {
+            let Some(at) = self.base_of(&self.shared.state.lock(), id, tree)? else { continue };
+            match groups.iter_mut().find(|(lsn, _)| *lsn == at) {
+                Some((_, trees)) => trees.push((tree, keys)),
+                None => groups.push((at, vec![(tree, keys)])),
+            }
+        }
+        Ok(groups.iter().try_for_each(|(at, trees)| self.engine.cache.load_paths(trees, *at, Depth::Values))?)
+    }
+
+    fn peek(&self, id: StatementId, tree: TreeId, range: &KeyRange, visit: &mut PeekVisitor<'_>) -> Result<()> {
+        let at = self.base_of(&self.shared.state.lock(), id, tree)?;
+        at.map_or(Ok(()), |at| cursor::peek(&self.engine.cache, (tree, at), range, Direction::Forward, visit))
+    }
+
+    fn sample_leaves(&self, id: StatementId, tree: TreeId, share: f64) -> Result<Option<LeafSample>> {
+        self.settle()?;
+        let at = {
+            let state = self.shared.state.lock();
+            self.base_of(&state, id, tree)?.filter(|_| !state.overlay.has_written_to(tree))
+        };
+        at.map_or(Ok(None), |at| read::sample_leaves(&self.engine.cache, tree, at, share))
     }
 
     fn check_pages(

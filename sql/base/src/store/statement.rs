@@ -20,7 +20,8 @@ use bytes::Bytes;
 use storage::{Lsn, TreeId};
 
 use super::{
-    Cursor, CursorMark, Direction, KeyRange, Leaf, LockedRow, PageProblem, RowLockMode, Transaction, WaitPolicy,
+    Cursor, CursorMark, Direction, KeyBatch, KeyRange, Leaf, LeafSample, LockedRow, PageProblem, PeekVisitor,
+    RowLockMode, Transaction, WaitPolicy,
 };
 use crate::error::Result;
 
@@ -85,6 +86,18 @@ pub trait Statements {
     fn leaves(&self, id: StatementId, tree: TreeId) -> Result<Vec<Leaf>> {
         let _ = (id, tree);
         Ok(Vec::new())
+    }
+    fn load(&self, id: StatementId, keys: &KeyBatch) -> Result<()> {
+        let _ = (id, keys);
+        Ok(())
+    }
+    fn peek(&self, id: StatementId, tree: TreeId, range: &KeyRange, visit: &mut PeekVisitor<'_>) -> Result<()> {
+        let _ = (id, tree, range, visit);
+        Ok(())
+    }
+    fn sample_leaves(&self, id: StatementId, tree: TreeId, share: f64) -> Result<Option<LeafSample>> {
+        let _ = (id, tree, share);
+        Ok(None)
     }
     fn check_pages(
         &self,
@@ -257,6 +270,24 @@ impl Statement {
     /// The leaves of a tree at the snapshot, in key order. None where it did not exist yet, or the store has no pages.
     pub fn leaves(&self, tree: TreeId) -> Result<Vec<Leaf>> {
         self.transaction.leaves(self.id, tree)
+    }
+
+    /// Brings the pages of keys and their values into memory, with one round trip for each level of the trees. This changes only
+    /// how long later reads take; damage is left for those to report.
+    pub fn load(&self, keys: &KeyBatch) -> Result<()> {
+        if keys.is_empty() { Ok(()) } else { self.transaction.load(self.id, keys) }
+    }
+
+    /// Visits the committed rows of a range, to find keys for [`Statement::load`]. The rows must not decide a result: the
+    /// transaction's writes are left out, SERIALIZABLE records no read, and a store without pages visits nothing.
+    pub fn peek(&self, tree: TreeId, range: &KeyRange, visit: &mut PeekVisitor<'_>) -> Result<()> {
+        self.transaction.peek(self.id, tree, range, visit)
+    }
+
+    /// About `share` (0 to 1) of a tree's leaves, the same ones for the same tree. Reads only inner pages. `None` if the store has no
+    /// pages, or the transaction has written to the tree.
+    pub fn sample_leaves(&self, tree: TreeId, share: f64) -> Result<Option<LeafSample>> {
+        self.transaction.sample_leaves(self.id, tree, share)
     }
 
     /// Checks the pages of `trees` as of the snapshot: their checksums and structure, that none is free or reached twice, and that

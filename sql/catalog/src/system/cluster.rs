@@ -112,7 +112,8 @@ system_views! { "pg_catalog"
         blk_write_time: FLOAT8, temp_blk_read_time: FLOAT8, temp_blk_write_time: FLOAT8, wal_records: INT8,
         wal_fpi: INT8, wal_bytes: NUMERIC, jit_functions: INT8, jit_generation_time: FLOAT8, jit_inlining_count: INT8,
         jit_inlining_time: FLOAT8, jit_optimization_count: INT8, jit_optimization_time: FLOAT8,
-        jit_emission_count: INT8, jit_emission_time: FLOAT8
+        jit_emission_count: INT8, jit_emission_time: FLOAT8, local_disk_blks_read: INT8, cache_node_blks_read: INT8,
+        page_server_blks_read: INT8, round_trips: INT8
     }
     12900 alluvium_log_rate = alluvium_log_rate {
         component: TEXT, reason: TEXT, lag_bytes: INT8, limit_bytes: INT8, drain_bytes_per_second: INT8,
@@ -309,7 +310,7 @@ fn pg_stat_ssl(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-/// Planning is part of a statement's time here; blocks and log are not counted by statement. Their columns are zero, as
+/// Planning is part of a statement's time here; writes and log are not counted by statement. Their columns are zero, as
 /// PostgreSQL's are where tracking is off, so that sums over them have a value.
 fn pg_stat_statements(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     let reader = context.information().current_role();
@@ -318,15 +319,20 @@ fn pg_stat_statements(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()
     for totals in context.information().statements() {
         let visible = sees_all || context.catalog.acts_as(reader, totals.role);
         let query = if visible { &*totals.text } else { "<insufficient privilege>" };
+        let [hits, disk, cache_nodes, page_servers] = totals.reads.pages.map(|pages| pages as i64);
         row!(rows,
+            local_disk_blks_read: disk, cache_node_blks_read: cache_nodes, page_server_blks_read: page_servers,
+            round_trips: totals.reads.round_trips as i64,
             userid: totals.role, dbid: totals.database, toplevel: true, queryid: visible.then_some(totals.id),
             query: query, calls: totals.calls, total_exec_time: totals.total_ms, min_exec_time: totals.least_ms,
             max_exec_time: totals.most_ms, mean_exec_time: totals.mean_ms, stddev_exec_time: totals.deviation_ms(),
             rows: totals.rows, plans: none, total_plan_time: no_time, min_plan_time: no_time, max_plan_time: no_time,
-            mean_plan_time: no_time, stddev_plan_time: no_time, shared_blks_hit: none, shared_blks_read: none,
+            mean_plan_time: no_time, stddev_plan_time: no_time, shared_blks_hit: hits,
+            shared_blks_read: disk + cache_nodes + page_servers,
             shared_blks_dirtied: none, shared_blks_written: none, local_blks_hit: none, local_blks_read: none,
             local_blks_dirtied: none, local_blks_written: none, temp_blks_read: none, temp_blks_written: none,
-            blk_read_time: no_time, blk_write_time: no_time, temp_blk_read_time: no_time, temp_blk_write_time: no_time,
+            blk_read_time: totals.reads.wait_us as f64 / 1000.0,
+            blk_write_time: no_time, temp_blk_read_time: no_time, temp_blk_write_time: no_time,
             wal_records: none, wal_fpi: none, wal_bytes: Datum::Numeric(Numeric::new(0, 0)), jit_functions: none,
             jit_generation_time: no_time, jit_inlining_count: none, jit_inlining_time: no_time,
             jit_optimization_count: none, jit_optimization_time: no_time, jit_emission_count: none,

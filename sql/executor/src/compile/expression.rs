@@ -93,6 +93,7 @@ impl Compiler {
             self.shape.routines = self.shape.routines.max(Some(function.volatility()));
         }
         if function.volatility() == Volatility::Volatile {
+            self.side_effects += 1;
             self.scopes.iter_mut().for_each(|scope| scope.unstable = true);
         }
     }
@@ -218,7 +219,8 @@ impl Compiler {
         });
         self.run_once.insert(Arc::as_ptr(plan), slot);
         self.scopes.push(Scope { level: self.level + 1, ..Scope::default() });
-        let node = self.nested(|inner| inner.boxed(plan));
+        let is_limited = matches!(question, SubqueryQuestion::Exists { .. });
+        let node = self.limited(is_limited, |inner| inner.nested(|inner| inner.boxed(plan)));
         let scope = self.scopes.pop().expect("pushed above");
         let node = node?;
         let constant = scope.reads.is_empty() && !scope.changing_cte;

@@ -11,14 +11,27 @@ use crate::executor::operators::{
     Command, ConflictAction, ConflictUpdateCode, DeleteCode, Factory, InsertCode, MergeActionCode, MergeClauseCode,
     MergeCode, ModifyCode, UpdateCode,
 };
-use crate::executor::row_writer::Assignments;
+use crate::executor::row_writer::{Assignments, EarlyValues, WriteForecast};
 use crate::functions::Volatility;
 use crate::plan::{self, Expr, Plan, ResultRelation};
 use crate::store::TableLockMode;
 use crate::table::{TableAccess, UniqueKey};
 
+/// A longer list of VALUES is inserted like the rows of a query, in the order of its keys.
+const MOST_VALUES_ONE_BY_ONE: usize = 16;
+
+/// The expressions of the rows that a statement writes: see [`WriteForecast`].
+#[derive(Default)]
+struct NewRows<'a> {
+    update: Option<&'a [(usize, Expr)]>,
+    insert: Option<&'a [Expr]>,
+    arbiters: Vec<UniqueKey>,
+}
+
 impl Compiler {
     pub(super) fn writer(&mut self, relation: &ResultRelation) -> Result<RowWriter> {
+        self.side_effects += 1;
+        self.shape.writers += 1;
         let table = &relation.table;
         let generated = table.columns.iter().flat_map(|column| &column.generated);
         if table.indexes.iter().flat_map(|index| index.definitions()).chain(generated).any(Definition::calls_routines) {
@@ -49,9 +62,12 @@ impl Compiler {
         let command = InsertCode {
             values: self.exprs(&insert.values)?,
             conflict: insert.on_conflict.as_ref().map(|action| self.conflict(&access, action)).transpose()?,
-            many: !matches!(insert.input.node, plan::Node::Values { .. }),
+            many: !matches!(&insert.input.node, plan::Node::Values { rows } if rows.len() <= MOST_VALUES_ONE_BY_ONE),
         };
-        self.modify(command, &insert.target, &insert.input, insert.returning.as_deref(), main)
+        let updating = command.conflict.as_ref().filter(|conflict| conflict.update.is_some());
+        let arbiters = updating.map(|conflict| conflict.arbiters.clone()).unwrap_or_default();
+        let rows = NewRows { update: None, insert: Some(&insert.values), arbiters };
+        self.modify((command, rows), &insert.target, &insert.input, insert.returning.as_deref(), main)
     }
 
     pub(super) fn update(&mut self, update: &plan::Update, main: bool) -> Result<Arc<dyn Factory>> {
@@ -61,7 +77,8 @@ impl Compiler {
             recheck: self.optional(update.recheck.as_ref())?,
             decoders: access.codec().all_decoders(&update.unread),
         };
-        self.modify(command, &update.target, &update.input, update.returning.as_deref(), main)
+        let rows = NewRows { update: Some(&update.assignments), ..NewRows::default() };
+        self.modify((command, rows), &update.target, &update.input, update.returning.as_deref(), main)
     }
 
     pub(super) fn delete(&mut self, delete: &plan::Delete, main: bool) -> Result<Arc<dyn Factory>> {
@@ -69,7 +86,7 @@ impl Compiler {
             recheck: self.optional(delete.recheck.as_ref())?,
             decoders: self.access(&delete.target.table).codec().decoders(&delete.columns, &[]),
         };
-        self.modify(command, &delete.target, &delete.input, delete.returning.as_deref(), main)
+        self.modify((command, NewRows::default()), &delete.target, &delete.input, delete.returning.as_deref(), main)
     }
 
     pub(super) fn merge(&mut self, merge: &plan::Merge, main: bool) -> Result<Arc<dyn Factory>> {
@@ -80,19 +97,57 @@ impl Compiler {
             by_source: merge.by_source,
             clauses: merge.clauses.iter().map(|clause| self.merge_clause(&access, clause)).collect::<Result<_>>()?,
         };
-        self.modify(command, &merge.target, &merge.input, merge.returning.as_deref(), main)
+        let mut rows = NewRows::default();
+        for clause in merge.clauses.iter().rev() {
+            match &clause.action {
+                plan::MergeAction::Update(assignments) => rows.update = Some(assignments),
+                plan::MergeAction::Insert(values) => rows.insert = Some(values),
+                plan::MergeAction::Nothing | plan::MergeAction::Delete => {}
+            }
+        }
+        // An empty list tells the matched rows from the others.
+        rows.update = rows.update.or(Some(&[]));
+        self.modify((command, rows), &merge.target, &merge.input, merge.returning.as_deref(), main)
     }
 
     fn modify(
         &mut self,
-        command: impl Command,
+        (command, rows): (impl Command, NewRows<'_>),
         target: &ResultRelation,
         input: &Plan,
         returning: Option<&[Expr]>,
         main: bool,
     ) -> Result<Arc<dyn Factory>> {
         let returning = returning.map(|exprs| self.exprs(exprs)).transpose()?;
-        Ok(Arc::new(ModifyCode { command, writer: self.writer(target)?, input: self.boxed(input)?, returning, main }))
+        let writer = self.writer(target)?;
+        let (code, is_pure) = self.pure(|inner| inner.boxed(input))?;
+        let is_single = input.rows <= 1.0 && input.is_point();
+        let assigned = |column| rows.update.is_some_and(|list| list.iter().any(|(assigned, _)| *assigned == column));
+        let reads_keys = || rows.insert.is_some() || rows.update.is_some() && writer.update_reads_keys(assigned);
+        let forecast = match is_pure && !is_single && !target.table.is_view() && reads_keys() {
+            true => Some(self.forecast(rows)?),
+            false => None,
+        };
+        Ok(Arc::new(ModifyCode { command, writer, input: code, forecast, returning, main }))
+    }
+
+    fn forecast(&mut self, rows: NewRows<'_>) -> Result<WriteForecast> {
+        let update = rows.update.map(|list| self.early_values(list.iter().map(|(column, value)| (*column, value))));
+        let insert = rows.insert.map(|values| self.early_values(values.iter().enumerate()));
+        Ok(WriteForecast { update: update.transpose()?, insert: insert.transpose()?, arbiters: rows.arbiters })
+    }
+
+    fn early_values<'e>(&mut self, values: impl Iterator<Item = (usize, &'e Expr)>) -> Result<EarlyValues> {
+        let early = |(column, value): (usize, &Expr)| {
+            let mut has_subquery = false;
+            value.for_each_subplan(&mut |_| has_subquery = true);
+            if has_subquery {
+                return Ok((column, None));
+            }
+            let (code, is_pure) = self.pure(|inner| inner.expr(value))?;
+            Ok((column, is_pure.then_some(code)))
+        };
+        values.map(early).collect()
     }
 
     fn assignments(&mut self, access: &TableAccess, assignments: &[(usize, Expr)]) -> Result<Assignments> {

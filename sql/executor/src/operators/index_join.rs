@@ -6,6 +6,7 @@ use super::index_scan::{Search, Searched};
 use super::scan::RowOutput;
 use super::{Factory, Node, Operator, passes};
 use crate::error::{Result, SqlError};
+use crate::executor::read_ahead::RowsAhead;
 use crate::executor::{CompiledExpr, Context};
 use crate::plan::JoinKind;
 use crate::types::{Datum, Row};
@@ -18,11 +19,16 @@ pub(crate) struct IndexJoinCode {
     pub(crate) searched: Searched,
     /// Reads the left row followed by the table's columns.
     pub(crate) filter: Option<CompiledExpr>,
+    /// The left side and the search keys have no side effects, so they may be evaluated early.
+    pub(crate) may_read_ahead: bool,
+    /// The consumer may stop early.
+    pub(crate) is_limited: bool,
 }
 
 struct IndexJoin {
     code: Arc<IndexJoinCode>,
     left: Box<dyn Operator>,
+    ahead: RowsAhead,
     row: Row,
     /// The left row has a search under way.
     searching: bool,
@@ -34,6 +40,7 @@ impl Factory for IndexJoinCode {
     fn open(self: Arc<Self>, cx: &Context) -> Box<dyn Operator> {
         let left = self.left.open(cx);
         Box::new(IndexJoin {
+            ahead: RowsAhead::new(self.is_limited),
             code: self,
             left,
             row: Row::new(),
@@ -46,10 +53,15 @@ impl Factory for IndexJoinCode {
 
 impl Operator for IndexJoin {
     fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
-        let IndexJoinCode { kind, output, searched, filter, .. } = &*self.code;
+        let IndexJoinCode { kind, output, searched, filter, may_read_ahead, .. } = &*self.code;
         loop {
             if !self.searching {
-                if !self.left.next(cx, &mut self.row)? {
+                let mut left = |row: &mut Row| self.left.next(cx, row);
+                let has_row = match *may_read_ahead && !cx.calls_volatile_routine {
+                    true => self.ahead.next(cx, &mut self.row, left, |rows| searched.load(output, rows, cx))?,
+                    false => left(&mut self.row)?,
+                };
+                if !has_row {
                     return Ok(false);
                 }
                 searched.start(&output.access, &self.row, cx, &mut self.search)?;
@@ -57,7 +69,7 @@ impl Operator for IndexJoin {
                 self.matched = false;
             }
             let left = &self.row;
-            let found = searched.next(&output.access, cx, &mut self.search, |key, value| {
+            let found = searched.next(output, cx, &mut self.search, |key, value| {
                 out.clear();
                 out.extend_from_slice(left);
                 output.append(key, value, cx, out)?;

@@ -98,8 +98,8 @@ impl Operator for IndexOnlyScan {
                 *search = Search::Ended;
                 return Ok(found);
             }
-            Search::Range(_) => return Err(SqlError::internal("an index-only scan of a primary key")),
-            Search::Entries(cursor) => {
+            Search::Range(..) => return Err(SqlError::internal("an index-only scan of a primary key")),
+            Search::Entries(cursor, _) => {
                 while let Some((key, value)) = next_entry(cursor, index, &code.access, cx)? {
                     cx.poll()?;
                     if code.put(index, key, value, cx, out)? {

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use super::scan::RowOutput;
 use super::{Factory, Operator};
 use crate::error::{Result, SqlError, SqlState};
+use crate::executor::read_ahead::Window;
 use crate::executor::{CompiledExpr, Context};
-use crate::store::{Cursor, Direction, KeyRange};
+use crate::store::{Cursor, Direction, KeyBatch, KeyRange};
 use crate::table::{IndexAccess, IndexCursor, KeyColumn, RunContext, TableAccess, ValueRange, key_range, stored_key};
 use crate::types::{Datum, Place, Row, SearchEnd, place};
 
@@ -98,6 +99,8 @@ pub(crate) struct Searched {
     /// The range names one key: every column of the primary key, or of a unique index, by equality.
     pub(crate) point: bool,
     pub(crate) backward: bool,
+    /// The consumer may stop before the last row.
+    pub(crate) is_limited: bool,
 }
 
 impl Searched {
@@ -162,6 +165,16 @@ impl Searched {
         key_range(columns, &ValueRange { equal: &equal, lower: lower.known(), upper: upper.known() }).map(Some)
     }
 
+    /// Loads the pages of the searches over some rows, and returns for how many. An error of a key is left to its search.
+    pub(crate) fn load(&self, output: &RowOutput, rows: &[Row], cx: &Context) -> Result<usize> {
+        let mut key = Vec::new();
+        let range = |row: &Row| match self.point {
+            true => self.point_key(&output.access, row, cx, &mut key).ok()?.then(|| KeyRange::point(&stored_key(&key))),
+            false => self.key_range(&output.access, row, cx).ok()?,
+        };
+        output.loader(cx).load_searches(self.index.as_ref(), &rows.iter().map(range).collect::<Vec<_>>())
+    }
+
     /// Starts a search over `row`.
     pub(crate) fn start(&self, access: &TableAccess, row: &[Datum], cx: &Context, search: &mut Search) -> Result<()> {
         if self.point {
@@ -171,10 +184,13 @@ impl Searched {
             return Ok(());
         }
         let direction = if self.backward { Direction::Backward } else { Direction::Forward };
+        let window = Window::new(self.is_limited);
         *search = match (self.key_range(access, row, cx)?, &self.index) {
             (None, _) => Search::Ended,
-            (Some(range), None) => Search::Range(cx.statement().scan(access.tree(), range, direction)?),
-            (Some(range), Some(index)) => Search::Entries(IndexCursor::open(cx.statement(), index, range, direction)?),
+            (Some(range), None) => Search::Range(cx.statement().scan(access.tree(), range, direction)?, window),
+            (Some(range), Some(index)) => {
+                Search::Entries(IndexCursor::open(cx.statement(), index, range, direction)?, window)
+            }
         };
         Ok(())
     }
@@ -183,11 +199,12 @@ impl Searched {
     #[inline]
     pub(crate) fn next(
         &self,
-        access: &TableAccess,
+        output: &RowOutput,
         cx: &Context,
         search: &mut Search,
         mut each: impl FnMut(&[u8], &[u8]) -> Result<bool>,
     ) -> Result<bool> {
+        let access = &*output.access;
         match search {
             Search::Ended => Ok(false),
             Search::Point(_) => {
@@ -200,10 +217,11 @@ impl Searched {
                 let value = cx.statement().get(access.tree(), &row_key)?.ok_or_else(|| dangling(index))?;
                 each(&row_key, &value)
             }
-            Search::Range(cursor) => {
+            Search::Range(cursor, window) => {
                 while cursor.advance()? {
                     cx.poll()?;
                     cx.spend()?;
+                    output.pass(&**cursor, window, cx)?;
                     if each(cursor.key(), cursor.value())? {
                         return Ok(true);
                     }
@@ -211,9 +229,13 @@ impl Searched {
                 *search = Search::Ended;
                 Ok(false)
             }
-            Search::Entries(cursor) => {
+            Search::Entries(cursor, window) => {
                 let index = self.index.as_ref().expect("entries belong to an index");
-                while let Some((key, value)) = next_entry(cursor, index, access, cx)? {
+                loop {
+                    if let Some(rows) = window.advance(&*cx.exec().store) {
+                        window.cover(load_rows_ahead(cursor, index, output, rows, cx)?);
+                    }
+                    let Some((key, value)) = next_entry(cursor, index, access, cx)? else { break };
                     cx.poll()?;
                     cx.spend()?;
                     let row_key = index.row_key(key, value)?;
@@ -227,6 +249,22 @@ impl Searched {
             }
         }
     }
+}
+
+/// Loads the rows of the next entries of a scan of a secondary index, and returns for how many.
+#[cold]
+fn load_rows_ahead(
+    cursor: &IndexCursor,
+    index: &IndexAccess,
+    output: &RowOutput,
+    rows: usize,
+    cx: &Context,
+) -> Result<usize> {
+    let mut keys = KeyBatch::default();
+    cursor.peek(&mut |key, value| {
+        index.row_key(key, value).map(|key| keys.push(output.access.tree(), key)).is_ok() && keys.len() < rows
+    })?;
+    output.loader(cx).load_rows(&keys)
 }
 
 /// The next full key and value of a scan of a secondary index.
@@ -260,9 +298,9 @@ pub(crate) enum Search {
     /// The key that is still to be looked up.
     Point(Vec<u8>),
     /// A range of the primary key.
-    Range(Box<dyn Cursor>),
+    Range(Box<dyn Cursor>, Window),
     /// A range of a secondary index.
-    Entries(IndexCursor),
+    Entries(IndexCursor, Window),
 }
 
 /// Rows by primary key or index, in its order or backward.
@@ -293,6 +331,6 @@ impl Operator for IndexScan {
                 search
             }
         };
-        searched.next(&output.access, cx, search, |key, value| output.put(key, value, cx, out))
+        searched.next(output, cx, search, |key, value| output.put(key, value, cx, out))
     }
 }

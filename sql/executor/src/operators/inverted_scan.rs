@@ -1,13 +1,15 @@
 //! Scans of inverted indexes (GIN and GiST). Rows come in key order.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::scan::RowOutput;
 use super::{Factory, Operator};
 use crate::error::Result;
+use crate::executor::read_ahead::Window;
 use crate::executor::{CompiledExpr, Context};
 use crate::plan::TermCondition;
-use crate::store::{Cursor, Direction, KeyRange};
+use crate::store::{Cursor, Direction, KeyBatch, KeyRange};
 use crate::table::{IndexAccess, RowKeys, TermReader};
 use crate::types::Row;
 
@@ -16,6 +18,8 @@ pub(crate) struct InvertedScanCode {
     pub(crate) output: RowOutput,
     pub(crate) index: IndexAccess,
     pub(crate) conditions: Vec<TermCondition<CompiledExpr>>,
+    /// The consumer may stop early.
+    pub(crate) is_limited: bool,
 }
 
 enum Search {
@@ -40,11 +44,19 @@ impl Search {
 struct InvertedScan {
     code: Arc<InvertedScanCode>,
     search: Option<Search>,
+    window: Window,
+    /// Keys that have been taken from the search, and whose rows have been loaded.
+    ahead: VecDeque<Vec<u8>>,
 }
 
 impl Factory for InvertedScanCode {
     fn open(self: Arc<Self>, _: &Context) -> Box<dyn Operator> {
-        Box::new(InvertedScan { code: self, search: None })
+        Box::new(InvertedScan {
+            window: Window::new(self.is_limited),
+            code: self,
+            search: None,
+            ahead: VecDeque::new(),
+        })
     }
 }
 
@@ -60,20 +72,32 @@ impl Operator for InvertedScan {
             Search::Table(cursor) => {
                 while cursor.advance()? {
                     cx.poll()?;
+                    output.pass(&**cursor, &mut self.window, cx)?;
                     if output.put(cursor.key(), cursor.value(), cx, out)? {
                         return Ok(true);
                     }
                 }
             }
-            Search::Index(keys) => {
-                while let Some(key) = keys.next(reader)? {
-                    cx.poll()?;
-                    let value = cx.statement().get(output.access.tree(), key)?.ok_or_else(|| index.dangling_entry())?;
-                    if output.put(key, &value, cx, out)? {
-                        return Ok(true);
+            Search::Index(keys) => loop {
+                if let Some(rows) = self.window.advance(&*cx.exec().store) {
+                    while self.ahead.len() < rows
+                        && let Some(key) = keys.next(reader)?
+                    {
+                        self.ahead.push_back(key.to_vec());
                     }
+                    let mut batch = KeyBatch::default();
+                    self.ahead.iter().for_each(|key| batch.push(output.access.tree(), key));
+                    self.window.cover(output.loader(cx).load_rows(&batch)?);
                 }
-            }
+                let taken = self.ahead.pop_front();
+                let key = if taken.is_some() { taken.as_deref() } else { keys.next(reader)? };
+                let Some(key) = key else { break };
+                cx.poll()?;
+                let value = cx.statement().get(output.access.tree(), key)?.ok_or_else(|| index.dangling_entry())?;
+                if output.put(key, &value, cx, out)? {
+                    return Ok(true);
+                }
+            },
             Search::Ended => {}
         }
         *search = Search::Ended;

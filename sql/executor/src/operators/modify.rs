@@ -6,6 +6,8 @@ use std::sync::Arc;
 
 use super::{Factory, Node, Operator, eval_into};
 use crate::error::Result;
+use crate::executor::read_ahead::RowsAhead;
+use crate::executor::row_writer::WriteForecast;
 use crate::executor::rows::{RowBuffer, RowPosition};
 use crate::executor::{CompiledExpr, Context, RowWriter};
 use crate::types::{Datum, Row};
@@ -14,6 +16,8 @@ pub(crate) struct ModifyCode<C> {
     pub(crate) command: C,
     pub(crate) writer: RowWriter,
     pub(crate) input: Node,
+    /// Present if the input may be read ahead, and the rows that it leads to look up keys.
+    pub(crate) forecast: Option<WriteForecast>,
     pub(crate) returning: Option<Vec<CompiledExpr>>,
     /// The statement itself, not a query of its WITH: its rows count.
     pub(crate) main: bool,
@@ -51,6 +55,21 @@ impl Changes<'_> {
     }
 }
 
+/// The input of a statement, read ahead to load the keys that its rows will look up.
+struct InputAhead<'a> {
+    input: &'a mut dyn Operator,
+    ahead: RowsAhead,
+    writer: &'a RowWriter,
+    forecast: &'a WriteForecast,
+}
+
+impl Operator for InputAhead<'_> {
+    fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
+        let load = |rows: &[Row]| self.writer.load_keys(self.forecast, rows, cx).map(|()| rows.len());
+        self.ahead.next(cx, out, |row| self.input.next(cx, row), load)
+    }
+}
+
 struct Modify<C> {
     code: Arc<ModifyCode<C>>,
     input: Box<dyn Operator>,
@@ -69,10 +88,17 @@ impl<C: Command> Factory for ModifyCode<C> {
 impl<C: Command> Operator for Modify<C> {
     fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
         if !self.complete {
-            let ModifyCode { command, writer, returning, main, .. } = &*self.code;
+            let ModifyCode { command, writer, returning, main, forecast, .. } = &*self.code;
             let mut changes = Changes { main: *main, returning: returning.as_deref(), returned: &mut self.returned };
             writer.begin_statement(cx)?;
-            command.run(&mut *self.input, writer, &mut changes, cx)?;
+            let input = &mut *self.input;
+            match forecast.as_ref().filter(|_| !cx.calls_volatile_routine) {
+                None => command.run(input, writer, &mut changes, cx)?,
+                Some(forecast) => {
+                    let mut input = InputAhead { input, ahead: RowsAhead::new(false), writer, forecast };
+                    command.run(&mut input, writer, &mut changes, cx)?;
+                }
+            }
             writer.end_statement(cx)?;
             self.complete = true;
         }

@@ -4,11 +4,15 @@ use std::sync::Arc;
 
 use super::{Factory, Operator};
 use crate::error::Result;
+use crate::executor::read_ahead::{RowLoader, Window};
 use crate::executor::{CompiledExpr, Context};
 use crate::plan::ScanOutput;
 use crate::store::{Cursor, Direction, KeyRange};
 use crate::table::{ColumnDecoder, TableAccess, decode_columns};
 use crate::types::{Datum, Row};
+
+/// Rows of a scan between two looks for long values.
+const ROWS_BETWEEN_CHECKS: usize = 16;
 
 /// Which columns of a stored row are put out, under which condition. Columns that only the output needs are
 /// decoded after the filter has let the row through.
@@ -23,6 +27,8 @@ pub(crate) struct RowOutput {
     /// The others.
     late: Vec<(usize, ColumnDecoder)>,
     all: Vec<ColumnDecoder>,
+    /// Table positions of the columns whose long values are read of every row, whatever the filter says.
+    long_columns: Vec<usize>,
 }
 
 impl RowOutput {
@@ -35,9 +41,45 @@ impl RowOutput {
     ) -> Self {
         let all = access.codec().decoders(&output.columns, &output.unread);
         let numbered = all.iter().cloned().enumerate();
-        let (early, late) = numbered.partition(|(at, _)| reads.is_none_or(|reads| reads.contains(at)));
+        let (early, late): (Vec<_>, _) = numbered.partition(|(at, _)| reads.is_none_or(|reads| reads.contains(at)));
         let key_first = output.with_key && reads.is_none_or(|reads| reads.contains(&all.len()));
-        Self { access, with_key: output.with_key, key_first, filter, early, late, all }
+        let always =
+            all.iter().enumerate().filter(|(at, _)| filter.is_none() || early.iter().any(|(early, _)| early == at));
+        let long = always.filter(|(_, decoder)| access.codec().reads_long_values(decoder));
+        let long_columns = long.map(|(_, decoder)| decoder.column).collect();
+        Self { access, with_key: output.with_key, key_first, filter, early, late, all, long_columns }
+    }
+
+    /// Reads ahead what the output needs of rows.
+    pub(crate) fn loader<'a>(&'a self, cx: &'a Context) -> RowLoader<'a> {
+        let (statement, batch_pages) = (cx.statement(), cx.exec().store.batch_pages());
+        RowLoader { statement, access: &self.access, long_columns: &self.long_columns, batch_pages }
+    }
+
+    /// To be called on each row of a scan of the table: reads the long values of the coming rows ahead.
+    #[inline]
+    pub(crate) fn pass(&self, cursor: &dyn Cursor, window: &mut Window, cx: &Context) -> Result<()> {
+        if window.is_due() { self.load_long_values(cursor, window, cx) } else { Ok(()) }
+    }
+
+    #[cold]
+    fn load_long_values(&self, cursor: &dyn Cursor, window: &mut Window, cx: &Context) -> Result<()> {
+        if self.long_columns.is_empty() {
+            window.cover(usize::MAX);
+        } else if !self.access.codec().reader(cursor.value())?.has_long_fields() {
+            window.cover(ROWS_BETWEEN_CHECKS);
+        } else if let Some(mut rows) = window.check(&*cx.exec().store) {
+            window.cover(self.loader(cx).load_long_values(|visit| {
+                if !visit(cursor.value()) {
+                    return Ok(());
+                }
+                cursor.peek(&mut |_, row| {
+                    rows = rows.saturating_sub(1);
+                    visit(row) && rows > 1
+                })
+            })?);
+        }
+        Ok(())
     }
 
     /// Number of output columns.
@@ -91,16 +133,19 @@ impl RowOutput {
 /// Whole table in key order.
 pub(crate) struct SeqScanCode {
     pub(crate) output: RowOutput,
+    /// The consumer may stop early.
+    pub(crate) is_limited: bool,
 }
 
 struct SeqScan {
     code: Arc<SeqScanCode>,
     cursor: Option<Box<dyn Cursor>>,
+    window: Window,
 }
 
 impl Factory for SeqScanCode {
     fn open(self: Arc<Self>, _: &Context) -> Box<dyn Operator> {
-        Box::new(SeqScan { code: self, cursor: None })
+        Box::new(SeqScan { window: Window::new(self.is_limited), code: self, cursor: None })
     }
 }
 
@@ -113,6 +158,7 @@ impl Operator for SeqScan {
         };
         while cursor.advance()? {
             cx.poll()?;
+            output.pass(&**cursor, &mut self.window, cx)?;
             if output.put(cursor.key(), cursor.value(), cx, out)? {
                 return Ok(true);
             }

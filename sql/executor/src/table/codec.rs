@@ -10,7 +10,7 @@ use super::MAX_ROW_BYTES;
 use super::long_value::{self, LongValueSink, LongValues, UNREAD};
 use crate::catalog::Table;
 use crate::error::{Result, SqlError, SqlState};
-use crate::store::Statement;
+use crate::store::{KeyBatch, Statement};
 use crate::types::codec::{Shape, column_width, decode_shaped, encode_shaped};
 use crate::types::{DataType, Datum, Row};
 
@@ -127,6 +127,23 @@ impl RowCodec {
     /// The long values of a row.
     pub fn long_values(&self, bytes: &[u8]) -> Result<LongValues> {
         Ok(LongValues::of(&self.reader(bytes)?))
+    }
+
+    /// Adds the keys of a row's long values in some columns to a batch, and returns their pages at most.
+    pub(crate) fn add_long_values(&self, bytes: &[u8], columns: &[usize], keys: &mut KeyBatch) -> usize {
+        let (Some(tree), Ok(reader)) = (self.long_values, self.reader(bytes)) else { return 0 };
+        let wanted = reader.long_fields().filter(|(column, _)| columns.contains(column));
+        let mut pages = 0;
+        for (key, value_pages) in wanted.filter_map(|(_, stored)| long_value::place(stored)) {
+            keys.push(tree, &key);
+            pages += value_pages;
+        }
+        pages
+    }
+
+    /// Whether a decoder may have to read the tree of long values.
+    pub(crate) fn reads_long_values(&self, decoder: &ColumnDecoder) -> bool {
+        self.apart[decoder.column] && !decoder.unread
     }
 
     /// Opens a row's bytes.

@@ -16,15 +16,15 @@ use storage::TreeId;
 
 use super::access::{TableAccess, UniqueKey, WriteContext};
 use super::constraint::{format_row_values, may_read_key};
-use super::index::Entry;
+use super::index::{Entry, IndexAccess, KeyColumn, ValueRange, key_range};
 use crate::catalog::{Catalog, ForeignKey, KeySource, Oid, Table};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
 use crate::plan::ForeignKeyLink;
-use crate::store::{LockedRow, RowLockMode, Transaction, WaitPolicy};
+use crate::store::{KeyBatch, KeyRange, LockedRow, RowLockMode, Transaction, WaitPolicy};
 use crate::types::cast::cast;
 use crate::types::codec::key_is_exact;
-use crate::types::{DataType, Datum, Row, text};
+use crate::types::{BaseType, DataType, Datum, Row, text};
 
 /// What stands behind a key to make the name of its key lock. A row of that very key would share the lock: a wait that
 /// need not have been.
@@ -179,6 +179,56 @@ impl ForeignKeyAccess {
         Ok(whole.then_some(key))
     }
 
+    /// Adds the referenced key of these values to a batch, unless its table is partitioned.
+    pub(crate) fn add_key(&self, values: &[Datum], keys: &mut KeyBatch) {
+        if !self.parent().is_partitioned()
+            && let Ok(Some(key)) = self.key_of_values(values)
+        {
+            keys.push(self.parent.unique_tree(self.key), &key);
+        }
+    }
+
+    /// The index of the referencing table that begins with the most referencing columns, and these. `None` in place of an index is
+    /// the primary key.
+    pub(crate) fn referring_index<'a>(
+        &self,
+        child: &'a TableAccess,
+    ) -> Option<(Option<&'a IndexAccess>, &'a [KeyColumn])> {
+        let indexes =
+            child.indexes().iter().filter(|index| index.is_plain() && !index.is_inverted() && !index.is_hashed());
+        let all = indexes.map(|index| (Some(index), index.columns())).chain([(None, child.key_columns())]);
+        let leading = all.map(|(index, columns)| {
+            let count = columns.iter().take_while(|key| self.constraint.columns.contains(&key.column)).count();
+            (index, &columns[..count])
+        });
+        leading
+            .filter(|(_, columns)| !columns.is_empty() && !self.child.is_partitioned())
+            .max_by_key(|(_, columns)| columns.len())
+    }
+
+    /// The entries under the `columns` of [`ForeignKeyAccess::referring_index`] that refer to these values; `None` if not known.
+    pub(crate) fn referring_range(
+        &self,
+        columns: &[KeyColumn],
+        values: &[Datum],
+        eval: &EvalContext,
+    ) -> Option<KeyRange> {
+        let is_integer =
+            |of: DataType| !of.array && matches!(of.base, BaseType::Int2 | BaseType::Int4 | BaseType::Int8);
+        let is_text = |of: DataType| !of.array && matches!(of.base, BaseType::Text | BaseType::Varchar);
+        let value = |key: &KeyColumn| {
+            let at = self.constraint.columns.iter().position(|column| *column == key.column)?;
+            let (from, to) = (self.parent_types().nth(at)?.beneath(), key.data_type.beneath());
+            match from.same_type(to) || is_text(from) && is_text(to) {
+                true => Some(values[at].clone()),
+                false if is_integer(from) && is_integer(to) => cast(&values[at], from, to, false, eval).ok(),
+                false => None,
+            }
+        };
+        let equal: Row = columns.iter().map(value).collect::<Option<_>>()?;
+        key_range(columns, &ValueRange { equal: &equal, lower: None, upper: None }).ok()
+    }
+
     /// Whether values of the referenced columns differ that may be equal: 0 and -0, 1.0 and 1.00. Cascading hands on what
     /// was written.
     pub fn looks_different(&self, old: &[Datum], new: &[Datum], eval: &EvalContext) -> bool {
@@ -316,6 +366,11 @@ fn key_text(table: &Table, columns: &[usize], values: &[Datum], eval: &EvalConte
 }
 
 impl KeyPlace<'_> {
+    /// Adds the key to a batch.
+    pub fn add_to(&self, keys: &mut KeyBatch) {
+        self.0.iter().for_each(|(tree, key)| keys.push(*tree, key));
+    }
+
     /// Whether a row has the key as a statement sees it.
     pub fn exists_at(&self, statement: &crate::store::Statement) -> Result<bool> {
         self.0.as_ref().map_or(Ok(false), |(tree, key)| Ok(statement.get(*tree, key)?.is_some()))

@@ -22,7 +22,7 @@ use super::{IndexAccess, MAX_KEY_BYTES, RowCodec};
 use crate::catalog::Table;
 use crate::entry_sorter::{EntrySorter, spill_failed};
 use crate::error::{Result, SqlError, SqlState};
-use crate::store::{Cursor, Direction, KeyRange, Statement};
+use crate::store::{Cursor, Direction, KeyRange, PeekVisitor, Statement};
 use crate::types::{Datum, Row};
 
 /// The longest key before abbreviation.
@@ -99,6 +99,11 @@ impl IndexCursor {
         }
         let backward = matches!(direction, Direction::Backward);
         Ok(Self { stored: statement.scan(index.tree(), range, direction)?, exact, backward, run: None })
+    }
+
+    /// [`Cursor::peek`] at the stored entries.
+    pub(crate) fn peek(&self, visit: &mut PeekVisitor<'_>) -> Result<()> {
+        self.stored.peek(visit)
     }
 
     /// The next entry's full key and its value.

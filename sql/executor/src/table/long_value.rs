@@ -101,6 +101,12 @@ pub(super) fn read(tree: Option<TreeId>, stored: &[u8], statement: &Statement) -
     if value.len() == stored.bytes { Ok(value) } else { Err(damaged("has another length than its row says")) }
 }
 
+/// The key of a value in the tree of long values, and its pages at most; `None` if it is kept in its row.
+pub(super) fn place(stored: &[u8]) -> Option<([u8; 8], usize)> {
+    let stored = Stored::parse(stored).ok()?;
+    Some((stored.number().ok()??.to_be_bytes(), 1 + stored.bytes / storage::page::PAGE_SIZE_BYTES))
+}
+
 /// Takes values that go to a table's tree of long values.
 pub trait LongValueSink {
     /// Writes a value; answers its number.

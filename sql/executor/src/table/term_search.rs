@@ -8,7 +8,7 @@ use storage::TreeId;
 
 use super::terms::{self, TermSearch, put_term};
 use crate::error::Result;
-use crate::store::{Cursor, Direction, KeyRange, Statement};
+use crate::store::{Cursor, Direction, KeyBatch, KeyRange, Statement};
 
 /// Steps to a later key before the tree is searched for it.
 const MAX_STEPS: usize = 16;
@@ -35,6 +35,7 @@ enum Source {
     All(Vec<RowKeys>),
     /// Lists that have been read to the end are removed.
     Any(Vec<RowKeys>),
+    Ended,
 }
 
 /// The keys of the rows that a search finds, in ascending order.
@@ -52,6 +53,11 @@ impl RowKeys {
         searches: &[(usize, TermSearch)],
         mut memory_bytes: usize,
     ) -> Result<Option<Self>> {
+        let mut terms = KeyBatch::default();
+        searches.iter().try_for_each(|(column, search)| add_terms(reader.tree, *column, search, &mut terms))?;
+        if terms.len() > 1 {
+            reader.statement.load(&terms)?;
+        }
         let parts = searches.iter().map(|(column, search)| Self::of(reader, *column, search, &mut memory_bytes));
         Ok(Self::intersection(parts.collect::<Result<_>>()?))
     }
@@ -98,10 +104,15 @@ impl RowKeys {
         })
     }
 
-    /// The next key. It must not be called again after the end.
+    /// The next key.
     pub fn next(&mut self, reader: TermReader<'_>) -> Result<Option<&[u8]>> {
         let successor = [&self.key[..], &[0]].concat();
-        Ok(self.seek(&successor, reader)?.then_some(self.key.as_slice()))
+        if !self.seek(&successor, reader)? {
+            self.source = Source::Ended;
+            self.key.clear();
+            return Ok(None);
+        }
+        Ok(Some(&self.key))
     }
 
     /// Goes on to the first key that is not less than `target`, if there is one.
@@ -111,6 +122,7 @@ impl RowKeys {
             return Ok(true);
         }
         match source {
+            Source::Ended => return Ok(false),
             Source::Postings { prefix, cursor } => {
                 for step in 0.. {
                     if step == MAX_STEPS {
@@ -158,4 +170,21 @@ impl RowKeys {
         }
         Ok(true)
     }
+}
+
+/// Adds the beginning of the entries of each term that a search names.
+fn add_terms(tree: TreeId, column: usize, search: &TermSearch, keys: &mut KeyBatch) -> Result<()> {
+    base::stack::check()?;
+    match search {
+        TermSearch::All(parts) | TermSearch::Any(parts) => {
+            parts.iter().try_for_each(|part| add_terms(tree, column, part, keys))?;
+        }
+        TermSearch::Term(term) => {
+            let mut prefix = Vec::new();
+            put_term(column, term, &mut prefix);
+            keys.push(tree, &prefix);
+        }
+        TermSearch::Range(..) => {}
+    }
+    Ok(())
 }

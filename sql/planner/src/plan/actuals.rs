@@ -1,5 +1,6 @@
 //! Counters of executed plan nodes, for EXPLAIN ANALYZE.
 
+use base::page_reads::PageReads;
 use hashbrown::HashMap;
 
 use super::Plan;
@@ -15,6 +16,8 @@ pub struct NodeActuals {
     pub startup_us: u64,
     /// Time in all calls, the node's inputs included, microseconds.
     pub total_us: u64,
+    /// Page reads in all calls, those of the node's inputs included.
+    pub reads: PageReads,
 }
 
 /// Counters of all nodes of a plan.

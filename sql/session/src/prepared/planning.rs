@@ -100,6 +100,7 @@ impl Runner {
             variables: variables.map_or(VariableScope::None, VariableScope::Parameters),
             source: &parsed.source,
             row_estimate: Some(&|table| sizes.rows(table)),
+            cache_pages: self.context.server.store.cache_pages(),
             other_engine: self.other_engine(&engine),
             scans: self.scan_methods(),
         };
@@ -130,6 +131,7 @@ impl Runner {
             variables: Default::default(),
             source: &parsed.source,
             row_estimate: Some(&|table| sizes.rows(table)),
+            cache_pages: self.context.server.store.cache_pages(),
             other_engine: self.other_engine(&engine),
             scans: self.scan_methods(),
         };
@@ -239,6 +241,7 @@ impl Runner {
             variables: prepared.variables.as_deref().map_or(VariableScope::None, VariableScope::Parameters),
             source: &parsed.source,
             row_estimate: Some(&|table| sizes.rows(table.newest())),
+            cache_pages: self.context.server.store.cache_pages(),
             other_engine: self.other_engine(&server.engine),
             scans: self.scan_methods(),
         };

@@ -143,6 +143,7 @@ pub struct StatementTotals {
     pub mean_ms: f64,
     /// Sum of the squares of what executions differed from the mean.
     pub squares: f64,
+    pub reads: base::page_reads::PageReads,
 }
 
 impl StatementTotals {

@@ -1,0 +1,147 @@
+//! Batched reads: many missing pages for one round trip.
+//!
+//! A *load* fetches pages that a statement needs now. It waits for them, at the priority of any other miss. A *prefetch* fetches
+//! pages that a scan will probably need. It does not wait, has a lower priority, and is dropped if there is no free frame.
+//! Neither keeps pages in memory, nor reports a damaged one: the read that needs the page does both.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use base::page_reads::Tier;
+use crossbeam_epoch as epoch;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use pageserver::client::{PageError, PageImage, Priority};
+use storage::btree::{self, Depth, MOST_LEAVES_AHEAD};
+use storage::{Lsn, PageNo, TreeId};
+use tokio::time::Instant;
+
+use super::fetch::Route;
+use super::{CacheError, Frame, PageCache, SnapshotReader, statistics};
+
+/// Pages of one load at most: 8 MiB.
+const MAX_BATCH_PAGES: usize = 1024;
+/// The part of the cache (1/n) that one load may replace.
+const BATCH_SHARE: usize = 8;
+/// Pages of one request. All requests of a load leave at once, so the page server builds some while others are checked here.
+const REQUEST_PAGES: usize = 64;
+
+impl PageCache {
+    /// The number of pages that one load may fetch.
+    pub(crate) fn batch_pages(&self) -> usize {
+        (self.capacity_pages() as usize / BATCH_SHARE).clamp(1, MAX_BATCH_PAGES)
+    }
+
+    /// Loads the pages that lead to the ascending keys of some trees at `at`, which the caller protects.
+    pub(crate) fn load_paths(
+        self: &Arc<Self>,
+        trees: &[(TreeId, Vec<&[u8]>)],
+        at: Lsn,
+        depth: Depth,
+    ) -> Result<(), CacheError> {
+        btree::load_paths(&SnapshotReader::new(self.clone(), at), trees, depth).or_else(CacheError::in_read_ahead)
+    }
+
+    /// Loads the versions of pages that hold `at`. Must not be called under an epoch guard.
+    pub(crate) fn load_batch(self: &Arc<Self>, pages: &[PageNo], at: Lsn) -> Result<(), CacheError> {
+        let mut missing = self.missing(&mut pages.iter().copied(), at);
+        // Neighbours share a shard, and blocks of its layers.
+        missing.sort_unstable();
+        missing.chunks(self.batch_pages()).try_for_each(|pages| self.load_missing(pages.to_vec(), at))
+    }
+
+    fn load_missing(self: &Arc<Self>, mut pages: Vec<PageNo>, at: Lsn) -> Result<(), CacheError> {
+        if (self.pool.available() as usize) < 2 * pages.len() {
+            self.wake_upkeep();
+        }
+        self.read_from_disk(&mut pages, at, Priority::Foreground);
+        let claims = pages.chunks(REQUEST_PAGES).filter_map(|pages| self.claim(pages));
+        let mut requests: FuturesUnordered<_> =
+            claims
+                .map(|claim| async move {
+                    (self.request(&claim.pages, at, Priority::Foreground, Route::AnyTier).await, claim)
+                })
+                .collect();
+        if requests.is_empty() {
+            return Ok(());
+        }
+        // A wait for a frame would hold up the other requests, so pages without one are installed afterwards.
+        let mut without_frame = Vec::new();
+        self.round_trip(async {
+            while let Some((answers, claim)) = requests.next().await {
+                for (page, (answer, tier)) in claim.pages.iter().zip(answers) {
+                    match answer {
+                        Ok(image) => match self.pool.take().or_else(|| self.evict_for_frame()) {
+                            Some(frame) => self.publish(*page, at, frame, (&image, tier), Priority::Foreground),
+                            None => without_frame.push((*page, image, tier)),
+                        },
+                        Err(error) if error.is_transient() => return Err(error),
+                        Err(_) => {}
+                    }
+                }
+            }
+            Ok::<(), PageError>(())
+        })??;
+        for (page, image, tier) in without_frame {
+            self.publish(page, at, self.take_frame()?, (&image, tier), Priority::Foreground);
+        }
+        Ok(())
+    }
+
+    /// Asks for pages that a scan will soon need, without waiting for the network.
+    pub(crate) fn prefetch(self: &Arc<Self>, pages: &mut dyn Iterator<Item = PageNo>, at: Lsn) {
+        let mut pages = self.missing(&mut pages.take(MOST_LEAVES_AHEAD), at);
+        if pages.is_empty() {
+            return;
+        }
+        if (self.pool.available() as usize) < 2 * MOST_LEAVES_AHEAD {
+            self.wake_upkeep();
+        }
+        self.read_from_disk(&mut pages, at, Priority::Prefetch);
+        for claim in pages.chunks(REQUEST_PAGES).filter_map(|pages| self.claim(pages)) {
+            let cache = self.clone();
+            self.runtime.spawn(async move {
+                let answers = cache.ask(&claim.pages, at, Priority::Prefetch, Route::AnyTier).await;
+                for (page, (answer, tier)) in claim.pages.iter().zip(answers) {
+                    if let Ok(image) = answer
+                        && let Some(frame) = cache.pool.take()
+                    {
+                        cache.publish(*page, at, frame, (&image, tier), Priority::Prefetch);
+                    }
+                }
+            });
+        }
+    }
+
+    /// The pages without a version in memory that holds `at`.
+    fn missing(&self, pages: &mut dyn Iterator<Item = PageNo>, at: Lsn) -> Vec<PageNo> {
+        let guard = epoch::pin();
+        pages.filter(|page| self.find(*page, at, &guard).is_none()).collect()
+    }
+
+    /// Installs the pages that the local disk has, and removes them from `pages`.
+    fn read_from_disk(&self, pages: &mut Vec<PageNo>, at: Lsn, priority: Priority) {
+        let (began, wanted) = (Instant::now(), pages.len());
+        pages.retain(|page| {
+            let Some(image) = self.lower.read_local(&self.request_for(*page, at, priority)) else { return true };
+            if let Some(frame) = self.pool.take().or_else(|| self.evict_for_frame()) {
+                self.publish(*page, at, frame, (&image, Tier::Disk), priority);
+            }
+            false
+        });
+        if pages.len() < wanted {
+            self.counters.reads.waited(0, began.elapsed());
+        }
+    }
+
+    /// Installs a fetched page unless it is damaged, and counts it. A prefetched page is charged to the statement that uses it.
+    fn publish(&self, page: PageNo, at: Lsn, frame: Frame, (image, tier): (&PageImage, Tier), priority: Priority) {
+        let Ok(frame) = self.accept(page, at, frame, image) else { return };
+        self.counters.reads.fetched(tier, 1);
+        match priority {
+            Priority::Foreground => statistics::charge(tier, 1),
+            _ => self.pool.header(frame).prefetched_from.store(tier as u8, Ordering::Relaxed),
+        }
+        self.pool.unpin(frame);
+    }
+}

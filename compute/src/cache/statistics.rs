@@ -1,0 +1,86 @@
+//! Page reads by tier, counted for each thread and for the whole cache.
+//!
+//! A statement's reads are the difference of its thread's counters. A hit costs one increment there, and only every
+//! [`HITS_PER_UPDATE`]th touches shared memory.
+
+use std::cell::Cell;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use base::page_reads::{PageReads, Tier};
+
+const HITS_PER_UPDATE: u64 = 256;
+
+struct ThreadReads {
+    pages: [Cell<u64>; Tier::ALL.len()],
+    round_trips: Cell<u64>,
+    wait_us: Cell<u64>,
+}
+
+thread_local! {
+    static READS: ThreadReads = const {
+        ThreadReads { pages: [const { Cell::new(0) }; Tier::ALL.len()], round_trips: Cell::new(0), wait_us: Cell::new(0) }
+    };
+}
+
+#[inline]
+fn add(counter: &Cell<u64>, count: u64) -> u64 {
+    counter.set(counter.get() + count);
+    counter.get()
+}
+
+/// The reads of the calling thread since it began.
+#[inline]
+pub(crate) fn thread_reads() -> PageReads {
+    READS.with(|reads| PageReads {
+        pages: std::array::from_fn(|tier| reads.pages[tier].get()),
+        round_trips: reads.round_trips.get(),
+        wait_us: reads.wait_us.get(),
+    })
+}
+
+/// Charges pages that were fetched to the calling thread.
+pub(super) fn charge(tier: Tier, pages: u64) {
+    READS.with(|reads| add(&reads.pages[tier as usize], pages));
+}
+
+/// The reads of all threads.
+#[derive(Default)]
+pub(crate) struct ReadTotals {
+    pages: [AtomicU64; Tier::ALL.len()],
+    round_trips: AtomicU64,
+    wait_us: AtomicU64,
+}
+
+impl ReadTotals {
+    /// Counts a page that was in memory.
+    #[inline]
+    pub(super) fn hit(&self) {
+        if READS.with(|reads| add(&reads.pages[Tier::Memory as usize], 1)).is_multiple_of(HITS_PER_UPDATE) {
+            self.fetched(Tier::Memory, HITS_PER_UPDATE);
+        }
+    }
+
+    /// Counts pages from a tier, for the totals only: see [`charge`].
+    #[cold]
+    pub(super) fn fetched(&self, tier: Tier, pages: u64) {
+        self.pages[tier as usize].fetch_add(pages, Ordering::Relaxed);
+    }
+
+    /// Counts a wait of the calling thread; without round trips, for the local disk.
+    pub(super) fn waited(&self, round_trips: u64, time: Duration) {
+        let wait_us = time.as_micros() as u64;
+        READS.with(|reads| (add(&reads.round_trips, round_trips), add(&reads.wait_us, wait_us)));
+        self.round_trips.fetch_add(round_trips, Ordering::Relaxed);
+        self.wait_us.fetch_add(wait_us, Ordering::Relaxed);
+    }
+
+    /// The totals. Up to [`HITS_PER_UPDATE`] hits of each thread are missing.
+    pub(crate) fn get(&self) -> PageReads {
+        PageReads {
+            pages: std::array::from_fn(|tier| self.pages[tier].load(Ordering::Relaxed)),
+            round_trips: self.round_trips.load(Ordering::Relaxed),
+            wait_us: self.wait_us.load(Ordering::Relaxed),
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! Counters of page reads by storage tier, for EXPLAIN (BUFFERS), `pg_stat_statements` and metrics.
+
+use std::ops::{AddAssign, Sub};
+
+/// The source of a page, from the nearest to the furthest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Tier {
+    /// The compute's page cache.
+    Memory,
+    /// The cache on the compute's local disk.
+    Disk,
+    /// The memory of a cache node.
+    CacheNode,
+    /// A page server.
+    PageServer,
+}
+
+impl Tier {
+    /// All tiers, in the order of [`PageReads::pages`].
+    pub const ALL: [Tier; 4] = [Tier::Memory, Tier::Disk, Tier::CacheNode, Tier::PageServer];
+
+    /// Its label in metrics.
+    pub fn name(self) -> &'static str {
+        match self {
+            Tier::Memory => "memory",
+            Tier::Disk => "disk",
+            Tier::CacheNode => "cache_node",
+            Tier::PageServer => "page_server",
+        }
+    }
+}
+
+/// Pages read, and the waits for them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PageReads {
+    /// Pages by [`Tier`]. A page counts each time that it is used.
+    pub pages: [u64; Tier::ALL.len()],
+    /// Waits for the network. Pages that are requested together share one.
+    pub round_trips: u64,
+    /// Time spent waiting for pages that were not in memory, microseconds.
+    pub wait_us: u64,
+}
+
+impl PageReads {
+    /// Pages from one tier.
+    pub fn of(&self, tier: Tier) -> u64 {
+        self.pages[tier as usize]
+    }
+
+    /// Pages that were not in memory.
+    pub fn misses(&self) -> u64 {
+        self.pages[1..].iter().sum()
+    }
+}
+
+impl AddAssign for PageReads {
+    #[inline]
+    fn add_assign(&mut self, other: Self) {
+        self.pages = std::array::from_fn(|tier| self.pages[tier] + other.pages[tier]);
+        self.round_trips += other.round_trips;
+        self.wait_us += other.wait_us;
+    }
+}
+
+impl Sub for PageReads {
+    type Output = Self;
+
+    /// The reads since an earlier state of the same counters.
+    #[inline]
+    fn sub(self, earlier: Self) -> Self {
+        Self {
+            pages: std::array::from_fn(|tier| self.pages[tier] - earlier.pages[tier]),
+            round_trips: self.round_trips - earlier.round_trips,
+            wait_us: self.wait_us - earlier.wait_us,
+        }
+    }
+}

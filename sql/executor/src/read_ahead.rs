@@ -1,0 +1,197 @@
+//! Read-ahead of operators: the keys that rows will need are loaded together ([`Statement::load`]).
+//!
+//! An operator works row by row while its pages are in memory. Once it has waited for the network, it looks at a [`Window`] of
+//! the coming rows, loads their pages, and goes on row by row. No result depends on this.
+
+use std::collections::VecDeque;
+
+use crate::error::{Result, SqlError};
+use crate::executor::{Context, row_bytes};
+use crate::store::{KeyBatch, KeyRange, Statement, Store};
+use crate::table::{IndexAccess, TableAccess};
+use crate::types::Row;
+
+/// The first window of an operator that is read to its end.
+const FIRST_ROWS: u32 = 128;
+/// The first window below LIMIT or EXISTS, where later rows may never be asked for.
+const FIRST_ROWS_IF_LIMITED: u32 = 4;
+const GROWTH: u32 = 8;
+
+/// Decides when to read ahead, and how far.
+pub struct Window {
+    /// The thread's round trips at the last check. If the statement changes its thread, one window is missed or needless.
+    round_trips: u64,
+    next_rows: u32,
+    /// Rows until the next check.
+    covered: u32,
+}
+
+impl Window {
+    /// `is_limited`: the consumer may stop early.
+    #[inline]
+    pub fn new(is_limited: bool) -> Self {
+        Self {
+            round_trips: u64::MAX,
+            next_rows: if is_limited { FIRST_ROWS_IF_LIMITED } else { FIRST_ROWS },
+            covered: 0,
+        }
+    }
+
+    /// To be called before each row. Returns the number of rows to load now, if the last ones have waited for the network.
+    #[inline]
+    pub fn advance(&mut self, store: &dyn Store) -> Option<usize> {
+        if self.is_due() { self.check(store) } else { None }
+    }
+
+    /// Counts a row, and returns whether it lies beyond those that are covered.
+    #[inline]
+    pub(crate) fn is_due(&mut self) -> bool {
+        let is_due = self.covered == 0;
+        self.covered = self.covered.saturating_sub(1);
+        is_due
+    }
+
+    /// The second half of [`Window::advance`].
+    pub(crate) fn check(&mut self, store: &dyn Store) -> Option<usize> {
+        let now = store.page_reads().round_trips;
+        if std::mem::replace(&mut self.round_trips, now) >= now {
+            return None;
+        }
+        let rows = (self.next_rows as usize).min(store.batch_pages());
+        self.next_rows = self.next_rows.saturating_mul(GROWTH);
+        Some(rows)
+    }
+
+    /// Makes the check after so many rows, the current one included, the next one.
+    pub fn cover(&mut self, rows: usize) {
+        self.covered = u32::try_from(rows.saturating_sub(1)).unwrap_or(u32::MAX);
+    }
+}
+
+/// The rows that an operator has taken from its input ahead of time. The input must have no side effects.
+pub(crate) struct RowsAhead {
+    window: Window,
+    rows: VecDeque<Row>,
+    is_at_end: bool,
+    /// The input's error, which is raised after the rows before it.
+    error: Option<SqlError>,
+}
+
+impl RowsAhead {
+    #[inline]
+    pub(crate) fn new(is_limited: bool) -> Self {
+        Self { window: Window::new(is_limited), rows: VecDeque::new(), is_at_end: false, error: None }
+    }
+
+    /// The next row of `input`. `load` reads the pages for the first of some rows, and returns for how many.
+    #[inline]
+    pub(crate) fn next(
+        &mut self,
+        cx: &Context,
+        out: &mut Row,
+        mut input: impl FnMut(&mut Row) -> Result<bool>,
+        load: impl FnOnce(&[Row]) -> Result<usize>,
+    ) -> Result<bool> {
+        if let Some(wanted) = self.window.advance(&*cx.exec().store) {
+            self.fill(wanted, cx.exec().work_mem_bytes, &mut input);
+            if self.rows.len() > 1 {
+                self.window.cover(load(self.rows.make_contiguous())?);
+            }
+        }
+        if let Some(row) = self.rows.pop_front() {
+            *out = row;
+            return Ok(true);
+        }
+        if self.is_at_end { self.error.take().map_or(Ok(false), Err) } else { input(out) }
+    }
+
+    #[cold]
+    fn fill(&mut self, wanted: usize, limit_bytes: usize, input: &mut dyn FnMut(&mut Row) -> Result<bool>) {
+        let mut bytes: usize = self.rows.iter().map(|row| row_bytes(row)).sum();
+        while !self.is_at_end && self.rows.len() < wanted && bytes < limit_bytes {
+            let mut row = Row::new();
+            match input(&mut row) {
+                Ok(true) => {
+                    bytes += row_bytes(&row);
+                    self.rows.push_back(row);
+                }
+                outcome => (self.is_at_end, self.error) = (true, outcome.err()),
+            }
+        }
+    }
+}
+
+/// Loads the rows of a table, and the long values of some of their columns.
+#[derive(Clone, Copy)]
+pub(crate) struct RowLoader<'a> {
+    pub(crate) statement: &'a Statement,
+    pub(crate) access: &'a TableAccess,
+    pub(crate) long_columns: &'a [usize],
+    /// See [`Store::batch_pages`].
+    pub(crate) batch_pages: usize,
+}
+
+impl RowLoader<'_> {
+    /// Loads the rows that searches of an index will find; of the primary key without one. `None` finds nothing. Returns the
+    /// number of searches, from the first on, whose rows fit into one batch.
+    pub(crate) fn load_searches(&self, index: Option<&IndexAccess>, ranges: &[Option<KeyRange>]) -> Result<usize> {
+        let tree = index.map_or(self.access.tree(), IndexAccess::tree);
+        let mut ends = KeyBatch::default();
+        ranges.iter().flatten().for_each(|range| ends.push_ends(tree, range));
+        self.statement.load(&ends)?;
+        if index.is_none() && self.long_columns.is_empty() {
+            return Ok(ranges.len());
+        }
+        let (mut rows, mut covered) = (KeyBatch::default(), 0);
+        for range in ranges {
+            if rows.len() >= self.batch_pages {
+                break;
+            }
+            if let Some(range) = range {
+                self.statement.peek(tree, range, &mut |key, value| {
+                    let row_key = index.map_or(Ok(key), |index| index.row_key(key, value));
+                    row_key.map(|key| rows.push(self.access.tree(), key)).is_ok() && rows.len() < self.batch_pages
+                })?;
+            }
+            covered += 1;
+        }
+        self.load_rows(&rows)?;
+        Ok(covered)
+    }
+
+    /// Loads rows by their keys. Returns the number of rows, from the first on, whose long values fit into one batch.
+    pub(crate) fn load_rows(&self, rows: &KeyBatch) -> Result<usize> {
+        self.statement.load(rows)?;
+        if self.long_columns.is_empty() {
+            return Ok(rows.len());
+        }
+        self.load_long_values(|visit| {
+            let mut goes_on = true;
+            for (tree, key) in rows.iter() {
+                self.statement.peek(tree, &KeyRange::point(key), &mut |_, row| {
+                    goes_on = visit(row);
+                    false
+                })?;
+                if !goes_on {
+                    break;
+                }
+            }
+            Ok(())
+        })
+    }
+
+    /// Loads the long values of the stored rows that `rows` visits, until a batch is full. Returns the number of these rows.
+    pub(crate) fn load_long_values(
+        &self,
+        rows: impl FnOnce(&mut dyn FnMut(&[u8]) -> bool) -> Result<()>,
+    ) -> Result<usize> {
+        let (mut values, mut pages, mut covered) = (KeyBatch::default(), 0, 0);
+        rows(&mut |row| {
+            pages += self.access.codec().add_long_values(row, self.long_columns, &mut values);
+            covered += 1;
+            pages < self.batch_pages
+        })?;
+        self.statement.load(&values)?;
+        Ok(covered)
+    }
+}

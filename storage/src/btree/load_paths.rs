@@ -1,0 +1,81 @@
+//! Batched descent: the paths of many keys are read level by level, so that each level costs one round trip.
+
+use super::PageReader;
+use super::read::{check_child, check_overflow, check_root};
+use crate::ids::{PageNo, TreeId};
+use crate::page::{EntryValue, Page};
+
+/// The depth to which [`load_paths`] reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Depth {
+    /// The pages above the leaves.
+    InnerPages,
+    /// The leaves, too, and the first page of each value out of line: what a write needs.
+    Leaves,
+    /// All pages of the values. Of a value with several heads, those that the first one names.
+    Values,
+}
+
+/// A page on the paths, with the keys that belong below it.
+struct Node<'a> {
+    tree: TreeId,
+    page: PageNo,
+    /// `None` for a root.
+    parent_level: Option<u8>,
+    keys: &'a [&'a [u8]],
+}
+
+/// Loads the pages that lead to the keys of each tree, which ascend. A tree that does not exist at the reader's LSN is skipped.
+pub fn load_paths<R: PageReader>(reader: &R, trees: &[(TreeId, Vec<&[u8]>)], depth: Depth) -> Result<(), R::Error> {
+    let roots = trees.iter().map(|(tree, keys)| Node { tree: *tree, page: tree.0, parent_level: None, keys });
+    let mut nodes: Vec<Node<'_>> = roots.collect();
+    let mut heads = Vec::new();
+    // Levels fall with every round, which `check_child` verifies.
+    while !nodes.is_empty() {
+        reader.load(&nodes.iter().map(|node| node.page).collect::<Vec<_>>())?;
+        for node in std::mem::take(&mut nodes) {
+            let page = reader.page(node.page)?;
+            match node.parent_level {
+                None if check_root(&page, node.tree).is_err() => continue,
+                None => {}
+                Some(level) => check_child(&page, node.tree, node.page, level)?,
+            }
+            if depth == Depth::InnerPages && page.level() <= 1 {
+                continue;
+            }
+            if !page.is_leaf() {
+                push_children(&page, &node, &mut nodes);
+                continue;
+            }
+            for key in node.keys {
+                if let Ok(EntryValue::Overflow(value)) = page.search(key).map(|slot| page.value(slot)) {
+                    heads.push((node.tree, value.first));
+                }
+            }
+        }
+    }
+    reader.load(&heads.iter().map(|(_, head)| *head).collect::<Vec<_>>())?;
+    if depth != Depth::Values {
+        return Ok(());
+    }
+    let mut pieces = Vec::new();
+    for (tree, head) in heads {
+        let page = reader.page(head)?;
+        check_overflow(&page, tree, head)?;
+        pieces.extend(page.overflow_pages());
+    }
+    reader.load(&pieces)
+}
+
+/// Divides the keys of an inner page among its children.
+fn push_children<'a>(page: &Page, node: &Node<'a>, children: &mut Vec<Node<'a>>) {
+    let mut rest = node.keys;
+    while let Some(first) = rest.first() {
+        let slot = page.child_slot(first);
+        let is_last = slot + 1 == page.slot_count();
+        let others = rest[1..].partition_point(|key| is_last || page.compare_key(slot + 1, key).is_gt());
+        let (keys, later) = rest.split_at(1 + others);
+        children.push(Node { tree: node.tree, page: page.child(slot), parent_level: Some(page.level()), keys });
+        rest = later;
+    }
+}
