@@ -8,15 +8,16 @@ use super::{Run, RunCursor, RunWriter, SpillError, SpillSpace};
 #[derive(Debug)]
 pub struct Merge {
     cursors: Vec<RunCursor>,
-    /// A heap of the cursors that stand on an entry, the next one on top.
-    heap: Vec<usize>,
+    /// A heap of the cursors that stand on an entry, the next one on top: the [`head`] of each one's key, and its number.
+    heap: Vec<(u128, usize)>,
     forward: bool,
 }
 
 impl Merge {
     /// Cursors already in place, all to go in one direction.
     pub fn new(cursors: Vec<RunCursor>, forward: bool) -> Self {
-        let heap = (0..cursors.len()).filter(|number| cursors[*number].key().is_some()).collect();
+        let heap =
+            cursors.iter().enumerate().filter_map(|(number, cursor)| Some((head(cursor.key()?), number))).collect();
         let mut merge = Self { cursors, heap, forward };
         for position in (0..merge.heap.len() / 2).rev() {
             merge.sift_down(position);
@@ -36,20 +37,21 @@ impl Merge {
 
     /// The entry at hand.
     pub fn entry(&self) -> Option<(&[u8], Option<&[u8]>)> {
-        self.cursors[*self.heap.first()?].entry()
+        self.cursors[self.heap.first()?.1].entry()
     }
 
     /// Moves past the entry at hand.
     pub fn advance(&mut self) -> Result<(), SpillError> {
-        let Some(&top) = self.heap.first() else { return Ok(()) };
+        let Some(&(_, top)) = self.heap.first() else { return Ok(()) };
         let cursor = &mut self.cursors[top];
         if self.forward {
             cursor.forward()?
         } else {
             cursor.backward()?
         }
-        if cursor.key().is_none() {
-            self.heap.swap_remove(0);
+        match cursor.key() {
+            Some(key) => self.heap[0].0 = head(key),
+            None => _ = self.heap.swap_remove(0),
         }
         self.sift_down(0);
         Ok(())
@@ -69,8 +71,8 @@ impl Merge {
     }
 
     fn comes_before(&self, a: usize, b: usize) -> bool {
-        let (a, b) = (self.heap[a], self.heap[b]);
-        let order = self.cursors[a].key().cmp(&self.cursors[b].key());
+        let ((a_head, a), (b_head, b)) = (self.heap[a], self.heap[b]);
+        let order = a_head.cmp(&b_head).then_with(|| self.cursors[a].key().cmp(&self.cursors[b].key()));
         let order = if self.forward { order } else { order.reverse() };
         order.then(a.cmp(&b)).is_lt()
     }
@@ -105,4 +107,14 @@ impl Merge {
         }
         writer.finish()
     }
+}
+
+/// The first bytes of a key, padded with zeros, as a number. It decides most comparisons.
+fn head(key: &[u8]) -> u128 {
+    if let Some(head) = key.first_chunk() {
+        return u128::from_be_bytes(*head);
+    }
+    let mut head = [0; size_of::<u128>()];
+    head[..key.len()].copy_from_slice(key);
+    u128::from_be_bytes(head)
 }

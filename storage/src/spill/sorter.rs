@@ -7,10 +7,15 @@ use super::{Merge, Run, RunWriter, SpillError, SpillSpace};
 /// Runs read at once, a block of each in memory; beyond it they are first merged into longer ones.
 const MERGE_RUNS: usize = 64;
 
+const HEAD_BYTES: usize = size_of::<u64>();
+/// Keys that share so many bytes, and groups of fewer than [`LEAST_GROUP`] entries, are compared whole.
+const MOST_HEAD_DEPTH_BYTES: usize = 64;
+const LEAST_GROUP: usize = 8;
+
 /// An entry in the sorter's memory.
 #[derive(Clone, Copy, Debug)]
 struct Place {
-    /// The key's first bytes, which decide most comparisons.
+    /// The key's first bytes; during the sort, the first that may differ from those of its neighbours.
     head: u64,
     start: usize,
     key_len: u32,
@@ -62,11 +67,7 @@ impl Sorter {
     }
 
     fn sort(&mut self) {
-        let bytes = &self.bytes;
-        self.places.sort_unstable_by(|a, b| {
-            // What came first lies first.
-            a.head.cmp(&b.head).then_with(|| key(bytes, a).cmp(key(bytes, b))).then(a.start.cmp(&b.start))
-        });
+        sort_from(0, &mut self.places, &self.bytes);
     }
 
     fn spill(&mut self) -> Result<(), SpillError> {
@@ -103,10 +104,32 @@ impl Sorter {
     }
 }
 
+/// Sorts entries whose keys share `depth` bytes, by the heads at that depth and then each group of equal heads by the next ones.
+/// Comparisons so stay within `places`: one that reads a key is a miss of the processor's cache.
+fn sort_from(depth: usize, places: &mut [Place], bytes: &[u8]) {
+    // What came first lies first.
+    places.sort_unstable_by_key(|place| (place.head, place.start));
+    let depth = depth + HEAD_BYTES;
+    for group in places.chunk_by_mut(|a, b| a.head == b.head).filter(|group| group.len() > 1) {
+        let has_more = group.iter().any(|place| place.key_len as usize > depth);
+        if group.len() < LEAST_GROUP || depth >= MOST_HEAD_DEPTH_BYTES || !has_more {
+            group.sort_unstable_by(|a, b| key(bytes, a).cmp(key(bytes, b)).then(a.start.cmp(&b.start)));
+            continue;
+        }
+        for place in group.iter_mut() {
+            place.head = head(key(bytes, place).get(depth..).unwrap_or_default());
+        }
+        sort_from(depth, group, bytes);
+    }
+}
+
 fn head(key: &[u8]) -> u64 {
-    let mut head = [0; 8];
-    let length = key.len().min(8);
-    head[..length].copy_from_slice(&key[..length]);
+    if let Some(head) = key.first_chunk() {
+        return u64::from_be_bytes(*head);
+    }
+    let mut head = [0; HEAD_BYTES];
+    let length = key.len();
+    head[..length].copy_from_slice(key);
     u64::from_be_bytes(head)
 }
 

@@ -94,11 +94,12 @@ proptest! {
     }
 
     #[test]
-    fn sorting_is_stable_at_any_limit(keys in prop::collection::vec(prop::collection::vec(0..4u8, 0..11), 0..400), limit in 0..4000usize) {
+    fn sorting_is_stable_at_any_limit(keys in prop::collection::vec(prop::collection::vec(0..4u8, 0..11), 0..400), limit in 0..4000usize, shared in 0..70usize) {
         let (_directory, space) = space();
         let mut sorter = Sorter::new(limit, space.clone());
         let mut expected = Vec::new();
         for (number, key) in keys.into_iter().enumerate() {
+            let key = [vec![1; shared * (number % 2)], key].concat();
             let value = number.to_le_bytes().to_vec();
             sorter.push(&key, &value).unwrap();
             expected.push((key, value));
