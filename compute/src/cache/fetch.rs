@@ -276,13 +276,7 @@ impl PageCache {
     }
 
     pub(super) fn request_for(&self, page: PageNo, at: Lsn, priority: Priority) -> GetPage {
-        let guard = epoch::pin();
-        let has_current = self.current(page, &guard).is_some();
-        let evicted = self.directory.slot(page).evicted_lsn.load(Ordering::Acquire);
-        let last_known = self.last_known_change(evicted);
-        // With a newer version in memory nothing is known of the older ones' last change.
-        let not_modified_since = if has_current { at } else { last_known.min(at) };
-        GetPage { page, at, not_modified_since, priority }
+        GetPage { page, at, not_modified_since: self.last_change(page).min(at), priority }
     }
 
     /// Checks an answer's bytes and publishes them. The frame is used or given back.
