@@ -1,5 +1,6 @@
 """Starts Alluvium and a local PostgreSQL for the benchmarks, drives them, and measures what they use."""
 
+import argparse
 import glob
 import os
 import pwd
@@ -114,7 +115,7 @@ class PostgreSQL(Server):
     name = "postgres"
     with_children = True
 
-    def __init__(self, directory, programs):
+    def __init__(self, directory, programs, shared_buffers="1GB"):
         port = free_port()
         self.url = f"postgresql://postgres@127.0.0.1:{port}/postgres"
         data = os.path.join(directory, "postgres")
@@ -126,7 +127,7 @@ class PostgreSQL(Server):
         initialize = [f"{programs}/initdb", "-D", data, "-U", "postgres", "-A", "trust", "--no-sync"]
         if not os.listdir(data):
             subprocess.run(initialize, check=True, capture_output=True, **identity)
-        settings = {"port": port, "shared_buffers": "1GB", "listen_addresses": "127.0.0.1", "max_wal_size": "4GB"}
+        settings = {"port": port, "shared_buffers": shared_buffers, "listen_addresses": "127.0.0.1", "max_wal_size": "4GB"}
         settings |= {"unix_socket_directories": "", "fsync": "on", "autovacuum": "on"}
         command = [f"{programs}/postgres", "-D", data]
         command += [part for name, value in settings.items() for part in ("-c", f"{name}={value}")]
@@ -151,10 +152,30 @@ def pgbench(server, arguments, seconds, clients):
     return rate, (server.cpu() - cpu) * 1e6 / count, (server.log_bytes() - log) / count
 
 
-class Cluster:
-    """Three log nodes, a page server and two computes with --standby, each a process."""
+def delay(owner, port, round_trip_us):
+    """Starts a proxy that delays what goes to and comes from a port, as one of `owner.running`. Returns its own port."""
+    program, own = owner.path("delay"), free_port()
+    if not os.path.exists(program):
+        subprocess.run(["cc", "-O2", "-pthread", "-o", program, os.path.join(ROOT, "benches/clients/delay.c")], check=True)
+    owner.running[f"delay-{port}"] = subprocess.Popen([program, str(own), str(port), str(round_trip_us // 2)])
+    return own
 
-    def __init__(self, directory, binary):
+
+def arguments(description):
+    """A parser with the options that name the programs."""
+    parser = argparse.ArgumentParser(description=description, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--binary", default=os.path.join(ROOT, "target/release/alluvium"))
+    parser.add_argument("--postgres", default="/usr/lib/postgresql/15/bin", help="directory of PostgreSQL's programs")
+    return parser
+
+
+class Cluster:
+    """Three log nodes, a page server and two computes with --standby, each a process.
+
+    `page_options` replace those of the page server. With `round_trip_us`, computes reach it through a proxy that adds that delay.
+    """
+
+    def __init__(self, directory, binary, page_options=(), round_trip_us=0):
         # A compute asks for a password; libpq and the first start of a database take it from here.
         os.environ |= {"PGPASSWORD": "bench", "ALLUVIUM_INITIAL_PASSWORD": "bench"}
         self.directory, self.binary, self.running = directory, binary, {}
@@ -164,8 +185,12 @@ class Cluster:
         for node in ports:
             self.start_log(node)
         self.log = ",".join(f"127.0.0.1:{port}" for port in ports.values())
-        pages = ["--listen", f"127.0.0.1:{free_port()}", "--admin-listen", "127.0.0.1:0", "--memory", "512MiB"]
-        self.start("pages", "pageserver", "--log", self.log, "--store", f"file://{self.path('objects')}", "--data-dir", self.path("pages"), *pages)
+        port = free_port()
+        advertised = delay(self, port, round_trip_us) if round_trip_us else port
+        pages = ["--listen", f"127.0.0.1:{port}", "--advertise", f"127.0.0.1:{advertised}", "--admin-listen", "127.0.0.1:0"]
+        pages += page_options or ["--store", f"file://{self.path('objects')}", "--memory", "512MiB"]
+        self.start("pages", "pageserver", "--log", self.log, "--data-dir", self.path("pages"), *pages)
+        self.compute_options = ["--memory", "512MiB"]
         self.computes = {name: (free_port(), free_port()) for name in ("compute-1", "compute-2")}
 
     def open(self):
@@ -198,7 +223,24 @@ class Cluster:
     def start_compute(self, name):
         port, admin = self.computes[name]
         options = ["--listen", f"127.0.0.1:{port}", "--admin-listen", f"127.0.0.1:{admin}", "--temp-dir", self.path(f"{name}-tmp")]
-        self.start(name, "compute", "--standby", "--log", self.log, "--memory", "512MiB", *options)
+        self.start(name, "compute", "--standby", "--log", self.log, *self.compute_options, *options)
+
+    def restart_computes(self, options, names=("compute-1",)):
+        """Stops all computes and starts some with these options. Returns the primary as a server."""
+        for name in self.computes:
+            if process := self.running.pop(name, None):
+                process.terminate()
+                process.wait(60)
+        self.compute_options = options
+        for name in names:
+            self.start_compute(name)
+        if len(names) > 1:
+            self.wait_for("/replica", 60)
+        primary, server = self.wait_for("/primary", 60), Server()
+        server.name, server.process = "alluvium", self.running[primary]
+        server.url = f"postgresql://postgres@127.0.0.1:{self.computes[primary][0]}/postgres"
+        server.wait()
+        return server
 
     def find(self, role):
         """The compute that has a role now."""

@@ -55,6 +55,7 @@ mod python_drivers;
 mod query_forms;
 mod record;
 mod replicas;
+mod round_trips;
 mod routines;
 mod s3;
 mod scale;

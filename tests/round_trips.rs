@@ -1,0 +1,96 @@
+//! Reads in batches: on a compute with nothing in memory, a statement over 1,000 scattered rows waits for few round trips.
+
+use crate::harness::cluster::Cluster;
+use crate::harness::log_nodes::LogNodes;
+use crate::harness::tools::psql_text;
+
+const MOST_ROUND_TRIPS: u64 = 20;
+
+/// The table of `benches/beyond_memory` with 20,000 rows, and what refers to it.
+const SCHEMA: &str = "
+    CREATE TABLE orders (id bigint PRIMARY KEY, shop int NOT NULL, token uuid NOT NULL, parent bigint, total int, note text);
+    INSERT INTO orders SELECT i, i * 7919 % 20, md5(i::text)::uuid, i * 104729 % 20000 + 1, 1, repeat('n', 600)
+        FROM generate_series(1::bigint, 20000) i;
+    CREATE INDEX ON orders (shop);
+    CREATE UNIQUE INDEX ON orders (token);
+    CREATE INDEX ON orders USING gin ((ARRAY[shop]));
+    CREATE TABLE lines (id int PRIMARY KEY, order_id bigint REFERENCES orders ON DELETE CASCADE, note text);
+    CREATE INDEX ON lines (order_id);
+    CREATE TABLE documents AS
+        SELECT i AS id, (SELECT string_agg(md5((i * 1000 + j)::text), '') FROM generate_series(1, 90) j) || repeat('d', 3000) AS body
+        FROM generate_series(1, 200) i;
+    ANALYZE;";
+
+/// Statements, what psql prints for them, and the pages that they must fetch at least: without batches, as many round trips.
+const CASES: [(&str, &str, u64); 12] = [
+    ("SELECT sum(total) FROM orders WHERE shop = 1", "1000", 900),
+    ("SELECT sum(total) FROM orders WHERE id = ANY (ARRAY(SELECT i * 19 FROM generate_series(1::bigint, 1000) i))", "1000", 900),
+    ("SELECT sum(p.total) FROM orders o JOIN orders p ON p.id = o.parent WHERE o.id BETWEEN 5000 AND 5999", "1000", 500),
+    ("SELECT sum(total) FROM orders WHERE ARRAY[shop] @> ARRAY[2]", "1000", 900),
+    ("SELECT sum(length(body)) FROM documents", "1176000", 60),
+    ("UPDATE orders SET total = total + 1 WHERE shop = 3", "UPDATE 1000", 900),
+    (
+        "INSERT INTO orders SELECT i, 20, md5(i::text)::uuid, 1, 1, 'x' FROM generate_series(20001, 21000) i",
+        "INSERT 0 1000",
+        60,
+    ),
+    (
+        "INSERT INTO orders SELECT i, 21, md5((i % 1000 * 19 + 1)::text)::uuid, 1, 1, 'x' FROM generate_series(30001, 31000) i
+         ON CONFLICT (token) DO UPDATE SET total = 5",
+        "INSERT 0 1000",
+        900,
+    ),
+    (
+        "INSERT INTO lines SELECT i, (i * 20)::bigint + (random() * 0)::int, repeat('l', 600) FROM generate_series(1, 1000) i",
+        "INSERT 0 1000",
+        900,
+    ),
+    ("UPDATE lines SET order_id = order_id - 1", "UPDATE 1000", 900),
+    ("DELETE FROM orders WHERE shop = 1", "DELETE 1000", 900),
+    ("SELECT count(*) FROM lines", "0", 0),
+];
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_thousand_scattered_rows_take_few_round_trips() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let mut cluster = Cluster::of_log(directory.path(), LogNodes::start(directory.path(), 1)).await;
+    cluster.compute_options = ["--memory", "128MiB"].map(str::to_owned).into();
+    cluster.start_pages("one");
+    cluster.start_compute();
+    cluster.query(SCHEMA);
+    let mut cold = |script: &str| {
+        cluster.kill_compute();
+        cluster.start_compute();
+        let settings = "SET alluvium.columnar = off; SET enable_seqscan = off; SET enable_hashjoin = off;";
+        let text = psql_text(cluster.address(), &["-At", "-v", "ON_ERROR_STOP=1"], &format!("{settings}\n{script}"));
+        text.lines().skip(3).map(str::to_owned).collect::<Vec<_>>()
+    };
+    for (statement, expected, least_pages) in CASES {
+        let counters = "SELECT sum(round_trips), sum(page_server_blks_read) FROM pg_stat_statements";
+        let lines = cold(&format!("BEGIN; {statement}; COMMIT; {counters};"));
+        let [_, printed, _, counted] = &lines[..] else { panic!("{statement}: {lines:?}") };
+        assert_eq!(printed, expected, "{statement}");
+        let counted: Vec<u64> = counted.split('|').map(|count| count.parse().expect("a number")).collect();
+        assert!(counted[0] <= MOST_ROUND_TRIPS && counted[1] >= least_pages, "{statement}: {counted:?}");
+    }
+
+    // LIMIT keeps the window small.
+    let plan =
+        cold("EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) SELECT total FROM orders WHERE shop = 4 LIMIT 3;").concat();
+    let plan: serde_json::Value = serde_json::from_str(&plan).expect("JSON");
+    let count = |name: &str| plan[0]["Plan"][name].as_u64().unwrap_or_else(|| panic!("{name} in {plan}"));
+    assert!((3..=12).contains(&count("Page Server Blocks")), "{plan}");
+    assert_eq!(count("Shared Read Blocks"), count("Page Server Blocks"));
+    assert!(count("Shared Hit Blocks") > 0 && count("Round Trips") > 0, "{plan}");
+
+    // ANALYZE reads 300 leaves for each unit of the statistics target.
+    let columns =
+        ["id", "shop", "token", "parent", "total", "note"].map(|name| format!("ALTER {name} SET STATISTICS 1"));
+    let lines = cold(&format!(
+        "ALTER TABLE orders {}; ANALYZE orders;
+         SELECT page_server_blks_read BETWEEN 150 AND 700, round_trips <= 20 FROM pg_stat_statements WHERE query LIKE 'ANALYZE%';
+         SELECT reltuples BETWEEN 17000 AND 23000 FROM pg_class WHERE relname = 'orders';",
+        columns.join(", ")
+    ));
+    assert_eq!(lines[2..], ["t|t", "t"]);
+}
