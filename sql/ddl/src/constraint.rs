@@ -256,11 +256,7 @@ impl DdlTransaction<'_> {
         let own: Vec<String> = names_of(table);
         let name = match given {
             Some(name) => name,
-            None => {
-                let base =
-                    std::iter::once(&table.name).chain(columns).map(String::as_str).collect::<Vec<_>>().join("_");
-                self.free_name(table.schema, &base, suffix, &own)
-            }
+            None => self.free_name(table.schema, &table.name, &columns.join("_"), suffix, &own),
         };
         self.lock_name(table.schema, &name)?;
         if own.contains(&name) || self.catalog.relation_in(table.schema, &name).is_some() {
@@ -275,9 +271,8 @@ impl DdlTransaction<'_> {
             self.require_free_constraint(table, &name)?;
             return Ok(name);
         }
-        let base = column.map_or_else(|| table.name.clone(), |column| format!("{}_{column}", table.name));
         let taken: Vec<String> = table.checks.iter().map(|check| check.name.clone()).collect();
-        Ok(self.free_name(table.schema, &base, "check", &taken))
+        Ok(self.free_name(table.schema, &table.name, &column.unwrap_or_default(), "check", &taken))
     }
 
     /// 42710 when the table has a constraint of this name.

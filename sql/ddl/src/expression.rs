@@ -1,16 +1,16 @@
 //! Binding of the definitions that a statement stores: defaults, checks, generated columns, index expressions and queries.
 
-use syntax::ast::{Expr, Literal, Query};
+use syntax::ast::{Expr, ExprKind, Literal, Query};
 
 use super::evaluate::scope;
 use super::transaction::DdlTransaction;
 use crate::binder::{Definer, ScalarColumns};
-use crate::catalog::stored::{Definition, Dependency};
+use crate::catalog::stored::{Definition, Dependency, identity};
 use crate::catalog::{Oid, Table};
 use crate::error::Result;
 use crate::planner::PlanContext;
 use crate::store::TableLockMode;
-use crate::types::DataType;
+use crate::types::{BaseType, DataType};
 
 /// The row over which the checks of a domain are bound.
 pub(super) fn domain_scope(data_type: DataType) -> [(String, DataType); 1] {
@@ -57,10 +57,17 @@ impl DdlTransaction<'_> {
     }
 
     /// Binds the default of a column or domain. DEFAULT NULL is no default, except for a column of a domain, where it overrides
-    /// the domain's.
+    /// the domain's, and for a type with a length or precision, where PostgreSQL keeps and shows it.
     pub fn define_default(&mut self, expr: &Expr, name: &str, data_type: DataType) -> Result<Option<Definition>> {
+        let typed_null;
+        let mut expr = expr;
         if expr.as_literal() == Some(&Literal::Null) && !data_type.is_domain() {
-            return Ok(None);
+            if data_type.modifier < 0 || data_type.base == BaseType::Interval {
+                return Ok(None);
+            }
+            let kind = ExprKind::Cast { operand: Box::new(expr.clone()), to: Box::new(identity::type_name(data_type)) };
+            typed_null = Expr { pos: expr.pos, kind };
+            expr = &typed_null;
         }
         let columns = ScalarColumns { relation: "", columns: &[] };
         let defined = self.define(|definer, context| definer.expression(expr, columns, Some(data_type), context));

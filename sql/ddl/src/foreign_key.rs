@@ -222,11 +222,7 @@ impl DdlTransaction<'_> {
                 self.require_free_constraint(table, &name)?;
                 name
             }
-            None => {
-                let parts: Vec<&str> =
-                    std::iter::once(&*table.name).chain(new.columns.iter().map(String::as_str)).collect();
-                self.free_name(table.schema, &parts.join("_"), "fkey", &taken)
-            }
+            None => self.free_name(table.schema, &table.name, &new.columns.join("_"), "fkey", &taken),
         };
         require_comparable(&name, (table, &columns), (&parent, &parent_columns), self.context.eval)?;
         table.foreign_keys.push(ForeignKey {

@@ -178,10 +178,12 @@ pub(super) fn operator_class(class: &str, data_type: DataType, eval: &EvalContex
 
 impl DdlTransaction<'_> {
     /// An index after a change of a column's type: its expressions have new types, which its operator classes must accept.
-    pub fn retyped_index(&self, table: &Table, index: &Index) -> Result<Index> {
+    pub fn retyped_index(&mut self, table: &Table, index: &Index) -> Result<Index> {
         let mut index = index.clone();
         for expression in &mut index.expressions {
             expression.data_type = self.indexed_type(&expression.definition, table)?;
+            // The implicit casts that it shows depend on the types of the columns.
+            expression.definition = self.define_over(&expression.definition.expression(Some(table))?, table, None)?;
         }
         if let Some(predicate) = &index.predicate {
             require_immutable(&self.bind_condition(predicate, table, "WHERE")?, "index predicate")?;

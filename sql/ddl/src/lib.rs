@@ -53,6 +53,7 @@ mod foreign_key;
 mod function;
 mod hierarchy;
 mod index;
+mod invalidate;
 mod like;
 mod lock_level;
 mod maintenance;
@@ -95,6 +96,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+pub use self::invalidate::invalidate_constraints;
 pub use self::maintenance::forbidden_in_block;
 pub use self::temporary::{drop_temporary_schema, run_on_commit};
 pub use self::truncate::refill;

@@ -162,7 +162,7 @@ impl DdlTransaction<'_> {
     ) -> Result<Oid> {
         // A name that was asked for, or the first free one.
         let name = match sequence.name.as_str() {
-            "" => self.free_name(schema, &format!("{}_{}", table.0, column.0), "seq", &[]),
+            "" => self.free_name(schema, table.0, column.0, "seq", &[]),
             name => name.to_owned(),
         };
         self.lock_name(schema, &name)?;

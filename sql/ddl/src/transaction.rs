@@ -352,15 +352,17 @@ impl<'a> DdlTransaction<'a> {
         Err(duplicate_type(name).with_hint(hint))
     }
 
-    /// A name for a generated object: `parts` joined by underscores, cut to fit, with a number where taken.
-    pub fn free_name(&self, schema: Oid, base: &str, suffix: &str, taken: &[String]) -> String {
+    /// A name for a generated object: `table_columns_suffix`, with a number where taken. The longer of the first two parts is cut
+    /// to fit. Programs compute these names, so they must be PostgreSQL's.
+    pub fn free_name(&self, schema: Oid, table: &str, columns: &str, suffix: &str, taken: &[String]) -> String {
+        let separator = if columns.is_empty() { "" } else { "_" };
         for attempt in 0.. {
             let label = if attempt == 0 { suffix.to_owned() } else { format!("{suffix}{attempt}") };
-            let mut name = base.to_owned();
-            while name.len() + 1 + label.len() > MAX_NAME_BYTES {
-                name.pop();
-            }
-            let name = format!("{name}_{label}");
+            let room = MAX_NAME_BYTES - separator.len() - 1 - label.len();
+            let for_columns = columns.len().min((room / 2).max(room.saturating_sub(table.len())));
+            let table = &table[..table.floor_char_boundary(room - for_columns)];
+            let columns = &columns[..columns.floor_char_boundary(for_columns)];
+            let name = format!("{table}{separator}{columns}_{label}");
             if self.catalog.relation_in(schema, &name).is_none() && !taken.contains(&name) {
                 return name;
             }

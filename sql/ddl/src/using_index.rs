@@ -17,9 +17,6 @@ pub(super) fn add(
     primary: bool,
     index_name: &str,
 ) -> Result<()> {
-    if deferral(&written.attributes).is_deferrable() {
-        return Err(SqlError::unsupported("a deferrable constraint USING INDEX"));
-    }
     let schema = work.catalog.schema_name(old.schema).map(str::to_owned);
     let found = work.find(&QualifiedName { schema, name: index_name.to_owned() })?;
     let index = match found {
@@ -54,16 +51,23 @@ pub(super) fn add(
         work.notice(SqlState::SUCCESSFUL_COMPLETION, message);
     }
     let mut table = Table::clone(&old);
-    if primary {
-        // The rows are stored by a primary key: the index has nothing to add.
+    let deferral = deferral(&written.attributes);
+    if primary || deferral.is_deferrable() {
+        // The index cannot serve: rows are stored by their primary key, and the entries of a deferrable key have another form.
         let name = |at: &usize| old.columns[*at].name.clone();
         let columns = index.columns.iter().map(|column| name(&column.column)).collect();
-        let key = NewKey { columns, include: index.include.iter().map(name).collect(), ..NewKey::default() };
+        let key = NewKey {
+            columns,
+            include: index.include.iter().map(name).collect(),
+            deferral,
+            nulls_not_distinct: index.nulls_not_distinct && !primary,
+        };
         work.context.transaction.drop_tree(index.tree())?;
         work.delete_comments(class::RELATION, index.oid)?;
         table.indexes.retain(|other| other.oid != index.oid);
         work.put_table(table.clone())?;
-        let constraint = NewConstraint { name: Some(constraint), kind: ConstraintKind::PrimaryKey(key) };
+        let kind = if primary { ConstraintKind::PrimaryKey(key) } else { ConstraintKind::Unique(key) };
+        let constraint = NewConstraint { name: Some(constraint), kind };
         return work.add_constraint(&Arc::new(table), constraint, false);
     }
     if constraint != index.name {

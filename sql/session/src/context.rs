@@ -53,6 +53,8 @@ pub struct SessionContext {
     pub(super) call_stack: plpgsql::CallStack,
     pub(super) instances: super::nested::Instances,
     pub(super) cursors: super::open_cursors::Cursors,
+    /// The statements that PREPARE has made, by name.
+    pub(super) sql_statements: Mutex<std::collections::BTreeMap<String, super::prepared::NamedStatement>>,
     /// The environment that statements are planned in.
     environment: Mutex<KnownEnvironment>,
     /// What the statement that is being planned has asked for.
@@ -121,6 +123,7 @@ impl SessionContext {
             environment: Mutex::new(environment),
             planning: Mutex::default(),
             listed: Mutex::default(),
+            sql_statements: Mutex::default(),
             cursors: Default::default(),
             instances: Default::default(),
             call_stack: Default::default(),

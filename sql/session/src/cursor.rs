@@ -367,7 +367,8 @@ impl Session {
 
     /// Notes what `pg_prepared_statements` and `pg_cursors` show.
     pub(super) fn list_for_views(&self) {
-        let statements = self.statements.iter().filter(|(name, _)| !name.is_empty());
+        let by_sql = self.context.sql_statements.lock().clone();
+        let statements = self.statements.iter().chain(&by_sql).filter(|(name, _)| !name.is_empty());
         let statements = statements.map(|(name, statement)| PreparedStatementEntry {
             name: name.clone(),
             statement: statement.prepared.source().to_owned(),

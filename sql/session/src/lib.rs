@@ -37,6 +37,7 @@ mod advisory;
 mod block;
 mod check;
 mod connect;
+mod constraint_update;
 mod context;
 mod copy_from;
 mod copy_to;

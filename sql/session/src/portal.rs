@@ -185,8 +185,7 @@ impl Session {
         parameters: &[Option<&[u8]>],
         result_formats: &[Format],
     ) -> Result<()> {
-        let named = self.named_statement(statement)?;
-        let (prepared, runs) = (named.prepared.clone(), named.runs.clone());
+        let super::prepared::NamedStatement { prepared, runs, .. } = self.named_statement(statement)?;
         self.check_acceptable(prepared.parsed.as_ref().map(|parsed| &parsed.ast))?;
         if !portal.is_empty() && (self.portals.contains_key(portal) || self.context.cursors.get(portal).is_some()) {
             return Err(SqlError::new(SqlState::DUPLICATE_CURSOR, format!("portal \"{portal}\" already exists")));

@@ -1,5 +1,6 @@
 //! Prepared statements: parsed once, planned when needed, planned anew when what they were planned with has changed.
 
+mod by_sql;
 mod planning;
 
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
@@ -9,6 +10,7 @@ use parking_lot::Mutex;
 use storage::TreeId;
 use syntax::ast::{Dml, ParsedStatement, Statement, TransactionControl};
 
+use super::constraint_update::constraint_update;
 use super::current_of::{current_of, with_filter};
 use super::plan_cache::{KeyRef, MAX_TEXT_BYTES};
 use super::plan_dependencies::{PlanDependencies, PlanEnvironment};
@@ -154,6 +156,7 @@ pub(super) fn tag_of(kind: StatementKind) -> &'static str {
 }
 
 /// A prepared statement as its session keeps it.
+#[derive(Clone)]
 pub(super) struct NamedStatement {
     pub prepared: Arc<Prepared>,
     /// When, microseconds since 2000-01-01 UTC.
@@ -201,7 +204,7 @@ pub(super) fn inner_query(parsed: &ParsedStatement) -> Option<ParsedStatement> {
 /// The query or data change of a statement that has a plan. All others are utility statements.
 fn plannable(statement: &Statement) -> Option<&Dml> {
     match statement {
-        Statement::Dml(dml) if current_of(dml).is_none() => Some(dml),
+        Statement::Dml(dml) if current_of(dml).is_none() && constraint_update(dml).is_none() => Some(dml),
         _ => None,
     }
 }
@@ -341,7 +344,16 @@ fn hinted_types(hints: &[u32], eval: &EvalContext) -> Result<Vec<Option<DataType
     hints.iter().map(hinted).collect()
 }
 
+/// 42P05.
+pub(super) fn duplicate_statement(name: &str) -> SqlError {
+    SqlError::new(SqlState::DUPLICATE_PREPARED_STATEMENT, format!("prepared statement \"{name}\" already exists"))
+}
+
 impl SessionContext {
+    fn named(&self, prepared: Arc<Prepared>, from_sql: bool) -> NamedStatement {
+        NamedStatement { prepared, prepared_us: (self.server.clock)(), from_sql, runs: Arc::default() }
+    }
+
     /// Puts a statement that has come before into the plan cache.
     pub(super) fn keep_known(&self, text: &str, types: &[u32], internal: bool, prepared: &Arc<Prepared>) {
         let always_the_same = match (&prepared.dependencies, &prepared.parsed) {
@@ -413,28 +425,24 @@ impl Session {
     /// Parse message for a statement of the plan cache, which needs no parsing and planning. False: use
     /// [`Session::prepare`].
     pub fn prepare_known(&mut self, name: &str, text: &str, hints: &[u32]) -> Result<bool> {
-        let taken = !name.is_empty() && self.statements.contains_key(name);
-        if taken || self.context.catalog_at_hand().is_none() {
+        if self.is_taken(name) || self.context.catalog_at_hand().is_none() {
             return Ok(false);
         }
         let Some(prepared) = self.known(text, hints, false)? else { return Ok(false) };
-        self.statements.insert(name.to_owned(), self.named(prepared, false));
+        self.statements.insert(name.to_owned(), self.context.named(prepared, false));
         Ok(true)
     }
 
     /// Parse message: keeps a statement under a name; the unnamed one (empty) is replaced silently.
     pub fn prepare(&mut self, name: &str, text: &str, hints: &[u32]) -> Result<()> {
-        if !name.is_empty() && self.statements.contains_key(name) {
-            return Err(SqlError::new(
-                SqlState::DUPLICATE_PREPARED_STATEMENT,
-                format!("prepared statement \"{name}\" already exists"),
-            ));
+        if self.is_taken(name) {
+            return Err(duplicate_statement(name));
         }
         if name.is_empty() {
             self.statements.remove("");
         }
         if let Some(prepared) = self.known(text, hints, false)? {
-            self.statements.insert(name.to_owned(), self.named(prepared, false));
+            self.statements.insert(name.to_owned(), self.context.named(prepared, false));
             return Ok(());
         }
         let mut parsed = self.parse_script(text)?;
@@ -448,41 +456,26 @@ impl Session {
         self.check_acceptable(parsed.as_ref().map(|parsed| &parsed.ast))?;
         let prepared = Arc::new(self.prepare_parsed(parsed, hints)?);
         self.context.keep_known(text, hints, false, &prepared);
-        self.statements.insert(name.to_owned(), self.named(prepared, false));
+        self.statements.insert(name.to_owned(), self.context.named(prepared, false));
         Ok(())
     }
 
-    fn named(&self, prepared: Arc<Prepared>, from_sql: bool) -> NamedStatement {
-        NamedStatement { prepared, prepared_us: (self.context.server.clock)(), from_sql, runs: Arc::default() }
-    }
-
-    /// SQL's PREPARE.
-    pub(super) fn prepare_sql(&mut self, name: &str, parsed: ParsedStatement, types: &[DataType]) -> Result<()> {
-        if self.statements.contains_key(name) {
-            return Err(SqlError::new(
-                SqlState::DUPLICATE_PREPARED_STATEMENT,
-                format!("prepared statement \"{name}\" already exists"),
-            ));
-        }
-        let declared: Vec<u32> = types.iter().map(|data_type| data_type.declared_oid()).collect();
-        let prepared = self.prepare_parsed(Some(parsed), &declared)?;
-        self.statements.insert(name.to_owned(), self.named(Arc::new(prepared), true));
-        Ok(())
+    /// Whether a statement other than the unnamed one has this name.
+    fn is_taken(&self, name: &str) -> bool {
+        !name.is_empty()
+            && (self.statements.contains_key(name) || self.context.sql_statements.lock().contains_key(name))
     }
 
     /// A prepared statement by name; 26000 when there is none.
-    pub fn statement(&self, name: &str) -> Result<&Arc<Prepared>> {
-        self.named_statement(name).map(|statement| &statement.prepared)
+    pub fn statement(&self, name: &str) -> Result<Arc<Prepared>> {
+        self.statements
+            .get(name)
+            .map_or_else(|| Ok(self.context.sql_statement(name)?.prepared), |named| Ok(named.prepared.clone()))
     }
 
-    pub(super) fn named_statement(&self, name: &str) -> Result<&NamedStatement> {
-        self.statements.get(name).ok_or_else(|| {
-            let message = match name {
-                "" => "unnamed prepared statement does not exist".to_owned(),
-                name => format!("prepared statement \"{name}\" does not exist"),
-            };
-            SqlError::new(SqlState::INVALID_SQL_STATEMENT_NAME, message)
-        })
+    #[inline]
+    pub(super) fn named_statement(&self, name: &str) -> Result<NamedStatement> {
+        self.statements.get(name).map_or_else(|| self.context.sql_statement(name), |named| Ok(named.clone()))
     }
 
     /// Describe of a statement.
@@ -492,12 +485,15 @@ impl Session {
 
     /// Close of a statement; a missing one is no error.
     pub fn close_statement(&mut self, name: &str) {
-        self.statements.remove(name);
+        if self.statements.remove(name).is_none() {
+            self.context.sql_statements.lock().remove(name);
+        }
     }
 
     /// DEALLOCATE ALL.
     pub(super) fn close_statements(&mut self) {
         self.statements.clear();
+        self.context.sql_statements.lock().clear();
     }
 
     /// 25P02 in a failed block, unless the statement ends it.

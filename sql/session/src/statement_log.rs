@@ -115,8 +115,8 @@ impl Session {
             }
             Statement::Execute(execute) => {
                 // Only a statement with a plan: one prepared through the protocol could be an EXECUTE of itself.
-                let named = self.statements.get(&execute.name.name).filter(|named| named.prepared.has_plan());
-                let parsed = named.and_then(|named| named.prepared.parsed.as_ref());
+                let named = self.statement(&execute.name.name).ok().filter(|prepared| prepared.has_plan());
+                let parsed = named.as_ref().and_then(|prepared| prepared.parsed.as_ref());
                 parsed.map_or(StatementClass::Other, |parsed| self.class_of(&parsed.ast))
             }
             Statement::Ddl(_) => StatementClass::Definition,

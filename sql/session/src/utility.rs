@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use syntax::ast::{
-    Ddl, DiscardTarget, Dml, Execute, Explain, Expr, Literal, ParsedStatement, Pos, Prepare, Query, QueryBody,
-    RowSource, Select, Set, SetAction, Statement, Target, TransactionControl, TransactionModes,
+    Ddl, DiscardTarget, Dml, Execute, Explain, ParsedStatement, RowSource, Set, SetAction, Statement,
+    TransactionControl, TransactionModes,
 };
 
+use super::constraint_update::constraint_update;
 use super::current_of::current_of;
 use super::nested::{Nested, NestedStatement, Parameters, in_source};
-use super::prepared::{is_plannable, text_column};
+use super::prepared::{duplicate_statement, is_plannable, text_column};
 use super::runner::Runner;
 use super::settings::assignment;
 use super::{Columns, Definition, Fetched, Prepared, Scope, Session, SessionContext, Severity};
@@ -18,7 +19,6 @@ use crate::error::{Result, SqlError, SqlState};
 use crate::executor;
 use crate::plan::OutputColumn;
 use crate::planner::{ExplainFormat, ExplainOptions};
-use crate::types::cast::{CastContext, can_cast, cast};
 use crate::types::{DataType, Datum, Row};
 
 /// What a utility statement gives.
@@ -76,7 +76,12 @@ impl Session {
                 }
                 done(&self.runner()?.run_command(parsed)?)
             }
-            Statement::Prepare(prepare) => self.prepare_by_sql(prepare, parsed),
+            Statement::Prepare(prepare) if self.statements.contains_key(&prepare.name.name) => {
+                Err(duplicate_statement(&prepare.name.name))
+            }
+            Statement::Prepare(prepare) => {
+                self.runner()?.prepare_by_sql(prepare, parsed).and_then(|()| done("PREPARE"))
+            }
             Statement::Execute(execute) => self.execute_sql(execute, parsed),
             Statement::Deallocate(None) => {
                 self.close_statements();
@@ -92,6 +97,9 @@ impl Session {
             Statement::Close(cursor) => {
                 self.close_cursor(cursor.as_ref())?;
                 done(if cursor.is_none() { "CLOSE CURSOR ALL" } else { "CLOSE CURSOR" })
+            }
+            Statement::Dml(dml) if let Some(update) = constraint_update(dml) => {
+                done(&format!("UPDATE {}", self.runner()?.invalidate_constraints(update, parsed, given)?))
             }
             Statement::Dml(dml) => match current_of(dml) {
                 Some(cursor) => {
@@ -119,7 +127,8 @@ impl Session {
                 if let Ddl::CreateTableAs(create) = &**statement
                     && let RowSource::Execute(execute) = &create.source =>
             {
-                done(&self.create_table_as_execute(create, execute, parsed)?)
+                let (prepared, values) = self.executed(execute, parsed)?;
+                done(&self.runner()?.create_table_as_execute(create, &prepared, &values)?)
             }
             Statement::Ddl(statement) => {
                 if self.transaction_status() == super::TransactionStatus::InTransaction
@@ -175,108 +184,21 @@ impl Session {
         }
     }
 
-    /// SQL's PREPARE.
-    fn prepare_by_sql(&mut self, prepare: &Prepare, parsed: &ParsedStatement) -> Result<Utility> {
-        if current_of(&prepare.body).is_some() {
-            return Err(SqlError::unsupported("PREPARE of a statement with WHERE CURRENT OF"));
-        }
-        let (eval, path) = (self.context.eval_context(), self.context.search_path());
-        let types = prepare.types.iter().map(|name| crate::binder::data_type_of(name, &eval, &path));
-        let types = types.collect::<Result<Vec<_>>>()?;
-        self.prepare_sql(&prepare.name.name, parsed.part(prepare.body.clone()), &types)?;
-        done("PREPARE")
-    }
-
     /// SQL's EXECUTE.
     fn execute_sql(&mut self, execute: &Execute, parsed: &ParsedStatement) -> Result<Utility> {
-        let (prepared, values) = self.executed(execute, parsed)?;
-        let plan = self.runner()?.locked_plan(&prepared, &values)?;
-        self.named_statement(&execute.name.name)?.runs.note(&plan);
+        let named = self.named_statement(&execute.name.name)?;
+        let runner = self.runner()?;
+        let values = runner.execute_values(&named.prepared, execute, parsed)?;
+        let plan = runner.locked_plan(&named.prepared, &values)?;
+        named.runs.note(&plan);
         Ok(Utility::Running(self.start_locked_plan(&plan, values)?))
-    }
-
-    /// CREATE TABLE AS EXECUTE: the prepared query, with the values as constants. Returns the command tag.
-    fn create_table_as_execute(
-        &mut self,
-        create: &syntax::ast::CreateTableAs,
-        execute: &Execute,
-        parsed: &ParsedStatement,
-    ) -> Result<String> {
-        let (prepared, values) = self.executed(execute, parsed)?;
-        let Some(ParsedStatement { ast: Statement::Dml(Dml::Query(query)), source, .. }) = &prepared.parsed else {
-            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, "prepared statement is not a SELECT"));
-        };
-        let mut create = create.clone();
-        create.source = RowSource::Query(query.clone());
-        let names = crate::binder::Variables::of_arguments("", &vec![None; values.len()]);
-        let given =
-            crate::binder::VariableValues { variables: &names, types: &prepared.parameters, values: &values, source };
-        let statement = Ddl::CreateTableAs(create);
-        Ok(self.runner()?.with_ddl(|context| ddl::execute_with(&statement, "", Some(given), context))?.0)
     }
 
     /// The statement that an EXECUTE names, and the values that it gives.
     fn executed(&mut self, execute: &Execute, parsed: &ParsedStatement) -> Result<(Arc<Prepared>, Arc<[Datum]>)> {
-        let (name, arguments) = (&execute.name.name, &execute.arguments);
-        let prepared = self.statement(name)?.clone();
-        let (given, wanted) = (arguments.len(), prepared.parameters.len());
-        if given != wanted {
-            return Err(SqlError::new(
-                SqlState::SYNTAX_ERROR,
-                format!("wrong number of parameters for prepared statement \"{name}\""),
-            )
-            .with_detail(format!("Expected {wanted} parameters but got {given}.")));
-        }
-        let values = self.execute_arguments(arguments, &prepared.parameters, parsed)?;
-        prepared.check_domains(&values, &self.context.eval_context())?;
+        let prepared = self.statement(&execute.name.name)?;
+        let values = self.runner()?.execute_values(&prepared, execute, parsed)?;
         Ok((prepared, values))
-    }
-
-    /// Values of EXECUTE's arguments, coerced to the parameters' types as in an assignment.
-    fn execute_arguments(
-        &mut self,
-        arguments: &[Expr],
-        types: &[DataType],
-        parsed: &ParsedStatement,
-    ) -> Result<Arc<[Datum]>> {
-        if arguments.is_empty() {
-            return Ok(Arc::from([]));
-        }
-        // A string or NULL is of whatever type is wanted.
-        let unknown = |argument: &Expr| match argument.as_literal() {
-            Some(Literal::String(text)) => Some(Datum::text(text)),
-            Some(Literal::Null) => Some(Datum::Null),
-            _ => None,
-        };
-        let targets = arguments.iter().map(|argument| Target { expr: argument.clone(), alias: None }).collect();
-        let query = Query::new(QueryBody::Select(Box::new(Select { targets, ..Select::default() })), Pos::NONE);
-        let prepared = self.prepare_parsed(Some(parsed.part(Dml::Query(Box::new(query)))), &[])?;
-        if !prepared.parameters.is_empty() {
-            return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, "there is no parameter $1"));
-        }
-        let runner = self.runner()?;
-        let (eval, plan) = (runner.context.eval_context(), runner.locked_plan(&prepared, &[])?);
-        let mut row = Row::new();
-        runner.start(&plan, Arc::from([]), eval.clone(), u32::MAX)?.next(&mut row)?;
-        let columns = &plan.planned.plan.columns;
-        let coerce = |(position, to): (usize, &DataType)| {
-            let (value, column, argument) = (&row[position], &columns[position], &arguments[position]);
-            match unknown(argument) {
-                Some(Datum::Text(text)) => return crate::types::text::parse(&text, *to, &eval),
-                Some(_) => return Ok(Datum::Null),
-                None => {}
-            }
-            if !can_cast(column.data_type, *to, CastContext::Assignment) {
-                let (to, from) =
-                    (to.name(&self.context.eval_context()), column.data_type.name(&self.context.eval_context()));
-                let message =
-                    format!("parameter ${} of type {from} cannot be coerced to the expected type {to}", position + 1);
-                return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message)
-                    .with_hint("You will need to rewrite or cast the expression."));
-            }
-            cast(value, column.data_type, *to, false, &eval)
-        };
-        types.iter().enumerate().map(coerce).collect()
     }
 
     /// SET.
@@ -412,6 +334,9 @@ impl Runner {
             Statement::Execute(_) => executed.ok_or_else(|| SqlError::internal("EXECUTE was not resolved"))?,
             inner @ Statement::Dml(dml) if is_plannable(inner) => {
                 (Arc::new(self.prepare_with(parsed.part(dml.clone()), parameters)?), parameters.values.clone())
+            }
+            Statement::Dml(dml) if constraint_update(dml).is_some() => {
+                return Err(SqlError::unsupported("EXPLAIN of a change to a system catalog"));
             }
             Statement::Dml(_) => return Err(SqlError::unsupported("EXPLAIN of a statement with WHERE CURRENT OF")),
             Statement::Ddl(statement) => return Err(SqlError::unsupported(format!("EXPLAIN of {}", statement.tag()))),

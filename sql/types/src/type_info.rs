@@ -429,6 +429,11 @@ impl DataType {
             _ => (text.to_owned(), Vec::new()),
         };
         let words: Vec<&str> = word.split_ascii_whitespace().collect();
+        if let ["interval", first @ last] | ["interval", first, "to", last] = words.as_slice() {
+            let digits = arguments.first().map(|digits| (*digits).clamp(0, 6));
+            let modifier = IntervalFields::between(first, Some(last), digits).ok_or_else(unknown)?;
+            return Ok(Self { array, modifier, ..Self::INTERVAL });
+        }
         let base = base_by_name(&words.join(" ")).or_else(|| {
             let element = word.trim().strip_prefix('_')?;
             let info = TYPES.iter().find(|info| info.name == element && info.array_oid != 0)?;
@@ -515,7 +520,8 @@ fn base_by_name(name: &str) -> Option<BaseType> {
         "real" => BaseType::Float4,
         "float" | "double precision" => BaseType::Float8,
         "decimal" | "dec" => BaseType::Numeric,
-        "character varying" | "char varying" => BaseType::Varchar,
+        "character varying" | "char varying" | "nchar varying" | "national character varying" => BaseType::Varchar,
+        "bit varying" => BaseType::Varbit,
         "character" | "char" | "nchar" | "national character" => BaseType::Bpchar,
         "time without time zone" => BaseType::Time,
         "time with time zone" => BaseType::Timetz,

@@ -197,12 +197,7 @@ impl DdlTransaction<'_> {
             None => whole.name.clone(),
             Some(_) => {
                 let taken: Vec<String> = table.foreign_keys.iter().map(|key| key.name.clone()).collect();
-                self.free_name(
-                    table.schema,
-                    &format!("{}_{}", table.name, names(parent, &whole.columns).join("_")),
-                    "fkey",
-                    &taken,
-                )
+                self.free_name(table.schema, &table.name, &names(parent, &whole.columns).join("_"), "fkey", &taken)
             }
         };
         let part = ForeignKey { oid: self.allocate_oid()?, name, ..wanted };

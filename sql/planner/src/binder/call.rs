@@ -166,6 +166,14 @@ impl Binder<'_> {
     fn plain_call(&mut self, call: &Call<'_>, args: Vec<Scalar>, scope: &Scope<'_>) -> Result<Scalar> {
         let name = call.name;
         let types: Vec<DataType> = args.iter().map(Scalar::data_type).collect();
+        // A type's name with an untyped literal is a cast, whatever functions have that name.
+        if let [arg @ Scalar::Literal { .. }] = args.as_slice()
+            && arg.data_type().is_unknown()
+            && !call.overloads.has_routines()
+            && let Some(to) = resolve::type_of_call(name)
+        {
+            return self.coerce(arg.clone(), to, Context::Explicit);
+        }
         if let Some(resolved) = resolve::table_function(&call.overloads, &types)? {
             if !scope.clause.allows_sets() || scope.level.in_aggregate.get() {
                 return Err(SqlError::new(

@@ -72,6 +72,11 @@ pub fn existing_built_in_type<'a>(name: &TypeName, catalog: impl FnOnce() -> Opt
 /// The built-in type that a type name means, or 42704. The types of extensions are found under any schema.
 pub fn built_in_type(type_name: &TypeName) -> Result<DataType> {
     let TypeName { name, modifiers, fields, array_bounds } = type_name;
+    if let (Some("information_schema"), Some(found), []) =
+        (name.schema(), information_schema_type(&name.name), &modifiers[..])
+    {
+        return Ok(DataType { array: !array_bounds.is_empty(), ..found });
+    }
     let element = name.name.strip_prefix('_');
     let is_in_schema =
         |base: &&str| extension_of_type(base).is_some() || name.schema().is_none_or(|schema| schema == "pg_catalog");
@@ -88,6 +93,17 @@ pub fn built_in_type(type_name: &TypeName) -> Result<DataType> {
         None => found.modifier_of(&numbers)?,
     };
     Ok(DataType { array: element.is_some() || !array_bounds.is_empty(), modifier, ..found })
+}
+
+/// The base type of a domain of `information_schema`. Tools that adapt the queries of its views cast to these domains.
+fn information_schema_type(domain: &str) -> Option<DataType> {
+    Some(DataType::new(match domain {
+        "sql_identifier" => BaseType::Name,
+        "character_data" | "yes_or_no" => BaseType::Varchar,
+        "cardinal_number" => BaseType::Int4,
+        "time_stamp" => BaseType::Timestamptz,
+        _ => return None,
+    }))
 }
 
 fn modifier_value(modifier: &Expr) -> Result<i32> {

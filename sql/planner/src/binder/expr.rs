@@ -293,6 +293,10 @@ impl Binder<'_> {
             let value = self.explicit_cast(inner, to.beneath(), pos, scope)?;
             return self.coerce(value, to, Context::Explicit);
         }
+        if let (true, Some(element), ExprKind::Array(_)) = (to.is_vector(), to.element(), &inner.kind) {
+            let array = self.explicit_cast(inner, element.to_array(), pos, scope)?;
+            return Ok(Scalar::Cast { expr: Box::new(array), to, explicit: true });
+        }
         if to.array
             && !to.has_domain()
             && let ExprKind::Array(array) = &inner.kind

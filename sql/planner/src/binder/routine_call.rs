@@ -93,7 +93,11 @@ impl<'c> Binder<'c> {
         if let Some(inlined) = (!call.function.returns_set).then(|| self.inline_expression(&call)).flatten() {
             return Ok(inlined);
         }
-        let BoundCall { function, routine, args } = call;
+        let is_immutable = self.has_immutable_body(&call);
+        let BoundCall { function, mut routine, args } = call;
+        if is_immutable {
+            routine.volatility = Volatility::Immutable;
+        }
         let data_type = routine.result;
         if !function.returns_set {
             return Ok(Scalar::Call { function: reference(routine)?, args, data_type });

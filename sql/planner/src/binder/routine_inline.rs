@@ -7,7 +7,7 @@ use syntax::{Visitor, VisitorMut, Walk};
 use super::coerce::relabel;
 use super::logical::Rel;
 use super::names::{Clause, Level, Namespace, Scope};
-use super::resolve::Context;
+use super::resolve::{Context, cast_is_immutable};
 use super::routine_call::{BoundCall, argument_name};
 use super::scalar::{ColumnId, Scalar};
 use super::{Binder, fold_cast};
@@ -68,21 +68,64 @@ fn may_repeat(arg: &Scalar) -> bool {
         })
 }
 
+/// Whether the body of a function means the same in the place of its call.
+fn is_transparent(function: &Function) -> bool {
+    function.language == Language::Sql && !function.security_definer && function.settings.is_empty()
+}
+
+/// Whether an expression gives the same for the same columns in every session.
+fn is_immutable(scalar: &Scalar) -> bool {
+    !scalar.any(&|part| match part {
+        Scalar::Call { function, .. } | Scalar::Quantified { operator: function, .. } => {
+            function.volatility() != Volatility::Immutable || function.is_session()
+        }
+        Scalar::Cast { expr, to, .. } => !cast_is_immutable(expr.data_type(), *to),
+        other => matches!(other, Scalar::Subquery(_) | Scalar::Parameter { .. }),
+    })
+}
+
 impl Binder<'_> {
+    /// Whether a function that is not declared IMMUTABLE stands for an immutable expression. PostgreSQL judges a definition after
+    /// inlining, so it accepts such a function in an index or a generated column.
+    pub(super) fn has_immutable_body(&self, call: &BoundCall<'_>) -> bool {
+        let BoundCall { function, routine, .. } = call;
+        if function.volatility == Volatility::Immutable
+            || function.returns_set
+            || routine.result.is_record()
+            || !is_transparent(function)
+            || self.inlining.is_in_body()
+        {
+            return false;
+        }
+        let Some(query) = self.only_query(function) else { return false };
+        let Some(expr) = only_expression(&query) else { return false };
+        // A binder of its own, so that a definition records nothing of the body.
+        let mut binder = Binder::new(self.context);
+        binder.inlining.calls_left = 1;
+        let ids: Vec<ColumnId> = routine.args.iter().map(|arg| binder.columns.add(*arg, "argument")).collect();
+        let stand_ins: Vec<Scalar> = ids.iter().map(|id| binder.columns.scalar(*id)).collect();
+        let body = binder.in_body(function, stand_ins.into_iter(), |binder, scope| {
+            let value = binder.expr(expr, scope)?;
+            binder.as_result(value, routine.result)
+        });
+        body.is_some_and(|body| is_immutable(&body) && (!function.strict || is_strict(&body)))
+    }
+
     /// The only query of a function that may be inlined.
     fn inlinable_query(&self, function: &Function) -> Option<Box<ast::Query>> {
         let catalog = &self.context.catalog;
         // Plans are shared between roles. An index matches the call, and not what it stands for.
         let is_candidate = self.inlining.calls_left > 0
-            && function.language == Language::Sql
-            && !function.security_definer
-            && function.settings.is_empty()
+            && is_transparent(function)
             && !self.inlining.functions.contains(&function.oid)
             && catalog.may_execute(PUBLIC_ROLE, function)
             && !catalog.dependents_on_object(function.oid).iter().any(|user| matches!(user, Dependent::Index(..)));
-        if !is_candidate {
-            return None;
-        }
+        if is_candidate { self.only_query(function) } else { None }
+    }
+
+    /// The body of a function in SQL, if it is one query.
+    fn only_query(&self, function: &Function) -> Option<Box<ast::Query>> {
+        let catalog = self.stored_catalog();
         let mut query = match function.body.as_ref().map(|body| body.statements()) {
             Some([only]) if let Ok(Dml::Query(query)) = only.statement(catalog) => query,
             Some(_) => return None,

@@ -41,7 +41,15 @@ impl Nested<'_> {
         values: Arc<[Datum]>,
     ) -> Result<Arc<Cursor>> {
         match &statement.parsed.ast {
-            Statement::Explain(_) | Statement::Show(_) | Statement::Execute(_) | Statement::Fetch(_) => {
+            Statement::Execute(execute) => {
+                let (named, values) = self.executed(execute, &statement.parsed)?;
+                let query = named.prepared.parsed.clone().filter(|parsed| is_plannable(&parsed.ast));
+                let names = Arc::new(crate::binder::Variables::of_arguments("", &vec![None; values.len()]));
+                let query = query.ok_or_else(|| returns_no_rows(statement))?;
+                let query = NestedStatement::new(query, named.prepared.parameters.clone(), names);
+                return self.open_named(name, scroll, &query, values);
+            }
+            Statement::Explain(_) | Statement::Show(_) | Statement::Fetch(_) => {
                 return Err(SqlError::unsupported(format!("a cursor for {}", command_name(&statement.parsed))));
             }
             Statement::Dml(Dml::Query(query)) if scroll == Some(true) && !query.locking.is_empty() => {

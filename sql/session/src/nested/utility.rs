@@ -2,16 +2,18 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{Ddl, DiscardTarget, ParsedStatement, Set, SetAction, Statement};
+use syntax::ast::{Ddl, DiscardTarget, Execute, ParsedStatement, RowSource, Set, SetAction, Statement};
 
 use super::{Nested, NestedRows, NestedStatement, Parameters, Rows, Snapshot, not_volatile};
 use crate::binder::VariableValues;
+use crate::constraint_update::constraint_update;
 use crate::current_of::current_of;
 use crate::cursor::Fetching;
 use crate::error::{Result, SqlError, SqlState};
 use crate::portal::State;
+use crate::prepared::NamedStatement;
 use crate::types::{Datum, Row};
-use crate::utility::{Utility, changes_transaction, result_columns};
+use crate::utility::{Utility, changes_transaction, explained_execute, result_columns};
 use crate::{Fetched, Scope};
 
 impl Nested<'_> {
@@ -41,6 +43,27 @@ impl Nested<'_> {
             }
             Statement::Do(code) => self.inner(true).run_do(code, &parsed.source)?,
             Statement::Call(_) => return self.call(statement, values.clone()).map(|(_, rows)| rows),
+            Statement::Prepare(prepare) if self.session.is_none() => runner.prepare_by_sql(prepare, parsed)?,
+            Statement::Deallocate(None) if self.session.is_none() => context.sql_statements.lock().clear(),
+            Statement::Deallocate(Some(name)) if self.session.is_none() => {
+                context.sql_statement(&name.name)?;
+                context.sql_statements.lock().remove(&name.name);
+            }
+            Statement::Execute(execute) => {
+                let (named, values) = self.executed(execute, parsed)?;
+                let plan = runner.locked_plan(&named.prepared, &values)?;
+                named.runs.note(&plan);
+                self.refresh();
+                return Ok(NestedRows { columns: named.prepared.columns.clone(), rows: self.start(&plan, values)? });
+            }
+            Statement::Ddl(ddl)
+                if let Ddl::CreateTableAs(create) = &**ddl
+                    && let RowSource::Execute(execute) = &create.source =>
+            {
+                let (named, values) = self.executed(execute, parsed)?;
+                let tag = runner.create_table_as_execute(create, &named.prepared, &values)?;
+                return Ok(NestedRows::done(row_count(&tag)));
+            }
             Statement::Ddl(ddl) => return self.run_ddl(ddl, parsed, parameters),
             Statement::Lock(_)
             | Statement::SetConstraints { .. }
@@ -73,8 +96,10 @@ impl Nested<'_> {
             Statement::Show(name) => {
                 return Ok(NestedRows::listed(result_columns(parsed)?, context.show(name.as_deref(), false)?));
             }
-            Statement::Explain(explain) if crate::utility::explained_execute(explain).is_none() => {
-                let rows = runner.explain(explain, parsed, parameters, None)?;
+            Statement::Explain(explain) => {
+                let executed = explained_execute(explain).map(|execute| self.executed(execute, parsed)).transpose()?;
+                let executed = executed.map(|(named, values)| (named.prepared, values));
+                let rows = runner.explain(explain, parsed, parameters, executed)?;
                 return Ok(NestedRows::listed(result_columns(parsed)?, rows));
             }
             Statement::Declare(declare) => runner.declare_cursor(declare, parsed, parameters)?,
@@ -92,6 +117,9 @@ impl Nested<'_> {
             }
             Statement::Close(Some(name)) => context.cursors.close(&name.name)?,
             Statement::Close(None) => context.cursors.retain(|cursor| cursor.is_pinned()),
+            Statement::Dml(dml) if let Some(update) = constraint_update(dml) => {
+                return Ok(NestedRows::done(Some(runner.invalidate_constraints(update, parsed, parameters)?)));
+            }
             Statement::Dml(dml) if let Some(cursor) = current_of(dml) => {
                 let prepared = runner.prepare_current_of(&cursor.name, dml, parsed, parameters)?;
                 let plan = runner.locked_plan(&prepared, values)?;
@@ -105,6 +133,20 @@ impl Nested<'_> {
             _ => return self.run_in_session(parsed, parameters),
         }
         Ok(NestedRows::done(None))
+    }
+
+    /// The statement that an EXECUTE names, and the values that it gives. A function finds only those that PREPARE has made.
+    pub(super) fn executed(
+        &self,
+        execute: &Execute,
+        parsed: &ParsedStatement,
+    ) -> Result<(NamedStatement, Arc<[Datum]>)> {
+        let named = match &self.session {
+            Some(session) => session.named_statement(&execute.name.name)?,
+            None => self.runner.context.sql_statement(&execute.name.name)?,
+        };
+        let values = self.runner.execute_values(&named.prepared, execute, parsed)?;
+        Ok((named, values))
     }
 
     fn run_ddl(&self, statement: &Ddl, parsed: &ParsedStatement, parameters: Parameters<'_>) -> Result<NestedRows> {

@@ -38,6 +38,14 @@ fn convert(value: &Datum, from: DataType, to: DataType, explicit: bool, context:
         let array = Array { element: target, dimensions: array.dimensions.clone(), elements: elements? };
         return Ok(Datum::Array(Arc::new(array)));
     }
+    if let (Datum::Array(array), true) = (value, from.array && to.is_vector()) {
+        if array.dimensions.len() > 1 || array.elements.iter().any(Datum::is_null) {
+            let message = format!("array is not a valid {}", to.builtin_name());
+            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
+        }
+        let (element, elements) = (array.element, array.elements.clone());
+        return Ok(Datum::Array(Arc::new(Array { element, dimensions: vec![(elements.len() as u32, 0)], elements })));
+    }
     if from.array || to.array || from.base == B::Unknown {
         return through_text(value, from, to, context);
     }

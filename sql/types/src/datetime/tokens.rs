@@ -26,7 +26,7 @@ pub(super) fn tokenize(text: &str) -> Option<Vec<Token>> {
     let mut rest = lower.as_str();
     let mut tokens = Vec::new();
     loop {
-        rest = rest.trim_start_matches([' ', '\t', '\n', '\r', '\x0b', '\x0c', ',']);
+        rest = rest.trim_start_matches(is_separator);
         let Some(first) = rest.chars().next() else { return Some(tokens) };
         let (token, length) = match first {
             '0'..='9' => match packed_time(rest, tokens.last()) {
@@ -49,6 +49,11 @@ pub(super) fn tokenize(text: &str) -> Option<Vec<Token>> {
         tokens.push(token);
         rest = &rest[length..];
     }
+}
+
+/// White space, and punctuation that has no meaning in a date or time.
+fn is_separator(c: char) -> bool {
+    c.is_ascii_whitespace() || c == '\x0b' || c.is_ascii_punctuation() && !matches!(c, '+' | '-' | '.' | ':' | '/')
 }
 
 /// Behind a packed date or a T, digits before a minus are a time with its zone: 20011227t040506-08.

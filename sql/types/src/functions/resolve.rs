@@ -346,12 +346,17 @@ pub(super) fn unify(types: &[DataType]) -> Result<DataType, (DataType, DataType)
                 }
             }
             Some(so_far) => {
-                if so_far.array || data_type.array || so_far.category() != data_type.category() {
+                let widens = can_cast(so_far, *data_type, CastContext::Implicit);
+                let narrows = can_cast(*data_type, so_far, CastContext::Implicit);
+                let is_comparable = match (so_far.array, data_type.array) {
+                    (true, true) => widens || narrows,
+                    (false, false) => so_far.category() == data_type.category(),
+                    _ => false,
+                };
+                if !is_comparable {
                     return Err((so_far, *data_type));
                 }
-                let other_wins = !so_far.is_preferred()
-                    && can_cast(so_far, *data_type, CastContext::Implicit)
-                    && !can_cast(*data_type, so_far, CastContext::Implicit);
+                let other_wins = (so_far.array || !so_far.is_preferred()) && widens && !narrows;
                 if other_wins { data_type.with_modifier(-1) } else { so_far.with_modifier(-1) }
             }
         });

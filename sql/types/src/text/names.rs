@@ -194,6 +194,7 @@ fn split_identifier(text: &str) -> Option<Vec<String>> {
         if part.is_empty() {
             return None;
         }
+        part.truncate(super::truncate_name(&part).len());
         parts.push(part);
         match chars.next() {
             None => return Some(parts),
