@@ -345,7 +345,14 @@ impl Front {
         let request = ConnectionRequest { user, database, settings, client, server, secret, encryption };
         let session = tokio::task::block_in_place(|| target.connect(request))?;
         hosted.as_deref().map(Hosted::check_open).transpose()?;
-        session.context().settings.lock().overwrite(BRANCH_SETTING, &branch);
+        for (name, value) in [
+            (BRANCH_SETTING, branch.as_str()),
+            ("max_connections", &self.config.max_connections.to_string()),
+            ("superuser_reserved_connections", &self.config.reserved_connections.to_string()),
+            ("ssl", if self.config.tls.is_some() { "on" } else { "off" }),
+        ] {
+            session.context().settings.lock().overwrite(name, value);
+        }
 
         let mut out = Vec::with_capacity(1024);
         backend::authentication_ok(&mut out);

@@ -643,6 +643,9 @@ pub struct View {
     /// The collations of the columns where they are not those of their types, by position.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub collations: Vec<(usize, Oid)>,
+    /// For each output column that is a table's column, the table and the column's number. Empty in views of earlier versions.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub origins: Vec<Option<(Oid, i16)>>,
     /// The defining query.
     pub query: Definition,
     pub privileges: Vec<Grant>,

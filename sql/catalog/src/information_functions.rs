@@ -218,6 +218,10 @@ pub fn call(
             call.has_fixed_privilege(function, args, context)
         }
         (F::PgHasRole, _) => call.has_role(args),
+        (F::HasParameterPrivilege, [role @ .., _, Datum::Text(privileges)]) => {
+            call.has_parameter_privilege(role.first(), privileges)
+        }
+        _ if let Some(answer) = super::system::standard_functions::call(function, args)? => Ok(answer),
         _ => match call.has_privilege(function, args)? {
             Some(answer) => Ok(answer),
             None => super::administration::call(function, args, catalog, context),

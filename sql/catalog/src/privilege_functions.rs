@@ -126,6 +126,16 @@ impl Call<'_> {
         }))
     }
 
+    /// `has_parameter_privilege`. No privilege on a parameter can be granted, so only superusers have any.
+    pub(super) fn has_parameter_privilege(&self, role: Option<&Datum>, privileges: &str) -> Result<Datum> {
+        if let Some((word, _)) =
+            privileges.split(',').map(split_option).find(|(word, _)| word != "SET" && word != "ALTER SYSTEM")
+        {
+            return Err(unrecognized(&word));
+        }
+        Ok(Datum::Bool(self.catalog.is_superuser(role.map_or(Ok(self.caller), |role| self.role(role))?)))
+    }
+
     fn named_relation(&self, object: &Datum) -> Result<Option<Relation>> {
         match object {
             Datum::Oid(oid) => Ok(self.catalog.relation_by_oid(*oid)),

@@ -64,14 +64,16 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateView) -> R
             return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
         }
     }
+    let origins = outputs.iter().map(|output| output.origin).collect();
     let view = match existing {
-        Some(old) => View { columns, collations, query, options, ..View::clone(&old) },
+        Some(old) => View { columns, origins, collations, query, options, ..View::clone(&old) },
         None => View {
             oid: work.allocate_oid()?,
             schema,
             name: name.name,
             owner: work.context.role,
             columns,
+            origins,
             collations,
             query,
             privileges: Vec::new(),

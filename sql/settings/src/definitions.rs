@@ -6,6 +6,7 @@ use hashbrown::HashMap;
 
 use super::accepted::ACCEPTED;
 use super::limited::LIMITED;
+use super::server::SERVER;
 
 /// What values a setting takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -176,7 +177,8 @@ pub const SERVER_VERSION: &str = "15.8";
 
 /// All settings, sorted by name (compared without case).
 pub const DEFINITIONS: &[Definition] = &merged::<{ EFFECTIVE.len() + ACCEPTED.len() }>(EFFECTIVE, ACCEPTED);
-const EFFECTIVE: &[Definition] = &merged::<{ OWN.len() + LIMITED.len() }>(OWN, LIMITED);
+const EFFECTIVE: &[Definition] = &merged::<{ COMPLETE.len() + LIMITED.len() }>(COMPLETE, LIMITED);
+const COMPLETE: &[Definition] = &merged::<{ OWN.len() + SERVER.len() }>(OWN, SERVER);
 
 /// Two sorted lists as one.
 const fn merged<const TOTAL: usize>(left: &[Definition], right: &[Definition]) -> [Definition; TOTAL] {

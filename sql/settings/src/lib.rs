@@ -18,6 +18,7 @@ pub mod definitions;
 mod limited;
 mod logging;
 mod saved;
+mod server;
 mod values;
 
 #[cfg(test)]

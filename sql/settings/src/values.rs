@@ -78,7 +78,9 @@ pub fn check(definition: &Definition, value: &str) -> Result<(String, Option<App
         }
         Kind::Real => {
             let number: f64 = value.trim().parse().map_err(|_| invalid(definition, value))?;
-            if !number.is_finite() || number < 0.0 {
+            // A cost of -1 turns a step of JIT compilation off.
+            let least = if definition.name.starts_with("jit_") { -1.0 } else { 0.0 };
+            if !number.is_finite() || number < least {
                 return Err(invalid(definition, value));
             }
             if number > 1.0 && definition.name.ends_with("similarity_threshold") {

@@ -221,7 +221,7 @@ impl BaseType {
         )
     }
 
-    /// Whether it is a pseudo-type that occurs only in signatures, and has no values.
+    /// Whether it is a pseudo-type that occurs in signatures, and has no values that could be stored.
     pub fn is_signature_only(self) -> bool {
         use BaseType::*;
         self.is_polymorphic() || matches!(self, Trigger | EventTrigger | Cstring | Internal)

@@ -203,6 +203,9 @@ pub(super) fn sizes(data_type: DataType) -> Sizes {
             let octets = Some(characters.map_or(1 << 30, |count| count.saturating_mul(4)));
             Sizes { characters, octets, ..Sizes::default() }
         }
+        BaseType::Bit | BaseType::Varbit => {
+            Sizes { characters: (modifier >= 0).then_some(modifier), ..Sizes::default() }
+        }
         BaseType::Text => Sizes { octets: Some(1 << 30), ..Sizes::default() },
         BaseType::Date => Sizes { digits: Some(0), ..Sizes::default() },
         BaseType::Time | BaseType::Timestamp | BaseType::Timestamptz | BaseType::Interval => {

@@ -20,6 +20,7 @@ mod routine_usage;
 mod routines;
 mod rows;
 mod standard_empty;
+pub(crate) mod standard_functions;
 mod standard_objects;
 mod standard_routines;
 mod statistics;

@@ -503,12 +503,24 @@ fn pg_sequence(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 
 fn pg_rewrite(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for view in defined_relations(context.catalog) {
-        let query = context.deparse(|shown| shown.view_definition(view.oid(), false))?;
+        let query = query_tree(if let Relation::View(view) = &view { &view.origins } else { &[] });
         row!(rows,
             oid: derived_oid(view.oid(), 0), rulename: "_RETURN", ev_class: view.oid(), ev_type: "1", ev_enabled: "O",
             is_instead: true, ev_qual: "<>", ev_action: query);
     }
     Ok(())
+}
+
+/// A view's query in the form of PostgreSQL's node trees, with only the origins of its columns. PostgREST reads these to find the
+/// keys of views.
+fn query_tree(origins: &[Option<(Oid, i16)>]) -> String {
+    let entry = |(number, origin): (usize, &Option<(Oid, i16)>)| {
+        let (table, column) = origin.unwrap_or_default();
+        format!("{{TARGETENTRY :expr <> :resno {number} :resorigtbl {table} :resorigcol {column} :resjunk false}}")
+    };
+    let entries: Vec<String> = (1..).zip(origins).map(entry).collect();
+    let list = if entries.is_empty() { "<>".to_owned() } else { format!("({})", entries.join(" ")) };
+    format!("({{QUERY :commandType 1 :targetList {list} :override 0}})")
 }
 
 /// Views and materialized views.

@@ -33,6 +33,15 @@ const VIEW_FUNCTIONS: &[(&str, &str)] = &[
     ("pg_available_extension_versions", "pg_available_extension_versions"),
 ];
 
+/// The column that a view of [`BuiltinForm::View`] has beyond those of its function.
+pub(super) fn added_column(view: &str) -> Option<&'static str> {
+    match view {
+        "pg_available_extensions" => Some("installed_version"),
+        "pg_available_extension_versions" => Some("installed"),
+        _ => None,
+    }
+}
+
 impl BuiltinForm {
     /// The form that a call of this name can mean. A user-defined function that fits the arguments comes before it.
     pub fn of(name: &str, overloads: &Overloads<'_>) -> Option<Self> {

@@ -430,6 +430,11 @@ impl Binder<'_> {
         if args.as_ref().is_some_and(Vec::is_empty)
             && let Some(BuiltinForm::View(view)) = form
         {
+            if let Some(added) = super::builtin_form::added_column(view) {
+                let (rel, names) = self.relation(&QualifiedName::system(view, expr.pos), None, false)?;
+                let columns = names.visible().into_iter().filter(|(name, _)| name != added).collect();
+                return Ok((rel, self.listed(visible, None, columns, alias)?));
+            }
             let called =
                 alias.cloned().unwrap_or_else(|| Alias { name: ast::Ident::new(function_name), columns: Vec::new() });
             return self.relation(&QualifiedName::system(view, expr.pos), Some(&called), false);

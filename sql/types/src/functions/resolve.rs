@@ -348,7 +348,8 @@ pub(super) fn unify(types: &[DataType]) -> Result<DataType, (DataType, DataType)
             Some(so_far) => {
                 let widens = can_cast(so_far, *data_type, CastContext::Implicit);
                 let narrows = can_cast(*data_type, so_far, CastContext::Implicit);
-                let is_comparable = match (so_far.array, data_type.array) {
+                let is_comparable = match (so_far.array || so_far.is_vector(), data_type.array || data_type.is_vector())
+                {
                     (true, true) => widens || narrows,
                     (false, false) => so_far.category() == data_type.category(),
                     _ => false,

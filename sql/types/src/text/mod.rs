@@ -50,7 +50,7 @@ fn parse_bare(text: &str, data_type: DataType, context: &EvalContext) -> Result<
         Int4 => Datum::Int4(parse_integer(text, name())?),
         Int8 => Datum::Int8(parse_integer(text, name())?),
         Int2 => Datum::Int2(parse_integer(text, name())?),
-        Text | Varchar | Unknown | PgNodeTree | Refcursor => Datum::Text(checked(text)?.into()),
+        Text | Varchar | Unknown | PgNodeTree | Refcursor | Cstring => Datum::Text(checked(text)?.into()),
         Bpchar => Datum::Bpchar(checked(text)?.into()),
         Citext => Datum::Citext(checked(text)?.into()),
         Hstore => Datum::Jsonb(Arc::new(super::hstore::parse(checked(text)?)?)),

@@ -9,6 +9,18 @@ use crate::functions::EvalContext;
 use crate::text_search::objects::{self, TextSearchKind};
 use crate::types::{BaseType, DataType, TypeLookup};
 
+/// Types of PostgreSQL that do not exist here. `regtype` knows their OIDs, because tools compare the types of columns with them.
+const ABSENT_TYPES: [(u32, &str); 8] = [
+    (142, "xml"),
+    (600, "point"),
+    (601, "lseg"),
+    (602, "path"),
+    (603, "box"),
+    (604, "polygon"),
+    (628, "line"),
+    (718, "circle"),
+];
+
 /// A built-in type by a name that may be in quotes: `int4`, `"pg_catalog"."int4"`.
 fn built_in_type(text: &str) -> Result<DataType> {
     if !text.contains('"') {
@@ -34,7 +46,10 @@ pub(super) fn parse_object(text: &str, base: BaseType, context: &EvalContext) ->
         context.session.system_information().require_usage(trimmed)?;
     }
     match base {
-        BaseType::Regtype => type_by_name(trimmed, context).map(DataType::declared_oid),
+        BaseType::Regtype => type_by_name(trimmed, context).map(DataType::declared_oid).or_else(|error| {
+            let bare = trimmed.strip_prefix("pg_catalog.").unwrap_or(trimmed);
+            ABSENT_TYPES.iter().find(|(_, name)| name.eq_ignore_ascii_case(bare)).map(|(oid, _)| *oid).ok_or(error)
+        }),
         BaseType::Regproc => catalog(context)?.function_by_name(trimmed, &search_path(context)),
         BaseType::Regprocedure => function_with_arguments(trimmed, context),
         BaseType::Regoper => catalog(context)?.operator_by_name(trimmed, None, &search_path(context)),
@@ -103,6 +118,9 @@ pub(super) fn format_object(oid: u32, base: BaseType, context: &EvalContext, out
     let name = match base {
         _ if oid == 0 && base != BaseType::Oid && base != BaseType::Xid => Some("-".into()),
         BaseType::Regclass => context.session.relation_name(oid),
+        BaseType::Regtype if let Some((_, name)) = ABSENT_TYPES.iter().find(|(known, _)| *known == oid) => {
+            Some((*name).into())
+        }
         BaseType::Regtype => type_of_oid(oid, context).map(|found| found.name(context)),
         BaseType::Regproc => context.types().and_then(|catalog| catalog.function_name(oid, &search_path(context))),
         BaseType::Regprocedure => {

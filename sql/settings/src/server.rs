@@ -1,0 +1,23 @@
+//! Read-only settings that describe the server. Programs read them to size their pools and to check their requirements.
+
+use super::definitions::{Context, Definition, Effect, Kind, Unit, integer};
+
+const fn fact(name: &'static str, kind: Kind, value: &'static str, description: &'static str) -> Definition {
+    Definition { context: Context::Internal, ..Definition::new(name, kind, value, Effect::Full, description) }
+}
+
+const COUNT: Kind = integer(0, i32::MAX as i64, Unit::None);
+
+/// Sorted by name. The listener overwrites its own when a session begins.
+pub const SERVER: &[Definition] = &[
+    fact("block_size", COUNT, "8192", "Size of a page, bytes."),
+    fact("fsync", Kind::Bool, "on", "A commit is on the disks of the log before it is reported."),
+    fact("max_connections", COUNT, "0", "Most sessions of this listener, as --max-connections sets it."),
+    fact("max_replication_slots", COUNT, "0", "There are no replication slots."),
+    fact("max_wal_senders", COUNT, "0", "There is no replication protocol."),
+    fact("shared_preload_libraries", Kind::Text, "", "No libraries are loaded."),
+    fact("ssl", Kind::Bool, "off", "Whether this listener offers TLS."),
+    fact("superuser_reserved_connections", COUNT, "0", "Sessions of max_connections that only superusers get."),
+    fact("track_commit_timestamp", Kind::Bool, "off", "Rows carry no time of their commit."),
+    fact("wal_level", Kind::Text, "replica", "The log serves replicas; there is no logical decoding."),
+];
