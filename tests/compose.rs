@@ -80,7 +80,11 @@ fn service(name: &str, found: &Value, volumes: &Path) -> Service {
 async fn the_compose_file_brings_up_a_cluster() {
     let file = yaml(&read("compose/compose.yaml"));
     let services = own_services(&file);
-    assert_eq!(services.len(), 13, "secrets, bucket, three log nodes, three page servers, four computes, control");
+    assert_eq!(
+        services.len(),
+        14,
+        "secrets, bucket, three log nodes, three page servers, a cache node, four computes, control"
+    );
 
     let network =
         Network::new(services.len() as u64).expect("this test needs the privilege to create network namespaces");
@@ -195,7 +199,7 @@ fn every_container_gets_only_its_own_secrets() {
             assert!(is_own && mount.ends_with(":ro"), "{name} mounts {mount}");
         }
     }
-    for name in ["log", "pages", "compactor", "compute", "control"] {
+    for name in ["log", "pages", "compactor", "cache", "compute", "control"] {
         let objects: Vec<Value> = read(&format!("kubernetes/{name}.yaml")).split("\n---\n").map(yaml).collect();
         let volumes = objects.iter().filter_map(|object| object["spec"]["template"]["spec"]["volumes"].as_sequence());
         let secret = volumes.flatten().find(|volume| volume["name"] == "secrets").expect("it has secrets");
@@ -237,7 +241,7 @@ fn kubernetes_workloads_have_probes_resources_and_known_settings() {
     let files = list(&kustomization["resources"]).into_iter().map(|name| read(&format!("kubernetes/{}", text(&name))));
     let objects = files.flat_map(|file| file.split("\n---\n").map(yaml).collect::<Vec<_>>());
     let workloads: Vec<Value> = objects.filter(|object| !object["spec"]["template"].is_null()).collect();
-    assert_eq!(workloads.len(), 6);
+    assert_eq!(workloads.len(), 7);
     for workload in workloads {
         let (name, pod) = (text(&workload["metadata"]["name"]), &workload["spec"]["template"]["spec"]);
         let container = &pod["containers"][0];

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use crate::harness::ballast::Ballast;
 use crate::harness::cluster::{Cluster, metric, query, signal, wait_for_answer};
 use crate::harness::log_nodes::LogNodes;
 use crate::harness::small_disk::SmallDisk;
@@ -188,4 +189,26 @@ async fn a_leader_whose_disk_is_full_hands_over_and_says_so() {
     wait_for_answer(cluster.compute.as_ref().expect("it runs"), "/v1/status", &named).await;
     disk.free();
     wait_for_answer(node, "/healthz", "200 OK").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_disk_cache_that_fills_its_disk_shrinks() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let mut cluster = Cluster::of_log(directory.path(), LogNodes::start(directory.path(), 1)).await;
+    let small = disk(&directory.path().join("compute"), 64);
+    cluster.start_pages("pages");
+    cluster.compute_options = vec!["--disk-cache".to_owned(), "1GiB".to_owned()];
+    cluster.start_compute();
+    let mut ballast = Ballast::load(cluster.address()).await;
+    small.fill(MIB);
+    ballast.change(50).await;
+    let (compute, begun) = (cluster.compute.as_ref().expect("it runs"), Instant::now());
+    while metric(compute, "alluvium_disk_cache_errors_total") == 0.0 {
+        ballast.check().await;
+        assert!(begun.elapsed() < 2 * RESUMES_WITHIN, "the cache never found its disk full");
+    }
+    ballast.change(50).await;
+    ballast.check().await;
+    assert!(metric(compute, "alluvium_disk_cache_capacity_bytes") < (64 * MIB) as f64);
+    assert!(crate::harness::small_disk::free_bytes(small.path()) > 0, "it gives space back");
 }

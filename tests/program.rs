@@ -60,6 +60,7 @@ mod routines;
 mod s3;
 mod scale;
 mod server_log;
+mod tiers;
 mod tpcc;
 mod tpch;
 mod upgrade;

@@ -13,6 +13,7 @@ const CRATES: &[&str] = &[
     "logstore",
     "pageserver",
     "cluster",
+    "pagecache",
     "sql/base",
     "sql/syntax",
     "sql/types",
@@ -47,6 +48,7 @@ const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("proto", &["tokio", "storage", "serde", "datafusion", "arrow"]),
     ("storage", &["tonic", "axum", "hyper", "raft", "proto", "rand", "datafusion", "arrow"]),
     ("logstore", &["axum", "object_store", "rand", "datafusion", "arrow"]),
+    ("pagecache", &["axum", "object_store", "raft", "rand", "datafusion", "arrow"]),
     ("pageserver", &["axum", "raft", "rand", "datafusion", "arrow"]),
     (
         "sql",
@@ -109,6 +111,7 @@ const FORBIDDEN_TEXT: &[(&str, &[&str], &str)] = &[
         "the host has the sockets and the clock",
     ),
     ("pageserver/src", &["std::fs::", "tokio::fs"], "a page server's disk is a cache, which storage::layer keeps"),
+    ("pagecache/src", &["std::fs::", "tokio::fs"], "the host has the disk cache's file"),
     ("proto/src", &["fn ", "impl "], "proto holds no logic"),
 ];
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
+use cluster::memory::{MIN_COMPUTE_BYTES, MemoryDirectory};
 use cluster::{InstanceType, Node, NodeState, Role, RoleKind};
 use compute::ComputeConfig;
 use failover::{Clients, ComputeNode, NodeConfig, RoleSource};
@@ -27,6 +28,7 @@ use crate::server_log::say;
 use crate::shell::CLUSTER;
 use crate::status::{Served, Tiers};
 use crate::store::{S3Arguments, probe_key};
+use crate::tiers::{Resizer, TierArguments};
 use crate::{admin, fragments, load, readiness, shell, size};
 
 /// Settings of `alluvium compute`.
@@ -103,7 +105,7 @@ pub struct ComputeArguments {
     #[command(flatten)]
     s3: S3Arguments,
 
-    /// Where sorts and large transactions go that do not fit into memory. Emptied at start; holds nothing that lasts.
+    /// Where the disk cache is, and sorts and large transactions that do not fit into memory. Emptied at start; holds nothing that lasts.
     #[arg(long, env = "ALLUVIUM_TEMP_DIR", default_value = "alluvium-tmp")]
     temp_dir: PathBuf,
 
@@ -115,6 +117,9 @@ pub struct ComputeArguments {
     /// Memory for caches, such as 512MiB or 4GiB.
     #[arg(long, env = "ALLUVIUM_MEMORY", default_value = "1GiB", value_parser = size::parse)]
     memory: u64,
+
+    #[command(flatten)]
+    tiers: TierArguments,
 }
 
 impl ComputeArguments {
@@ -135,12 +140,10 @@ impl ComputeArguments {
 const LEAST_SILENCE: Duration = Duration::from_millis(50);
 /// An object store that takes longer is away, which keeps no compute from starting.
 const STORE_ANSWERS_WITHIN: Duration = Duration::from_secs(1);
-/// Less than this leaves no room for the pages that one transaction touches.
-const LEAST_MEMORY_BYTES: u64 = 64 << 20;
 
 /// Runs until Ctrl-C or SIGTERM.
 pub fn run(arguments: ComputeArguments) -> Result<(), String> {
-    shell::check_memory(arguments.memory, LEAST_MEMORY_BYTES)?;
+    shell::check_memory(arguments.memory, MIN_COMPUTE_BYTES)?;
     arguments.front.check()?;
     // Sessions, and statements that block, share the workers; statements that block hand theirs on.
     shell::run(arguments.front.blocking_threads(), serve(arguments))
@@ -158,7 +161,7 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
     let log = remote.log_of_writer(arguments.log_near.as_deref())?;
     let pages: Arc<dyn PageClient> = match &arguments.pages {
         Some(address) => Arc::new(remote.page_server(address)?),
-        None => Arc::new(remote.pages(log.clone())),
+        None => Arc::new(remote.pages(log.clone()).in_zone(arguments.tiers.zone.name())),
     };
     let mut stop = shell::Signals::noted()?;
     // Some of it is headroom for sessions.
@@ -166,8 +169,10 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
     let temporary = directory.sub("spilled")?;
     let name = arguments.node_name.clone().unwrap_or_else(|| shell::own_name(address));
     crate::tokens::report(log.clone(), cluster::processes::COMPUTE, name.clone(), remote.secret.clone());
+    let sizes = MemoryDirectory::new(log.clone(), log.clone());
     let compute = ComputeConfig {
         name,
+        tiers: arguments.tiers.start(arguments.memory, &arguments.temp_dir, &remote, sizes.clone())?,
         spill_directory: Some(temporary.clone()),
         spill_limit_bytes: arguments.front.spill_limit,
         backpressure: arguments.backpressure.config(),
@@ -188,6 +193,9 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
         state: NodeState::Starting,
         load: 0.0,
         obeyed: None,
+        zone: arguments.tiers.zone.name().to_owned(),
+        memory_bytes: arguments.memory,
+        max_memory_bytes: arguments.tiers.max_memory_bytes(arguments.memory)?,
     };
     let objects = match &arguments.store {
         Some(url) => Some(open_without_waiting(&arguments.s3, url)?),
@@ -238,6 +246,15 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
         return Err(reason);
     }
 
+    let resizer = Resizer {
+        directory: sizes,
+        name: node.config.compute.name.clone(),
+        scale: node.config.compute.tiers.memory.clone(),
+        hash_memory_bytes: node.host.hash_memory_bytes,
+        record: node.record.clone(),
+        served: node.served.subscribe(),
+    };
+    tokio::spawn(resizer.run());
     tokio::spawn(load::tell(node.record.clone()));
     tokio::spawn(banner(node.record.subscribe(), address, admin_address));
     let stopped = async move { drop(stop.wait_for(Option::is_some).await) };

@@ -51,6 +51,10 @@ enum CtlCommand {
     RestorePoint(RestorePointArguments),
     /// Shards and the page servers that serve them.
     Shard(ShardArguments),
+    /// Cache nodes: the memory that all computes share.
+    Cache(crate::ctl_memory::CacheArguments),
+    /// Single computes.
+    Node(crate::ctl_memory::NodeArguments),
     /// Shows the compactors that page servers have heard of, and what there is to rewrite.
     Compactors(CompactorsArguments),
 }
@@ -115,6 +119,8 @@ pub fn run(arguments: CtlArguments) -> Result<(), String> {
         CtlCommand::Branch(arguments) => runtime.block_on(crate::ctl_branch::run(arguments)),
         CtlCommand::RestorePoint(arguments) => runtime.block_on(crate::ctl_restore_point::run(arguments)),
         CtlCommand::Shard(arguments) => runtime.block_on(crate::ctl_pages::run(arguments)),
+        CtlCommand::Cache(arguments) => runtime.block_on(crate::ctl_memory::cache(arguments)),
+        CtlCommand::Node(arguments) => runtime.block_on(crate::ctl_memory::node(arguments)),
         CtlCommand::Compactors(arguments) => runtime.block_on(crate::ctl_compactors::run(arguments)),
     }
 }

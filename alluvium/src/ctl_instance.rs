@@ -195,5 +195,5 @@ pub fn show_instances(instances: &[InstanceStatus], idle: &[NodeStatus]) {
 
 fn shown(node: &NodeStatus) -> String {
     let state = if node.is_present { format!("{:?}", node.node.state).to_lowercase() } else { "gone".to_owned() };
-    format!("{} ({state})", node.name)
+    format!("{} ({state}{})", node.name, crate::zone::suffix(&node.node.zone))
 }

@@ -106,13 +106,16 @@ pub async fn run(arguments: ShardArguments) -> Result<(), String> {
 
 fn list(snapshot: &Snapshot) {
     for (id, server) in &snapshot.servers {
-        println!("page server {id:<24} at {}", server.address);
+        let zone = crate::zone::suffix(snapshot.zone_of(id).map_or("", |record| &record.zone));
+        println!("page server {id:<24} at {}{zone}", server.address);
     }
     for record in snapshot.branches.values() {
         for (shard, placement) in record.shards() {
             let owner = if placement.owner.is_empty() { "nobody" } else { &placement.owner };
             let moving = if placement.moving_to.is_empty() { "" } else { ", moving to " };
-            println!("branch {} shard {shard}: {owner}{moving}{}", record.name, placement.moving_to);
+            let secondaries = snapshot.secondaries_of((record.branch, shard)).filter(|id| *id != owner);
+            let secondaries: String = secondaries.map(|id| format!(", secondary on {id}")).collect();
+            println!("branch {} shard {shard}: {owner}{moving}{}{secondaries}", record.name, placement.moving_to);
         }
     }
 }

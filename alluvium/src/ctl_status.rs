@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use clap::Args;
 use cluster::{BranchStatus, Computes, InstanceStatus, NodeStatus, PageServerStatus, Storage};
-use control::admin::{Branch, InstanceResource, Node, PageServer};
+use control::admin::{Branch, CacheNode, InstanceResource, Node, PageServer};
 use pageserver::cluster::agent::MAIN_NAME;
 use pageserver::cluster::directory::Directory;
 use pageserver::config::WallClock;
@@ -39,8 +39,11 @@ pub async fn run(arguments: StatusArguments) -> Result<(), String> {
     let clients = failover::Clients { log: log.clone(), metadata: log.clone(), pages };
     let main = failover::Branch::find(MAIN_NAME, &clients).await.map_err(|error| error.to_string())?;
     let written = log_status(&*main.log, main.id).await.map_err(|error| error.to_string())?;
+    let caches = computes.memory().cache_nodes().await.map_err(text)?;
     if arguments.json {
-        println!("{:#}", as_json(&instances, &idle, &branches, &servers));
+        let mut all = as_json(&instances, &idle, &branches, &servers);
+        all["cacheNodes"] = json!(caches.into_iter().map(|node| CacheNode::of(CLUSTER, node)).collect::<Vec<_>>());
+        println!("{all:#}");
         return Ok(());
     }
     println!("log    epoch {}, durable up to {}", written.epoch.0, written.durable_lsn);
@@ -50,12 +53,27 @@ pub async fn run(arguments: StatusArguments) -> Result<(), String> {
     for address in &written.full_nodes {
         println!("         log node {address} has a full disk");
     }
+    let zones = cluster::log_zones::load(&*log).await.map_err(text)?;
+    for (node, found) in &zones {
+        println!("         log node {node} is in zone {}", found.zone);
+    }
+    for zone in cluster::log_zones::indispensable(&zones) {
+        println!("         without zone {zone} the log has no majority, and commits stop");
+    }
     println!("pages  {} servers", servers.len());
     if let Some(reason) = Directory::new(log).load().await.map_err(|error| error.to_string())?.refusal {
         println!("         refused: {reason}");
     }
-    for PageServerStatus { id, address, shards, .. } in &servers {
-        println!("         {id:<24} {address:<24} {shards} shards");
+    for PageServerStatus { id, address, shards, zone, secondary_shards, .. } in &servers {
+        let secondaries =
+            if *secondary_shards > 0 { format!(", {secondary_shards} secondaries") } else { String::new() };
+        println!("         {id:<24} {address:<24} {shards} shards{secondaries}{}", crate::zone::suffix(zone));
+    }
+    if !caches.is_empty() {
+        println!("cache  {} nodes", caches.len());
+    }
+    for node in &caches {
+        println!("         {}", crate::ctl_memory::describe(node));
     }
     println!("branches");
     for BranchStatus { name, parent, deleting, .. } in &branches {

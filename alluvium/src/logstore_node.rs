@@ -63,6 +63,9 @@ pub struct LogstoreArguments {
 
     #[command(flatten)]
     archive: ArchiveArguments,
+
+    #[command(flatten)]
+    zone: crate::zone::ZoneArguments,
 }
 
 /// A quarter of a segment takes the longest append that computes make.
@@ -87,6 +90,7 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
         log_budget,
         log_retention,
         archive,
+        zone,
     } = arguments;
     let own = peers.get(&node_id).cloned().ok_or_else(|| format!("--peers does not name node {node_id}"))?;
     if segment_size < LEAST_SEGMENT_BYTES {
@@ -124,6 +128,8 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
     let leader = RemoteLog::open(all).map_err(|error| format!("--peers: {error}"))?;
     crate::tokens::report(Arc::new(leader), "log", node_id.to_string(), token.clone());
     let access = admin::tier_access(&token, admin_address);
+    let to_peers = RemoteConfig { secret: token.clone(), ..RemoteConfig::new(peers.values().cloned().collect()) };
+    let to_peers = RemoteLog::open(to_peers).map_err(|error| format!("--peers: {error}"))?;
     let credentials = Credentials { cluster: cluster.cluster_id, token, node_id };
     let config =
         MemberConfig { store, credentials: credentials.clone(), peers, filtering: Some(Arc::new(PageFiltering)) };
@@ -132,6 +138,7 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
 
     archive::read_from(member.store(), archive.as_ref());
     let serving = tokio::spawn(serve_grpc(member.incoming(listener), member.services()));
+    tokio::spawn(crate::zone::publish_of_log_node(node_id, zone, member.store().clone(), to_peers));
     let routes = readiness::of_log_node(member.store().clone(), credentials);
     admin::serve(admin_listener, metrics, LogNode { store: member.store().clone() }, access, routes);
     let mut signals = shell::Signals::listen()?;

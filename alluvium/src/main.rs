@@ -6,6 +6,7 @@ mod archive;
 mod backpressure;
 mod bench;
 mod branch_computes;
+mod cache_node;
 mod certificates;
 mod compactor;
 mod compute;
@@ -16,6 +17,7 @@ mod ctl_branch;
 mod ctl_compactors;
 mod ctl_instance;
 mod ctl_local;
+mod ctl_memory;
 mod ctl_pages;
 mod ctl_processes;
 mod ctl_restore_point;
@@ -26,6 +28,7 @@ mod dev_pages;
 mod dev_primary;
 mod dev_replicas;
 mod directory;
+mod disk_cache;
 #[cfg(test)]
 mod documentation_tests;
 mod fragments;
@@ -45,7 +48,9 @@ mod shell;
 mod size;
 mod status;
 mod store;
+mod tiers;
 mod tokens;
+mod zone;
 
 use std::process::ExitCode;
 
@@ -93,6 +98,8 @@ enum Command {
     /// Runs a compute, which is the primary of a branch, a read replica, or whatever the cluster needs: connect with any
     /// Postgres client.
     Compute(Box<compute::ComputeArguments>),
+    /// Lends memory to the computes of a cluster, as a page cache that they share.
+    Cache(cache_node::CacheArguments),
     /// Serves the admin API of a cluster: instances of computes, their sizes, failover.
     Control(control::ControlArguments),
     /// Runs a standard workload against any Postgres, this one or another.
@@ -109,6 +116,7 @@ fn main() -> ExitCode {
         Command::Pageserver(arguments) => pageserver::run(arguments),
         Command::Logstore(arguments) => logstore_node::run(arguments),
         Command::Compute(arguments) => compute::run(*arguments),
+        Command::Cache(arguments) => cache_node::run(arguments),
         Command::Control(arguments) => control::run(arguments),
         Command::Bench(arguments) => bench::run(arguments),
         Command::Ctl(arguments) => ctl::run(arguments),

@@ -27,6 +27,7 @@ use crate::remote::ClusterArguments;
 use crate::server_log::say;
 use crate::status::Tiers;
 use crate::store::StoreArguments;
+use crate::zone::ZoneArguments;
 use crate::{admin, compactor, shell, size};
 
 /// Settings of `alluvium pageserver`.
@@ -64,6 +65,13 @@ pub struct PageServerArguments {
 
     #[command(flatten)]
     pub store: StoreArguments,
+
+    #[command(flatten)]
+    zone: ZoneArguments,
+
+    /// Keep no read-only copies of the shards of other zones. Each copy costs as much memory and replay as a shard.
+    #[arg(long, env = "ALLUVIUM_NO_SECONDARIES", requires = "zone")]
+    no_secondaries: bool,
 
     /// Where layers are cached. May be deleted at any time.
     #[arg(long, env = "ALLUVIUM_PAGESERVER_DATA_DIR", default_value = "alluvium-pageserver")]
@@ -149,7 +157,10 @@ async fn serve(arguments: PageServerArguments) -> Result<(), String> {
     }
     crate::tokens::report(log.clone(), ::cluster::processes::PAGES, identity.id.clone(), cluster.secret.clone());
     let pages = Arc::new(PageHost::new(config, store, log.clone()));
-    let agent = Agent::new(identity, directory_of_servers, pages.clone());
+    let mut agent = Agent::new(identity, directory_of_servers, pages.clone());
+    if !arguments.zone.name().is_empty() {
+        agent = agent.in_zone(arguments.zone.name(), !arguments.no_secondaries);
+    }
 
     let routes = Routes::new(cluster.secret.asked_by(PageService::new(pages.clone())))
         .add_service(cluster.secret.asked_by(JobService::new(offers)));

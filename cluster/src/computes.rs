@@ -10,6 +10,7 @@ use pageserver::config::WallClock;
 use storage::BranchId;
 use tokio::time::Instant;
 
+use crate::memory::MemoryDirectory;
 use crate::metadata::{ALL, INSTANCES, OPERATIONS, change, decode, encode, read_all};
 use crate::operation::{Operation, Progress, Refusal, RefusalKind, Request, Verb};
 use crate::plan::Snapshot;
@@ -47,6 +48,11 @@ impl Computes {
     /// The same where some things cannot be changed: all in one process, which is the primary.
     pub fn of_one_process(self, replicas: u32) -> Computes {
         Computes { replicas_within: Some(replicas), ..self }
+    }
+
+    /// The cluster's cache nodes, and the sizes of its processes.
+    pub fn memory(&self) -> MemoryDirectory {
+        MemoryDirectory::new(self.log.clone(), self.metadata.clone())
     }
 
     async fn load(&self) -> Result<View, Refusal> {

@@ -21,6 +21,8 @@ pub mod agent;
 mod computes;
 pub mod events;
 mod expiry;
+pub mod log_zones;
+pub mod memory;
 mod metadata;
 pub mod operation;
 pub mod plan;

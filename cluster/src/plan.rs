@@ -61,16 +61,43 @@ impl Snapshot {
         self.slots.iter().filter(move |(_, slots)| slots.iter().any(|name| name == node)).map(|(id, _)| id.as_str())
     }
 
+    /// Whether a node should leave a slot of a primary instance to an idle node: its own zone already has one of `others`, and the
+    /// idle node's has none.
+    fn yields_to_other_zone(&self, node: &str, id: &str, others: &[&str], gone: &BTreeSet<String>) -> bool {
+        let zone_of = |name: &str| self.nodes.get(name).map_or("", |node| node.zone.as_str());
+        let is_taken = |zone: &str| others.iter().any(|other| zone_of(other) == zone);
+        let is_apart = |(name, other): (&String, &Node)| {
+            let is_idle = other.state == NodeState::Idle && !gone.contains(name) && self.slot_of(name).is_none();
+            is_idle && !other.zone.is_empty() && !is_taken(&other.zone)
+        };
+        self.instances.get(id).is_some_and(|(instance, _)| instance.instance_type == InstanceType::Primary)
+            && is_taken(zone_of(node))
+            && self.nodes.iter().any(is_apart)
+    }
+
     /// The next action of `node`, if any. `gone` are nodes that have not shown themselves for long.
     pub fn step(&self, node: &str, takes: &[InstanceType], gone: &BTreeSet<String>) -> Option<Step> {
         if let Some(surplus) = self.slots_of(node).nth(1) {
             return Some(Step::Leave(surplus.to_owned()));
         }
         if let Some(id) = self.slot_of(node) {
-            return (!self.members(id, gone).contains(&node)).then(|| Step::Leave(id.to_owned()));
+            let members = self.members(id, gone);
+            let state = |name: &str| self.nodes.get(name).map(|node| node.state);
+            let leaves = members.iter().position(|member| *member == node).is_none_or(|position| {
+                // Only a standby of a working primary, and only while the idle node has no free slot to take.
+                let is_settled = self.instances.get(id).is_some_and(|(found, _)| members.len() == found.wanted_nodes())
+                    && state(members[0]) == Some(NodeState::Primary);
+                is_settled
+                    && state(node) == Some(NodeState::Standby)
+                    && self.yields_to_other_zone(node, id, &members[..position], gone)
+            });
+            return leaves.then(|| Step::Leave(id.to_owned()));
         }
         let has_room = |(id, (instance, _)): &(&String, &(Instance, u64))| {
-            takes.contains(&instance.instance_type) && self.members(id, gone).len() < instance.wanted_nodes()
+            let members = self.members(id, gone);
+            takes.contains(&instance.instance_type)
+                && members.len() < instance.wanted_nodes()
+                && !self.yields_to_other_zone(node, id, &members, gone)
         };
         // Primaries go before read pools, and instances without nodes before the others.
         let urgency = |(id, (instance, _)): &(&String, &(Instance, u64))| {

@@ -119,12 +119,31 @@ pub struct Node {
     pub load: f64,
     /// The operation of the last order that it has obeyed.
     pub obeyed: Option<String>,
+    /// Its zone; empty: none.
+    #[serde(default)]
+    pub zone: String,
+    /// Its memory; 0: not told.
+    #[serde(default)]
+    pub memory_bytes: u64,
+    /// Memory to which it can be resized; 0: it cannot.
+    #[serde(default)]
+    pub max_memory_bytes: u64,
 }
 
 impl Node {
     /// The record of a node that has only a port for Postgres clients.
     pub fn new(address: String, state: NodeState) -> Node {
-        Node { address, admin_address: String::new(), peer_address: String::new(), state, load: 0.0, obeyed: None }
+        Node {
+            address,
+            admin_address: String::new(),
+            peer_address: String::new(),
+            state,
+            load: 0.0,
+            obeyed: None,
+            zone: String::new(),
+            memory_bytes: 0,
+            max_memory_bytes: 0,
+        }
     }
 }
 

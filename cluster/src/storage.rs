@@ -63,6 +63,10 @@ pub struct PageServerStatus {
     pub address: String,
     /// Shards that it serves, of all branches.
     pub shards: usize,
+    /// Its zone; empty: none.
+    pub zone: String,
+    /// Shards of other zones of which it has a secondary.
+    pub secondary_shards: usize,
     /// Whether it has shown itself of late. Known of those that have been looked at for some seconds.
     pub is_present: bool,
 }
@@ -154,6 +158,8 @@ impl Storage {
             id: id.clone(),
             address: server.address.clone(),
             shards: owners().filter(|owner| *owner == id).count(),
+            zone: found.zone_of(id).map(|record| record.zone.clone()).unwrap_or_default(),
+            secondary_shards: found.zone_of(id).map_or(0, |record| record.secondaries.len()),
             is_present: self.is_one_process || self.is_present(id, server.beat),
         });
         Ok((found.branches.values().map(|record| shown(&found, &expiries, record)).collect(), servers.collect()))

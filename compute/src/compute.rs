@@ -93,6 +93,7 @@ fn assemble(
     let cache_config = CacheConfig {
         branch: config.branch,
         memory_bytes: config.memory_bytes,
+        tiers: config.tiers.clone(),
         client: pages,
         runtime: runtime.clone(),
     };
@@ -373,6 +374,10 @@ impl Compute {
     /// True when no dropped or abandoned pages await being given back.
     pub fn reclaiming_is_done(&self) -> bool {
         self.engine.reclaim.is_idle()
+    }
+
+    pub(crate) fn log(&self) -> &Arc<dyn LogClient> {
+        &self.log
     }
 
     pub(crate) fn engine(&self) -> &Arc<Engine> {

@@ -7,6 +7,7 @@ use pageserver::config::WallClock;
 use storage::BranchId;
 
 use crate::backpressure::BackpressureConfig;
+use crate::tiers::TierConfig;
 
 /// What [`crate::Compute::start`] needs to know.
 #[derive(Clone, Debug)]
@@ -33,6 +34,8 @@ pub struct ComputeConfig {
     pub silence_limit: Option<Duration>,
     /// Wall clock, for commit times.
     pub clock: WallClock,
+    /// The caches below its memory.
+    pub tiers: TierConfig,
     /// Whether the process's gauges and totals are those of this compute.
     pub publishes_metrics: bool,
 }
@@ -52,6 +55,7 @@ impl ComputeConfig {
             backpressure: BackpressureConfig::default(),
             silence_limit: None,
             clock: WallClock::default(),
+            tiers: TierConfig::default(),
             publishes_metrics: true,
         }
     }

@@ -47,6 +47,13 @@ impl EarlierChanges {
         read.pages.get(&page).copied().unwrap_or(read.since)
     }
 
+    /// The oldest LSN not below `since` from which changes are known, and the pages that have changed after it.
+    pub(crate) fn changed_after(&self, since: Lsn) -> (Lsn, Vec<(PageNo, Lsn)>) {
+        let read = self.read.read();
+        let since = since.max(read.since);
+        (since, read.pages.iter().filter(|(_, lsn)| **lsn > since).map(|(page, lsn)| (*page, *lsn)).collect())
+    }
+
     /// Reads the log from `since` on, the end of a batch.
     pub(crate) async fn learn(&self, log: Arc<dyn LogClient>, branch: BranchId, since: Lsn) -> Result<()> {
         if since >= self.read.read().since {

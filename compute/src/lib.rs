@@ -10,7 +10,7 @@
 //!
 //! Invariants: a commit is acknowledged only when the log has it on a majority's disks; nothing that is
 //! not committed enters the log; the order of commits in the sequencer, in the log and in what snapshots see
-//! is one and the same. Absent: any state on local disk, undo, recovery.
+//! is one and the same. Absent: any durable state on local disk, undo, recovery.
 
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
@@ -38,6 +38,7 @@ mod snapshot;
 mod standby;
 pub mod testing;
 pub mod threads;
+mod tiers;
 mod transaction;
 
 pub use backpressure::BackpressureConfig;
@@ -45,3 +46,4 @@ pub use compute::{Compute, StartError};
 pub use config::ComputeConfig;
 pub use contact::Doubt;
 pub use log_check::check_log;
+pub use tiers::{MemoryScale, TierConfig};

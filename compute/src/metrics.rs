@@ -77,6 +77,14 @@ fn publish(engine: &Engine) {
     gauge!("alluvium_cache_old_versions").set(cache.counters.old_versions.load(Ordering::Relaxed) as f64);
     gauge!("alluvium_cache_capacity_pages").set(f64::from(cache.capacity_pages()));
     gauge!("alluvium_cache_free_pages").set(f64::from(cache.free_pages()));
+    counter!("alluvium_cache_warmed_pages_total").absolute(cache.counters.warmed_pages.load(Ordering::Relaxed));
+    if let Some(disk) = cache.lower.disk.as_ref().map(|disk| disk.status()) {
+        gauge!("alluvium_disk_cache_used_bytes").set(disk.used_bytes as f64);
+        gauge!("alluvium_disk_cache_capacity_bytes").set(disk.capacity_bytes as f64);
+        counter!("alluvium_disk_cache_writes_total").absolute(disk.writes);
+        counter!("alluvium_disk_cache_drops_total").absolute(disk.drops);
+        counter!("alluvium_disk_cache_errors_total").absolute(disk.errors);
+    }
     let spilled = storage::spill::totals();
     counter!("alluvium_spill_written_bytes_total").absolute(spilled.written_bytes);
     counter!("alluvium_spill_files_total").absolute(spilled.files);

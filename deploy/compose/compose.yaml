@@ -6,7 +6,8 @@
 #
 # The volume `secrets` has all secrets, and only the service `secrets` mounts it. The others get copies of those that they need.
 #
-# With --profile metrics also Prometheus (port 9090) and Grafana (port 3000).
+# With --profile metrics also Prometheus (port 9090) and Grafana (port 3000), and with --profile cache a cache node.
+# The zones a, b and c are only names here: they show how standbys and second copies of shards are placed.
 #
 # For an existing S3 store, export ALLUVIUM_STORE_ENDPOINT, ALLUVIUM_STORE_ACCESS_KEY and ALLUVIUM_STORE_SECRET_KEY, if necessary
 # also ALLUVIUM_STORE and ALLUVIUM_STORE_REGION, and add `--scale store=0` to the first command.
@@ -84,18 +85,19 @@ services:
     environment: {<<: *environment, ALLUVIUM_LOG: error}
     volumes: [*store]
 
-  log1: {<<: *alluvium, command: "logstore --node-id 1 --listen 0.0.0.0:6300 --data-dir /data", volumes: ["log1:/data", *cluster, *store]}
-  log2: {<<: *alluvium, command: "logstore --node-id 2 --listen 0.0.0.0:6300 --data-dir /data", volumes: ["log2:/data", *cluster, *store]}
-  log3: {<<: *alluvium, command: "logstore --node-id 3 --listen 0.0.0.0:6300 --data-dir /data", volumes: ["log3:/data", *cluster, *store]}
+  log1: {<<: *alluvium, command: "logstore --node-id 1 --zone a --listen 0.0.0.0:6300 --data-dir /data", volumes: ["log1:/data", *cluster, *store]}
+  log2: {<<: *alluvium, command: "logstore --node-id 2 --zone b --listen 0.0.0.0:6300 --data-dir /data", volumes: ["log2:/data", *cluster, *store]}
+  log3: {<<: *alluvium, command: "logstore --node-id 3 --zone c --listen 0.0.0.0:6300 --data-dir /data", volumes: ["log3:/data", *cluster, *store]}
 
-  pages1: {<<: *alluvium, command: "pageserver --id pages1 --listen 0.0.0.0:6400 --advertise pages1:6400 --data-dir /data --memory 512MiB", volumes: ["pages1:/data", *cluster, *store]}
-  pages2: {<<: *alluvium, command: "pageserver --id pages2 --listen 0.0.0.0:6400 --advertise pages2:6400 --data-dir /data --memory 512MiB", volumes: ["pages2:/data", *cluster, *store]}
+  pages1: {<<: *alluvium, command: "pageserver --id pages1 --zone a --listen 0.0.0.0:6400 --advertise pages1:6400 --data-dir /data --memory 512MiB", volumes: ["pages1:/data", *cluster, *store]}
+  pages2: {<<: *alluvium, command: "pageserver --id pages2 --zone b --listen 0.0.0.0:6400 --advertise pages2:6400 --data-dir /data --memory 512MiB", volumes: ["pages2:/data", *cluster, *store]}
   compactor: {<<: *alluvium, command: "pageserver --role compactor --memory 256MiB", volumes: [*cluster, *store]}
+  cache1: {<<: *alluvium, profiles: [cache], command: "cache --id cache1 --listen 0.0.0.0:6600 --advertise cache1:6600 --admin-listen 0.0.0.0:8432 --memory 512MiB", volumes: [*cluster]}
 
-  compute1: {<<: *alluvium, command: "compute --pool --node-name compute1 --advertise-host compute1 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute1:/data", *cluster, *store, *postgres]}
-  compute2: {<<: *alluvium, command: "compute --pool --node-name compute2 --advertise-host compute2 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute2:/data", *cluster, *store, *postgres]}
-  compute3: {<<: *alluvium, command: "compute --pool --node-name compute3 --advertise-host compute3 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute3:/data", *cluster, *store, *postgres]}
-  compute4: {<<: *alluvium, command: "compute --pool --node-name compute4 --advertise-host compute4 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute4:/data", *cluster, *store, *postgres]}
+  compute1: {<<: *alluvium, command: "compute --pool --node-name compute1 --zone a --advertise-host compute1 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute1:/data", *cluster, *store, *postgres]}
+  compute2: {<<: *alluvium, command: "compute --pool --node-name compute2 --zone b --advertise-host compute2 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute2:/data", *cluster, *store, *postgres]}
+  compute3: {<<: *alluvium, command: "compute --pool --node-name compute3 --zone a --advertise-host compute3 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute3:/data", *cluster, *store, *postgres]}
+  compute4: {<<: *alluvium, command: "compute --pool --node-name compute4 --zone b --advertise-host compute4 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute4:/data", *cluster, *store, *postgres]}
 
   control:
     <<: *alluvium

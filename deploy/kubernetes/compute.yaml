@@ -30,12 +30,13 @@ spec:
         - name: compute
           image: alluvium-compute
           imagePullPolicy: IfNotPresent
-          args: [compute, --pool, --node-name, $(POD), --listen, "0.0.0.0:5432", --temp-dir, /data, --memory, 2GiB]
+          args: [compute, --pool, --node-name, $(POD), --listen, "0.0.0.0:5432", --temp-dir, /data, --memory, 2GiB, --max-memory, 2GiB]
           envFrom: [{configMapRef: {name: cluster}}, {configMapRef: {name: compute}}]
           env:
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: ALLUVIUM_ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
             - {name: ALLUVIUM_ADVERTISE_HOST, value: $(POD).compute}
-          resources: {requests: {cpu: 500m, memory: 2Gi, ephemeral-storage: 32Gi}, limits: {memory: 3Gi}}
+          resources: {requests: {cpu: 500m, memory: 2Gi, ephemeral-storage: 48Gi}, limits: {memory: 3Gi}}
           ports: [{name: postgres, containerPort: 5432}, {name: admin, containerPort: 8432}, {name: peers, containerPort: 6500}]
           # Readiness paces rollouts and evictions. It routes nothing: the balancer has its own checks.
           readinessProbe: {httpGet: {path: /readyz, port: admin}, periodSeconds: 2, timeoutSeconds: 2}
@@ -47,7 +48,7 @@ spec:
             secretName: alluvium
             defaultMode: 0440
             items: [{key: cluster-token, path: cluster-token}, {key: s3-credentials, path: s3-credentials}, {key: postgres-password, path: postgres-password}]
-        - {name: data, emptyDir: {sizeLimit: 32Gi}}
+        - {name: data, emptyDir: {sizeLimit: 48Gi}}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

@@ -14,7 +14,7 @@
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: alluvium
-resources: [log.yaml, pages.yaml, compactor.yaml, compute.yaml, control.yaml, balancer.yaml, network.yaml]
+resources: [log.yaml, pages.yaml, compactor.yaml, cache.yaml, compute.yaml, control.yaml, balancer.yaml, network.yaml]
 # For TLS, see tls/kustomization.yaml.
 # components: [tls]
 images:
@@ -50,8 +50,9 @@ configMapGenerator:
       - ALLUVIUM_ADMIN_LISTEN=0.0.0.0:8432
       - ALLUVIUM_PEER_LISTEN=0.0.0.0:6500
       - ALLUVIUM_INITIAL_PASSWORD_FILE=/secrets/postgres-password
-      # Of the 32 GiB in compute.yaml, the rest is for sorts and joins. A pod that exceeds them is evicted.
+      # Of the 48 GiB in compute.yaml, the rest is for sorts and joins. A pod that exceeds them is evicted.
       - ALLUVIUM_SPILL_LIMIT=12GiB
       - ALLUVIUM_COLUMNAR_DISK=8GiB
+      - ALLUVIUM_DISK_CACHE=16GiB
   - name: balancer
     files: [haproxy.cfg]

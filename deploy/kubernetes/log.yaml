@@ -33,6 +33,7 @@ spec:
           args: [logstore, --listen, "0.0.0.0:6300", --data-dir, /data]
           envFrom: [{configMapRef: {name: cluster}}, {configMapRef: {name: log}}]
           env:
+            - {name: ALLUVIUM_ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
             - {name: ALLUVIUM_NODE_ID, valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}}
           # A pod that stays within its request is evicted last.
           resources: {requests: {cpu: 500m, memory: 1Gi}, limits: {memory: 1Gi}}

@@ -4,9 +4,9 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: tiers}
 spec:
-  podSelector: {matchExpressions: [{key: app, operator: In, values: [log, pages, compactor, compute]}]}
+  podSelector: {matchExpressions: [{key: app, operator: In, values: [log, pages, compactor, cache, compute]}]}
   policyTypes: [Ingress]
   ingress:
-    - from: [{podSelector: {matchExpressions: [{key: app, operator: In, values: [log, pages, compactor, compute, control, balancer]}]}}]
+    - from: [{podSelector: {matchExpressions: [{key: app, operator: In, values: [log, pages, compactor, cache, compute, control, balancer]}]}}]
     - from: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}}]
       ports: [{port: 8432}]

@@ -27,7 +27,9 @@ spec:
           imagePullPolicy: IfNotPresent
           args: [pageserver, --listen, "0.0.0.0:6400", --id, $(POD), --advertise, "$(POD).pages:6400", --data-dir, /data, --memory, 2GiB]
           envFrom: [{configMapRef: {name: cluster}}, {configMapRef: {name: pages}}]
-          env: [{name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}]
+          env:
+            - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: ALLUVIUM_ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
           resources: {requests: {cpu: 500m, memory: 2Gi}, limits: {memory: 3Gi}}
           ports: [{name: pages, containerPort: 6400}, {name: admin, containerPort: 8432}]
           readinessProbe: {httpGet: {path: /healthz, port: admin}, periodSeconds: 2, timeoutSeconds: 2}

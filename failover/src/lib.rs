@@ -22,6 +22,7 @@ mod local_pool;
 mod machine;
 mod node;
 mod served;
+mod warm_up;
 
 pub use branch::Branch;
 pub use error::NodeError;

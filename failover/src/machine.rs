@@ -14,19 +14,20 @@
 
 mod suspension;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use cluster::{NodeState, OrderKind, Role, RoleKind};
 use compute::{Compute, ComputeConfig};
 use futures::future::{BoxFuture, Shared};
+use pageserver::cluster::directory::Directory;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::branch::Branch;
 use crate::election::{Election, POLL_INTERVAL, wait_for_first_primary};
-use crate::{ComputeNode, FrontEnd, Host, NodeError, RoleSource, Served, history_lease};
+use crate::{ComputeNode, FrontEnd, Host, NodeError, RoleSource, Served, history_lease, warm_up};
 use suspension::wait_until_unused;
 
 /// Pause before a failed role starts again, so that one that keeps failing costs little.
@@ -49,6 +50,8 @@ pub(crate) struct RoleMachine<'a, H: Host> {
     stop: Stop,
     /// The node stands for no election before this time.
     holdoff_until: Instant,
+    /// The database's identity before the node's first compute opened. Read only where there may be cache nodes.
+    database: OnceLock<String>,
 }
 
 /// The step after a state has been left.
@@ -79,13 +82,13 @@ enum Event {
 struct Serving<F> {
     compute: Arc<Compute>,
     front_end: F,
-    /// The task that holds history leases; ends when dropped.
-    _leases: JoinSet<()>,
+    /// The tasks that hold history leases and keep the caches warm; they end when dropped.
+    _tasks: JoinSet<()>,
 }
 
 impl<'a, H: Host> RoleMachine<'a, H> {
     pub(crate) fn new(node: &'a ComputeNode<H>, roles: watch::Receiver<Option<Role>>, stop: Stop) -> Self {
-        RoleMachine { node, roles, stop, holdoff_until: Instant::now() }
+        RoleMachine { node, roles, stop, holdoff_until: Instant::now(), database: OnceLock::new() }
     }
 
     /// Serves one role after another until the node stops, or until a fixed role fails.
@@ -195,14 +198,25 @@ impl<'a, H: Host> RoleMachine<'a, H> {
         }
     }
 
-    fn compute_config(&self, branch: &Branch) -> ComputeConfig {
-        ComputeConfig { branch: branch.id, ..self.node.config.compute.clone() }
+    fn compute_config(&self, role: &Role, branch: &Branch) -> ComputeConfig {
+        let mut config = ComputeConfig { branch: branch.id, ..self.node.config.compute.clone() };
+        config.tiers.is_standby = role.kind == RoleKind::Standby;
+        config
     }
 
     /// Starts the compute of a role.
     async fn start(&self, role: &Role, branch: &Branch) -> Result<Arc<Compute>, NodeError> {
-        let (config, log, pages) = (self.compute_config(branch), branch.log.clone(), self.node.clients.pages.clone());
+        let (config, log, pages) =
+            (self.compute_config(role, branch), branch.log.clone(), self.node.clients.pages.clone());
         compute::check_log(&*log, &*pages, branch.id).await?;
+        if config.tiers.cache_nodes.is_some() && self.database.get().is_none() {
+            let directory = Directory::new(self.node.clients.metadata.clone()).load().await;
+            let directory =
+                directory.map_err(|error| NodeError::Branch(format!("the database cannot be identified: {error}")))?;
+            if let Some(database) = directory.store {
+                self.database.get_or_init(|| database);
+            }
+        }
         let follows = match role.kind {
             RoleKind::Primary => false,
             // A client waits to write. Another node may have had a client too, and have become the primary first.
@@ -252,10 +266,12 @@ impl<'a, H: Host> RoleMachine<'a, H> {
     fn open(&self, compute: Arc<Compute>, role: &Role, branch: &Branch) -> Result<Serving<H::FrontEnd>, NodeError> {
         let ComputeNode { host, clients, config, served, .. } = self.node;
         let front_end = host.open(&compute, branch.id, &branch.name).map_err(NodeError::Host)?;
-        let mut leases = JoinSet::new();
+        let mut tasks = JoinSet::new();
         if config.owns_process {
             let clients = crate::Clients { log: branch.log.clone(), ..clients.clone() };
-            leases.spawn(history_lease::hold(compute.clone(), clients, self.compute_config(branch)));
+            let database = self.database.get().cloned();
+            tasks.spawn(warm_up::run(compute.clone(), clients.clone(), self.compute_config(role, branch), database));
+            tasks.spawn(history_lease::hold(compute.clone(), clients, self.compute_config(role, branch)));
         }
         served
             .send_modify(|served| (served.compute, served.server) = (Some(compute.clone()), Some(front_end.server())));
@@ -265,7 +281,7 @@ impl<'a, H: Host> RoleMachine<'a, H> {
             RoleKind::Standby | RoleKind::Primary => NodeState::Standby,
         };
         self.report(state, Some(role));
-        Ok(Serving { compute, front_end, _leases: leases })
+        Ok(Serving { compute, front_end, _tasks: tasks })
     }
 
     async fn next_event(&self, serving: &Serving<H::FrontEnd>, role: &Role, branch: &Branch) -> Event {
@@ -304,7 +320,7 @@ impl<'a, H: Host> RoleMachine<'a, H> {
         tracing::warn!("the primary is silent or has left: taking over");
         standby.front_end.stop(Duration::ZERO).await.map_err(NodeError::Host)?;
         let pages = self.node.clients.pages.clone();
-        let promoted = standby.compute.promote(self.compute_config(branch), branch.log.clone(), pages).await;
+        let promoted = standby.compute.promote(self.compute_config(role, branch), branch.log.clone(), pages).await;
         let promoted = match promoted {
             Ok(primary) => unless_renamed(primary, branch).await,
             Err(error) => Err(NodeError::Promotion(error)),

@@ -167,6 +167,8 @@ pub trait PageClient: Send + Sync {
     async fn get_pages(&self, branch: BranchId, requests: &[GetPage]) -> Vec<Result<PageImage, PageError>>;
     /// Progress.
     async fn status(&self, branch: BranchId) -> Result<PageServerStatus, PageError>;
+    /// Looks up again which servers there are. Reads do so only after a failure, and would miss a new secondary.
+    async fn refresh_routes(&self) {}
     /// Checks a whole shard, reading at most so many bytes a second.
     async fn scrub(&self, branch: BranchId, shard: ShardId, _pace: u64) -> Result<ScrubReport, PageError> {
         Err(PageError::NotServed { branch, shard })

@@ -22,6 +22,7 @@ use crate::cluster::store_identity::check_log_end;
 use crate::config::PageServerConfig;
 use crate::owner::OwnerError;
 use crate::scrub::ScrubReport;
+use crate::secondary::Secondaries;
 use crate::server::{PageServer, StartError};
 use crate::tasks::consumer_name;
 
@@ -43,6 +44,7 @@ pub struct PageHost {
     store: ObjectStore,
     log: Arc<dyn LogClient>,
     shards: RwLock<BTreeMap<(BranchId, ShardId), Served>>,
+    secondaries: Secondaries,
 }
 
 impl PageHost {
@@ -50,7 +52,7 @@ impl PageHost {
     /// all shards of a branch.
     pub fn new(config: PageServerConfig, store: ObjectStore, log: Arc<dyn LogClient>) -> PageHost {
         let caches = Caches::new(&config);
-        PageHost { config, caches, store, log, shards: RwLock::default() }
+        PageHost { config, caches, store, log, shards: RwLock::default(), secondaries: Secondaries::default() }
     }
 
     /// Where layers are.
@@ -84,8 +86,24 @@ impl PageHost {
         let log = self.log_of(branch_history);
         self.hold_logs(branch_history, shard, log.as_ref()).await?;
         self.hold_for_split(branch_history, (shard, layout), log.as_ref()).await?;
+        let config = self.shard_config(branch_history, shard, layout);
+        let server = PageServer::start_beside(config, &self.caches, self.store.clone(), log).await.map(Arc::new)?;
+        let served = Served { client: server.client(), server };
+        let before = self.shards.write().insert((branch_history.branch(), shard), served);
+        // It has lost its shard to the new one.
+        drop(before);
+        Ok(())
+    }
+
+    /// Settings of one shard.
+    pub(crate) fn shard_config(
+        &self,
+        branch_history: &BranchHistory,
+        shard: ShardId,
+        layout: ShardLayout,
+    ) -> PageServerConfig {
         let share = |bytes: usize| (bytes / layout.shards() as usize).max(LEAST_BUFFER_BYTES.min(bytes));
-        let config = PageServerConfig {
+        PageServerConfig {
             branch: branch_history.branch(),
             branch_history: branch_history.clone(),
             layout,
@@ -94,13 +112,32 @@ impl PageHost {
             buffer_bytes: share(self.config.buffer_bytes),
             frozen_bytes: share(self.config.frozen_bytes),
             ..self.config.clone()
-        };
-        let server = PageServer::start_beside(config, &self.caches, self.store.clone(), log).await.map(Arc::new)?;
-        let served = Served { client: server.client(), server };
-        let before = self.shards.write().insert((branch_history.branch(), shard), served);
-        // It has lost its shard to the new one.
-        drop(before);
-        Ok(())
+        }
+    }
+
+    pub(crate) fn caches(&self) -> &Caches {
+        &self.caches
+    }
+
+    pub(crate) fn secondaries(&self) -> &Secondaries {
+        &self.secondaries
+    }
+
+    /// The copies that answer reads of a branch. A secondary does until a shard that was taken over here has caught up with it.
+    fn readable(&self, branch: BranchId) -> BTreeMap<ShardId, (ShardLayout, Arc<dyn PageClient>)> {
+        let mut copies = BTreeMap::new();
+        for Served { server, client } in self.of_branch(branch) {
+            copies.insert(server.config().shard, (server.config().layout, client));
+        }
+        for (shard, secondary) in self.secondaries.of_branch(branch) {
+            let is_behind = |Served { server, .. }: Served| {
+                server.config().layout == secondary.layout() && server.ingested() < secondary.ingested()
+            };
+            if self.served(branch, shard).is_none_or(is_behind) {
+                copies.insert(shard, (secondary.layout(), secondary.client()));
+            }
+        }
+        copies
     }
 
     /// Holds the logs that a shard's history may still have to be read from, before an ancestor's manifest is looked at: the log
@@ -213,6 +250,7 @@ impl PageHost {
 
     /// Stops serving all shards, as [`PageHost::detach`] does.
     pub async fn shutdown(&self) {
+        self.secondaries.clear();
         let keys: Vec<_> = self.shards.read().keys().copied().collect();
         join_all(keys.into_iter().map(|(branch, shard)| self.detach(branch, shard))).await;
     }
@@ -278,20 +316,22 @@ where
 impl PageClient for PageHost {
     async fn get_pages(&self, branch: BranchId, requests: &[GetPage]) -> Vec<Result<PageImage, PageError>> {
         // While a branch is being split, some of its shards have the old layout; where both hold a page, the new one counts.
-        let mut layouts: Vec<ShardLayout> =
-            self.of_branch(branch).iter().map(|served| served.server.config().layout).collect();
+        let copies = &self.readable(branch);
+        let mut layouts: Vec<ShardLayout> = copies.values().map(|(layout, _)| *layout).collect();
         layouts.sort_by_key(|layout| std::cmp::Reverse(layout.shards()));
         layouts.dedup();
         let Some(newest) = layouts.first().copied() else {
             return vec![Err(PageError::NotServed { branch, shard: ShardId(0) }); requests.len()];
         };
         let holder = |request: &GetPage| {
-            let holds = |layout: &&ShardLayout| self.layout(branch, layout.shard_of(request.page)) == Some(**layout);
+            let holds = |layout: &&ShardLayout| {
+                copies.get(&layout.shard_of(request.page)).is_some_and(|copy| copy.0 == **layout)
+            };
             layouts.iter().find(holds).unwrap_or(&newest).shard_of(request.page)
         };
-        let ask = |shard, part: Vec<GetPage>| async move {
-            match self.served(branch, shard) {
-                Some(served) => served.client.get_pages(branch, &part).await,
+        let ask = |shard: ShardId, part: Vec<GetPage>| async move {
+            match copies.get(&shard) {
+                Some((_, client)) => client.get_pages(branch, &part).await,
                 None => vec![Err(PageError::NotServed { branch, shard }); part.len()],
             }
         };

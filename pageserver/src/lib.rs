@@ -16,6 +16,7 @@
 
 pub mod admission;
 pub mod branch_history;
+pub mod breaker;
 pub mod caches;
 pub mod client;
 pub mod cluster;
@@ -36,6 +37,7 @@ mod decode;
 mod layer_map;
 mod page_cache;
 mod read;
+mod secondary;
 mod shard;
 mod shard_version;
 mod spill;

@@ -154,7 +154,10 @@ impl Shard {
             let view = self.view();
             match self.make_with(&view, ingested, requests, part).await {
                 Ok(answers) => return answers,
-                Err(LayerError::Object(ObjectError::NotFound { .. })) if trial < READ_TRIALS => trial += 1,
+                Err(LayerError::Object(ObjectError::NotFound { .. })) if trial < READ_TRIALS => {
+                    self.manifest_due.notify_one();
+                    trial += 1;
+                }
                 // Whose layer it is shows when each is made by itself.
                 Err(_) if part.len() > 1 => {
                     let mut answers = Vec::with_capacity(part.len());

@@ -199,8 +199,8 @@ impl Drop for PageServer {
 
 /// Calls the page server directly.
 #[derive(Debug)]
-struct LocalPageClient {
-    shard: Arc<Shard>,
+pub(crate) struct LocalPageClient {
+    pub shard: Arc<Shard>,
 }
 
 impl LocalPageClient {

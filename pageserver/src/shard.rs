@@ -56,7 +56,9 @@ pub(crate) struct Shard {
     pub registered: AtomicBool,
     /// The log no longer has what comes after the layers.
     stranded: AtomicBool,
-    owner: ManifestOwner,
+    role: Role,
+    /// A layer or a stretch of log was missing: a secondary must read the manifest again.
+    pub manifest_due: Notify,
     /// Held only to take or replace the `Arc`.
     view: RwLock<Arc<ShardVersion>>,
     ingested: watch::Sender<Lsn>,
@@ -80,6 +82,14 @@ pub(crate) struct Shard {
     report: Mutex<ScrubReport>,
 }
 
+/// The source of a shard's manifest.
+#[derive(Debug)]
+enum Role {
+    Owner(Box<ManifestOwner>),
+    /// The owner's manifest as last read.
+    Secondary(Box<Mutex<Manifest>>),
+}
+
 impl Shard {
     /// Takes the shard over and reads what it consists of.
     pub async fn attach(
@@ -91,15 +101,27 @@ impl Shard {
         let owner =
             ManifestOwner::attach(&store, &config.branch_history, (config.shard, config.layout), writer).await?;
         let manifest = owner.manifest().await;
+        Ok(Shard::new(config, caches, store, &manifest, Role::Owner(Box::new(owner))))
+    }
+
+    /// A secondary of a shard that has this manifest.
+    pub fn follow(config: PageServerConfig, caches: &Caches, store: ObjectStore, manifest: Manifest) -> Shard {
+        Shard::new(config, caches, store, &manifest, Role::Secondary(Box::new(Mutex::new(manifest.clone()))))
+    }
+
+    fn new(config: PageServerConfig, caches: &Caches, store: ObjectStore, manifest: &Manifest, role: Role) -> Shard {
         let mut reader = LayerReader::new(store.clone(), caches.layers.clone());
         if let Some(disk) = &caches.disk {
             reader = reader.with_disk_cache(disk.clone());
         }
-        let labels = vec![
+        let mut labels = vec![
             metrics::Label::new("branch", config.branch.to_string()),
             metrics::Label::new("shard", config.shard.to_string()),
         ];
-        Ok(Shard {
+        if let Role::Secondary(_) = role {
+            labels.push(metrics::Label::new("role", "secondary"));
+        }
+        Shard {
             pages: caches.pages.clone(),
             disk: caches.disk.clone(),
             spill: caches.spill.clone().map(|space| Spill::new(space, caches.layers.clone())),
@@ -117,8 +139,9 @@ impl Shard {
             labels,
             registered: AtomicBool::new(false),
             stranded: AtomicBool::new(false),
-            owner,
-            view: RwLock::new(Arc::new(ShardVersion::new(&manifest))),
+            role,
+            manifest_due: Notify::new(),
+            view: RwLock::new(Arc::new(ShardVersion::new(manifest))),
             ingested: watch::Sender::new(manifest.durable_lsn),
             next_sequence: AtomicU64::new(0),
             generation: manifest.generation,
@@ -130,7 +153,35 @@ impl Shard {
             horizon_told: AtomicBool::new(false),
             strays: Mutex::new(Strays { sweeps_due: SWEEPS, names: VecDeque::new() }),
             report: Mutex::default(),
-        })
+        }
+    }
+
+    /// Shows a secondary's readers a newer manifest, which ends within its buffers.
+    pub fn adopt(&self, manifest: Manifest) {
+        {
+            let mut view = self.view.write();
+            *view = Arc::new(view.with_owners_manifest(&manifest));
+        }
+        self.note_owners_manifest(manifest);
+    }
+
+    /// Continues a secondary from a manifest that ends past its buffers. The log must not be read meanwhile.
+    pub fn skip_to(&self, manifest: Manifest) {
+        *self.view.write() = Arc::new(ShardVersion::new(&manifest));
+        self.announce_log();
+        self.note_owners_manifest(manifest);
+    }
+
+    fn note_owners_manifest(&self, manifest: Manifest) {
+        let Role::Secondary(known) = &self.role else { unreachable!("an owner's manifest changes by its own updates") };
+        *known.lock() = manifest;
+        self.announce_change();
+    }
+
+    /// Ends a secondary whose shard no longer exists.
+    pub fn give_up(&self) {
+        self.lost.store(true, Ordering::Release);
+        self.stop();
     }
 
     /// Buffers and layers at this moment.
@@ -293,7 +344,11 @@ impl Shard {
     /// The log no longer has what comes after what was read. Either the shard has another owner, who holds it in layers,
     /// or it is lost for good. An error: not known yet.
     pub async fn set_stranded(&self) -> Result<(), OwnerError> {
-        let is_ours = self.owner.is_current().await?;
+        let Role::Owner(owner) = &self.role else {
+            self.manifest_due.notify_one();
+            return Ok(());
+        };
+        let is_ours = owner.is_current().await?;
         let fate = if is_ours { &self.stranded } else { &self.lost };
         fate.store(true, Ordering::Release);
         Ok(())
@@ -395,11 +450,15 @@ impl Shard {
 
     /// The manifest as last written.
     pub async fn manifest(&self) -> Manifest {
-        self.owner.manifest().await
+        match &self.role {
+            Role::Owner(owner) => owner.manifest().await,
+            Role::Secondary(known) => known.lock().clone(),
+        }
     }
 
     /// Changes the manifest, then shows the change to readers. An error means that the shard is lost.
     pub async fn update_manifest(&self, change: impl FnOnce(&mut Manifest)) -> Result<Manifest, OwnerError> {
+        let Role::Owner(owner) = &self.role else { unreachable!("a secondary runs no task that writes") };
         let pause = |reason: String| async move {
             tracing::warn!(branch = %self.config.branch, %reason, "manifest not written");
             metrics::counter!(crate::metrics::BACKGROUND_FAILURES, "work" => "manifest").increment(1);
@@ -414,7 +473,7 @@ impl Shard {
             ends = next.spilled().is_empty() && !view.spilled().is_empty();
             *view = Arc::new(next);
         };
-        let outcome = self.in_time(self.owner.update(change, pause, show)).await;
+        let outcome = self.in_time(owner.update(change, pause, show)).await;
         match &outcome {
             Ok(_) => {
                 self.store_fails.store(false, Ordering::Release);

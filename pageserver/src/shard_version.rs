@@ -9,7 +9,8 @@ use crate::buffer::{BufferedRecord, RecordBuffer};
 use crate::layer_map::LayerMap;
 use crate::spill::SpilledBuffer;
 
-/// Buffers and layers. Every record above the layers' durable LSN is in exactly one buffer.
+/// Buffers and layers. Every record above the layers' durable LSN is in exactly one buffer. A secondary's oldest buffer may also
+/// hold records below it, which are never read.
 #[derive(Clone, Debug)]
 pub struct ShardVersion {
     open: Arc<RecordBuffer>,
@@ -87,6 +88,16 @@ impl ShardVersion {
         ShardVersion { open: self.open.clone(), frozen, spilled, layers: Arc::new(LayerMap::new(manifest)) }
     }
 
+    /// The same for a secondary, whose buffers do not end where the owner's layers do.
+    #[must_use]
+    pub(crate) fn with_owners_manifest(&self, manifest: &Manifest) -> ShardVersion {
+        let (durable_lsn, mut frozen) = (manifest.durable_lsn, self.frozen.clone());
+        frozen.retain(|buffer| buffer.end_lsn() > durable_lsn);
+        let first = frozen.first().unwrap_or(&self.open).start_lsn();
+        assert!(first <= durable_lsn && durable_lsn <= self.open.end_lsn(), "the buffers do not cover {durable_lsn}");
+        ShardVersion { frozen, layers: Arc::new(LayerMap::new(manifest)), ..self.clone() }
+    }
+
     /// When points of the log in the buffers were committed, oldest first.
     pub fn marks(&self) -> Vec<TimeMark> {
         let spilled = self.spilled.iter().flat_map(|buffer| buffer.marks()).copied();
@@ -95,6 +106,7 @@ impl ShardVersion {
 
     /// A page's records in the buffers in memory with `above < LSN ≤ up_to`, oldest first.
     pub fn buffered(&self, page: PageNo, above: Option<Lsn>, up_to: Lsn) -> Vec<BufferedRecord> {
+        let above = above.max(Some(self.layers.durable_lsn()));
         let mut records = Vec::new();
         for buffer in self.frozen.iter().chain([&self.open]) {
             if buffer.start_lsn() >= up_to {

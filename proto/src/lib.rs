@@ -13,6 +13,12 @@ pub mod pageserver {
     tonic::include_proto!("alluvium.pageserver.v1");
 }
 
+/// Cache nodes: `proto/pagecache.proto`.
+pub mod pagecache {
+    #![allow(missing_docs, clippy::all, clippy::pedantic)]
+    tonic::include_proto!("alluvium.pagecache.v1");
+}
+
 /// Page servers and their compactors: `proto/compaction.proto`.
 pub mod compaction {
     #![allow(missing_docs, clippy::all, clippy::pedantic)]

@@ -1,6 +1,7 @@
 //! Starts the real program on a directory and a free port, and ends it, gently or not.
 
 pub mod api;
+pub mod ballast;
 pub mod cluster;
 pub mod lists;
 pub mod log_nodes;

@@ -79,3 +79,31 @@ fn names_of_instances_are_checked() {
         assert!(invalid_id(bad).is_some(), "{bad}");
     }
 }
+
+#[test]
+fn primary_and_standby_are_placed_in_different_zones() {
+    let zoned = |slots: &[&str]| {
+        let mut found = snapshot(&[("primary", InstanceType::Primary, 2, slots)], "a1");
+        for name in ["a1", "a2", "b1"] {
+            let node = found.nodes.entry(name.to_owned()).or_insert(Node::new(String::new(), NodeState::Idle));
+            node.zone = name[..1].to_owned();
+        }
+        found
+    };
+    let (take, leave) = (Some(Step::Take("primary".to_owned())), Some(Step::Leave("primary".to_owned())));
+    let steps =
+        |slots: &[&str], gone: &[&str]| ["a1", "a2", "b1"].map(|node| zoned(slots).step(node, ANY, &names(gone)));
+    assert_eq!(steps(&["a1"], &[]), [None, None, take.clone()]);
+    assert_eq!(steps(&["a1"], &["b1"])[1], take, "a standby in the same zone is better than none");
+    assert_eq!(steps(&["a2", "a1"], &[]), [None, leave, None], "the standby makes room, never the primary");
+    assert_eq!(steps(&["a1", "b1"], &[]), [None, None, None]);
+}
+
+#[test]
+fn a_zone_with_half_of_the_log_nodes_is_indispensable() {
+    use crate::log_zones::{LogZone, indispensable};
+    for (zones, members, expected) in [("abc", 3, ""), ("aab", 3, "a"), ("aabb", 4, "ab"), ("a", 3, "")] {
+        let nodes = (1..).zip(zones.chars().map(|zone| LogZone { zone: zone.to_string(), members })).collect();
+        assert_eq!(indispensable(&nodes).into_iter().collect::<String>(), expected, "{zones}");
+    }
+}

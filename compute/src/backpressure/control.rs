@@ -55,6 +55,10 @@ impl Component {
         Self { configured_bytes: limit_bytes, readers_wait, samples: VecDeque::new() }
     }
 
+    pub(super) fn set_limit(&mut self, limit_bytes: u64) {
+        self.configured_bytes = limit_bytes;
+    }
+
     /// Where it is at a time since some beginning, and where it should be.
     pub(super) fn observe(&mut self, at: Duration, position: u64, head: u64) {
         while self.samples.len() > 1 && self.samples.front().is_some_and(|first| at.saturating_sub(first.at) > WINDOW) {

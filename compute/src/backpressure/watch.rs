@@ -96,11 +96,13 @@ impl Watch {
     }
 }
 
+fn undroppable_bytes(engine: &Engine) -> u64 {
+    u64::from(engine.cache.capacity_pages()) * PAGE_SIZE_BYTES as u64 * UNDROPPABLE_PERCENT / 100
+}
+
 impl Observer {
     fn new(engine: &Engine, epoch: Epoch, log: Arc<dyn LogClient>, pages: Arc<dyn PageClient>) -> Self {
         let BackpressureConfig { ingest_lag_bytes, flush_lag_bytes, archive_lag_bytes } = engine.config.backpressure;
-        let cache_bytes = u64::from(engine.cache.capacity_pages()) * PAGE_SIZE_BYTES as u64;
-        let undroppable_bytes = cache_bytes * UNDROPPABLE_PERCENT / 100;
         let named = |name, reason, label, limit_bytes, readers_wait| Named {
             name,
             reason,
@@ -129,7 +131,7 @@ impl Observer {
                 "log",
                 "pages in memory whose changes it has not confirmed yet",
                 "undroppable",
-                undroppable_bytes,
+                undroppable_bytes(engine),
                 false,
             ),
             head: Component::new(0, false),
@@ -165,6 +167,7 @@ impl Observer {
         self.ingest.component.observe(at, self.reached.ingested_lsn.0, head.0);
         self.flush.component.observe(at, self.reached.durable_lsn.0, head.0);
         self.archive.component.observe(at, self.archived.unwrap_or(head).0, head.0);
+        self.undroppable.component.set_limit(undroppable_bytes(engine));
         self.undroppable.component.observe(at, droppable * page_bytes, made * page_bytes);
         let append_bytes_per_second = self.head.drain_bytes_per_second().unwrap_or(0);
         let silent = self.pages_answered.elapsed();

@@ -48,6 +48,20 @@ impl Directory {
         let leaf = child(&middle[index(1)], new_leaf);
         &leaf[index(0)]
     }
+
+    /// Visits every array of slots that exists, in ascending order, with the number of its first page.
+    pub(super) fn for_each_leaf(&self, mut visit: impl FnMut(PageNo, &[Slot])) {
+        for (high, middle) in children(&self.root) {
+            for (low, leaf) in children(middle) {
+                visit(PageNo((high << LEVEL_BITS | low) << LEVEL_BITS), leaf);
+            }
+        }
+    }
+}
+
+fn children<T>(branch: &Branch<T>) -> impl Iterator<Item = (u64, &T)> {
+    // SAFETY: set once, from a box that lives until the directory is dropped.
+    (0..).zip(branch).filter_map(|(index, pointer)| Some((index, unsafe { pointer.load(Ordering::Acquire).as_ref() }?)))
 }
 
 #[inline]

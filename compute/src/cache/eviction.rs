@@ -3,7 +3,7 @@
 //! One thread does both, outside the sequencer. *Collection* looks at replaced versions by interval: one that
 //! no snapshot reads, and that the durable LSN has passed, goes. What snapshots protect stays up to a budget,
 //! beyond which it goes too (and is fetched again if it is really asked for). *Eviction* is a clock over all
-//! frames.
+//! frames. It offers current versions to the lower tiers, and a second thread writes those of the disk cache.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,26 +12,31 @@ use std::time::Duration;
 
 use crossbeam_epoch as epoch;
 use storage::Lsn;
+use tokio::time::Instant;
 
-use super::pool::Frame;
+use super::pool::{Frame, frames_of};
 use super::{PageCache, Replaced};
 use crate::threads::{self, Thread};
 
 /// How often the thread runs when it is not woken.
 const PAUSE: Duration = Duration::from_millis(10);
+/// The same for the disk cache's writer.
+const WRITER_PAUSE: Duration = Duration::from_millis(100);
 /// Old versions may take this part of the memory (1/n).
 const OLD_VERSIONS_SHARE: u32 = 4;
 /// Frames evicted at a time.
 const EVICT_BATCH: usize = 64;
+/// Frames by which the limit falls at a time.
+const SHRINK_STEP: u32 = 256;
 
-/// The eviction thread. Dropping it stops it.
+/// The eviction thread and the disk cache's writer. Dropping it stops them.
 pub(crate) struct Eviction {
     stop: Arc<AtomicBool>,
-    thread: Option<Thread>,
+    threads: Vec<Thread>,
 }
 
 impl Eviction {
-    /// Starts the thread.
+    /// Starts the threads.
     pub(crate) fn start(cache: Arc<PageCache>) -> std::io::Result<Self> {
         let stop = Arc::new(AtomicBool::new(false));
         let stopped = stop.clone();
@@ -44,19 +49,33 @@ impl Eviction {
             }
         })?;
         *cache.eviction.lock() = thread.handle();
-        Ok(Self { stop, thread: Some(thread) })
+        let mut started = Self { stop, threads: vec![thread] };
+        if cache.lower.disk.is_some() {
+            let (stopped, for_thread) = (started.stop.clone(), cache.clone());
+            let writer = Thread::spawn("disk-cache", move || {
+                let Some(disk) = &for_thread.lower.disk else { return };
+                while !stopped.load(Ordering::Acquire) {
+                    if !disk.write_next(Instant::now()) {
+                        threads::park(WRITER_PAUSE);
+                    }
+                }
+            })?;
+            *cache.disk_writer.lock() = writer.handle();
+            started.threads.push(writer);
+        }
+        Ok(started)
     }
 }
 
 impl Drop for Eviction {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Release);
-        if let Some(thread) = self.thread.take() {
+        for thread in self.threads.drain(..) {
             if let Some(parked) = thread.handle() {
                 parked.unpark();
             }
             if !thread.join() {
-                tracing::error!("the cache's eviction thread panicked");
+                tracing::error!("a thread of the page cache panicked");
             }
         }
     }
@@ -84,11 +103,32 @@ impl PageCache {
         }
     }
 
+    pub(super) fn wake_disk_writer(&self) {
+        if let Some(thread) = &*self.disk_writer.lock() {
+            thread.unpark();
+        }
+    }
+
+    /// Free frames kept at hand: an eighth of the memory, at most 16 MiB.
+    pub(super) fn free_target(&self) -> u32 {
+        (self.pool.limit() / 8).min(2048)
+    }
+
+    /// Moves the limit towards the wanted size. It falls only by frames that are free, so that misses and commits always find room.
+    fn resize(&self) {
+        let (limit, wanted) = (self.pool.limit(), frames_of(self.scale.of(self.configured_bytes)));
+        let next = wanted.max(limit.saturating_sub(SHRINK_STEP.min(self.pool.available().div_ceil(2))));
+        if next != limit {
+            let _residency = self.residency.lock();
+            self.pool.set_limit(next);
+        }
+        self.pool.release_surplus();
+    }
+
     pub(super) fn upkeep_once(&self, collector: &mut Collector) {
         self.collect(collector);
         self.pool.prefault_ahead();
-        // Free frames kept at hand: an eighth of the memory, at most 16 MiB.
-        let wanted = (self.pool.limit() / 8).min(2048);
+        let wanted = self.free_target();
         let mut rounds = 0;
         while self.pool.available() < wanted && rounds < 64 {
             rounds += 1;
@@ -97,6 +137,7 @@ impl PageCache {
             }
             epoch::pin().flush();
         }
+        self.resize();
     }
 
     /// Drops the replaced versions that no snapshot needs.
@@ -166,6 +207,14 @@ impl PageCache {
             chosen.retain(|(page, frame, lsn)| self.unlink(*page, *frame, *lsn));
             chosen.into_iter().map(|(_, frame, _)| frame).collect()
         };
+        if self.lower.takes_pages() {
+            // A version that was still current when it was unlinked was so at `durable`, which was read before.
+            for frame in evicted.iter().filter(|frame| self.pool.header(**frame).is_current()) {
+                // SAFETY: a durable version never changes, and the frame is not reused before it is retired.
+                self.lower.offer_evicted(self.pool.header(*frame).page(), unsafe { self.pool.page(*frame) }, durable);
+            }
+            self.wake_disk_writer();
+        }
         let count = evicted.len();
         self.counters.evictions.fetch_add(count as u64, Ordering::Relaxed);
         self.retire(evicted);

@@ -1,26 +1,89 @@
-//! The tiers below the page cache.
+//! The tiers below memory: the disk cache, the cache nodes and the page servers.
+//!
+//! Only durable history enters the caches. After a failover, LSNs above the durable one belong to other records.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use base::page_reads::Tier;
-use pageserver::client::{GetPage, PageClient, PageError, PageImage};
-use storage::BranchId;
+use pagecache::disk::DiskCache;
+use pagecache::shared::{Answer, SharedCache};
+use pagecache::{CachedPage, Validity};
+use pageserver::client::{GetPage, PageClient, PageImage};
+use storage::page::Page;
+use storage::{BranchId, Lsn, PageNo};
 
-/// The sources of the pages that are not in memory.
-pub(super) struct LowerTiers {
-    pub(super) branch: BranchId,
-    pub(super) client: Arc<dyn PageClient>,
+use crate::positions::Positions;
+
+/// See the module.
+pub(crate) struct LowerTiers {
+    branch: BranchId,
+    positions: Arc<Positions>,
+    page_servers: Arc<dyn PageClient>,
+    pub(crate) disk: Option<DiskCache>,
+    /// Set once the database's identity is known.
+    pub(crate) shared: OnceLock<SharedCache>,
 }
 
 impl LowerTiers {
-    /// A page from local disk. A compute without a disk cache has none.
-    pub(super) fn read_local(&self, _request: &GetPage) -> Option<PageImage> {
-        None
+    pub(super) fn new(
+        branch: BranchId,
+        positions: Arc<Positions>,
+        page_servers: Arc<dyn PageClient>,
+        disk: Option<DiskCache>,
+    ) -> Self {
+        Self { branch, positions, page_servers, disk, shared: OnceLock::new() }
     }
 
-    /// One answer for each request, in order, with the tier that gave it.
-    pub(super) async fn get_pages(&self, requests: &[GetPage]) -> Vec<(Result<PageImage, PageError>, Tier)> {
-        let answers = self.client.get_pages(self.branch, requests).await;
-        answers.into_iter().map(|answer| (answer, Tier::PageServer)).collect()
+    /// The cache nodes, if there are any.
+    fn nodes(&self) -> Option<&SharedCache> {
+        self.shared.get().filter(|shared| !shared.is_unused())
+    }
+
+    /// A page from the disk cache, on the calling thread; `None` is a miss.
+    pub(super) fn read_local(&self, request: &GetPage) -> Option<PageImage> {
+        self.disk.as_ref()?.read(request)
+    }
+
+    /// Pages from cache nodes and page servers: one answer for each request, in order, without retries.
+    pub(super) async fn get_pages(&self, requests: &[GetPage]) -> Vec<(Answer, Tier)> {
+        let Some(nodes) = self.nodes() else {
+            let answers = self.page_servers.get_pages(self.branch, requests).await;
+            return answers.into_iter().map(|answer| (answer, Tier::PageServer)).collect();
+        };
+        let page_servers = |part: Vec<GetPage>| async move { self.page_servers.get_pages(self.branch, &part).await };
+        let answers = nodes.read(requests, page_servers).await;
+        let with_tier = |(request, (answer, is_hit)): (&GetPage, (Answer, bool))| {
+            if let (Ok(image), false) = (&answer, is_hit)
+                && let Some(validity) = self.validity_of(request, image)
+            {
+                nodes.offer(CachedPage { page: request.page, validity, bytes: image.bytes.clone() });
+            }
+            (answer, if is_hit { Tier::CacheNode } else { Tier::PageServer })
+        };
+        requests.iter().zip(answers).map(with_tier).collect()
+    }
+
+    /// The durable part of the interval for which an answer holds, if there is one.
+    pub(super) fn validity_of(&self, request: &GetPage, image: &PageImage) -> Option<Validity> {
+        let (page_lsn, valid_through) = (image.page_lsn, request.at.min(self.positions.durable()));
+        (page_lsn <= valid_through).then_some(Validity { page_lsn, valid_through })
+    }
+
+    /// Whether a tier takes evicted pages.
+    pub(super) fn takes_pages(&self) -> bool {
+        self.disk.is_some() || self.nodes().is_some()
+    }
+
+    /// Offers a version that leaves memory, and that was the current one at the durable LSN `valid_through`.
+    pub(super) fn offer_evicted(&self, page: PageNo, content: &Page, valid_through: Lsn) {
+        let validity = Validity { page_lsn: content.lsn(), valid_through };
+        let sealed = std::cell::OnceCell::new();
+        let seal = || sealed.get_or_init(|| content.seal(self.branch, page)).clone();
+        if let Some(disk) = &self.disk {
+            disk.offer(page, validity, seal);
+        }
+        if let Some(nodes) = self.nodes() {
+            nodes.offer_evicted(page, validity, seal);
+        }
     }
 }

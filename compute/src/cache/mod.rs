@@ -28,6 +28,7 @@ mod region;
 mod statistics;
 #[cfg(test)]
 mod tests;
+mod warm_up;
 mod working_set;
 
 use std::sync::Arc;
@@ -35,6 +36,7 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
 use crossbeam_epoch::{self as epoch, Guard};
 use logstore::client::EpochGrant;
+use pagecache::disk::DiskCache;
 use pageserver::client::PageClient;
 use parking_lot::{Mutex, MutexGuard};
 use storage::page::Page;
@@ -50,6 +52,7 @@ pub(crate) use statistics::thread_reads;
 
 use crate::positions::Positions;
 use crate::snapshot::{Snapshot, Snapshots};
+use crate::tiers::{MemoryScale, TierConfig};
 use directory::Directory;
 use fetch::Flights;
 use lower::LowerTiers;
@@ -67,7 +70,7 @@ pub(crate) struct PageCache {
     /// End of the log when this compute opened: pages it has not changed have no record above.
     opened_at: Lsn,
     client: Arc<dyn PageClient>,
-    lower: LowerTiers,
+    pub(crate) lower: LowerTiers,
     runtime: Handle,
     flights: Flights,
     working_set: WorkingSet,
@@ -80,6 +83,11 @@ pub(crate) struct PageCache {
     hand: AtomicU32,
     /// Wakes the eviction thread.
     eviction: Mutex<Option<std::thread::Thread>>,
+    /// Wakes the disk cache's writer.
+    disk_writer: Mutex<Option<std::thread::Thread>>,
+    /// The size of the pool at a scale of 1.
+    configured_bytes: usize,
+    scale: MemoryScale,
     pub(crate) counters: Counters,
 }
 
@@ -87,6 +95,8 @@ pub(crate) struct PageCache {
 pub(crate) struct Counters {
     pub(crate) reads: ReadTotals,
     pub(crate) evictions: AtomicU64,
+    /// Pages fetched by warm-up.
+    pub(crate) warmed_pages: AtomicU64,
     pub(crate) versions_collected: AtomicU64,
     /// Versions kept for snapshots or for the gap between durable and applied, now.
     pub(crate) old_versions: AtomicU64,
@@ -110,6 +120,7 @@ struct Replaced {
 pub(crate) struct CacheConfig {
     pub(crate) branch: BranchId,
     pub(crate) memory_bytes: usize,
+    pub(crate) tiers: TierConfig,
     pub(crate) client: Arc<dyn PageClient>,
     pub(crate) runtime: Handle,
 }
@@ -121,14 +132,21 @@ impl PageCache {
         positions: Arc<Positions>,
         snapshots: Arc<Snapshots>,
     ) -> Self {
+        let scale = config.tiers.memory;
+        let pool = FramePool::new(scale.of(config.memory_bytes), scale.most_of(config.memory_bytes));
+        let disk = config.tiers.disk.and_then(|disk| {
+            let created = DiskCache::create(&disk, (pool.limit() as usize / 8).clamp(128, 4096));
+            created.inspect_err(|error| tracing::warn!(%error, "this compute runs without a disk cache")).ok()
+        });
+        let lower = LowerTiers::new(config.branch, positions.clone(), config.client.clone(), disk);
         Self {
-            pool: Arc::new(FramePool::new(config.memory_bytes)),
+            pool: Arc::new(pool),
             directory: Directory::new(),
             positions,
             snapshots,
             branch: config.branch,
             opened_at: grant.end_lsn,
-            lower: LowerTiers { branch: config.branch, client: config.client.clone() },
+            lower,
             client: config.client,
             runtime: config.runtime,
             flights: Flights::default(),
@@ -137,9 +155,13 @@ impl PageCache {
             residency: Mutex::new(()),
             hand: AtomicU32::new(0),
             eviction: Mutex::new(None),
+            disk_writer: Mutex::new(None),
+            configured_bytes: config.memory_bytes,
+            scale,
             counters: Counters {
                 reads: ReadTotals::default(),
                 evictions: AtomicU64::new(0),
+                warmed_pages: AtomicU64::new(0),
                 versions_collected: AtomicU64::new(0),
                 old_versions: AtomicU64::new(0),
                 versions_made: AtomicU64::new(0),
@@ -231,11 +253,15 @@ impl PageCache {
     /// No published record of a page lies above this LSN, whether the page is in memory or not. The sequencer's holder learns it of
     /// all records, while no batch is open.
     pub(crate) fn last_change(&self, page: PageNo) -> Lsn {
-        let guard = epoch::pin();
-        match self.current(page, &guard) {
-            Some(frame) => self.pool.header(frame).lsn(),
-            None => self.last_known_change(self.directory.slot(page).evicted_lsn.load(Ordering::Acquire)),
+        let _guard = epoch::pin();
+        let slot = self.directory.slot(page);
+        let newest = Self::frame(slot.newest.load(Ordering::Acquire)).map(|frame| self.pool.header(frame));
+        let lsn = newest.map_or(Lsn::ZERO, |header| header.lsn());
+        if newest.is_some_and(|header| header.is_current()) {
+            return lsn;
         }
+        // A version that a commit has just replaced is not reflected in `evicted_lsn`.
+        self.last_known_change(slot.evicted_lsn.load(Ordering::Acquire)).max(lsn)
     }
 
     /// Publishes a fetched page: its content at `at`, last changed at `lsn`. Answers the frame that now holds

@@ -96,8 +96,10 @@ pub(crate) struct FramePool {
     pages: Region,
     headers: Region,
     /// Frames that may be in use ordinarily.
-    limit: u32,
-    /// Frames there is address space for; those past the limit are the sequencer's reserve.
+    limit: AtomicU32,
+    /// The highest limit that can be set.
+    most: u32,
+    /// Frames there is address space for: the highest limit and its reserve.
     capacity: u32,
     free: Mutex<FreeFrames>,
     /// `free.frames.len()` plus what was never touched below the limit, for looking without the lock.
@@ -110,26 +112,73 @@ struct FreeFrames {
     untouched: u32,
     /// Frames taken and not yet released.
     in_use: u32,
+    /// Free frames whose memory was returned to the system after the limit was lowered.
+    released: Vec<u32>,
+    /// More frames have memory than the lowered limit allows.
+    has_surplus: bool,
+}
+
+/// Frames of so many bytes, at least 16.
+pub(super) fn frames_of(bytes: usize) -> u32 {
+    u32::try_from(bytes / PAGE_SIZE_BYTES).unwrap_or(u32::MAX / 2).clamp(16, u32::MAX / 2)
+}
+
+/// A limit with the sequencer's reserve. The reserve is address space only, until a commit needs it: bounds of what a commit may
+/// need are several times what it does need.
+fn with_reserve(limit: u32) -> u32 {
+    limit.saturating_mul(4).saturating_add(4096).min(u32::MAX / 2)
 }
 
 impl FramePool {
-    /// A pool of `limit_bytes` of pages (at least 16 of them).
-    pub(crate) fn new(limit_bytes: usize) -> Self {
-        let limit = u32::try_from(limit_bytes / PAGE_SIZE_BYTES).unwrap_or(u32::MAX / 2).clamp(16, u32::MAX / 2);
-        // The reserve is address space only, until a commit needs it: bounds of what a commit may need are
-        // several times what it does need.
-        let capacity = limit.saturating_mul(4).saturating_add(4096).min(u32::MAX / 2);
+    /// A pool of `limit_bytes` of pages (at least 16 of them), which can grow to `most_bytes`.
+    pub(crate) fn new(limit_bytes: usize, most_bytes: usize) -> Self {
+        let (limit, most) = (frames_of(limit_bytes), frames_of(most_bytes.max(limit_bytes)));
+        let capacity = with_reserve(most);
         let frames = capacity as usize + 1;
         let pages = Region::new(frames * PAGE_SIZE_BYTES);
         let headers = Region::new(frames * size_of::<FrameHeader>());
         pages.advise_huge_pages(limit as usize * PAGE_SIZE_BYTES);
-        let free = Mutex::new(FreeFrames { frames: Vec::new(), untouched: 1, in_use: 0 });
-        Self { pages, headers, limit, capacity, free, available: AtomicU32::new(limit) }
+        let free = Mutex::new(FreeFrames {
+            frames: Vec::new(),
+            untouched: 1,
+            in_use: 0,
+            released: Vec::new(),
+            has_surplus: false,
+        });
+        Self { pages, headers, limit: AtomicU32::new(limit), most, capacity, free, available: AtomicU32::new(limit) }
     }
 
     /// Frames that may be in use ordinarily.
     pub(crate) fn limit(&self) -> u32 {
-        self.limit
+        self.limit.load(Ordering::Relaxed)
+    }
+
+    /// Changes the limit, and with it the reserve: not while a batch that has counted on the reserve is open.
+    pub(super) fn set_limit(&self, limit: u32) {
+        let mut free = self.free.lock();
+        let limit = limit.min(self.most);
+        if limit < self.limit() {
+            if !std::mem::replace(&mut free.has_surplus, true) {
+                self.pages.forbid_huge_pages();
+            }
+        } else if limit + CHUNK_FRAMES >= free.untouched {
+            self.pages.advise_huge_pages(limit as usize * PAGE_SIZE_BYTES);
+        }
+        self.limit.store(limit, Ordering::Relaxed);
+        self.available.store(limit.saturating_sub(free.in_use), Ordering::Relaxed);
+    }
+
+    /// Returns the memory of free frames to the system while more frames have memory than a lowered limit allows.
+    pub(super) fn release_surplus(&self) {
+        // The lock is taken for each frame, so that commits go on.
+        loop {
+            let mut free = self.free.lock();
+            free.has_surplus &= free.untouched - 1 - free.released.len() as u32 > self.limit();
+            let Some(index) = free.has_surplus.then(|| free.frames.pop()).flatten() else { return };
+            // SAFETY: the frame is free, and the lock keeps it so.
+            unsafe { self.pages.release(index as usize * PAGE_SIZE_BYTES, PAGE_SIZE_BYTES) };
+            free.released.push(index);
+        }
     }
 
     /// Frames that could be taken now.
@@ -139,24 +188,29 @@ impl FramePool {
 
     /// Frames that [`FramePool::take_reserved`] could give now.
     pub(crate) fn available_reserved(&self) -> u32 {
-        self.capacity - self.free.lock().in_use
+        with_reserve(self.limit()).saturating_sub(self.free.lock().in_use)
     }
 
     /// A frame for the caller alone, its page's bytes unspecified. `None` at the limit: evict first.
     pub(crate) fn take(&self) -> Option<Frame> {
-        self.take_below(self.limit)
+        self.take_below(self.limit())
     }
 
     /// [`FramePool::take`] for the sequencer, past the limit if need be: a commit that has begun to apply
     /// cannot stop.
     pub(crate) fn take_reserved(&self) -> Option<Frame> {
-        self.take_below(self.capacity)
+        self.take_below(with_reserve(self.limit()))
     }
 
     fn take_below(&self, limit: u32) -> Option<Frame> {
         let mut free = self.free.lock();
         if free.in_use >= limit {
             return None;
+        }
+        if free.frames.is_empty()
+            && let Some(released) = free.released.pop()
+        {
+            free.frames.push(released);
         }
         if free.frames.is_empty() {
             let from = free.untouched;
@@ -171,7 +225,7 @@ impl FramePool {
         }
         let frame = free.frames.pop()?;
         free.in_use += 1;
-        self.available.store(self.limit.saturating_sub(free.in_use), Ordering::Relaxed);
+        self.available.store(self.limit().saturating_sub(free.in_use), Ordering::Relaxed);
         Some(Frame(frame))
     }
 
@@ -181,9 +235,9 @@ impl FramePool {
         loop {
             let (from, to) = {
                 let mut free = self.free.lock();
-                let ahead = AHEAD_FRAMES.min(self.limit as usize / 8);
+                let ahead = AHEAD_FRAMES.min(self.limit() as usize / 8);
                 let (from, to) = (free.untouched, free.untouched.saturating_add(CHUNK_FRAMES));
-                if free.frames.len() >= ahead || to > self.limit {
+                if free.frames.len() >= ahead || to > self.limit() || !free.released.is_empty() {
                     return;
                 }
                 free.untouched = to;
@@ -215,7 +269,7 @@ impl FramePool {
         let mut free = self.free.lock();
         free.frames.extend(frames.iter().map(|frame| frame.0));
         free.in_use -= u32::try_from(frames.len()).expect("at most all frames");
-        self.available.store(self.limit.saturating_sub(free.in_use), Ordering::Relaxed);
+        self.available.store(self.limit().saturating_sub(free.in_use), Ordering::Relaxed);
     }
 
     /// Gives back frames that were unlinked at least one epoch ago; those still pinned follow later.

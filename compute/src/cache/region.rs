@@ -44,6 +44,29 @@ impl Region {
         #[cfg(not(target_os = "linux"))]
         let _ = bytes;
     }
+
+    /// Ends that advice: the system would fill released frames again when it joins their neighbours to a huge page.
+    pub(super) fn forbid_huge_pages(&self) {
+        #[cfg(target_os = "linux")]
+        // SAFETY: as in `advise_huge_pages`.
+        unsafe {
+            libc::madvise(self.base.as_ptr().cast(), self.bytes, libc::MADV_NOHUGEPAGE);
+        }
+    }
+
+    /// Returns a range's memory to the system. Its content is unspecified afterwards.
+    ///
+    /// # Safety
+    /// The range lies within the region, and nothing refers to it.
+    pub(super) unsafe fn release(&self, offset: usize, bytes: usize) {
+        // Where the system's pages are larger, the call would also discard the neighbours.
+        // SAFETY: `sysconf` has no preconditions; the rest is the caller's promise. Failing costs only memory.
+        unsafe {
+            if usize::try_from(libc::sysconf(libc::_SC_PAGESIZE)).is_ok_and(|size| bytes.is_multiple_of(size)) {
+                libc::madvise(self.base.as_ptr().add(offset).cast(), bytes, libc::MADV_DONTNEED);
+            }
+        }
+    }
 }
 
 #[cfg(all(unix, not(miri)))]
@@ -71,6 +94,15 @@ impl Region {
 
     /// Nothing to advise.
     pub(super) fn advise_huge_pages(&self, _bytes: usize) {}
+
+    /// Nothing to advise.
+    pub(super) fn forbid_huge_pages(&self) {}
+
+    /// The memory stays allocated.
+    ///
+    /// # Safety
+    /// None here; the signature is that of the mapped region.
+    pub(super) unsafe fn release(&self, _offset: usize, _bytes: usize) {}
 }
 
 #[cfg(not(all(unix, not(miri))))]

@@ -23,6 +23,7 @@ fn cache(runtime: &Runtime, pages: usize) -> Arc<PageCache> {
     let config = CacheConfig {
         branch: BranchId(1),
         memory_bytes: pages * storage::page::PAGE_SIZE_BYTES,
+        tiers: crate::TierConfig::default(),
         client: Arc::new(ReplayPages::new(Arc::new(MemoryLog::default()))),
         runtime: runtime.handle().clone(),
     };
@@ -160,7 +161,7 @@ fn within_a_group_a_page_is_copied_once() {
 
 #[test]
 fn a_frame_is_free_again_once_its_last_pin_is_gone() {
-    let pool = FramePool::new(16 * storage::page::PAGE_SIZE_BYTES);
+    let pool = FramePool::new(16 * storage::page::PAGE_SIZE_BYTES, 0);
     let frames: Vec<_> = std::iter::from_fn(|| pool.take()).collect();
     assert_eq!((frames.len(), pool.available()), (16, 0));
     // The reserve is for the sequencer only.

@@ -61,6 +61,8 @@ impl Standby {
 
 /// Between two attempts to read the log.
 const RETRY: Duration = Duration::from_millis(100);
+/// A standby that lags more stops applying the log to its disk cache: the lag would delay a failover.
+const REDO_ON_DISK_WITHIN: Duration = Duration::from_millis(300);
 /// Batches applied before they are published together. More would save copies of pages, and delay readers.
 const BATCHES_AT_A_TIME: usize = 64;
 
@@ -108,6 +110,12 @@ fn apply_ready(engine: &Engine, decoder: &mut BatchDecoder) -> Result<(), SqlErr
     loop {
         let batches: Vec<Batch> = std::iter::from_fn(|| decoder.next_batch()).take(BATCHES_AT_A_TIME).collect();
         let Some(last) = batches.last() else { return Ok(()) };
+        let keeps_up = |standby: &Standby| standby.lag.age() < REDO_ON_DISK_WITHIN;
+        if engine.config.tiers.is_standby && engine.standby.as_ref().is_some_and(keeps_up) {
+            // A record that does not decode is reported below.
+            let records = batches.iter().flat_map(Batch::records).map_while(Result::ok);
+            records.for_each(|record| engine.cache.load_for_redo(record.page));
+        }
         for batch in &batches {
             engine.sequencer.redo_batch(batch)?;
         }

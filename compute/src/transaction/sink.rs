@@ -128,7 +128,12 @@ impl PageSink {
         let lsn = self.engine.sequencer.write_loaded(&self.records)?;
         self.records.clear();
         // What is not durable cannot be evicted: the load must not fill the memory with it.
-        let limit = self.engine.contact.load_window.bytes().min(self.engine.config.memory_bytes as u64 / 8);
+        let limit = self
+            .engine
+            .contact
+            .load_window
+            .bytes()
+            .min(u64::from(self.engine.cache.capacity_pages()) * storage::page::PAGE_SIZE_BYTES as u64 / 8);
         if lsn.since(self.engine.positions.durable().min(lsn)) > limit {
             self.engine.block_durable(Lsn(lsn.0 - limit / 2))?;
         }

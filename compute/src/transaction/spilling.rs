@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use storage::spill::SpillSpace;
 
 use crate::config::ComputeConfig;
+use crate::tiers::MemoryScale;
 
 /// Memory is claimed in pieces of this at most, so that the common account is not touched with every write.
 const PIECE_BYTES: usize = 64 << 10;
@@ -19,6 +20,7 @@ pub(crate) struct Spilling {
     space: Option<Arc<SpillSpace>>,
     limit_bytes: usize,
     all_limit_bytes: usize,
+    scale: MemoryScale,
     piece_bytes: usize,
     used_bytes: AtomicUsize,
 }
@@ -28,6 +30,7 @@ impl Spilling {
         let space = config.spill_directory.as_ref().map(|path| SpillSpace::new(path, config.spill_limit_bytes));
         Arc::new(Self {
             space,
+            scale: config.tiers.memory.clone(),
             limit_bytes: config.transaction_limit_bytes,
             piece_bytes: (config.transaction_limit_bytes / 4).clamp(1, PIECE_BYTES),
             all_limit_bytes: config.transactions_limit_bytes.max(config.transaction_limit_bytes),
@@ -42,7 +45,7 @@ impl Spilling {
 
     /// Memory of one transaction.
     pub(super) fn limit_bytes(&self) -> usize {
-        self.limit_bytes
+        self.scale.of(self.limit_bytes)
     }
 }
 
@@ -65,11 +68,14 @@ impl Charge {
 
     /// Claims so much in all; false when it is more than one, or all together, may have.
     pub(super) fn grow(&mut self, bytes: usize) -> bool {
-        if bytes > self.spilling.limit_bytes {
+        if bytes > self.spilling.limit_bytes() {
             return false;
         }
         let used = self.spilling.used_bytes.load(Ordering::Relaxed);
-        if self.spilling.space.is_some() && used > self.spilling.all_limit_bytes && bytes > SMALL_BYTES {
+        if self.spilling.space.is_some()
+            && bytes > SMALL_BYTES
+            && used > self.spilling.scale.of(self.spilling.all_limit_bytes)
+        {
             return false;
         }
         self.force(bytes);

@@ -6,6 +6,7 @@
 mod access;
 mod branches;
 mod error;
+mod memory;
 mod openapi;
 mod processes;
 mod query;
@@ -30,6 +31,7 @@ use serde::Serialize;
 pub use access::{Access, CurrentAccess, Scope};
 pub use branches::percent_encoded;
 pub use error::{ErrorAnswer, ErrorBody};
+pub use memory::CacheNode;
 pub use openapi::document;
 use query::Query;
 pub(crate) use query::decoded;
@@ -84,6 +86,12 @@ pub fn router(admin: Admin) -> Router {
         )
         .route("/v1/clusters/{cluster}/restorePoints/{restorePoint}", delete(restore_points::delete_restore_point))
         .route("/v1/clusters/{cluster}/processes", get(processes::list_processes))
+        .route("/v1/clusters/{cluster}/cacheNodes", get(memory::list_cache_nodes))
+        .route(
+            "/v1/clusters/{cluster}/cacheNodes/{node}",
+            axum::routing::patch(memory::resize_cache_node).delete(memory::delete_cache_node),
+        )
+        .route("/v1/clusters/{cluster}/nodes/{node}", axum::routing::patch(memory::resize_node))
         .route("/v1/operations", get(list_operations))
         .route("/v1/operations/{operation}", get(get_operation))
         .layer(axum::middleware::map_response(in_json))

@@ -35,6 +35,11 @@ pub struct PageServer {
     pub address: String,
     /// Shards that it serves, of all branches.
     pub shards: usize,
+    /// Its zone.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub zone: String,
+    /// Shards of other zones of which it has a read-only copy.
+    pub secondary_shards: usize,
     /// `READY`, or `GONE` when it has not shown itself for some seconds.
     pub state: String,
 }
@@ -42,8 +47,15 @@ pub struct PageServer {
 impl PageServer {
     /// As the API shows it.
     pub fn of(server: cluster::PageServerStatus) -> PageServer {
-        let cluster::PageServerStatus { id, address, shards, is_present } = server;
-        PageServer { id, address, shards, state: if is_present { "READY" } else { "GONE" }.to_owned() }
+        let cluster::PageServerStatus { id, address, shards, zone, secondary_shards, is_present } = server;
+        PageServer {
+            id,
+            address,
+            shards,
+            zone,
+            secondary_shards,
+            state: if is_present { "READY" } else { "GONE" }.to_owned(),
+        }
     }
 }
 
@@ -198,6 +210,12 @@ pub struct Node {
     /// Of a node that follows the log: how long until what is durable is applied there.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lag_seconds: Option<f64>,
+    /// Its zone.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub zone: String,
+    /// Its memory, if it can be resized.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub memory_bytes: Option<u64>,
 }
 
 impl Eq for Node {}
@@ -263,6 +281,8 @@ impl Node {
             state: state.unwrap_or_default(),
             load: node.node.load,
             lag_seconds: node.lag_seconds,
+            zone: node.node.zone.clone(),
+            memory_bytes: Some(node.node.memory_bytes).filter(|bytes| *bytes > 0),
         }
     }
 }

@@ -1,7 +1,7 @@
 # TLS between the tiers, for Postgres clients and for the admin API. Enable it in ../kustomization.yaml before the first start: all
 # processes of a cluster use TLS, or none does. The secret alluvium-tls needs authority.pem, certificate.pem and key.pem. For a trial:
 #
-#     alluvium ctl certificates ./tls log-{1..3}.log pages-{0..9}.pages compute-{0..19}.compute \
+#     alluvium ctl certificates ./tls log-{1..3}.log pages-{0..9}.pages cache-{0..9}.cache compute-{0..19}.compute \
 #         {postgres,postgres-reads,control}.alluvium
 #     kubectl -n alluvium create secret generic alluvium-tls --from-file=./tls
 apiVersion: kustomize.config.k8s.io/v1alpha1

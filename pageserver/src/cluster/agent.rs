@@ -18,8 +18,9 @@ use uuid::Uuid;
 use super::directory::{BRANCHES, Directory, DirectoryError, Snapshot};
 use super::names::WATCH_AGAIN;
 use super::plan::{ShardKey, Sight, Step, steps};
-use super::record::{BranchRecord, Placement, ServerRecord};
+use super::record::{BranchRecord, Placement, ServerRecord, ZoneRecord};
 use super::store_identity::other_log;
+use super::zones::Zoning;
 use crate::host::PageHost;
 use crate::metrics as names;
 
@@ -55,6 +56,8 @@ pub struct Agent {
     identity: Identity,
     directory: Directory,
     host: Arc<PageHost>,
+    /// `None`: the server has no zone.
+    zoning: Option<Zoning>,
     /// What each server last told, and when that was seen.
     seen: HashMap<String, ((Uuid, u64), Instant)>,
     /// Shards that move here, and how far they must have read the log before they are taken over.
@@ -104,7 +107,13 @@ impl Agent {
     /// Of a server that is about to begin.
     pub fn new(identity: Identity, directory: Directory, host: Arc<PageHost>) -> Agent {
         let (seen, targets, deleting) = (HashMap::new(), BTreeMap::new(), HashMap::new());
-        Agent { identity, directory, host, seen, targets, deleting, wake: Arc::default() }
+        Agent { identity, directory, host, zoning: None, seen, targets, deleting, wake: Arc::default() }
+    }
+
+    /// Places the server in a zone. With `takes_secondaries` it keeps secondaries of shards that are owned in other zones.
+    #[must_use]
+    pub fn in_zone(self, zone: &str, takes_secondaries: bool) -> Agent {
+        Agent { zoning: Some(Zoning { zone: zone.to_owned(), takes_secondaries, targets: BTreeMap::new() }), ..self }
     }
 
     /// A task without end that makes the agent serve a new branch at once, instead of in its next round.
@@ -225,6 +234,10 @@ impl Agent {
         // Otherwise the others find out by themselves, a little later.
         if let Err(error) = self.directory.change_server(&self.identity.id, &change).await {
             tracing::warn!(%error, "the page server did not sign off");
+        } else if self.zoning.is_some() {
+            let change = |found: Option<ZoneRecord>| Ok(found.filter(|found| found.incarnation != incarnation));
+            // Without the server's record it means nothing.
+            let _ = self.directory.change_zone(&self.identity.id, &change).await;
         }
     }
 
@@ -239,7 +252,14 @@ impl Agent {
         }
         let alive = self.alive(&snapshot);
         let attached = self.host.attached();
-        let sight = Sight { me: &self.identity.id, alive: &alive, branches: &snapshot.branches, attached: &attached };
+        let secondaries = &snapshot.live_secondaries(&alive);
+        let sight = Sight {
+            me: &self.identity.id,
+            alive: &alive,
+            branches: &snapshot.branches,
+            attached: &attached,
+            secondaries,
+        };
         let (mut taken, mut other) = (Vec::new(), Vec::new());
         for step in steps(sight) {
             if matches!(step, Step::Claim(_) | Step::Attach(_)) { taken.push(step) } else { other.push(step) }
@@ -262,6 +282,9 @@ impl Agent {
         let outcomes = join_all(taken.iter().map(|step| self.take(step, &snapshot))).await;
         for (key, target) in outcomes.into_iter().flatten() {
             self.targets.insert(key, target);
+        }
+        if let Some(zoning) = &mut self.zoning {
+            zoning.round((&self.identity, &self.directory, &self.host), &snapshot, &alive).await?;
         }
         if alive.first().is_some_and(|first| *first == self.identity.id) {
             self.finish_splits(&snapshot).await?;

@@ -11,8 +11,8 @@ use storage::{BranchId, Lsn, ShardId};
 
 use super::names::NAMES;
 use super::record::{
-    BranchRecord, HorizonRecord, LeaseRecord, Placement, RecordError, ServerRecord, decode_names, decode_number,
-    encode_number,
+    BranchRecord, HorizonRecord, LeaseRecord, Placement, RecordError, ServerRecord, ZoneRecord, decode_names,
+    decode_number, encode_number,
 };
 use super::store_identity::{REFUSAL, STORE, text};
 use crate::branch_history::BranchHistory;
@@ -20,6 +20,7 @@ use crate::branch_history::BranchHistory;
 const PREFIX: &str = "pages/";
 const SERVERS: &str = "pages/servers/";
 pub(super) const BRANCHES: &str = "pages/branches/";
+const ZONES: &str = "pages/zones/";
 const LEASES: &str = "pages/leases/";
 const HORIZONS: &str = "pages/horizons/";
 const NEXT_BRANCH: &str = "pages/next-branch";
@@ -54,6 +55,10 @@ pub enum DirectoryError {
 pub struct Snapshot {
     /// By id.
     pub servers: BTreeMap<String, ServerRecord>,
+    /// The versions of the servers' records: the higher, the later its last heartbeat.
+    pub heartbeat_versions: BTreeMap<String, u64>,
+    /// By server id; see [`Snapshot::zone_of`].
+    pub zones: BTreeMap<String, ZoneRecord>,
     /// By number.
     pub branches: BTreeMap<BranchId, BranchRecord>,
     /// By branch and name.
@@ -155,6 +160,9 @@ impl Directory {
         for (key, value) in self.metadata.list(PREFIX).await? {
             if let Some(id) = key.strip_prefix(SERVERS) {
                 snapshot.servers.insert(id.to_owned(), ServerRecord::decode(&value.bytes)?);
+                snapshot.heartbeat_versions.insert(id.to_owned(), value.version);
+            } else if let Some(id) = key.strip_prefix(ZONES) {
+                snapshot.zones.insert(id.to_owned(), ZoneRecord::decode(&value.bytes)?);
             } else if key.starts_with(BRANCHES) {
                 let record = BranchRecord::decode(&value.bytes)?;
                 snapshot.branches.insert(record.branch, record);
@@ -189,6 +197,12 @@ impl Directory {
     pub async fn change_server(&self, id: &str, change: Change<'_, ServerRecord>) -> Result<(), DirectoryError> {
         let decode = |bytes: &Bytes| ServerRecord::decode(bytes);
         self.change(&format!("{SERVERS}{id}"), &decode, &|record| record.encode(), change).await
+    }
+
+    /// Changes the record of a server's zone. The change may be asked for several times.
+    pub async fn change_zone(&self, id: &str, change: Change<'_, ZoneRecord>) -> Result<(), DirectoryError> {
+        let decode = |bytes: &Bytes| ZoneRecord::decode(bytes);
+        self.change(&format!("{ZONES}{id}"), &decode, &|record| record.encode(), change).await
     }
 
     /// Changes a branch's record. The change may be asked for several times.

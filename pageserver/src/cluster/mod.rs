@@ -4,6 +4,7 @@
 //! pages/servers/<id>       one for each server: its address, and a number that it raises every half second
 //! pages/branches/<branch>  one for each branch: its layout, its parent, and the owner of each shard
 //! pages/names              the names that restores in place have given to branches
+//! pages/zones/<id>         one for each server with a zone: the zone, and the shards of which it has a secondary
 //! pages/store              the identity of the object store that all of them use
 //! pages/refusal            why a server found that this log and its store do not belong together
 //! ```
@@ -19,11 +20,13 @@ pub mod branches;
 mod commit_times;
 pub mod descendants;
 pub mod directory;
+mod hedging;
 mod names;
 pub mod plan;
 pub mod record;
 pub mod routes;
 pub(crate) mod store_identity;
+mod zones;
 
 #[cfg(test)]
 mod tests;

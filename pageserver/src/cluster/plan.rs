@@ -38,11 +38,13 @@ pub struct Sight<'a> {
     pub branches: &'a BTreeMap<BranchId, BranchRecord>,
     /// What it serves, and whether it has lost it to another owner.
     pub attached: &'a BTreeMap<ShardKey, bool>,
+    /// The live server that has a shard's secondary.
+    pub secondaries: &'a BTreeMap<ShardKey, String>,
 }
 
 /// The steps, in the order in which they are to be done.
 pub fn steps(sight: Sight<'_>) -> Vec<Step> {
-    let Sight { me, alive, branches, attached } = sight;
+    let Sight { me, alive, branches, attached, secondaries } = sight;
     let mut steps = Vec::new();
     let mut loads: BTreeMap<&str, Vec<ShardKey>> = alive.iter().map(|id| (id.as_str(), Vec::new())).collect();
     let (mut orphans, mut moving) = (Vec::new(), false);
@@ -82,7 +84,9 @@ pub fn steps(sight: Sight<'_>) -> Vec<Step> {
     let gone = attached.keys().filter(|key| !known.contains(key));
     steps.extend(gone.map(|key| Step::Detach(*key)));
     for key in &orphans {
-        let least = loads.iter_mut().min_by_key(|(id, load)| (load.len(), **id));
+        // The server of the secondary has the layers on its disk.
+        let is_cold = |id: &str| secondaries.get(key).is_none_or(|warm| warm != id);
+        let least = loads.iter_mut().min_by_key(|(id, load)| (is_cold(id), load.len(), **id));
         let Some((id, load)) = least else { continue };
         load.push(*key);
         if *id == me {

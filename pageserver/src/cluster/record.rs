@@ -9,13 +9,14 @@
 //! number: version (1) · 'N' · the next branch's number (8) · crc32 of everything before (4)
 //! lease:  version (1) · 'L' · LSN (8) · end, µs since 1970 (8) · crc32 of everything before (4)
 //! names:  version (1) · 'M' · (branch (8) · name)* · crc32 of everything before (4)
+//! zone:   version (1) · 'Z' · incarnation (16) · takes secondaries (1) · zone · count (4) · (branch (8) · shard (4))* · crc32 (4)
 //! horizon: version (1) · 'H' · generation (8) · LSN (8) · crc32 of everything before (4)
 //! ```
 //!
 //! A retention of all ones in both numbers is that of the page servers' options. Version 1 of a branch, which is still read,
 //! has no retention. A branch's fate is 0: in use, 1: being deleted, 2: being deleted, and what it had may be gone already.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use storage::layout::ShardLayout;
@@ -40,6 +41,22 @@ pub struct ServerRecord {
     pub beat: u64,
     /// Where it answers computes: host:port.
     pub address: String,
+}
+
+/// Most secondaries of one server.
+pub const MAX_SECONDARIES: usize = 4096;
+
+/// The zone of a running server. It is apart from [`ServerRecord`], which older programs read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ZoneRecord {
+    /// The process that published it. The record of an earlier process means nothing.
+    pub incarnation: Uuid,
+    /// The zone's name.
+    pub zone: String,
+    /// Whether the server keeps secondaries of shards in other zones.
+    pub takes_secondaries: bool,
+    /// Its secondaries that have caught up.
+    pub secondaries: BTreeSet<(BranchId, ShardId)>,
 }
 
 /// Placement of a shard. Servers are named by their ids; empty: none.
@@ -255,6 +272,36 @@ impl ServerRecord {
         let record = ServerRecord { incarnation, beat: input.u64()?, address: input.text()? };
         input.end()?;
         Ok(record)
+    }
+}
+
+impl ZoneRecord {
+    /// As it is stored.
+    pub fn encode(&self) -> Bytes {
+        let mut bytes = BytesMut::new();
+        bytes.put_slice(&[VERSION, b'Z']);
+        bytes.put_slice(self.incarnation.as_bytes());
+        bytes.put_u8(u8::from(self.takes_secondaries));
+        put_text(&mut bytes, &self.zone);
+        bytes.put_u32_le(u32::try_from(self.secondaries.len()).expect("a server has few secondaries"));
+        for (branch, shard) in &self.secondaries {
+            bytes.put_u64_le(branch.0);
+            bytes.put_u32_le(u32::try_from(shard.0).expect("a branch has few shards"));
+        }
+        finish(bytes)
+    }
+
+    /// Checks and reads what [`ZoneRecord::encode`] gave.
+    pub fn decode(bytes: &[u8]) -> Result<ZoneRecord, RecordError> {
+        let mut input = Input::new(bytes, b'Z')?;
+        let incarnation = Uuid::from_slice(input.take(16)?).expect("16 bytes");
+        let (takes_secondaries, zone) = (input.take(1)?[0] != 0, input.text()?);
+        let mut secondaries = BTreeSet::new();
+        for _ in 0..input.u32()? {
+            secondaries.insert((BranchId(input.u64()?), ShardId(u64::from(input.u32()?))));
+        }
+        input.end()?;
+        Ok(ZoneRecord { incarnation, zone, takes_secondaries, secondaries })
     }
 }
 

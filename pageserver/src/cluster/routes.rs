@@ -12,6 +12,7 @@ use storage::{BranchId, ShardId};
 use tokio::time::Instant;
 
 use super::directory::Directory;
+use super::hedging::{self, Connection};
 use crate::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus};
 use crate::host::scatter;
 use crate::scrub::ScrubReport;
@@ -31,9 +32,19 @@ struct Route {
     layout: ShardLayout,
     /// Server of each shard; empty: none.
     addresses: Vec<String>,
+    /// The secondary of each shard, and whether it is nearer than the owner.
+    secondaries: Vec<Option<(String, bool)>>,
 }
 
 impl Route {
+    fn secondary(&self, shard: ShardId) -> Option<&(String, bool)> {
+        self.secondaries.get(usize::try_from(shard.0).ok()?)?.as_ref()
+    }
+
+    fn names(&self, address: &String) -> bool {
+        self.addresses.contains(address) || self.secondaries.iter().flatten().any(|(known, _)| known == address)
+    }
+
     fn address(&self, shard: ShardId) -> &str {
         usize::try_from(shard.0).ok().and_then(|shard| self.addresses.get(shard)).map_or("", String::as_str)
     }
@@ -43,9 +54,11 @@ impl Route {
 pub struct RoutedPages {
     directory: Directory,
     connect: Box<Connect>,
+    /// The zone of this process; empty: none.
+    zone: String,
     routes: RwLock<HashMap<BranchId, Arc<Route>>>,
     /// Clients by address; those no longer named go with the next refresh.
-    clients: RwLock<HashMap<String, Arc<dyn PageClient>>>,
+    clients: RwLock<HashMap<String, Arc<Connection>>>,
     /// The reason why page servers refuse this log, as of the last refresh.
     refusal: RwLock<Option<String>>,
     refreshed: tokio::sync::Mutex<Option<Instant>>,
@@ -68,11 +81,18 @@ impl RoutedPages {
         RoutedPages {
             directory,
             connect: Box::new(connect),
+            zone: String::new(),
             routes: RwLock::default(),
             clients: RwLock::default(),
             refusal: RwLock::default(),
             refreshed: tokio::sync::Mutex::default(),
         }
+    }
+
+    /// Prefers the servers of a zone.
+    #[must_use]
+    pub fn in_zone(self, zone: &str) -> RoutedPages {
+        RoutedPages { zone: zone.to_owned(), ..self }
     }
 
     /// Reads the directory, unless another request just did.
@@ -87,13 +107,24 @@ impl RoutedPages {
         }
         let snapshot = self.directory.load().await.map_err(unavailable)?;
         let address = |id: &str| snapshot.servers.get(id).map_or_else(String::new, |server| server.address.clone());
+        let is_near = |id: &str| snapshot.zone_of(id).is_some_and(|record| record.zone == self.zone);
+        // The record of a dead server stays in the directory. Of several secondaries, the one with the latest heartbeat is used.
+        let secondary = |key, owner: &str| {
+            let others = snapshot.secondaries_of(key).filter(|id| *id != owner);
+            let id = others.max_by_key(|id| snapshot.heartbeat_versions.get(*id))?;
+            Some((address(id), is_near(id) && !is_near(owner)))
+        };
         let route = |record: &super::record::BranchRecord| Route {
+            secondaries: record
+                .shards()
+                .map(|(shard, placed)| secondary((record.branch, shard), &placed.owner))
+                .collect(),
             layout: record.layout,
             addresses: record.shards().map(|(_, placement)| address(&placement.owner)).collect(),
         };
         let routes: HashMap<_, _> =
             snapshot.branches.iter().map(|(branch, record)| (*branch, Arc::new(route(record)))).collect();
-        self.clients.write().retain(|address, _| routes.values().any(|route| route.addresses.contains(address)));
+        self.clients.write().retain(|address, _| routes.values().any(|route| route.names(address)));
         *self.routes.write() = routes;
         *self.refusal.write() = snapshot.refusal;
         *refreshed = Some(Instant::now());
@@ -109,11 +140,16 @@ impl RoutedPages {
         known(&self.routes.read()).ok_or_else(|| unavailable(format!("no page server knows branch {branch}")))
     }
 
-    fn client(&self, address: &str) -> Arc<dyn PageClient> {
-        if let Some(client) = self.clients.read().get(address) {
-            return client.clone();
+    fn connection(&self, address: &str) -> Arc<Connection> {
+        if let Some(connection) = self.clients.read().get(address) {
+            return connection.clone();
         }
-        self.clients.write().entry(address.to_owned()).or_insert_with(|| (self.connect)(address)).clone()
+        let connect = || Arc::new(Connection::new((self.connect)(address)));
+        self.clients.write().entry(address.to_owned()).or_insert_with(connect).clone()
+    }
+
+    fn client(&self, address: &str) -> Arc<dyn PageClient> {
+        self.connection(address).client.clone()
     }
 
     /// Asks each shard for its pages, as they are distributed now: a split may have changed that.
@@ -125,19 +161,25 @@ impl RoutedPages {
         scatter(requests, |request| layout.shard_of(request.page), |shard, part| self.ask(branch, shard, part)).await
     }
 
-    /// Asks one server for pages of one shard; gives up once the shard is another server's.
+    /// Asks the servers of one shard for its pages; gives up once they are other servers.
     async fn ask(&self, branch: BranchId, shard: ShardId, part: Vec<GetPage>) -> Vec<Result<PageImage, PageError>> {
         let failed = |error: PageError| vec![Err(error); part.len()];
         let route = match self.route(branch).await {
             Ok(route) => route,
             Err(error) => return failed(error),
         };
-        let address = route.address(shard);
-        if address.is_empty() {
-            return failed(PageError::NotServed { branch, shard });
-        }
-        let client = self.client(address);
-        let answers = client.get_pages(branch, &part);
+        let (address, secondary) = (route.address(shard), route.secondary(shard));
+        let answers = async {
+            match (address, secondary) {
+                ("", None) => failed(PageError::NotServed { branch, shard }),
+                ("", Some((only, _))) => self.client(only).get_pages(branch, &part).await,
+                (only, None) => self.client(only).get_pages(branch, &part).await,
+                (owner, Some((secondary, is_nearer))) => {
+                    let (owner, secondary) = (self.connection(owner), self.connection(secondary));
+                    hedging::read((&owner, &secondary), *is_nearer, branch, &part).await
+                }
+            }
+        };
         tokio::pin!(answers);
         loop {
             match tokio::time::timeout(PATIENCE, &mut answers).await {
@@ -145,7 +187,9 @@ impl RoutedPages {
                 Err(_) => {
                     // Without the directory there is nothing better than to wait on.
                     let _ = self.refresh().await;
-                    if self.route(branch).await.is_ok_and(|route| route.address(shard) != address) {
+                    let has_moved =
+                        |now: Arc<Route>| now.address(shard) != address || now.secondary(shard) != secondary;
+                    if self.route(branch).await.is_ok_and(has_moved) {
                         return failed(PageError::NotServed { branch, shard });
                     }
                 }
@@ -178,6 +222,11 @@ impl PageClient for RoutedPages {
             answer => answer,
         };
         answers.into_iter().map(told).collect()
+    }
+
+    async fn refresh_routes(&self) {
+        // The routes stay as they are while the log is away.
+        let _ = self.refresh().await;
     }
 
     async fn scrub(&self, branch: BranchId, shard: ShardId, pace: u64) -> Result<ScrubReport, PageError> {

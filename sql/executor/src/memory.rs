@@ -10,7 +10,7 @@ use crate::error::{Result, SqlError, SqlState};
 /// cannot do so is ended with 53200.
 #[derive(Debug)]
 pub struct HashMemory {
-    limit_bytes: usize,
+    limit_bytes: AtomicUsize,
     taken_bytes: AtomicUsize,
 }
 
@@ -24,7 +24,17 @@ impl Default for HashMemory {
 impl HashMemory {
     /// A limit of so many bytes.
     pub fn new(limit_bytes: usize) -> Self {
-        Self { limit_bytes, taken_bytes: AtomicUsize::new(0) }
+        Self { limit_bytes: AtomicUsize::new(limit_bytes), taken_bytes: AtomicUsize::new(0) }
+    }
+
+    /// Changes the limit. Bytes that are already taken stay taken.
+    pub fn set_limit(&self, limit_bytes: usize) {
+        self.limit_bytes.store(limit_bytes, Ordering::Relaxed);
+    }
+
+    #[inline]
+    fn limit(&self) -> usize {
+        self.limit_bytes.load(Ordering::Relaxed)
     }
 
     /// What has been taken and not given back.
@@ -34,7 +44,7 @@ impl HashMemory {
 
     /// The limit for operators that can spill. They leave a quarter to those that cannot.
     pub fn spill_threshold_bytes(&self) -> usize {
-        self.limit_bytes / 4 * 3
+        self.limit() / 4 * 3
     }
 
     /// Takes so many bytes, even beyond the limit.
@@ -61,14 +71,14 @@ impl HashMemory {
     #[inline]
     fn take(&self, bytes: usize) -> Result<()> {
         let before = self.taken_bytes.fetch_add(bytes, Ordering::Relaxed);
-        if before + bytes > self.limit_bytes { Err(self.exhausted()) } else { Ok(()) }
+        if before + bytes > self.limit() { Err(self.exhausted()) } else { Ok(()) }
     }
 
     #[cold]
     fn exhausted(&self) -> SqlError {
         SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory").with_detail(format!(
             "The hash tables of the statements that are running would exceed {} bytes.",
-            self.limit_bytes
+            self.limit()
         ))
     }
 }

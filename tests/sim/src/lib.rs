@@ -38,11 +38,13 @@ mod simulation;
 mod threads;
 mod trimming;
 mod world;
+mod zones;
 
 pub use options::Mixture;
 pub use outage::{Outage, away_for_an_hour};
 pub use simulation::run;
 pub use world::Report;
+pub use zones::{ZonePauses, lose_a_zone};
 
 #[cfg(test)]
 mod tests;

@@ -37,6 +37,10 @@ struct Arguments {
     #[arg(long, conflicts_with = "seeds")]
     outage: bool,
 
+    /// No random faults: a cluster of three zones loses caches, a page server and a zone, and its pauses are measured.
+    #[arg(long, conflicts_with_all = ["seeds", "outage", "failover"])]
+    zones: bool,
+
     /// With that seed: what its processes log; twice: also what happens in the world.
     #[arg(long, short, action = clap::ArgAction::Count)]
     verbose: u8,
@@ -48,7 +52,7 @@ struct Arguments {
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    match arguments.seed.or(arguments.outage.then_some(1)) {
+    match arguments.seed.or((arguments.outage || arguments.zones).then_some(1)) {
         Some(seed) => {
             if arguments.verbose > 0 {
                 let levels = if arguments.verbose > 1 { "info,sim=debug" } else { "info" };
@@ -56,14 +60,14 @@ fn main() -> ExitCode {
                 to_stderr.with_env_filter(levels).with_ansi(false).init();
             }
             let mixture = if arguments.failover { Mixture::Failover } else { Mixture::Any };
-            run_one(seed, mixture, arguments.outage)
+            run_one(seed, mixture, arguments.outage, arguments.zones)
         }
         None => run_many(&arguments),
     }
 }
 
 /// In this process. Prints what it did.
-fn run_one(seed: u64, mixture: Mixture, outage: bool) -> ExitCode {
+fn run_one(seed: u64, mixture: Mixture, outage: bool, zones: bool) -> ExitCode {
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         report(panic);
@@ -75,6 +79,7 @@ fn run_one(seed: u64, mixture: Mixture, outage: bool) -> ExitCode {
     // A thread whose hash tables draw from the seed.
     let simulate = move || match outage {
         true => format!("{:?}", sim::away_for_an_hour(seed)),
+        false if zones => format!("{:?}", sim::lose_a_zone(seed)),
         false => format!("{:?}", sim::run(seed, mixture)),
     };
     let run = std::thread::Builder::new().name("simulation".into()).stack_size(16 << 20).spawn(simulate);
@@ -165,6 +170,8 @@ fn run_many(arguments: &Arguments) -> ExitCode {
         "histories_checked",
         "jobs_handed_back",
         "promotions",
+        "disk_hits",
+        "cache_node_hits",
     ];
     let mut totals = names.map(|_| 0);
     let (mut running, mut failed, mut done) = (Vec::<Running>::new(), Vec::new(), 0);

@@ -40,6 +40,8 @@ pub struct Options {
     pub compactors: u64,
     /// The computes are nodes that elect their primary, instead of competing for the epoch.
     pub failover: Option<FailoverOptions>,
+    /// Caches between computes and page servers, and zones.
+    pub tiers: Option<TierOptions>,
     /// One process does nothing for a minute, and goes on.
     pub long_pause: bool,
     /// There are writers beside computes.
@@ -62,7 +64,7 @@ pub struct FailoverOptions {
     pub nodes: u64,
     pub takeover_after_ms: u64,
     pub drain_timeout_ms: u64,
-    /// Mean pause between two actions of the operator.
+    /// Mean pause between two actions of the operator; 0: there are none.
     pub action_every_ms: u64,
 }
 
@@ -75,6 +77,31 @@ impl FailoverOptions {
             takeover_after_ms: random.between(500, 900),
             drain_timeout_ms: random.below(1_000),
             action_every_ms: random.between(500, 3_000),
+        }
+    }
+}
+
+/// Settings of the tiers between computes and page servers.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct TierOptions {
+    /// Pages of a compute's disk cache; 0: there is none.
+    pub disk_pages: u64,
+    pub cache_nodes: u64,
+    pub latency_target_ms: u64,
+    /// Processes are in zones, and shards have secondaries.
+    pub zones: bool,
+    /// Mean pause between two of their faults; 0: there are none.
+    pub fault_every_ms: u64,
+}
+
+impl TierOptions {
+    fn draw(random: &mut Random, has_computes: bool) -> TierOptions {
+        TierOptions {
+            disk_pages: if has_computes && random.percent(65) { random.between(4, 60) } else { 0 },
+            cache_nodes: if has_computes && random.percent(65) { random.between(1, 2) } else { 0 },
+            latency_target_ms: random.between(1, 80),
+            zones: !has_computes || random.percent(60),
+            fault_every_ms: random.between(400, 2_500) * if has_computes { 1 } else { 4 },
         }
     }
 }
@@ -268,7 +295,7 @@ impl Options {
 
     /// `further`: what came later is drawn apart, or the mixtures of all seeds would be others.
     fn draw_any(random: &mut Random, further: &mut Random) -> Options {
-        let (pages, store) = random.percent(70).then(|| PageOptions::draw(random)).unzip();
+        let (mut pages, store) = random.percent(70).then(|| PageOptions::draw(random)).unzip();
         let mut archive = further.percent(40).then(|| ArchiveOptions::draw(further));
         let archives = archive.is_some();
         let mut store = store.or_else(|| archives.then(|| StoreOptions::draw(further)));
@@ -287,6 +314,12 @@ impl Options {
         let failover = (has_computes && !long_pause && further.percent(40)).then(|| FailoverOptions::draw(further));
         // Under the usual density of faults a primary and a standby are seldom up at the same time.
         let rarity = if failover.is_some() { further.between(2, 4) } else { 1 };
+        let has_tiers = pages.is_some() && further.percent(if has_computes { 60 } else { 30 });
+        let tiers = has_tiers.then(|| TierOptions::draw(further, has_computes));
+        if let Some(pages) = pages.as_mut().filter(|_| has_tiers) {
+            // The database is small: only so is anything evicted.
+            pages.compute_pages = 16 + pages.compute_pages % 6;
+        }
         let nodes = if random.percent(75) { 3 } else { 5 };
         let lossy = random.percent(50);
         let shortest = random.below(3);
@@ -322,6 +355,7 @@ impl Options {
             splits,
             compactors,
             failover,
+            tiers,
             long_pause,
             writers: true,
             tick_ms: 20,

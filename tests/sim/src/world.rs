@@ -96,6 +96,10 @@ pub struct Report {
     pub jobs_handed_back: u64,
     /// Standbys that were promoted before the last check, which adds one.
     pub promotions: u64,
+    /// Pages that computes read from their disk caches.
+    pub disk_hits: u64,
+    /// The same from cache nodes.
+    pub cache_node_hits: u64,
     pub faults: BTreeMap<String, u64>,
 }
 
@@ -780,6 +784,8 @@ impl World {
             histories_checked: of_pages.histories_checked,
             jobs_handed_back: of_pages.jobs_handed_back,
             promotions: of_pages.promotions,
+            disk_hits: of_pages.cache_hits.0,
+            cache_node_hits: of_pages.cache_hits.1,
             faults: self.counts.clone(),
         }
     }

@@ -44,6 +44,15 @@ fn an_hour_without_the_object_store_is_made_good() {
     println!("{report}");
 }
 
+/// The limits of the pauses are checked in `zones.rs`.
+#[test]
+fn lost_caches_page_servers_and_zones_cause_short_pauses() {
+    let (holds, report, failure) = simulate(&["--zones"]);
+    assert!(holds, "{failure}");
+    assert!(!report.contains("_hits: 0,"), "{report}");
+    println!("{report}");
+}
+
 /// `ALLUVIUM_SIM_SEEDS` sets how many.
 #[test]
 fn seeds_hold() {

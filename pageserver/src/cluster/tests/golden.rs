@@ -10,7 +10,7 @@ use storage::{BranchId, Lsn};
 use uuid::Uuid;
 
 use crate::cluster::record::{
-    BranchRecord, LeaseRecord, Placement, RecordError, ServerRecord, decode_number, encode_number,
+    BranchRecord, LeaseRecord, Placement, RecordError, ServerRecord, ZoneRecord, decode_number, encode_number,
 };
 use crate::compaction::Retention;
 
@@ -58,6 +58,9 @@ fn records_of_all_versions() {
     let incarnation = Uuid::from_bytes(std::array::from_fn(|byte| byte as u8));
     let server = ServerRecord { incarnation, beat: 77, address: "pages.one:7100".to_owned() };
     check("server", &server, Some(&server.encode()), ServerRecord::decode);
+    let secondaries = [(BranchId(1), storage::ShardId(3)), (BranchId(9), storage::ShardId(0))].into();
+    let zone = ZoneRecord { incarnation, zone: "zone-a".to_owned(), takes_secondaries: true, secondaries };
+    check("zone", &zone, Some(&zone.encode()), ZoneRecord::decode);
 
     let layout = ShardLayout::new(2, 2048).expect("a layout");
     let placement =

@@ -8,6 +8,7 @@ mod split;
 mod store_identity;
 mod times;
 mod undoing;
+mod zones;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -145,7 +146,13 @@ fn plans() {
     for (name, placements, attached, expected) in cases {
         let branches = BTreeMap::from([(BranchId(1), branch(1, placements))]);
         let attached = attached.iter().map(|(shard, lost)| (key(1, *shard), *lost)).collect();
-        let found = steps(Sight { me: "me", alive: &alive, branches: &branches, attached: &attached });
+        let found = steps(Sight {
+            me: "me",
+            alive: &alive,
+            branches: &branches,
+            attached: &attached,
+            secondaries: &BTreeMap::new(),
+        });
         assert_eq!(&found, expected, "{name}");
     }
 }
@@ -168,7 +175,8 @@ fn plans_come_to_rest() {
             let me = names[turn % living];
             let branches = BTreeMap::from([(BranchId(1), record.clone())]);
             let mine = attached.entry(me.to_owned()).or_default();
-            let found = steps(Sight { me, alive: &alive, branches: &branches, attached: mine });
+            let found =
+                steps(Sight { me, alive: &alive, branches: &branches, attached: mine, secondaries: &BTreeMap::new() });
             quiet = if found.is_empty() { quiet + 1 } else { 0 };
             if quiet > living {
                 break;

@@ -132,6 +132,7 @@ impl Cluster {
         }
     }
 
+    /// A name such as `a@east` has a zone.
     pub fn start(&mut self, id: &str) {
         let store = self.fixture.store.clone();
         let descendants = RegisteredDescendants::new(self.directory.clone(), store);
@@ -140,7 +141,10 @@ impl Cluster {
         let host = Arc::new(PageHost::new(config, self.fixture.store.clone(), self.fixture.log.clone()));
         self.hosts.lock().insert(id.to_owned(), host.clone());
         let identity = Identity { id: id.to_owned(), address: id.to_owned(), incarnation: Uuid::new_v4() };
-        let agent = Agent::new(identity, self.directory.clone(), host);
+        let mut agent = Agent::new(identity, self.directory.clone(), host);
+        if let Some((_, zone)) = id.split_once('@') {
+            agent = agent.in_zone(zone, true);
+        }
         let (stop, stopped) = watch::channel(false);
         let task =
             tokio::spawn(async move { agent.run(ShardLayout::SINGLE, stopped).await.expect("its name is its own") });

@@ -166,11 +166,11 @@ impl Plane {
     pub fn pages_of(self: &Arc<Plane>, process: &Arc<Process>, log: &Arc<SimLog>) -> Arc<RoutedPages> {
         let (plane, from) = (Arc::downgrade(self), process.clone());
         let to_server = move |address: &str| connect(plane.clone(), from.clone(), address);
-        Arc::new(RoutedPages::new(Directory::new(log.clone()), to_server))
+        Arc::new(RoutedPages::new(Directory::new(log.clone()), to_server).in_zone(&self.zone_of(process.id)))
     }
 
     /// Settings of a compute in a process.
-    pub fn compute_config(&self, process: &Process) -> ComputeConfig {
+    pub fn compute_config(self: &Arc<Plane>, process: &Arc<Process>) -> ComputeConfig {
         let (pages, ingest_lag_bytes) = self.sim.with(|world| {
             let options = world.options.pages.as_ref().expect("there are page servers");
             (options.compute_pages, options.lag_bytes)
@@ -182,6 +182,7 @@ impl Plane {
             transactions_limit_bytes: 4 * limit_bytes,
             backpressure: BackpressureConfig { ingest_lag_bytes, ..BackpressureConfig::default() },
             clock: self.clock(process.id),
+            tiers: self.tier_config(process),
             ..ComputeConfig::new(MAIN, memory_bytes)
         }
     }
@@ -271,6 +272,8 @@ fn live(life: &Arc<Life>, is_replica: bool) {
             return process.end();
         }
     };
+    let cached = compute.clone();
+    process.spawn(async move { cached.use_cache_nodes("simulated").await.await });
     life.serve(&compute);
     let failure = block_on(compute.failed());
     sim.note("compute failed", &[process.id]);

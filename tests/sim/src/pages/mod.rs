@@ -15,6 +15,7 @@ pub mod oracle;
 pub mod process;
 pub mod store;
 pub mod tables;
+pub mod tiers;
 mod uploads;
 pub mod watch;
 pub mod workload;
@@ -51,7 +52,7 @@ use servers::Server;
 use store::SimStore;
 
 /// Who asks the page servers: readers and operators, which never fail.
-const CLIENT: u64 = 900;
+pub const CLIENT: u64 = 900;
 /// Page servers are numbered from here.
 const FIRST_SERVER: u64 = 100;
 
@@ -84,6 +85,8 @@ pub struct PlaneReport {
     pub jobs_handed_back: u64,
     /// Standbys that were promoted before the last check, which adds one.
     pub promotions: u64,
+    /// Pages read from disk caches, and from cache nodes.
+    pub cache_hits: (u64, u64),
     /// Branches that are deleted, or may be.
     pub deleted: BTreeSet<BranchId>,
 }
@@ -97,6 +100,7 @@ pub struct Plane {
     computes: Mutex<BTreeMap<u64, Arc<Process>>>,
     ledger: Mutex<Ledger>,
     nodes: Nodes,
+    tiers: tiers::Tiers,
     compactors: Mutex<BTreeMap<u64, Compactor>>,
     /// How far ahead wall clocks are, by process, in microseconds.
     clocks: Arc<Mutex<BTreeMap<u64, u64>>>,
@@ -135,6 +139,7 @@ impl Plane {
                 computes: Mutex::default(),
                 ledger: Mutex::default(),
                 nodes: Nodes::default(),
+                tiers: tiers::Tiers::default(),
                 compactors: Mutex::default(),
                 clocks: Arc::default(),
                 store: store.clone(),
@@ -159,6 +164,7 @@ impl Plane {
             None => plane.start_computes(),
         }
         plane.start_compactors();
+        plane.start_tiers();
         tokio::spawn(faults::inject(plane.clone()));
         for _ in 0..readers {
             tokio::spawn(readers::read(plane.clone()));
@@ -183,6 +189,7 @@ impl Plane {
     pub fn heal(&self) {
         self.healed.store(true, Ordering::Relaxed);
         self.nodes.recall_clients();
+        self.heal_tiers();
         for server in self.servers.lock().values() {
             server.process.resume();
             server.process.forget_crash_point();
@@ -249,6 +256,7 @@ impl Plane {
             histories_checked: computes.histories,
             jobs_handed_back: self.jobs_handed_back.load(Ordering::Relaxed),
             promotions,
+            cache_hits: self.tiers.hits(),
             deleted: self.deleted_branches(),
         }
     }

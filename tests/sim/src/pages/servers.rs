@@ -103,7 +103,10 @@ impl Plane {
             (Uuid::from_u64_pair(world.random.next_u64(), world.random.next_u64()), layout)
         });
         let identity = Identity { id: format!("server-{id}"), address: id.to_string(), incarnation };
-        let agent = Agent::new(identity, directory, host.clone());
+        let (mut agent, zone) = (Agent::new(identity, directory, host.clone()), self.zone_of(id));
+        if !zone.is_empty() {
+            agent = agent.in_zone(&zone, true);
+        }
         let (stop, stopped) = watch::channel(false);
         let running = process.clone();
         process.spawn(async move {

@@ -22,7 +22,7 @@ impl World {
         self.after(pause, Event::Start { machine: id, life });
     }
 
-    pub(super) fn crash(&mut self, id: u64) {
+    pub fn crash(&mut self, id: u64) {
         let pause = self.random.between(20, 2_000);
         let machine = self.machines.get_mut(&id).expect("it exists");
         machine.stop();

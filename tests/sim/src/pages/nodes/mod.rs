@@ -99,6 +99,11 @@ impl Plane {
         *self.nodes.operator.lock() = Some(tokio::spawn(operator::operate(self.clone(), options)));
     }
 
+    /// The number of a node that accepts writes.
+    pub fn primary(&self) -> Option<u64> {
+        self.nodes.running().iter().find(|node| node.writes()).map(|node| node.process.id)
+    }
+
     /// The cluster's directory, as `alluvium ctl` reaches it.
     fn instances(&self) -> Computes {
         Computes::new(self.log.clone(), self.log.clone(), self.clock(CLIENT))
@@ -161,6 +166,7 @@ fn assemble(plane: &Arc<Plane>, process: &Arc<Process>, options: FailoverOptions
         drain_timeout: Duration::from_millis(options.drain_timeout_ms),
         owns_process: true,
     };
-    let record = watch::Sender::new(Node::new(process.id.to_string(), NodeState::Starting));
+    let record = Node { zone: plane.zone_of(process.id), ..Node::new(process.id.to_string(), NodeState::Starting) };
+    let record = watch::Sender::new(record);
     ComputeNode { host, clients, config, record, served: watch::Sender::new(Served::new(MAIN, log)) }
 }

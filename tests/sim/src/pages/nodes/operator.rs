@@ -45,6 +45,9 @@ const ON_INSTANCES: &[Action] = &[
 
 /// Acts until the faults end.
 pub async fn operate(plane: Arc<Plane>, options: FailoverOptions) {
+    if options.action_every_ms == 0 {
+        return;
+    }
     let sim = plane.sim.clone();
     let actions = [ON_PROCESSES, if options.is_pool { ON_INSTANCES } else { &[] }].concat();
     loop {

@@ -1,0 +1,63 @@
+//! The option `--zone`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::Args;
+use logstore::LogStore;
+use logstore::grpc::RemoteLog;
+
+const MAX_NAME_BYTES: usize = 63;
+/// Interval at which a log node publishes its zone, and the same until it has succeeded.
+const PUBLISH_EVERY: Duration = Duration::from_secs(30);
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// The zone of a process.
+#[derive(Args, Clone)]
+pub struct ZoneArguments {
+    /// Failure domain of this process, such as us-east-1a. Standbys and second copies of shards are placed in other zones than their
+    /// primaries, and computes read from their own zone where they can.
+    #[arg(long, env = "ALLUVIUM_ZONE", value_parser = check_zone)]
+    zone: Option<String>,
+}
+
+impl ZoneArguments {
+    /// Its name; empty: none.
+    pub fn name(&self) -> &str {
+        self.zone.as_deref().unwrap_or_default()
+    }
+}
+
+/// An empty name is none: Kubernetes gives that for a label that a pod lacks.
+fn check_zone(text: &str) -> Result<String, String> {
+    if text.is_empty() { Ok(String::new()) } else { check_name(text) }
+}
+
+/// Keeps the zone of a log node published, without end.
+pub async fn publish_of_log_node(node: u64, zone: ZoneArguments, store: Arc<LogStore>, log: RemoteLog) {
+    let mut pause = RETRY_AFTER;
+    loop {
+        tokio::time::sleep(pause).await;
+        let Ok(view) = store.view().await else { return };
+        let members = view.members.nodes().keys().copied().collect();
+        // A node that has not joined yet knows no members.
+        let is_done = view.leader.is_some()
+            && view.members.nodes().contains_key(&node)
+            && cluster::log_zones::publish(&log, node, zone.name(), &members).await.is_ok();
+        pause = if is_done { PUBLISH_EVERY } else { RETRY_AFTER };
+    }
+}
+
+/// Checks the name of a zone or a cache node.
+pub fn check_name(text: &str) -> Result<String, String> {
+    let is_plain = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
+    match is_plain && (1..=MAX_NAME_BYTES).contains(&text.len()) {
+        true => Ok(text.to_owned()),
+        false => Err(format!("a name has 1 to {MAX_NAME_BYTES} letters, digits, hyphens, underscores and dots")),
+    }
+}
+
+/// The end of a line about a process in `zone`.
+pub fn suffix(zone: &str) -> String {
+    if zone.is_empty() { String::new() } else { format!(", zone {zone}") }
+}

@@ -1,0 +1,53 @@
+//! Zones of log nodes, which they publish for the cluster's status: `volatile/log-zones/<node number>`, as [`LogZone`].
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use logstore::client::MetadataClient;
+use serde::{Deserialize, Serialize};
+
+use crate::metadata::{change, decode};
+use crate::operation::Refusal;
+
+const PREFIX: &str = "volatile/log-zones/";
+
+/// The record of a log node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogZone {
+    /// Its zone.
+    pub zone: String,
+    /// The number of log nodes, those without a zone included.
+    pub members: usize,
+}
+
+/// The zones of the log nodes that have one, by their numbers.
+pub async fn load(metadata: &dyn MetadataClient) -> Result<BTreeMap<u64, LogZone>, Refusal> {
+    let mut zones = BTreeMap::new();
+    for (key, value) in metadata.list(PREFIX).await? {
+        if let Ok(node) = key[PREFIX.len()..].parse() {
+            zones.insert(node, decode(&key, &value)?);
+        }
+    }
+    Ok(zones)
+}
+
+/// Publishes a node's zone (empty: none), and removes those of nodes that are no longer members.
+pub async fn publish(
+    metadata: &dyn MetadataClient,
+    node: u64,
+    zone: &str,
+    members: &BTreeSet<u64>,
+) -> Result<(), Refusal> {
+    let own = (!zone.is_empty() && members.contains(&node))
+        .then(|| LogZone { zone: zone.to_owned(), members: members.len() });
+    change(metadata, &format!("{PREFIX}{node}"), |_| own.clone()).await?;
+    for former in load(metadata).await?.into_keys().filter(|other| !members.contains(other)) {
+        change::<LogZone>(metadata, &format!("{PREFIX}{former}"), |_| None).await?;
+    }
+    Ok(())
+}
+
+/// The zones without which the log has no majority.
+pub fn indispensable(zones: &BTreeMap<u64, LogZone>) -> BTreeSet<&str> {
+    let nodes_in = |zone: &str| zones.values().filter(|other| other.zone == zone).count();
+    zones.values().filter(|node| 2 * nodes_in(&node.zone) >= node.members).map(|node| node.zone.as_str()).collect()
+}

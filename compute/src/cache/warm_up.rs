@@ -1,0 +1,194 @@
+//! Warm-up: fills memory and the disk cache from a list of pages, and lists what they hold.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use crossbeam_epoch as epoch;
+use pagecache::page_list::{MAX_LISTED_PAGES, PageList};
+use pageserver::client::{GetPage, PageImage, Priority};
+use storage::page::{PAGE_SIZE_BYTES, Page};
+use storage::{Lsn, PageNo};
+use tokio::time::sleep;
+
+use super::pool::Frame;
+use super::{MAX_PAGES, PageCache};
+
+/// Pages of one request. There is one request at a time, so that statements keep most of the page servers' capacity.
+const BATCH_PAGES: usize = 64;
+/// Pause after a transient error.
+const RETRY_AFTER: Duration = Duration::from_millis(200);
+/// Warm-up ends after so many failed requests in a row.
+const MOST_FAILURES: u32 = 50;
+/// Pause while the disk cache's queue has no room, and how many of them a batch waits.
+const QUEUE_PAUSE: Duration = Duration::from_millis(2);
+const MOST_QUEUE_PAUSES: u32 = 500;
+
+/// The destination of a listed page.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Target {
+    /// Free memory, else the disk cache.
+    FreeMemory,
+    /// Memory, at the cost of other pages.
+    Memory,
+    Disk,
+}
+
+impl PageCache {
+    /// The pages whose current versions are in memory, and those of the disk cache.
+    pub(crate) fn pages_in_use(&self) -> PageList {
+        let headers = (1..self.pool.touched_frames()).map(|index| self.pool.header(Frame(index)));
+        let current = headers.filter(|header| header.linked.load(Ordering::Acquire) && header.is_current());
+        let mut memory: Vec<PageNo> = current.map(|header| header.page()).collect();
+        memory.sort_unstable();
+        memory.dedup();
+        let mut disk = self.lower.disk.as_ref().map(|disk| disk.pages(MAX_LISTED_PAGES)).unwrap_or_default();
+        disk.retain(|page| memory.binary_search(page).is_err());
+        disk.sort_unstable();
+        PageList { memory, disk }
+    }
+
+    /// Fetches the listed pages that are not cached, as far as there is room. With `evicts` they displace other pages. False if
+    /// the page servers did not answer.
+    pub(crate) async fn warm_up(&self, list: &PageList, evicts: bool) -> bool {
+        let room = (self.pool.limit() - self.free_target()) as usize;
+        let (for_memory, overflow) = list.memory.split_at(list.memory.len().min(room));
+        let target = if evicts { Target::Memory } else { Target::FreeMemory };
+        for pages in for_memory.chunks(BATCH_PAGES) {
+            if !self.warm_batch(pages, target).await {
+                return false;
+            }
+        }
+        let Some(disk) = &self.lower.disk else { return true };
+        let disk_pages = (disk.status().capacity_bytes / PAGE_SIZE_BYTES as u64) as usize;
+        let batches = overflow.chunks(BATCH_PAGES).chain(list.disk.chunks(BATCH_PAGES));
+        // Pages evicted from memory need their slots, too.
+        for pages in batches.take(disk_pages.saturating_sub(for_memory.len()).div_ceil(BATCH_PAGES)) {
+            let status = disk.status();
+            if !evicts && status.used_bytes >= status.capacity_bytes {
+                break;
+            }
+            if !self.warm_batch(pages, Target::Disk).await {
+                return false;
+            }
+        }
+        true
+    }
+
+    async fn warm_batch(&self, pages: &[PageNo], target: Target) -> bool {
+        let mut pages: Vec<PageNo> = pages.iter().copied().filter(|page| page.0 < MAX_PAGES).collect();
+        for _ in 0..MOST_FAILURES {
+            let at = self.positions.durable();
+            let requests: Vec<GetPage> =
+                pages.drain(..).filter_map(|page| self.warm_request(page, at, target)).collect();
+            if requests.is_empty() {
+                tokio::task::yield_now().await;
+                return true;
+            }
+            let answers = self.lower.get_pages(&requests).await;
+            self.wait_for_disk_queue(requests.len()).await;
+            for (request, (answer, _)) in requests.iter().zip(answers) {
+                match answer {
+                    Ok(image) => self.keep_warm(request, &image, target),
+                    Err(error) if error.is_transient() => pages.push(request.page),
+                    // The list may be older or newer than this compute's state.
+                    Err(_) => {}
+                }
+            }
+            self.wake_upkeep();
+            if pages.is_empty() {
+                return true;
+            }
+            sleep(RETRY_AFTER).await;
+        }
+        false
+    }
+
+    /// The request for a listed page, unless it is cached here or has no room.
+    fn warm_request(&self, page: PageNo, at: Lsn, target: Target) -> Option<GetPage> {
+        {
+            let guard = epoch::pin();
+            if let Some(frame) = self.current(page, &guard) {
+                if target == Target::Memory {
+                    self.pool.header(frame).touch();
+                }
+                return None;
+            }
+        }
+        let request = self.request_for(page, at, Priority::Background);
+        let is_done = match &self.lower.disk {
+            Some(disk) if target == Target::Disk => disk.holds(&request),
+            Some(disk) => disk.holds(&request) && (!self.has_room(target) || self.load_from_disk(&request)),
+            None => !self.has_room(target),
+        };
+        (!is_done).then_some(request)
+    }
+
+    fn has_room(&self, target: Target) -> bool {
+        match target {
+            Target::FreeMemory => self.pool.available() > self.free_target(),
+            Target::Memory => true,
+            Target::Disk => false,
+        }
+    }
+
+    async fn wait_for_disk_queue(&self, pages: usize) {
+        let Some(disk) = &self.lower.disk else { return };
+        for _ in 0..MOST_QUEUE_PAUSES {
+            if disk.queue_room() >= pages {
+                return;
+            }
+            self.wake_disk_writer();
+            sleep(QUEUE_PAUSE).await;
+        }
+    }
+
+    fn keep_warm(&self, request: &GetPage, image: &PageImage, target: Target) {
+        self.counters.warmed_pages.fetch_add(1, Ordering::Relaxed);
+        if self.has_room(target) && self.install_unpinned(request, image) {
+            return;
+        }
+        if let Some(disk) = &self.lower.disk
+            && let Some(validity) = self.lower.validity_of(request, image)
+            && Page::open(&image.bytes, self.branch, request.page).is_ok_and(|page| page.lsn() == image.page_lsn)
+        {
+            disk.offer(request.page, validity, || image.bytes.clone());
+        }
+    }
+
+    /// Puts a page into a free frame. A failure is reported when a statement needs the page.
+    fn install_unpinned(&self, request: &GetPage, image: &PageImage) -> bool {
+        let Some(frame) = self.pool.take() else { return false };
+        self.accept(request.page, request.at, frame, image).map(|frame| self.pool.unpin(frame)).is_ok()
+    }
+
+    fn load_from_disk(&self, request: &GetPage) -> bool {
+        self.lower.read_local(request).is_some_and(|image| self.install_unpinned(request, &image))
+    }
+
+    /// Loads a page from the disk cache before a standby applies a record to it. The entry there would be out of date otherwise,
+    /// and the pages that are written most would be missing after a failover.
+    pub(crate) fn load_for_redo(&self, page: PageNo) {
+        if self.lower.disk.is_some() && self.current(page, &epoch::pin()).is_none() {
+            self.load_from_disk(&self.request_for(page, self.positions.durable(), Priority::Background));
+        }
+    }
+
+    /// The pages that have changed since this compute opened and after `since`, in ascending order, each with an LSN not below its
+    /// last durable change. Takes time in proportion to the pages ever touched.
+    pub(crate) fn changed_after(&self, since: Lsn) -> Vec<(PageNo, Lsn)> {
+        let mut changed = Vec::new();
+        self.directory.for_each_leaf(|first, slots| {
+            let _guard = epoch::pin();
+            for (page, slot) in (first.0..).zip(slots) {
+                // In this order: eviction raises `evicted_lsn` before it unlinks.
+                let newest =
+                    Self::frame(slot.newest.load(Ordering::Acquire)).map(|frame| self.pool.header(frame).lsn());
+                let last = newest.unwrap_or(Lsn::ZERO).max(Lsn(slot.evicted_lsn.load(Ordering::Acquire)));
+                if last > since {
+                    changed.push((PageNo(page), last));
+                }
+            }
+        });
+        changed
+    }
+}

@@ -1,0 +1,129 @@
+//! Cache nodes and the sizes of computes over HTTP.
+
+use axum::body::Bytes;
+use axum::extract::{Path, RawQuery, State};
+use axum::http::HeaderMap;
+use cluster::memory::CacheNodeStatus;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::error::ErrorBody;
+use super::resource::Node;
+use super::{Answer, Scope, Shared, json, openapi};
+
+/// A cache node: a process of `alluvium cache`, which lends memory to all computes. It joins by starting.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct CacheNode {
+    /// `clusters/{cluster}/cacheNodes/{node}`
+    pub name: String,
+    /// Its address for computes: host:port.
+    pub address: String,
+    /// Its zone.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub zone: String,
+    /// Memory that it lends.
+    pub memory_bytes: u64,
+    /// Largest size to which it can be resized.
+    pub max_memory_bytes: u64,
+    /// Memory of the pages that it holds, to within a few percent of its size.
+    pub used_bytes: u64,
+    /// `READY`, or `GONE` when it has been silent for two seconds.
+    pub state: String,
+}
+
+impl CacheNode {
+    /// As the API shows it.
+    pub fn of(cluster: &str, CacheNodeStatus { name, record, is_present }: CacheNodeStatus) -> CacheNode {
+        CacheNode {
+            name: format!("clusters/{cluster}/cacheNodes/{name}"),
+            address: record.address,
+            zone: record.zone,
+            memory_bytes: record.memory_bytes,
+            max_memory_bytes: record.max_memory_bytes,
+            used_bytes: record.used_bytes,
+            state: if is_present { "READY" } else { "GONE" }.to_owned(),
+        }
+    }
+}
+
+/// All cache nodes.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct CacheNodes {
+    cache_nodes: Vec<CacheNode>,
+}
+
+/// A new size.
+#[derive(Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(super) struct Resize {
+    /// Memory, at most the process's `--max-memory`.
+    memory_bytes: u64,
+}
+
+fn refuse_parameters(query: Option<String>) -> Result<(), ErrorBody> {
+    query.map_or(Ok(()), |_| Err(ErrorBody::invalid("this request has no parameters")))
+}
+
+fn wanted_bytes(query: Option<String>, body: &[u8]) -> Result<u64, ErrorBody> {
+    refuse_parameters(query)?;
+    let resize = serde_json::from_slice::<Resize>(body);
+    Ok(resize.map_err(|error| ErrorBody::invalid(format!("the body is not a size: {error}")))?.memory_bytes)
+}
+
+/// All cache nodes.
+#[utoipa::path(get, path = "/v1/clusters/{cluster}/cacheNodes", params(("cluster" = String, Path)),
+    responses((status = 200, body = CacheNodes), openapi::Failures))]
+pub(super) async fn list_cache_nodes(State(admin): Shared, Path(cluster): Path<String>, headers: HeaderMap) -> Answer {
+    admin.check(&headers, Scope::Read, &cluster)?;
+    let nodes = admin.computes.memory().cache_nodes().await?;
+    Ok(json(&CacheNodes { cache_nodes: nodes.into_iter().map(|node| CacheNode::of(&cluster, node)).collect() }))
+}
+
+/// Resizes a cache node, and answers when it has the size. With 0 it holds no pages and gets no requests. The size outlives a restart.
+#[utoipa::path(patch, path = "/v1/clusters/{cluster}/cacheNodes/{node}",
+    params(("cluster" = String, Path), ("node" = String, Path)),
+    request_body = Resize, responses((status = 200, body = CacheNode), openapi::Failures))]
+pub(super) async fn resize_cache_node(
+    State(admin): Shared,
+    Path((cluster, node)): Path<(String, String)>,
+    RawQuery(query): RawQuery,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Answer {
+    admin.check(&headers, Scope::Operate, &cluster)?;
+    let bytes = wanted_bytes(query, &body)?;
+    Ok(json(&CacheNode::of(&cluster, admin.computes.memory().resize_cache_node(&node, bytes).await?)))
+}
+
+/// Removes a cache node that is gone. The other cache nodes do so after ten minutes.
+#[utoipa::path(delete, path = "/v1/clusters/{cluster}/cacheNodes/{node}",
+    params(("cluster" = String, Path), ("node" = String, Path)), responses((status = 200), openapi::Failures))]
+pub(super) async fn delete_cache_node(
+    State(admin): Shared,
+    Path((cluster, node)): Path<(String, String)>,
+    RawQuery(query): RawQuery,
+    headers: HeaderMap,
+) -> Answer {
+    admin.check(&headers, Scope::Operate, &cluster)?;
+    refuse_parameters(query)?;
+    admin.computes.memory().remove_cache_node(&node).await?;
+    Ok(json(&serde_json::Map::new()))
+}
+
+/// Resizes the memory of a compute while it runs. Its sessions go on. The size outlives a restart.
+#[utoipa::path(patch, path = "/v1/clusters/{cluster}/nodes/{node}",
+    params(("cluster" = String, Path), ("node" = String, Path)),
+    request_body = Resize, responses((status = 200, body = Node), openapi::Failures))]
+pub(super) async fn resize_node(
+    State(admin): Shared,
+    Path((cluster, node)): Path<(String, String)>,
+    RawQuery(query): RawQuery,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Answer {
+    admin.check(&headers, Scope::Operate, &cluster)?;
+    let bytes = wanted_bytes(query, &body)?;
+    Ok(json(&Node::of(&admin.computes.memory().resize_compute(&node, bytes).await?)))
+}

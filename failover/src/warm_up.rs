@@ -1,0 +1,156 @@
+//! Background work for a compute's caches: cache nodes, warm-up, and the list of its pages in use.
+//!
+//! The primary and the read replicas of a branch each publish a list in the metadata map. A starting compute warms up from the list
+//! of its kind, and a standby follows that of the primary. A compute publishes only after its warm-up, so that a restart does not
+//! replace a full list with an empty one.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use compute::{Compute, ComputeConfig};
+use logstore::client::{LogError, MetadataClient};
+use logstore::command::MAX_VALUE_BYTES;
+use pagecache::page_list::PageList;
+use pageserver::cluster::directory::Directory;
+use storage::{BranchId, PageNo};
+use tokio::time::{Instant, sleep};
+
+use crate::Clients;
+
+const LISTS: &str = "volatile/pages-in-use/";
+/// Size of all lists together: a quarter of the metadata map.
+const ALL_LISTS_BYTES: usize = 1 << 20;
+/// A list that would have less room than this is not published.
+const LEAST_LIST_BYTES: usize = 64;
+/// Least interval at which a list is published or read.
+const INTERVAL: Duration = Duration::from_secs(2);
+/// Longer lists are published and read less often, so that they take at most this rate.
+const BYTES_PER_SECOND: u32 = 32 << 10;
+/// A list is published again when this part (1/n) of its pages is new.
+const WORTH_TELLING: usize = 16;
+/// Pause after the log service has failed.
+const RETRY_AFTER: Duration = Duration::from_millis(500);
+
+fn key(branch: BranchId, of_primary: bool) -> String {
+    format!("{LISTS}{branch}/{}", if of_primary { "primary" } else { "replica" })
+}
+
+fn pause_after(bytes: usize) -> Duration {
+    INTERVAL + Duration::from_secs(bytes as u64) / BYTES_PER_SECOND
+}
+
+/// Works for as long as `compute` serves. `database` is the log's identity before the compute opened.
+pub(crate) async fn run(compute: Arc<Compute>, clients: Clients, config: ComputeConfig, database: Option<String>) {
+    let refresh_routes = async {
+        // A primary does so whenever it asks how far the page servers are.
+        while compute.is_replica() {
+            sleep(INTERVAL).await;
+            clients.pages.refresh_routes().await;
+        }
+    };
+    let caches = async {
+        let lists = async {
+            if config.tiers.warms_up {
+                keep_warm(&compute, &clients.metadata, &config).await;
+            }
+        };
+        match confirmed(database, &clients.metadata).await {
+            Some(database) => {
+                let cache_nodes = compute.use_cache_nodes(&database).await;
+                tokio::join!(cache_nodes, lists);
+            }
+            None => lists.await,
+        }
+    };
+    tokio::join!(refresh_routes, caches);
+}
+
+/// The identity, if the log still has it. Then no restore lies between it and the compute's state.
+async fn confirmed(database: Option<String>, metadata: &Arc<dyn MetadataClient>) -> Option<String> {
+    let database = database?;
+    loop {
+        match Directory::new(metadata.clone()).load().await {
+            Ok(directory) => return directory.store.filter(|now| *now == database),
+            Err(_) => sleep(RETRY_AFTER).await,
+        }
+    }
+}
+
+async fn keep_warm(compute: &Compute, metadata: &Arc<dyn MetadataClient>, config: &ComputeConfig) {
+    let (own, primary) = (key(config.branch, !compute.is_replica()), key(config.branch, true));
+    if compute.is_replica() && config.tiers.is_standby {
+        return follow(compute, &**metadata, &primary).await;
+    }
+    let stored = loop {
+        let found = match metadata.get(&own).await {
+            Ok(None) if compute.is_replica() => metadata.get(&primary).await,
+            found => found,
+        };
+        match found {
+            Ok(found) => break found,
+            Err(_) => sleep(RETRY_AFTER).await,
+        }
+    };
+    if let Some(list) = stored.and_then(|stored| PageList::decode(&stored.bytes)) {
+        let began = Instant::now();
+        let is_complete = compute.warm_up(&list).await;
+        let (pages, seconds) = (list.memory.len() + list.disk.len(), began.elapsed().as_secs_f64());
+        tracing::info!(pages, seconds, is_complete, "warm-up has ended");
+    }
+    let (mut published, mut size_bytes) = (PageList::default(), 0);
+    loop {
+        sleep(pause_after(size_bytes)).await;
+        let list = compute.pages_in_use().await;
+        if differs(&list, &published)
+            && let Ok(Some(bytes)) = publish(metadata, &own, &list).await
+        {
+            (published, size_bytes) = (list, bytes);
+        }
+    }
+}
+
+/// Warms up from every new list of the primary.
+async fn follow(compute: &Compute, metadata: &dyn MetadataClient, key: &str) {
+    let mut version = None;
+    loop {
+        let stored = metadata.get(key).await.ok().flatten();
+        if let Some(stored) = stored.as_ref().filter(|stored| version != Some(stored.version))
+            && let Some(list) = PageList::decode(&stored.bytes)
+            && compute.warm_up(&list).await
+        {
+            version = Some(stored.version);
+        }
+        sleep(pause_after(stored.map_or(0, |stored| stored.bytes.len()))).await;
+    }
+}
+
+fn differs(list: &PageList, published: &PageList) -> bool {
+    let is_new = |page: &&PageNo| published.memory.binary_search(page).is_err();
+    let new_in_memory = list.memory.iter().filter(is_new).count();
+    new_in_memory > list.memory.len() / WORTH_TELLING
+        || list.disk.len().abs_diff(published.disk.len()) > list.disk.len() / WORTH_TELLING
+}
+
+/// Stores a list, and removes those of deleted branches. Returns its size, unless it was not stored.
+async fn publish(metadata: &Arc<dyn MetadataClient>, own: &str, list: &PageList) -> Result<Option<usize>, LogError> {
+    let (mine, others): (Vec<_>, Vec<_>) = metadata.list(LISTS).await?.into_iter().partition(|(key, _)| key == own);
+    let directory = if others.is_empty() { None } else { Directory::new(metadata.clone()).load().await.ok() };
+    let mut room = ALL_LISTS_BYTES;
+    for (key, value) in others {
+        let branch = key[LISTS.len()..].split('/').next().and_then(|number| number.parse().ok()).map(BranchId);
+        if branch.zip(directory.as_ref()).is_some_and(|(branch, directory)| directory.is_gone(branch)) {
+            metadata.compare_and_swap(&key, Some(value.version), None).await?;
+        } else {
+            room = room.saturating_sub(key.len() + value.bytes.len());
+        }
+    }
+    if room < LEAST_LIST_BYTES {
+        return Ok(None);
+    }
+    let bytes: Bytes = list.encode(room.min(MAX_VALUE_BYTES));
+    let size_bytes = bytes.len();
+    // After a conflict the list of another replica stands, which is as good.
+    metadata.compare_and_swap(own, mine.first().map(|(_, value)| value.version), Some(bytes)).await?;
+    Ok(Some(size_bytes))
+}

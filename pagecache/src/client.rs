@@ -1,0 +1,63 @@
+//! [`CacheClient`]: a cache node as computes see it, in process or over gRPC.
+
+use std::ops::Range;
+
+use async_trait::async_trait;
+use pageserver::client::{GetPage, PageImage};
+use storage::{Lsn, PageNo};
+
+use crate::entry::{CachedPage, Keyspace};
+
+/// Most pages of one [`CacheClient::put`]: 1 MiB.
+pub const MAX_PAGES_PER_PUT: usize = 128;
+/// Most changed pages of one [`Renewal`]: about 1.5 MiB.
+pub const MAX_CHANGES_PER_RENEWAL: usize = 100_000;
+
+/// A cache node did not answer. Go on without it.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("cache node unavailable: {0}")]
+pub struct CacheUnavailable(pub String);
+
+/// The pages that have changed in a stretch of the durable log. The entries of all other pages are extended to its end.
+///
+/// A compute knows nothing of the time before its start, so only entries that are valid through its start can answer it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Renewal {
+    /// The stretch is `(since, through]`.
+    pub since: Lsn,
+    /// A durable LSN.
+    pub through: Lsn,
+    /// The page numbers that this renewal covers.
+    pub pages: Range<u64>,
+    /// Every covered page with a record in the stretch, in ascending order, with an LSN not below its last such record.
+    pub changed: Vec<(PageNo, Lsn)>,
+}
+
+impl Renewal {
+    /// Renewals that together cover all pages. `changed` ascends.
+    pub fn split(since: Lsn, through: Lsn, changed: &[(PageNo, Lsn)]) -> Vec<Renewal> {
+        let (mut renewals, mut first, mut rest) = (Vec::new(), 0, changed);
+        loop {
+            let (part, later) = rest.split_at(rest.len().min(MAX_CHANGES_PER_RENEWAL));
+            let end = later.first().map_or(u64::MAX, |(page, _)| page.0);
+            renewals.push(Renewal { since, through, pages: first..end, changed: part.to_vec() });
+            if later.is_empty() {
+                return renewals;
+            }
+            (first, rest) = (end, later);
+        }
+    }
+}
+
+/// One cache node.
+#[async_trait]
+pub trait CacheClient: Send + Sync {
+    /// One answer for each request, in order; `None` is a miss. Never waits for the log.
+    async fn get(&self, space: Keyspace, requests: &[GetPage]) -> Result<Vec<Option<PageImage>>, CacheUnavailable>;
+    /// Offers at most [`MAX_PAGES_PER_PUT`] pages.
+    async fn put(&self, space: Keyspace, pages: Vec<CachedPage>) -> Result<(), CacheUnavailable>;
+    /// Extends entries.
+    async fn renew(&self, space: Keyspace, renewal: Renewal) -> Result<(), CacheUnavailable>;
+    /// The end of the last renewal; `None` before the first.
+    async fn renewed_through(&self, space: Keyspace) -> Result<Option<Lsn>, CacheUnavailable>;
+}

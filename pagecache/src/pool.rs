@@ -1,0 +1,156 @@
+//! [`CachePool`]: the cache nodes that one process knows, and the node of each page.
+//!
+//! Stripes of pages are assigned by rendezvous hashing, weighted by the nodes' memory: a node that joins, shrinks or vanishes moves
+//! only its own share. Processes need not agree on the members, because a request to the wrong node is a miss.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster::memory::{CacheNodeStatus, MemoryDirectory};
+use pageserver::breaker::CircuitBreaker;
+use parking_lot::RwLock;
+use storage::PageNo;
+use storage::layout::STRIPE_PAGES;
+use tokio::time::{Instant, sleep};
+
+use crate::client::{CacheClient, CacheUnavailable};
+use crate::entry::{Keyspace, hash_text, mix};
+
+/// Interval at which the directory is read.
+const REFRESH_EVERY: Duration = Duration::from_millis(500);
+/// A member stays for so long without heartbeats, which a new leader of the log has not received yet.
+const ABSENCE_GRACE: Duration = Duration::from_secs(1);
+
+/// Makes a client of the cache node at an address, which connects when it is first used.
+pub type Connect = dyn Fn(&str) -> Result<Arc<dyn CacheClient>, String> + Send + Sync;
+
+/// The connection to a node, with its circuit breaker.
+pub(crate) struct Link {
+    pub client: Arc<dyn CacheClient>,
+    address: String,
+    pub breaker: CircuitBreaker,
+}
+
+impl Link {
+    pub fn failed(&self, error: &CacheUnavailable) {
+        if self.breaker.failed() {
+            tracing::warn!(address = self.address, %error, "the pages of a cache node are read from page servers");
+        }
+    }
+}
+
+struct Member {
+    link: Arc<Link>,
+    seed: u64,
+    weight: f64,
+    /// Reads and offers go to it: it is in the process's zone, or no node is.
+    is_near: bool,
+}
+
+/// The members at one moment.
+#[derive(Default)]
+pub(crate) struct Members(Vec<Member>);
+
+impl Members {
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// All nodes, those of other zones included.
+    pub fn links(&self) -> impl Iterator<Item = &Arc<Link>> {
+        self.0.iter().map(|member| &member.link)
+    }
+
+    pub fn link(&self, member: usize) -> &Arc<Link> {
+        &self.0[member].link
+    }
+
+    /// The member that caches a page.
+    pub fn holder(&self, space: Keyspace, page: PageNo) -> Option<usize> {
+        let stripe = mix(space.0 ^ (page.0 / u64::from(STRIPE_PAGES)));
+        let score = |member: &Member| {
+            let uniform = ((mix(stripe ^ member.seed) >> 12) as f64 + 0.5) / (1u64 << 52) as f64;
+            member.weight / -uniform.ln()
+        };
+        let near = self.0.iter().enumerate().filter(|(_, member)| member.is_near);
+        near.map(|(number, member)| (number, score(member))).max_by(|a, b| a.1.total_cmp(&b.1)).map(|best| best.0)
+    }
+}
+
+/// See the module.
+pub struct CachePool {
+    connect: Box<Connect>,
+    zone: String,
+    latency_target: Duration,
+    members: RwLock<Arc<Members>>,
+}
+
+impl std::fmt::Debug for CachePool {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("CachePool").field("zone", &self.zone).finish_non_exhaustive()
+    }
+}
+
+impl CachePool {
+    /// A pool without members, for a process in `zone` (empty: none). A read of one page that takes longer than `latency_target`
+    /// also goes to the page servers.
+    pub fn new(
+        zone: &str,
+        latency_target: Duration,
+        connect: impl Fn(&str) -> Result<Arc<dyn CacheClient>, String> + Send + Sync + 'static,
+    ) -> CachePool {
+        CachePool { connect: Box::new(connect), zone: zone.to_owned(), latency_target, members: RwLock::default() }
+    }
+
+    pub(crate) fn members(&self) -> Arc<Members> {
+        self.members.read().clone()
+    }
+
+    pub(crate) fn latency_target(&self) -> Duration {
+        self.latency_target
+    }
+
+    /// Whether there is no node to use.
+    pub fn is_empty(&self) -> bool {
+        self.members.read().is_empty()
+    }
+
+    /// Replaces the members. Nodes without memory are left out.
+    pub fn set_members(&self, nodes: &[CacheNodeStatus]) {
+        let before = self.members();
+        let lending = || nodes.iter().filter(|node| node.record.memory_bytes > 0);
+        let has_near = !self.zone.is_empty() && lending().any(|node| node.record.zone == self.zone);
+        let member = |CacheNodeStatus { name, record, .. }: &CacheNodeStatus| {
+            let link = match before.links().find(|link| link.address == record.address) {
+                Some(link) => link.clone(),
+                None => {
+                    let client = (self.connect)(&record.address);
+                    let client =
+                        client.inspect_err(|reason| tracing::warn!(name, reason, "cache node skipped")).ok()?;
+                    Arc::new(Link { client, address: record.address.clone(), breaker: CircuitBreaker::default() })
+                }
+            };
+            let is_near = !has_near || record.zone == self.zone;
+            Some(Member { link, seed: hash_text(name), weight: record.memory_bytes as f64, is_near })
+        };
+        let members = Members(lending().filter_map(member).collect());
+        metrics::gauge!("alluvium_cache_nodes").set(members.0.len() as f64);
+        *self.members.write() = Arc::new(members);
+    }
+
+    /// Keeps the members up to date, without end. While the log is away they stay as they are.
+    pub async fn follow(self: Arc<Self>, directory: MemoryDirectory) {
+        let mut seen: BTreeMap<String, Instant> = BTreeMap::new();
+        loop {
+            if let Ok(mut nodes) = directory.cache_nodes().await {
+                let now = Instant::now();
+                seen.extend(nodes.iter().filter(|node| node.is_present).map(|node| (node.name.clone(), now)));
+                seen.retain(|_, at| now - *at < ABSENCE_GRACE);
+                nodes.retain(|node| seen.contains_key(&node.name));
+                self.set_members(&nodes);
+            }
+            sleep(REFRESH_EVERY).await;
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! A disk in memory that can be damaged and filled, for tests and the simulator.
+
+use std::io;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use crate::disk::{CacheDisk, CacheFile};
+
+/// The faults of a disk, and its newest file.
+#[derive(Debug, Default)]
+pub struct DiskState {
+    /// Content of the newest file.
+    pub bytes: Vec<u8>,
+    /// Writes beyond this offset fail.
+    pub full_at: Option<u64>,
+    /// Writes are acknowledged and lost.
+    pub loses_writes: bool,
+    /// Reads fail.
+    pub fails_reads: bool,
+    /// Reads that succeeded.
+    pub reads: u64,
+}
+
+/// See the module. All its files share their content, as a real disk's never do, and `create` does not empty it: a cache must
+/// trust nothing that it has not written itself.
+#[derive(Clone, Debug, Default)]
+pub struct MemoryDisk(pub Arc<Mutex<DiskState>>);
+
+impl CacheDisk for MemoryDisk {
+    fn create(&self) -> io::Result<Box<dyn CacheFile>> {
+        Ok(Box::new(self.clone()))
+    }
+}
+
+impl CacheFile for MemoryDisk {
+    fn read_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<()> {
+        let mut state = self.0.lock();
+        let stored = state.bytes.get(offset as usize..offset as usize + bytes.len()).filter(|_| !state.fails_reads);
+        bytes.copy_from_slice(stored.ok_or(io::ErrorKind::UnexpectedEof)?);
+        state.reads += 1;
+        Ok(())
+    }
+
+    fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
+        let (mut state, end) = (self.0.lock(), offset as usize + bytes.len());
+        if state.full_at.is_some_and(|full_at| end as u64 > full_at) {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        if !state.loses_writes {
+            let length = state.bytes.len().max(end);
+            state.bytes.resize(length, 0);
+            state.bytes[offset as usize..end].copy_from_slice(bytes);
+        }
+        Ok(())
+    }
+
+    fn truncate(&self, length: u64) -> io::Result<()> {
+        self.0.lock().bytes.truncate(length as usize);
+        Ok(())
+    }
+}

@@ -1,0 +1,105 @@
+//! Hedged reads of a shard that has an owner and a secondary. Both make the same pages, so the first answer counts.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use storage::BranchId;
+use tokio::time::{Instant, timeout};
+
+use crate::breaker::CircuitBreaker;
+use crate::client::{GetPage, PageClient, PageError, PageImage};
+use crate::metrics as names;
+
+/// A read is hedged after this multiple of the server's usual latency, within the limits below.
+const USUAL_TIMES: u32 = 3;
+const SOONEST: Duration = Duration::from_millis(5);
+const LATEST: Duration = Duration::from_millis(60);
+/// Addition for each page of the read.
+const TIME_PER_PAGE: Duration = Duration::from_micros(100);
+
+type Answers = Vec<Result<PageImage, PageError>>;
+
+/// A client of one page server, with what it has observed.
+pub(super) struct Connection {
+    pub client: Arc<dyn PageClient>,
+    breaker: CircuitBreaker,
+    /// Moving average of the latency of its reads.
+    usual_us: AtomicU64,
+}
+
+/// Whether the other server would say the same.
+fn is_final(answer: &Result<PageImage, PageError>) -> bool {
+    matches!(answer, Ok(_) | Err(PageError::NotFound { .. } | PageError::BelowHorizon { .. }))
+}
+
+impl Connection {
+    pub fn new(client: Arc<dyn PageClient>) -> Connection {
+        Connection { client, breaker: CircuitBreaker::default(), usual_us: AtomicU64::new(0) }
+    }
+
+    fn hedge_after(&self, pages: usize) -> Duration {
+        let usual = Duration::from_micros(self.usual_us.load(Ordering::Relaxed));
+        (usual * USUAL_TIMES).clamp(SOONEST, LATEST) + TIME_PER_PAGE * pages as u32
+    }
+
+    async fn read(&self, branch: BranchId, requests: &[GetPage]) -> Answers {
+        let began = Instant::now();
+        let answers = self.client.get_pages(branch, requests).await;
+        let is_away = |answer: &Result<PageImage, PageError>| {
+            matches!(answer, Err(PageError::Unavailable { .. } | PageError::NotServed { .. }))
+        };
+        if answers.iter().any(is_away) {
+            self.breaker.failed();
+        } else {
+            self.breaker.answered();
+            let took_us = began.elapsed().min(LATEST).as_micros() as u64;
+            self.usual_us.store((7 * self.usual_us.load(Ordering::Relaxed) + took_us) / 8, Ordering::Relaxed);
+        }
+        answers
+    }
+}
+
+/// Reads from the preferred server, and from the other one if that fails or is late. Where neither has a page, the error is the
+/// owner's.
+pub(super) async fn read(
+    (owner, secondary): (&Connection, &Connection),
+    prefers_secondary: bool,
+    branch: BranchId,
+    requests: &[GetPage],
+) -> Answers {
+    let secondary_first = match (owner.breaker.is_closed(), secondary.breaker.is_closed()) {
+        (true, false) => false,
+        (false, true) => true,
+        _ => prefers_secondary,
+    };
+    let (first, second) = if secondary_first { (secondary, owner) } else { (owner, secondary) };
+    let mut asked = std::pin::pin!(first.read(branch, requests));
+    let mut hedge = std::pin::pin!(second.read(branch, requests));
+    let (of_first, of_second) = match timeout(first.hedge_after(requests.len()), &mut asked).await {
+        Ok(answers) if answers.iter().all(is_final) => return answers,
+        Ok(answers) => (answers, hedge.await),
+        Err(_) => {
+            metrics::counter!(names::HEDGED_READS, "tier" => "page_server").increment(1);
+            tokio::select! {
+                biased;
+                answers = &mut asked => match answers.iter().all(is_final) {
+                    true => return answers,
+                    false => (answers, hedge.await),
+                },
+                answers = &mut hedge => match answers.iter().all(is_final) {
+                    true => {
+                        first.breaker.was_late();
+                        return answers;
+                    }
+                    false => (asked.await, answers),
+                },
+            }
+        }
+    };
+    let (of_owner, of_secondary) = if secondary_first { (of_second, of_first) } else { (of_first, of_second) };
+    let better = |(of_owner, of_secondary): (Result<PageImage, PageError>, _)| {
+        if of_owner.is_err() && is_final(&of_secondary) { of_secondary } else { of_owner }
+    };
+    of_owner.into_iter().zip(of_secondary).map(better).collect()
+}

@@ -1,0 +1,210 @@
+//! The disk cache, cache nodes, resizing, warm-up and zones, with processes and under the history checker.
+//!
+//! The simulator holds the pauses to their targets (`sim/src/zones.rs`). Here they are printed, and held to the targets only in
+//! an optimised build.
+
+use std::net::SocketAddr;
+use std::os::unix::fs::FileExt;
+use std::time::{Duration, Instant};
+
+use logstore::secret::Secret;
+use pagecache::Keyspace;
+use pagecache::client::CacheClient;
+use pagecache::grpc::GrpcCacheClient;
+use pageserver::client::{GetPage, Priority};
+use sha2::{Digest, Sha256};
+use storage::{Lsn, PageNo};
+
+use crate::harness::api::Api;
+use crate::harness::ballast::Ballast;
+use crate::harness::cluster::{Cluster, admin_get, metric, signal};
+use crate::harness::lists::{self, Appenders};
+use crate::harness::log_nodes::LogNodes;
+use crate::harness::tier::Tier;
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+fn assert_pause(what: &str, pause: Duration, target: Duration) {
+    println!("{what}: {pause:?}");
+    assert!(pause <= if cfg!(debug_assertions) { Duration::from_secs(15) } else { target }, "{what}: {pause:?}");
+}
+
+async fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
+    let began = Instant::now();
+    while !holds() {
+        assert!(began.elapsed() < PATIENCE, "waited in vain until {what}");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+fn options(text: &str) -> Vec<String> {
+    text.split(' ').map(str::to_owned).collect()
+}
+
+fn cache_node(log: &str, id: &str, more: &[&str]) -> Tier {
+    let fixed = ["cache", "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--memory", "64MiB"];
+    Tier::start(&[&fixed[..], &["--log", log, "--id", id], more].concat())
+}
+
+fn pages_from(compute: &Tier, tier: &str) -> f64 {
+    let name = format!("alluvium_cache_pages_read_total{{tier=\"{tier}\"}}");
+    metric(compute, &name)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_fault_of_a_cache_is_only_a_miss() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let mut cluster = Cluster::of_log(directory.path(), LogNodes::start(directory.path(), 1)).await;
+    let log = cluster.log.addresses().join(",");
+    let (first, second) = (cache_node(&log, "first", &[]), cache_node(&log, "second", &[]));
+    cluster.start_pages("pages");
+    cluster.compute_options = options("--node-name writer --disk-cache 16MiB --cache-latency-target 100ms");
+    cluster.start_compute();
+    let (address, compute) = (cluster.address(), cluster.compute.as_ref().expect("it runs"));
+    lists::prepare(address).await;
+    let mut ballast = Ballast::load(address).await;
+    let appenders = Appenders::start(address, 1, 29);
+    ballast.change(40).await;
+    ballast.check().await;
+    wait_until("the disk cache has answered", || pages_from(compute, "disk") > 0.0).await;
+
+    // Every slot gets the intact bytes of another page.
+    let file = std::fs::File::options().read(true).write(true).open(directory.path().join("compute/page-cache"));
+    let (file, mut page) = (file.expect("the cache has a file"), vec![0; 8192]);
+    for slot in 1..file.metadata().expect("it is open").len() / 8192 {
+        file.read_exact_at(&mut page, slot * 8192).expect("it is readable");
+        file.write_all_at(&page, (slot - 1) * 8192).expect("it is writable");
+    }
+    ballast.check().await;
+    wait_until("the damage is counted", || metric(compute, "alluvium_disk_cache_errors_total") > 0.0).await;
+
+    // A new replica warms up from the primary's list, and mostly from the cache nodes.
+    let hits = || [&first, &second].map(|node| metric(node, "alluvium_cache_node_hits_total")).iter().sum::<f64>();
+    let before = hits();
+    cluster.compute_options = options("--replica --cache-latency-target 1s");
+    let replica = cluster.another_compute("127.0.0.1:0", "replica");
+    wait_until("the replica is warm", || metric(&replica, "alluvium_cache_warmed_pages_total") > 2_000.0).await;
+    wait_until("the cache nodes have warmed it", || hits() > before + 500.0).await;
+    ballast.change(40).await;
+    ballast.check_at(replica.address("psql")).await;
+    drop(replica);
+
+    let compute = cluster.compute.as_ref().expect("it runs");
+    signal(first.id(), libc::SIGSTOP);
+    assert_pause("a cache node stands still", ballast.change(60).await, Duration::from_secs(2));
+    first.kill();
+    let tokens = directory.path().join("tokens").display().to_string();
+    let hash: String = Sha256::digest("work").iter().map(|byte| format!("{byte:02x}")).collect();
+    std::fs::write(&tokens, format!("operate {hash} test\n")).expect("the directory can be written");
+    let control = Tier::start(&["control", "--log", &log, "--listen", "127.0.0.1:0", "--tokens", &tokens]);
+    let api = Api { address: control.address("watch"), token: "work" };
+    let node = |name: &str| format!("/v1/clusters/main/cacheNodes/{name}");
+    let (status, shrunk) = api.call("PATCH", &node("second"), r#"{"memoryBytes": 1048576}"#);
+    assert!(status == 200 && shrunk["usedBytes"].as_u64().is_some_and(|used| used <= 1 << 20), "{shrunk}");
+    assert_eq!(api.call("PATCH", &node("second"), r#"{"memoryBytes": 1073741824}"#).0, 400, "beyond --max-memory");
+    assert_eq!((api.call("DELETE", &node("second"), "").0, api.call("DELETE", &node("third"), "").0), (400, 404));
+    wait_until("the dead node can be removed", || api.call("DELETE", &node("first"), "").0 == 200).await;
+    assert!(cluster.ctl(&["cache", "resize", "second", "0"]).contains(" 0 of 0 MiB"));
+    assert_pause("cache nodes end and shrink", ballast.change(40).await, Duration::from_secs(2));
+
+    let capacity = || metric(compute, "alluvium_cache_capacity_pages");
+    let small = capacity();
+    cluster.ctl(&["node", "resize", "writer", "128MiB"]);
+    wait_until("the memory has grown", || capacity() == 2.0 * small).await;
+    ballast.check().await;
+    assert_eq!(api.call("PATCH", "/v1/clusters/main/nodes/writer", r#"{"memoryBytes": 1}"#).0, 400);
+    assert_eq!(api.call("PATCH", "/v1/clusters/main/nodes/writer", r#"{"memoryBytes": 67108864}"#).0, 200);
+    ballast.change(40).await;
+    wait_until("the memory has shrunk", || capacity() == small).await;
+
+    cluster.kill_compute();
+    cluster.compute_options = options("--node-name writer");
+    cluster.start_compute();
+    let compute = cluster.compute.as_ref().expect("it runs");
+    wait_until("the primary is warm again", || metric(compute, "alluvium_cache_warmed_pages_total") > 2_000.0).await;
+    ballast.reconnect(address).await;
+    ballast.check().await;
+    appenders.wait_for_more(5, PATIENCE).await;
+    let (history, seen) = appenders.stop(address).await;
+    println!("{seen:?}");
+    lists::check(&history);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cache_node_refuses_callers_without_the_token() {
+    const TOKEN: &str = "the token of this test's cluster";
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let path = directory.path().join("token");
+    std::fs::write(&path, TOKEN).expect("the directory can be written");
+    let node = cache_node("127.0.0.1:1", "node", &["--cluster-token-file", &path.display().to_string()]);
+    let endpoint = tonic::transport::Endpoint::from_shared(format!("http://{}", node.address("cache")));
+    let endpoint = endpoint.expect("it is an address");
+    let request = GetPage { page: PageNo(1), at: Lsn(1), not_modified_since: Lsn(1), priority: Priority::Foreground };
+    for (token, is_accepted) in [(TOKEN, true), ("another token, just as long as it", false), ("", false)] {
+        let client = GrpcCacheClient::new(|| endpoint.connect_lazy(), &Secret::new(token));
+        let (read, written) = (client.get(Keyspace(1), &[request]).await, client.put(Keyspace(1), Vec::new()).await);
+        assert_eq!((read.is_ok(), written.is_ok()), (is_accepted, is_accepted), "{token:?}: {read:?}, {written:?}");
+    }
+}
+
+fn has_role(compute: &Tier, role: &str) -> bool {
+    admin_get(compute, role).starts_with("HTTP/1.1 200")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn reads_go_on_without_a_page_server_and_writes_without_a_zone() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let mut cluster = Cluster::of_log(directory.path(), LogNodes::start(directory.path(), 3)).await;
+    for zone in ["a", "b", "c"] {
+        cluster.page_options = options(&format!("--shards 3 --zone {zone}"));
+        cluster.start_pages(zone);
+    }
+    let mut start = |name: &str| {
+        cluster.compute_options = options(&format!("--pool --disk-cache 0 --node-name {name} --zone {}", &name[..1]));
+        cluster.another_compute("127.0.0.1:0", name)
+    };
+    let primary = start("a1");
+    wait_until("there is a primary", || has_role(&primary, "/primary")).await;
+    let neighbour = start("a2");
+    wait_until("it has a standby", || has_role(&neighbour, "/replica")).await;
+    let standby = start("b1");
+    wait_until("the standby is in the other zone", || has_role(&standby, "/replica")).await;
+    let (old, new): (SocketAddr, SocketAddr) = (primary.address("psql"), standby.address("psql"));
+    lists::prepare(old).await;
+    let mut ballast = Ballast::load(old).await;
+    let appenders = Appenders::start(old, 1, 29);
+    let is_settled = || {
+        let listed = cluster.ctl(&["shard", "list"]);
+        ["a", "b", "c"].iter().all(|id| listed.contains(&format!(": {id}, secondary on")))
+    };
+    wait_until("each server has a shard with a secondary", is_settled).await;
+    ballast.check().await;
+
+    // The server of the primary's own zone answers nothing, and closes no connection.
+    signal(cluster.pages["a"].id(), libc::SIGSTOP);
+    let (began, mut longest) = (Instant::now(), Duration::ZERO);
+    while began.elapsed() < Duration::from_secs(1) || metric(&primary, "alluvium_hedged_reads_total") == 0.0 {
+        longest = longest.max(ballast.change(20).await);
+        assert!(began.elapsed() < PATIENCE, "no read was hedged");
+    }
+    assert_pause("a page server stands still", longest, Duration::from_millis(300));
+    signal(cluster.pages["a"].id(), libc::SIGCONT);
+    wait_until("the standby is warm", || metric(&standby, "alluvium_cache_warmed_pages_total") > 0.0).await;
+
+    let leader = cluster.log.wait_in_sync(&[1, 2, 3]).await.leader;
+    let began = Instant::now();
+    primary.kill();
+    neighbour.kill();
+    cluster.kill_pages("a");
+    cluster.log.kill(leader);
+    wait_until("the standby has taken over", || has_role(&standby, "/primary")).await;
+    appenders.moved_to(new);
+    ballast.reconnect(new).await;
+    ballast.change(10).await;
+    assert_pause("a zone is lost", began.elapsed(), Duration::from_secs(2));
+    ballast.check().await;
+    appenders.wait_for_more(5, PATIENCE).await;
+    let (history, seen) = appenders.stop(new).await;
+    println!("{seen:?}");
+    lists::check(&history);
+}
