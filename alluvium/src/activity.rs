@@ -39,9 +39,10 @@ pub fn of(server: &Arc<Server>) -> ActivityStatus {
         rows: table.rows,
         bytes: table.memory_bytes,
     });
+    let transactions = server.activity.all_transactions();
     ActivityStatus {
         clients: server.activity.sessions().len(),
-        transactions: server.activity.all_transactions(),
+        transactions: transactions.committed + transactions.rolled_back,
         statements: calls.unsigned_abs(),
         slowest: slowest.collect(),
         columnar: columnar.collect(),

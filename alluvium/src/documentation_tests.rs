@@ -17,7 +17,7 @@ anew.*
 
 const SESSION: &str = "
 `ALLUVIUM_LOG` filters the log on standard error, in the syntax of Rust's `tracing`: `info` (as it is without), `debug`,
-`warn,pageserver=debug`. An option on the command line goes before its environment variable.
+`warn,pageserver=debug`. `ALLUVIUM_LOG_FORMAT=json` writes each line as a JSON object. An option on the command line goes before its environment variable.
 
 ## Settings of a session
 

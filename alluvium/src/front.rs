@@ -1,6 +1,6 @@
 //! The Postgres front end of a compute: the catalog opened, clients served until told to stop.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use storage::object::ObjectStore;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use wire::{Authentication, OtherBranches, WireConfig};
+use wire::{Authentication, OtherBranches, TrustedProxy, WireConfig};
 
 use crate::branch_computes::BranchComputes;
 use crate::certificates::TlsArguments;
@@ -41,10 +41,18 @@ pub struct FrontArguments {
     #[arg(long, env = "ALLUVIUM_REQUIRE_TLS", requires = "tls_certificate")]
     pub require_tls: bool,
 
-    /// All connections come through a proxy that says whose they are, by the PROXY protocol, version 2: `send-proxy-v2` in
-    /// HAProxy. Others are refused.
+    /// Proxies that may name the client's address by the PROXY protocol, version 2 (`send-proxy-v2` in HAProxy): addresses, networks
+    /// such as 10.0.0.0/8, or host names, separated by commas.
+    #[arg(long, env = "ALLUVIUM_TRUSTED_PROXIES", value_delimiter = ',')]
+    pub trusted_proxies: Vec<TrustedProxy>,
+
+    /// Refuse connections that do not come through one of --trusted-proxies. Without that option, proxies on loopback are trusted.
     #[arg(long, env = "ALLUVIUM_PROXY_PROTOCOL")]
     pub proxy_protocol: bool,
+
+    /// Log statements that take at least this long, such as 500ms: the default of `log_min_duration_statement`.
+    #[arg(long, env = "ALLUVIUM_LOG_SLOW_STATEMENTS", value_parser = size::parse_duration)]
+    pub log_slow_statements: Option<Duration>,
 
     /// Disk that uncommitted writes of all transactions together may take beside the memory, such as 100GiB.
     #[arg(long, env = "ALLUVIUM_SPILL_LIMIT", default_value = "256GiB", value_parser = size::parse)]
@@ -83,6 +91,16 @@ impl FrontArguments {
             return Err("--max-connections must be at least 10".to_owned());
         }
         Ok(())
+    }
+
+    fn trusted_proxies(&self) -> Vec<TrustedProxy> {
+        if self.proxy_protocol && self.trusted_proxies.is_empty() {
+            return vec![
+                TrustedProxy::Network(Ipv4Addr::LOCALHOST.into(), 8),
+                TrustedProxy::Network(Ipv6Addr::LOCALHOST.into(), 128),
+            ];
+        }
+        self.trusted_proxies.clone()
     }
 
     /// The password that postgres begins with.
@@ -172,8 +190,12 @@ impl Front {
                 }
             };
         #[cfg(not(feature = "columnar"))]
-        drop((arguments, columns, is_own));
-        Ok(Arc::new(server))
+        drop((columns, is_own));
+        let slow_ms = arguments.log_slow_statements.map(|least| least.as_millis().min(i32::MAX as u128));
+        Ok(Arc::new(match slow_ms {
+            Some(ms) => server.with_default("log_min_duration_statement", ms.to_string()),
+            None => server,
+        }))
     }
 
     /// [`Front::open_server`], and serves. `wire` supplies the settings that `arguments` lack.
@@ -204,6 +226,7 @@ impl Front {
             tls: arguments.tls.load()?,
             requires_tls: arguments.require_tls,
             proxy_protocol: arguments.proxy_protocol,
+            trusted_proxies: arguments.trusted_proxies(),
             ..wire
         };
         let serving = tokio::spawn(wire::serve(listener, server.clone(), wire, stopped));

@@ -110,8 +110,7 @@ enum Command {
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    server_log::install();
-    let result = match arguments.command {
+    let result = server_log::install().and_then(|()| match arguments.command {
         Command::Dev(arguments) => dev::run(arguments),
         Command::Pageserver(arguments) => pageserver::run(arguments),
         Command::Logstore(arguments) => logstore_node::run(arguments),
@@ -120,7 +119,7 @@ fn main() -> ExitCode {
         Command::Control(arguments) => control::run(arguments),
         Command::Bench(arguments) => bench::run(arguments),
         Command::Ctl(arguments) => ctl::run(arguments),
-    };
+    });
     let code = match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(message) => {

@@ -1,5 +1,7 @@
 //! The server log on standard error, and banners on standard output.
 //!
+//! With `ALLUVIUM_LOG_FORMAT=json` every line of the log is a JSON object, panics and the reason for an exit included.
+//!
 //! Lines that cannot be written, because the reader has gone or the disk is full, are dropped. `println!` and `eprintln!` would
 //! panic, and end the statement or the task that had something to report.
 //!
@@ -8,6 +10,7 @@
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::{IsTerminal, Write};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
@@ -21,6 +24,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 static QUEUE: Mutex<Queue> = Mutex::new(Queue { text: Vec::new(), dropped_lines: 0, is_writing: false });
 /// Notified when a line is queued and when a write ends.
 static CHANGED: Condvar = Condvar::new();
+static IS_JSON: AtomicBool = AtomicBool::new(false);
 
 struct Queue {
     text: Vec<u8>,
@@ -73,12 +77,21 @@ fn write_queued() {
     }
 }
 
+/// An error that bypasses `tracing` and its filter, in the log's format.
+fn unfiltered_line(text: String) -> String {
+    if !IS_JSON.load(Ordering::Relaxed) {
+        return text;
+    }
+    let time = jiff::Timestamp::from_microsecond(crate::shell::clock_since_1970().cast_signed()).unwrap_or_default();
+    format!("{}\n", serde_json::json!({ "timestamp": time.to_string(), "level": "ERROR", "message": text.trim_end() }))
+}
+
 /// Replaces the default panic hook, which would block on standard error.
 fn report_panic(panic: &std::panic::PanicHookInfo<'_>) {
     let (thread, backtrace) = (std::thread::current(), Backtrace::capture());
     let frames = if backtrace.status() == BacktraceStatus::Captured { backtrace.to_string() } else { String::new() };
     let report = format!("thread '{}' {panic}\n{frames}", thread.name().unwrap_or("<unnamed>"));
-    enqueue(report.as_bytes(), QUEUE_LIMIT_BYTES);
+    enqueue(unfiltered_line(report).as_bytes(), QUEUE_LIMIT_BYTES);
     // The process may end next.
     flush();
 }
@@ -88,25 +101,30 @@ pub fn flush() {
     CHANGED.wait_while_for(&mut QUEUE.lock(), |queue| queue.is_writing || !queue.text.is_empty(), FLUSH_TIMEOUT);
 }
 
-/// Sends panics and `tracing`'s events to standard error, filtered by `ALLUVIUM_LOG`.
-pub fn install() {
+/// Sends panics and `tracing`'s events to standard error, filtered by `ALLUVIUM_LOG`, in the format `ALLUVIUM_LOG_FORMAT`. Fails
+/// for an unknown format; [`fatal`] works even then.
+pub fn install() -> Result<(), String> {
     let writer = std::thread::Builder::new().name("server-log".to_owned());
     writer.spawn(write_queued).expect("a new process can start a thread");
     std::panic::set_hook(Box::new(report_panic));
     let filter = EnvFilter::try_from_env("ALLUVIUM_LOG").unwrap_or_else(|_| EnvFilter::new("info,raft=warn,slog=warn"));
-    tracing_subscriber::fmt()
-        // The subscriber would report its own errors with `eprintln!`.
-        .log_internal_errors(false)
-        .with_env_filter(filter)
-        .with_writer(|| QueueWriter)
-        .with_target(false)
-        .with_ansi(std::io::stderr().is_terminal())
-        .init();
+    // The subscriber would report its own errors with `eprintln!`.
+    let subscriber =
+        tracing_subscriber::fmt().log_internal_errors(false).with_env_filter(filter).with_writer(|| QueueWriter);
+    match std::env::var("ALLUVIUM_LOG_FORMAT").unwrap_or_default().as_str() {
+        "" | "text" => subscriber.with_target(false).with_ansi(std::io::stderr().is_terminal()).init(),
+        "json" => {
+            IS_JSON.store(true, Ordering::Relaxed);
+            subscriber.json().flatten_event(true).init();
+        }
+        other => return Err(format!("ALLUVIUM_LOG_FORMAT is text or json, not {other:?}")),
+    }
+    Ok(())
 }
 
 /// Queues the reason why the process ends, even if the queue is full.
 pub fn fatal(message: &str) {
-    enqueue(format!("alluvium: {message}\n").as_bytes(), usize::MAX);
+    enqueue(unfiltered_line(format!("alluvium: {message}\n")).as_bytes(), usize::MAX);
 }
 
 /// Writes a line of a banner.

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::error::Result;
+use base::interrupt::Wait;
 use base::store::Interrupt;
 use tokio::runtime::{Handle, RuntimeFlavor};
 
@@ -46,6 +47,23 @@ pub(crate) fn shielded() -> Scope {
 /// The error to stop with, when the statement of this thread was interrupted.
 pub(crate) fn check_interrupt() -> Result<()> {
     CURRENT.with(|current| current.borrow().as_ref().map_or(Ok(()), |interrupt| interrupt.check()))
+}
+
+/// Ends a wait event when it is dropped.
+pub(crate) struct Waiting(Option<Arc<Interrupt>>);
+
+impl Drop for Waiting {
+    fn drop(&mut self) {
+        if let Some(interrupt) = &self.0 {
+            interrupt.set_wait(None);
+        }
+    }
+}
+
+/// Shows a wait event of this thread's statement until the result is dropped.
+#[must_use]
+pub(crate) fn waiting(wait: Wait) -> Waiting {
+    Waiting(CURRENT.with(|current| current.borrow().clone()).inspect(|interrupt| interrupt.set_wait(Some(wait))))
 }
 
 /// Runs `wait`, which may block the thread for long.

@@ -291,6 +291,11 @@ impl Compute {
         self.engine.contact.doubt()
     }
 
+    /// Its name in the cluster.
+    pub fn name(&self) -> &str {
+        &self.engine.config.name
+    }
+
     /// Whether commits are refused until the log has room again.
     pub fn log_is_full(&self) -> bool {
         self.engine.shipper.log_is_full()

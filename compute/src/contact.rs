@@ -93,7 +93,10 @@ impl Contact {
     #[inline]
     pub(crate) fn check(&self, shipper: &Shipper, runtime: &tokio::runtime::Handle) -> Result<()> {
         match self.limit {
-            Some(limit) if self.silence() > limit => block_on(runtime, self.hear(limit, shipper))?,
+            Some(limit) if self.silence() > limit => {
+                let _wait = crate::blocking::waiting(base::interrupt::Wait::Log);
+                block_on(runtime, self.hear(limit, shipper))?
+            }
             _ => Ok(()),
         }
     }

@@ -65,6 +65,7 @@ impl Engine {
         if lsn > self.positions.sealed() {
             self.sequencer.seal_more();
         }
+        let _wait = crate::blocking::waiting(base::interrupt::Wait::Log);
         block_on(&self.runtime, self.shipper.wait_durable(lsn))?
     }
 

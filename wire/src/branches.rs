@@ -2,7 +2,7 @@
 //!
 //! The client authenticates against the roles of the branch that it asks for.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -14,7 +14,7 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::proxy::{BRANCH_PREFIX, SIGNATURE, UNIQUE_ID};
+use crate::proxy::proxy_header;
 use crate::startup::{CANCEL_REQUEST, Startup};
 
 /// The start-up option, which is also a read-only setting.
@@ -127,15 +127,7 @@ pub(crate) async fn cancel(destinations: Vec<Destination>, client: SocketAddr, p
 
 /// Opens a connection with a PROXY header and a first packet.
 async fn send(address: &str, (client, branch): (SocketAddr, &str), body: &[u8]) -> std::io::Result<TcpStream> {
-    // The destination's address and port are left zero: computes do not read them.
-    let (family, mut rest) = match client.ip() {
-        IpAddr::V4(ip) => (0x11, [ip.octets(), [0; 4]].concat()),
-        IpAddr::V6(ip) => (0x21, [ip.octets(), [0; 16]].concat()),
-    };
-    rest.extend([client.port().to_be_bytes(), [0; 2]].concat());
-    let field = [BRANCH_PREFIX, branch.as_bytes()].concat();
-    rest.extend([&[UNIQUE_ID][..], &(field.len() as u16).to_be_bytes(), &field].concat());
-    let header = [&SIGNATURE[..], &[0x21, family], &(rest.len() as u16).to_be_bytes(), &rest].concat();
+    let header = proxy_header(client, branch, false);
     let mut upstream = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await??;
     upstream.set_nodelay(true)?;
     upstream.write_all(&[&header[..], &(body.len() as u32 + 4).to_be_bytes(), body].concat()).await?;

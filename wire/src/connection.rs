@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use sql::error::{Result, SqlError, SqlState};
+use sql::interrupt::Wait;
 use sql::session::{ActivityState, Fetched, Request, SchedulingClass, Session, Severity, TransactionStatus};
 use sql::store::{Interrupt, InterruptReason};
 use sql::syntax::ast::ParsedStatement;
@@ -545,6 +546,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Connection<S> {
         let Some(lsn) = self.session.take_commit_lsn() else { return Ok(()) };
         let durable = self.session.context().server.store.wait_durable(lsn);
         let interrupt = &self.hooks.interrupt;
+        let _wait = interrupt.waiting(Wait::Log);
         let _running = client_gone::running(self.hooks.watched.as_ref());
         tokio::select! {
             biased;
@@ -589,6 +591,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Connection<S> {
     fn tell_error(&mut self, error: &SqlError) -> Result<(), End> {
         self.tell_notices();
         self.session.fail_request(error);
+        crate::logins::count_error(error);
         match error.state() {
             _ if self.hooks.interrupt.reason() == Some(InterruptReason::ClientGone) => Err(End::Closed),
             SqlState::ADMIN_SHUTDOWN
@@ -691,6 +694,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Connection<S> {
     /// Writes result rows out. A client that has gone ends the statement; the next read ends the session.
     async fn flush_rows(&mut self) -> Result<()> {
         let interrupt = self.session.context().interrupt.clone();
+        let _wait = interrupt.waiting(Wait::Client);
         tokio::select! {
             flushed = self.flush() => flushed.map_err(|_| {
                 SqlError::new(SqlState::CONNECTION_FAILURE, "connection to client lost")

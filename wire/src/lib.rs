@@ -17,11 +17,13 @@ mod frontend;
 mod hooks;
 mod keepalive;
 mod limits;
+mod logins;
 mod proxy;
 mod rows;
 mod scram;
 mod startup;
 mod tls;
+mod trusted_proxies;
 
 #[cfg(test)]
 mod tests;
@@ -47,9 +49,13 @@ use branches::{BRANCH_SETTING, Relay};
 pub use branches::{Destination, Hosted, OtherBranches};
 use client_gone::{ClientStream, Watchers};
 use connection::{Connection, End};
+use logins::Attempt;
+pub use proxy::proxy_header;
 use startup::{Opening, OpeningError, Startup};
 use tls::Stream;
 pub use tls::Tls;
+use trusted_proxies::TrustedProxies;
+pub use trusted_proxies::TrustedProxy;
 
 /// Who may connect without a password.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,8 +79,10 @@ pub struct WireConfig {
     pub tls: Option<watch::Receiver<Arc<Tls>>>,
     /// Refuse clients that do not ask for encryption.
     pub requires_tls: bool,
-    /// Every connection begins with a header of the PROXY protocol, which names the client.
+    /// Every connection must begin with a header of the PROXY protocol, from one of `trusted_proxies`.
     pub proxy_protocol: bool,
+    /// The peers whose PROXY header gives the client's address.
+    pub trusted_proxies: Vec<TrustedProxy>,
     /// Name of the branch that is served. A connection whose PROXY header names another one is refused.
     pub branch: String,
     /// The branches that a client can ask for instead; none: it is refused.
@@ -90,6 +98,7 @@ impl Default for WireConfig {
             tls: None,
             requires_tls: false,
             proxy_protocol: false,
+            trusted_proxies: Vec::new(),
             branch: String::new(),
             other_branches: None,
         }
@@ -109,6 +118,7 @@ struct Front {
     sessions: AtomicUsize,
     opening: Openings,
     watchers: Watchers,
+    proxies: Arc<TrustedProxies>,
     stop: watch::Receiver<Option<Duration>>,
 }
 
@@ -179,7 +189,10 @@ pub async fn serve(
     config: WireConfig,
     mut stop: watch::Receiver<Option<Duration>>,
 ) {
+    let proxies = Arc::new(TrustedProxies::new(&config.trusted_proxies));
+    let resolving = tokio::spawn(proxies.clone().resolve());
     let front = Arc::new(Front {
+        proxies,
         server,
         config,
         sessions: AtomicUsize::new(0),
@@ -216,6 +229,7 @@ pub async fn serve(
     };
     drop(listener);
     watching.abort();
+    resolving.abort();
     let begun = Instant::now();
     while front.server.activity.terminate_idle() > 0 && begun.elapsed() < patience {
         tokio::time::sleep(DRAIN_PAUSE).await;
@@ -238,9 +252,10 @@ impl Front {
         let reached = stream.local_addr().map_or_else(|_| String::new(), |address| address.to_string());
         let mut stream = Stream::Plain(ClientStream::new(stream));
         let mut input = BytesMut::with_capacity(limits::IDLE_BUFFER_BYTES / 4);
+        let mut attempt = Attempt { client: peer, names: None };
         let opening = self.opening.take();
         let opened = tokio::select! {
-            opened = tokio::time::timeout(limits::AUTHENTICATION_TIMEOUT, self.open(&mut stream, &mut input, (peer, reached))) => {
+            opened = tokio::time::timeout(limits::AUTHENTICATION_TIMEOUT, self.open(&mut stream, &mut input, &mut attempt, reached)) => {
                 opened
             }
             () = opening.displaced.notified() => {
@@ -248,6 +263,7 @@ impl Front {
             }
         };
         drop(opening);
+        let peer = attempt.client;
         let (connection_output, session, _place) = match opened {
             Ok(Ok(Some(Admitted::Session(output, session, place)))) => (output, session, place),
             Ok(Ok(Some(Admitted::Relay(relay, _slot)))) => {
@@ -259,12 +275,13 @@ impl Front {
             }
             Ok(Ok(None)) => return,
             Ok(Err(OpeningError::Tell(error))) => {
-                tracing::debug!(%peer, %error, "connection refused");
+                attempt.refused(&error);
                 return tell_fatal(&mut stream, &error).await;
             }
             Ok(Err(OpeningError::Io(error))) => return tracing::debug!(%peer, %error, "connection lost"),
             Err(_) => return tracing::debug!(%peer, "connection did not authenticate in time"),
         };
+        logins::count_accepted();
         let interrupt = &session.context().interrupt;
         let watched = stream.socket().map(|socket| self.watchers.add(socket, interrupt.clone()));
         match Connection::new(stream, input, connection_output, session, watched).run().await {
@@ -279,17 +296,25 @@ impl Front {
         &self,
         stream: &mut Stream,
         input: &mut BytesMut,
-        (peer, server): (SocketAddr, String),
+        attempt: &mut Attempt,
+        server: String,
     ) -> Result<Option<Admitted<'_>>, OpeningError> {
-        let Some(origin) = proxy::origin(stream, input, peer, self.config.proxy_protocol).await? else {
+        let policy = proxy::Policy {
+            is_trusted: self.proxies.contains(attempt.client.ip()),
+            is_required: self.config.proxy_protocol,
+        };
+        let Some(origin) = proxy::origin(stream, input, attempt.client, policy).await? else {
             return Ok(None);
         };
-        let peer = origin.client;
+        attempt.client = origin.client;
         let mut opening = startup::open(stream, input, self.config.tls.is_some()).await?;
         if let (Opening::Encryption, Some(tls)) = (&opening, &self.config.tls) {
             let tls = tls.borrow().clone();
             stream.encrypt(&tls).await?;
             opening = startup::open(stream, input, false).await?;
+        }
+        if let Opening::Startup(startup) = &opening {
+            attempt.names = Some((startup.user.clone(), startup.database.clone()));
         }
         let mut startup = match opening {
             Opening::Startup(startup) if self.config.requires_tls && !stream.is_encrypted() => {
@@ -300,7 +325,7 @@ impl Front {
             Opening::Cancel { process, secret } => {
                 self.server.activity.cancel(process, secret);
                 if let Some(others) = &self.config.other_branches {
-                    branches::cancel(others.in_use(), peer, process, secret).await;
+                    branches::cancel(others.in_use(), origin.client, process, secret).await;
                 }
                 return Ok(None);
             }
@@ -318,7 +343,10 @@ impl Front {
             }
             Some(Destination::Remote(address)) => {
                 let slot = self.slot(ordinary_limit)?;
-                return Ok(Some(Admitted::Relay(Relay::open(address, (peer, &branch), &startup).await?, slot)));
+                return Ok(Some(Admitted::Relay(
+                    Relay::open(address, (origin.client, &branch), &startup).await?,
+                    slot,
+                )));
             }
         };
         let target = hosted.as_ref().map_or(&self.server, |hosted| &hosted.server);
@@ -328,7 +356,7 @@ impl Front {
             stream.write_all(&out).await?;
             stream.flush().await?;
         }
-        let trusted = self.config.authentication == Authentication::TrustLoopback && peer.ip().is_loopback();
+        let trusted = self.config.authentication == Authentication::TrustLoopback && origin.is_local;
         if !trusted {
             let verifier = target.verifier(&startup.user)?;
             let binding = stream.binding().map(<[u8]>::to_vec);
@@ -340,7 +368,7 @@ impl Front {
         let slot = self.slot(if is_superuser { self.config.max_connections } else { ordinary_limit })?;
         #[expect(clippy::disallowed_methods, reason = "a secret must not repeat, also not in tests")]
         let secret = rand::rng().random();
-        let client = peer.to_string();
+        let client = origin.client.to_string();
         let encryption = stream.encryption();
         let request = ConnectionRequest { user, database, settings, client, server, secret, encryption };
         let session = tokio::task::block_in_place(|| target.connect(request))?;

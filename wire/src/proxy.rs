@@ -12,16 +12,18 @@ use tokio::io::AsyncRead;
 
 use super::startup::{OpeningError, fill};
 
-pub(crate) const SIGNATURE: &[u8; 12] = b"\r\n\r\n\0\r\nQUIT\n";
+const SIGNATURE: &[u8; 12] = b"\r\n\r\n\0\r\nQUIT\n";
 /// Signature, version and command, family, length.
 const HEAD_BYTES: usize = 16;
 /// Longest rest: addresses, and what else proxies tell.
 const MAX_REST_BYTES: usize = 4096;
 
 /// Type of the optional field PP2_TYPE_UNIQUE_ID, the one that every HAProxy since 2.2 can fill with a text.
-pub(crate) const UNIQUE_ID: u8 = 5;
+const UNIQUE_ID: u8 = 5;
 /// Prefix of that field when it names a branch.
-pub(crate) const BRANCH_PREFIX: &[u8] = b"alluvium-branch=";
+const BRANCH_PREFIX: &[u8] = b"alluvium-branch=";
+/// Type of an empty field, from the range for applications: the client is not to be trusted for its address.
+const NEEDS_PASSWORD: u8 = 0xE0;
 
 /// The origin of a connection.
 #[derive(Debug, PartialEq, Eq)]
@@ -30,6 +32,34 @@ pub struct Origin {
     pub client: SocketAddr,
     /// The branch that the proxy's address belongs to, if its header names one.
     branch: Option<String>,
+    /// Both the peer and the client that its header names are on loopback, and the header does not ask for a password.
+    pub is_local: bool,
+}
+
+/// The treatment of one peer.
+#[derive(Clone, Copy)]
+pub struct Policy {
+    /// The address in its header is believed.
+    pub is_trusted: bool,
+    /// A connection without a believed header is refused.
+    pub is_required: bool,
+}
+
+/// The header with which a process connects on behalf of a client. Without `is_local`, the client needs a password even where
+/// loopback is trusted.
+pub fn proxy_header(client: SocketAddr, branch: &str, is_local: bool) -> Vec<u8> {
+    let (family, address) = match client.ip().to_canonical() {
+        IpAddr::V4(address) => (0x11, address.octets().to_vec()),
+        IpAddr::V6(address) => (0x21, address.octets().to_vec()),
+    };
+    // The destination is not used.
+    let mut rest = [&address[..], &vec![0; address.len()], &client.port().to_be_bytes(), &[0, 0]].concat();
+    let name = [BRANCH_PREFIX, branch.as_bytes()].concat();
+    rest.extend([&[UNIQUE_ID][..], &(name.len() as u16).to_be_bytes(), &name].concat());
+    if !is_local {
+        rest.extend([NEEDS_PASSWORD, 0, 0]);
+    }
+    [&SIGNATURE[..], &[0x21, family], &(rest.len() as u16).to_be_bytes(), &rest].concat()
 }
 
 impl Origin {
@@ -41,13 +71,13 @@ impl Origin {
     }
 }
 
-/// Reads the header; `None` when the connection was closed before. Unless `is_trusted`, the header is optional and the address in it is
-/// not used, because any client can send one. A branch in it always counts: it can only cause a refusal.
+/// Reads the header; `None` when the connection was closed before. The address in it is used only if the peer is trusted,
+/// because any client can send one. A branch and a demand for a password always count: they can only cause a refusal.
 pub async fn origin<S: AsyncRead + Unpin>(
     stream: &mut S,
     input: &mut BytesMut,
     peer: SocketAddr,
-    is_trusted: bool,
+    Policy { is_trusted, is_required }: Policy,
 ) -> Result<Option<Origin>, OpeningError> {
     let violation = |message: &str| OpeningError::Tell(SqlError::new(SqlState::PROTOCOL_VIOLATION, message));
     let unknown = || violation("this server takes connections from a proxy that speaks the PROXY protocol, version 2");
@@ -57,7 +87,8 @@ pub async fn origin<S: AsyncRead + Unpin>(
             return Ok(None);
         }
         if input.iter().zip(SIGNATURE).any(|(found, expected)| found != expected) {
-            return if is_trusted { Err(unknown()) } else { Ok(Some(Origin { client: peer, branch: None })) };
+            let direct = Origin { client: peer, branch: None, is_local: peer.ip().is_loopback() };
+            return if is_required { Err(unknown()) } else { Ok(Some(direct)) };
         }
     }
     if input[12] >> 4 != 2 {
@@ -89,19 +120,25 @@ pub async fn origin<S: AsyncRead + Unpin>(
         (0, _) => (peer, &[]),
         _ => return Err(violation("the proxy's header names no address that this server knows")),
     };
-    let mut branch = None;
+    let (mut branch, mut needs_password) = (None, false);
     while let [kind, high, low, tail @ ..] = fields {
         let field = tail.split_at_checked(usize::from(u16::from_be_bytes([*high, *low])));
         let (value, tail) = field.ok_or_else(|| violation("a field of the proxy's header is truncated"))?;
         if let Some(name) = value.strip_prefix(BRANCH_PREFIX).filter(|_| *kind == UNIQUE_ID) {
             branch = Some(String::from_utf8_lossy(name).into_owned());
         }
+        needs_password |= *kind == NEEDS_PASSWORD;
         fields = tail;
     }
-    if !is_trusted && branch.is_none() {
-        return Err(violation("this server takes client addresses from a proxy only with --proxy-protocol"));
+    if !is_trusted && (is_required || branch.is_none()) {
+        return Err(violation("this server takes client addresses only from its --trusted-proxies"));
     }
-    Ok(Some(Origin { client: if is_trusted { client } else { peer }, branch }))
+    let client = if is_trusted { client } else { peer };
+    Ok(Some(Origin {
+        client,
+        branch,
+        is_local: peer.ip().is_loopback() && client.ip().is_loopback() && !needs_password,
+    }))
 }
 
 #[cfg(test)]
@@ -112,13 +149,33 @@ mod tests {
         let peer = SocketAddr::from(([127, 0, 0, 1], 9));
         let mut input = BytesMut::new();
         let mut stream = bytes;
-        let found = origin(&mut stream, &mut input, peer, true).await.map_err(|error| format!("{error:?}"))?;
+        let found = origin(&mut stream, &mut input, peer, Policy { is_trusted: true, is_required: true })
+            .await
+            .map_err(|error| format!("{error:?}"))?;
         Ok(found.map(|found| found.client))
     }
 
     fn header(command: u8, family: u8, rest: &[u8]) -> Vec<u8> {
         let length = (rest.len() as u16).to_be_bytes();
         [&SIGNATURE[..], &[0x20 | command, family], &length, rest].concat()
+    }
+
+    #[tokio::test]
+    async fn a_header_cannot_make_a_client_local() {
+        let (near, far) = (SocketAddr::from(([127, 0, 0, 1], 9)), SocketAddr::from(([203, 0, 113, 7], 9)));
+        for (peer, is_trusted, named, may_be_local, expected) in [
+            (near, true, near, true, (near, true)),
+            (near, true, far, true, (far, false)),
+            (near, false, near, false, (near, false)),
+            (far, true, near, true, (near, false)),
+            (far, false, near, true, (far, false)),
+        ] {
+            let header = proxy_header(named, "main", may_be_local);
+            let policy = Policy { is_trusted, is_required: false };
+            let found = origin(&mut &header[..], &mut BytesMut::new(), peer, policy).await.unwrap().unwrap();
+            assert_eq!((found.client, found.is_local), expected, "{peer} {is_trusted} {named} {may_be_local}");
+            assert!(found.check_branch("main").is_ok() && found.check_branch("other").is_err());
+        }
     }
 
     #[tokio::test]

@@ -141,6 +141,7 @@ impl Backpressure {
                 false => owed.min(INTERRUPT_POLL).min(longest - waited),
             };
             check_interrupt()?;
+            let _wait = crate::blocking::waiting(base::interrupt::Wait::Backpressure);
             blocking(|| threads::sleep(pause));
             waited += pause;
             self.delayed_us.fetch_add(pause.as_micros() as u64, Ordering::Relaxed);

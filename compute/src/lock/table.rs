@@ -344,6 +344,7 @@ impl LockTable {
     }
 
     fn wait(&self, name: LockName, waiter: &Arc<Waiter>, interrupt: &Interrupt) -> Result<()> {
+        let _wait = interrupt.waiting(base::interrupt::Wait::Lock);
         let for_waker = waiter.clone();
         // The lock around `notify` orders it after the waiter's check of the flag.
         interrupt.set_waker(Some(Box::new(move || {

@@ -130,6 +130,7 @@ impl Sequencer {
         if self.unsealed_bytes.load(Ordering::Relaxed) < limit_bytes {
             return self.shipper.check();
         }
+        let _wait = crate::blocking::waiting(base::interrupt::Wait::Log);
         blocking(|| {
             let mut waiting = self.waiting.lock();
             while self.unsealed_bytes.load(Ordering::Relaxed) >= limit_bytes {

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use parking_lot::Mutex;
 
 use crate::error::{Result, SqlError, SqlState};
+pub use crate::wait::Wait;
 
 /// Why a statement must stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +30,8 @@ pub struct Interrupt {
     /// The session's process number; 0: it belongs to no session.
     process: u32,
     reason: AtomicU8,
+    /// The [`Wait`] of the running statement; 0 is none.
+    wait: AtomicU8,
     /// lock_timeout in force, milliseconds; 0 is none.
     lock_timeout_ms: AtomicU64,
     /// deadlock_timeout in force, milliseconds.
@@ -43,12 +46,23 @@ impl Default for Interrupt {
         Self {
             process: 0,
             reason: AtomicU8::new(0),
+            wait: AtomicU8::new(0),
             lock_timeout_ms: AtomicU64::new(0),
             // Most lock waits are over by then.
             deadlock_timeout_ms: AtomicU64::new(20),
             waker: Mutex::new(None),
             idle_waker: OnceLock::new(),
         }
+    }
+}
+
+/// Ends a wait event when it is dropped.
+pub struct Waiting<'a>(&'a Interrupt);
+
+impl Drop for Waiting<'_> {
+    #[inline]
+    fn drop(&mut self) {
+        self.0.set_wait(None);
     }
 }
 
@@ -61,6 +75,25 @@ impl Interrupt {
     /// The process number of its session; 0: it belongs to none.
     pub fn process(&self) -> u32 {
         self.process
+    }
+
+    /// The wait event of the running statement.
+    pub fn wait(&self) -> Option<Wait> {
+        Wait::of_code(self.wait.load(Ordering::Relaxed))
+    }
+
+    /// Begins or ends a wait event. Wait events do not nest.
+    #[inline]
+    pub fn set_wait(&self, wait: Option<Wait>) {
+        self.wait.store(wait.map_or(0, |wait| wait as u8), Ordering::Relaxed);
+    }
+
+    /// Shows a wait event until the result is dropped.
+    #[inline]
+    #[must_use]
+    pub fn waiting(&self, wait: Wait) -> Waiting<'_> {
+        self.set_wait(Some(wait));
+        Waiting(self)
     }
 
     /// Asks the running statement to stop and wakes it if it waits.

@@ -16,3 +16,4 @@ pub mod scram;
 pub mod stack;
 pub mod store;
 pub mod testing;
+mod wait;

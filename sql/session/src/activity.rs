@@ -147,12 +147,12 @@ impl Activity {
     }
 
     /// Transactions that have ended in any database.
-    pub fn all_transactions(&self) -> u64 {
+    pub fn all_transactions(&self) -> TransactionCounts {
         let sessions = self.sessions.lock();
         let mut counts = TransactionCounts::default();
         self.ended.lock().values().for_each(|ended| counts.add(*ended));
         sessions.values().for_each(|session| counts.add(session.now.lock().transactions));
-        counts.committed + counts.rolled_back
+        counts
     }
 
     /// Sessions by process number.

@@ -105,7 +105,7 @@ impl SessionContext {
         for database in own.databases().filter(|database| database.oid != self.database) {
             catalogs.push(self.server.catalogs.committed(database.oid)?);
         }
-        Ok(self.server.store.locks().iter().map(|lock| entry(lock, &catalogs)).collect())
+        Ok(self.server.store.locks().iter().map(|lock| lock_entry(lock, &catalogs)).collect())
     }
 }
 
@@ -119,7 +119,7 @@ pub(super) fn wait_event(lock: &LockStatus) -> (String, String) {
     ("Lock".to_owned(), event.to_owned())
 }
 
-fn entry(lock: &LockStatus, catalogs: &[std::sync::Arc<Catalog>]) -> LockEntry {
+pub(super) fn lock_entry(lock: &LockStatus, catalogs: &[std::sync::Arc<Catalog>]) -> LockEntry {
     let entry = LockEntry {
         pid: lock.process.cast_signed(),
         mode: mode_name(lock.mode).to_owned(),

@@ -88,9 +88,9 @@ impl Server {
                 settings.set(name, value, Scope::Startup)
             }
         };
-        // Those of the database, then of the role: one that is not valid must not keep anyone out. What the client asks
+        // Those of the server, the database, then the role: one that is not valid must not keep anyone out. What the client asks
         // for comes last and wins.
-        let kept = database.settings.iter().chain(&role.settings);
+        let kept = self.defaults.iter().chain(&database.settings).chain(&role.settings);
         let invalid: Vec<_> = kept.filter_map(|(name, value)| set(&mut settings, name, value).err()).collect();
         for (name, value) in &request.settings {
             assignment::require_privilege(name, role.superuser)?;

@@ -51,6 +51,7 @@ mod format;
 mod fragment;
 mod history;
 mod identity;
+mod inspection;
 mod maintenance;
 mod nested;
 mod notifications;
@@ -84,11 +85,12 @@ use std::sync::Arc;
 
 use storage::Lsn;
 
-pub use activity::{Activity, ActivityState, Now, SessionActivity};
+pub use activity::{Activity, ActivityState, Now, SessionActivity, TransactionCounts};
 pub use connect::ConnectionRequest;
 pub use context::SessionContext;
 pub use format::{Format, Severity, TransactionStatus};
 pub use history::History;
+pub use inspection::{NamedLock, RunningStatement, TableSize};
 pub use notifications::Notification;
 pub use portal::{Fetched, RowSink, SchedulingClass};
 pub use prepared::{Described, Prepared};
@@ -135,6 +137,8 @@ pub struct Server {
     /// Runs queries that read much, where it can.
     engine: Option<Arc<dyn Engine>>,
     history: Option<Arc<dyn History>>,
+    /// Settings of every session, below those of its database and role.
+    defaults: Vec<(String, String)>,
 }
 
 impl Server {
@@ -166,6 +170,7 @@ impl Server {
             exported_snapshots: Default::default(),
             engine: None,
             history: None,
+            defaults: Vec::new(),
             clock,
             temporary_directory: Arc::from(temporary_directory),
             store,
@@ -180,6 +185,12 @@ impl Server {
     /// The same with an engine for queries that read much.
     pub fn with_engine(self, engine: Arc<dyn Engine>) -> Self {
         Self { engine: Some(engine), ..self }
+    }
+
+    /// The same with a default for a setting of all sessions.
+    pub fn with_default(mut self, name: &str, value: String) -> Self {
+        self.defaults.push((name.to_owned(), value));
+        self
     }
 
     /// The tables that the engine for queries that read much has copies of.

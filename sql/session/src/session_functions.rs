@@ -346,6 +346,7 @@ impl SessionContext {
         if seconds.is_nan() || seconds <= 0.0 {
             return Ok(Datum::text(""));
         }
+        let _wait = self.interrupt.waiting(crate::interrupt::Wait::Sleep);
         let thread = std::thread::current();
         self.interrupt.set_waker(Some(Box::new(move || thread.unpark())));
         let microseconds = |seconds: f64| (seconds * 1e6) as i64;
@@ -449,7 +450,10 @@ impl SystemInformation for SessionContext {
                     state: now.state.as_str().to_owned(),
                     wait_event: match locks.iter().find(|lock| !lock.granted && lock.process == session.process) {
                         Some(lock) => Some(wait_event(lock)),
-                        None if now.state == ActivityState::Active => None,
+                        None if now.state == ActivityState::Active => {
+                            let event = session.interrupt.wait().map(crate::interrupt::Wait::event);
+                            event.map(|(kind, name)| (kind.to_owned(), name.to_owned()))
+                        }
                         None => Some(("Client".to_owned(), "ClientRead".to_owned())),
                     },
                     query: syntax::without_passwords(&now.query).into_owned(),

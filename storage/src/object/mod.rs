@@ -11,6 +11,7 @@
 pub mod faults;
 
 mod compare_and_swap;
+mod counted;
 mod durable_local;
 mod error;
 mod probe;
@@ -54,6 +55,7 @@ pub struct ObjectStore {
 impl ObjectStore {
     /// Wraps any implementation. What it acknowledges must be durable.
     pub fn new(inner: Arc<dyn object_store::ObjectStore>, prefix: Path, retry: RetryPolicy) -> ObjectStore {
+        let inner = Arc::new(counted::Counted(inner));
         ObjectStore { inner, prefix, retry, part_bytes: upload::PART_BYTES, bare_e_tags: Arc::default() }
     }
 

@@ -1,0 +1,55 @@
+//! Failed logins in the server log, and metrics of logins and errors.
+
+use std::net::SocketAddr;
+
+use sql::error::SqlError;
+
+/// Names come from a client that has not authenticated. Real ones are not longer.
+const MAX_NAME_BYTES: usize = 63;
+const MAX_MESSAGE_BYTES: usize = 256;
+
+/// The facts about a connection that are known so far.
+pub(crate) struct Attempt {
+    /// The client's own address, once a trusted proxy has named it.
+    pub(crate) client: SocketAddr,
+    /// Role and database of the start-up packet.
+    pub(crate) names: Option<(String, String)>,
+}
+
+impl Attempt {
+    /// Logs and counts a refusal. The texts are fields, which the log quotes, so a client cannot forge a line.
+    pub(crate) fn refused(&self, error: &SqlError) {
+        metrics::counter!("alluvium_logins_total", "outcome" => "refused").increment(1);
+        let (user, database) = self
+            .names
+            .as_ref()
+            .map(|(user, database)| (clipped(user, MAX_NAME_BYTES), clipped(database, MAX_NAME_BYTES)))
+            .unzip();
+        tracing::warn!(
+            target: "logins",
+            client = self.client.to_string(),
+            user,
+            database,
+            sqlstate = error.state().0,
+            reason = clipped(error.message(), MAX_MESSAGE_BYTES),
+            "login failed"
+        );
+    }
+}
+
+fn clipped(text: &str, bytes: usize) -> &str {
+    &text[..text.floor_char_boundary(bytes)]
+}
+
+/// Counts a session that has begun.
+pub(crate) fn count_accepted() {
+    metrics::counter!("alluvium_logins_total", "outcome" => "accepted").increment(1);
+}
+
+/// Counts an error that a session's client is told, by the class of its SQLSTATE. RAISE can name any class, so the set is fixed.
+pub(crate) fn count_error(error: &SqlError) {
+    const CLASSES: [&str; 17] =
+        ["08", "0A", "22", "23", "25", "28", "3D", "40", "42", "53", "54", "55", "57", "58", "72", "P0", "XX"];
+    let class = CLASSES.into_iter().find(|class| error.state().0.starts_with(class)).unwrap_or("other");
+    metrics::counter!("alluvium_sql_errors_total", "class" => class).increment(1);
+}
