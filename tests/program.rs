@@ -19,6 +19,7 @@ mod columnar;
 mod columnar_parts;
 mod compactors;
 mod compose;
+mod console;
 mod crash;
 mod differential;
 mod drivers;

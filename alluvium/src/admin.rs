@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use axum::serve::Listener;
+use axum::serve::{Listener, ListenerExt};
 use cluster::{Computes, Storage};
 use control::admin::{Access, Admin, CurrentAccess, Scope};
 use control::metrics::Metrics;
@@ -89,7 +89,11 @@ pub fn serve(
     routes: Router,
 ) {
     tokio::spawn(control::metrics::keep_up(metrics.clone()));
-    let router = control::router(Arc::new(tiers), metrics, access).merge(routes);
+    let tiers: Arc<dyn StatusSource> = Arc::new(tiers);
+    tokio::spawn(crate::process_metrics::publish(tiers.clone()));
+    let router = control::router(tiers, metrics, access).merge(routes);
+    // Axum gives handlers the peer's address only for a plain or a tapped listener.
+    let (listener, router) = (listener.tap_io(|_| ()), router.into_make_service_with_connect_info::<SocketAddr>());
     tokio::spawn(async move {
         if let Err(error) = axum::serve(listener, router).await {
             tracing::error!(%error, "the admin port has stopped serving");

@@ -63,6 +63,8 @@ struct Running {
     hosted: Arc<Hosted>,
     /// The last time at which it was seen with a connection.
     used: Instant,
+    /// Shows it in the console.
+    _observed: crate::observed::Registration,
 }
 
 impl Running {
@@ -239,6 +241,7 @@ impl Shared {
             backpressure: own.backpressure,
             silence_limit: own.silence_limit,
             publishes_metrics: false,
+            name: own.name.clone(),
             ..ComputeConfig::new(branch.id, usize::try_from(memory_bytes / 4 * 3).unwrap_or(usize::MAX))
         };
         let compute = Compute::start(config, branch.log.clone(), clients.pages.clone()).await;
@@ -258,8 +261,9 @@ impl Shared {
         };
         match server {
             Ok(server) => {
+                let _observed = crate::observed::register(&branch.name, &compute, &server);
                 let hosted = Arc::new(Hosted::new(server));
-                Ok(Running { name: branch.name.clone(), compute, hosted, used: Instant::now() })
+                Ok(Running { name: branch.name.clone(), compute, hosted, used: Instant::now(), _observed })
             }
             Err(error) => {
                 let _ = timeout(STOP_TIMEOUT, compute.shutdown()).await;

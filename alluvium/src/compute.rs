@@ -232,6 +232,15 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
     let api = admin::api(CLUSTER, (log.clone(), log.clone()), pages.clone(), access.clone());
     let tiers = Tiers { served: node.served.subscribe(), pages: Some(pages), page_problems: None, computes: None };
     let routes = readiness::of_compute(node.record.subscribe(), node.served.subscribe(), api.computes.clone());
+    let routes = routes.merge(crate::node_api::router(remote.secret.clone(), access.clone()));
+    let (name, computes) = (node.config.compute.name.clone(), api.computes.clone());
+    tokio::spawn(crate::takeovers::record(
+        name,
+        node.record.subscribe(),
+        node.served.subscribe(),
+        computes,
+        log.clone(),
+    ));
     // Before the wait for the log service: a liveness probe must not kill a compute for another tier's outage.
     admin::serve(admin_listener, metrics, tiers, access, routes.merge(control::admin::router(api)));
     tokio::select! {

@@ -11,6 +11,7 @@ use control::admin::Admin;
 use failover::Clients;
 
 use crate::certificates::{TlsArguments, TlsListener};
+use crate::console::ClusterTiers;
 use crate::log_options::check_address;
 use crate::remote::ClusterArguments;
 use crate::server_log::say;
@@ -34,6 +35,10 @@ pub struct ControlArguments {
 
     #[command(flatten)]
     tls: TlsArguments,
+
+    /// The address at which clients reach the read replicas of main, host:port, for connection strings.
+    #[arg(long, env = "ALLUVIUM_READ_ADDRESS", value_parser = crate::log_options::check_address)]
+    read_address: Option<String>,
 
     /// What the cluster is called in the API.
     #[arg(long, env = "ALLUVIUM_CLUSTER_NAME", default_value = "main")]
@@ -74,14 +79,16 @@ async fn serve(arguments: ControlArguments) -> Result<(), String> {
         computes: Some((computes.clone(), remote.secret.clone())),
         ..Tiers::without_compute(log.clone())
     };
+    let tiers = ClusterTiers { tiers: Arc::new(tiers), metadata: log.clone(), remote: Some(remote.clone()) };
+    let (tiers, console) = tiers.start(&api, arguments.read_address);
     let scheme = match arguments.tls.load()? {
         None => {
-            admin::serve(listener, metrics, tiers, api.access.clone(), control::admin::router(api));
+            admin::serve(listener, metrics, tiers, api.access.clone(), console.merge(control::admin::router(api)));
             "http"
         }
         Some(certificate) => {
             let listener = TlsListener::new(listener, certificate).map_err(|error| error.to_string())?;
-            admin::serve(listener, metrics, tiers, api.access.clone(), control::admin::router(api));
+            admin::serve(listener, metrics, tiers, api.access.clone(), console.merge(control::admin::router(api)));
             "https"
         }
     };

@@ -29,6 +29,8 @@ pub struct CtlArguments {
 enum CtlCommand {
     /// Shows the whole cluster: log, page servers, branches and computes.
     Status(StatusArguments),
+    #[command(flatten)]
+    Console(crate::ctl_console::ConsoleCommand),
     /// The log service.
     Log(LogArguments),
     /// Asks a process whether it is well, for health checks of containers.
@@ -114,6 +116,7 @@ pub fn run(arguments: CtlArguments) -> Result<(), String> {
         CtlCommand::PrepareStore(arguments) => runtime.block_on(store::prepare(arguments)),
         CtlCommand::Status(arguments) => runtime.block_on(crate::ctl_status::run(arguments)),
         CtlCommand::Certificates(arguments) => certificates::make(arguments),
+        CtlCommand::Console(command) => runtime.block_on(crate::ctl_console::run(command)),
         CtlCommand::Log(arguments) => runtime.block_on(log(arguments)),
         CtlCommand::Instance(arguments) => runtime.block_on(crate::ctl_instance::run(arguments)),
         CtlCommand::Branch(arguments) => runtime.block_on(crate::ctl_branch::run(arguments)),

@@ -11,11 +11,14 @@ use axum::body::{Body, to_bytes};
 use axum::http::{Method, Request, Uri};
 use clap::Args;
 use control::admin::{Access, Admin};
+use failover::Clients;
 use serde_json::Value;
 use tower::ServiceExt;
 
+use crate::console::ClusterTiers;
 use crate::log_options::{SecretOptions, check_address};
 use crate::remote::{Cluster, ClusterArguments};
+use crate::status::{Tiers, follow_main};
 use crate::{admin, certificates, ctl_local, shell};
 
 /// The admin port of `alluvium dev`.
@@ -79,10 +82,13 @@ impl ApiArguments {
             let cluster = self.cluster()?;
             let log = cluster.log()?;
             let pages = Arc::new(cluster.pages(log.clone()));
-            let api = admin::api(shell::CLUSTER, (log.clone(), log), pages, Access::Open);
+            let api = admin::api(shell::CLUSTER, (log.clone(), log.clone()), pages.clone(), Access::Open);
+            let served = follow_main(Clients { log: log.clone(), metadata: log.clone(), pages: pages.clone() });
+            let tiers = Arc::new(Tiers { served, pages: Some(pages), ..Tiers::without_compute(log.clone()) });
+            let console = ClusterTiers { tiers, metadata: log, remote: Some(cluster) }.console(&api, None).router();
             let router = control::admin::router(Admin { write_address: self.write_address.clone(), ..api });
             return Ok(Api {
-                transport: Transport::InProcess(router),
+                transport: Transport::InProcess(router.merge(console)),
                 cluster: format!("/v1/clusters/{}", shell::CLUSTER),
             });
         }
@@ -101,6 +107,11 @@ impl ApiArguments {
 }
 
 impl Api {
+    /// Whether requests are served within this process, which has only just begun to watch the cluster.
+    pub fn is_in_process(&self) -> bool {
+        matches!(self.transport, Transport::InProcess(_))
+    }
+
     /// Makes a request, without a body if that is null. A `path` without a leading slash lies below the cluster. An answer that is
     /// an error gives its message.
     pub async fn call(&self, method: Method, path: &str, body: Value) -> Result<Value, String> {

@@ -47,6 +47,12 @@ pub async fn run(arguments: StatusArguments) -> Result<(), String> {
         return Ok(());
     }
     println!("log    epoch {}, durable up to {}", written.epoch.0, written.durable_lsn);
+    match cluster.log_observer().status().await {
+        Ok(status) => status.nodes.iter().for_each(|node| {
+            println!("         {:<24} {:<24} {}", format!("node {}", node.node_id), node.address, node.role);
+        }),
+        Err(error) => println!("         the members are not known: {error}"),
+    }
     for address in &written.silent_nodes {
         println!("         log node {address} is silent");
     }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use clap::Args;
+use cluster::events::{self, Event};
 use cluster::{Computes, Node, NodeState, Storage};
 use compute::ComputeConfig;
 use control::admin::{Access, Admin};
@@ -26,6 +27,7 @@ use wire::Authentication;
 use crate::archive::ArchiveArguments;
 use crate::backpressure::BackpressureArguments;
 use crate::branch_computes::BranchSettings;
+use crate::console::ClusterTiers;
 use crate::dev_primary::Primary;
 use crate::dev_replicas::{MAX_REPLICAS, ReplicaSettings};
 use crate::directory::DataDirectory;
@@ -159,6 +161,7 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
         spill_directory: Some(temporary.clone()),
         spill_limit_bytes: arguments.front.spill_limit,
         backpressure: arguments.backpressure.config(),
+        name: "dev".to_owned(),
         ..ComputeConfig::new(shell::MAIN_BRANCH, compute_memory)
     };
     let authentication = arguments.authentication();
@@ -219,7 +222,12 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
     };
     crate::tokens::report(log.client(), "dev", "dev".to_owned(), Secret::default());
     let expiring = tokio::spawn(admin::expire(api.storage.clone()));
-    admin::serve(admin_listener, metrics, tiers, api.access.clone(), control::admin::router(api));
+    let tiers = ClusterTiers { tiers: Arc::new(tiers), metadata: log.metadata(), remote: None };
+    let (tiers, console) = tiers.start(&api, replicas.reserved.map(shell::reachable));
+    admin::serve(admin_listener, metrics, tiers, api.access.clone(), console.merge(control::admin::router(api)));
+    let started =
+        Event::info("primary.started", "dev", format!("alluvium dev {} has started", env!("CARGO_PKG_VERSION")));
+    events::record(&*log.metadata(), shell::clock_since_1970(), started).await;
     let mut signals = shell::Signals::listen()?;
     banner(&arguments.data_dir, address, replicas.address, admin_address);
 

@@ -41,6 +41,8 @@ pub struct ReplicaSettings {
 pub struct Replicas {
     /// The address of the replicas, if there were any at the start.
     pub address: Option<SocketAddr>,
+    /// The address at which replicas listen whenever there are any.
+    pub reserved: Option<SocketAddr>,
     pub pool: LocalPool,
     /// Keeps the address while no replica listens.
     _reserved: Option<TcpSocket>,
@@ -69,7 +71,12 @@ impl ReplicaSettings {
         }
         let pool = LocalPool::start(computes, size, nodes).await;
         let pool = pool.map_err(|error| format!("cannot start the read pool: {error}"))?;
-        Ok(Replicas { address: (size > 0).then_some(address), pool, _reserved: Some(reserved) })
+        Ok(Replicas {
+            address: (size > 0).then_some(address),
+            reserved: Some(address),
+            pool,
+            _reserved: Some(reserved),
+        })
     }
 
     async fn node(

@@ -39,6 +39,7 @@ impl DataDirectory {
         if let Err(error) = lock.set_len(0).and_then(|()| write!(lock, "{}", std::process::id())) {
             tracing::warn!(%error, "cannot write the process number to {}", lock_path.display());
         }
+        crate::process_metrics::watch_disk(path);
         Ok(Self { path: path.to_owned(), _lock: lock })
     }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use clap::Args;
 use cluster::Computes;
+use compute::Compute;
 use failover::{FrontEnd, Sessions};
 use logstore::secret::Secret;
 use sql::session::{History, Server};
@@ -21,7 +22,7 @@ use wire::{Authentication, OtherBranches, TrustedProxy, WireConfig};
 
 use crate::branch_computes::BranchComputes;
 use crate::certificates::TlsArguments;
-use crate::{shell, size};
+use crate::{observed, shell, size};
 
 /// Options of whatever serves Postgres clients.
 #[derive(Args)]
@@ -153,6 +154,8 @@ pub struct Front {
     server: Arc<Server>,
     stop: watch::Sender<Option<Duration>>,
     serving: JoinHandle<()>,
+    /// Shows it in the console.
+    _observed: observed::Registration,
     /// The computes that it starts for other branches.
     pub branches: Option<Arc<BranchComputes>>,
 }
@@ -202,13 +205,13 @@ impl Front {
     pub fn start(
         arguments: &FrontArguments,
         listener: TcpListener,
-        store: Arc<dyn Store>,
+        compute: Arc<Compute>,
         temporary: PathBuf,
         hash_memory_bytes: u64,
         wire: WireConfig,
         columns: Columns,
     ) -> Result<Front, String> {
-        let server = Front::open_server(arguments, store, temporary, hash_memory_bytes, columns, true)?;
+        let server = Front::open_server(arguments, compute.clone(), temporary, hash_memory_bytes, columns, true)?;
         if let Some(password) = arguments.initial_password()?.filter(|_| !server.store.is_standby()) {
             match tokio::task::block_in_place(|| server.set_first_password(&password)) {
                 Ok(true) => tracing::info!("the role postgres has its first password"),
@@ -229,8 +232,9 @@ impl Front {
             trusted_proxies: arguments.trusted_proxies(),
             ..wire
         };
+        let _observed = observed::register(&wire.branch, &compute, &server);
         let serving = tokio::spawn(wire::serve(listener, server.clone(), wire, stopped));
-        Ok(Front { server, stop, serving, branches: None })
+        Ok(Front { server, stop, serving, _observed, branches: None })
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use clap::Args;
 use logstore::client::{LogError, MetadataClient};
-use logstore::grpc::{RemoteConfig, RemoteLog};
+use logstore::grpc::{Operator, RemoteConfig, RemoteLog};
 use logstore::secret::Secret;
 use pageserver::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus};
 use pageserver::cluster::directory::Directory;
@@ -72,7 +72,12 @@ impl Cluster {
         self.open_log(String::new())
     }
 
-    /// The same for a writer: prefers the log node on its own machine as the leader, if there is one.
+    /// A client that can read the log cluster's membership, and cannot change it.
+    pub fn log_observer(&self) -> Operator {
+        Operator::new(String::new(), self.secret.clone(), self.log.clone())
+    }
+
+    /// A client of the log service for a writer: prefers the log node on its own machine as the leader, if there is one.
     pub fn log_of_writer(&self, near: Option<&str>) -> Result<Arc<RemoteLog>, String> {
         self.open_log(near.map(str::to_owned).or_else(|| on_this_machine(&self.log)).unwrap_or_default())
     }

@@ -17,6 +17,9 @@ pub const MAIN_BRANCH: BranchId = BranchId(1);
 /// Log that `alluvium dev` retains after the page server has stored it: the default of `--log-retention`.
 pub const LOG_RETENTION_BYTES: u64 = 256 << 20;
 
+/// 2000-01-01 in microseconds since 1970-01-01.
+pub const POSTGRES_EPOCH_US: i64 = 946_684_800_000_000;
+
 /// What a cluster is called where nobody said otherwise.
 pub const CLUSTER: &str = "main";
 
@@ -74,9 +77,7 @@ pub fn retry_policy() -> RetryPolicy {
 
 /// Microseconds since 2000-01-01 UTC, as Postgres counts.
 pub fn clock() -> i64 {
-    /// 2000-01-01 after 1970-01-01.
-    const POSTGRES_EPOCH_S: i64 = 946_684_800;
-    clock_since_1970() as i64 - POSTGRES_EPOCH_S * 1_000_000
+    clock_since_1970() as i64 - POSTGRES_EPOCH_US
 }
 
 /// Microseconds since 1970 UTC.

@@ -5,16 +5,13 @@ use std::sync::Arc;
 use axum::Router;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, Uri, header};
-use axum::response::{Html, IntoResponse, Response};
+use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use metrics_exporter_prometheus::PrometheusHandle;
 
 use crate::admin::{Access, ErrorBody, Scope, decoded};
 use crate::balancer;
 use crate::status::{Assignment, ClusterStatus, Role, StatusSource};
-
-/// The page at `/`: a picture of the tiers, drawn from `/v1/status` once a second. It loads nothing from elsewhere.
-const PAGE: &str = include_str!("page.html");
 
 /// The branch that a role route selects when its query names neither a branch nor an instance.
 const DEFAULT_BRANCH: &str = "main";
@@ -29,7 +26,6 @@ struct Shared {
 /// All routes. `/v1/status` shows only the version and the health to a request that lacks the scope `read`.
 pub fn router(source: Arc<dyn StatusSource>, metrics_handle: PrometheusHandle, access: Access) -> Router {
     Router::new()
-        .route("/", get(|| std::future::ready(Html(PAGE))))
         .route("/healthz", get(healthz))
         .route("/primary", get(|state, uri, headers| role(state, uri, headers, &[Role::Primary, Role::Suspended])))
         .route("/replica", get(|state, uri, headers| role(state, uri, headers, &[Role::Replica])))
@@ -41,6 +37,7 @@ pub fn router(source: Arc<dyn StatusSource>, metrics_handle: PrometheusHandle, a
         .route("/v1/status", get(status))
         .fallback(unknown)
         .with_state(Shared { source, metrics: metrics_handle, access })
+        .merge(crate::console::assets())
 }
 
 /// Whether reads and writes are served.

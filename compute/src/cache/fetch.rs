@@ -131,6 +131,7 @@ impl PageCache {
     fn wait_for_fetch(&self, page: PageNo) -> Result<(), CacheError> {
         let Some(flight) = self.flights.pages.lock().get(&page).cloned() else { return Ok(()) };
         let began = Instant::now();
+        let _wait = crate::blocking::waiting(base::interrupt::Wait::PageRead);
         let outcome = blocking(|| {
             let mut landed = flight.landed.lock();
             while !*landed {
@@ -174,6 +175,7 @@ impl PageCache {
     /// Waits for requests over the network, and counts the wait.
     pub(super) fn round_trip<T>(&self, requests: impl Future<Output = T>) -> Result<T, CacheError> {
         let began = Instant::now();
+        let _wait = crate::blocking::waiting(base::interrupt::Wait::PageRead);
         let answer = block_on(&self.runtime, requests);
         let waited = began.elapsed();
         self.counters.reads.waited(1, waited);
@@ -235,6 +237,7 @@ impl PageCache {
         let priority = Priority::Background;
         let requests: Vec<GetPage> =
             pages.iter().map(|page| GetPage { page: *page, at, not_modified_since: at, priority }).collect();
+        let _wait = crate::blocking::waiting(base::interrupt::Wait::PageRead);
         let answers = match block_on(&self.runtime, self.client.get_pages(self.branch, &requests)) {
             Ok(answers) => answers,
             Err(error) => return pages.iter().map(|_| Err(CacheError::Interrupted(error.clone()))).collect(),

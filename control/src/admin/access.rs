@@ -72,7 +72,7 @@ impl Access {
     }
 
     /// Whether the sender of a request may do what needs this scope.
-    pub(crate) fn check(&self, headers: &HeaderMap, needed: Scope) -> Result<(), ErrorBody> {
+    pub fn check(&self, headers: &HeaderMap, needed: Scope) -> Result<(), ErrorBody> {
         let tokens = match self {
             Access::Tokens(tokens) => tokens,
             Access::Current(current) => return (current.0)().check(headers, needed),

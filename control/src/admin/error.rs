@@ -24,7 +24,8 @@ pub struct ErrorAnswer {
 }
 
 impl ErrorBody {
-    pub(crate) fn new(code: StatusCode, status: &str, message: impl Into<String>) -> ErrorBody {
+    /// An error with an HTTP status, the name of its gRPC status, and a message.
+    pub fn new(code: StatusCode, status: &str, message: impl Into<String>) -> ErrorBody {
         ErrorBody { code: code.as_u16(), message: message.into(), status: status.to_owned() }
     }
 

@@ -32,6 +32,7 @@ pub use access::{Access, CurrentAccess, Scope};
 pub use branches::percent_encoded;
 pub use error::{ErrorAnswer, ErrorBody};
 pub use memory::CacheNode;
+pub(crate) use openapi::Failures;
 pub use openapi::document;
 use query::Query;
 pub(crate) use query::decoded;
@@ -99,7 +100,7 @@ pub fn router(admin: Admin) -> Router {
 }
 
 /// Errors that the router itself gives, of a body that is too long, say, in the form of all others.
-async fn in_json(answer: Response) -> Response {
+pub(crate) async fn in_json(answer: Response) -> Response {
     let is_json = answer.headers().get(header::CONTENT_TYPE).is_some_and(|kind| kind == "application/json");
     let status = answer.status();
     if is_json || !(status.is_client_error() || status.is_server_error()) {
@@ -109,7 +110,7 @@ async fn in_json(answer: Response) -> Response {
     ErrorBody::new(status, &reason.to_uppercase().replace(' ', "_"), reason).into_response()
 }
 
-fn json(value: &impl Serialize) -> Response {
+pub(crate) fn json(value: &impl Serialize) -> Response {
     let body = serde_json::to_vec(value).expect("texts, numbers and lists are JSON");
     ([(header::CONTENT_TYPE, "application/json")], body).into_response()
 }

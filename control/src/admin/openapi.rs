@@ -34,7 +34,7 @@ pub(super) struct Operations {
 /// What every request may be answered instead.
 #[derive(IntoResponses)]
 #[expect(dead_code, reason = "only the document is made of it")]
-pub(super) enum Failures {
+pub(crate) enum Failures {
     /// The request makes no sense, or not now.
     #[response(status = 400)]
     Invalid(ErrorAnswer),
@@ -101,5 +101,5 @@ struct Document;
 
 /// The API's description, as of OpenAPI 3.1.
 pub fn document() -> utoipa::openapi::OpenApi {
-    Document::openapi()
+    Document::openapi().merge_from(crate::console::Document::openapi())
 }

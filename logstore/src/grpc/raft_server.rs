@@ -66,7 +66,12 @@ fn to_member(view: &ClusterView, node: u64, member: &Member) -> wire::Member {
 #[tonic::async_trait]
 impl RaftService for RaftServer {
     async fn view(&self, request: Request<wire::ViewRequest>) -> Result<Response<wire::ViewResponse>, Status> {
-        self.check(request.get_ref().introduction.as_ref())?;
+        // A caller that is no node and only looks need not know the cluster's name. It still needs the token.
+        let mut introduction = request.into_inner().introduction;
+        if let Some(shown) = introduction.as_mut().filter(|shown| shown.node_id == 0 && shown.cluster.is_empty()) {
+            shown.cluster.clone_from(&self.credentials.cluster);
+        }
+        self.check(introduction.as_ref())?;
         let view = match self.store.view().await {
             Ok(view) => view,
             Err(error) => {

@@ -1,0 +1,59 @@
+//! Metrics that every process has: the role of its compute, and the space on the disk of its directory.
+
+use std::ffi::CString;
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use control::status::{Role, StatusSource};
+
+const PUBLISH_EVERY: Duration = Duration::from_secs(1);
+
+static DIRECTORY: OnceLock<CString> = OnceLock::new();
+
+/// Names the directory whose disk is reported. A process has one.
+pub fn watch_disk(directory: &Path) {
+    if let Ok(path) = CString::new(directory.as_os_str().as_bytes()) {
+        let _ = DIRECTORY.set(path);
+    }
+}
+
+/// Publishes the metrics until it is dropped.
+pub async fn publish(source: Arc<dyn StatusSource>) {
+    let mut shown: Option<(String, &'static str)> = None;
+    loop {
+        let (role, assignment) = source.role();
+        let name = match role {
+            Role::Primary => Some("primary"),
+            Role::InDoubt { is_overdue } => Some(if is_overdue { "in_doubt" } else { "primary" }),
+            Role::Replica => Some("replica"),
+            Role::Draining => Some("draining"),
+            Role::Suspended => Some("suspended"),
+            Role::None => None,
+        };
+        let labels = name.map(|name| (assignment.branch, name));
+        if labels != shown {
+            for (labels, value) in [(&labels, 1.0), (&shown, 0.0)] {
+                if let Some((branch, role)) = labels {
+                    metrics::gauge!("alluvium_compute_role", "branch" => branch.clone(), "role" => *role).set(value);
+                }
+            }
+            shown = labels;
+        }
+        // A disk that hangs must not hold a worker of the runtime.
+        let _ = tokio::task::spawn_blocking(publish_disk).await;
+        tokio::time::sleep(PUBLISH_EVERY).await;
+    }
+}
+
+fn publish_disk() {
+    let Some(path) = DIRECTORY.get() else { return };
+    // SAFETY: all zeros is a valid value of this structure of numbers.
+    let mut found: libc::statvfs = unsafe { std::mem::zeroed() };
+    // SAFETY: the path ends with a zero, and the pointer is to a structure of the right type.
+    if unsafe { libc::statvfs(path.as_ptr(), &mut found) } == 0 {
+        metrics::gauge!("alluvium_disk_size_bytes").set(found.f_blocks as f64 * found.f_frsize as f64);
+        metrics::gauge!("alluvium_disk_available_bytes").set(found.f_bavail as f64 * found.f_frsize as f64);
+    }
+}

@@ -1,0 +1,190 @@
+//! The Postgres client behind the console's SQL editor.
+
+mod transport;
+
+use std::pin::pin;
+use std::time::Duration;
+
+use control::console::{Explain, SqlAnswer, SqlFailure, SqlRequest, SqlResult, SqlTarget};
+use futures::{StreamExt, TryStreamExt};
+use parking_lot::Mutex;
+use tokio::time::{Instant, timeout};
+use tokio_postgres::config::SslMode;
+use tokio_postgres::error::{ErrorPosition, SqlState};
+use tokio_postgres::{AsyncMessage, Client, Config, NoTls, SimpleQueryMessage};
+
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
+const RUN_TIMEOUT: Duration = Duration::from_secs(300);
+/// Limits of an answer. Rows and results beyond them are read and dropped, so that the statements complete.
+const MAX_ROWS: usize = 1000;
+const MAX_RESULTS: usize = 100;
+const MAX_NOTICES: usize = 100;
+const MAX_ANSWER_BYTES: usize = 4 << 20;
+const MAX_NOTICE_BYTES: usize = 4096;
+
+fn failure(sqlstate: &str, message: String) -> SqlFailure {
+    SqlFailure { sqlstate: sqlstate.to_owned(), message, ..SqlFailure::default() }
+}
+
+/// `prefix` is the number of characters that were put before the request's text.
+fn failure_of(error: &tokio_postgres::Error, prefix: usize) -> SqlFailure {
+    let Some(told) = error.as_db_error() else {
+        let limit = transport::MAX_READ_BYTES >> 20;
+        let details =
+            vec![format!("It also ends when the results exceed {limit} MiB. A commit may or may not have happened.")];
+        return SqlFailure {
+            details,
+            ..failure("08006", format!("the connection to the database has ended: {error}"))
+        };
+    };
+    SqlFailure {
+        sqlstate: told.code().code().to_owned(),
+        message: told.message().to_owned(),
+        details: [told.detail(), told.hint(), told.where_()].into_iter().flatten().map(str::to_owned).collect(),
+        position: match told.position() {
+            Some(ErrorPosition::Original(position)) => {
+                position.checked_sub(prefix as u32).filter(|position| *position > 0)
+            }
+            _ => None,
+        },
+    }
+}
+
+/// Runs a request in a session of its own. Dropping the future closes the connection, which cancels the statement.
+pub async fn run(target: &SqlTarget, request: &SqlRequest) -> SqlAnswer {
+    let mut answer = SqlAnswer::default();
+    answer.failure = session(target, request, &mut answer).await.err();
+    answer
+}
+
+async fn session(target: &SqlTarget, request: &SqlRequest, answer: &mut SqlAnswer) -> Result<(), SqlFailure> {
+    let mut config = Config::new();
+    config.user(&request.user).dbname(request.database.as_deref().unwrap_or("postgres"));
+    // The transport has negotiated TLS already.
+    config.application_name("Alluvium console").ssl_mode(SslMode::Disable);
+    if let Some(password) = &request.password {
+        config.password(password);
+    }
+    if target.branch != target.port_branch {
+        config.options(format!("-c alluvium.branch={}", target.branch));
+    }
+    let login = async {
+        let stream = transport::connect(target).await;
+        let stream =
+            stream.map_err(|error| failure("08001", format!("cannot connect to {}: {error}", target.address)))?;
+        config.connect_raw(stream, NoTls).await.map_err(|error| match error.as_db_error() {
+            Some(_) => failure_of(&error, 0),
+            None if request.password.is_none() && !error.is_closed() => {
+                failure("28P01", format!("role \"{}\" needs its password", request.user))
+            }
+            None => failure("08001", format!("cannot log in: {error}")),
+        })
+    };
+    let late = |_| failure("08001", "the database does not answer".to_owned());
+    let (client, mut connection) = timeout(LOGIN_TIMEOUT, login).await.map_err(late)??;
+
+    let (notices, fatal, begun) = (Mutex::new(Vec::new()), Mutex::new(None), Instant::now());
+    let receiving = async {
+        // Dropped at the end of this block, which fails the statements that wait.
+        let mut messages = pin!(futures::stream::poll_fn(move |context| connection.poll_message(context)));
+        while let Some(message) = messages.next().await {
+            match message {
+                Ok(AsyncMessage::Notice(notice)) => {
+                    let (mut notices, text) = (notices.lock(), notice.message());
+                    if notices.len() < MAX_NOTICES {
+                        notices.push(format!(
+                            "{}: {}",
+                            notice.severity(),
+                            &text[..text.floor_char_boundary(MAX_NOTICE_BYTES)]
+                        ));
+                    }
+                }
+                Ok(_) => {}
+                Err(error) => {
+                    *fatal.lock() = Some(error);
+                    break;
+                }
+            }
+        }
+    };
+    let running = async {
+        let outcome = timeout(RUN_TIMEOUT, statements(&client, request, answer)).await;
+        answer.duration_ms = begun.elapsed().as_micros() as f64 / 1e3;
+        let late = |_| failure("57014", format!("the request was cancelled after {} s", RUN_TIMEOUT.as_secs()));
+        outcome.map_err(late)??;
+        if request.explain.is_none() && leaves_transaction_open(&client, &notices).await {
+            notices.lock().push("WARNING: the transaction was not committed, and has been rolled back".to_owned());
+        }
+        Ok::<(), SqlFailure>(())
+    };
+    let receiving = async {
+        receiving.await;
+        std::future::pending().await
+    };
+    let outcome = tokio::select! {
+        outcome = running => outcome,
+        outcome = receiving => outcome,
+    };
+    answer.notices = notices.into_inner();
+    outcome.map_err(|found| fatal.into_inner().map_or(found, |error| failure_of(&error, 0)))
+}
+
+/// Rolls back. Outside a transaction that gives a warning, which is not one of the request's.
+async fn leaves_transaction_open(client: &Client, notices: &Mutex<Vec<String>>) -> bool {
+    let own = std::mem::take(&mut *notices.lock());
+    let ended = timeout(LOGIN_TIMEOUT, client.batch_execute("SET client_min_messages = warning")).await;
+    let ended = matches!(ended, Ok(Ok(())))
+        && matches!(timeout(LOGIN_TIMEOUT, client.batch_execute("ROLLBACK")).await, Ok(Ok(())));
+    let warnings = std::mem::replace(&mut *notices.lock(), own);
+    ended && warnings.is_empty()
+}
+
+async fn statements(client: &Client, request: &SqlRequest, answer: &mut SqlAnswer) -> Result<(), SqlFailure> {
+    let Some(explain) = request.explain else {
+        return read_results(client, &request.sql, &mut answer.results).await.map_err(|error| failure_of(&error, 0));
+    };
+    let prefix = if explain == Explain::Analyze { "EXPLAIN (ANALYZE, FORMAT JSON) " } else { "EXPLAIN (FORMAT JSON) " };
+    let (text, mut results) = (format!("{prefix}{}", request.sql), Vec::new());
+    let explained = async {
+        // Parse refuses a second statement, which a simple query would run. The transaction ends with the connection.
+        client.prepare(&text).await?;
+        client.batch_execute("BEGIN").await?;
+        read_results(client, &text, &mut results).await
+    };
+    explained.await.map_err(|error| failure_of(&error, prefix.len()))?;
+    let plan = results.first().and_then(|result| serde_json::from_str(result.rows.first()?.first()?.as_ref()?).ok());
+    let too_large = || failure(SqlState::PROGRAM_LIMIT_EXCEEDED.code(), "the plan is too large".to_owned());
+    answer.plan = Some(plan.ok_or_else(too_large)?);
+    Ok(())
+}
+
+async fn read_results(client: &Client, text: &str, results: &mut Vec<SqlResult>) -> Result<(), tokio_postgres::Error> {
+    let mut messages = pin!(client.simple_query_raw(text).await?);
+    let (mut result, mut bytes) = (SqlResult::default(), 0);
+    while let Some(message) = messages.try_next().await? {
+        match message {
+            SimpleQueryMessage::RowDescription(columns) => {
+                result.columns = columns.iter().map(|column| column.name().to_owned()).collect();
+            }
+            SimpleQueryMessage::Row(row) => {
+                result.row_count += 1;
+                if result.rows.len() < MAX_ROWS && bytes <= MAX_ANSWER_BYTES {
+                    let values = (0..row.len()).map(|at| row.try_get(at)).collect::<Result<Vec<_>, _>>()?;
+                    bytes += values.iter().map(|value| size_of::<String>() + value.map_or(0, str::len)).sum::<usize>();
+                    if bytes <= MAX_ANSWER_BYTES {
+                        result.rows.push(values.into_iter().map(|value| value.map(str::to_owned)).collect());
+                    }
+                }
+            }
+            SimpleQueryMessage::CommandComplete(count) => {
+                let complete = std::mem::take(&mut result);
+                if results.len() < MAX_RESULTS {
+                    // The tags of SHOW and EXPLAIN have no count.
+                    results.push(SqlResult { row_count: count.max(complete.row_count), ..complete });
+                }
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,115 @@
+// Branches with their windows of restore, and restore points.
+
+import { call, context, link, post, remove } from "./api.js";
+import { showConnection } from "./connect.js";
+import { dateTime, duration, shortName, word } from "./format.js";
+import { action, ask, badge, card, field, fill, h, refill, select, table } from "./widgets.js";
+
+const LIFETIMES = [["", "Never"], ["3600s", "After an hour"], ["86400s", "After a day"], ["604800s", "After a week"]];
+const path = name => `branches/${encodeURIComponent(name)}`;
+const nameInput = () => h("input", { name: "name", required: true, autocomplete: "off", spellcheck: false });
+
+/** The branches in the order of their tree, each with its depth. */
+function inTreeOrder(all) {
+  const names = new Set(all.map(shortName));
+  const below = (branch, depth) => [{ ...branch, depth }, ...all.filter(other => other.parent === shortName(branch)).flatMap(child => below(child, depth + 1))];
+  return all.filter(branch => !names.has(branch.parent)).flatMap(root => below(root, 0));
+}
+
+/** Fields that choose a point in a branch's history. `value` gives that part of a request. */
+function pointChoice(known, branchName, { allowsNow, chosen }) {
+  const element = h("div.stack");
+  const time = h("input", { name: "time", type: "datetime-local", step: 1, required: true });
+  const kind = h("select", { name: "point", onchange: () => showTime() });
+  const showTime = () => {
+    const earliest = known.branches.find(branch => shortName(branch) === branchName())?.earliestRestoreTime;
+    const help = `In your time zone.${earliest ? ` The window of restore begins at ${dateTime(earliest)}.` : ""}`;
+    fill(element, field("Data as of", kind), kind.value === "time" && field("Time", time, help));
+  };
+  const update = () => {
+    const points = known.restorePoints.filter(point => point.branch === branchName()).map(shortName);
+    const options = [...(allowsNow ? [["now", "Now"]] : []), ["time", "A time"], ...points.map(name => [`point ${name}`, `Restore point ${name}`])];
+    fill(kind, options.map(([value, text]) => h("option", { value, selected: value === `point ${chosen}` }, text)));
+    showTime();
+  };
+  time.value = dateTime(Date.now()).replace(" ", "T");
+  update();
+  const value = () => (kind.value === "now" ? {} : kind.value === "time" ? { time: new Date(time.value).toISOString() } : { restorePoint: kind.value.slice(6) });
+  return { element, update, value };
+}
+
+function create(known, from, chosen) {
+  const name = nameInput();
+  const parent = select("Parent", known.branches.map(shortName), from, () => point.update());
+  const point = pointChoice(known, () => parent.value, { allowsNow: true, chosen });
+  const lifetime = select("Delete automatically", LIFETIMES, "");
+  const run = async () => {
+    await post(`branches?branchId=${encodeURIComponent(name.value)}`, { parent: parent.value, ...point.value(), ttl: lifetime.value || undefined });
+    showConnection(name.value);
+  };
+  const fields = [field("Name", name), field("Parent", parent), point.element, field("Delete automatically", lifetime)];
+  ask({ title: "New branch", text: "A branch is a writable copy of its parent. Nothing is copied, so it is ready at once.", fields, confirm: "Create branch", run });
+}
+
+function restore(known, name, chosen) {
+  const point = pointChoice(known, () => name, { allowsNow: false, chosen });
+  const run = async () => `Restored. The former state is the branch ${shortName((await post(`${path(name)}:restore`, point.value())).saved)}`;
+  const text = `All sessions of ${name} are ended, and its data goes back to that point. Its address stays. Its present state is kept as another branch.`;
+  ask({ title: `Restore ${name}?`, text, fields: [point.element], confirm: "Restore", danger: true, typeToConfirm: name, run });
+}
+
+function createPoint(known) {
+  const name = nameInput();
+  const branch = select("Branch", known.branches.map(shortName), context.branch);
+  const lifetime = select("Delete automatically", LIFETIMES, "");
+  const run = () => post(`restorePoints?restorePointId=${encodeURIComponent(name.value)}`, { branch: branch.value, ttl: lifetime.value || undefined }).then(() => "Restore point created");
+  const fields = [field("Name", name), field("Branch", branch), field("Delete automatically", lifetime)];
+  ask({ title: "New restore point", text: "It names the present state, and keeps it beyond the window of restore.", fields, confirm: "Create restore point", run });
+}
+
+function deletion(title, text, resource, typeToConfirm) {
+  return action("Delete", () => ask({ title, text, confirm: "Delete", danger: true, typeToConfirm, run: () => remove(resource).then(() => "Deleted") }));
+}
+
+function restoreWindow({ earliestRestoreTime: earliest }) {
+  if (!earliest) return "";
+  const seconds = (Date.now() - new Date(earliest)) / 1000;
+  return [h("div", seconds < 120 ? "since" : `${duration(seconds)}, since`, " ", h("time", dateTime(earliest)))];
+}
+
+export function branches() {
+  const known = { branches: [], restorePoints: [] };
+  const [list, points] = [h("div"), h("div")];
+  const columns = [
+    ["Branch", branch => h("div.tree", { style: { paddingLeft: `${Math.min(8, Math.max(0, branch.depth - 1)) * 18}px` } },
+      branch.depth > 0 && h("i"), h("a", { href: link("overview", { branch: shortName(branch) }) }, shortName(branch)),
+      branch.state !== "READY" && badge("warn", word(branch.state)))],
+    ["Created", branch => h("time", dateTime(branch.createTime))],
+    ["Window of restore", restoreWindow],
+    ["Expires", branch => h("time", dateTime(branch.expireTime) || "never")],
+    [">", branch => {
+      const name = shortName(branch);
+      return branch.state === "READY" && h("div.actions",
+        h("button", { onclick: () => showConnection(name) }, "Connect"),
+        action("Restore", () => restore(known, name)),
+        name !== "main" && deletion(`Delete branch ${name}?`, "Its sessions are ended, and its data cannot be brought back.", path(name), name));
+    }],
+  ];
+  const pointColumns = [
+    ["Name", point => h("b", shortName(point))],
+    ["Branch", point => point.branch],
+    ["Data as of", point => h("time", dateTime(point.time))],
+    ["Expires", point => h("time", dateTime(point.expireTime) || "never")],
+    [">", point => h("div.actions",
+      action("Branch", () => create(known, point.branch, shortName(point))),
+      action("Restore", () => restore(known, point.branch, shortName(point))),
+      deletion(`Delete restore point ${shortName(point)}?`, "The history that only it keeps may be removed.", `restorePoints/${encodeURIComponent(shortName(point))}`))],
+  ];
+  const refresh = async () => {
+    Object.assign(known, ...(await Promise.all([call("branches"), call("restorePoints")])));
+    refill(list, table(columns, inTreeOrder(known.branches)));
+    refill(points, table(pointColumns, known.restorePoints, "No restore points. Make one before a risky change."));
+  };
+  const content = [card(null, null, list), card("Restore points", action("New restore point", () => createPoint(known)), points)];
+  return { actions: action("New branch", () => create(known, context.branch), "button.primary"), content, seconds: 5, refresh };
+}

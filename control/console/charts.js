@@ -1,0 +1,60 @@
+// Charts. The server draws them; this adds the legend and the values under the pointer.
+
+import { call, ofBranch } from "./api.js";
+import { bytes, dateTime, decimal, duration } from "./format.js";
+import { card, fill, h, select } from "./widgets.js";
+
+const RANGES = [[300, "Last 5 minutes"], [900, "Last 15 minutes"], [3600, "Last hour"], [10800, "Last 3 hours"], [21600, "Last 6 hours"]];
+const UNITS = {
+  COUNT: decimal,
+  PER_SECOND: value => `${decimal(value)}/s`,
+  MILLISECONDS: value => duration(value / 1000),
+  PERCENT: value => `${value.toFixed(2)}%`,
+  BYTES: bytes,
+  BYTES_PER_SECOND: value => `${bytes(value)}/s`,
+};
+
+/** The seconds that charts and insights reach back. */
+export const range = () => sessionStorage.getItem("range") ?? "900";
+
+export function rangeChoice() {
+  return select("Time range", RANGES, range(), seconds => {
+    sessionStorage.setItem("range", seconds);
+    dispatchEvent(new Event("refresh"));
+  });
+}
+
+const swatch = series => h("i.swatch", { style: { background: `#${series.color.toString(16).padStart(6, "0")}` } });
+
+function drawn(chart, { startTime, stepSeconds, margins: [left, right] }) {
+  const image = h("img", { src: `data:image/svg+xml,${encodeURIComponent(chart.svg)}`, alt: chart.title, draggable: false });
+  const [cursor, tip] = [h("div.cursor"), h("div.tip")];
+  const onpointermove = event => {
+    const [steps, width] = [chart.series[0].values.length - 1, image.clientWidth - left - right];
+    const at = Math.max(0, Math.min(steps, Math.round(((event.offsetX - left) / width) * steps)));
+    const x = left + (at / steps) * width;
+    const line = series => h("div", swatch(series), h("span", series.name), h("b", series.values[at] === null ? "–" : UNITS[chart.unit](series.values[at])));
+    fill(tip, h("small", dateTime(Date.parse(startTime) + at * stepSeconds * 1000)), chart.series.map(line));
+    cursor.style.left = `${x}px`;
+    Object.assign(tip.style, at > steps / 2 ? { left: "auto", right: `${image.clientWidth - x + 10}px` } : { left: `${x + 10}px`, right: "auto" });
+  };
+  const isEmpty = chart.series.every(series => series.values.every(value => value === null));
+  const legend = h("div.legend", chart.series.map(series => h("span", { title: series.name }, swatch(series), h("span", series.name))));
+  const plot = isEmpty ? h("div.plot", image, h("p.empty", "No data in this time")) : h("div.plot", { onpointermove }, image, cursor, tip);
+  return card(chart.title, null, plot, legend);
+}
+
+/** A grid of the named charts of the present branch. `refresh` returns the answer of the API. */
+export function chartGrid(names, parameters = () => ({})) {
+  const cells = names.map(() => h("div"));
+  const element = h("div.grid", cells);
+  const refresh = async () => {
+    const width = Math.max(200, Math.min(4000, cells[0].clientWidth - 2));
+    const asked = { charts: names, seconds: range(), width, utcOffsetMinutes: -new Date().getTimezoneOffset(), ...parameters() };
+    const found = await call(ofBranch("charts", asked));
+    // A chart under the pointer stays as it is.
+    found.charts.forEach((chart, at) => cells[at].querySelector(".plot:hover") || fill(cells[at], drawn(chart, found)));
+    return found;
+  };
+  return { element, refresh };
+}

@@ -1,0 +1,230 @@
+//! Charts of a branch's history: the series, and their route.
+
+use axum::extract::{Path, RawQuery, State};
+use axum::http::HeaderMap;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::drawing::{self, Frame};
+use super::insights::{CACHE_TIERS, hit_rate, page_reads, summarize, ticks};
+use super::parameters::Parameters;
+use super::{Answer, INTERVAL_SECONDS, Interval, Load, Shared, invalid, time_text};
+use crate::admin::{ErrorBody, Failures, Scope, json};
+
+/// Points of a series, at most.
+const POINTS: u64 = 120;
+/// Statements with a series of their own.
+const TOP_STATEMENTS: usize = 6;
+/// Colours that are distinct on a light and on a dark background. The last is for "other".
+const COLORS: [u32; 7] = [0x14a88b, 0xe5604d, 0x4c8dee, 0xe9a23b, 0xa472e6, 0xd96aa7, 0x8b95a3];
+const WAITS: [&str; 7] = ["CPU", "Lock", "PageRead", "Log", "Backpressure", "Client", "Sleep"];
+const NAMES: [&str; 10] =
+    ["load", "statements", "transactions", "latency", "sessions", "log", "lag", "hitRate", "pageReads", "workingSet"];
+
+/// The unit of a chart's values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+pub(super) enum Unit {
+    Count,
+    PerSecond,
+    Milliseconds,
+    Percent,
+    Bytes,
+    BytesPerSecond,
+}
+
+/// One line or area of a chart.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct Series {
+    /// Its name.
+    name: String,
+    /// Its colour in the drawing, as 0xRRGGBB.
+    pub(super) color: u32,
+    /// A value for each step; null where there is no history.
+    pub(super) values: Vec<Option<f64>>,
+}
+
+/// One chart.
+#[derive(Debug, Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Chart {
+    /// Its name in the parameter `charts`.
+    name: String,
+    /// Its heading.
+    title: String,
+    /// The unit of its values.
+    pub(super) unit: Unit,
+    /// Whether the series add up to a total.
+    pub(super) stacked: bool,
+    /// Its series.
+    pub(super) series: Vec<Series>,
+    /// The drawing, with axes and without a legend, if `width` was given.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    svg: Option<String>,
+}
+
+/// Charts over the same time.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Charts {
+    /// The end of the first step, as in RFC 3339.
+    start_time: String,
+    /// The time from one value to the next.
+    step_seconds: u64,
+    /// Pixels between the left and right edges of a drawing and its first and last values.
+    margins: Vec<u32>,
+    /// The charts.
+    charts: Vec<Chart>,
+}
+
+/// The intervals of each step.
+struct Steps<'a>(Vec<&'a [&'a Interval]>);
+
+impl Steps<'_> {
+    fn series(&self, name: &str, color: usize, value: impl Fn(&[&Interval]) -> Option<f64>) -> Series {
+        let rounded = |value: f64| (value * 1e3).round() / 1e3 + 0.0;
+        let values = self.0.iter().map(|step| if step.is_empty() { None } else { value(step).map(rounded) });
+        Series { name: name.to_owned(), color: COLORS[color], values: values.collect() }
+    }
+
+    /// The sum over the computes, averaged over the step.
+    fn level(&self, name: &str, color: usize, of: impl Fn(&Interval) -> f64) -> Series {
+        self.series(name, color, |step| {
+            Some(step.iter().map(|interval| of(interval)).sum::<f64>() / ticks(step) as f64)
+        })
+    }
+
+    fn rate(&self, name: &str, color: usize, of: impl Fn(&Interval) -> f64) -> Series {
+        self.level(name, color, |interval| of(interval) / INTERVAL_SECONDS as f64)
+    }
+
+    fn maximum(&self, name: &str, color: usize, of: impl Fn(&Interval) -> Option<f64>) -> Series {
+        self.series(name, color, |step| step.iter().filter_map(|interval| of(interval)).reduce(f64::max))
+    }
+
+    fn load(&self, name: &str, color: usize, counts: impl Fn(&Load) -> bool) -> Series {
+        self.rate(name, color, |interval| {
+            interval.load.iter().filter(|load| counts(load)).map(|load| load.seconds).sum()
+        })
+    }
+}
+
+fn by_statement(steps: &Steps<'_>, intervals: &[&Interval]) -> Vec<Series> {
+    let mut top = summarize(intervals).statements;
+    top.truncate(TOP_STATEMENTS);
+    let rank =
+        |load: &Load| top.iter().position(|one| *one.statement == *load.statement && *one.database == *load.database);
+    let own = top.iter().enumerate().map(|(at, one)| steps.load(&one.statement, at, |load| rank(load) == Some(at)));
+    own.chain([steps.load("other", TOP_STATEMENTS, |load| rank(load).is_none())]).collect()
+}
+
+fn chart(name: &str, steps: &Steps<'_>, intervals: &[&Interval]) -> Result<Chart, ErrorBody> {
+    const TIER_COLORS: [usize; 4] = [0, 2, 4, 3];
+    let is_used = |series: &Series| series.values.iter().flatten().any(|value| *value > 0.0);
+    let (title, unit, stacked, series): (&str, Unit, bool, Vec<Series>) = match name {
+        "load" => {
+            let all = WAITS.iter().enumerate().map(|(at, wait)| steps.load(wait, at, |load| &*load.wait == *wait));
+            let used = all.filter(|series| series.name == "CPU" || is_used(series));
+            ("Active sessions by wait event", Unit::Count, true, used.collect())
+        }
+        "statements" => ("Active sessions by statement", Unit::Count, true, by_statement(steps, intervals)),
+        "transactions" => {
+            let commits = steps.rate("commits", 0, |interval| interval.commits as f64);
+            let rollbacks = steps.rate("rollbacks", 1, |interval| interval.rollbacks as f64);
+            ("Transactions per second", Unit::PerSecond, true, vec![commits, rollbacks])
+        }
+        "latency" => {
+            let mean = steps.series("mean", 2, |step| {
+                let calls: u64 = step.iter().map(|interval| interval.calls).sum();
+                (calls > 0).then(|| step.iter().map(|interval| interval.total_ms).sum::<f64>() / calls as f64)
+            });
+            ("Statement time", Unit::Milliseconds, false, vec![mean])
+        }
+        "sessions" => {
+            let all = steps.level("connected", 2, |interval| interval.sessions as f64);
+            let idle = steps.level("idle in transaction", 3, |interval| interval.idle_in_transaction as f64);
+            ("Sessions", Unit::Count, false, vec![all, idle])
+        }
+        "log" => {
+            let written = steps.rate("written", 4, |interval| interval.log_bytes as f64);
+            ("Log written per second", Unit::BytesPerSecond, true, vec![written])
+        }
+        "lag" => {
+            let lag = steps.maximum("slowest replica", 3, |interval| interval.lag_seconds.map(|lag| lag * 1e3));
+            ("Replica lag", Unit::Milliseconds, false, vec![lag])
+        }
+        "hitRate" => {
+            let of = |tier: usize| {
+                steps.series(CACHE_TIERS[tier], TIER_COLORS[tier], |step| {
+                    Some(hit_rate(&page_reads(step), tier)? * 100.0)
+                })
+            };
+            let used = (0..3).map(of).filter(|series| series.name == "memory" || is_used(series));
+            ("Hit rate by cache tier", Unit::Percent, false, used.collect())
+        }
+        "pageReads" => {
+            let of = |tier: usize| {
+                steps.rate(CACHE_TIERS[tier], TIER_COLORS[tier], |interval| interval.page_reads[tier] as f64)
+            };
+            ("Pages read per second from below memory", Unit::PerSecond, true, (1..4).map(of).collect())
+        }
+        "workingSet" => {
+            let used = steps.maximum("used in 5 minutes", 0, |interval| Some(interval.working_set_bytes as f64));
+            let cache = steps.maximum("cache in memory", 6, |interval| Some(interval.cache_bytes as f64));
+            ("Working set", Unit::Bytes, false, vec![used, cache])
+        }
+        _ => return Err(invalid(format!("there is no chart {name:?}; there are {}", NAMES.join(", ")))),
+    };
+    Ok(Chart { name: name.to_owned(), title: title.to_owned(), unit, stacked, series, svg: None })
+}
+
+/// The history of a branch as series of numbers, and as drawings in SVG.
+#[utoipa::path(get, path = "/v1/clusters/{cluster}/branches/{branch}/charts",
+    params(("cluster" = String, Path), ("branch" = String, Path),
+        ("charts" = Option<String>, Query, description = "Names, separated by commas: load, statements, transactions, latency, sessions, log, lag, hitRate, pageReads, workingSet; without it, all"),
+        ("seconds" = Option<u32>, Query, description = "How far back: 60 to 21600; without it, an hour"),
+        ("node" = Option<String>, Query, description = "One compute; without it, all of the branch"),
+        ("width" = Option<u32>, Query, description = "Width of the drawings in pixels; without it, there are none"),
+        ("utcOffsetMinutes" = Option<i32>, Query, description = "The time zone of their axes")),
+    responses((status = 200, body = Charts), Failures))]
+pub(super) async fn list_charts(
+    State(console): Shared,
+    Path(path): Path<(String, String)>,
+    RawQuery(query): RawQuery,
+    headers: HeaderMap,
+) -> Answer {
+    let branch = console.branch(&headers, Scope::Read, &path).await?;
+    let parameters = Parameters::parse(query.as_deref(), &["charts", "seconds", "node", "width", "utcOffsetMinutes"])?;
+    let (seconds, width) = (parameters.seconds()?, parameters.number("width", 200..=4000, 0)? as u32);
+    let utc_offset_seconds = parameters.number("utcOffsetMinutes", -1440..=1440, 0)? * 60;
+    let names: Vec<&str> = parameters.text("charts").map_or(NAMES.to_vec(), |names| names.split(',').collect());
+    if names.len() > NAMES.len() {
+        return Err(invalid(format!("there are only {} charts", NAMES.len())));
+    }
+    // Steps end at multiples of their length, so that a value does not change when the chart moves on.
+    let step = seconds.div_ceil(POINTS).next_multiple_of(INTERVAL_SECONDS);
+    let now = console.monitor.now_us() / 1_000_000;
+    let last = (now - now % INTERVAL_SECONDS).next_multiple_of(step);
+    let first = last.saturating_sub(seconds / step * step);
+    console.copy_history().await;
+    let mut charts = {
+        let history = console.history.lock();
+        let intervals = history.of_branch(&branch, parameters.text("node"), first.saturating_sub(step));
+        let until = |time: u64| intervals.partition_point(|interval| interval.time <= time);
+        let ends = (first..=last).step_by(step as usize);
+        let steps = Steps(ends.map(|end| &intervals[until(end.saturating_sub(step))..until(end)]).collect());
+        names.iter().map(|name| chart(name, &steps, &intervals)).collect::<Result<Vec<Chart>, ErrorBody>>()?
+    };
+    if width > 0 {
+        let frame = Frame { width, first: first.cast_signed() + utc_offset_seconds, step: step.cast_signed() };
+        for chart in &mut charts {
+            chart.svg = Some(drawing::svg(chart, &frame)?);
+        }
+    }
+    Ok(json(&Charts {
+        start_time: time_text(first * 1_000_000),
+        step_seconds: step,
+        margins: drawing::MARGINS.to_vec(),
+        charts,
+    }))
+}

@@ -1,0 +1,56 @@
+//! Events over HTTP.
+
+use axum::extract::{Path, RawQuery, State};
+use axum::http::HeaderMap;
+use cluster::events::{MAX_EVENTS, Severity};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::parameters::Parameters;
+use super::{Answer, Shared, time_text};
+use crate::admin::{Failures, Scope, json};
+
+/// Something that has happened in the cluster.
+#[derive(Serialize, ToSchema)]
+pub(super) struct Event {
+    /// Its time, as in RFC 3339.
+    time: String,
+    /// `INFO`, `WARNING` or `ERROR`.
+    #[schema(value_type = String)]
+    severity: Severity,
+    /// Its class, such as `primary.failover`.
+    kind: String,
+    /// The branch, instance or node that it concerns.
+    subject: String,
+    /// One sentence.
+    message: String,
+}
+
+/// Events, the newest first.
+#[derive(Serialize, ToSchema)]
+pub(super) struct Events {
+    events: Vec<Event>,
+}
+
+/// The last 500 events: failovers, operations, problems and their ends, branches and backups. They survive restarts.
+#[utoipa::path(get, path = "/v1/clusters/{cluster}/events", params(("cluster" = String, Path),
+        ("pageSize" = Option<u32>, Query, description = "The number of events at most")),
+    responses((status = 200, body = Events), Failures))]
+pub(super) async fn list_events(
+    State(console): Shared,
+    Path(cluster): Path<String>,
+    RawQuery(query): RawQuery,
+    headers: HeaderMap,
+) -> Answer {
+    console.check(&headers, Scope::Read, &cluster)?;
+    let most = MAX_EVENTS as i64;
+    let count = Parameters::parse(query.as_deref(), &["pageSize"])?.number("pageSize", 1..=most, most)?;
+    let events = console.monitor.events().await?.into_iter().take(count as usize).map(|event| Event {
+        time: time_text(event.time_us),
+        severity: event.severity,
+        kind: event.kind,
+        subject: event.subject,
+        message: event.message,
+    });
+    Ok(json(&Events { events: events.collect() }))
+}

@@ -1,0 +1,129 @@
+//! The cluster's health over HTTP and as metrics.
+
+use axum::extract::{Path, State};
+use axum::http::{HeaderMap, StatusCode};
+use cluster::events::Severity;
+use cluster::health::{self, MISSING, Tier};
+use serde::Serialize;
+use tokio::time::Instant;
+use utoipa::ToSchema;
+
+use super::{Answer, Console, MONITOR_EVERY, Shared, invalid};
+use crate::admin::{ErrorBody, Failures, Scope, json};
+
+/// The health of the cluster.
+#[derive(Serialize, ToSchema)]
+pub(super) struct Health {
+    /// `OK` if every expected process runs and there is no problem; `ERROR` if clients are not served; otherwise `WARNING`.
+    state: String,
+    /// The problems, the most severe first.
+    problems: Vec<Problem>,
+    /// The processes that run or are expected.
+    processes: Vec<ProcessHealth>,
+}
+
+/// Something that an operator should look at.
+#[derive(Serialize, ToSchema)]
+pub(super) struct Problem {
+    /// `WARNING` or `ERROR`.
+    #[schema(value_type = String)]
+    severity: Severity,
+    /// Its class, which is also that of its event.
+    kind: String,
+    /// One sentence.
+    message: String,
+}
+
+/// The state of one process.
+#[derive(Serialize, ToSchema)]
+pub(super) struct ProcessHealth {
+    /// `compute`, `cache`, `pages`, `compactor` or `log`.
+    tier: String,
+    /// Its name within the tier.
+    id: String,
+    /// Where it listens, if that is known.
+    address: String,
+    /// Its role, or `MISSING`.
+    state: String,
+    /// A remark, such as its instance or its lag.
+    detail: String,
+}
+
+impl Console {
+    pub(super) async fn inspect(&self) -> health::Health {
+        let health = self.monitor.inspect(self.backend.inspect().await).await;
+        *self.health.lock() = Some((Instant::now(), health.clone()));
+        health
+    }
+
+    /// The problems of the last inspection that the status of a single process cannot show, as sentences.
+    pub fn cluster_problems(&self) -> Vec<String> {
+        let health = self.health.lock();
+        let problems = health.iter().flat_map(|(_, health)| &health.problems);
+        problems.filter(|problem| problem.kind != "storage.problem").map(|problem| problem.message.clone()).collect()
+    }
+}
+
+pub(super) fn publish_metrics(health: &health::Health) {
+    for (label, severity) in [("warning", Severity::Warning), ("error", Severity::Error)] {
+        let count = health.problems.iter().filter(|problem| problem.severity == severity).count();
+        metrics::gauge!("alluvium_cluster_problems", "severity" => label).set(count as f64);
+    }
+    for tier in Tier::ALL {
+        let missing = health.processes.iter().filter(|process| process.tier == tier && process.state == MISSING);
+        metrics::gauge!("alluvium_cluster_missing_processes", "tier" => tier.name()).set(missing.count() as f64);
+    }
+    let without_primary = health.problems.iter().filter(|problem| problem.kind == "primary.missing");
+    metrics::gauge!("alluvium_cluster_missing_primaries").set(without_primary.count() as f64);
+}
+
+/// Every process and every problem. A process that has run once is expected until it is forgotten.
+#[utoipa::path(get, path = "/v1/clusters/{cluster}/health", params(("cluster" = String, Path)),
+    responses((status = 200, body = Health), Failures))]
+pub(super) async fn get_health(State(console): Shared, Path(cluster): Path<String>, headers: HeaderMap) -> Answer {
+    console.check(&headers, Scope::Read, &cluster)?;
+    let recent = console.health.lock().clone().filter(|(at, _)| at.elapsed() < MONITOR_EVERY);
+    let health = match recent {
+        Some((_, health)) => health,
+        None => console.inspect().await,
+    };
+    let state = match health.problems.first().map(|problem| problem.severity) {
+        None => "OK",
+        Some(Severity::Error) => "ERROR",
+        Some(_) => "WARNING",
+    };
+    let problems = health.problems.into_iter().map(|problem| Problem {
+        severity: problem.severity,
+        kind: problem.kind,
+        message: problem.message,
+    });
+    let processes = health.processes.into_iter().map(|process| ProcessHealth {
+        tier: process.tier.name().to_owned(),
+        id: process.id,
+        address: process.address,
+        state: process.state,
+        detail: process.detail,
+    });
+    Ok(json(&Health { state: state.to_owned(), problems: problems.collect(), processes: processes.collect() }))
+}
+
+/// Stops expecting a process that was removed on purpose. Log nodes are removed with `alluvium ctl log remove` instead.
+#[utoipa::path(delete, path = "/v1/clusters/{cluster}/health/{tier}/{process}",
+    params(("cluster" = String, Path), ("tier" = String, Path), ("process" = String, Path)),
+    responses((status = 200), Failures))]
+pub(super) async fn forget_process(
+    State(console): Shared,
+    Path((cluster, tier, id)): Path<(String, String, String)>,
+    headers: HeaderMap,
+) -> Answer {
+    console.check(&headers, Scope::Operate, &cluster)?;
+    let tier = Tier::ALL.into_iter().find(|known| known.name() == tier && *known != Tier::Log);
+    let tier = tier.ok_or_else(|| invalid("the tier is compute, cache, pages or compactor"))?;
+    let processes = console.inspect().await.processes;
+    if processes.iter().any(|process| (process.tier, &process.id) == (tier, &id) && process.state != MISSING) {
+        return Err(ErrorBody::new(StatusCode::BAD_REQUEST, "FAILED_PRECONDITION", format!("{id} is running")));
+    }
+    console.monitor.forget(tier, &id).await?;
+    *console.health.lock() = None;
+    Ok(json(&serde_json::Map::new()))
+}

@@ -1,0 +1,189 @@
+//! [`History`]: the recent activity of computes, in intervals of five seconds. It is kept in memory only.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+/// Length of an interval. Intervals end at multiples of it, so those of different computes can be added.
+pub const INTERVAL_SECONDS: u64 = 5;
+/// Longest text that is kept of a statement.
+const MAX_STATEMENT_BYTES: usize = 500;
+/// Estimate of the memory that a distinct text takes beside its bytes.
+const TEXT_OVERHEAD_BYTES: usize = 64;
+
+/// The activity of one compute in one interval.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Interval {
+    /// Its end, in seconds since 1970 UTC.
+    pub time: u64,
+    /// Name of the branch.
+    pub branch: Arc<str>,
+    /// Name of the compute.
+    pub node: Arc<str>,
+    /// Sessions at its end.
+    pub sessions: u64,
+    /// Of these, the ones that are idle in a transaction.
+    pub idle_in_transaction: u64,
+    /// Transactions that committed.
+    pub commits: u64,
+    /// Transactions that rolled back.
+    pub rollbacks: u64,
+    /// Statements that completed.
+    pub calls: u64,
+    /// Their execution time.
+    pub total_ms: f64,
+    /// Log that a primary wrote.
+    pub log_bytes: u64,
+    /// Lag of a replica at its end.
+    pub lag_seconds: Option<f64>,
+    /// Pages that were read from memory, the disk cache, cache nodes and page servers.
+    pub page_reads: [u64; 4],
+    /// Distinct pages that were used in the last five minutes.
+    pub working_set_bytes: u64,
+    /// Capacity of the page cache in memory.
+    pub cache_bytes: u64,
+    /// Sampled time of running statements. The smaller entries are summed up without a statement.
+    pub load: Vec<Load>,
+    /// The completed statements that took the most time.
+    pub statements: Vec<StatementCost>,
+}
+
+/// Time that sessions spent in one statement with one wait event.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Load {
+    /// The database.
+    pub database: Arc<str>,
+    /// The statement, by [`statement_text`]; empty for all others.
+    pub statement: Arc<str>,
+    /// `CPU`, `Lock`, `PageRead`, `Log`, `Backpressure`, `Client` or `Sleep`.
+    pub wait: Arc<str>,
+    /// The time.
+    pub seconds: f64,
+}
+
+/// Completed executions of one statement.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct StatementCost {
+    /// The database.
+    pub database: Arc<str>,
+    /// The statement, by [`statement_text`].
+    pub statement: Arc<str>,
+    /// Their number.
+    pub calls: u64,
+    /// Rows that they returned or changed.
+    pub rows: u64,
+    /// Their time.
+    pub total_ms: f64,
+}
+
+/// The form in which a statement without literals is kept and compared: one line of limited length, without a final semicolon.
+pub fn statement_text(text: &str) -> String {
+    let line = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    line[..line.floor_char_boundary(MAX_STATEMENT_BYTES)].trim_end_matches([';', ' ']).to_owned()
+}
+
+impl Interval {
+    fn texts(&mut self) -> impl Iterator<Item = &mut Arc<str>> {
+        let load = self.load.iter_mut().flat_map(|load| [&mut load.database, &mut load.statement, &mut load.wait]);
+        let costs = self.statements.iter_mut().flat_map(|cost| [&mut cost.database, &mut cost.statement]);
+        [&mut self.branch, &mut self.node].into_iter().chain(load).chain(costs)
+    }
+
+    /// Its memory without the texts.
+    fn bytes(&self) -> usize {
+        let lists = self.load.capacity() * size_of::<Load>() + self.statements.capacity() * size_of::<StatementCost>();
+        size_of::<Interval>() + lists
+    }
+}
+
+/// Intervals by their time, bounded in age and in memory.
+pub struct History {
+    intervals: BTreeMap<u64, Vec<Interval>>,
+    /// Each distinct text is stored once, with the number of its uses.
+    texts: HashMap<Arc<str>, usize>,
+    bytes: usize,
+    max_seconds: u64,
+    max_bytes: usize,
+}
+
+impl History {
+    /// An empty history that reaches `max_seconds` back from its newest interval.
+    pub fn new(max_seconds: u64, max_bytes: usize) -> History {
+        History { intervals: BTreeMap::new(), texts: HashMap::new(), bytes: 0, max_seconds, max_bytes }
+    }
+
+    /// Adds intervals of any time, and drops the oldest ones beyond the bounds. An interval that it has already is ignored.
+    pub fn extend(&mut self, intervals: Vec<Interval>) {
+        for mut interval in intervals {
+            let same_time = self.intervals.entry(interval.time).or_default();
+            if same_time.iter().any(|known| (&known.branch, &known.node) == (&interval.branch, &interval.node)) {
+                continue;
+            }
+            self.bytes += interval.bytes();
+            for text in interval.texts() {
+                match self.texts.get_key_value(&*text) {
+                    Some((stored, _)) => *text = stored.clone(),
+                    None => self.bytes += text.len() + TEXT_OVERHEAD_BYTES,
+                }
+                *self.texts.entry(text.clone()).or_default() += 1;
+            }
+            same_time.push(interval);
+        }
+        let oldest = self.intervals.last_key_value().map_or(0, |(newest, _)| newest.saturating_sub(self.max_seconds));
+        while let Some(first) = self.intervals.first_entry() {
+            if *first.key() > oldest && self.bytes <= self.max_bytes {
+                break;
+            }
+            first.remove().into_iter().for_each(|interval| self.release(interval));
+        }
+    }
+
+    fn release(&mut self, mut interval: Interval) {
+        self.bytes -= interval.bytes();
+        for text in interval.texts() {
+            let uses = self.texts.get_mut(&*text).expect("every text of a stored interval is counted");
+            *uses -= 1;
+            if *uses == 0 {
+                self.texts.remove(&*text);
+                self.bytes -= text.len() + TEXT_OVERHEAD_BYTES;
+            }
+        }
+    }
+
+    /// The intervals that end after a time, the oldest first, in groups of equal time.
+    pub fn after(&self, time: u64) -> impl Iterator<Item = &[Interval]> {
+        self.intervals.range(time.saturating_add(1)..).map(|(_, intervals)| intervals.as_slice())
+    }
+
+    /// The intervals of a branch that end after a time, the oldest first: those of one node, or of all.
+    pub(super) fn of_branch(&self, branch: &str, node: Option<&str>, time: u64) -> Vec<&Interval> {
+        let is_meant =
+            |interval: &&Interval| &*interval.branch == branch && node.is_none_or(|node| node == &*interval.node);
+        self.after(time).flatten().filter(is_meant).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn interval(time: u64, statement: &str) -> Interval {
+        let load = Load { database: "d".into(), statement: statement.into(), wait: "CPU".into(), seconds: 1.0 };
+        Interval { time, branch: "main".into(), load: vec![load], ..Interval::default() }
+    }
+
+    #[test]
+    fn history_is_bounded_in_age_and_memory() {
+        let mut history = History::new(100, 1 << 20);
+        history.extend([5, 10, 10, 105].map(|time| interval(time, "SELECT $1")).into());
+        let times: Vec<u64> = history.after(0).flatten().map(|interval| interval.time).collect();
+        assert_eq!(times, [10, 105]);
+
+        let mut history = History::new(u64::MAX, 20_000);
+        history.extend((1..=1000).map(|time| interval(time, &format!("{time:0400}"))).collect());
+        let kept = history.after(0).count();
+        assert!((10..50).contains(&kept) && history.texts.len() == kept + 4, "{kept}, {}", history.texts.len());
+    }
+}

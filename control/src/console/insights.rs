@@ -1,0 +1,157 @@
+//! Query insights: the load of a branch by statement and wait event, and its reads by cache tier.
+
+use std::collections::{BTreeMap, HashMap};
+
+use axum::extract::{Path, RawQuery, State};
+use axum::http::HeaderMap;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::parameters::Parameters;
+use super::{Answer, INTERVAL_SECONDS, Interval, Shared};
+use crate::admin::{Failures, Scope, json};
+
+/// Statements in an answer.
+const MAX_STATEMENTS: usize = 50;
+/// The tiers of [`Interval::page_reads`].
+pub(super) const CACHE_TIERS: [&str; 4] = ["memory", "disk cache", "cache nodes", "page servers"];
+
+/// The share of one statement in the load.
+#[derive(Debug, Default, Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct StatementInsight {
+    /// Its database.
+    pub(super) database: String,
+    /// Its beginning, without literals.
+    pub(super) statement: String,
+    /// Time that sessions spent in it, from four samples a second. Includes waits, and executions that failed or still run.
+    load_seconds: f64,
+    /// That time by wait event.
+    waits: BTreeMap<String, f64>,
+    /// Executions that completed in intervals in which it was among the 16 costliest statements of its compute.
+    calls: u64,
+    /// Their rows.
+    rows: u64,
+    /// Their time.
+    total_ms: f64,
+}
+
+/// The reads that one tier answered.
+#[derive(Debug, Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct CacheTier {
+    /// `memory`, `disk cache`, `cache nodes` or `page servers`.
+    tier: String,
+    /// Pages that it answered.
+    pages: u64,
+    /// Their share, 0 to 1, of the reads that the tiers above it missed. Absent if there were none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    hit_rate: Option<f64>,
+}
+
+/// The load of a branch over some time.
+#[derive(Debug, Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Insights {
+    /// The part of the time for which there is history.
+    observed_seconds: u64,
+    /// Time that sessions spent in statements. Divided by `observedSeconds` it is the average number of active sessions.
+    load_seconds: f64,
+    /// That time by wait event.
+    waits: BTreeMap<String, f64>,
+    /// The 50 statements with the highest load.
+    pub(super) statements: Vec<StatementInsight>,
+    /// Reads of pages, from the fastest tier to the slowest.
+    cache_tiers: Vec<CacheTier>,
+    /// Distinct pages that were used in the last five minutes, on the compute that used the most.
+    working_set_bytes: u64,
+    /// Capacity of that compute's page cache in memory.
+    cache_bytes: u64,
+}
+
+/// The share of one tier in the reads that reached it.
+pub(super) fn hit_rate(pages: &[u64; 4], tier: usize) -> Option<f64> {
+    let reached: u64 = pages[tier..].iter().sum();
+    (reached > 0).then(|| pages[tier] as f64 / reached as f64)
+}
+
+pub(super) fn page_reads(intervals: &[&Interval]) -> [u64; 4] {
+    std::array::from_fn(|tier| intervals.iter().map(|interval| interval.page_reads[tier]).sum())
+}
+
+/// The number of distinct times of intervals that are in order.
+pub(super) fn ticks(intervals: &[&Interval]) -> u64 {
+    intervals.chunk_by(|one, other| one.time == other.time).count() as u64
+}
+
+pub(super) fn summarize(intervals: &[&Interval]) -> Insights {
+    let mut waits = BTreeMap::<&str, f64>::new();
+    let mut by_statement = HashMap::<(&str, &str), (StatementInsight, BTreeMap<&str, f64>)>::new();
+    for interval in intervals {
+        for load in &interval.load {
+            *waits.entry(&*load.wait).or_default() += load.seconds;
+            let (insight, waits) = by_statement.entry((&*load.database, &*load.statement)).or_default();
+            insight.load_seconds += load.seconds;
+            *waits.entry(&*load.wait).or_default() += load.seconds;
+        }
+        for cost in &interval.statements {
+            let (insight, _) = by_statement.entry((&*cost.database, &*cost.statement)).or_default();
+            insight.calls += cost.calls;
+            insight.rows += cost.rows;
+            insight.total_ms += cost.total_ms;
+        }
+    }
+    let owned = |waits: BTreeMap<&str, f64>| -> BTreeMap<String, f64> {
+        waits.into_iter().map(|(wait, seconds)| (wait.to_owned(), seconds)).collect()
+    };
+    let mut ranked: Vec<_> = by_statement.into_iter().filter(|((_, statement), _)| !statement.is_empty()).collect();
+    // A statement that no sample has met is ranked by its measured time.
+    let weight = |insight: &StatementInsight| insight.load_seconds.max(insight.total_ms / 1e3);
+    ranked.sort_by(|(one_key, (one, _)), (other_key, (other, _))| {
+        weight(other).total_cmp(&weight(one)).then(one_key.cmp(other_key))
+    });
+    let statements =
+        ranked.into_iter().take(MAX_STATEMENTS).map(|((database, statement), (insight, waits))| StatementInsight {
+            database: database.to_owned(),
+            statement: statement.to_owned(),
+            waits: owned(waits),
+            ..insight
+        });
+    let pages = page_reads(intervals);
+    let cache_tiers = CACHE_TIERS.iter().enumerate().map(|(at, tier)| CacheTier {
+        tier: (*tier).to_owned(),
+        pages: pages[at],
+        hit_rate: hit_rate(&pages, at),
+    });
+    let newest = intervals.chunk_by(|one, other| one.time == other.time).next_back().unwrap_or_default();
+    let largest = newest.iter().max_by_key(|interval| interval.working_set_bytes);
+    Insights {
+        observed_seconds: ticks(intervals) * INTERVAL_SECONDS,
+        load_seconds: waits.values().fold(0.0, |sum, seconds| sum + seconds),
+        waits: owned(waits),
+        statements: statements.collect(),
+        cache_tiers: cache_tiers.collect(),
+        working_set_bytes: largest.map_or(0, |interval| interval.working_set_bytes),
+        cache_bytes: largest.map_or(0, |interval| interval.cache_bytes),
+    }
+}
+
+/// The load of a branch by statement and wait event, its hit rates by cache tier, and its working set.
+#[utoipa::path(get, path = "/v1/clusters/{cluster}/branches/{branch}/insights",
+    params(("cluster" = String, Path), ("branch" = String, Path),
+        ("seconds" = Option<u32>, Query, description = "How far back: 60 to 21600; without it, an hour"),
+        ("node" = Option<String>, Query, description = "One compute; without it, all of the branch")),
+    responses((status = 200, body = Insights), Failures))]
+pub(super) async fn get_insights(
+    State(console): Shared,
+    Path(path): Path<(String, String)>,
+    RawQuery(query): RawQuery,
+    headers: HeaderMap,
+) -> Answer {
+    let branch = console.branch(&headers, Scope::Read, &path).await?;
+    let parameters = Parameters::parse(query.as_deref(), &["seconds", "node"])?;
+    let since = (console.monitor.now_us() / 1_000_000).saturating_sub(parameters.seconds()?);
+    console.copy_history().await;
+    let history = console.history.lock();
+    Ok(json(&summarize(&history.of_branch(&branch, parameters.text("node"), since))))
+}

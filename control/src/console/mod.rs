@@ -1,0 +1,201 @@
+//! The console, and the part of the admin API that observes: health, events, sessions, tables, query insights and SQL.
+//!
+//! Data about a branch is in the memory of its computes. This module asks them through a [`Backend`], and keeps a copy of their
+//! [`History`], so that it outlives a failover.
+
+mod assets;
+mod charts;
+mod drawing;
+mod events;
+mod health;
+mod history;
+mod insights;
+mod node;
+mod parameters;
+mod sessions;
+mod sql;
+mod tables;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use axum::Router;
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::Response;
+use axum::routing::{delete, get, post};
+use cluster::health::Health;
+use cluster::monitor::Monitor;
+use cluster::{Computes, Storage};
+use parking_lot::Mutex;
+use serde_json::Value;
+use tokio::sync::Semaphore;
+use tokio::time::Instant;
+use utoipa::OpenApi;
+
+pub(crate) use assets::router as assets;
+pub use history::{History, INTERVAL_SECONDS, Interval, Load, StatementCost, statement_text};
+pub use node::Question;
+pub use sessions::{Lock, Session, Sessions, Signal};
+pub use sql::{Explain, SqlAnswer, SqlFailure, SqlRequest, SqlResult, SqlTarget};
+pub use tables::{Table, Tables};
+
+use crate::admin::{Access, Admin, ErrorBody, Scope, in_json};
+
+/// Interval of the monitor's rounds.
+const MONITOR_EVERY: Duration = Duration::from_secs(2);
+/// How long query insights and charts reach back.
+const HISTORY_SECONDS: u64 = 6 * 3600;
+/// Memory for that history. Beyond it the oldest part is dropped early.
+const HISTORY_BYTES: usize = 64 << 20;
+/// SQL requests that run at once.
+const MAX_SQL_REQUESTS: usize = 8;
+
+/// The tiers as the process that serves the console reaches them.
+#[async_trait]
+pub trait Backend: Send + Sync {
+    /// The log nodes, and the problems of the storage tiers. Takes a few seconds at most.
+    async fn inspect(&self) -> Health;
+
+    /// The answer of the compute process at an admin address, as [`Question`] describes it.
+    async fn ask(&self, admin_address: &str, question: &Question) -> Result<Value, ErrorBody>;
+
+    /// Logs in as the request's role and runs its SQL. Dropping the future ends the session.
+    async fn run_sql(&self, target: &SqlTarget, request: &SqlRequest) -> SqlAnswer;
+}
+
+/// The state of the console's routes.
+pub struct Console {
+    cluster: String,
+    access: Access,
+    computes: Arc<Computes>,
+    storage: Arc<Storage>,
+    monitor: Monitor,
+    backend: Box<dyn Backend>,
+    read_address: Option<String>,
+    /// The last inspection, and its time.
+    health: Mutex<Option<(Instant, Health)>>,
+    history: Mutex<History>,
+    /// For each admin address, the time of the last interval that was copied from there.
+    copied_until: tokio::sync::Mutex<HashMap<String, u64>>,
+    sql_requests: Semaphore,
+}
+
+type Shared = State<Arc<Console>>;
+type Answer = Result<Response, ErrorBody>;
+
+impl Console {
+    /// The console of the cluster that `admin` works on. `read_address` is where clients reach the read replicas of `main`.
+    pub fn new(
+        admin: &Admin,
+        monitor: Monitor,
+        backend: Box<dyn Backend>,
+        read_address: Option<String>,
+    ) -> Arc<Console> {
+        Arc::new(Console {
+            cluster: admin.cluster.clone(),
+            access: admin.access.clone(),
+            computes: admin.computes.clone(),
+            storage: admin.storage.clone(),
+            monitor,
+            backend,
+            read_address,
+            health: Mutex::default(),
+            history: Mutex::new(History::new(HISTORY_SECONDS, HISTORY_BYTES)),
+            copied_until: tokio::sync::Mutex::default(),
+            sql_requests: Semaphore::new(MAX_SQL_REQUESTS),
+        })
+    }
+
+    /// The routes. They work without [`Console::run`], but record no events then, and know only the history that computes have.
+    pub fn router(self: &Arc<Self>) -> Router {
+        let branch = |path: &str| format!("/v1/clusters/{{cluster}}/branches/{{branch}}/{path}");
+        Router::new()
+            .route("/v1/clusters/{cluster}/health", get(health::get_health))
+            .route("/v1/clusters/{cluster}/health/{tier}/{process}", delete(health::forget_process))
+            .route("/v1/clusters/{cluster}/events", get(events::list_events))
+            .route("/v1/clusters/{cluster}/endpoints", get(sql::get_endpoints))
+            .route(&branch("sessions"), get(sessions::list_sessions))
+            .route(&branch("sessions:cancel"), post(sessions::cancel_statement))
+            .route(&branch("sessions:terminate"), post(sessions::terminate_session))
+            .route(&branch("tables"), get(tables::list_tables))
+            .route(&branch("insights"), get(insights::get_insights))
+            .route(&branch("charts"), get(charts::list_charts))
+            .route(&branch("sql"), post(sql::run_sql))
+            .layer(axum::middleware::map_response(in_json))
+            .with_state(self.clone())
+    }
+
+    /// Monitors the cluster and copies the computes' history, until it is dropped.
+    pub async fn run(self: Arc<Self>) {
+        let monitoring = async {
+            loop {
+                let health = self.inspect().await;
+                health::publish_metrics(&health);
+                self.monitor.note(&health).await;
+                tokio::time::sleep(MONITOR_EVERY).await;
+            }
+        };
+        let copying = async {
+            loop {
+                tokio::time::sleep(Duration::from_secs(INTERVAL_SECONDS)).await;
+                self.copy_history().await;
+            }
+        };
+        tokio::select! {
+            () = monitoring => {}
+            () = copying => {}
+        }
+    }
+
+    fn check(&self, headers: &HeaderMap, needed: Scope, cluster: &str) -> Result<(), ErrorBody> {
+        self.access.check(headers, needed)?;
+        if cluster == self.cluster {
+            return Ok(());
+        }
+        Err(not_found(format!("there is no cluster {cluster:?}; this is {:?}", self.cluster)))
+    }
+
+    /// Checks a request about a branch, which may be given by its number, and returns the branch's name.
+    async fn branch(
+        &self,
+        headers: &HeaderMap,
+        needed: Scope,
+        (cluster, branch): &(String, String),
+    ) -> Result<String, ErrorBody> {
+        self.check(headers, needed, cluster)?;
+        // The history of `main` must be readable while the log service is away.
+        if branch == "main" { Ok(branch.clone()) } else { Ok(self.storage.branch(branch).await?.name) }
+    }
+}
+
+fn not_found(message: String) -> ErrorBody {
+    ErrorBody::new(StatusCode::NOT_FOUND, "NOT_FOUND", message)
+}
+
+fn invalid(message: impl Into<String>) -> ErrorBody {
+    ErrorBody::new(StatusCode::BAD_REQUEST, "INVALID_ARGUMENT", message)
+}
+
+/// A time as in RFC 3339, from microseconds since 1970 UTC.
+pub fn time_text(time_us: u64) -> String {
+    jiff::Timestamp::from_microsecond(time_us.cast_signed()).unwrap_or_default().to_string()
+}
+
+#[derive(OpenApi)]
+#[openapi(paths(
+    health::get_health,
+    health::forget_process,
+    events::list_events,
+    sql::get_endpoints,
+    sessions::list_sessions,
+    sessions::cancel_statement,
+    sessions::terminate_session,
+    tables::list_tables,
+    insights::get_insights,
+    charts::list_charts,
+    sql::run_sql
+))]
+pub(crate) struct Document;

@@ -1,0 +1,92 @@
+//! Questions to the compute processes of a cluster.
+
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use cluster::{NodeState, NodeStatus};
+use futures::future::join_all;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+
+use super::{Console, Interval, Signal};
+use crate::admin::ErrorBody;
+
+/// The longest wait for the directory, and for an answer from a process's memory.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+/// The same for sizes of tables, which read pages.
+const TABLES_TIMEOUT: Duration = Duration::from_secs(30);
+/// Answers about history that one round reads from a process.
+const MAX_HISTORY_PAGES: usize = 64;
+
+/// A question to a compute process. It may run computes of several branches.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[allow(missing_docs)]
+pub enum Question {
+    /// Answered with [`super::Sessions`], empty if the branch is not served there.
+    Sessions { branch: String },
+    /// Cancels a statement or ends a session. Answered with whether the session was found.
+    Signal { branch: String, session: Signal, terminate: bool },
+    /// Answered with [`super::Tables`], or null if the branch is not served there.
+    Tables { branch: String, database: String },
+    /// Answered with the first intervals that end after this time (seconds since 1970); an empty list if there are none.
+    History { after: u64 },
+}
+
+pub(super) fn unavailable(message: String) -> ErrorBody {
+    ErrorBody::new(StatusCode::SERVICE_UNAVAILABLE, "UNAVAILABLE", message)
+}
+
+impl Console {
+    /// One serving node of each compute process, primaries first.
+    pub(super) async fn processes(&self) -> Result<Vec<NodeStatus>, ErrorBody> {
+        let loaded = timeout(ANSWER_TIMEOUT, self.computes.instances()).await;
+        let (instances, unassigned) =
+            loaded.map_err(|_| unavailable("the log service does not answer".to_owned()))??;
+        let all = instances.into_iter().flat_map(|instance| instance.nodes).chain(unassigned);
+        let mut nodes: Vec<NodeStatus> = Vec::new();
+        for node in all.filter(|node| node.is_present && node.node.state != NodeState::Idle) {
+            let address = &node.node.admin_address;
+            if !address.is_empty() && !nodes.iter().any(|known| known.node.admin_address == *address) {
+                nodes.push(node);
+            }
+        }
+        nodes.sort_by_key(|node| node.node.state != NodeState::Primary);
+        Ok(nodes)
+    }
+
+    pub(super) async fn ask<T: DeserializeOwned>(
+        &self,
+        node: &NodeStatus,
+        question: &Question,
+    ) -> Result<T, ErrorBody> {
+        let patience = if matches!(question, Question::Tables { .. }) { TABLES_TIMEOUT } else { ANSWER_TIMEOUT };
+        let answer = timeout(patience, self.backend.ask(&node.node.admin_address, question)).await;
+        let answer = answer.map_err(|_| unavailable(format!("compute {} does not answer", node.name)))??;
+        serde_json::from_value(answer).map_err(|error| unavailable(format!("compute {}: {error}", node.name)))
+    }
+
+    /// Copies the intervals that are new. A process that does not answer is asked for the same again in the next round.
+    pub(super) async fn copy_history(&self) {
+        // A round that is under way, perhaps waiting for a process, does the same work.
+        let Ok(mut copied_until) = self.copied_until.try_lock() else { return };
+        let Ok(nodes) = self.processes().await else { return };
+        let copies = nodes.iter().map(|node| {
+            let mut after = copied_until.get(&node.node.admin_address).copied().unwrap_or(0);
+            async move {
+                for _ in 0..MAX_HISTORY_PAGES {
+                    let question = Question::History { after };
+                    let intervals: Vec<Interval> = self.ask(node, &question).await.unwrap_or_default();
+                    let Some(last) = intervals.last() else { break };
+                    after = last.time;
+                    self.history.lock().extend(intervals);
+                }
+                (node.node.admin_address.clone(), after)
+            }
+        });
+        let copies: Vec<_> = copies.collect();
+        copied_until.extend(join_all(copies).await);
+        let oldest = (self.monitor.now_us() / 1_000_000).saturating_sub(super::HISTORY_SECONDS);
+        copied_until.retain(|_, time| *time > oldest);
+    }
+}

@@ -1,0 +1,175 @@
+//! Sessions and locks over HTTP, with cancel and terminate.
+
+use axum::body::Bytes;
+use axum::extract::{Path, State};
+use axum::http::HeaderMap;
+use futures::future::join_all;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::{Answer, Console, Question, Shared, invalid, not_found};
+use crate::admin::{ErrorBody, Failures, Scope, json};
+
+/// A client's session.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Session {
+    /// The compute that serves it.
+    pub node: String,
+    /// Its process number on that compute.
+    pub pid: u32,
+    /// Its role.
+    pub user: String,
+    /// Its database.
+    pub database: String,
+    /// Its `application_name`.
+    pub application: String,
+    /// Address and port of the client.
+    pub client: String,
+    /// Its state, as in `pg_stat_activity`.
+    pub state: String,
+    /// Of an active session: `CPU`, `Lock`, `PageRead`, `Log`, `Backpressure`, `Client` or `Sleep`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub wait: Option<String>,
+    /// The sessions that hold the lock that it waits for.
+    pub blocked_by: Vec<u32>,
+    /// The beginning of its present or last statement, without literals.
+    pub statement: String,
+    /// When it connected, as in RFC 3339.
+    pub start_time: String,
+    /// Time since that statement began.
+    pub statement_seconds: f64,
+    /// Age of its transaction, if it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub transaction_seconds: Option<f64>,
+}
+
+/// A lock that a session holds or waits for.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Lock {
+    /// The compute.
+    pub node: String,
+    /// The session's process number.
+    pub pid: u32,
+    /// `relation`, `tuple`, `object` or `advisory`.
+    pub kind: String,
+    /// Name of the relation, or the key of an advisory lock.
+    pub object: String,
+    /// Its mode, as in `pg_locks`.
+    pub mode: String,
+    /// False while the session waits.
+    pub granted: bool,
+}
+
+/// The sessions and locks of all computes of a branch.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Sessions {
+    /// The sessions.
+    pub sessions: Vec<Session>,
+    /// Up to 1,000 locks of each compute, awaited ones first.
+    pub locks: Vec<Lock>,
+    /// Computes that did not answer.
+    pub unreachable: Vec<String>,
+}
+
+/// The session that is to be interrupted.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct Signal {
+    /// Its process number.
+    pub pid: u32,
+    /// Its compute; needed if several have a session of that number.
+    pub node: Option<String>,
+    /// When it connected. A compute that has restarted uses the numbers again.
+    pub start_time: Option<String>,
+}
+
+impl Signal {
+    /// Whether it means this session.
+    pub fn means(&self, session: &Session) -> bool {
+        self.pid == session.pid
+            && self.node.as_ref().is_none_or(|node| *node == session.node)
+            && self.start_time.as_ref().is_none_or(|time| *time == session.start_time)
+    }
+}
+
+impl Console {
+    async fn signal(&self, path: &(String, String), headers: &HeaderMap, body: &[u8], terminate: bool) -> Answer {
+        let branch = self.branch(headers, Scope::Operate, path).await?;
+        let wanted: Signal =
+            serde_json::from_slice(body).map_err(|error| invalid(format!("the body names no session: {error}")))?;
+        let mut found = Vec::new();
+        for (process, sessions) in self.sessions(&branch).await? {
+            let meant = sessions.into_iter().flat_map(|found| found.sessions).filter(|session| wanted.means(session));
+            found.extend(meant.map(|session| (process.clone(), session)));
+        }
+        let gone = || not_found(format!("branch {branch} has no such session {}", wanted.pid));
+        let (process, session) = match found.as_slice() {
+            [] => return Err(gone()),
+            [one] => one,
+            _ => return Err(invalid(format!("several computes have a session {}: name the node", wanted.pid))),
+        };
+        let signal =
+            Signal { pid: session.pid, node: Some(session.node.clone()), start_time: Some(session.start_time.clone()) };
+        let question = Question::Signal { branch: branch.clone(), session: signal, terminate };
+        if self.ask::<bool>(process, &question).await? { Ok(json(session)) } else { Err(gone()) }
+    }
+
+    /// The answer of each compute process; `None` if it gave none.
+    async fn sessions(&self, branch: &str) -> Result<Vec<(cluster::NodeStatus, Option<Sessions>)>, ErrorBody> {
+        let (processes, question) = (self.processes().await?, Question::Sessions { branch: branch.to_owned() });
+        let asked: Vec<_> = processes.iter().map(|process| self.ask::<Sessions>(process, &question)).collect();
+        let answers = join_all(asked).await;
+        Ok(processes.into_iter().zip(answers.into_iter().map(Result::ok)).collect())
+    }
+}
+
+/// The sessions and locks of all computes of a branch. Statements are shown without their literals.
+#[utoipa::path(get, path = "/v1/clusters/{cluster}/branches/{branch}/sessions",
+    params(("cluster" = String, Path), ("branch" = String, Path)), responses((status = 200, body = Sessions), Failures))]
+pub(super) async fn list_sessions(
+    State(console): Shared,
+    Path(path): Path<(String, String)>,
+    headers: HeaderMap,
+) -> Answer {
+    let branch = console.branch(&headers, Scope::Read, &path).await?;
+    let mut all = Sessions::default();
+    for (process, answer) in console.sessions(&branch).await? {
+        match answer {
+            Some(found) => {
+                all.sessions.extend(found.sessions);
+                all.locks.extend(found.locks);
+            }
+            None => all.unreachable.push(process.name),
+        }
+    }
+    Ok(json(&all))
+}
+
+/// Cancels the running statement of a session, as `pg_cancel_backend` does.
+#[utoipa::path(post, path = "/v1/clusters/{cluster}/branches/{branch}/sessions:cancel",
+    params(("cluster" = String, Path), ("branch" = String, Path)),
+    request_body = Signal, responses((status = 200, body = Session), Failures))]
+pub(super) async fn cancel_statement(
+    State(console): Shared,
+    Path(path): Path<(String, String)>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Answer {
+    console.signal(&path, &headers, &body, false).await
+}
+
+/// Ends a session and rolls its transaction back, as `pg_terminate_backend` does.
+#[utoipa::path(post, path = "/v1/clusters/{cluster}/branches/{branch}/sessions:terminate",
+    params(("cluster" = String, Path), ("branch" = String, Path)),
+    request_body = Signal, responses((status = 200, body = Session), Failures))]
+pub(super) async fn terminate_session(
+    State(console): Shared,
+    Path(path): Path<(String, String)>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Answer {
+    console.signal(&path, &headers, &body, true).await
+}
