@@ -32,6 +32,11 @@ x-alluvium: &alluvium
     ALLUVIUM_INITIAL_PASSWORD_FILE: /secrets/postgres/postgres-password
     # For the connection strings of branches.
     ALLUVIUM_WRITE_ADDRESS: 127.0.0.1:${ALLUVIUM_WRITE_PORT:-5432}
+    ALLUVIUM_READ_ADDRESS: 127.0.0.1:${ALLUVIUM_READ_PORT:-5433}
+    # These pass clients on, and name their addresses: the balancer, the console's SQL editor, and computes for other branches.
+    ALLUVIUM_TRUSTED_PROXIES: balancer,control,compute1,compute2,compute3,compute4
+    ALLUVIUM_LOG_SLOW_STATEMENTS: ${ALLUVIUM_LOG_SLOW_STATEMENTS:-1s}
+    ALLUVIUM_LOG_FORMAT: ${ALLUVIUM_LOG_FORMAT:-text}
     ALLUVIUM_ADMIN_LISTEN: 0.0.0.0:8432
     ALLUVIUM_PAGESERVER_ADMIN_LISTEN: 0.0.0.0:8432
 

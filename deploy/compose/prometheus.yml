@@ -9,6 +9,8 @@ scrape_configs:
         labels: {tier: pages}
       - targets: ["compute1:8432", "compute2:8432", "compute3:8432", "compute4:8432"]
         labels: {tier: compute}
+      - targets: ["control:8430"]
+        labels: {tier: control}
     # The cache node runs only with its profile.
     dns_sd_configs: [{names: [cache1], type: A, port: 8432}]
     relabel_configs: [{source_labels: [__meta_dns_name], regex: cache1, target_label: tier, replacement: cache}]

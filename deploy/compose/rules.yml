@@ -6,6 +6,15 @@ groups:
         expr: up{job="alluvium"} == 0
         for: 1m
         annotations: {summary: "{{ $labels.instance }} does not answer"}
+      - alert: NodeMissing
+        expr: sum(alluvium_cluster_missing_processes) > 0
+        for: 1m
+        annotations: {summary: "A process is missing: `alluvium ctl overview` names it"}
+      # The first part needs no control process; the second covers the other branches.
+      - alert: NoPrimary
+        expr: absent(alluvium_compute_role{branch="main", role=~"primary|suspended"} == 1) or max(alluvium_cluster_missing_primaries) > 0
+        for: 15s
+        annotations: {summary: "A branch has no primary: its clients cannot write"}
       - alert: NoLogLeader
         expr: sum(alluvium_log_is_leader) < 1
         for: 10s
@@ -13,6 +22,21 @@ groups:
       - alert: LogDiskFull
         expr: alluvium_log_disk_full == 1
         annotations: {summary: "The disk of log node {{ $labels.instance }} is full"}
+      - alert: DiskNearlyFull
+        expr: alluvium_disk_available_bytes / alluvium_disk_size_bytes < 0.1
+        for: 1m
+        annotations: {summary: "Less than a tenth of the disk of {{ $labels.instance }} is free"}
+      - alert: ArchiveLate
+        expr: alluvium_log_archive_lag_seconds > alluvium_log_archive_max_lag_seconds
+        for: 30s
+        annotations: {summary: "Recent commits are not in the bucket: losing the log's disks would lose them"}
+      - alert: BackupFailing
+        expr: increase(alluvium_backup_failures_total[15m]) > 0
+        annotations: {summary: "A backup or its verification has failed"}
+      - alert: ObjectStoreErrors
+        expr: sum by (instance) (rate(alluvium_store_requests_total{outcome="error"}[1m])) > 0
+        for: 5m
+        annotations: {summary: "Requests of {{ $labels.instance }} to the object store keep failing"}
       - alert: WritersSlowed
         expr: max(alluvium_backpressure_delay_ns_per_byte) > 0
         for: 5m

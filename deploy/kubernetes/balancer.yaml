@@ -9,6 +9,12 @@ kind: Service
 metadata: {name: postgres-reads}
 spec: {selector: {app: balancer}, ports: [{name: reads, port: 5432, targetPort: reads}]}
 ---
+# The addresses of the pods that may name a client's address to computes: the balancer, and control for its SQL editor.
+apiVersion: v1
+kind: Service
+metadata: {name: proxies}
+spec: {clusterIP: None, publishNotReadyAddresses: true, selector: {proxy: "true"}}
+---
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: balancer}
@@ -16,7 +22,7 @@ spec:
   replicas: 2
   selector: {matchLabels: {app: balancer}}
   template:
-    metadata: {labels: {app: balancer}}
+    metadata: {labels: {app: balancer, proxy: "true"}}
     spec:
       topologySpreadConstraints:
         - {maxSkew: 1, topologyKey: kubernetes.io/hostname, whenUnsatisfiable: ScheduleAnyway, labelSelector: {matchLabels: {app: balancer}}}

@@ -48,6 +48,8 @@ configMapGenerator:
   - name: compute
     literals:
       - ALLUVIUM_ADMIN_LISTEN=0.0.0.0:8432
+      - ALLUVIUM_TRUSTED_PROXIES=proxies,compute
+      - ALLUVIUM_LOG_SLOW_STATEMENTS=1s
       - ALLUVIUM_PEER_LISTEN=0.0.0.0:6500
       - ALLUVIUM_INITIAL_PASSWORD_FILE=/secrets/postgres-password
       # Of the 48 GiB in compute.yaml, the rest is for sorts and joins. A pod that exceeds them is evicted.
