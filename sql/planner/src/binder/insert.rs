@@ -187,7 +187,8 @@ impl Binder<'_> {
         given: &mut [Option<Scalar>],
     ) -> Result<Rel> {
         let (namespace, level) = (Namespace::default(), Level::default());
-        let scope = Scope { namespace: &namespace, parent, level: &level, clause: Clause::Values };
+        let clause = if rows.len() == 1 { Clause::InsertedRow } else { Clause::Values };
+        let scope = Scope { namespace: &namespace, parent, level: &level, clause };
         let table = &*target.table;
         let mut first = rows.first().map(|row| self.value_list(row, &scope)).transpose()?;
         let width = first.as_ref().map_or(0, |values| values.width);
@@ -227,7 +228,7 @@ impl Binder<'_> {
             for (scalar, position) in bound.remove(0).into_iter().zip(&positions) {
                 given[*position] = Some(scalar);
             }
-            return Ok(Rel::unit());
+            return Ok(super::select::with_sets(Rel::unit(), level.sets.take()));
         }
         let mut ids = Vec::with_capacity(width);
         for position in &positions {

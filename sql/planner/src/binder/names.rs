@@ -71,6 +71,8 @@ pub(super) enum Clause {
     OrderBy,
     DistinctOn,
     Values,
+    /// The only row of an INSERT, which may call set-returning functions.
+    InsertedRow,
     Limit,
     Update,
     Returning,
@@ -94,7 +96,7 @@ impl Clause {
             Clause::Having => "HAVING",
             Clause::OrderBy => "ORDER BY",
             Clause::DistinctOn => "DISTINCT ON",
-            Clause::Values => "VALUES",
+            Clause::Values | Clause::InsertedRow => "VALUES",
             Clause::Limit => "LIMIT",
             Clause::Update => "UPDATE",
             Clause::Returning => "RETURNING",
@@ -117,7 +119,7 @@ impl Clause {
     }
 
     pub fn allows_sets(self) -> bool {
-        matches!(self, Clause::Select | Clause::GroupBy | Clause::OrderBy | Clause::DistinctOn)
+        matches!(self, Clause::Select | Clause::GroupBy | Clause::OrderBy | Clause::DistinctOn | Clause::InsertedRow)
     }
 }
 

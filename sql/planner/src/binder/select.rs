@@ -461,7 +461,7 @@ fn collect_join_conditions(rel: &Rel, conditions: &mut Vec<Scalar>) {
 }
 
 /// Runs set-returning functions over a tree; one that takes another's rows as an argument runs over these.
-fn with_sets(mut rel: Rel, mut sets: Vec<SetCall>) -> Rel {
+pub(super) fn with_sets(mut rel: Rel, mut sets: Vec<SetCall>) -> Rel {
     while !sets.is_empty() {
         let waits = |set: &SetCall| {
             let of_set =
