@@ -32,7 +32,7 @@ pub(crate) struct LockTable {
     pub(super) shards: Box<[Mutex<Shard>]>,
     hasher: foldhash::fast::FixedState,
     /// Which session waits for which lock. Locked after a shard, never before one.
-    pub(super) waits: Mutex<HashMap<OwnerId, (LockName, Arc<Waiter>)>>,
+    pub(super) waits: Mutex<Waits>,
     /// Trees of which one transaction has a lock of all rows. Taken after shards.
     pub(super) escalated: Mutex<HashMap<TreeId, Escalated>>,
     /// How many there are: almost always none, which is found out without the lock.
@@ -41,6 +41,9 @@ pub(crate) struct LockTable {
     pub(super) deadlocks: AtomicU64,
     pub(super) commit_lsns: CommitLsns,
 }
+
+/// The request of each waiting session.
+pub(super) type Waits = HashMap<OwnerId, (LockName, Arc<Waiter>)>;
 
 pub(super) type Shard = HashMap<LockName, Lock, foldhash::fast::FixedState>;
 
@@ -101,15 +104,31 @@ impl Lock {
         self.holders.iter().any(|(holder, _)| holder.is_same_session(owner))
     }
 
-    /// The sessions that a waiter waits for.
-    pub(super) fn blockers(&self, waiter: &Arc<Waiter>) -> Vec<OwnerId> {
-        if let WaitKind::ForHolders(holders) = &waiter.kind {
-            return holders.lock().iter().map(|holder| holder.session()).collect();
+    /// The sessions that a waiter waits for because they hold the lock.
+    pub(super) fn blocking_holders(&self, waiter: &Arc<Waiter>) -> Vec<OwnerId> {
+        match &waiter.kind {
+            WaitKind::ForHolders(holders) => holders.lock().iter().map(|holder| holder.session()).collect(),
+            _ => self.conflicting_holders(waiter.owner, waiter.modes).map(OwnerId::session).collect(),
         }
-        let earlier = self.queue.iter().flat_map(|queue| queue.iter());
-        let earlier = earlier.take_while(|queued| !Arc::ptr_eq(queued, waiter));
-        let earlier = earlier.filter(|queued| queued.holds_up(waiter.modes)).map(|queued| queued.owner);
-        self.conflicting_holders(waiter.owner, waiter.modes).chain(earlier).map(OwnerId::session).collect()
+    }
+
+    /// All sessions that a waiter waits for.
+    pub(super) fn blockers(&self, waiter: &Arc<Waiter>) -> Vec<OwnerId> {
+        let mut blockers = self.blocking_holders(waiter);
+        if !matches!(waiter.kind, WaitKind::ForHolders(_)) {
+            let earlier = self.queue.iter().flat_map(|queue| queue.iter());
+            let earlier = earlier.take_while(|queued| !Arc::ptr_eq(queued, waiter));
+            blockers
+                .extend(earlier.filter(|queued| queued.holds_up(waiter.modes)).map(|queued| queued.owner.session()));
+        }
+        blockers
+    }
+
+    /// Moves a waiter to the front of the queue, where only holders keep it out.
+    pub(super) fn grant_first(&mut self, name: LockName, waiter: &Arc<Waiter>, waits: &Mutex<Waits>) {
+        self.remove_waiter(waiter);
+        self.queue.get_or_insert_with(Box::default).push_front(waiter.clone());
+        self.grant_waiters(name, waits);
     }
 
     fn conflicting_holders(&self, owner: OwnerId, modes: LockModes) -> impl Iterator<Item = OwnerId> {
@@ -136,7 +155,7 @@ impl Lock {
     }
 
     /// Grants every waiter that neither a holder nor an earlier waiter keeps out.
-    fn grant_waiters(&mut self, name: LockName, waits: &Mutex<HashMap<OwnerId, (LockName, Arc<Waiter>)>>) {
+    fn grant_waiters(&mut self, name: LockName, waits: &Mutex<Waits>) {
         let Some(mut queue) = self.queue.take() else { return };
         let mut still_waiting = VecDeque::new();
         for waiter in queue.drain(..) {

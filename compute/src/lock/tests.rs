@@ -239,6 +239,23 @@ fn who_looks_before_the_victim_has_left_is_none() {
 }
 
 #[test]
+fn a_cycle_through_a_queue_costs_no_victim() {
+    let (table, first, second) = (Arc::new(LockTable::new()), LockName::table(1), LockName::table(2));
+    let (read, alter) = (LockModes::of(TableLockMode::AccessShare), LockModes::of(TableLockMode::AccessExclusive));
+    take(&table, 1, first, read, WaitPolicy::Block).expect("free");
+    take(&table, 2, second, alter, WaitPolicy::Block).expect("free");
+    let ddl = begin_waiting(&table, 3, first, alter, Arc::default());
+    let reader = begin_waiting(&table, 1, second, read, Arc::default());
+    // Only the request of 3 is in the way, which waits for 1, which waits for 2.
+    assert_eq!(take(&table, 2, first, read, WaitPolicy::Block), Ok(Acquired::New));
+    table.release(OwnerId(2), [first, second]);
+    assert_eq!(reader.join().expect("no panic"), Ok(Acquired::New));
+    table.release(OwnerId(1), [first, second]);
+    assert_eq!(ddl.join().expect("no panic"), Ok(Acquired::New));
+    assert_eq!(table.deadlocks(), 0);
+}
+
+#[test]
 fn table_and_row_locks_deadlock_together() {
     let table = Arc::new(LockTable::new());
     let access_exclusive = LockModes::of(TableLockMode::AccessExclusive);
