@@ -25,7 +25,19 @@ pub(crate) struct ChangedKeys {
     trees: Mutex<HashMap<TreeId, Changes>>,
 }
 
+/// The kinds of users of a tree's keys.
+#[derive(Clone, Copy)]
+pub(crate) enum Watcher {
+    /// The columnar copy, of which there is one.
+    Copy,
+    /// An index build. These are counted.
+    Follower,
+}
+
+#[derive(Default)]
 struct Changes {
+    has_copy: bool,
+    followers: usize,
     /// Commits up to this are not known.
     since: Lsn,
     commits: VecDeque<(Lsn, Arc<TreeWrites>, usize)>,
@@ -46,15 +58,26 @@ impl Changes {
 
 impl ChangedKeys {
     /// Notes commits after `since`, the last one applied. By the sequencer's holder.
-    pub(crate) fn watch(&self, tree: TreeId, since: Lsn) {
-        let changes = || Changes { since, commits: VecDeque::new(), bytes: 0 };
-        self.trees.lock().entry(tree).or_insert_with(changes);
+    pub(crate) fn watch(&self, tree: TreeId, watcher: Watcher, since: Lsn) {
+        let mut trees = self.trees.lock();
+        let changes = trees.entry(tree).or_insert_with(|| Changes { since, ..Changes::default() });
+        match watcher {
+            Watcher::Copy => changes.has_copy = true,
+            Watcher::Follower => changes.followers += 1,
+        }
         self.is_watching.store(true, Ordering::Relaxed);
     }
 
-    pub(crate) fn unwatch(&self, tree: TreeId) {
+    pub(crate) fn unwatch(&self, tree: TreeId, watcher: Watcher) {
         let mut trees = self.trees.lock();
-        trees.remove(&tree);
+        let Some(changes) = trees.get_mut(&tree) else { return };
+        match watcher {
+            Watcher::Copy => changes.has_copy = false,
+            Watcher::Follower => changes.followers = changes.followers.saturating_sub(1),
+        }
+        if !changes.has_copy && changes.followers == 0 {
+            trees.remove(&tree);
+        }
         self.is_watching.store(!trees.is_empty(), Ordering::Relaxed);
     }
 
@@ -125,7 +148,9 @@ mod tests {
         };
         changed.note(&commit(&[b"x"], 1), Lsn(5));
         assert_eq!(between(0, 9), None, "nobody watches");
-        changed.watch(TREE, Lsn(10));
+        changed.watch(TREE, Watcher::Copy, Lsn(10));
+        changed.watch(TREE, Watcher::Follower, Lsn(10));
+        changed.unwatch(TREE, Watcher::Follower);
         changed.note(&commit(&[b"a", b"b"], 1), Lsn(20));
         changed.note(&commit(&[b"c"], 1), Lsn(30));
         assert_eq!(between(9, 30), None, "before it was watched");

@@ -26,6 +26,7 @@ use tokio::time::timeout;
 use crate::backpressure::{Backpressure, Watch};
 use crate::blocking::block_on;
 use crate::cache::{CacheConfig, Eviction, PageCache};
+use crate::changed_keys::Watcher;
 use crate::config::ComputeConfig;
 use crate::contact::{Asking, Contact, Doubt};
 use crate::earlier_changes::EarlierChanges;
@@ -400,11 +401,19 @@ impl Drop for Compute {
 
 impl ChangedKeys for Compute {
     fn watch(&self, tree: TreeId) -> Result<()> {
-        self.engine.sequencer.watch_keys(tree)
+        self.engine.sequencer.watch_keys(tree, Watcher::Copy)
+    }
+
+    fn follow(&self, tree: TreeId) -> Result<()> {
+        self.engine.sequencer.watch_keys(tree, Watcher::Follower)
+    }
+
+    fn unfollow(&self, tree: TreeId) {
+        self.engine.sequencer.changed_keys.unwatch(tree, Watcher::Follower);
     }
 
     fn unwatch(&self, tree: TreeId) {
-        self.engine.sequencer.changed_keys.unwatch(tree);
+        self.engine.sequencer.changed_keys.unwatch(tree, Watcher::Copy);
     }
 
     fn between(&self, tree: TreeId, after: Lsn, until: Lsn, found: &mut dyn FnMut(&[u8])) -> bool {

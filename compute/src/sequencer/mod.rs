@@ -40,7 +40,7 @@ pub(crate) use rebuilt::{RebuiltLeaf, RebuiltLeaves};
 pub(crate) use trees::PageRun;
 
 use crate::cache::{CacheError, Change, PageCache, ReplacedVersion};
-use crate::changed_keys::ChangedKeys;
+use crate::changed_keys::{ChangedKeys, Watcher};
 use crate::positions::Positions;
 use crate::serializable::WriteHistory;
 use crate::shipper::{CANNOT_WRITE, Group, Shipper};
@@ -285,9 +285,9 @@ impl Sequencer {
     }
 
     /// Notes the keys that later commits write to a tree.
-    pub(crate) fn watch_keys(&self, tree: TreeId) -> Result<()> {
+    pub(crate) fn watch_keys(&self, tree: TreeId, watcher: Watcher) -> Result<()> {
         let _inner = self.enter()?;
-        self.changed_keys.watch(tree, self.positions.applied());
+        self.changed_keys.watch(tree, watcher, self.positions.applied());
         Ok(())
     }
 

@@ -1,7 +1,7 @@
 //! [`OpenStatements`]: the snapshots of a transaction's open statements.
 
 use base::error::{Result, SqlError};
-use base::store::StatementId;
+use base::store::{StatementId, StatementOutcome};
 use smallvec::SmallVec;
 use storage::Lsn;
 
@@ -21,11 +21,17 @@ pub(super) struct Open {
     pub(super) is_nested: bool,
     /// The state to return to if it is discarded.
     pub(super) mark: TreesMark,
+    /// Its owner and the holds on it.
+    pub(super) users: u32,
 }
 
 /// See the module. Oldest first.
 #[derive(Default)]
 pub(super) struct OpenStatements(SmallVec<[Open; 1]>);
+
+fn ended() -> SqlError {
+    SqlError::internal("the statement has ended")
+}
 
 impl OpenStatements {
     pub(super) fn push(&mut self, open: Open) {
@@ -34,7 +40,7 @@ impl OpenStatements {
 
     #[inline]
     pub(super) fn get(&self, id: StatementId) -> Result<&Open> {
-        self.0.iter().rfind(|open| open.id == id).ok_or_else(|| SqlError::internal("the statement has ended"))
+        self.0.iter().rfind(|open| open.id == id).ok_or_else(ended)
     }
 
     pub(super) fn newest(&mut self) -> Option<&mut Open> {
@@ -52,8 +58,21 @@ impl OpenStatements {
         self.0.iter().any(|open| open.registration.is_none())
     }
 
-    pub(super) fn remove(&mut self, id: StatementId) -> Option<Open> {
-        self.0.iter().rposition(|open| open.id == id).map(|position| self.0.remove(position))
+    pub(super) fn hold(&mut self, id: StatementId) -> Result<()> {
+        self.0.iter_mut().rfind(|open| open.id == id).ok_or_else(ended)?.users += 1;
+        Ok(())
+    }
+
+    /// Ends one use of a statement, and returns the statement if that ends it.
+    pub(super) fn close(&mut self, id: StatementId, outcome: StatementOutcome) -> Option<Open> {
+        let position = self.0.iter().rposition(|open| open.id == id)?;
+        let open = &mut self.0[position];
+        if open.users == 1 || outcome == StatementOutcome::Discard {
+            return Some(self.0.remove(position));
+        }
+        open.users -= 1;
+        open.writes &= outcome == StatementOutcome::Release;
+        None
     }
 
     /// Ends the statements that began at a position or later.

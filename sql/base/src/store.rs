@@ -440,6 +440,10 @@ pub trait ChangedKeys: Send + Sync {
     fn watch(&self, tree: TreeId) -> Result<()>;
     /// Notes nothing more about a tree, and forgets what was noted.
     fn unwatch(&self, tree: TreeId);
+    /// [`ChangedKeys::watch`] for a while: it lasts until [`ChangedKeys::unfollow`], whatever else watches or unwatches the tree.
+    fn follow(&self, tree: TreeId) -> Result<()>;
+    /// Ends one [`ChangedKeys::follow`].
+    fn unfollow(&self, tree: TreeId);
     /// Calls `found` with each key that commits after `after` and up to `until` have written, some of them several times. False when
     /// that is not known any more: the rows have to be read anew.
     fn between(&self, tree: TreeId, after: Lsn, until: Lsn, found: &mut dyn FnMut(&[u8])) -> bool;

@@ -84,6 +84,13 @@ pub struct Materialized {
 }
 
 impl Table {
+    /// Whether its primary key is one integer, which is then its `ctid`.
+    pub fn has_integer_key(&self) -> bool {
+        let integers = [DataType::INT2, DataType::INT4, DataType::INT8];
+        matches!(self.primary_key.as_ref().map(|key| &key.columns[..]), Some([only])
+            if integers.iter().any(|integer| self.columns[*only].data_type.same_type(*integer)))
+    }
+
     /// A table of these columns, owned by the bootstrap role, with nothing else.
     pub fn new(oid: Oid, schema: Oid, name: impl Into<String>, columns: Vec<Column>, tree: TreeId) -> Self {
         Self {

@@ -171,13 +171,19 @@ pub(super) struct ChildIndex {
     /// Parent and child.
     links: SharedMap<(Oid, Oid), ()>,
     /// Computed on first use, and replaced whenever a descendant changes.
-    summaries: SharedMap<Oid, Arc<OnceLock<Summary>>>,
+    summaries: SharedMap<Oid, Arc<Derived>>,
 }
 
-/// Properties of a table that are derived from its descendants.
+/// Properties of a table that are derived from its descendants. Each takes a pass over them, and DDL needs only the first.
+#[derive(Debug, Default)]
+struct Derived {
+    partitions: OnceLock<Arc<PartitionSet>>,
+    summary: OnceLock<Summary>,
+}
+
+/// The properties that plans depend on.
 #[derive(Debug)]
 struct Summary {
-    partitions: Option<Arc<PartitionSet>>,
     version: u64,
     has_adapted: bool,
 }
@@ -216,10 +222,8 @@ impl Catalog {
     }
 
     fn summary(&self, table: Oid) -> Option<&Summary> {
-        Some(self.child_index.summaries.get(&table)?.get_or_init(|| {
-            let key = self.table(table).and_then(|table| table.inheritance.key.as_ref());
-            let partitions = key.map(|key| Arc::new(PartitionSet::new(key, self.children(table))));
-            let mut summary = Summary { partitions, version: 0, has_adapted: false };
+        Some(self.child_index.summaries.get(&table)?.summary.get_or_init(|| {
+            let mut summary = Summary { version: 0, has_adapted: false };
             for child in self.children(table) {
                 let below = self.summary(child.oid);
                 let rows = [ObjectKind::Table, ObjectKind::Statistics].map(|kind| self.row_version(kind, child.oid));
@@ -303,7 +307,8 @@ impl Catalog {
 
     /// The partitions of a partitioned table with their bounds.
     pub fn partitions(&self, table: Oid) -> Option<&Arc<PartitionSet>> {
-        self.summary(table)?.partitions.as_ref()
+        let (derived, key) = (self.child_index.summaries.get(&table)?, self.table(table)?.inheritance.key.as_ref()?);
+        Some(derived.partitions.get_or_init(|| Arc::new(PartitionSet::new(key, self.children(table)))))
     }
 
     /// Whether a descendant of a table is adapted to an older snapshot.

@@ -89,7 +89,12 @@ impl TransactionNumbers {
         unseen.extend(
             states.ended.iter().filter(|(_, commit)| commit.is_some_and(|lsn| lsn > at)).map(|(number, _)| *number),
         );
-        let bounds = [unseen.first().copied().unwrap_or(block.start), block.start];
+        // `xmax` follows the last transaction that has ended. So the own one is not visible until a later one has.
+        let mut xmax = block.start;
+        while unseen.remove(&(xmax - 1)) {
+            xmax -= 1;
+        }
+        let bounds = [unseen.first().copied().unwrap_or(xmax), xmax];
         Ok(bounds.into_iter().chain(unseen.into_iter().filter(|number| Some(*number) != own)).collect())
     }
 

@@ -116,12 +116,7 @@ pub(super) fn vacuum(work: &mut DdlTransaction<'_>, statement: &Vacuum) -> Resul
 
 /// The tables of the database, without the temporary ones of other sessions.
 fn all_tables(work: &DdlTransaction<'_>) -> Vec<Arc<Table>> {
-    let own = work.catalog.schema_oid(work.context.temporary.schema());
-    work.catalog
-        .tables()
-        .filter(|table| !work.is_temporary(table.schema) || own == Some(table.schema))
-        .cloned()
-        .collect()
+    work.catalog.tables().filter(|table| work.can_access(table)).cloned().collect()
 }
 
 /// The relations that are listed; an empty list means all tables. The columns are only checked: one pass samples all.

@@ -3,16 +3,19 @@
 //! ```text
 //!   build      load a tree from the rows at a snapshot, and commit it as a provisional tree that no descriptor names
 //!   catch up   apply the rows that differ between that snapshot and a newer one, and commit; repeat until few are left
-//!   switch     lock out writers, catch up once more, and let the statement's own transaction enter the index in the catalog
+//!   switch     lock out writers, catch up with the keys that commits have written since, and let the statement's own transaction
+//!              enter the index in the catalog
 //! ```
 //!
 //! The table is locked in SHARE UPDATE EXCLUSIVE mode throughout, so its definition stays. Unlike in PostgreSQL, a build that fails or
 //! is lost in a crash leaves no invalid index: a provisional tree is freed unless it is adopted.
 
+use std::collections::BTreeSet;
+use std::ops::Bound;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use storage::TreeId;
+use storage::{Lsn, TreeId};
 
 use super::DdlContext;
 use super::transaction::DdlTransaction;
@@ -22,8 +25,8 @@ use crate::entry_sorter::EntrySorter;
 use crate::error::{Result, SqlError};
 use crate::planner::stored::index_reads;
 use crate::store::{
-    Cursor, Direction, Leaf, OpenStatement, Statement, TableLockMode, TransactionOptions, changed_ranges,
-    snapshot_reader,
+    ChangedKeys, Cursor, Direction, KeyRange, Leaf, OpenStatement, Statement, TableLockMode, TransactionOptions,
+    changed_ranges, snapshot_reader,
 };
 use crate::table::{ColumnDecoder, IndexAccess, RowCodec};
 use crate::types::{Datum, Row};
@@ -47,7 +50,28 @@ struct Build {
     codec: RowCodec,
     decoders: Vec<ColumnDecoder>,
     snapshot: OpenStatement,
+    /// The leaves of the table at that snapshot.
     leaves: Vec<Leaf>,
+}
+
+/// The store's record of the keys that commits write to a table. It ends when this is dropped.
+struct WrittenKeys<'a>(&'a dyn ChangedKeys, TreeId);
+
+impl WrittenKeys<'_> {
+    /// One range for each key that was written between two snapshots; `None` if they are not known.
+    fn between(&self, after: Lsn, until: Lsn) -> Option<Vec<KeyRange>> {
+        let mut keys = BTreeSet::new();
+        let is_known = self.0.between(self.1, after, until, &mut |key| _ = keys.insert(key.to_vec()));
+        let point =
+            |key: Vec<u8>| KeyRange { lower: Bound::Included(key.clone().into()), upper: Bound::Included(key.into()) };
+        is_known.then(|| keys.into_iter().map(point).collect())
+    }
+}
+
+impl Drop for WrittenKeys<'_> {
+    fn drop(&mut self) {
+        self.0.unfollow(self.1);
+    }
 }
 
 /// The keys of a row's entries, ascending, each with whether its value is the row's key.
@@ -95,34 +119,37 @@ impl DdlTransaction<'_> {
             self.context.transaction.adopt_tree(build.index.tree())?;
             builds.push(build);
         }
-        let mut catch_up = || {
+        let store = self.context.manager.store();
+        let written = store.changed_keys().map(|keys| keys.follow(table.tree).map(|()| WrittenKeys(keys, table.tree)));
+        let written = written.transpose()?;
+        let mut catch_up = |written: Option<&WrittenKeys<'_>>| {
             self.report_phase(Phase::CatchingUp);
             self.autonomous(|work| {
                 let mut rows = 0;
                 for build in &mut builds {
                     let index = Arc::clone(&build.index);
-                    work.for_index(table, &index, &mut || build.catch_up(work, table).map(|more| rows += more))?;
+                    work.for_index(table, &index, &mut || {
+                        build.catch_up(work, table, written).map(|more| rows += more)
+                    })?;
                 }
                 Ok(rows)
             })
         };
         self.lock_yielding(table.oid, mode, || {
             for _ in 0..MAX_ROUNDS {
-                if catch_up()? <= FEW_ROWS {
+                if catch_up(None)? <= FEW_ROWS {
                     break;
                 }
             }
             Ok(())
         })?;
-        catch_up()?;
+        catch_up(written.as_ref())?;
         Ok(builds.into_iter().map(|build| build.index).collect())
     }
 
     /// A reader of the present step's snapshot that outlives the transaction.
-    fn lasting_snapshot(&self, tree: TreeId) -> Result<(OpenStatement, Vec<Leaf>)> {
-        let snapshot = snapshot_reader(&**self.context.manager.store(), self.statement().snapshot_lsn()?)?;
-        let leaves = snapshot.leaves(tree)?;
-        Ok((snapshot, leaves))
+    fn lasting_snapshot(&self) -> Result<OpenStatement> {
+        snapshot_reader(&**self.context.manager.store(), self.statement().snapshot_lsn()?)
     }
 }
 
@@ -132,7 +159,8 @@ impl Build {
         let index = Arc::new(Index { tree: transaction.create_tree()?.0.0, ..index.clone() });
         transaction.make_provisional(index.tree());
         work.next_step_at_newest()?;
-        let (snapshot, leaves) = work.lasting_snapshot(table.tree)?;
+        let snapshot = work.lasting_snapshot()?;
+        let leaves = snapshot.leaves(table.tree)?;
         work.build_index(table, &index)?;
         let columns: Vec<usize> = (0..table.columns.len()).filter(|at| index_reads(&index, table, *at, eval)).collect();
         let (access, codec) = (IndexAccess::new(table, &index, eval), RowCodec::new(table));
@@ -147,15 +175,24 @@ impl Build {
         })
     }
 
-    /// Makes the index exact for the newest snapshot, and returns the number of rows that differed.
-    fn catch_up(&mut self, work: &DdlTransaction<'_>, table: &Table) -> Result<u64> {
+    /// Makes the index exact for the newest snapshot, and returns the number of rows that differed. The last round has `written`, which
+    /// spares it a list of all leaves.
+    fn catch_up(&mut self, work: &DdlTransaction<'_>, table: &Table, written: Option<&WrittenKeys<'_>>) -> Result<u64> {
         work.next_step_at_newest()?;
-        let (snapshot, leaves) = work.lasting_snapshot(table.tree)?;
+        let snapshot = work.lasting_snapshot()?;
+        let (since, now) = (self.snapshot.snapshot_lsn()?, snapshot.snapshot_lsn()?);
+        let ranges = match written.and_then(|written| written.between(since, now)) {
+            Some(ranges) => ranges,
+            None => {
+                let before = std::mem::replace(&mut self.leaves, snapshot.leaves(table.tree)?);
+                changed_ranges(&before, &self.leaves, since)
+            }
+        };
         let (statement, tree) = (work.statement(), self.index.tree());
         // A unique key may pass from one row to another, so all old entries are removed before the first new one is added.
         let mut added = EntrySorter::new(work.context.work_mem_bytes, &work.context.temporary_directory);
         let mut rows = 0;
-        for range in changed_ranges(&self.leaves, &leaves, self.snapshot.snapshot_lsn()?) {
+        for range in ranges {
             let before = self.snapshot.scan(table.tree, range.clone(), Direction::Forward)?;
             let after = snapshot.scan(table.tree, range, Direction::Forward)?;
             for_each_difference(&statement, before, after, |key, old, new| {
@@ -180,7 +217,7 @@ impl Build {
             }
             statement.put(tree, entry, row_key.to_vec().into())
         })?;
-        (self.snapshot, self.leaves) = (snapshot, leaves);
+        self.snapshot = snapshot;
         Ok(rows)
     }
 

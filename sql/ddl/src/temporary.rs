@@ -56,6 +56,12 @@ impl DdlTransaction<'_> {
         self.catalog.is_temporary(schema)
     }
 
+    /// False for a temporary table of another session.
+    pub fn can_access(&self, table: &crate::catalog::Table) -> bool {
+        !self.is_temporary(table.schema)
+            || self.catalog.schema_oid(self.context.temporary.schema()) == Some(table.schema)
+    }
+
     /// OID of the session's temporary schema, which is created when it is first needed.
     pub fn temporary_schema(&mut self) -> Result<Oid> {
         self.context.eval.session.require_unrestricted("create temporary table")?;

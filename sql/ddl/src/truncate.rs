@@ -43,8 +43,12 @@ fn empty(work: &mut DdlTransaction<'_>, statement: &Truncate, is_refill: bool) -
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, "cannot truncate only a partitioned table")
                 .with_hint("Do not specify the ONLY keyword, or use TRUNCATE ONLY on the partitions directly."));
         }
-        let descendants =
-            if target.only { Vec::new() } else { work.lock_descendants(table.oid, TableLockMode::AccessExclusive)? };
+        let descendants = match target.only {
+            true => Vec::new(),
+            false => {
+                work.lock_chosen_descendants(table.oid, TableLockMode::AccessExclusive, DdlTransaction::can_access)?
+            }
+        };
         for oid in std::iter::once(table.oid).chain(descendants) {
             if !tables.contains(&oid) {
                 tables.push(oid);

@@ -1,5 +1,6 @@
 //! Compilation of a [`Plan`] to operators and expressions.
 
+mod cte;
 mod expression;
 mod wanted;
 mod write;
@@ -59,7 +60,7 @@ pub(super) fn compile_member(
     Ok(compiled)
 }
 
-/// A subquery being compiled.
+/// A subquery, a CTE or a function in FROM that is being compiled.
 #[derive(Default)]
 struct Scope {
     /// Number of enclosing rows inside it.
@@ -70,6 +71,15 @@ struct Scope {
     unstable: bool,
     /// It reads a CTE whose rows may change between two runs.
     changing_cte: bool,
+    /// The slot of the first CTE inside it.
+    first_cte: usize,
+}
+
+impl Scope {
+    /// Whether its rows are the same whenever it runs, volatile functions aside.
+    fn is_constant(&self) -> bool {
+        self.reads.is_empty() && !self.changing_cte
+    }
 }
 
 /// Where a CTE is read from.
@@ -78,10 +88,8 @@ struct CteBinding {
     slot: usize,
     /// Its recursive term is being compiled: reads go to the working table.
     working: bool,
-    /// Its WITH may run again with other rows: it stands in a subquery, a lateral join or a recursive term.
+    /// Its rows may change: it is a working table, or it reads one or an enclosing row.
     reruns: bool,
-    /// Number of enclosing rows where its WITH stands.
-    level: usize,
     /// Reading it has no side effects, and comes to an end.
     is_pure: bool,
 }
@@ -280,11 +288,9 @@ impl Compiler {
                     .map(|condition| Ok(condition.with_value(self.expr(&condition.value)?)))
                     .collect::<Result<_>>()?,
             }),
-            plan::Node::FunctionScan { function, args, ordinality } => Arc::new(FunctionScanCode {
-                function: self.called(function),
-                args: self.exprs(args)?,
-                ordinality: *ordinality,
-            }),
+            plan::Node::FunctionScan { function, args, ordinality } => {
+                self.function_scan(function, args, *ordinality)?
+            }
             plan::Node::Filter { input, predicate } => {
                 Arc::new(FilterCode { input: self.boxed(input)?, predicate: self.expr(predicate)? })
             }
@@ -499,43 +505,6 @@ impl Compiler {
                     SortKey { expr: Expr::Column { index: 0, data_type: key.expr.data_type() }, ..key.clone() };
                 SortOrder::new(&[column], vec![CompiledExpr::Column(0)], 1)
             }),
-        })
-    }
-
-    fn cte(&mut self, cte: &plan::Cte) -> Result<Arc<CteCode>> {
-        let slot = self.shape.ctes;
-        self.shape.ctes += 1;
-        let reruns = self.level > 0 || self.recursive_terms > 0;
-        let binding = CteBinding { slot, working: false, reruns, level: self.level, is_pure: true };
-        let modifies = matches!(cte.plan.node, plan::Node::Insert(_) | plan::Node::Update(_) | plan::Node::Delete(_));
-        let (node, is_pure) = self.pure(|inner| inner.boxed(&cte.plan))?;
-        let recursive = match &cte.recursive {
-            None => None,
-            Some((term, all)) => {
-                self.ctes.insert(cte.id, CteBinding { working: true, ..binding });
-                self.recursive_terms += 1;
-                let term = self.boxed(term);
-                self.recursive_terms -= 1;
-                Some((term?, *all))
-            }
-        };
-        self.ctes.insert(cte.id, CteBinding { is_pure: is_pure && recursive.is_none(), ..binding });
-        Ok(Arc::new(CteCode { slot, node, recursive, modifies }))
-    }
-
-    fn cte_scan(&mut self, id: usize) -> Result<Arc<dyn Factory>> {
-        let binding = *self.ctes.get(&id).ok_or_else(|| SqlError::internal(format!("CTE {id} is not in scope")))?;
-        self.side_effects += usize::from(!binding.is_pure);
-        for scope in &mut self.scopes {
-            // A CTE inside the subquery is part of it; one outside stands still unless its WITH runs again.
-            if binding.level < scope.level && (binding.working || binding.reruns) {
-                scope.changing_cte = true;
-            }
-        }
-        Ok(if binding.working {
-            Arc::new(WorkTableCode { slot: binding.slot })
-        } else {
-            Arc::new(CteScanCode { slot: binding.slot })
         })
     }
 

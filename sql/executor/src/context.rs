@@ -1,5 +1,6 @@
 //! [`Context`]: the state of one execution that its operators share.
 
+use bytes::Bytes;
 use hashbrown::HashMap;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use super::references::References;
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::{EvalContext, Volatility};
 use crate::store::Statement;
-use crate::table::WriteContext;
+use crate::table::{TableAccess, WriteContext};
 use crate::types::{Datum, Row};
 
 /// How many places of each kind a compiled plan has.
@@ -29,7 +30,12 @@ pub(super) struct Shape {
     pub(super) writers: usize,
     /// The greatest volatility of the user-defined functions that it calls, if it calls any.
     pub(super) routines: Option<Volatility>,
+    /// RETURNING reads the locators of written rows.
+    pub(super) returns_locators: bool,
 }
+
+/// The table and the key of a row.
+pub(super) type WrittenRow = (Arc<TableAccess>, Bytes);
 
 /// State of one execution. Operators share it by reference; what changes sits in cells.
 pub(crate) struct Context {
@@ -58,6 +64,8 @@ pub(crate) struct Context {
     pub(super) calls_volatile_routine: bool,
     /// Whether a query of its WITH writes, beside the statement itself.
     pub(super) has_several_writers: bool,
+    /// The table and the key of the row that was written last. `None` unless RETURNING reads them.
+    pub(super) written: Option<Box<Cell<Option<WrittenRow>>>>,
 }
 
 impl Context {
@@ -82,6 +90,7 @@ impl Context {
             allowance: Cell::new(u32::MAX),
             calls_volatile_routine: shape.routines == Some(Volatility::Volatile),
             has_several_writers: shape.writers > 1,
+            written: shape.returns_locators.then(Box::default),
         }
     }
 
@@ -104,6 +113,15 @@ impl Context {
             allowance: Cell::new(u32::MAX),
             calls_volatile_routine: shape.routines == Some(Volatility::Volatile),
             has_several_writers: shape.writers > 1,
+            written: shape.returns_locators.then(Box::default),
+        }
+    }
+
+    /// See [`EvalContext::with_settings_of`].
+    pub(super) fn follow_settings(&mut self, later: &EvalContext) {
+        self.eval = Arc::new(self.eval.with_settings_of(later));
+        if let Some(exec) = &mut self.exec {
+            exec.eval = Arc::clone(&self.eval);
         }
     }
 
@@ -125,6 +143,14 @@ impl Context {
     pub(crate) fn write_context(&self) -> WriteContext<'_> {
         let exec = self.exec();
         WriteContext { statement: &exec.statement, store: &*exec.store, row_ids: &exec.row_ids, eval: &exec.eval }
+    }
+
+    /// Notes the key of a row that has been inserted or updated.
+    #[inline]
+    pub(super) fn note_written(&self, access: &Arc<TableAccess>, key: Bytes) {
+        if let Some(written) = &self.written {
+            written.set(Some((Arc::clone(access), key)));
+        }
     }
 
     /// The error to stop with, if the statement must stop.

@@ -109,12 +109,15 @@ impl Members {
         let (mut member, mut values) = (self.open(self.root.oid, cx)?, Row::new());
         while let Some((key, partitions)) = &member.partitioning {
             eval_into(key, row, cx, &mut values)?;
-            let Some(partition) = partitions.route(&values)? else {
+            let partition = partitions.route(&values)?.map(|oid| self.open(oid, cx)).transpose()?;
+            // It may have been detached while its lock was awaited.
+            let parent = Some(member.table().oid);
+            let Some(partition) = partition.filter(|partition| partition.table().partition_of() == parent) else {
                 let search_path = cx.eval().session.system_information().search_path();
                 let deparser = Deparser { catalog: &cx.exec().catalog, search_path: &search_path, eval: cx.eval() };
                 return Err(no_partition(member.table(), &self.root, &values, deparser));
             };
-            member = self.open(partition, cx)?;
+            member = partition;
         }
         Ok(member)
     }

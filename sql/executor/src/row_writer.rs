@@ -195,8 +195,8 @@ impl RowWriter {
 
     /// A buffer for a statement that does nothing to the table but insert, and may insert many rows.
     pub(crate) fn buffer(&self, cx: &Context) -> InsertBuffer {
-        // A trigger or a function may read or write the table.
-        if self.triggers.is_some() || self.is_view || cx.calls_volatile_routine {
+        // A trigger or a function may read or write the table. RETURNING may need the key of a row at once.
+        if self.triggers.is_some() || self.is_view || cx.calls_volatile_routine || cx.written.is_some() {
             return InsertBuffer::None;
         }
         if self.members().is_some_and(Members::have_triggers) {
@@ -263,7 +263,9 @@ impl RowWriter {
     ) -> Result<(), LoadFailure> {
         match buffer {
             InsertBuffer::None if self.is_view => {}
-            InsertBuffer::None | InsertBuffer::Partitions(_) => _ = self.access.insert(cx.write_context(), row)?,
+            InsertBuffer::None | InsertBuffer::Partitions(_) => {
+                cx.note_written(&self.access, self.access.insert(cx.write_context(), row)?)
+            }
             InsertBuffer::Batch(batch) => batch.push(cx.write_context(), row)?,
             InsertBuffer::Load(loader) => loader.push(cx.write_context(), row)?,
         }
@@ -396,7 +398,8 @@ impl RowWriter {
         }
         cx.record_deleted_keys(&self.referenced, old, Some(new))?;
         let changes = |column| assignments.changes(access, column) || triggers.is_some() && differs(&column);
-        access.update(cx.write_context(), &target.key, (old, target.long_values), new, changes)?;
+        let key = access.update(cx.write_context(), &target.key, (old, target.long_values), new, changes)?;
+        cx.note_written(&self.access, key);
         self.record_keys(Some(old), new, cx)?;
         self.after_row(TriggerEvent::Update, Some(old), Some(new), cx)?;
         in_views.map(|()| true)

@@ -4,6 +4,7 @@ use super::hash::row_bytes;
 use super::rows::RowBuffer;
 use super::{Execution, Finished};
 use crate::error::Result;
+use crate::functions::EvalContext;
 use crate::store::Statement;
 use crate::types::Row;
 
@@ -104,6 +105,13 @@ impl Scroll {
             }
         }
         Ok(self.passed + self.rows.len() as u64)
+    }
+
+    /// Computes further rows with the settings of `later`.
+    pub fn follow_settings(&mut self, later: &EvalContext) {
+        if let Some(execution) = &mut self.execution {
+            execution.context.follow_settings(later);
+        }
     }
 
     /// The statement that it still reads in.

@@ -48,16 +48,19 @@ pub struct ScanMethods {
     pub index_only: bool,
     /// `enable_bitmapscan`: inverted indexes, and one search for each branch of an OR.
     pub bitmap: bool,
+    /// `enable_partition_pruning`.
+    pub pruning: bool,
 }
 
 impl ScanMethods {
     /// Whole tables, in no order.
-    pub(super) const SEQUENTIAL: Self = Self { sequential: true, index: false, index_only: false, bitmap: false };
+    pub(super) const SEQUENTIAL: Self =
+        Self { sequential: true, index: false, index_only: false, bitmap: false, pruning: true };
 }
 
 impl Default for ScanMethods {
     fn default() -> Self {
-        Self { sequential: true, index: true, index_only: true, bitmap: true }
+        Self { sequential: true, index: true, index_only: true, bitmap: true, pruning: true }
     }
 }
 

@@ -125,15 +125,16 @@ impl Planner<'_> {
         let (catalog, gone) = (&self.context.catalog, || SqlError::internal("the catalog has lost a partition"));
         let partitions = catalog.partitions(table.oid).ok_or_else(gone)?.clone();
         // An older snapshot may show rows outside the present bounds.
-        let condition = match predicates.is_empty() || catalog.has_adapted_descendant(table.oid) {
-            true => KeyCondition::TRUE,
-            false => {
-                let mut key = members::bound_key(table, &scan.table, self.context)?;
-                let own: Vec<_> = scan.columns().map(|id| (id - scan.first, self.columns.scalar(id))).collect();
-                key.iter_mut().for_each(|part| substitute(part, &own));
-                operands.condition(predicates, &key, &partitions)
-            }
-        };
+        let condition =
+            match predicates.is_empty() || !self.context.scans.pruning || catalog.has_adapted_descendant(table.oid) {
+                true => KeyCondition::TRUE,
+                false => {
+                    let mut key = members::bound_key(table, &scan.table, self.context)?;
+                    let own: Vec<_> = scan.columns().map(|id| (id - scan.first, self.columns.scalar(id))).collect();
+                    key.iter_mut().for_each(|part| substitute(part, &own));
+                    operands.condition(predicates, &key, &partitions)
+                }
+            };
         let mut branches = Vec::new();
         for number in condition.partitions(&partitions, operands.literals(), &self.context.eval)? {
             let partition = catalog.table(partitions.members()[number].0).ok_or_else(gone)?;

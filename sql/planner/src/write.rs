@@ -80,9 +80,11 @@ impl Planner<'_> {
         let assigned = insert.on_conflict.iter().flat_map(|conflict| &conflict.update);
         let assigned: Vec<usize> =
             assigned.flat_map(|(assignments, _)| assignments.iter().map(|(at, _)| *at)).collect();
-        let target = self.result_relation((&insert.table, false), &insert.checks, &row, Writes::Insert(&assigned))?;
+        let mut target =
+            self.result_relation((&insert.table, false), &insert.checks, &row, Writes::Insert(&assigned))?;
         row.extend(insert.on_conflict.as_ref().map(|conflict| conflict.updated));
-        row.extend(locator);
+        row.push(insert.row_first + width);
+        target.returned_locator = returned_locator(insert.returning.as_deref(), &row, insert.row_first + width);
         let (returning, layout) = self.lower_returning(insert.returning.as_deref(), &row)?;
         let estimate = Estimate::of(&input.plan);
         let node = Node::Insert(Box::new(plan::Insert { target, input: input.plan, values, on_conflict, returning }));
@@ -104,12 +106,13 @@ impl Planner<'_> {
         let assignments = self.lower_assignments(&update.assignments, &output)?;
         let row: Vec<ColumnId> = update.target.columns().collect();
         let assigned: Vec<usize> = assignments.iter().map(|(position, _)| *position).collect();
-        let target = self.result_relation(
+        let mut target = self.result_relation(
             (&update.target.table, update.target.inherit),
             &update.checks,
             &row,
             Writes::Update(&assigned),
         )?;
+        target.returned_locator = returned_locator(update.returning.as_deref(), &output, update.target.key());
         let (returning, layout) = self.lower_returning(update.returning.as_deref(), &output)?;
         let estimate = Estimate::of(&input);
         let node = Node::Update(Box::new(plan::Update { target, input, recheck, unread, assignments, returning }));
@@ -171,6 +174,9 @@ impl Planner<'_> {
         let estimate = Estimate::of(&input);
         let with_action = [&output[..], &[merge.action]].concat();
         let (returning, layout) = self.lower_returning(merge.returning.as_deref(), &with_action)?;
+        let writes = Writes::Merge(&events, &assigned);
+        let mut target = self.result_relation((&table, merge.target.inherit), &merge.checks, &row, writes)?;
+        target.returned_locator = returned_locator(merge.returning.as_deref(), &output, merge.target.key());
         let node = Node::Merge(Box::new(plan::Merge {
             alias: Arc::from(merge.target.alias.as_str()),
             input,
@@ -178,12 +184,7 @@ impl Planner<'_> {
             clauses,
             by_source: merge.by_source,
             returning,
-            target: self.result_relation(
-                (&table, merge.target.inherit),
-                &merge.checks,
-                &row,
-                Writes::Merge(&events, &assigned),
-            )?,
+            target,
         }));
         Ok(self.written(node, layout, estimate))
     }
@@ -234,6 +235,7 @@ impl Planner<'_> {
             triggers,
             bounds: super::partition_levels(table, self.context)?,
             members: None,
+            returned_locator: None,
             table: Arc::clone(table),
         })
     }
@@ -305,6 +307,13 @@ impl Planner<'_> {
         let exprs = returning.iter().map(|(_, expr)| self.lower(expr, layout)).collect::<Result<_>>()?;
         Ok((Some(exprs), returning.iter().map(|(id, _)| *id).collect()))
     }
+}
+
+/// The place of the column `key` in `layout`, if RETURNING reads it.
+fn returned_locator(returning: Option<&[(ColumnId, Scalar)]>, layout: &[ColumnId], key: ColumnId) -> Option<usize> {
+    let mut read = Vec::new();
+    returning?.iter().for_each(|(_, scalar)| want(scalar, &mut read));
+    layout.iter().position(|id| *id == key).filter(|_| read.contains(&key))
 }
 
 /// The kinds of changes that a MERGE may make, and the columns that its updates assign.

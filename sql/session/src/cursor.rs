@@ -21,7 +21,7 @@ use super::utility::Utility;
 use super::{Prepared, Session};
 use crate::catalog::{CursorEntry, Oid, PreparedStatementEntry};
 use crate::error::{Result, SqlError, SqlState};
-use crate::executor::{Keep, Scroll, Scrolled};
+use crate::executor::{Execution, Keep, Scroll, Scrolled};
 use crate::functions::EvalContext;
 use crate::plan::OutputColumn;
 use crate::types::{Datum, Row};
@@ -72,8 +72,8 @@ pub(super) struct Fetching {
 }
 
 impl Fetching {
-    pub fn of(cursor: &Cursor, direction: FetchDirection, moves: bool) -> Result<Self> {
-        drop(cursor.lock()?);
+    pub fn of(cursor: &Cursor, direction: FetchDirection, moves: bool, eval: &Arc<EvalContext>) -> Result<Self> {
+        cursor.lock()?.follow_settings(eval);
         Ok(Self { cursor: cursor.rows.clone(), walk: walk(direction), moves, name: cursor.name.clone() })
     }
 
@@ -113,6 +113,14 @@ impl CursorRows {
             Source::Finished(finished) => Scroll::finished(finished),
         };
         Self { scroll, at, eval, tables, failed: false, key_columns: 0, key: None }
+    }
+
+    /// Computes and shows further rows with the settings of the statement that fetches them.
+    fn follow_settings(&mut self, eval: &Arc<EvalContext>) {
+        if !Arc::ptr_eq(&self.eval, eval) {
+            self.scroll.follow_settings(eval);
+            self.eval = eval.clone();
+        }
     }
 
     /// Reads the remaining rows, and ends the query.
@@ -275,7 +283,14 @@ impl Runner {
             None => Keep::UpTo(context.settings.lock().typed().work_mem_bytes),
         };
         let plan = self.locked_plan(&prepared, &values)?;
-        let source = self.start(&plan, values, eval.clone(), u32::MAX)?;
+        let source = match &eval.statement {
+            // A STABLE routine reads through its caller's statement, which the cursor may outlive.
+            Some(caller) => {
+                let context = self.exec_context(caller.clone(), values, eval.clone())?;
+                Source::Execution(Execution::open(plan.compiled.clone(), context)?.owning(caller.hold()?))
+            }
+            None => self.start(&plan, values, eval.clone(), u32::MAX)?,
+        };
         let mut tables = None;
         if let Source::Execution(execution) = &source {
             // The snapshot is final from here on.
@@ -332,9 +347,14 @@ impl Session {
 
     /// FETCH and MOVE.
     pub(super) fn fetch_cursor(&mut self, name: &str, direction: FetchDirection, moves: bool) -> Result<Utility> {
+        let eval = self.context.eval_context();
         let fetching = match self.context.cursors.get(name) {
-            Some(cursor) => Fetching::of(&cursor, direction, moves)?,
-            None => Fetching { cursor: self.cursor(name)?, walk: walk(direction), moves, name: name.to_owned() },
+            Some(cursor) => Fetching::of(&cursor, direction, moves, &eval)?,
+            None => {
+                let cursor = self.cursor(name)?;
+                cursor.lock().follow_settings(&eval);
+                Fetching { cursor, walk: walk(direction), moves, name: name.to_owned() }
+            }
         };
         Ok(Utility::Running(State::Fetch(Box::new(fetching))))
     }

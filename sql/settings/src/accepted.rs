@@ -39,7 +39,6 @@ pub const ACCEPTED: &[Definition] = &[
     accepted("enable_nestloop", Kind::Bool, "on"),
     accepted("enable_parallel_append", Kind::Bool, "on"),
     accepted("enable_parallel_hash", Kind::Bool, "on"),
-    accepted("enable_partition_pruning", Kind::Bool, "on"),
     accepted("enable_partitionwise_aggregate", Kind::Bool, "off"),
     accepted("enable_partitionwise_join", Kind::Bool, "off"),
     accepted("enable_sort", Kind::Bool, "on"),

@@ -279,6 +279,7 @@ const OWN: &[Definition] = &[
         "on",
         "Whether plans may use primary keys and B-tree indexes to find or order rows.",
     ),
+    user("enable_partition_pruning", Kind::Bool, "on", "Whether plans may skip the partitions that a filter excludes."),
     user(
         "enable_seqscan",
         Kind::Bool,

@@ -212,6 +212,7 @@ fn apply(name: &str, text: &str) -> Option<Apply> {
             let value = text == "on";
             Box::new(move |typed| typed.scans.index = value)
         }
+        "enable_partition_pruning" => field(text == "on", |typed| &mut typed.scans.pruning),
         "enable_seqscan" => {
             let value = text == "on";
             Box::new(move |typed| typed.scans.sequential = value)

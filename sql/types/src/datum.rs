@@ -99,6 +99,11 @@ pub struct Array {
     pub elements: Vec<Datum>,
 }
 
+impl Array {
+    /// Most dimensions of an array, as in PostgreSQL.
+    pub const MAX_DIMENSIONS: usize = 6;
+}
+
 /// A row of values.
 pub type Row = Vec<Datum>;
 

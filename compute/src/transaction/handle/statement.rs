@@ -136,7 +136,16 @@ impl Statements for EngineTransaction {
         }
         let (id, mark) = (state.overlay.begin_statement(), state.mark());
         let (writes, is_nested) = (mode != StatementMode::Query, state.statements.writer().is_some());
-        state.statements.push(Open { id, snapshot, registration, writes, is_at_newest: at_newest, is_nested, mark });
+        state.statements.push(Open {
+            id,
+            snapshot,
+            registration,
+            writes,
+            is_at_newest: at_newest,
+            is_nested,
+            mark,
+            users: 1,
+        });
         Ok(id)
     }
 
@@ -145,14 +154,19 @@ impl Statements for EngineTransaction {
         if state.statements.newest().is_some_and(|open| open.id == id) {
             self.unsettled.store(0, Ordering::Release);
         }
-        let Some(open) = state.statements.remove(id) else { return };
+        let Some(open) = state.statements.close(id, outcome) else { return };
         match outcome {
-            StatementOutcome::Keep => state.overlay.end_statement(id),
+            StatementOutcome::Keep | StatementOutcome::Release => state.overlay.end_statement(id),
             StatementOutcome::Discard => {
                 self.undo(state, id.0, open.mark);
                 state.release(SavepointId(id.0));
             }
         }
+    }
+
+    fn hold_statement(&self, id: StatementId) -> Result<()> {
+        self.settle()?;
+        self.shared.state.lock().statements.hold(id)
     }
 
     fn snapshot_lsn(&self, id: StatementId) -> Result<Lsn> {

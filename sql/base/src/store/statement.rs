@@ -47,6 +47,8 @@ pub enum StatementOutcome {
     Keep,
     /// All writes since its beginning are undone, and later statements and savepoints end. Locks stay.
     Discard,
+    /// One [hold](Statement::hold) on it ends.
+    Release,
 }
 
 /// The part of a [`Transaction`] that depends on a statement. Stores implement it; other code calls it through [`Statement`], which
@@ -56,6 +58,7 @@ pub trait Statements {
     fn open_statement(&self, mode: StatementMode) -> Result<StatementId>;
     /// Does nothing for a statement that has ended with a rollback or with the transaction.
     fn close_statement(&self, id: StatementId, outcome: StatementOutcome);
+    fn hold_statement(&self, id: StatementId) -> Result<()>;
     fn snapshot_lsn(&self, id: StatementId) -> Result<Lsn>;
     fn get(&self, id: StatementId, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>>;
     fn scan(&self, id: StatementId, tree: TreeId, range: KeyRange, direction: Direction) -> Result<Box<dyn Cursor>>;
@@ -200,6 +203,12 @@ impl Statement {
     /// Its transaction.
     pub fn transaction(&self) -> &Arc<dyn Transaction> {
         &self.transaction
+    }
+
+    /// Keeps its view readable after it has finished, until the result is dropped. A rollback ends it all the same.
+    pub fn hold(&self) -> Result<OpenStatement> {
+        self.transaction.hold_statement(self.id)?;
+        Ok(OpenStatement { statement: self.clone(), outcome: Some(StatementOutcome::Release) })
     }
 
     /// The LSN that it reads at. Like every read this makes the snapshot final, which may still advance before that.

@@ -32,6 +32,8 @@ struct Open {
     id: StatementId,
     snapshot: Lsn,
     writes: bool,
+    /// Its owner and the holds on it.
+    users: u32,
 }
 
 #[derive(Default)]
@@ -153,17 +155,28 @@ impl Statements for MemoryTransaction {
         let snapshot = if is_new { self.shared.committed().lsn } else { state.first_snapshot };
         state.sequence += 1;
         let id = StatementId(state.sequence);
-        state.statements.push(Open { id, snapshot, writes: mode != StatementMode::Query });
+        state.statements.push(Open { id, snapshot, writes: mode != StatementMode::Query, users: 1 });
         Ok(id)
     }
 
     fn close_statement(&self, id: StatementId, outcome: StatementOutcome) {
         let mut state = self.state.lock();
         let Some(position) = state.statements.iter().position(|open| open.id == id) else { return };
-        state.statements.remove(position);
+        let open = &mut state.statements[position];
+        open.users -= 1;
+        open.writes &= outcome == StatementOutcome::Release;
         if outcome == StatementOutcome::Discard {
             state.undo(id.0);
+        } else if open.users == 0 {
+            state.statements.remove(position);
         }
+    }
+
+    fn hold_statement(&self, id: StatementId) -> Result<()> {
+        let mut state = self.state.lock();
+        let open = state.statements.iter_mut().find(|open| open.id == id);
+        open.ok_or_else(|| SqlError::internal("the statement has ended"))?.users += 1;
+        Ok(())
     }
 
     fn snapshot_lsn(&self, id: StatementId) -> Result<Lsn> {

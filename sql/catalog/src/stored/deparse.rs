@@ -7,6 +7,7 @@ use syntax::ast::{
 };
 use syntax::{Print, Printer, Style, VisitorMut, Walk};
 
+use super::citext::Comparisons;
 use super::equivalents::Equivalents;
 use super::markers::Unmark;
 use super::using::ShowUsing;
@@ -82,9 +83,14 @@ impl Deparser<'_> {
             query.walk_mut(&mut ShowUsing(self.catalog))?;
             query.walk_mut(&mut Unmark { shows_casts: true })?;
             names::of_query(&mut query, self.catalog, Some(self.search_path))?;
-            query.walk_mut(&mut Equivalents)?;
+            self.put_equivalents(&mut query)?;
         }
         Ok(query)
+    }
+
+    fn put_equivalents(&self, tree: &mut impl Walk) -> Result<()> {
+        tree.walk_mut(&mut Equivalents)?;
+        tree.walk_mut(&mut Comparisons { are_visible: self.extension_schema("citext").is_none() })
     }
 
     /// A statement of the bound body of a routine; with `only_value`, the one expression of its select list.
@@ -115,7 +121,7 @@ impl Deparser<'_> {
     fn tree(&self, definition: &Definition, table: Option<&Table>) -> Result<Expr> {
         let mut expr = definition.unmarked(table, true)?;
         if definition.is_bound() {
-            expr.walk_mut(&mut Equivalents)?;
+            self.put_equivalents(&mut expr)?;
         }
         expr.walk_mut(&mut Shown { deparser: *self })?;
         Ok(expr)

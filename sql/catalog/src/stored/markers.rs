@@ -41,7 +41,7 @@ pub fn cast_type(expr: &Expr) -> Option<&TypeName> {
     }
 }
 
-/// Marks the right operand of LIKE, IN or BETWEEN whose operator belongs to the extension of a type.
+/// Marks an operand whose implied operator belongs to the extension of a type.
 pub fn extension_operand(operand: &mut Expr, type_name: &str) {
     let mut to = identity::type_name(DataType::TEXT);
     to.name = QualifiedName::new(Some(identity::EXTENSION_SCHEMA), type_name);

@@ -140,10 +140,9 @@ impl DdlTransaction<'_> {
 
     /// 23514 if a new partition, or the default partition beside it, has a row that now belongs elsewhere. The partition is locked.
     pub(super) fn validate_partition(&mut self, parent: Oid, partition: Oid) -> Result<()> {
-        let default = self
-            .catalog
-            .partitions(parent)
-            .and_then(|set| set.default_partition().map(|number| set.members()[number].0));
+        // The sorted bounds would have to be computed again.
+        let is_default = |child: &&Arc<Table>| matches!(child.inheritance.bound, Some(PartitionBound::Default));
+        let default = self.catalog.children(parent).find(is_default).map(|child| child.oid);
         for top in std::iter::once(partition).chain(default.filter(|default| *default != partition)) {
             self.lock(top, TableLockMode::AccessExclusive)?;
             self.refresh()?;

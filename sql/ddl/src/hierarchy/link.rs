@@ -202,7 +202,8 @@ impl DdlTransaction<'_> {
         self.adopt_partition(parent.oid, child.oid)
     }
 
-    /// DETACH PARTITION. With CONCURRENTLY, no statement waits behind the request for the locks.
+    /// DETACH PARTITION. With CONCURRENTLY, it waits for the present users of the parent without holding up later ones, and then locks
+    /// only the partition exclusively. A statement that has waited for that lock checks that the table is still a partition.
     pub(super) fn detach_partition(
         &mut self,
         parent: &QualifiedName,
@@ -224,9 +225,13 @@ impl DdlTransaction<'_> {
                 .with_detail("There's no pending concurrent detach."));
         }
         if mode.is_some() {
-            [parent.oid, child.oid]
-                .into_iter()
-                .try_for_each(|oid| self.lock_yielding(oid, TableLockMode::AccessExclusive, || Ok(())))?;
+            if self.catalog.partitions(parent.oid).is_some_and(|set| set.default_partition().is_some()) {
+                let message = "cannot detach partitions concurrently when a default partition exists";
+                return error(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
+            }
+            let exclusive = TableLockMode::AccessExclusive;
+            self.context.transaction.wait_for_lockers(self.catalog.lock_key(parent.oid), exclusive)?;
+            self.lock_yielding(child.oid, exclusive, || Ok(()))?;
         }
         self.lock_descendants(child.oid, TableLockMode::AccessExclusive)?;
         self.require_unused(&child, "ALTER TABLE")?;

@@ -192,7 +192,7 @@ impl DdlTransaction<'_> {
         }
         self.lock(whole.parent, TableLockMode::ShareRowExclusive)?;
         self.refresh()?;
-        self.lock_descendants(whole.parent, TableLockMode::AccessShare)?;
+        self.lock_descendants(whole.parent, TableLockMode::ShareRowExclusive)?;
         let name = match find_constraint(table, &whole.name) {
             None => whole.name.clone(),
             Some(_) => {

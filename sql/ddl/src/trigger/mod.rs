@@ -218,6 +218,7 @@ impl DdlTransaction<'_> {
                     new: None,
                     transition: None,
                     eval,
+                    statement: None,
                 })?;
                 self.refresh()?;
             }

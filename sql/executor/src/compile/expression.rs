@@ -218,12 +218,12 @@ impl Compiler {
             self.shape.subqueries - 1
         });
         self.run_once.insert(Arc::as_ptr(plan), slot);
-        self.scopes.push(Scope { level: self.level + 1, ..Scope::default() });
+        self.scopes.push(Scope { level: self.level + 1, first_cte: self.shape.ctes, ..Scope::default() });
         let is_limited = matches!(question, SubqueryQuestion::Exists { .. });
         let node = self.limited(is_limited, |inner| inner.nested(|inner| inner.boxed(plan)));
         let scope = self.scopes.pop().expect("pushed above");
         let node = node?;
-        let constant = scope.reads.is_empty() && !scope.changing_cte;
+        let constant = scope.is_constant();
         let reads = (!scope.unstable && !scope.changing_cte).then(|| scope.reads.into_iter().collect());
         Ok(SubqueryCode { slot, question, node, constant, reads, hashed: None })
     }

@@ -119,7 +119,8 @@ impl Compiler {
         main: bool,
     ) -> Result<Arc<dyn Factory>> {
         let returning = returning.map(|exprs| self.exprs(exprs)).transpose()?;
-        let writer = self.writer(target)?;
+        let (writer, returned_locator) = (self.writer(target)?, target.returned_locator);
+        self.shape.returns_locators |= returned_locator.is_some();
         let (code, is_pure) = self.pure(|inner| inner.boxed(input))?;
         let is_single = input.rows <= 1.0 && input.is_point();
         let assigned = |column| rows.update.is_some_and(|list| list.iter().any(|(assigned, _)| *assigned == column));
@@ -128,7 +129,7 @@ impl Compiler {
             true => Some(self.forecast(rows)?),
             false => None,
         };
-        Ok(Arc::new(ModifyCode { command, writer, input: code, forecast, returning, main }))
+        Ok(Arc::new(ModifyCode { command, writer, input: code, forecast, returning, returned_locator, main }))
     }
 
     fn forecast(&mut self, rows: NewRows<'_>) -> Result<WriteForecast> {

@@ -17,6 +17,8 @@ pub(crate) struct CteCode {
     /// The recursive term, and whether UNION ALL.
     pub(crate) recursive: Option<(Node, bool)>,
     pub(crate) modifies: bool,
+    /// Its rows are kept when its WITH is opened again.
+    pub(crate) is_constant: bool,
 }
 
 pub(crate) struct WithCode {
@@ -87,6 +89,9 @@ impl Operator for With {
         if self.input.is_none() {
             let depth = cx.outer_depth();
             for cte in &self.code.ctes {
+                if cte.is_constant && cx.cte(cte.slot).borrow().rows.is_some() {
+                    continue;
+                }
                 let operator = cte.node.open(cx);
                 let producer = Producer {
                     code: Arc::clone(cte),

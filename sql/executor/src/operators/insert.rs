@@ -181,7 +181,12 @@ impl ConflictAction {
 
     /// The arbiters among the unique keys of a partition.
     fn arbiters_in(&self, member: &Member) -> Result<Vec<UniqueKey>> {
-        let Some(index) = self.index else { return Ok(member.writer.access().unique_keys().collect()) };
+        let Some(index) = self.index else {
+            if member.table().indexes.iter().any(|index| index.deferral.is_deferrable()) {
+                return Err(crate::binder::deferrable_arbiter());
+            }
+            return Ok(member.writer.access().unique_keys().collect());
+        };
         member.unique_key(index).map(|key| vec![key]).ok_or_else(|| {
             let message = "there is no unique or exclusion constraint matching the ON CONFLICT specification";
             SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message)

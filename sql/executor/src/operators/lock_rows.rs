@@ -26,6 +26,13 @@ pub(crate) struct LockTargetCode {
 }
 
 impl LockTargetCode {
+    /// Whether two versions of a row agree in the columns of all unique keys.
+    fn have_same_keys(&self, old: &[Datum], new: &[Datum]) -> bool {
+        let keys = self.access.unique_columns();
+        let mut versions = self.columns.iter().zip(old.iter().zip(new));
+        versions.all(|(column, (old, new))| !keys.contains(column) || old.is_identical(new))
+    }
+
     /// The target in the descendant that stores a row, with the row's locator there.
     fn in_member(&self, row: &[Datum], cx: &Context) -> Result<Option<(Self, Datum)>> {
         let Some(members) = &self.members else { return Ok(None) };
@@ -79,6 +86,11 @@ impl LockRowsCode {
                     let mut latest = Row::with_capacity(target.columns.len());
                     let reader = target.access.codec().reader(&bytes)?;
                     decode_columns(&reader, &target.decoders, cx.statement(), &mut latest)?;
+                    // Only the keys are locked, so the version of the snapshot is as good as any with the same keys.
+                    if target.mode == RowLockMode::KeyShare && target.have_same_keys(&row[target.columns_at..], &latest)
+                    {
+                        continue;
+                    }
                     for (old, new) in row[target.columns_at..].iter_mut().zip(latest) {
                         *old = new;
                     }

@@ -6,10 +6,12 @@ use std::sync::Arc;
 
 use super::{Factory, Node, Operator, eval_into};
 use crate::error::Result;
+use crate::executor::context::WrittenRow;
 use crate::executor::read_ahead::RowsAhead;
 use crate::executor::row_writer::WriteForecast;
 use crate::executor::rows::{RowBuffer, RowPosition};
 use crate::executor::{CompiledExpr, Context, RowWriter};
+use crate::functions::member_locator;
 use crate::types::{Datum, Row};
 
 pub(crate) struct ModifyCode<C> {
@@ -19,6 +21,8 @@ pub(crate) struct ModifyCode<C> {
     /// Present if the input may be read ahead, and the rows that it leads to look up keys.
     pub(crate) forecast: Option<WriteForecast>,
     pub(crate) returning: Option<Vec<CompiledExpr>>,
+    /// See [`ResultRelation::returned_locator`](crate::plan::ResultRelation::returned_locator).
+    pub(crate) returned_locator: Option<usize>,
     /// The statement itself, not a query of its WITH: its rows count.
     pub(crate) main: bool,
 }
@@ -34,6 +38,8 @@ pub(in crate::executor) struct Changes<'a> {
     main: bool,
     returning: Option<&'a [CompiledExpr]>,
     returned: &'a mut Option<RowBuffer>,
+    /// The place of the locator that RETURNING reads, and whether it names a member.
+    locator: Option<(usize, bool)>,
 }
 
 impl Changes<'_> {
@@ -47,9 +53,13 @@ impl Changes<'_> {
         if self.main {
             cx.rows_affected.set(cx.rows_affected.get() + 1);
         }
+        let written = cx.written.as_ref().and_then(|written| written.take());
         let Some(returning) = self.returning else { return Ok(()) };
         let mut out = Row::new();
-        eval_into(returning, row, cx, &mut out)?;
+        match self.locator.zip(written) {
+            Some((locator, written)) => eval_into(returning, &with_locator(row, locator, written)?, cx, &mut out)?,
+            None => eval_into(returning, row, cx, &mut out)?,
+        }
         let new = || RowBuffer::new(cx.exec().work_mem_bytes, cx.temporary_directory());
         self.returned.get_or_insert_with(new).push(out)
     }
@@ -70,6 +80,18 @@ impl Operator for InputAhead<'_> {
     }
 }
 
+/// A row with the locator that it has after it was written.
+fn with_locator(row: &[Datum], (at, names_member): (usize, bool), (access, key): WrittenRow) -> Result<Row> {
+    let (table, mut locator) = (access.table(), access.locator(&key, true));
+    if names_member {
+        locator = member_locator(table.oid, &locator, table.long_values.is_some(), table.has_integer_key())?;
+    }
+    let mut row = row.to_vec();
+    row.resize(row.len().max(at + 1), Datum::Null);
+    row[at] = locator;
+    Ok(row)
+}
+
 struct Modify<C> {
     code: Arc<ModifyCode<C>>,
     input: Box<dyn Operator>,
@@ -88,8 +110,10 @@ impl<C: Command> Factory for ModifyCode<C> {
 impl<C: Command> Operator for Modify<C> {
     fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
         if !self.complete {
-            let ModifyCode { command, writer, returning, main, forecast, .. } = &*self.code;
-            let mut changes = Changes { main: *main, returning: returning.as_deref(), returned: &mut self.returned };
+            let ModifyCode { command, writer, returning, returned_locator, main, forecast, .. } = &*self.code;
+            let locator = returned_locator.map(|at| (at, writer.members().is_some()));
+            let mut changes =
+                Changes { main: *main, returning: returning.as_deref(), returned: &mut self.returned, locator };
             writer.begin_statement(cx)?;
             let input = &mut *self.input;
             match forecast.as_ref().filter(|_| !cx.calls_volatile_routine) {

@@ -5,19 +5,21 @@
 
 use std::sync::Arc;
 
+use hashbrown::HashMap;
+
 use super::{Assignments, InsertBuffer, RowWriter, TargetRow, TargetState};
-use crate::catalog::{Table, TriggerEvent};
+use crate::catalog::{Oid, Table, TriggerEvent};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::hierarchy::{Member, Members, PartitionLevel, conflict_moves_row};
-use crate::executor::{CompiledExpr, Context};
+use crate::executor::{CompiledExpr, Context, row_bytes};
 use crate::functions::{member_locator_of, split_member_locator};
 use crate::plan::PolicyCheck;
 use crate::store::RowLockMode;
 use crate::table::{ColumnDecoder, LoadFailure, partition_violation};
 use crate::types::{Datum, Row};
 
-/// Partitions for which a statement holds rows back. The rows of further ones are written one by one.
-const MAX_BUFFERS: usize = 32;
+/// Memory of the rows that a statement holds back for all partitions together, bytes.
+const MAX_BUFFERED_BYTES: usize = 32 << 20;
 /// Partitions that it loads in bulk, each with `work_mem`.
 const MAX_LOADERS: usize = 4;
 /// Rows whose numbers are remembered for the context of an error.
@@ -41,7 +43,11 @@ pub(in crate::executor) struct RoutedRow {
 #[derive(Default)]
 pub(crate) struct PartitionBuffers {
     /// Each with the numbers that its rows have in the statement.
-    buffers: Vec<(Arc<Member>, InsertBuffer, Vec<u64>)>,
+    buffers: Vec<(InsertBuffer, Vec<u64>)>,
+    /// The place of each partition's buffer.
+    places: HashMap<Oid, usize>,
+    /// Memory of the rows that batches have been given.
+    bytes: usize,
     rows: u64,
 }
 
@@ -54,25 +60,35 @@ fn renumbered(failure: LoadFailure, numbers: &[u64]) -> LoadFailure {
 impl PartitionBuffers {
     fn push(&mut self, RoutedRow { member, values }: &RoutedRow, cx: &Context) -> Result<(), LoadFailure> {
         self.rows += 1;
-        let at = self.buffers.iter().position(|(known, ..)| Arc::ptr_eq(known, member)).unwrap_or(self.buffers.len());
-        if at == MAX_BUFFERS {
-            return member.writer.insert_proposed(super::ProposedRow(values), &mut InsertBuffer::None, cx);
-        }
+        let at = *self.places.entry(member.table().oid).or_insert(self.buffers.len());
         if at == self.buffers.len() {
-            self.buffers.push((member.clone(), member.writer.buffer_or_load(at < MAX_LOADERS, cx), Vec::new()));
+            self.buffers.push((member.writer.buffer_or_load(at < MAX_LOADERS, cx), Vec::new()));
         }
-        let (_, buffer, numbers) = &mut self.buffers[at];
+        let (buffer, numbers) = &mut self.buffers[at];
         numbers.extend(Some(self.rows).filter(|rows| *rows <= MAX_NUMBERED_ROWS));
-        member
-            .writer
-            .insert_proposed(super::ProposedRow(values), buffer, cx)
-            .map_err(|failure| renumbered(failure, numbers))
+        let written = member.writer.insert_proposed(super::ProposedRow(values), buffer, cx);
+        written.map_err(|failure| renumbered(failure, numbers))?;
+        if matches!(buffer, InsertBuffer::Batch(_)) {
+            self.bytes += row_bytes(values);
+        }
+        if self.bytes > MAX_BUFFERED_BYTES { self.empty_batches(cx) } else { Ok(()) }
+    }
+
+    /// Writes the rows of all batches, and frees their memory.
+    fn empty_batches(&mut self, cx: &Context) -> Result<(), LoadFailure> {
+        self.bytes = 0;
+        for (buffer, numbers) in &mut self.buffers {
+            if let InsertBuffer::Batch(batch) = buffer {
+                batch.flush_and_shrink(cx.write_context()).map_err(|failure| renumbered(failure, numbers))?;
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn finish(self, cx: &Context) -> Result<(), LoadFailure> {
         self.buffers
             .into_iter()
-            .try_for_each(|(_, buffer, numbers)| buffer.finish(cx).map_err(|failure| renumbered(failure, &numbers)))
+            .try_for_each(|(buffer, numbers)| buffer.finish(cx).map_err(|failure| renumbered(failure, &numbers)))
     }
 }
 

@@ -94,6 +94,13 @@ impl RowBatch {
         self.flush(context)
     }
 
+    /// [`RowBatch::flush`] that gives back the batch's memory.
+    pub fn flush_and_shrink(&mut self, context: WriteContext<'_>) -> Result<(), LoadFailure> {
+        self.flush(context)?;
+        *self = Self { flushed: self.flushed, ..Self::new(&self.access) };
+        Ok(())
+    }
+
     fn add(&mut self, mut context: WriteContext<'_>, row: &[Datum], exclusive: bool) -> Result<()> {
         let bytes = &mut self.bytes;
         let key_start = bytes.len();

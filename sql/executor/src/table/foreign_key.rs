@@ -275,10 +275,14 @@ impl ForeignKeyAccess {
         }
         let Some(values) = values() else { return Ok(KeyPlace(None)) };
         let (root, lost) = (self.parent(), || SqlError::internal("a partition lacks a referenced key"));
-        let mut oid = root.oid;
+        let (mut oid, mut above) = (root.oid, None);
         loop {
             let catalog = open(oid)?;
-            let table = catalog.table(oid).ok_or_else(lost)?;
+            // A partition may have been detached while its lock was awaited.
+            let Some(table) = catalog.table(oid).filter(|table| above.is_none() || table.partition_of() == above)
+            else {
+                return Ok(KeyPlace(None));
+            };
             let (Some(definition), Some(partitions)) = (&table.inheritance.key, catalog.partitions(oid)) else {
                 let known = self.parts.lock().get(&oid).filter(|part| Arc::ptr_eq(part.parent(), table)).cloned();
                 let part = known.map_or_else(|| self.part(table, &catalog, eval), Ok)?;
@@ -293,7 +297,7 @@ impl ForeignKeyAccess {
             };
             let key: Option<Row> = definition.parts.iter().map(|part| value(&part.source)).collect();
             let Some(partition) = partitions.route(&key.ok_or_else(lost)?)? else { return Ok(KeyPlace(None)) };
-            oid = partition;
+            (oid, above) = (partition, Some(oid));
         }
     }
 

@@ -404,6 +404,7 @@ pub(crate) fn result_relation(table: &Arc<Table>) -> crate::plan::ResultRelation
         triggers: Vec::new(),
         bounds: Vec::new(),
         members: None,
+        returned_locator: None,
     }
 }
 

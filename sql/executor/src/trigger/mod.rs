@@ -14,6 +14,7 @@ use crate::catalog::{Table, Trigger, TriggerEvent, TriggerTiming};
 use crate::error::{Result, SqlError};
 use crate::functions::EvalContext;
 use crate::plan::PlannedTrigger;
+use crate::store::Statement;
 use crate::types::{Datum, Row, RowType};
 
 /// One call of a trigger function. Rows have no dropped columns.
@@ -34,6 +35,8 @@ pub struct TriggerCall<'a> {
     pub transition: Option<&'a Arc<TransitionTables>>,
     /// The context of the statement.
     pub eval: &'a Arc<EvalContext>,
+    /// The statement, whose view a STABLE function has. `None` for a deferred trigger and for TRUNCATE.
+    pub statement: Option<&'a Statement>,
 }
 
 /// The compiled triggers of a [`ResultRelation`](crate::plan::ResultRelation). Executions share them.
@@ -128,6 +131,7 @@ impl Triggers {
             new: live_new.as_deref().or(new),
             transition: None,
             eval: &cx.exec().eval,
+            statement: Some(cx.statement()),
         };
         let runner = cx.exec().runner.clone().ok_or_else(|| SqlError::internal("triggers need a session"))?;
         let returned = runner.call_trigger(&call)?;
@@ -167,7 +171,7 @@ impl Triggers {
         for (at, trigger) in self.of(event, true, true) {
             if self.holds(trigger, old, new, cx)? {
                 let values = old.into_iter().chain(new).flat_map(|row| self.live(row));
-                cx.after_triggers().push_row(self, at, values)?;
+                cx.after_triggers().push_row(self, at, values, cx.exec())?;
             }
         }
         Ok(())
@@ -219,7 +223,7 @@ impl Triggers {
         for event in self.statement_events().into_iter().rev() {
             for (at, trigger) in self.of(event, true, false) {
                 if self.holds(trigger, None, None, cx)? {
-                    cx.after_triggers().push_statement(self, at);
+                    cx.after_triggers().push_statement(self, at, cx.exec())?;
                 }
             }
         }

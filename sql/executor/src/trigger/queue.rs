@@ -9,7 +9,8 @@ use crate::catalog::{Oid, TriggerEvent};
 use crate::error::{Result, SqlError};
 use crate::executor::ExecContext;
 use crate::executor::rows::{RowBuffer, RowPosition};
-use crate::functions::{EvalContext, FunctionRows};
+use crate::functions::{EvalContext, FunctionRows, Volatility};
+use crate::store::OpenStatement;
 use crate::types::{Datum, Row};
 
 /// The rows that a statement has changed in one table by one kind of change.
@@ -35,6 +36,8 @@ pub struct AfterTriggers {
     limit_bytes: usize,
     directory: Arc<Path>,
     sources: Vec<Arc<Triggers>>,
+    /// The statement, if a trigger function is not volatile and will read through it.
+    statement: Option<OpenStatement>,
     /// Events of row triggers: the source, the trigger's place in it, then OLD and NEW.
     rows: RowBuffer,
     /// Events of statement triggers: the number of row events before it, the source and the trigger's place.
@@ -66,6 +69,7 @@ impl AfterTriggers {
             limit_bytes,
             directory: directory.clone(),
             sources: Vec::new(),
+            statement: None,
             rows: RowBuffer::new(limit_bytes, directory),
             statements: Vec::new(),
             begun: Vec::new(),
@@ -73,7 +77,7 @@ impl AfterTriggers {
         }
     }
 
-    fn source(&mut self, triggers: &Arc<Triggers>) -> usize {
+    fn source(&mut self, triggers: &Arc<Triggers>, exec: &ExecContext) -> Result<usize> {
         // Each referential action may have a plan of its own.
         let is_same = |known: &Arc<Triggers>| {
             let places =
@@ -81,10 +85,16 @@ impl AfterTriggers {
             Arc::ptr_eq(known, triggers)
                 || Arc::ptr_eq(&known.table, &triggers.table) && places(known) == places(triggers)
         };
-        self.sources.iter().position(is_same).unwrap_or_else(|| {
-            self.sources.push(triggers.clone());
-            self.sources.len() - 1
-        })
+        if let Some(known) = self.sources.iter().position(is_same) {
+            return Ok(known);
+        }
+        let mut functions =
+            triggers.list.iter().filter_map(|one| exec.catalog.function(triggers.definition(one).function));
+        if self.statement.is_none() && functions.any(|function| function.volatility != Volatility::Volatile) {
+            self.statement = Some(exec.statement.hold()?);
+        }
+        self.sources.push(triggers.clone());
+        Ok(self.sources.len() - 1)
     }
 
     /// Notes that a kind of change of a table begins. False if it has begun before.
@@ -99,18 +109,20 @@ impl AfterTriggers {
         triggers: &Arc<Triggers>,
         at: usize,
         values: impl Iterator<Item = Datum>,
+        exec: &ExecContext,
     ) -> Result<()> {
-        let head = [Datum::Oid(self.source(triggers) as u32), Datum::Oid(at as u32)];
+        let head = [Datum::Oid(self.source(triggers, exec)? as u32), Datum::Oid(at as u32)];
         self.rows.push(head.into_iter().chain(values).collect())
     }
 
     /// A statement trigger fires once, after the last part of the statement that has queued it.
-    pub(super) fn push_statement(&mut self, triggers: &Arc<Triggers>, at: usize) {
+    pub(super) fn push_statement(&mut self, triggers: &Arc<Triggers>, at: usize, exec: &ExecContext) -> Result<()> {
         let identity =
             |triggers: &Triggers, at: usize| (triggers.definition(&triggers.list[at]).oid, triggers.list[at].event);
-        let source = self.source(triggers);
+        let source = self.source(triggers, exec)?;
         self.statements.retain(|(_, known, place)| identity(&self.sources[*known], *place) != identity(triggers, at));
         self.statements.push((self.rows.len(), source, at));
+        Ok(())
     }
 
     fn transition(&mut self, key: (Oid, TriggerEvent)) -> &mut TransitionTables {
@@ -141,7 +153,7 @@ impl AfterTriggers {
             }
         }
         let transitions: Vec<_> = self.transitions.into_iter().map(|(key, tables)| (key, Arc::new(tables))).collect();
-        let eval = &self.eval;
+        let (eval, statement) = (&self.eval, self.statement.as_deref());
         let mut fire = |source: usize, at: usize, values: Option<&[Datum]>| {
             let source = sources.get(source).ok_or_else(damaged)?;
             let compiled = source.list.get(at).ok_or_else(damaged)?;
@@ -157,6 +169,7 @@ impl AfterTriggers {
                 new,
                 transition,
                 eval,
+                statement,
             })
         };
         let (mut position, mut row) = (RowPosition::default(), Row::new());

@@ -38,9 +38,7 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
         }
         if named.chain(table.indexes.iter().filter(|_| arbiter.is_none())).any(|index| index.deferral.is_deferrable()) {
-            let message =
-                "ON CONFLICT does not support deferrable unique constraints/exclusion constraints as arbiters";
-            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+            return Err(deferrable_arbiter());
         }
         // Whether there is a conflict tells something of the key's columns.
         if let Some(arbiter) = &arbiter {
@@ -198,4 +196,10 @@ fn class_accepts(class: &str, data_type: DataType) -> bool {
 fn no_arbiter() -> SqlError {
     let message = "there is no unique or exclusion constraint matching the ON CONFLICT specification";
     SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message)
+}
+
+/// 55000 for ON CONFLICT on a table or partition whose arbiter is deferrable.
+pub fn deferrable_arbiter() -> SqlError {
+    let message = "ON CONFLICT does not support deferrable unique constraints/exclusion constraints as arbiters";
+    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
 }

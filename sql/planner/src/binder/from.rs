@@ -321,17 +321,13 @@ impl Binder<'_> {
         }
         self.depends_on(view.oid);
         let parsed = view.query.query(&self.context.catalog)?;
-        let recorder = self.recorder.take();
         let outside = std::mem::take(&mut self.ctes);
-        let has_source = std::mem::replace(&mut self.has_source, false);
         self.views.push(view.oid);
         let caller = self.accesses.enter_view(view);
-        let query = self.derived_table(&parsed, None);
+        let query = self.in_definition(|binder| binder.derived_table(&parsed, None));
         self.accesses.leave_view(caller);
         self.views.pop();
-        self.has_source = has_source;
         self.ctes = outside;
-        self.recorder = recorder;
         let query = query?;
         let columns = view.columns.iter().zip(&query.output);
         let columns = columns.map(|((name, _), output)| (name.clone(), self.columns.scalar(output.id))).collect();

@@ -174,7 +174,7 @@ impl Binder<'_> {
             return Ok(*found);
         }
         let id = match &scalar {
-            Scalar::Column { id, .. } if alike.is_empty() => *id,
+            Scalar::Column { id, .. } if alike.is_empty() && scope.namespace.owns(*id) => *id,
             scalar => self.columns.add(scalar.data_type(), &super::output_names::output_name(expr)),
         };
         groups.twins.extend(item.filter(|_| !alike.is_empty()).map(|item| (item, id)));
@@ -196,8 +196,9 @@ impl Binder<'_> {
         namespace: &Namespace,
         first_use: usize,
     ) -> Result<Rel> {
-        let computed: Vec<(ColumnId, Scalar)> =
-            groups.keys.iter().filter(|(_, key)| !matches!(key, Scalar::Column { .. })).cloned().collect();
+        // A column of an outer query is a key like any expression: the input does not have it.
+        let is_input = |key: &Scalar| matches!(key, Scalar::Column { id, .. } if namespace.owns(*id));
+        let computed: Vec<(ColumnId, Scalar)> = groups.keys.iter().filter(|(_, key)| !is_input(key)).cloned().collect();
         let mut check = |binder: &mut Self, scalar: &mut Scalar| -> Result<()> {
             if !computed.is_empty() {
                 replace_keys(scalar, &computed);

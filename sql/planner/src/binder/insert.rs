@@ -333,9 +333,7 @@ impl Binder<'_> {
         let parsed = default.expression(None)?;
         let (namespace, level) = (Namespace::default(), Level::default());
         let scope = Scope { namespace: &namespace, parent: None, level: &level, clause: Clause::Default };
-        let (recorder, has_source) = (self.recorder.take(), std::mem::replace(&mut self.has_source, false));
-        let bound = self.expr(&parsed, &scope);
-        (self.recorder, self.has_source) = (recorder, has_source);
+        let bound = self.in_definition(|binder| binder.expr(&parsed, &scope));
         self.assign(bound?, table, position)
     }
 
@@ -362,11 +360,9 @@ impl Binder<'_> {
             let parsed = check.expression.expression(Some(&row.table))?;
             let level = Level::default();
             let scope = Scope { namespace: &own, parent: None, level: &level, clause: Clause::Check };
-            let (recorder, has_source) = (self.recorder.take(), std::mem::replace(&mut self.has_source, false));
             let reads = self.accesses.reads();
-            let bound = self.condition(&parsed, &scope, "CHECK");
+            let bound = self.in_definition(|binder| binder.condition(&parsed, &scope, "CHECK"));
             self.accesses.forget_reads(reads);
-            (self.recorder, self.has_source) = (recorder, has_source);
             checks.push((RowCheck::Constraint(check.name.clone()), bound?));
         }
         Ok(checks)

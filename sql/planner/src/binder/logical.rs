@@ -282,13 +282,8 @@ impl Scan {
 
     /// The arguments from which [`crate::functions::ROW_POSITION`] computes `ctid`.
     pub fn position_arguments(&self) -> Vec<Scalar> {
-        let is_integer = self.table.primary_key.as_ref().is_some_and(|primary| {
-            let first = self.table.columns[primary.columns[0]].data_type;
-            primary.columns.len() == 1
-                && [DataType::INT2, DataType::INT4, DataType::INT8].iter().any(|integer| first.same_type(*integer))
-        });
         let key = Scalar::Column { id: self.key(), data_type: DataType::BYTEA };
-        vec![key, Scalar::bool(self.table.long_values.is_some()), Scalar::bool(is_integer)]
+        vec![key, Scalar::bool(self.table.long_values.is_some()), Scalar::bool(self.table.has_integer_key())]
     }
 
     /// Ids of all columns, the key's excluded.

@@ -72,6 +72,7 @@ pub(crate) use coerce::fold_cast;
 pub use collation::OutputCollation;
 pub(crate) use collation::is_key_of;
 pub(crate) use comparison::same_type_operator;
+pub use conflict::deferrable_arbiter;
 pub use data_types::{built_in_type, data_type_of, existing_built_in_type};
 pub use definition::Definer;
 pub(crate) use resolve::{add_int8, equal_operator, unnest};
@@ -353,6 +354,14 @@ impl<'c> Binder<'c> {
     /// Adds the position of a piece of text to an error that has none.
     fn place(&self, error: SqlError, pos: Pos) -> SqlError {
         if self.has_source { pos.mark(error, self.context.source) } else { error }
+    }
+
+    /// Binds the text of another stored definition. It is not recorded, and its errors have no position in the statement.
+    fn in_definition<T>(&mut self, bind: impl FnOnce(&mut Self) -> T) -> T {
+        let (recorder, has_source) = (self.recorder.take(), std::mem::replace(&mut self.has_source, false));
+        let bound = bind(self);
+        (self.recorder, self.has_source) = (recorder, has_source);
+        bound
     }
 
     /// Runs a step one level deeper.

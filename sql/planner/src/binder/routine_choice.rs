@@ -259,10 +259,7 @@ impl<'c> Binder<'c> {
         let expr = default.expression(None)?;
         let (namespace, level) = (Namespace::default(), Level::default());
         let scope = Scope { namespace: &namespace, parent: None, level: &level, clause: Clause::Default };
-        let (recorder, has_source) = (self.recorder.take(), std::mem::replace(&mut self.has_source, false));
-        let value = self.expr(&expr, &scope);
-        (self.recorder, self.has_source) = (recorder, has_source);
-        value
+        self.in_definition(|binder| binder.expr(&expr, &scope))
     }
 
     /// 42809 unless the chosen routine is of a kind that the call can have.

@@ -3,7 +3,7 @@
 use syntax::ast::FromFunctions;
 
 use super::Binder;
-use super::logical::Rel;
+use super::logical::{Cte, Rel};
 use super::names::{Namespace, Scope};
 use super::overloads::Operator;
 use super::scalar::{Order, Scalar};
@@ -12,6 +12,14 @@ use crate::plan::JoinKind;
 use crate::types::DataType;
 
 impl Binder<'_> {
+    fn materialized(&mut self, query: Rel) -> Rel {
+        let (id, name, mut output) = (self.next_cte, "function".to_owned(), Vec::new());
+        self.next_cte += 1;
+        query.for_each_output(&mut |column| output.push(column));
+        let input = Box::new(Rel::Cte { id, name: name.clone(), columns: output.clone() });
+        Rel::With { ctes: vec![Cte { id, name, query, output, recursive: None, materialized: true }], input }
+    }
+
     /// A function in FROM, or several in `ROWS FROM`.
     pub(super) fn functions_in_from(
         &mut self,
@@ -35,6 +43,9 @@ impl Binder<'_> {
         let mut joined: Option<(Rel, Scalar)> = None;
         for (call, definitions) in calls {
             let (rel, names) = self.function_in_from(call, definitions, true, None, lateral)?;
+            // A function without SETOF is an expression, which would be evaluated again for each row that another one reads.
+            let rel =
+                if rel.is_volatile() && !matches!(rel, Rel::Function { .. }) { self.materialized(rel) } else { rel };
             let mut own = names.visible();
             let (_, number) = own.pop().expect("the row's number is the last column");
             columns.extend(own);

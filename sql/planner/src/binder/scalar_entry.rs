@@ -127,7 +127,8 @@ impl Binder<'_> {
                 })?
             }
         };
-        if !self.parameters.is_empty() {
+        // The statement that the expression is bound for may have parameters of its own.
+        if scalar.any(&|part| matches!(part, Scalar::Parameter { .. })) {
             return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, "there is no parameter $1"));
         }
         Ok(scalar)

@@ -174,12 +174,10 @@ impl Binder<'_> {
         let mut columns = ItemColumns::Table(scan.clone());
         let mut conditions: Vec<Vec<Scalar>> = Vec::new();
         for layer in target.layers.iter().rev() {
-            let (recorder, has_source) = (self.recorder.take(), std::mem::replace(&mut self.has_source, false));
             let caller = self.accesses.enter_view(&layer.view);
             self.accesses.open(layer.below, ids(&columns, scan), &[]);
-            let bound = self.seen_through(target, layer, columns, oid);
+            let bound = self.in_definition(|binder| binder.seen_through(target, layer, columns, oid));
             self.accesses.leave_view(caller);
-            (self.recorder, self.has_source) = (recorder, has_source);
             let (named, meets) = bound?;
             columns = ItemColumns::Listed(Arc::from(named));
             conditions.push(meets);

@@ -396,6 +396,8 @@ pub struct ResultRelation {
     /// Present if the rows are stored in descendants. Their locators then name the table, and RETURNING of INSERT reads one
     /// after the row.
     pub members: Option<Members>,
+    /// The place of the written row's locator in the input of RETURNING, if that reads it.
+    pub returned_locator: Option<usize>,
 }
 
 /// INSERT.

@@ -95,7 +95,6 @@ impl Nested<'_> {
         let name = name.map_or_else(|| self.runner.context.cursors.unused_name(), str::to_owned);
         let options =
             CursorOptions { name, scroll, statement: statement.parsed.text.clone(), ..CursorOptions::default() };
-        // A cursor may outlive the calling statement, so it has one of its own.
         self.runner.open_cursor(options, query, values, self.eval.clone())
     }
 
@@ -121,7 +120,8 @@ impl Nested<'_> {
 
     /// The remaining rows of a cursor, which stays open until they are dropped.
     pub(super) fn pinned(&self, cursor: Arc<Cursor>) -> Result<NestedRows> {
-        let (fetching, columns) = (Fetching::of(&cursor, FetchDirection::ForwardAll, false)?, cursor.columns.clone());
+        let (fetching, columns) =
+            (Fetching::of(&cursor, FetchDirection::ForwardAll, false, &self.eval)?, cursor.columns.clone());
         cursor.pinned.store(true, Ordering::Relaxed);
         let pin = Pin { cursor, context: self.runner.context.clone() };
         Ok(NestedRows { columns: Some(columns), rows: Rows::Loop { fetching, _pin: pin } })

@@ -154,7 +154,7 @@ impl Host for Nested<'_> {
 
     fn fetch(&mut self, cursor: &str, direction: FetchDirection) -> Result<Box<dyn Rows>> {
         let cursor = self.runner.context.cursors.require(cursor)?;
-        let rows = super::Rows::Fetch(Fetching::of(&cursor, direction, false)?);
+        let rows = super::Rows::Fetch(Fetching::of(&cursor, direction, false, &self.eval)?);
         Ok(Box::new(NestedRows { columns: Some(cursor.columns.clone()), rows }))
     }
 

@@ -67,7 +67,7 @@ impl Runner {
         let function = function.ok_or_else(|| SqlError::internal("the function of a trigger does not exist"))?;
         let snapshot = match function.volatility {
             Volatility::Volatile => Snapshot::PerStatement,
-            _ => Snapshot::Caller(None),
+            _ => Snapshot::Caller(call.statement.cloned()),
         };
         // The result of any other trigger has no effect.
         let chooses_row = call.trigger.for_each_row && call.trigger.timing != catalog::TriggerTiming::After;

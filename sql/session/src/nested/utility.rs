@@ -105,7 +105,7 @@ impl Nested<'_> {
             Statement::Declare(declare) => runner.declare_cursor(declare, parsed, parameters)?,
             Statement::Fetch(fetch) => {
                 let cursor = context.cursors.require(&fetch.cursor.name)?;
-                let mut fetching = Fetching::of(&cursor, fetch.direction, fetch.moves)?;
+                let mut fetching = Fetching::of(&cursor, fetch.direction, fetch.moves, &self.eval)?;
                 if !fetch.moves {
                     return Ok(NestedRows { columns: Some(cursor.columns.clone()), rows: Rows::Fetch(fetching) });
                 }

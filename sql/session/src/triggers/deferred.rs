@@ -94,7 +94,17 @@ impl Runner {
             }
             self.context.deferred().triggers.advance(trigger.oid, read);
             let ((event, old, new), row_type) = (pending.change()?, &table.row_type());
-            self.call_trigger(&TriggerCall { table, row_type, trigger, event, old, new, transition: None, eval })?;
+            self.call_trigger(&TriggerCall {
+                table,
+                row_type,
+                trigger,
+                event,
+                old,
+                new,
+                transition: None,
+                eval,
+                statement: None,
+            })?;
         }
     }
 }

@@ -30,8 +30,6 @@ const NEGATIVE_INFINITY: u8 = 253;
 const INFINITY: u8 = 254;
 const NAN: u8 = 255;
 const NULL_ELEMENT: u32 = u32::MAX;
-/// As in PostgreSQL (`MAXDIM`).
-const MAX_DIMENSIONS: u8 = 6;
 
 /// How a type's values are stored in a row.
 pub fn column_width(data_type: DataType) -> ColumnWidth {
@@ -275,7 +273,7 @@ fn text(bytes: &[u8]) -> Result<&str> {
 pub(super) fn decode_array(element: DataType, bytes: &[u8], decode: impl Fn(&[u8]) -> Result<Datum>) -> Result<Array> {
     let short = || corrupted("array ends early");
     let (count, mut rest) = bytes.split_first().ok_or_else(short)?;
-    if *count > MAX_DIMENSIONS {
+    if usize::from(*count) > Array::MAX_DIMENSIONS {
         return Err(corrupted("array dimensions"));
     }
     let mut dimensions = Vec::with_capacity((*count).into());

@@ -103,6 +103,8 @@ accessors! {
     int4 -> i32 { Datum::Int4(value) => *value, Datum::Int2(value) => (*value).into() }
     /// An int8 (or narrower).
     int8 -> i64 { Datum::Int8(value) => *value, Datum::Int4(value) => (*value).into(), Datum::Int2(value) => (*value).into() }
+    /// An OID.
+    oid -> u32 { Datum::Oid(value) => *value }
     /// A float8.
     float8 -> f64 { Datum::Float8(value) => *value, Datum::Float4(value) => (*value).into() }
     /// A numeric.

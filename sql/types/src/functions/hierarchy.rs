@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 
-use super::define::{boolean, bytea, scalar, session, typed, unexpected};
+use super::define::{boolean, bytea, oid, scalar, session, typed, unexpected};
 use super::{EvalContext, ScalarFunction, SessionFunction as F, TableFunction, partition_hash};
 use crate::error::{Result, SqlError, SqlState};
 use crate::types::{BaseType, DataType as T, Datum, PartitionEntry};
@@ -17,9 +17,14 @@ const INTEGER: u8 = 2;
 /// Makes a member locator: from the arguments of [`super::ROW_POSITION`] and the table's OID.
 pub static MEMBER_LOCATOR: ScalarFunction =
     scalar("ctid", &[T::BYTEA, T::BOOL, T::BOOL, T::OID], T::BYTEA, |_, args| {
-        let flags = u8::from(boolean(&args[1])?) * MARKED + u8::from(boolean(&args[2])?) * INTEGER;
-        Ok(Datum::Bytea([&oid(&args[3])?.to_be_bytes()[..], &[flags], &bytea(&args[0])?[..]].concat().into()))
+        member_locator(oid(&args[3])?, &args[0], boolean(&args[1])?, boolean(&args[2])?)
     });
+
+/// The member locator of a row with a locator in its table. `marked` and `is_integer` are as for [`super::ROW_POSITION`].
+pub fn member_locator(table: u32, locator: &Datum, marked: bool, is_integer: bool) -> Result<Datum> {
+    let flags = u8::from(marked) * MARKED + u8::from(is_integer) * INTEGER;
+    Ok(Datum::Bytea([&table.to_be_bytes()[..], &[flags], &bytea(locator)?[..]].concat().into()))
+}
 
 /// `tableoid` of a member locator.
 pub static MEMBER_TABLE: ScalarFunction =
@@ -44,13 +49,6 @@ pub fn split_member_locator(locator: &Datum) -> Result<(u32, Datum)> {
     let bytes = bytea(locator)?;
     let table = bytes.first_chunk().ok_or_else(|| unexpected(locator))?;
     Ok((u32::from_be_bytes(*table), Datum::Bytea(bytes.slice(bytes.len().min(5)..))))
-}
-
-fn oid(value: &Datum) -> Result<u32> {
-    match value {
-        Datum::Oid(oid) => Ok(*oid),
-        other => Err(unexpected(other)),
-    }
 }
 
 fn ancestors(context: &EvalContext, relation: &Datum) -> Result<Vec<u32>> {

@@ -13,8 +13,6 @@ use crate::types::{Array, BaseType, DataType as T, Datum, Record, json, text};
 
 const ANY: T = T::new(BaseType::Any);
 const ELEMENT: T = T::new(BaseType::AnyElement);
-/// As in PostgreSQL (`MAXDIM`).
-const MAX_DIMENSIONS: usize = 6;
 
 /// A part of a document. That of a json value keeps the text that it was given.
 #[derive(Clone, Copy)]
@@ -244,8 +242,9 @@ fn convert(node: Node<'_>, to: T, base: &Datum, key: &str, context: &EvalContext
 fn dimensions(node: Node<'_>) -> Result<Vec<(u32, i32)>> {
     let (mut found, mut next) = (Vec::new(), Some(node));
     while let Some(items) = next.map(Node::items).transpose()?.flatten() {
-        if found.len() == MAX_DIMENSIONS {
-            let message = format!("number of array dimensions (7) exceeds the maximum allowed ({MAX_DIMENSIONS})");
+        if found.len() == Array::MAX_DIMENSIONS {
+            let message =
+                format!("number of array dimensions (7) exceeds the maximum allowed ({})", Array::MAX_DIMENSIONS);
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
         }
         found.push((items.len() as u32, 1));

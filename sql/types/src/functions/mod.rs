@@ -74,7 +74,9 @@ use std::sync::{Arc, OnceLock};
 
 pub use administration::{NAME_CHARACTER, ROW_POSITION};
 pub use hash::{has_partition_hash, partition_hash};
-pub use hierarchy::{MEMBER_LOCATOR, MEMBER_POSITION, MEMBER_TABLE, member_locator_of, split_member_locator};
+pub use hierarchy::{
+    MEMBER_LOCATOR, MEMBER_POSITION, MEMBER_TABLE, member_locator, member_locator_of, split_member_locator,
+};
 pub use intrinsic::{Comparison, Intrinsic};
 pub use json_member::member_function;
 pub use jsonpath::path_pattern;
@@ -133,6 +135,11 @@ impl EvalContext {
     /// DateStyle setting.
     pub fn date_style(&self) -> DateStyle {
         DateStyle { format: self.date_format, order: self.date_order }
+    }
+
+    /// The same context with the settings of a later one: for a query that goes on in another statement, as a cursor does.
+    pub fn with_settings_of(&self, later: &Self) -> Self {
+        Self { known_catalog: self.known_catalog.clone(), statement: self.statement.clone(), ..later.clone() }
     }
 
     /// The catalog, for the types that users have made. A statement sees one, whatever commits meanwhile.

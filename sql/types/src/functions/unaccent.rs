@@ -10,7 +10,8 @@ use icu_normalizer::DecomposingNormalizerBorrowed as Normalizer;
 use super::define::{scalar, string};
 use super::{EvalContext, ScalarFunction};
 use crate::error::Result;
-use crate::text_search::functions::{filtered, oid};
+use crate::functions::define::oid;
+use crate::text_search::functions::filtered;
 use crate::types::{BaseType, DataType as T, Datum};
 
 /// The signatures.

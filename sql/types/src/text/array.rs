@@ -3,12 +3,11 @@
 use std::fmt::Write;
 use std::sync::Arc;
 
-use super::{format, parse};
+use super::{format, is_blank, parse};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
 use crate::types::{Array, BaseType, DataType, Datum, Record};
 
-const MAX_DIMENSIONS: usize = 6;
 /// Longest text of an array or a record, in bytes: as long as a row may be. Quotes double with each level of nesting, so
 /// that a short statement can ask for any length. Tests have a lower limit, because they run without optimisation.
 const MAX_NESTED_BYTES: usize = if cfg!(test) { 1 << 20 } else { crate::types::MAX_ROW_BYTES };
@@ -87,7 +86,7 @@ impl<'a> Parser<'a> {
 
     /// A list from its `{` to its `}`.
     fn list(&mut self, depth: usize) -> Result<()> {
-        if depth >= MAX_DIMENSIONS {
+        if depth >= Array::MAX_DIMENSIONS {
             let message = format!("number of array dimensions ({}) exceeds the maximum allowed (6)", depth + 1);
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
         }
@@ -204,11 +203,6 @@ impl<'a> Parser<'a> {
         }
         parse(&value, self.element, self.context)
     }
-}
-
-/// Blanks of literals are ASCII's only: others are text.
-fn is_blank(character: char) -> bool {
-    character.is_ascii_whitespace() || character == '\x0b'
 }
 
 /// Appends an array whose elements are of a type. 54000 for text longer than `MAX_NESTED_BYTES`.

@@ -26,6 +26,11 @@ pub use numbers::{format_float4, format_float8, parse_float4, parse_float8, pars
 /// Longest name, in bytes.
 pub const MAX_NAME_BYTES: usize = 63;
 
+/// White space around the parts of an array, a row or a range.
+fn is_blank(character: char) -> bool {
+    character.is_ascii_whitespace() || character == '\x0b'
+}
+
 /// 22P02 `invalid input syntax for type …`.
 #[cold]
 pub fn invalid_input(type_name: &str, text: &str) -> SqlError {

@@ -3,7 +3,7 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use super::{format, parse};
+use super::{format, is_blank, parse};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
 use crate::types::range::{Ranges, Span};
@@ -16,10 +16,6 @@ struct Reader<'a> {
     base: BaseType,
     subtype: DataType,
     context: &'a EvalContext,
-}
-
-fn is_blank(character: char) -> bool {
-    character.is_ascii_whitespace() || character == '\x0b'
 }
 
 /// Reads a value of a range type or multirange type.

@@ -3,14 +3,10 @@
 use std::iter::Peekable;
 use std::str::Chars;
 
-use super::parse;
+use super::{is_blank, parse};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
 use crate::types::{DataType, Datum, Record};
-
-fn is_blank(character: char) -> bool {
-    character.is_ascii_whitespace() || character == '\x0b'
-}
 
 /// Reads a value of a named row type. Its fields must obey their domains.
 pub(super) fn parse_record(text: &str, data_type: DataType, context: &EvalContext) -> Result<Datum> {

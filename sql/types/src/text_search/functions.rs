@@ -14,7 +14,7 @@ use super::vector::{MAX_POSITIONS, Position, WEIGHTS, build, weight_of};
 use super::{Operator, Query, Vector, invalid_parameter, json, query, rewrite, statistics};
 use crate::error::{Result, SqlError, SqlState};
 use crate::extension::text_search::{TSQUERY, TSVECTOR};
-use crate::functions::define::{array, float8, int4, jsonb, scalar, string};
+use crate::functions::define::{array, float8, int4, jsonb, oid, scalar, string};
 use crate::functions::{EvalContext, FunctionRows, ScalarFunction, TableFunction};
 use crate::types::text::split_qualified_name;
 use crate::types::{Array, BaseType, DataType as T, Datum, Row};
@@ -168,10 +168,6 @@ pub(crate) static TABLE_FUNCTIONS: &[TableFunction] = &[
         open: |context, args| strictly(args, || debug(oid(&args[0])?, string(&args[1])?, context)),
     },
 ];
-
-pub(crate) fn oid(value: &Datum) -> Result<u32> {
-    if let Datum::Oid(oid) = value { Ok(*oid) } else { Err(crate::functions::define::unexpected(value)) }
-}
 
 fn vector(value: &Datum) -> Result<Vector<'_>> {
     TSVECTOR.bytes(value).map(Vector::new)

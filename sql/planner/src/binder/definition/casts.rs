@@ -180,6 +180,12 @@ impl Binder<'_> {
                 let crate::binder::scalar::SubqueryKind::Quantified { operators, .. } = &subquery.kind else {
                     return None;
                 };
+                if let ExprKind::Row { fields, .. } = &left.kind {
+                    // The cast tells a field that is compared as text from one that is compared without regard to case.
+                    let is_citext = |(field, _): &(&Expr, DataType)| self.type_of(field) == Some(DataType::CITEXT);
+                    let types = operators.iter().map(|operator| operator.args().first().copied()).collect();
+                    return Some(paired(fields, types).into_iter().filter(is_citext).collect());
+                }
                 let [operator] = operators.as_slice() else { return None };
                 Some(paired([&**left], parameters(operator.args(), operator.args())))
             }

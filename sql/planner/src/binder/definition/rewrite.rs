@@ -183,7 +183,43 @@ impl Rewrite<'_> {
                 mark(low);
                 mark(high);
             }
+            ExprKind::InQuery { operand, .. } if self.is_citext(operand) => markers::extension_operand(operand, CITEXT),
+            ExprKind::InQuery { operand: left, .. } | ExprKind::QuantifiedQuery { left, .. } => {
+                if let ExprKind::Row { fields, .. } = &mut left.kind {
+                    let fields = fields.iter_mut().filter(|field| self.is_citext(field));
+                    fields.for_each(|field| markers::extension_operand(field, CITEXT));
+                }
+            }
+            ExprKind::Binary { left, right, .. } if matches!(left.kind, ExprKind::Row { .. }) => {
+                self.mark_compared(left, &mut [&mut **right]);
+            }
+            ExprKind::Distinct { left, right, .. } => self.mark_compared(left, &mut [&mut **right]),
+            ExprKind::InList { operand, list, .. } => {
+                self.mark_compared(operand, &mut list.iter_mut().collect::<Vec<_>>())
+            }
+            ExprKind::Between { operand, low, high, .. } => self.mark_compared(operand, &mut [&mut **low, &mut **high]),
+            ExprKind::Case { operand: Some(operand), branches, .. } => {
+                self.mark_compared(operand, &mut branches.iter_mut().map(|(value, _)| value).collect::<Vec<_>>());
+            }
             _ => {}
+        }
+    }
+
+    /// Marks an operand and those that it is compared with, if all are of type `citext`. Rows are compared field by field.
+    fn mark_compared(&self, operand: &mut Expr, others: &mut [&mut Expr]) {
+        if let ExprKind::Row { fields, .. } = &mut operand.kind {
+            for (at, field) in fields.iter_mut().enumerate() {
+                let beside = others.iter_mut().map(|other| match &mut other.kind {
+                    ExprKind::Row { fields, .. } => fields.get_mut(at),
+                    _ => None,
+                });
+                if let Some(mut beside) = beside.collect::<Option<Vec<_>>>() {
+                    self.mark_compared(field, &mut beside);
+                }
+            }
+        } else if self.is_citext(operand) && others.iter().all(|other| self.is_citext(other)) {
+            markers::extension_operand(operand, CITEXT);
+            others.iter_mut().for_each(|other| markers::extension_operand(other, CITEXT));
         }
     }
 

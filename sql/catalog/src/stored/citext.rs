@@ -1,0 +1,92 @@
+//! The display of `citext` comparisons whose syntax has no place for the schema of the operator.
+//!
+//! Where the search path lacks the extension, as in a dump, such text would be read as a comparison of `text`. Its operands are then
+//! shown in lower case, which is how the operators of `citext` are defined.
+
+use syntax::VisitorMut;
+use syntax::ast::{
+    Alias, Call, Expr, ExprKind, FromItem, Ident, OperatorName, Pos, QualifiedName, Query, QueryBody, Select, Target,
+};
+
+use super::{identity, markers};
+use crate::error::Result;
+use crate::types::DataType;
+
+const CITEXT: &str = "citext";
+
+/// Replaces the marked operands that [`Equivalents`](super::equivalents::Equivalents) has left.
+pub(super) struct Comparisons {
+    /// Whether the search path finds the operators.
+    pub are_visible: bool,
+}
+
+fn is_citext(operand: &Expr) -> bool {
+    markers::cast_type(operand).is_some_and(|to| to.name.name == CITEXT && to.array_bounds.is_empty())
+}
+
+fn is_marked(operand: &Expr) -> bool {
+    markers::cast_type(operand).is_some_and(|to| to.name.schema() == Some(identity::EXTENSION_SCHEMA))
+}
+
+fn has_marked_field(row: &Expr) -> bool {
+    matches!(&row.kind, ExprKind::Row { fields, .. } if fields.iter().any(is_marked))
+}
+
+fn lower(operand: Expr) -> Expr {
+    let text = ExprKind::Cast { operand: Box::new(operand), to: Box::new(identity::type_name(DataType::TEXT)) };
+    ExprKind::Call(Box::new(Call::new(QualifiedName::system("lower", Pos::NONE), vec![text.into()]))).into()
+}
+
+/// Puts the outputs of a query in lower case where the fields of `row` are marked.
+fn lower_outputs(query: &mut Query, row: &Expr) {
+    let ExprKind::Row { fields, .. } = &row.kind else { return };
+    let columns: Vec<Ident> = (1..=fields.len()).map(|at| Ident::new(format!("column{at}"))).collect();
+    let target = |(name, field): (&Ident, &Expr)| {
+        let column = Expr::column(name.clone());
+        Target { expr: if is_marked(field) { lower(column) } else { column }, alias: None }
+    };
+    let targets = columns.iter().zip(fields).map(target).collect();
+    let alias = Some(Alias { name: Ident::new("query"), columns });
+    let from = vec![FromItem::Subquery { lateral: false, query: Box::new(query.clone()), alias, pos: Pos::NONE }];
+    *query = Query::new(QueryBody::Select(Box::new(Select { targets, from, ..Select::default() })), Pos::NONE);
+}
+
+impl Comparisons {
+    fn show(&self, operand: &mut Expr, is_folded: bool) {
+        let plain = markers::plain_operand(markers::take(operand));
+        *operand = if is_folded && !self.are_visible { lower(plain) } else { plain };
+    }
+
+    /// The operand of IN or BETWEEN has no mark of its own.
+    fn show_all(&self, operand: &mut Expr, others: Vec<&mut Expr>) {
+        let is_folded = others.iter().all(|other| is_citext(other));
+        others.into_iter().chain([operand]).for_each(|value| self.show(value, is_folded));
+    }
+}
+
+impl VisitorMut for Comparisons {
+    fn expr(&mut self, expr: &mut Expr) -> Result<()> {
+        if is_marked(expr) {
+            self.show(expr, true);
+        }
+        match &mut expr.kind {
+            ExprKind::Between { operand, low, high, .. } => self.show_all(operand, vec![&mut **low, &mut **high]),
+            ExprKind::InList { operand, list, .. } => self.show_all(operand, list.iter_mut().collect()),
+            ExprKind::InQuery { operand, query, negated: false } if !self.are_visible && is_marked(operand) => {
+                let op = OperatorName(QualifiedName::new(Some(&identity::extension(CITEXT)), "="));
+                let left = Box::new(markers::plain_operand(markers::take(operand)));
+                expr.kind = ExprKind::QuantifiedQuery { left, op, all: false, query: query.clone() };
+            }
+            ExprKind::InQuery { operand, query, .. } if !self.are_visible && has_marked_field(operand) => {
+                lower_outputs(query, operand);
+            }
+            ExprKind::QuantifiedQuery { left, op, query, .. } if !self.are_visible && has_marked_field(left) => {
+                lower_outputs(query, left);
+                op.0.qualifiers.clear();
+            }
+            ExprKind::Binary { left, op, .. } if has_marked_field(left) => op.0.qualifiers.clear(),
+            _ => {}
+        }
+        Ok(())
+    }
+}

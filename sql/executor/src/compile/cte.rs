@@ -1,0 +1,77 @@
+//! Compilation of CTEs and of functions in FROM. Those that read no enclosing row run once in an execution, also inside a subquery or a
+//! lateral join.
+
+use std::sync::Arc;
+
+use super::{Compiler, CteBinding, Scope};
+use crate::error::{Result, SqlError};
+use crate::executor::operators::{CteCode, CteScanCode, Factory, FunctionScanCode, Node, WithCode, WorkTableCode};
+use crate::functions::{TableFunctionRef, Volatility};
+use crate::plan::{self, Expr};
+
+impl Compiler {
+    /// Whether the present operator may be opened several times in one execution.
+    fn reruns(&self) -> bool {
+        self.level > 0 || self.recursive_terms > 0
+    }
+
+    /// Compiles a part of the plan, and returns whether its rows are the same whenever it runs.
+    fn in_scope<T>(&mut self, first_cte: usize, compile: impl FnOnce(&mut Self) -> Result<T>) -> Result<(T, bool)> {
+        self.scopes.push(Scope { level: self.level, first_cte, ..Scope::default() });
+        let compiled = compile(self);
+        let scope = self.scopes.pop().expect("pushed above");
+        Ok((compiled?, scope.is_constant()))
+    }
+
+    fn cte_slot(&mut self) -> usize {
+        self.shape.ctes += 1;
+        self.shape.ctes - 1
+    }
+
+    pub(super) fn cte(&mut self, cte: &plan::Cte) -> Result<Arc<CteCode>> {
+        let slot = self.cte_slot();
+        let modifies = matches!(cte.plan.node, plan::Node::Insert(_) | plan::Node::Update(_) | plan::Node::Delete(_));
+        let ((node, recursive, is_pure), is_constant) = self.in_scope(slot, |inner| {
+            let (node, is_pure) = inner.pure(|inner| inner.boxed(&cte.plan))?;
+            let Some((term, all)) = &cte.recursive else { return Ok((node, None, is_pure)) };
+            inner.ctes.insert(cte.id, CteBinding { slot, working: true, reruns: true, is_pure: true });
+            inner.recursive_terms += 1;
+            let term = inner.boxed(term);
+            inner.recursive_terms -= 1;
+            Ok((node, Some((term?, *all)), false))
+        })?;
+        self.ctes.insert(cte.id, CteBinding { slot, working: false, reruns: self.reruns() && !is_constant, is_pure });
+        Ok(Arc::new(CteCode { slot, node, recursive, modifies, is_constant }))
+    }
+
+    pub(super) fn cte_scan(&mut self, id: usize) -> Result<Arc<dyn Factory>> {
+        let binding = *self.ctes.get(&id).ok_or_else(|| SqlError::internal(format!("CTE {id} is not in scope")))?;
+        self.side_effects += usize::from(!binding.is_pure);
+        for scope in &mut self.scopes {
+            // A CTE inside the scope is part of it.
+            scope.changing_cte |= binding.reruns && binding.slot < scope.first_cte;
+        }
+        Ok(if binding.working {
+            Arc::new(WorkTableCode { slot: binding.slot })
+        } else {
+            Arc::new(CteScanCode { slot: binding.slot })
+        })
+    }
+
+    /// A volatile function keeps its rows as a CTE does, if the scan may be repeated with the same arguments.
+    pub(super) fn function_scan(
+        &mut self,
+        function: &TableFunctionRef,
+        args: &[Expr],
+        ordinality: bool,
+    ) -> Result<Arc<dyn Factory>> {
+        let (args, is_constant) = self.in_scope(self.shape.ctes, |inner| inner.exprs(args))?;
+        let scan = Arc::new(FunctionScanCode { function: self.called(function), args, ordinality });
+        if !(is_constant && self.reruns() && function.volatility() == Volatility::Volatile) {
+            return Ok(scan);
+        }
+        let slot = self.cte_slot();
+        let cte = CteCode { slot, node: Node::hidden(scan), recursive: None, modifies: false, is_constant };
+        Ok(Arc::new(WithCode { ctes: vec![Arc::new(cte)], input: Node::hidden(Arc::new(CteScanCode { slot })) }))
+    }
+}
