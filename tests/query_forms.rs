@@ -6,14 +6,18 @@
 
 mod client;
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::harness::Program;
 use crate::harness::tools::{repository, setting};
 use client::{Answer, Client};
 
 const FORMS: [&str; 6] = ["view", "cte", "prepared", "unindexed", "columns", "replica"];
+/// Scripts that run at once. Each spends much of its time waiting: for its server to start, for the log and for the replica.
+const WORKERS: usize = 3;
 /// Settings that the replica's session takes from the script's.
 const SETTINGS: &str = "'search_path', 'TimeZone', 'DateStyle', 'IntervalStyle', 'extra_float_digits', 'bytea_output', 'session_authorization', 'role', \
     'default_text_search_config', 'pg_trgm.similarity_threshold'";
@@ -132,7 +136,11 @@ impl Script<'_> {
             ),
             "columns" => {
                 let force = "SET LOCAL alluvium.columnar = force";
-                let plan = self.primary.try_out(&format!("{force}; EXPLAIN ANALYZE {query}"));
+                // The plan of a query that names no relation has no columnar part.
+                let plan = match words(query).any(|word| word == "from" || word == "table") {
+                    true => self.primary.try_out(&format!("{force}; EXPLAIN ANALYZE {query}")),
+                    false => Answer::default(),
+                };
                 if plan.rows.concat().contains("internal error") {
                     self.fail(form, query, "no fallback for an internal error", &plan);
                 } else if plan.rows.concat().contains(" segments, ") {
@@ -232,14 +240,29 @@ fn run_script(path: &Path, exemptions: &str, report: &mut Report) {
 fn check(folder: &str, queries: usize, by_columns: usize) {
     let exemptions =
         std::fs::read_to_string(repository().join("tests/query_forms/exemptions.txt")).expect("a readable list");
-    let (only, mut report) = (setting("ALLUVIUM_SCRIPT", String::new()), Report::default());
-    for entry in repository().join("sql/tests").join(folder).read_dir().expect("a folder of scripts") {
-        let entry = entry.expect("a readable folder");
-        if entry.file_name().to_str().is_some_and(|name| name.ends_with(".slt") && name.contains(&only)) {
+    let only = setting("ALLUVIUM_SCRIPT", String::new());
+    let entries = repository().join("sql/tests").join(folder).read_dir().expect("a folder of scripts");
+    let mut scripts: Vec<_> = entries.map(|entry| entry.expect("a readable folder")).collect();
+    scripts
+        .retain(|entry| entry.file_name().to_str().is_some_and(|name| name.ends_with(".slt") && name.contains(&only)));
+    // The longest script starts first.
+    scripts.sort_by_key(|entry| Reverse(entry.metadata().expect("a readable script").len()));
+    let next = AtomicUsize::new(0);
+    let work = || {
+        let mut report = Report::default();
+        while let Some(entry) = scripts.get(next.fetch_add(1, Ordering::Relaxed)) {
             run_script(&entry.path(), &exemptions, &mut report);
         }
-    }
-    let Report { counts, failures } = report;
+        report
+    };
+    let Report { mut counts, mut failures } = Report::default();
+    std::thread::scope(|scope| {
+        for worker in [(); WORKERS].map(|()| scope.spawn(work)) {
+            let report = worker.join().expect("every script runs to its end");
+            report.counts.into_iter().for_each(|(form, count)| *counts.entry(form).or_default() += count);
+            failures.extend(report.failures);
+        }
+    });
     println!("{folder}: {counts:?}");
     assert!(failures.is_empty(), "{} differences:\n{}", failures.len(), failures.join("\n"));
     for (form, least) in FORMS.map(|form| (form, queries)).into_iter().chain([("with a columnar part", by_columns)]) {

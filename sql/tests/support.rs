@@ -118,6 +118,9 @@ fn render(session: &mut Session) -> String {
             result.unwrap_or_else(|error| panic!("preparation failed: {error}"));
             continue;
         }
+        if let (Err(error), Some(label)) = (&result, first.strip_prefix("~ ")) {
+            panic!("{label} is marked as accepted without effect, but fails: {error}");
+        }
         let label =
             first.strip_prefix("= ").or(first.strip_prefix("~ ")).unwrap_or_else(|| panic!("{first:?} is no label"));
         let examples: Vec<String> = statements.iter().map(|statement| format!("`{}`", cell(statement))).collect();

@@ -44,7 +44,21 @@ impl Client {
     }
 
     pub fn run(&mut self, text: &str) -> Answer {
-        self.raw.message(b'Q', format!("{text}\0").as_bytes());
+        self.send(&[text]);
+        self.answer(text)
+    }
+
+    /// Sends query strings in one write, without waiting for their answers.
+    fn send(&mut self, texts: &[&str]) {
+        let mut bytes = Vec::new();
+        for text in texts {
+            let length = u32::try_from(text.len() + 5).expect("a query of less than 4 GiB");
+            bytes.extend([&b"Q"[..], &length.to_be_bytes(), text.as_bytes(), b"\0"].concat());
+        }
+        self.raw.send(&bytes);
+    }
+
+    fn answer(&mut self, text: &str) -> Answer {
         let mut answer = Answer::default();
         loop {
             let (kind, body) = self.raw.read().unwrap_or_else(|| panic!("the connection ended at {text}"));
@@ -81,9 +95,9 @@ impl Client {
             b'I' => ("BEGIN", "ROLLBACK"),
             _ => ("SAVEPOINT query_form", "ROLLBACK TO query_form; RELEASE query_form"),
         };
-        self.rows(begin);
-        let answer = self.run(text);
-        self.rows(end);
+        self.send(&[begin, text, end]);
+        let [begun, answer, ended] = [begin, text, end].map(|sent| self.answer(sent));
+        assert_eq!((begun.error, ended.error), (None, None), "around {text}");
         answer
     }
 }
