@@ -172,3 +172,8 @@ async fn constraints_hold_on_every_way_in() {
     assert_eq!(crate::harness::state(client.execute(&insert, &[&-1i32]).await), "23514");
     program.stop();
 }
+
+#[tokio::test]
+async fn partitions_and_children_change_beside_other_sessions() {
+    run("hierarchies").await.0.stop();
+}
