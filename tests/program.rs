@@ -56,6 +56,7 @@ mod python_drivers;
 mod query_forms;
 mod record;
 mod replicas;
+mod restore;
 mod round_trips;
 mod routines;
 mod s3;

@@ -14,6 +14,7 @@ const CRATES: &[&str] = &[
     "pageserver",
     "cluster",
     "pagecache",
+    "backup",
     "sql/base",
     "sql/syntax",
     "sql/types",
@@ -49,6 +50,7 @@ const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("storage", &["tonic", "axum", "hyper", "raft", "proto", "rand", "datafusion", "arrow"]),
     ("logstore", &["axum", "object_store", "rand", "datafusion", "arrow"]),
     ("pagecache", &["axum", "object_store", "raft", "rand", "datafusion", "arrow"]),
+    ("backup", &["axum", "raft", "rand", "tonic"]),
     ("pageserver", &["axum", "raft", "rand", "datafusion", "arrow"]),
     (
         "sql",

@@ -66,8 +66,9 @@ pub fn api(
     access: Access,
 ) -> Admin {
     let computes = Computes::new(log.clone(), metadata.clone(), WallClock::default());
+    let backups = crate::backup_options::without_stores((log.clone(), metadata.clone()));
     let storage = Arc::new(Storage::new(log, metadata, pages, shell::clock_since_1970));
-    Admin { cluster: cluster.to_owned(), computes: Arc::new(computes), storage, access, write_address: None }
+    Admin { cluster: cluster.to_owned(), computes: Arc::new(computes), storage, backups, access, write_address: None }
 }
 
 /// Deletes branches and restore points when they expire, without end.

@@ -244,7 +244,10 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
     // Before the wait for the log service: a liveness probe must not kill a compute for another tier's outage.
     admin::serve(admin_listener, metrics, tiers, access, routes.merge(control::admin::router(api)));
     tokio::select! {
-        () = remote.wait_for_log(&log) => {}
+        () = async {
+            remote.wait_for_log(&log).await;
+            crate::timeline::join(&*log).await;
+        } => {}
         _ = stop.wait_for(Option::is_some) => return Ok(()),
     }
     // Copies of columns in another database's store would answer queries with that one's rows.
@@ -267,7 +270,10 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
     tokio::spawn(load::tell(node.record.clone()));
     tokio::spawn(banner(node.record.subscribe(), address, admin_address));
     let stopped = async move { drop(stop.wait_for(Option::is_some).await) };
-    node.run(stopped).await.map_err(|error| error.to_string())?;
+    tokio::select! {
+        outcome = node.run(stopped) => outcome.map_err(|error| error.to_string())?,
+        reason = crate::timeline::left(&*log) => return Err(reason),
+    }
     tracing::info!("stopped");
     Ok(())
 }

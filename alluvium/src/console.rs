@@ -73,7 +73,13 @@ impl Backend for ClusterTiers {
             let Some(remote) = &self.remote else { return Vec::new() };
             timeout(ANSWER_WITHIN, log_nodes(remote)).await.unwrap_or_default()
         };
-        let (status, mut processes) = tokio::join!(self.tiers.status(), others);
+        let late = timeout(ANSWER_WITHIN, logstore::archive::LateNote::read(&*self.metadata));
+        let (mut status, mut processes, late) = tokio::join!(self.tiers.status(), others, late);
+        if let Ok(Ok(Some(_))) = late {
+            status
+                .reasons
+                .push("the log's archive is late: a restore would lose more than --archive-within".to_owned());
+        }
         // A live log node is taken for silent for an instant now and then. The status has asked twice.
         for node in processes.iter_mut().filter(|node| node.tier == Tier::Log && node.state == MISSING) {
             if !status.reasons.iter().any(|reason| reason.contains(&node.address)) {

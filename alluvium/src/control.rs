@@ -10,6 +10,8 @@ use cluster::scaling::Scaler;
 use control::admin::Admin;
 use failover::Clients;
 
+use crate::archive::StoreOptions;
+use crate::backup_options::BackupArguments;
 use crate::certificates::{TlsArguments, TlsListener};
 use crate::console::ClusterTiers;
 use crate::log_options::check_address;
@@ -39,6 +41,12 @@ pub struct ControlArguments {
     /// The address at which clients reach the read replicas of main, host:port, for connection strings.
     #[arg(long, env = "ALLUVIUM_READ_ADDRESS", value_parser = crate::log_options::check_address)]
     read_address: Option<String>,
+
+    #[command(flatten)]
+    stores: StoreOptions,
+
+    #[command(flatten)]
+    backups: BackupArguments,
 
     /// What the cluster is called in the API.
     #[arg(long, env = "ALLUVIUM_CLUSTER_NAME", default_value = "main")]
@@ -70,7 +78,9 @@ async fn serve(arguments: ControlArguments) -> Result<(), String> {
     crate::tokens::report(log.clone(), "control", shell::own_name(address), remote.secret.clone());
     let pages = Arc::new(remote.pages(log.clone()));
     let api = admin::api(&arguments.cluster_name, (log.clone(), log.clone()), pages.clone(), access);
-    let api = Admin { write_address: arguments.write_address, ..api };
+    let stores = arguments.stores.open_without_waiting()?;
+    let backups = arguments.backups.serve((log.clone(), log.clone()), stores, &arguments.stores.s3)?;
+    let api = Admin { write_address: arguments.write_address, backups, ..api };
     tokio::spawn(admin::expire(api.storage.clone()));
     let computes = api.computes.clone();
     let tiers = Tiers {

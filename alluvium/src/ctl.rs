@@ -7,11 +7,13 @@ use logstore::grpc::{Operator, RemoteConfig, RemoteLog};
 
 use crate::certificates::{self, CertificatesArguments};
 use crate::ctl_api::ApiArguments;
+use crate::ctl_backup::BackupCommandArguments;
 use crate::ctl_branch::BranchArguments;
 use crate::ctl_compactors::CompactorsArguments;
 use crate::ctl_instance::InstanceArguments;
 use crate::ctl_local::{HealthArguments, health};
 use crate::ctl_pages::ShardArguments;
+use crate::ctl_restore::{RestoreArguments, time};
 use crate::ctl_restore_point::RestorePointArguments;
 use crate::ctl_secrets::{RotateArguments, SecretsArguments, rotate, secrets};
 use crate::ctl_status::StatusArguments;
@@ -51,6 +53,11 @@ enum CtlCommand {
     Branch(BranchArguments),
     /// Restore points: named states of a branch, to branch from or to restore to.
     RestorePoint(RestorePointArguments),
+    /// Backups in a second object store.
+    Backup(Box<BackupCommandArguments>),
+    /// Restores the database after the log's disks were lost: from its object store, a surviving log node, a backup, or the directory
+    /// of `alluvium dev`. Says first what may be lost, and asks.
+    Restore(Box<RestoreArguments>),
     /// Shards and the page servers that serve them.
     Shard(ShardArguments),
     /// Cache nodes: the memory that all computes share.
@@ -88,7 +95,7 @@ enum LogCommand {
     },
     /// Shows what of each branch is in the archive, or gives the archive up.
     Archive {
-        /// The log is trimmed without the archive from now on. Start all nodes without --archive first, or they begin a
+        /// The log is trimmed without the archive from now on. Start all nodes with --no-archive first, or they begin a
         /// new one. The objects stay.
         #[arg(long)]
         give_up: bool,
@@ -121,6 +128,9 @@ pub fn run(arguments: CtlArguments) -> Result<(), String> {
         CtlCommand::Instance(arguments) => runtime.block_on(crate::ctl_instance::run(arguments)),
         CtlCommand::Branch(arguments) => runtime.block_on(crate::ctl_branch::run(arguments)),
         CtlCommand::RestorePoint(arguments) => runtime.block_on(crate::ctl_restore_point::run(arguments)),
+        // Verifying runs a whole database, which needs threads.
+        CtlCommand::Backup(arguments) => crate::shell::run(64, crate::ctl_backup::run(*arguments)),
+        CtlCommand::Restore(arguments) => runtime.block_on(crate::ctl_restore::run(*arguments)),
         CtlCommand::Shard(arguments) => runtime.block_on(crate::ctl_pages::run(arguments)),
         CtlCommand::Cache(arguments) => runtime.block_on(crate::ctl_memory::cache(arguments)),
         CtlCommand::Node(arguments) => runtime.block_on(crate::ctl_memory::node(arguments)),
@@ -179,6 +189,14 @@ async fn archive(log: RemoteLog, gives_up: bool) -> Result<(), String> {
         return Ok(());
     }
     println!("archive {id}");
+    let status = backup::archive_status(&log, &log, crate::shell::clock_since_1970()).await.map_err(text)?;
+    if let Some(point) = status.point.filter(|point| point.time_us > 0) {
+        let (timeline, lag) = (status.lineage.timeline, status.lag.as_secs_f64());
+        println!("timeline {timeline}, restorable up to {}, at most {lag:.1} s behind", time(point.time_us));
+    }
+    if let Some(problem) = status.problem {
+        println!("the archive is late: {problem}");
+    }
     println!("{:>8}  {:>17}  {:>17}  {:>17}", "branch", "begin", "end", "durable");
     for found in archived_ranges(&log.list(RANGE_PREFIX).await.map_err(text)?) {
         let (branch, range, _) = found.map_err(text)?;

@@ -68,6 +68,11 @@ pub struct Api {
 }
 
 impl ApiArguments {
+    /// Whether `--log` is given.
+    pub fn has_log(&self) -> bool {
+        !self.log.is_empty()
+    }
+
     /// The cluster of `--log`, for commands that the admin API does not have.
     pub fn cluster(&self) -> Result<Cluster, String> {
         if self.log.is_empty() {

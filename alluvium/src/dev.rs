@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
 
+use backup::Stores;
 use clap::Args;
 use cluster::events::{self, Event};
 use cluster::{Computes, Node, NodeState, Storage};
@@ -19,13 +20,13 @@ use pageserver::PageServerConfig;
 use pageserver::cluster::directory::Directory;
 use pageserver::config::WallClock;
 use parking_lot::Mutex;
-use storage::object::ObjectStore;
 use tokio::sync::watch;
 use uuid::Uuid;
 use wire::Authentication;
 
-use crate::archive::ArchiveArguments;
+use crate::archive::{Archive, ArchiveArguments};
 use crate::backpressure::BackpressureArguments;
+use crate::backup_options::BackupArguments;
 use crate::branch_computes::BranchSettings;
 use crate::console::ClusterTiers;
 use crate::dev_primary::Primary;
@@ -40,7 +41,7 @@ use crate::{admin, archive, dev_pages, shell, size};
 /// Settings of `alluvium dev`.
 #[derive(Args)]
 pub struct DevArguments {
-    /// Where everything is kept: log, object store, caches.
+    /// Where everything is kept: log, caches and, without --store, the object store.
     #[arg(long, env = "ALLUVIUM_DATA_DIR", default_value = "alluvium-data")]
     data_dir: PathBuf,
 
@@ -81,6 +82,9 @@ pub struct DevArguments {
 
     #[command(flatten)]
     archive: ArchiveArguments,
+
+    #[command(flatten)]
+    backups: BackupArguments,
 }
 
 impl DevArguments {
@@ -116,31 +120,41 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
             Access::Tokens(Vec::new())
         }
     };
-    let archive = arguments.archive.archive()?;
     let directory = DataDirectory::open(&arguments.data_dir)?;
     step("data directory locked");
+    let stores = &arguments.archive.stores;
+    let url = match &stores.store {
+        Some(url) => url.clone(),
+        None => format!("file://{}", directory.sub("objects")?.display()),
+    };
+    let objects = stores.s3.open_checked(&url).await?;
+    // An archive on the log's own disk protects nothing, but backups are made of it.
+    let archive = arguments.archive.archive(arguments.backups.target.url().map(|_| url.as_str()))?;
 
     // A sixteenth of the memory, as far as that makes sense: half for what consumers may ask for again, half for appends
     // under way.
     let log_memory = usize::try_from(arguments.memory / 16).map_err(|_| "--memory is too large".to_owned())?;
-    let log_config = LogStoreConfig {
+    let mut log_config = LogStoreConfig {
         retain_all: arguments.retain_log,
         retention_bytes: shell::LOG_RETENTION_BYTES,
         recent_bytes: (log_memory / 2).clamp(1 << 20, 32 << 20),
         queue_bytes: (log_memory / 2).clamp(16 << 20, 64 << 20),
         ..LogStoreConfig::new(directory.sub("log")?)
     };
+    if archive.is_some() {
+        // A new log stays blank until it is known whether it continues a restore.
+        (log_config.peers, log_config.incarnation) = (Vec::new(), crate::backup_options::renewal().archive);
+    }
     let log = tokio::task::block_in_place(|| LogStore::open(log_config))
         .map_err(|error| format!("cannot open the log: {error}"))?;
-    let objects = directory.sub("objects")?;
-    let objects = ObjectStore::open(&format!("file://{}", objects.display()), shell::retry_policy())
-        .map_err(|error| format!("cannot open the object store: {error}"))?;
+    archive::begin_alone(&log, archive.as_ref().map(Archive::store)).await?;
+    crate::timeline::join(&*log.metadata()).await;
     #[expect(clippy::disallowed_methods, reason = "the shell is where randomness comes from")]
     let identity = Uuid::new_v4();
-    Directory::new(log.metadata())
-        .join_store(&objects, &log.client(), identity)
-        .await
-        .map_err(|error| format!("cannot use log/ with objects/ in {}: {error}", arguments.data_dir.display()))?;
+    Directory::new(log.metadata()).join_store(&objects, &log.client(), identity).await.map_err(|error| {
+        let store = stores.store.as_deref().unwrap_or("objects/");
+        format!("cannot use log/ with {store} in {}: {error}", arguments.data_dir.display())
+    })?;
     archive::read_from(&log, archive.as_ref());
     if archive.is_none() {
         // There is no other process to say so, and without it the log would never be trimmed.
@@ -150,8 +164,15 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
     }
     step("log service open");
 
-    // Without a cache on disk: the object store is on the same one.
-    let page_config = PageServerConfig::new(shell::MAIN_BRANCH, arguments.memory / 4);
+    let source = archive.as_ref().map(|archive| Stores { objects: objects.clone(), archive: archive.store().clone() });
+    let backups = arguments.backups.serve((log.client(), log.metadata()), source, &stores.s3)?;
+
+    let mut page_config = PageServerConfig::new(shell::MAIN_BRANCH, arguments.memory / 4);
+    // Only a distant object store is worth a cache on disk.
+    if url.starts_with("s3://") {
+        page_config.cache_dir = Some(directory.sub("layers")?);
+        page_config.spill_disk_bytes = page_config.cache_disk_bytes / 2;
+    }
     let (pages, mut placing) = dev_pages::start(page_config, &objects, &log).await?;
     step("page server attached");
 
@@ -218,6 +239,7 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
     let api = Admin {
         computes: Arc::new(computes().of_one_process(MAX_REPLICAS)),
         storage: Arc::new(storage.of_one_process()),
+        backups,
         ..api
     };
     crate::tokens::report(log.client(), "dev", "dev".to_owned(), Secret::default());
@@ -232,7 +254,7 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
     banner(&arguments.data_dir, address, replicas.address, admin_address);
 
     {
-        let (archiving, log_stopped) = (archive::run(&log, archive), log.stopped());
+        let (archiving, log_stopped) = (archive::run(&log, archive.clone()), log.stopped());
         tokio::pin!(archiving, log_stopped);
         loop {
             tokio::select! {
@@ -251,6 +273,9 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
     replicas.pool.stop().await;
     let flushed = serving.stop().await;
     placing.abort();
+    if let Some(archive) = archive {
+        archive.finish(&log).await;
+    }
     pages.shutdown().await;
     tokio::task::block_in_place(|| log.shutdown());
     flushed?;

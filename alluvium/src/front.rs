@@ -145,7 +145,8 @@ impl Columns {
     fn engine(self, limits: columnar::Limits) -> std::io::Result<columnar::Columnar> {
         let Columns { branch, objects, computes, secret, own_address, .. } = self;
         let peers = crate::peers::Peers { computes, branch, own_address, secret, known: Default::default() };
-        columnar::Columnar::new(limits, objects.map(|objects| (objects, branch)), Some(Arc::new(peers)))
+        let prefix = storage::stored_columns::prefix(branch, crate::timeline::number());
+        columnar::Columnar::new(limits, objects.map(|objects| (objects, prefix)), Some(Arc::new(peers)))
     }
 }
 

@@ -99,7 +99,11 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
     let addresses: Vec<_> = peers.values().cloned().chain(listen.map(|listen| listen.to_string())).collect();
     let token = cluster.secret.read(&addresses)?;
     cluster.secret.renew(&token)?;
-    let archive = archive.archive()?;
+    let is_unintended = !archive.no_archive;
+    let archive = archive.archive(None)?;
+    if archive.is_none() && is_unintended {
+        tracing::warn!("without --store the log is not archived: the database is lost if the log's disks are");
+    }
     let metrics = control::metrics::install()?;
     let listen = match listen {
         Some(listen) => listen,
@@ -131,8 +135,13 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
     let to_peers = RemoteConfig { secret: token.clone(), ..RemoteConfig::new(peers.values().cloned().collect()) };
     let to_peers = RemoteLog::open(to_peers).map_err(|error| format!("--peers: {error}"))?;
     let credentials = Credentials { cluster: cluster.cluster_id, token, node_id };
-    let config =
-        MemberConfig { store, credentials: credentials.clone(), peers, filtering: Some(Arc::new(PageFiltering)) };
+    let config = MemberConfig {
+        store,
+        credentials: credentials.clone(),
+        peers,
+        filtering: Some(Arc::new(PageFiltering)),
+        archive: archive.as_ref().map(|archive| archive.store().clone()),
+    };
     let member = tokio::task::block_in_place(|| LogMember::start(config))
         .map_err(|error| format!("cannot open the log: {error}"))?;
 

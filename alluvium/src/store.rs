@@ -9,6 +9,9 @@ use storage::object::{ObjectStore, S3Credentials, S3Options, create_bucket};
 
 use crate::{shell, size};
 
+/// Attempts of [`S3Arguments::check_in_background`], and the pause between them.
+const CHECKS: (usize, Duration) = (120, Duration::from_secs(5));
+
 /// Where the object store is.
 #[derive(Args)]
 pub struct StoreArguments {
@@ -22,45 +25,26 @@ pub struct StoreArguments {
 }
 
 /// How a store on S3 is reached.
-#[derive(Args)]
+#[derive(Args, Clone)]
 pub struct S3Arguments {
     /// Endpoint of an S3 store other than Amazon's: https://host:port, or http://host:port within a trusted network.
-    #[arg(long, env = "ALLUVIUM_STORE_ENDPOINT")]
-    store_endpoint: Option<String>,
+    #[arg(long, env = "ALLUVIUM_STORE_ENDPOINT", global = true)]
+    pub store_endpoint: Option<String>,
 
     /// Region of the bucket.
-    #[arg(long, env = "ALLUVIUM_STORE_REGION")]
-    store_region: Option<String>,
+    #[arg(long, env = "ALLUVIUM_STORE_REGION", global = true)]
+    pub store_region: Option<String>,
 
     /// File with the credentials for S3, in the format of Amazon's shared credentials files; its section is named by
     /// AWS_PROFILE, or default.
-    #[arg(long, env = "ALLUVIUM_STORE_CREDENTIALS")]
-    store_credentials: Option<PathBuf>,
+    #[arg(long, env = "ALLUVIUM_STORE_CREDENTIALS", global = true)]
+    pub store_credentials: Option<PathBuf>,
 }
 
 impl StoreArguments {
     /// Opens the store. One on S3 is refused unless it honours conditional PUT.
     pub async fn open(&self) -> Result<ObjectStore, String> {
-        let store = self.s3.open(&self.store)?;
-        let Some(key) = probe_key(&self.store) else { return Ok(store) };
-        let probe = async || store.probe(&key).await.map_err(|error| error.to_string());
-        let lacks_bucket = |error: &str| error.contains("NoSuchBucket");
-        let mut outcome = probe().await;
-        // Whoever runs a store of their own wants no other step. On Amazon's, buckets belong to whoever pays for them.
-        if self.s3.store_endpoint.is_some() && outcome.as_ref().is_err_and(|error| lacks_bucket(error)) {
-            create_bucket(&self.store, &self.s3.options()?)
-                .await
-                .map_err(|error| format!("the bucket of {} does not exist, and cannot be made: {error}", self.store))?;
-            tracing::info!("the bucket of {} was made", self.store);
-            outcome = probe().await;
-        }
-        match outcome {
-            Ok(()) => Ok(store),
-            Err(error) if lacks_bucket(&error) => {
-                Err(format!("the bucket of {} does not exist: create it first", self.store))
-            }
-            Err(error) => Err(format!("the object store {} cannot be used: {error}", self.store)),
-        }
+        self.s3.open_checked(&self.store).await
     }
 }
 
@@ -106,6 +90,42 @@ impl S3Arguments {
         }
         ObjectStore::open_with(url, &options, shell::retry_policy())
             .map_err(|error| format!("cannot open the object store: {error}"))
+    }
+
+    /// Opens a store that is to be written. One on S3 is refused unless it honours conditional PUT.
+    pub async fn open_checked(&self, url: &str) -> Result<ObjectStore, String> {
+        let store = self.open(url)?;
+        self.check(url, &store).await.map(|()| store)
+    }
+
+    /// The same check for a process that must start while the store is away. A failure is a warning.
+    pub fn check_in_background(&self, url: &str, store: ObjectStore) {
+        let (s3, url) = (self.clone(), url.to_owned());
+        tokio::spawn(async move {
+            for _ in 0..CHECKS.0 {
+                let Err(error) = s3.check(&url, &store).await else { return };
+                tracing::warn!("{error}");
+                tokio::time::sleep(CHECKS.1).await;
+            }
+        });
+    }
+
+    async fn check(&self, url: &str, store: &ObjectStore) -> Result<(), String> {
+        let Some(key) = probe_key(url) else { return Ok(()) };
+        let lacks_bucket = |error: &str| error.contains("NoSuchBucket");
+        let mut outcome = store.probe(&key).await.map_err(|error| error.to_string());
+        // Whoever runs a store of their own wants no other step. On Amazon's, buckets belong to whoever pays for them.
+        if self.store_endpoint.is_some() && outcome.as_ref().is_err_and(|error| lacks_bucket(error)) {
+            create_bucket(url, &self.options()?)
+                .await
+                .map_err(|error| format!("the bucket of {url} does not exist, and cannot be made: {error}"))?;
+            tracing::info!("the bucket of {url} was made");
+            outcome = store.probe(&key).await.map_err(|error| error.to_string());
+        }
+        outcome.map_err(|error| match lacks_bucket(&error) {
+            true => format!("the bucket of {url} does not exist: create it first"),
+            false => format!("the object store {url} cannot be used: {error}"),
+        })
     }
 
     fn options(&self) -> Result<S3Options, String> {

@@ -68,8 +68,8 @@ use sql::error::SqlError;
 use sql::executor::{ExecContext, HashMemory};
 use sql::plan::{OutputColumn, Plan};
 use sql::store::Interrupt;
+use storage::Lsn;
 use storage::object::ObjectStore;
-use storage::{BranchId, Lsn};
 
 pub use fragments::{Fragment, Peer, Peers};
 use part::ColumnarPart;
@@ -99,11 +99,11 @@ pub struct Columnar {
 }
 
 impl Columnar {
-    /// Starts the engine's threads. With `objects`, copies are kept there, too, for the next start and for other computes of the branch.
-    /// `peers` may run a fragment of queries that ask for it.
+    /// Starts the engine's threads. With `objects`, copies are kept there, too, below [`storage::stored_columns::prefix`], for the next
+    /// start and for other computes of the branch. `peers` may run a fragment of queries that ask for it.
     pub fn new(
         limits: Limits,
-        objects: Option<(ObjectStore, BranchId)>,
+        objects: Option<(ObjectStore, String)>,
         peers: Option<Arc<dyn Peers>>,
     ) -> std::io::Result<Columnar> {
         let workers = Arc::new(part::Workers::new(&limits, peers)?);
@@ -111,7 +111,7 @@ impl Columnar {
         let copies_bytes = limits.memory_bytes.max(limits.disk_bytes) / 2;
         let cache = cache::ColumnCache::new(limits.memory_bytes, limits.directory, limits.disk_bytes);
         let storing =
-            objects.clone().map(|(objects, branch)| Storing::new(objects, branch, copies_bytes, workers.handle()));
+            objects.clone().map(|(objects, prefix)| Storing::new(objects, prefix, copies_bytes, workers.handle()));
         let tables = Arc::new(Tables::new(cache, copies_bytes, storing));
         workers.keep_up(Arc::downgrade(&tables));
         Ok(Columnar { tables, workers, objects: objects.map(|(objects, _)| objects) })

@@ -109,6 +109,12 @@ services:
     command: control --listen 0.0.0.0:8430 --tokens /secrets/api/tokens
     healthcheck: {test: [CMD, /alluvium, ctl, health, "127.0.0.1:8430"]}
     volumes: [*cluster, *store, "secrets-api:/secrets/api:ro"]
+    environment:
+      <<: *environment
+      # Backups in a second store, if the shell names one: see docs/operations.md.
+      ALLUVIUM_BACKUP_TO: ${ALLUVIUM_BACKUP_TO:-}
+      ALLUVIUM_BACKUP_CONTINUOUS: ${ALLUVIUM_BACKUP_CONTINUOUS:-false}
+      ALLUVIUM_BACKUP_RETENTION: ${ALLUVIUM_BACKUP_RETENTION:-7d}
     ports: ["127.0.0.1:${ALLUVIUM_CONTROL_PORT:-8430}:8430"]
 
   # Both ports belong to the branch main: 5432 leads to its primary, 5433 to its read pool `reads`, or else to the standby.

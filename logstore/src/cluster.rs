@@ -17,11 +17,13 @@ use std::time::Duration;
 
 use proto::logstore as wire;
 use proto::logstore::raft_service_client::RaftServiceClient;
+use storage::object::ObjectStore;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tonic::transport::{Channel, Endpoint};
 
+use crate::archive::starting_state;
 use crate::client::LogError;
 use crate::cluster_join::{self, Entrance, PeerAnswer};
 use crate::filter::Filtering;
@@ -51,6 +53,8 @@ pub struct MemberConfig {
     pub peers: BTreeMap<u64, String>,
     /// Understands filters of subscriptions; without it these carry everything.
     pub filtering: Option<Arc<dyn Filtering>>,
+    /// The store that the log is archived to. Beside one that holds a database, a cluster begins only with the state of a restore.
+    pub archive: Option<ObjectStore>,
 }
 
 /// A running node of a cluster.
@@ -95,6 +99,7 @@ impl LogMember {
             node,
             raft_id: store.raft_id(),
             address,
+            archive: config.archive,
         };
         let joining = tokio::spawn(async move {
             let reason = joining.run().await;
@@ -172,6 +177,7 @@ struct Joining {
     node: u64,
     raft_id: u64,
     address: String,
+    archive: Option<ObjectStore>,
 }
 
 impl Joining {
@@ -214,8 +220,14 @@ impl Joining {
         match cluster_join::enter(&self.credentials.cluster, self.raft_id, &self.peers, &answers) {
             Entrance::Present => self.present(view).await,
             Entrance::Begin(members) => {
-                tracing::info!(nodes = members.nodes().len(), cluster = members.cluster(), "a new log cluster begins");
-                store.bootstrap(members).await.map(|_| ())
+                let restored = match &self.archive {
+                    Some(archive) => starting_state(archive, self.raft_id).await,
+                    None => Ok(None),
+                };
+                let restored = restored.map_err(|reason| LogError::Unavailable { reason })?;
+                let (nodes, is_restored) = (members.nodes().len(), restored.is_some());
+                tracing::info!(nodes, cluster = members.cluster(), is_restored, "a new log cluster begins");
+                store.bootstrap(members, restored).await.map(|_| ())
             }
             Entrance::Wait(reason) => Err(LogError::Unavailable { reason }),
         }

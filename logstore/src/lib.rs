@@ -35,12 +35,14 @@ pub mod step_driver;
 mod store;
 pub mod stream;
 mod subscription;
+pub mod survivor;
 pub mod tls;
 pub mod transport;
 mod wire;
 
 pub use node::ClusterView;
 pub use store::{LogStore, LogStoreConfig, OpenError};
+pub use wire::Malformed;
 
 #[cfg(test)]
 mod tests;

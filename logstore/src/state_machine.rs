@@ -68,6 +68,17 @@ impl StateMachine {
         StateMachine { applied_index: index, members, ..StateMachine::default() }
     }
 
+    /// A new cluster with these members that continues the streams and the metadata of another one, as of `index`.
+    pub fn restored(
+        index: u64,
+        members: Members,
+        branches: BTreeMap<BranchId, BranchState>,
+        metadata: BTreeMap<String, MetadataValue>,
+    ) -> StateMachine {
+        let metadata_bytes = metadata.iter().map(|(key, value)| key.len() + value.bytes.len()).sum();
+        StateMachine { applied_index: index, branches, metadata, metadata_bytes, members }
+    }
+
     /// The nodes that the cluster is to consist of.
     pub fn members(&self) -> &Members {
         &self.members

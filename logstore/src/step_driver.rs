@@ -7,7 +7,7 @@ use metrics::Histogram;
 use storage::{BranchId, Lsn};
 
 use crate::archive::{ArchiveConfig, Archiver};
-use crate::client::{LogClient, LogError};
+use crate::client::{LogClient, LogError, MetadataClient};
 use crate::command::Command;
 use crate::local::LocalClient;
 use crate::node::Node;
@@ -38,6 +38,11 @@ impl StepDriver {
 
     /// A client in the node's process. With an archiver it reads from the archive what is no longer in the log.
     pub fn client(&self) -> Arc<dyn LogClient> {
+        self.client.clone()
+    }
+
+    /// The metadata map, in the node's process.
+    pub fn metadata(&self) -> Arc<dyn MetadataClient> {
         self.client.clone()
     }
 

@@ -19,6 +19,7 @@ use raft::eraftpb::{Entry, Message};
 use storage::object::ObjectStore;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 
+use crate::archive::LogState;
 use crate::client::{LogClient, LogError, MetadataClient};
 use crate::command::Command;
 use crate::committed_tail::CommittedTail;
@@ -212,7 +213,7 @@ pub(crate) enum Request {
     Fetched(FetchRequest, Result<Vec<Entry>, StoreError>),
     /// A sync has ended, after so many microseconds.
     Synced(SyncRequest, std::io::Result<()>, u64),
-    Bootstrap(Members, oneshot::Sender<bool>),
+    Bootstrap(Members, Option<Box<LogState>>, oneshot::Sender<bool>),
     /// To be served by the thread.
     Connection(Connection),
     Shutdown,
@@ -454,9 +455,10 @@ impl LogStore {
     }
 
     /// Begins a cluster with these members, if this node is still blank. Only when all of them have said that they are.
-    pub async fn bootstrap(&self, members: Members) -> Result<bool, LogError> {
+    /// The cluster continues `restored`, if that is given.
+    pub async fn bootstrap(&self, members: Members, restored: Option<LogState>) -> Result<bool, LogError> {
         let (reply, begun) = oneshot::channel();
-        self.inbox.push(Request::Bootstrap(members, reply));
+        self.inbox.push(Request::Bootstrap(members, restored.map(Box::new), reply));
         begun.await.map_err(|_| gone())
     }
 
@@ -653,7 +655,9 @@ fn serve_batch(
             Request::Synced(request, outcome, us) => {
                 node.synced(&request, outcome, us, transport)?;
             }
-            Request::Bootstrap(members, reply) => drop(reply.send(node.bootstrap(members, transport)?)),
+            Request::Bootstrap(members, restored, reply) => {
+                let _ = reply.send(node.bootstrap_from(members, restored.map(|state| *state), transport)?);
+            }
             Request::Unreachable(peer) => node.report_unreachable(peer),
             Request::Connection(_) => unreachable!("taken out before"),
             Request::Shutdown => running = false,

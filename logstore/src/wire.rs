@@ -15,6 +15,11 @@ pub fn get_u8(bytes: &mut Bytes, what: &'static str) -> Result<u8, Malformed> {
     Ok(bytes.get_u8())
 }
 
+/// Reads one `u32`.
+pub fn get_u32(bytes: &mut Bytes, what: &'static str) -> Result<u32, Malformed> {
+    bytes.try_get_u32_le().map_err(|_| Malformed(what))
+}
+
 /// Reads one `u64`.
 pub fn get_u64(bytes: &mut Bytes, what: &'static str) -> Result<u64, Malformed> {
     if bytes.remaining() < 8 {

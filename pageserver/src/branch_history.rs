@@ -7,9 +7,12 @@ use storage::layer::shard_prefix;
 use storage::layout::ShardLayout;
 use storage::manifest::{Manifest, manifest_key};
 use storage::object::ObjectStore;
-use storage::{BranchId, Lsn, ShardId};
+use storage::{BranchId, Generation, Lsn, ShardId};
 
-use crate::owner::OwnerError;
+use crate::owner::{OwnerError, of_timeline};
+
+/// A store, and the lowest generation of the timeline whose manifests count.
+pub type Manifests<'a> = (&'a ObjectStore, Generation);
 
 /// A branch and those it comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,7 +64,7 @@ impl BranchHistory {
     /// layers, or nothing.
     pub async fn initial_manifest(
         &self,
-        store: &ObjectStore,
+        store: Manifests<'_>,
         shard: ShardId,
         layout: ShardLayout,
     ) -> Result<Manifest, OwnerError> {
@@ -92,14 +95,14 @@ impl BranchHistory {
     }
 }
 
-async fn read_manifest(store: &ObjectStore, branch: BranchId, shard: ShardId) -> Result<Option<Manifest>, OwnerError> {
-    let found = store.read_versioned(&manifest_key(&shard_prefix(branch, shard))).await?;
-    Ok(found.map(|found| Manifest::decode(&found.bytes)).transpose()?)
+async fn read_manifest(store: Manifests<'_>, branch: BranchId, shard: ShardId) -> Result<Option<Manifest>, OwnerError> {
+    let (store, first) = store;
+    of_timeline(store.read_versioned(&manifest_key(&shard_prefix(branch, shard))).await?.as_ref(), first)
 }
 
 /// An ancestor's manifest of a shard, for a branch with `layout`.
 async fn inherited(
-    store: &ObjectStore,
+    store: Manifests<'_>,
     ancestor: BranchId,
     shard: ShardId,
     layout: ShardLayout,
@@ -118,7 +121,7 @@ async fn inherited(
 /// Splits may be seen to two at once, and by servers that know of one of them only. What holds is that a shard's manifest never has a
 /// layout before all shards that come from it under that layout have theirs (`crate::owner`).
 pub(crate) async fn origin(
-    store: &ObjectStore,
+    store: Manifests<'_>,
     branch: BranchId,
     shard: ShardId,
     layout: ShardLayout,

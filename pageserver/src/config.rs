@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use storage::layout::ShardLayout;
-use storage::{BranchId, ShardId};
+use storage::{BranchId, Generation, ShardId};
 
 use crate::admission::AdmissionSettings;
 use crate::branch_history::BranchHistory;
@@ -24,6 +24,8 @@ pub struct PageServerConfig {
     pub layout: ShardLayout,
     /// Which of them are served.
     pub shard: ShardId,
+    /// The lowest generation of the log's timeline. Manifests of earlier timelines count as absent; those of later ones are not touched.
+    pub first_generation: Generation,
     /// Directory for the local cache of layers. May be deleted between runs. `None`: no cache on disk, as when the
     /// object store is a local directory itself.
     pub cache_dir: Option<PathBuf>,
@@ -79,6 +81,7 @@ impl PageServerConfig {
             branch_history: BranchHistory::root(branch),
             layout: ShardLayout::SINGLE,
             shard: ShardId(0),
+            first_generation: Generation(0),
             cache_dir: None,
             cache_disk_bytes: 4 << 30,
             spill_disk_bytes: 0,

@@ -12,7 +12,7 @@ use storage::layer::shard_prefix;
 use storage::layout::ShardLayout;
 use storage::manifest::{Manifest, manifest_key};
 use storage::object::{ObjectError, ObjectStore};
-use storage::{BranchId, Lsn, ShardId};
+use storage::{BranchId, Generation, Lsn, ShardId};
 
 use crate::branch_history::BranchHistory;
 use crate::caches::Caches;
@@ -20,7 +20,7 @@ use crate::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageSer
 use crate::cluster::directory::DirectoryError;
 use crate::cluster::store_identity::check_log_end;
 use crate::config::PageServerConfig;
-use crate::owner::OwnerError;
+use crate::owner::{OwnerError, of_timeline};
 use crate::scrub::ScrubReport;
 use crate::secondary::Secondaries;
 use crate::server::{PageServer, StartError};
@@ -40,6 +40,8 @@ struct Served {
 pub struct PageHost {
     /// What all shards have in common; branch and shard are each one's own.
     config: PageServerConfig,
+    /// See [`PageServerConfig::first_generation`].
+    first_generation: RwLock<Generation>,
     caches: Caches,
     store: ObjectStore,
     log: Arc<dyn LogClient>,
@@ -52,7 +54,24 @@ impl PageHost {
     /// all shards of a branch.
     pub fn new(config: PageServerConfig, store: ObjectStore, log: Arc<dyn LogClient>) -> PageHost {
         let caches = Caches::new(&config);
-        PageHost { config, caches, store, log, shards: RwLock::default(), secondaries: Secondaries::default() }
+        PageHost {
+            first_generation: RwLock::new(config.first_generation),
+            config,
+            caches,
+            store,
+            log,
+            shards: RwLock::default(),
+            secondaries: Secondaries::default(),
+        }
+    }
+
+    /// Sets [`PageServerConfig::first_generation`] for the shards that are attached from now on.
+    pub fn set_first_generation(&self, first: Generation) {
+        *self.first_generation.write() = first;
+    }
+
+    fn first_generation(&self) -> Generation {
+        *self.first_generation.read()
     }
 
     /// Where layers are.
@@ -108,6 +127,7 @@ impl PageHost {
             branch_history: branch_history.clone(),
             layout,
             shard,
+            first_generation: self.first_generation(),
             // One server may come to serve all of them.
             buffer_bytes: share(self.config.buffer_bytes),
             frozen_bytes: share(self.config.frozen_bytes),
@@ -185,7 +205,7 @@ impl PageHost {
         let failed = |source: OwnerError| StartError { branch, source };
         let found = self.store.read_versioned(&manifest_key(&shard_prefix(branch, shard))).await;
         let found = found.map_err(|error| failed(error.into()))?;
-        found.map(|found| Manifest::decode(&found.bytes)).transpose().map_err(|error| failed(error.into()))
+        of_timeline(found.as_ref(), self.first_generation()).map_err(failed)
     }
 
     /// How the pages of a branch were distributed when a shard was attached; `None` when it is not served here.

@@ -6,7 +6,7 @@ use storage::layer::shard_prefix;
 use storage::layout::ShardLayout;
 use storage::manifest::{Manifest, ManifestError, manifest_key};
 use storage::object::{ObjectError, ObjectStore, SwapError, Versioned};
-use storage::{BranchId, Lsn, ShardId};
+use storage::{BranchId, Generation, Lsn, ShardId};
 use tokio::sync::Mutex;
 use uuid::Uuid;
 
@@ -17,7 +17,10 @@ use crate::branch_history::{self, BranchHistory};
 pub enum OwnerError {
     /// Stop: another page server owns the shard now.
     #[error("shard was taken over by generation {generation} of writer {writer}")]
-    Lost { generation: storage::Generation, writer: Uuid },
+    Lost { generation: Generation, writer: Uuid },
+    /// Stop: the database was restored, and this server belongs to the cluster from before.
+    #[error("the shard belongs to timeline {timeline}: the database was restored, and this cluster is fenced")]
+    Fenced { timeline: u32 },
     /// The server stops, and it is not known whether the change was made.
     #[error("the manifest's change was given up")]
     Abandoned,
@@ -47,26 +50,27 @@ pub struct ManifestOwner {
 }
 
 impl ManifestOwner {
-    /// Takes a shard over from its previous owner; `layout` is what the branch is known to have.
+    /// Takes a shard over from its previous owner; `layout` is what the branch is known to have, and `first` the lowest generation
+    /// of the writer's timeline.
     pub async fn attach(
         store: &ObjectStore,
         branch_history: &BranchHistory,
         (shard, layout): (ShardId, ShardLayout),
-        writer: Uuid,
+        (writer, first): (Uuid, Generation),
     ) -> Result<ManifestOwner, OwnerError> {
         let branch = branch_history.branch();
         let key = manifest_key(&shard_prefix(branch, shard));
         loop {
             let found = store.read_versioned(&key).await?;
-            let manifest = match &found {
-                Some(found) => split_in_place(store, Manifest::decode(&found.bytes)?, layout).await?,
-                None => match branch_history::origin(store, branch, shard, layout).await? {
+            let mut manifest = match of_timeline(found.as_ref(), first)? {
+                Some(found) => split_in_place(store, found, layout).await?,
+                None => match branch_history::origin((store, first), branch, shard, layout).await? {
                     Some(origin) => {
                         let heirs = layout.heirs(shard).into_iter().filter(|heir| *heir != shard);
                         split_off(store, &origin, heirs, layout).await?;
                         origin.split(shard, layout)
                     }
-                    None => branch_history.initial_manifest(store, shard, layout).await?,
+                    None => branch_history.initial_manifest((store, first), shard, layout).await?,
                 },
             };
             if (manifest.branch, manifest.shard) != (branch, shard) {
@@ -75,6 +79,7 @@ impl ManifestOwner {
             if manifest.layout != layout {
                 return Err(OwnerError::Layout { found: manifest.layout, expected: layout });
             }
+            manifest.generation = manifest.generation.max(first);
             // A trial of ours whose answer was lost may have taken effect: taking over from oneself is harmless.
             let ours = manifest.taken_over(writer);
             match store.swap(&key, found.as_ref(), ours.encode()).await {
@@ -145,6 +150,19 @@ impl ManifestOwner {
     }
 }
 
+/// A stored manifest for a server of the timeline that begins with the generation `first`.
+///
+/// A restore gives every shard a manifest of its timeline. One of an earlier timeline was written by a fenced server afterwards, for
+/// a shard that did not exist, and counts as absent.
+pub(crate) fn of_timeline(found: Option<&Versioned>, first: Generation) -> Result<Option<Manifest>, OwnerError> {
+    let Some(found) = found else { return Ok(None) };
+    let manifest = Manifest::decode(&found.bytes)?;
+    match manifest.generation.timeline() {
+        timeline if timeline > first.timeline() => Err(OwnerError::Fenced { timeline }),
+        timeline => Ok((timeline == first.timeline()).then_some(manifest)),
+    }
+}
+
 /// A manifest from before a split as that of the shard that keeps its number.
 async fn split_in_place(store: &ObjectStore, manifest: Manifest, layout: ShardLayout) -> Result<Manifest, OwnerError> {
     if !layout.is_split_of(manifest.layout) {
@@ -165,11 +183,22 @@ async fn split_off(
 ) -> Result<(), OwnerError> {
     for shard in shards.rev() {
         let key = manifest_key(&shard_prefix(manifest.branch, shard));
-        match store.swap(&key, None, manifest.split(shard, layout).encode()).await {
-            // It has one already, perhaps with changes since.
-            Ok(_) | Err(SwapError::Conflict { .. }) => {}
-            Err(SwapError::Doubtful { key, reason }) => return Err(ObjectError::Transient { key, reason }.into()),
-            Err(SwapError::Object(error)) => return Err(error.into()),
+        let first = Generation::first_of(manifest.generation.timeline(), 0);
+        let bytes = Manifest { generation: first, ..manifest.split(shard, layout) }.encode();
+        let mut expected = None;
+        loop {
+            match store.swap(&key, expected.as_ref(), bytes.clone()).await {
+                Ok(_) => break,
+                // It has one already, perhaps with changes since.
+                Err(SwapError::Conflict { current, .. })
+                    if current.is_none() || of_timeline(current.as_ref(), first)?.is_some() =>
+                {
+                    break;
+                }
+                Err(SwapError::Conflict { current, .. }) => expected = current,
+                Err(SwapError::Doubtful { key, reason }) => return Err(ObjectError::Transient { key, reason }.into()),
+                Err(SwapError::Object(error)) => return Err(error.into()),
+            }
         }
     }
     Ok(())

@@ -21,7 +21,7 @@ use crate::caches::Caches;
 use crate::client::PageClient;
 use crate::cluster::plan::ShardKey;
 use crate::config::PageServerConfig;
-use crate::owner::OwnerError;
+use crate::owner::{OwnerError, of_timeline};
 use crate::server::LocalPageClient;
 use crate::shard::Shard;
 use crate::tasks;
@@ -42,7 +42,7 @@ pub(crate) struct Secondary {
 /// The stored manifest; `None` if there is none with the shard's layout.
 async fn read_manifest(config: &PageServerConfig, store: &ObjectStore) -> Result<Option<Manifest>, OwnerError> {
     let found = store.read_versioned(&manifest_key(&shard_prefix(config.branch, config.shard))).await?;
-    let manifest = found.map(|found| Manifest::decode(&found.bytes)).transpose()?;
+    let manifest = of_timeline(found.as_ref(), config.first_generation)?;
     Ok(manifest
         .filter(|found| (found.branch, found.shard, found.layout) == (config.branch, config.shard, config.layout)))
 }

@@ -98,8 +98,8 @@ impl Shard {
         store: ObjectStore,
         writer: Uuid,
     ) -> Result<Shard, OwnerError> {
-        let owner =
-            ManifestOwner::attach(&store, &config.branch_history, (config.shard, config.layout), writer).await?;
+        let (shard, writer) = ((config.shard, config.layout), (writer, config.first_generation));
+        let owner = ManifestOwner::attach(&store, &config.branch_history, shard, writer).await?;
         let manifest = owner.manifest().await;
         Ok(Shard::new(config, caches, store, &manifest, Role::Owner(Box::new(owner))))
     }
@@ -339,6 +339,12 @@ impl Shard {
         metrics::gauge!(names::LAYERS, self.labels()).set(layers);
         metrics::gauge!(names::DURABLE_LSN, self.labels()).set(shown(self.view().layers().durable_lsn()));
         metrics::gauge!(names::INGESTED_LSN, self.labels()).set(shown(self.ingested()));
+    }
+
+    /// Whether the stored manifest is still this server's. False if that is not known.
+    pub async fn is_owner(&self) -> bool {
+        let Role::Owner(owner) = &self.role else { return false };
+        owner.is_current().await.unwrap_or(false)
     }
 
     /// The log no longer has what comes after what was read. Either the shard has another owner, who holds it in layers,

@@ -93,6 +93,22 @@ identifier! {
     Generation
 }
 
+impl Generation {
+    /// The bits above these are the timeline.
+    const TIMELINE_SHIFT: u32 = 40;
+
+    /// The lowest generation of a timeline. `salt` keeps apart the layer names of two restores from one backup.
+    pub fn first_of(timeline: u32, salt: u64) -> Generation {
+        let offset = if timeline == 0 { 0 } else { (salt % (1 << 19)) << 20 };
+        Generation(u64::from(timeline) << Generation::TIMELINE_SHIFT | offset)
+    }
+
+    /// The timeline of the owner: zero until the database is restored.
+    pub fn timeline(self) -> u32 {
+        (self.0 >> Generation::TIMELINE_SHIFT) as u32
+    }
+}
+
 /// A B+tree, named by its root page, which never moves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TreeId(pub PageNo);

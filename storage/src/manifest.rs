@@ -154,6 +154,12 @@ impl Manifest {
         })
     }
 
+    /// This shard as it was at `lsn`: later records are hidden, as they are from a branch. `None` if history that old is no longer kept.
+    pub fn rewound(&self, lsn: Lsn) -> Option<Manifest> {
+        let Manifest { durable_lsn, layers, marks, .. } = self.branched(self.branch, lsn)?;
+        Some(Manifest { durable_lsn, layers, marks, ..self.clone() })
+    }
+
     /// The first manifest of a shard that comes from this one by a split: the same layers, of which it uses its own pages'.
     pub fn split(&self, shard: ShardId, layout: ShardLayout) -> Manifest {
         assert!(layout.is_split_of(self.layout), "{layout:?} is no split of {:?}", self.layout);

@@ -14,9 +14,12 @@ pub const VERSION: u8 = 1;
 /// The name of the manifest below [`prefix`].
 pub const MANIFEST: &str = "manifest";
 
-/// The prefix of a branch's objects.
-pub fn prefix(branch: BranchId) -> String {
-    format!("branches/{branch}/columns")
+/// The prefix of a branch's objects. Each timeline has its own: copies from before a restore may show commits that were lost.
+pub fn prefix(branch: BranchId, timeline: u32) -> String {
+    match timeline {
+        0 => format!("branches/{branch}/columns"),
+        _ => format!("branches/{branch}/columns-{timeline}"),
+    }
 }
 
 /// The checksum with which an object begins: of its key and of the bytes that follow.

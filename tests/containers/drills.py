@@ -10,6 +10,7 @@ import time
 from .cluster import LOG_NODES, Writer
 from .engine import Failure, program, run, succeeds, wait_for
 from .operations import drop_table, expect, rotation, upgrade
+from .restores import backup, restore, survivor
 
 COMPUTES = ["compute1", "compute2", "compute3", "compute4"]
 PAGE_SERVERS = ["pages1", "pages2"]
@@ -151,8 +152,7 @@ def lost_log(cluster, _):
     cluster.compose("down", "--timeout", "0")
     cluster.engine.call("volume", "rm", *(f"{cluster.engine.project}_{name}" for name in LOG_NODES + PAGE_SERVERS))
     cluster.compose("up", "--detach", "--no-build")
-    cluster.log_leader()
-    refusal = wait_for("the refusal", lambda: re.search(r"(the log does not belong.*)", cluster.logs(*PAGE_SERVERS)), seconds=60)[1]
+    refusal = wait_for("the refusal", lambda: re.search(r"(the object store holds a database.*)", cluster.logs(*LOG_NODES)), seconds=60)[1]
     deadline = time.monotonic() + 10
     while time.monotonic() < deadline:
         expect(not succeeds(*cluster.psql(), "--command", "CREATE TABLE after_loss (id int)"), "the empty log acknowledged a write")
@@ -186,4 +186,4 @@ def full_disk(cluster, options):
 
 
 # Those that spoil the cluster come last, so that the others share one.
-DRILLS = {drill.__name__.replace("_", "-"): drill for drill in (image, admin_ports, branch, kill_primary, kill_leader, load, upgrade, rotation, drop_table, lost_log, full_disk)}
+DRILLS = {drill.__name__.replace("_", "-"): drill for drill in (image, admin_ports, branch, kill_primary, kill_leader, load, upgrade, rotation, drop_table, lost_log, restore, survivor, backup, full_disk)}

@@ -104,7 +104,7 @@ impl LogNodes {
         self.ports.keys().map(|&node| self.address(node)).collect()
     }
 
-    fn data_dir(&self, node: u64) -> PathBuf {
+    pub fn data_dir(&self, node: u64) -> PathBuf {
         self.elsewhere.get(&node).cloned().unwrap_or_else(|| self.directory.join(format!("log-{node}")))
     }
 
@@ -137,6 +137,11 @@ impl LogNodes {
 
     pub fn kill(&mut self, node: u64) {
         self.running.remove(&node).expect("it runs").kill();
+    }
+
+    /// The process of a node, which is the caller's from now on.
+    pub fn take(&mut self, node: u64) -> Tier {
+        self.running.remove(&node).expect("it runs")
     }
 
     pub fn process(&self, node: u64) -> u32 {

@@ -24,8 +24,8 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use sql::store::Leaf;
 use storage::object::{ObjectError, ObjectStore, SwapError, Versioned};
-use storage::stored_columns::{self, MANIFEST};
-use storage::{BranchId, Lsn, TreeId};
+use storage::stored_columns::MANIFEST;
+use storage::{Lsn, TreeId};
 use tokio::time::timeout;
 
 use crate::copy::{Layout, TableCopy};
@@ -91,7 +91,7 @@ struct Manifest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Entry {
     name: String,
-    /// As of which LSN. Page servers read it, too: [`stored_columns::newest_lsn`].
+    /// As of which LSN. Page servers read it, too: [`storage::stored_columns::newest_lsn`].
     at: u64,
     /// Positions in the table, ascending.
     columns: Vec<usize>,
@@ -155,8 +155,8 @@ pub(crate) enum StoredError {
 type Result<T> = std::result::Result<T, StoredError>;
 
 impl StoredCopies {
-    pub(crate) fn new(objects: ObjectStore, branch: BranchId, limit_bytes: usize) -> StoredCopies {
-        StoredCopies { objects, prefix: stored_columns::prefix(branch), limit_bytes, known: Mutex::default() }
+    pub(crate) fn new(objects: ObjectStore, prefix: String, limit_bytes: usize) -> StoredCopies {
+        StoredCopies { objects, prefix, limit_bytes, known: Mutex::default() }
     }
 
     fn key(&self, name: &str) -> String {

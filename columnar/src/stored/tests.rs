@@ -37,7 +37,7 @@ fn layout(columns: Vec<usize>) -> sql::error::Result<Layout> {
 }
 
 fn copies(objects: &ObjectStore, limit_bytes: usize) -> StoredCopies {
-    StoredCopies::new(objects.clone(), BranchId(7), limit_bytes)
+    StoredCopies::new(objects.clone(), storage::stored_columns::prefix(storage::BranchId(7), 0), limit_bytes)
 }
 
 fn store() -> ObjectStore {

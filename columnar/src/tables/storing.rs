@@ -6,8 +6,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use sql::error::{Result, SqlError, SqlState};
 use sql::store::Interrupt;
+use storage::TreeId;
 use storage::object::ObjectStore;
-use storage::{BranchId, TreeId};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout};
 
@@ -32,8 +32,8 @@ pub(crate) struct Storing {
 }
 
 impl Storing {
-    pub(crate) fn new(objects: ObjectStore, branch: BranchId, limit_bytes: usize, runtime: Handle) -> Storing {
-        let copies = StoredCopies::new(objects, branch, limit_bytes);
+    pub(crate) fn new(objects: ObjectStore, prefix: String, limit_bytes: usize, runtime: Handle) -> Storing {
+        let copies = StoredCopies::new(objects, prefix, limit_bytes);
         Storing { copies, runtime, asked: Mutex::default(), loading: Mutex::default() }
     }
 

@@ -4,6 +4,7 @@
 //! API can tell its state, and none has to stay alive for it.
 
 mod access;
+mod backups;
 mod branches;
 mod error;
 mod memory;
@@ -29,6 +30,7 @@ use cluster::{AutoScaling, Computes, Instance, InstanceType, Operation, Progress
 use serde::Serialize;
 
 pub use access::{Access, CurrentAccess, Scope};
+pub use backups::BackupResource;
 pub use branches::percent_encoded;
 pub use error::{ErrorAnswer, ErrorBody};
 pub use memory::CacheNode;
@@ -52,6 +54,8 @@ pub struct Admin {
     pub computes: Arc<Computes>,
     /// Its branches and page servers.
     pub storage: Arc<Storage>,
+    /// Its archive and its backups.
+    pub backups: Arc<backup::Service>,
     /// Who may call.
     pub access: Access,
     /// The address at which clients reach the primary of `main`, host:port; none: the one that its compute advertises.
@@ -95,6 +99,7 @@ pub fn router(admin: Admin) -> Router {
         .route("/v1/clusters/{cluster}/nodes/{node}", axum::routing::patch(memory::resize_node))
         .route("/v1/operations", get(list_operations))
         .route("/v1/operations/{operation}", get(get_operation))
+        .merge(backups::routes())
         .layer(axum::middleware::map_response(in_json))
         .with_state(Arc::new(admin))
 }

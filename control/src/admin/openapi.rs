@@ -101,5 +101,5 @@ struct Document;
 
 /// The API's description, as of OpenAPI 3.1.
 pub fn document() -> utoipa::openapi::OpenApi {
-    Document::openapi().merge_from(crate::console::Document::openapi())
+    Document::openapi().merge_from(crate::console::Document::openapi()).merge_from(super::backups::Document::openapi())
 }

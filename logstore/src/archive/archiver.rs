@@ -15,7 +15,8 @@ use storage::{BranchId, Lsn};
 use tokio::task::JoinHandle;
 
 use super::reader::{ReadError, read_piece};
-use super::retention::drop_pieces;
+use super::recorder::{Recorder, Sample, check_fence, measure_lag};
+use super::retention::Retention;
 use super::{
     ARCHIVE_CONSUMER, ARCHIVE_KEY, ArchiveConfig, ArchiveId, ArchivedRange, Piece, RANGE_PREFIX, archived_ranges,
     identity_key, piece_key, range_key,
@@ -43,16 +44,26 @@ impl Archiver {
     /// The same for the node that a client belongs to.
     pub(crate) fn start_with(log: LocalClient, config: ArchiveConfig) -> Archiver {
         log.set_archive(config.store.clone());
-        let work = Work {
-            log,
-            config,
-            archive: None,
-            probed: false,
-            probes: 0,
-            reported: BTreeMap::new(),
-            metrics: Metrics::new(),
-        };
-        Archiver { task: tokio::spawn(work.run()) }
+        let work = Work::new(log.clone(), config.clone());
+        let measuring = measure_lag(log, config, work.recorder.progress.clone());
+        let task = tokio::spawn(async move {
+            tokio::select! {
+                biased;
+                reason = work.run() => reason,
+                () = measuring => unreachable!("the lag is measured without end"),
+            }
+        });
+        Archiver { task }
+    }
+
+    /// Archives everything that is committed, once, if `store` leads. For the end of a log's only node, when its archiver has
+    /// stopped.
+    pub async fn catch_up(store: &LogStore, config: ArchiveConfig) -> Result<(), String> {
+        match Work::new((*store.local_client()).clone(), config).round().await {
+            Ok(()) => Ok(()),
+            Err(Trouble::Log(error)) => Err(error.to_string()),
+            Err(Trouble::Store(reason) | Trouble::Fatal(reason)) => Err(reason),
+        }
     }
 
     /// Resolves when the store cannot be used for an archive at all, with the reason, or when the node has stopped.
@@ -77,8 +88,8 @@ pub(super) enum Trouble {
     Log(LogError),
     /// The object store does not do its work, or holds what it should not.
     Store(String),
-    /// Never use this store.
-    Dishonest(String),
+    /// The node must stop: the store breaks its contract, or a restore has fenced this log.
+    Fatal(String),
 }
 
 impl From<LogError> for Trouble {
@@ -121,10 +132,13 @@ struct Work {
     /// Which archive, once the store was seen to hold it.
     archive: Option<ArchiveId>,
     probed: bool,
+    is_fence_checked: bool,
     /// Probes begun.
     probes: u64,
     /// What was reported as consumer, by this process.
     reported: BTreeMap<BranchId, Lsn>,
+    recorder: Recorder,
+    retention: Retention,
     metrics: Metrics,
 }
 
@@ -136,6 +150,21 @@ pub(super) struct Known {
 }
 
 impl Work {
+    fn new(log: LocalClient, config: ArchiveConfig) -> Work {
+        Work {
+            log,
+            config,
+            archive: None,
+            probed: false,
+            is_fence_checked: false,
+            probes: 0,
+            reported: BTreeMap::new(),
+            recorder: Recorder::new(),
+            retention: Retention::default(),
+            metrics: Metrics::new(),
+        }
+    }
+
     /// Returns why there will be no archive.
     async fn run(mut self) -> String {
         let mut failures: u32 = 0;
@@ -147,6 +176,7 @@ impl Work {
             let pause = match self.round().await {
                 Ok(()) => {
                     failures = 0;
+                    self.recorder.progress.lock().failure = None;
                     self.config.pause
                 }
                 // Changes of the leader are no failure.
@@ -157,10 +187,11 @@ impl Work {
                 Err(Trouble::Store(reason)) => {
                     self.metrics.failures.increment(1);
                     tracing::warn!(reason, "the log is not being archived, and cannot be trimmed");
+                    self.recorder.progress.lock().failure = Some(reason);
                     failures += 1;
                     self.pause_after(failures)
                 }
-                Err(Trouble::Dishonest(reason)) => return reason,
+                Err(Trouble::Fatal(reason)) => return reason,
             };
             tokio::time::sleep(pause).await;
         }
@@ -175,7 +206,12 @@ impl Work {
         self.probe().await?;
         if !self.log.read(Read::View).await?.is_leader {
             self.reported.clear();
+            self.recorder.step_down();
             self.metrics.lag_bytes.set(0.0);
+            if !self.is_fence_checked {
+                check_fence(&self.log, &self.config).await?;
+                self.is_fence_checked = true;
+            }
             return Ok(());
         }
         let archive = self.begin().await?;
@@ -185,22 +221,33 @@ impl Work {
             let (branch, range, version) = found?;
             ranges.insert(branch, Known { range, version });
         }
-        let sealed = self.log.sealed()?;
+        let sample = Sample::take(&self.log, &self.config).await?;
+        let is_due = self.recorder.is_due(&sample, &self.config);
+        let sealed: BTreeMap<_, _> = self.log.sealed()?.into_iter().collect();
+        let target = |branch: &BranchId| match is_due {
+            true => sample.state.end(*branch),
+            false => sealed.get(branch).copied().unwrap_or(Lsn::ZERO),
+        };
+        let targets: Vec<_> = sample.state.streams.keys().map(|branch| (*branch, target(branch))).collect();
         let held = |branch: &BranchId| ranges.get(branch).map_or(Lsn::ZERO, |known| known.range.end);
-        let mut lag_bytes: u64 = sealed.iter().map(|(branch, end)| end.0.saturating_sub(held(branch).0)).sum();
+        let mut lag_bytes: u64 = targets.iter().map(|(branch, end)| end.0.saturating_sub(held(branch).0)).sum();
         self.metrics.lag_bytes.set(lag_bytes as f64);
-        let mut last = Ok(());
-        for (branch, sealed) in sealed {
+        let (mut last, mut archived) = (Ok(()), BTreeMap::new());
+        for (branch, target) in targets {
             let before = held(&branch);
-            match self.archive_branch(archive, branch, ranges.get(&branch).copied(), sealed).await {
-                Ok(()) => lag_bytes = lag_bytes.saturating_sub(sealed.0.saturating_sub(before.0)),
+            match self.archive_branch(archive, branch, ranges.get(&branch).copied(), target).await {
+                Ok(range) => {
+                    lag_bytes = lag_bytes.saturating_sub(target.0.saturating_sub(before.0));
+                    archived.insert(branch, range);
+                }
                 // What is wrong with one branch does not keep the others in the log.
                 Err(trouble @ Trouble::Store(_)) => last = Err(trouble),
                 Err(trouble) => return Err(trouble),
             }
             self.metrics.lag_bytes.set(lag_bytes as f64);
         }
-        last
+        let due = (is_due && last.is_ok()).then_some((sample, archived));
+        self.recorder.record((&self.log, &self.config), archive, due).await.and(last)
     }
 
     /// Tries conditional PUT once: two nodes that both believe to lead must not both create a piece.
@@ -212,7 +259,7 @@ impl Work {
             Ok(()) => self.probed = true,
             Err(ProbeError::Dishonest(reason)) => {
                 let reason = format!("the archive's store cannot be used: conditional PUT is not honoured: {reason}");
-                return Err(Trouble::Dishonest(reason));
+                return Err(Trouble::Fatal(reason));
             }
             Err(ProbeError::Object(error)) => return Err(error.into()),
         }
@@ -257,14 +304,14 @@ impl Work {
         Ok(noted)
     }
 
-    /// Archives a branch up to `sealed`.
+    /// Archives a branch up to `target`, the end of a group. Returns what is archived.
     async fn archive_branch(
         &mut self,
         archive: ArchiveId,
         branch: BranchId,
         known: Option<Known>,
-        sealed: Lsn,
-    ) -> Result<(), Trouble> {
+        target: Lsn,
+    ) -> Result<ArchivedRange, Trouble> {
         let first_lsn = self.log.first_lsn(branch);
         let mut known = match known {
             Some(known) if known.range.archive == archive && known.range.end >= first_lsn => known,
@@ -280,14 +327,14 @@ impl Work {
             }
         };
         self.report(branch, known.range.end).await?;
-        while known.range.end < sealed {
+        while known.range.end < target {
             let mut groups = self.log.subscribe_to_log(branch, known.range.end)?;
-            while known.range.end < sealed {
+            while known.range.end < target {
                 let from = known.range.end;
                 let mut chunks: Vec<LogChunk> = Vec::new();
                 let mut bytes = 0;
                 let mut position = from;
-                while position < sealed && bytes < self.config.piece_bytes {
+                while position < target && bytes < self.config.piece_bytes {
                     let Some(chunk) = groups.next().await else { break };
                     let chunk = chunk?;
                     position = chunk.start_lsn.advance(chunk.bytes.len() as u64);
@@ -308,15 +355,13 @@ impl Work {
                 }
             }
         }
-        if let Some(retention_bytes) = self.config.retention_bytes {
-            let begin = drop_pieces(&self.config.store, &self.log, branch, known.range, retention_bytes).await?;
-            if let Some(begin) = begin {
-                let range = ArchivedRange { begin, ..known.range };
-                self.note(branch, range, Some(known.version)).await?;
-                super::retention::delete_before(&self.config.store, branch, &range).await?;
-            }
-        }
-        Ok(())
+        let Some(begin) = self.retention.next_begin((&self.log, &self.config), branch, known.range).await? else {
+            return Ok(known.range);
+        };
+        let range = ArchivedRange { begin, ..known.range };
+        self.note(branch, range, Some(known.version)).await?;
+        super::retention::delete_before(&self.config.store, branch, &range).await?;
+        Ok(range)
     }
 
     /// Makes a piece, or finds that one that starts there exists: returns where it ends.

@@ -15,12 +15,18 @@
 //! Order, for each piece: object durable → range in the metadata map (compare and swap) → report as consumer. The log is
 //! trimmed by that report alone, so a crash anywhere between leaves more in the log than is needed, never less.
 //!
+//! Every few seconds in which something has changed, the streams are archived to their ends, and then the state that goes with
+//! these ends is written as the [`RecoveryPoint`]. A new log can begin from it.
+//!
 //! Absent: a lease. Raft's leader archives; correctness does not rest on there being one.
 
 mod archiver;
+mod notes;
 mod piece;
 mod range;
 mod reader;
+mod recorder;
+mod recovery_point;
 mod retention;
 
 use std::time::Duration;
@@ -31,10 +37,15 @@ use storage::{BranchId, Lsn};
 use crate::client::{LogClient, LogError, MetadataClient};
 
 pub use archiver::Archiver;
+pub use notes::{LINEAGE_KEY, LateNote, Lineage, PointNote, recoverable_end};
 pub use piece::{MAX_PIECE_BYTES, Piece, PieceError};
 pub(crate) use range::archived_range;
 pub use range::{ArchiveId, ArchivedRange, archived_ranges};
 pub(crate) use reader::ArchiveReader;
+pub use reader::{ReadError, find_piece};
+pub use recovery_point::{
+    LogState, RECOVERY_OBJECT, RecoveryError, RecoveryObject, RecoveryPoint, Stage, starting_state,
+};
 
 /// The archive's name among the consumers of a branch.
 pub const ARCHIVE_CONSUMER: &str = "archive";
@@ -44,7 +55,7 @@ pub const ARCHIVE_KEY: &str = "log/archive";
 pub const RANGE_PREFIX: &str = "log/archive/";
 
 /// Log bytes of a piece: it is closed once it holds this much.
-const PIECE_BYTES: usize = 8 << 20;
+pub const PIECE_BYTES: usize = 8 << 20;
 /// Pieces are grouped in folders by this many bytes of the stream, which bounds what one LIST gives.
 const STRETCH_BITS: u32 = 30;
 
@@ -59,6 +70,14 @@ pub struct ArchiveConfig {
     /// What drops out of the archive: pieces that lie further behind the end than this and that no consumer needs.
     /// `None` keeps everything.
     pub retention_bytes: Option<u64>,
+    /// A piece stays for at least this long after its last consumer has passed it, so that a backup can still copy it.
+    pub retention_delay: Duration,
+    /// How far the recovery point may be behind the log.
+    pub max_lag: Duration,
+    /// Prefixes of the metadata keys that recovery points leave out. Must include `log/`, which the archiver itself changes.
+    pub excluded: &'static [&'static str],
+    /// Wall clock in microseconds since 1970 UTC. It only labels recovery points.
+    pub clock: fn() -> u64,
     /// Below this key conditional PUT is tried out before anything is archived. `None` for a store that is known to honour
     /// it.
     pub probe_key: Option<String>,
@@ -77,6 +96,10 @@ impl ArchiveConfig {
             store,
             new_id,
             retention_bytes: None,
+            retention_delay: Duration::ZERO,
+            max_lag: Duration::from_secs(10),
+            excluded: &["log/"],
+            clock: || 0,
             probe_key: None,
             pause: Duration::from_secs(1),
             longest_pause: Duration::from_secs(30),
@@ -86,12 +109,12 @@ impl ArchiveConfig {
 }
 
 /// Metadata key of a branch's range.
-pub(crate) fn range_key(branch: BranchId) -> String {
+pub fn range_key(branch: BranchId) -> String {
     format!("{RANGE_PREFIX}{:016x}", branch.0)
 }
 
 /// The object that proves that a store holds this archive.
-fn identity_key(archive: ArchiveId) -> String {
+pub fn identity_key(archive: ArchiveId) -> String {
     format!("log/{archive}/identity")
 }
 
@@ -103,7 +126,8 @@ fn stretch_folder(archive: ArchiveId, branch: BranchId, stretch: u64) -> String 
     format!("log/{archive}/{branch}/{stretch:09x}")
 }
 
-fn piece_key(archive: ArchiveId, branch: BranchId, start_lsn: Lsn) -> String {
+/// Key of the piece that starts at `start_lsn`.
+pub fn piece_key(archive: ArchiveId, branch: BranchId, start_lsn: Lsn) -> String {
     format!("{}/{:016x}", stretch_folder(archive, branch, start_lsn.0 >> STRETCH_BITS), start_lsn.0)
 }
 

@@ -90,13 +90,16 @@ impl ArchiveReader {
 }
 
 /// Why a piece could not be read.
-#[derive(Debug)]
-pub(super) enum ReadError {
+#[derive(Debug, thiserror::Error)]
+pub enum ReadError {
     /// The object is not there.
+    #[error("object {0:?} of the log's archive is missing")]
     Missing(String),
     /// The store does not answer, or not for us.
+    #[error(transparent)]
     Object(ObjectError),
     /// The object is not the piece that it should be.
+    #[error("{0}")]
     Damaged(String),
 }
 
@@ -130,7 +133,7 @@ pub(super) async fn read_piece(
 }
 
 /// Reads the piece that holds `position`, which lies in `range`. `hint`: a piece starts here.
-async fn find_piece(
+pub async fn find_piece(
     store: &ObjectStore,
     branch: BranchId,
     range: &ArchivedRange,

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use raft::eraftpb::{ConfState, HardState};
 
 use super::Node;
+use crate::archive::LogState;
 use crate::client::LogError;
 use crate::command::Command;
 use crate::committed_tail::CommittedTail;
@@ -92,34 +93,51 @@ impl Node {
     /// Begins a cluster: this node's log starts with all `members` as voters. Only when each of them has said that it
     /// is blank; the others then learn of it as followers do. False if this node is not blank.
     pub fn bootstrap(&mut self, members: Members, transport: &mut dyn Transport) -> Result<bool, StoreError> {
+        self.bootstrap_from(members, None, transport)
+    }
+
+    /// The same for a cluster that continues `restored`, if that is given. Without `members` this node is the only voter.
+    pub fn bootstrap_from(
+        &mut self,
+        members: Members,
+        restored: Option<LogState>,
+        transport: &mut dyn Transport,
+    ) -> Result<bool, StoreError> {
         if !self.is_blank() {
             return Ok(false);
         }
         let mut conf_state = ConfState::default();
         conf_state.set_voters(members.nodes().values().map(|member| member.raft_id).collect());
+        if members.nodes().is_empty() {
+            conf_state.set_voters(vec![self.raft_id()]);
+        }
         assert!(conf_state.get_voters().contains(&self.raft_id()), "a cluster is begun by one of its members");
-        let machine = StateMachine::begin(FIRST, members);
-        let terms = TermRuns::starting_at(FIRST, FIRST);
+        let machine = match restored {
+            Some(state) => state.into_machine(members),
+            None => StateMachine::begin(FIRST, members),
+        };
+        let first = machine.applied_index();
+        let terms = TermRuns::starting_at(first, FIRST);
         let encoded = machine.encode().into();
         let checkpoint = Checkpoint {
-            index: FIRST,
+            index: first,
             term: FIRST,
             terms: terms.clone(),
             conf_state: conf_state.clone(),
             machine: encoded,
         };
-        let hard_state = HardState { term: FIRST, commit: FIRST, ..HardState::default() };
+        let hard_state = HardState { term: FIRST, commit: first, ..HardState::default() };
         self.log.restart_at(&checkpoint, hard_state.clone())?;
         let (snapshot, limit) = (checkpoint.to_snapshot(), self.config.recent_bytes);
-        let index = LogIndex::new(hard_state, conf_state, terms, FIRST, Vec::new(), snapshot, limit);
-        self.core = Core::new(&self.config.core, index, FIRST).map_err(|error| StoreError::Io {
+        let index = LogIndex::new(hard_state, conf_state, terms, first, Vec::new(), snapshot, limit);
+        self.core = Core::new(&self.config.core, index, first).map_err(|error| StoreError::Io {
             location: "a new cluster".into(),
             doing: "starting Raft",
             source: std::io::Error::other(error),
         })?;
         self.forget_unsynced();
         self.machine = machine;
-        self.start_index = FIRST;
+        self.start_index = first;
         self.publish_state(&checkpoint)?;
         transport.set_members(self.machine.members());
         // The node that begins the cluster leads it first: the others have nothing yet.

@@ -7,6 +7,7 @@ use storage::{BranchId, Lsn};
 use tokio::sync::oneshot;
 
 use super::{ClusterView, Node};
+use crate::archive::LogState;
 use crate::client::{BranchStatus, LogError, MetadataSnapshot, MetadataValue};
 
 /// A read, linearizable unless it says otherwise, and where its answer goes.
@@ -23,6 +24,8 @@ pub enum Read {
     View(oneshot::Sender<Result<ClusterView, LogError>>),
     /// Metadata keys with a prefix as this node has applied them. Not linearizable: answered at once, by any node.
     Snapshot(String, oneshot::Sender<Result<MetadataSnapshot, LogError>>),
+    /// The applied state without the keys that have these prefixes. Not linearizable: answered at once, by any node.
+    State(&'static [&'static str], oneshot::Sender<Result<LogState, LogError>>),
 }
 
 impl Read {
@@ -35,6 +38,7 @@ impl Read {
             Read::Consumers(_, reply) => reply.is_closed(),
             Read::View(reply) => reply.is_closed(),
             Read::Snapshot(_, reply) => reply.is_closed(),
+            Read::State(_, reply) => reply.is_closed(),
         }
     }
 
@@ -47,6 +51,7 @@ impl Read {
             Read::Consumers(_, reply) => drop(reply.send(Err(error))),
             Read::View(reply) => drop(reply.send(Err(error))),
             Read::Snapshot(_, reply) => drop(reply.send(Err(error))),
+            Read::State(_, reply) => drop(reply.send(Err(error))),
         }
     }
 }
@@ -103,6 +108,10 @@ impl Node {
                 let values = self.list(&prefix);
                 let snapshot = MetadataSnapshot { index: self.machine.applied_index(), values };
                 return drop(reply.send(Ok(snapshot)));
+            }
+            Read::State(excluded, reply) => {
+                let term = self.core.index().terms().term(self.machine.applied_index()).unwrap_or(0);
+                return drop(reply.send(Ok(LogState::of(&self.machine, term, excluded))));
             }
             read => read,
         };
@@ -165,7 +174,7 @@ impl Node {
                     drop(reply.send(Ok(found)));
                 }
                 // Answered by an earlier question.
-                Some(Read::View(_) | Read::Snapshot(..) | Read::Consumers(..)) | None => {}
+                Some(Read::View(_) | Read::Snapshot(..) | Read::Consumers(..) | Read::State(..)) | None => {}
             }
         }
     }

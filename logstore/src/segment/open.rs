@@ -56,6 +56,22 @@ struct Scan {
 }
 
 impl SegmentLog {
+    /// Raft's id of the node that wrote the log in `disk`, and the size of its oldest segment. Fails if there is no log.
+    pub fn owner(disk: &Arc<dyn Disk>) -> Result<(u64, u64), StoreError> {
+        let io = |doing| StoreError::io(&**disk, doing);
+        let names = disk.list().map_err(io("listing segments"))?;
+        let Some(sequence) = names.iter().filter_map(|name| parse_file_name(name)).min() else {
+            return Err(io("listing segments")(std::io::Error::other("the directory holds no log")));
+        };
+        let file = disk.open(&file_name(sequence)).map_err(io("opening a segment"))?;
+        let length_bytes = file.length_bytes().map_err(io("opening a segment"))?;
+        let segment = Segment::new(sequence, length_bytes, file, None);
+        let header = segment.reader_at(0).next().map_err(|stop| read_error(disk, &segment, stop))?;
+        let owner = header.payload.get(1..).and_then(|rest| rest.first_chunk());
+        let owner = owner.ok_or_else(|| StoreError::corrupt(&**disk, sequence, 0, "malformed header"))?;
+        Ok((u64::from_le_bytes(*owner), length_bytes))
+    }
+
     /// Opens the log in `disk`, or begins one whose members are `voters`: none for a node that is to join a cluster.
     pub fn open(
         disk: Arc<dyn Disk>,

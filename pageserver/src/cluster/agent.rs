@@ -204,6 +204,8 @@ impl Agent {
         loop {
             let entered = async {
                 let (store, log) = (self.host.store(), self.host.log());
+                // Before the identity: should a restore come between the two, the shards are refused.
+                self.host.set_first_generation(self.directory.lineage().await?.first_generation());
                 let database = self.directory.join_store(store, log, self.identity.incarnation).await?;
                 self.directory.change_server(&self.identity.id, &|_| Ok(Some(server.clone()))).await?;
                 if self.directory.load().await?.branches.is_empty() {
@@ -346,6 +348,9 @@ impl Agent {
             let heirs = self.directory.load().await?.heirs(record.branch);
             if !heirs.is_empty() {
                 self.doom(&heirs).await?;
+                continue;
+            }
+            if !self.directory.is_archived(record.branch).await? {
                 continue;
             }
             match self.host.sweep(&branch_history, record.layout).await {

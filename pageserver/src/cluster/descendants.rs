@@ -75,9 +75,12 @@ impl Descendants for RegisteredDescendants {
     async fn kept(&self, branch: BranchId) -> Option<Kept> {
         let snapshot = self.load().await?;
         let leases = snapshot.leases.range((branch, String::new())..).take_while(|((of, _), _)| *of == branch);
+        let leases = leases.map(|(_, lease)| (lease.lsn, lease.until_us));
+        // A restore must be able to go back to the recovery point.
+        let recoverable = self.directory.recoverable_lsn(&snapshot, branch).await.ok()?;
         Some(Kept {
             retention: snapshot.branches.get(&branch).and_then(|record| record.retention),
-            leases: leases.map(|(_, lease)| (lease.lsn, lease.until_us)).collect(),
+            leases: leases.chain(recoverable.map(|lsn| (lsn, u64::MAX))).collect(),
         })
     }
 

@@ -23,7 +23,7 @@ pub(super) const BRANCHES: &str = "pages/branches/";
 const ZONES: &str = "pages/zones/";
 const LEASES: &str = "pages/leases/";
 const HORIZONS: &str = "pages/horizons/";
-const NEXT_BRANCH: &str = "pages/next-branch";
+pub(super) const NEXT_BRANCH: &str = "pages/next-branch";
 /// Trials of a change that others make impossible meanwhile.
 const TRIALS: usize = 16;
 

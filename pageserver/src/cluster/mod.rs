@@ -24,6 +24,7 @@ mod hedging;
 mod names;
 pub mod plan;
 pub mod record;
+pub mod restored;
 pub mod routes;
 pub(crate) mod store_identity;
 mod zones;

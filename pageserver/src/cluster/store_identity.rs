@@ -34,14 +34,14 @@ pub(super) const STORE: &str = "pages/store";
 /// Metadata key of the reason why a server was refused. Servers that work remove it.
 pub(super) const REFUSAL: &str = "pages/refusal";
 /// The object that holds the identity which the store's log has recorded.
-const CURRENT: &str = "identity/current";
+pub const CURRENT: &str = "identity/current";
 /// Unused branch numbers that are looked up in the store. More than one, as deleted branches leave gaps.
 const UNUSED_NUMBERS: u64 = 8;
 /// Branches whose manifests are read concurrently.
 const BRANCHES_AT_ONCE: usize = 16;
 
 /// The object that has the identity in its name.
-fn identity_key(identity: &str) -> String {
+pub fn identity_key(identity: &str) -> String {
     format!("identity/{identity}")
 }
 
@@ -55,7 +55,7 @@ fn other_store(reason: &str) -> DirectoryError {
 
 pub(super) fn other_log(reason: &str) -> DirectoryError {
     DirectoryError::Mismatch(format!(
-        "the log does not belong to this object store: {reason}; use the store's own log, or an empty store for a new database"
+        "the log does not belong to this object store: {reason}; use the store's own log, `alluvium ctl restore` if that is lost, or an empty store for a new database"
     ))
 }
 
@@ -87,15 +87,22 @@ async fn read_if_present(store: &ObjectStore, key: &str) -> Result<Option<Bytes>
     }
 }
 
-/// The end of a shard's layers; `None` without a manifest.
-async fn stored_lsn(store: &ObjectStore, branch: BranchId, shard: ShardId) -> Result<Option<Lsn>, DirectoryError> {
+/// The end of a shard's layers; `None` without a manifest, or with one from before `timeline`.
+async fn stored_lsn(
+    (store, timeline): (&ObjectStore, u32),
+    branch: BranchId,
+    shard: ShardId,
+) -> Result<Option<Lsn>, DirectoryError> {
     let found = read_if_present(store, &manifest_key(&shard_prefix(branch, shard))).await?;
-    // A damaged manifest is reported when its shard is attached, and must not keep other shards from being served.
-    Ok(found.map(|bytes| Manifest::decode(&bytes).map_or(Lsn::ZERO, |manifest| manifest.durable_lsn)))
+    Ok(found.and_then(|bytes| match Manifest::decode(&bytes) {
+        Ok(manifest) => (manifest.generation.timeline() >= timeline).then_some(manifest.durable_lsn),
+        // A damaged manifest is reported when its shard is attached, and must not keep other shards from being served.
+        Err(_) => Some(Lsn::ZERO),
+    }))
 }
 
 async fn check_branch(
-    store: &ObjectStore,
+    (store, timeline): (&ObjectStore, u32),
     log: &Arc<dyn LogClient>,
     snapshot: &Snapshot,
     branch: BranchId,
@@ -107,14 +114,15 @@ async fn check_branch(
         // A single process keeps no record of its one shard.
         (None, _) => (BranchHistory::root(branch), vec![ShardId(0)]),
     };
-    let stored = try_join_all(shards.into_iter().map(|shard| stored_lsn(store, branch, shard))).await?;
+    let stored = try_join_all(shards.into_iter().map(|shard| stored_lsn((store, timeline), branch, shard))).await?;
     let Some(pages_lsn) = stored.into_iter().flatten().max() else { return Ok(()) };
-    let key = format!("{}/{}", stored_columns::prefix(branch), stored_columns::MANIFEST);
+    let key = format!("{}/{}", stored_columns::prefix(branch, timeline), stored_columns::MANIFEST);
     let columns_lsn = read_if_present(store, &key).await?.and_then(|bytes| stored_columns::newest_lsn(&key, &bytes));
     check_log_end(log, &history, pages_lsn.max(columns_lsn.unwrap_or(Lsn::ZERO))).await
 }
 
-fn first_unused_number(snapshot: &Snapshot) -> u64 {
+/// The lowest number that no branch of a directory has had.
+pub fn first_unused_number(snapshot: &Snapshot) -> u64 {
     (snapshot.branches.keys().max().unwrap_or(&MAIN_BRANCH).0 + 1).max(snapshot.next_branch.0)
 }
 
@@ -154,7 +162,7 @@ impl Directory {
     async fn check_unpaired(&self, store: &ObjectStore, log: &dyn LogClient) -> Result<(), DirectoryError> {
         let consumer = consumer_name(MAIN_BRANCH, MAIN_BRANCH, ShardId(0));
         let consumers = log.status(MAIN_BRANCH).await?.consumers;
-        let is_used = stored_lsn(store, MAIN_BRANCH, ShardId(0)).await?.is_some();
+        let is_used = stored_lsn((store, 0), MAIN_BRANCH, ShardId(0)).await?.is_some();
         if !is_used && consumers.iter().any(|(name, lsn)| *name == consumer && *lsn > Lsn::ZERO) {
             return Err(other_store("it lacks the layers that were made of this log"));
         }
@@ -171,6 +179,7 @@ impl Directory {
         log: &Arc<dyn LogClient>,
         snapshot: &Snapshot,
     ) -> Result<(), DirectoryError> {
+        let store = (store, self.lineage().await?.timeline);
         let mut branches: Vec<BranchId> = snapshot.branches.keys().copied().collect();
         if branches.is_empty() {
             branches.push(MAIN_BRANCH);

@@ -139,7 +139,12 @@ pub(crate) async fn delete_garbage(shard: Arc<Shard>) {
         let mut deleted = HashSet::new();
         let (branch, id) = (shard.config.branch, shard.config.shard);
         let free = |name: &LayerName| !needed.contains(name) && !shard.is_in_use((branch, id, *name));
-        for name in garbage.into_iter().filter(free) {
+        let free: Vec<LayerName> = garbage.into_iter().filter(free).collect();
+        // After a restore, branches that this server's directory does not know may need them.
+        if free.is_empty() || !shard.is_owner().await {
+            continue;
+        }
+        for name in free {
             match shard.store.delete(&shard.layer_key(name)).await {
                 Ok(()) => {
                     deleted.insert(name);

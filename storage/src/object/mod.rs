@@ -50,19 +50,34 @@ pub struct ObjectStore {
     part_bytes: usize,
     /// The store compares ETags without their quotes: [`ObjectStore::probe`] finds out. Shared by all clones.
     bare_e_tags: Arc<AtomicBool>,
+    /// See [`ObjectStore::with_fallback`].
+    fallback: Option<Arc<ObjectStore>>,
 }
 
 impl ObjectStore {
     /// Wraps any implementation. What it acknowledges must be durable.
     pub fn new(inner: Arc<dyn object_store::ObjectStore>, prefix: Path, retry: RetryPolicy) -> ObjectStore {
         let inner = Arc::new(counted::Counted(inner));
-        ObjectStore { inner, prefix, retry, part_bytes: upload::PART_BYTES, bare_e_tags: Arc::default() }
+        ObjectStore {
+            inner,
+            prefix,
+            retry,
+            part_bytes: upload::PART_BYTES,
+            bare_e_tags: Arc::default(),
+            fallback: None,
+        }
     }
 
     /// Uploads go in parts of this size instead of 8 MiB, and objects below it whole: for stores that take smaller parts than S3.
     pub fn with_part_bytes(self, part_bytes: usize) -> ObjectStore {
         assert!(part_bytes > 0, "a part holds something");
         ObjectStore { part_bytes, ..self }
+    }
+
+    /// Ranges of objects that this store lacks are read from `fallback`, which is never written. Layers are read by range only, so
+    /// a scratch store can serve those of a backup.
+    pub fn with_fallback(self, fallback: ObjectStore) -> ObjectStore {
+        ObjectStore { fallback: Some(Arc::new(fallback)), ..self }
     }
 
     /// A store that lives as long as this value and its clones.
@@ -134,6 +149,13 @@ impl ObjectStore {
 
     /// Reads exactly `range` of an object; an object that ends earlier is an error.
     pub async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes, ObjectError> {
+        match (self.get_own_range(key, range.clone()).await, &self.fallback) {
+            (Err(ObjectError::NotFound { .. }), Some(fallback)) => fallback.get_own_range(key, range).await,
+            (outcome, _) => outcome,
+        }
+    }
+
+    async fn get_own_range(&self, key: &str, range: Range<u64>) -> Result<Bytes, ObjectError> {
         let path = self.path(key)?;
         let wanted = range.end.saturating_sub(range.start);
         let bytes = self

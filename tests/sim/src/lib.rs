@@ -34,6 +34,7 @@ mod pages;
 mod pauses;
 mod random;
 mod register;
+mod restore;
 mod simulation;
 mod threads;
 mod trimming;
@@ -42,6 +43,7 @@ mod zones;
 
 pub use options::Mixture;
 pub use outage::{Outage, away_for_an_hour};
+pub use restore::{Restores, lose_and_restore};
 pub use simulation::run;
 pub use world::Report;
 pub use zones::{ZonePauses, lose_a_zone};

@@ -41,6 +41,10 @@ struct Arguments {
     #[arg(long, conflicts_with_all = ["seeds", "outage", "failover"])]
     zones: bool,
 
+    /// Every seed loses its cluster and restores it from the bucket, a surviving log node or a backup, beside the old cluster.
+    #[arg(long, conflicts_with_all = ["outage", "failover", "zones"])]
+    restore: bool,
+
     /// With that seed: what its processes log; twice: also what happens in the world.
     #[arg(long, short, action = clap::ArgAction::Count)]
     verbose: u8,
@@ -60,14 +64,14 @@ fn main() -> ExitCode {
                 to_stderr.with_env_filter(levels).with_ansi(false).init();
             }
             let mixture = if arguments.failover { Mixture::Failover } else { Mixture::Any };
-            run_one(seed, mixture, arguments.outage, arguments.zones)
+            run_one(seed, mixture, arguments.outage, arguments.zones, arguments.restore)
         }
         None => run_many(&arguments),
     }
 }
 
 /// In this process. Prints what it did.
-fn run_one(seed: u64, mixture: Mixture, outage: bool, zones: bool) -> ExitCode {
+fn run_one(seed: u64, mixture: Mixture, outage: bool, zones: bool, restore: bool) -> ExitCode {
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         report(panic);
@@ -80,6 +84,7 @@ fn run_one(seed: u64, mixture: Mixture, outage: bool, zones: bool) -> ExitCode {
     let simulate = move || match outage {
         true => format!("{:?}", sim::away_for_an_hour(seed)),
         false if zones => format!("{:?}", sim::lose_a_zone(seed)),
+        false if restore => format!("{:?}", sim::lose_and_restore(seed)),
         false => format!("{:?}", sim::run(seed, mixture)),
     };
     let run = std::thread::Builder::new().name("simulation".into()).stack_size(16 << 20).spawn(simulate);
@@ -99,11 +104,12 @@ struct Running {
 }
 
 impl Running {
-    fn begin(seed: u64, failover: bool) -> Running {
+    fn begin(seed: u64, arguments: &Arguments) -> Running {
         let program = std::env::current_exe().expect("this program has a path");
         let process = Command::new(program)
             .args(["--seed", &seed.to_string()])
-            .args(failover.then_some("--failover"))
+            .args(arguments.failover.then_some("--failover"))
+            .args(arguments.restore.then_some("--restore"))
             // The message says what is wrong; a seed that failed can be run again for more.
             .env("RUST_BACKTRACE", "0")
             .stdout(Stdio::piped())
@@ -157,7 +163,17 @@ fn number(report: &str, name: &str) -> u64 {
 }
 
 fn run_many(arguments: &Arguments) -> ExitCode {
-    let names = [
+    let of_restores = [
+        "from_archive",
+        "from_survivor",
+        "from_backup",
+        "interrupted",
+        "rewound",
+        "lost_branches",
+        "fenced",
+        "pages_compared",
+    ];
+    let of_faults = [
         "events",
         "acknowledged",
         "register_operations",
@@ -173,14 +189,15 @@ fn run_many(arguments: &Arguments) -> ExitCode {
         "disk_hits",
         "cache_node_hits",
     ];
-    let mut totals = names.map(|_| 0);
+    let names: &[&str] = if arguments.restore { &of_restores } else { &of_faults };
+    let mut totals = vec![0; names.len()];
     let (mut running, mut failed, mut done) = (Vec::<Running>::new(), Vec::new(), 0);
     let mut seeds = arguments.from..arguments.from + arguments.seeds;
     loop {
         while running.len() < arguments.jobs.max(1)
             && let Some(seed) = seeds.next()
         {
-            running.push(Running::begin(seed, arguments.failover));
+            running.push(Running::begin(seed, arguments));
         }
         if running.is_empty() {
             break;

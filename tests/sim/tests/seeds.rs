@@ -63,3 +63,14 @@ fn seeds_hold() {
     let totals = report.split_once(": ").and_then(|(_, told)| told.split_once(';')).expect("totals").0;
     assert!(totals.split(", ").count() >= 8 && totals.split(", ").all(|total| !total.starts_with("0 ")), "{report}");
 }
+
+/// What must hold is checked in `restore/mod.rs`. `ALLUVIUM_SIM_RESTORES` sets how many seeds.
+#[test]
+fn restores_hold() {
+    let seeds = std::env::var("ALLUVIUM_SIM_RESTORES").unwrap_or_else(|_| "12".to_owned());
+    let (holds, report, failures) = simulate(&["--restore", "--seeds", &seeds, "--jobs", "2"]);
+    assert!(holds, "{report}\n{failures}");
+    for done in ["from_archive", "from_backup", "interrupted", "rewound", "fenced", "pages_compared"] {
+        assert!(!report.contains(&format!(" 0 {done}")), "{report}");
+    }
+}

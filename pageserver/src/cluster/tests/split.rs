@@ -159,8 +159,13 @@ async fn shards_split_twice_at_once_keep_their_history() {
         let key = manifest_key(&shard_prefix(BRANCH, ShardId(0)));
         store.swap(&key, None, whole.encode()).await.expect("written");
         for (shard, layout) in &order {
-            let owner =
-                ManifestOwner::attach(&store, &branch_history, (ShardId(*shard), *layout), Uuid::from_u128(1)).await;
+            let owner = ManifestOwner::attach(
+                &store,
+                &branch_history,
+                (ShardId(*shard), *layout),
+                (Uuid::from_u128(1), storage::Generation(0)),
+            )
+            .await;
             let begins = owner.expect("taken over").manifest().await.durable_lsn;
             assert_eq!(begins, whole.durable_lsn, "shard {shard}, in the order {order:?}");
         }

@@ -4,10 +4,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use storage::batch::BatchDecoder;
 use storage::page::Page;
 use storage::redo::redo;
-use storage::{BranchId, Lsn, PageNo};
+use storage::{BranchId, Epoch, Lsn, PageNo};
 
 use crate::checks::History;
 
@@ -55,8 +56,13 @@ impl Oracle {
     /// Takes what the nodes have shown since.
     pub fn follow(&mut self, history: &History) {
         let from = Lsn(self.decoder.fed_lsn().since(self.begin));
-        for (start, epoch, bytes) in history.shown_from(self.branch, from) {
-            let fed = self.decoder.feed(start.advance(self.begin.0), epoch, bytes.clone());
+        self.feed(history.shown_from(self.branch, from).map(|(start, epoch, bytes)| (start, epoch, bytes.clone())));
+    }
+
+    /// Takes the next groups, each with its position in the stream.
+    pub fn feed(&mut self, groups: impl Iterator<Item = (Lsn, Epoch, Bytes)>) {
+        for (start, epoch, bytes) in groups {
+            let fed = self.decoder.feed(start.advance(self.begin.0), epoch, bytes);
             fed.unwrap_or_else(|error| panic!("branch {}: the log is not sound: {error}", self.branch));
         }
         while let Some(batch) = self.decoder.next_batch() {

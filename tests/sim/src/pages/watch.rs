@@ -51,7 +51,7 @@ fn parse(key: &str) -> Key {
             let name = LayerName::parse(name).unwrap_or_else(|| panic!("object {key:?} is no layer"));
             Key::Layer(BranchId(number(branch)), ShardId(number(shard)), name)
         }
-        ["log", _, "identity"] | ["log", _, _, _, _] | ["probe", _, _] => Key::Archive,
+        ["log", "recovery"] | ["log", _, "identity"] | ["log", _, _, _, _] | ["probe", _, _] => Key::Archive,
         ["identity", _] => Key::Identity,
         _ => panic!("object {key:?} belongs to nobody"),
     }

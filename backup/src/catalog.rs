@@ -1,0 +1,309 @@
+//! A store of backups, and its catalog: the one object that says which backups exist.
+//!
+//! ```text
+//! backup/catalog            changes by compare-and-swap; a backup exists once it is listed here
+//! backup/descriptors/<id>   one for each backup
+//! branches/…, log/<archive>/…   layers and pieces under the keys of the source, shared by all backups
+//! log/recovery, identity/current   say that the store holds backups, so that no cluster takes it for an empty one
+//! ```
+
+use std::collections::{BTreeSet, HashSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+use logstore::archive::{Lineage, RECOVERY_OBJECT, RecoveryObject, RecoveryPoint, Stage};
+use pageserver::cluster::restored::IDENTITY_OBJECT;
+use serde::{Deserialize, Serialize};
+use storage::object::{ObjectStore, SwapError, Versioned};
+
+use crate::copy::{SMALL_REQUESTS, concurrently};
+use crate::descriptor::{Descriptor, descriptor_key, frame, unframe};
+use crate::error::BackupError;
+
+const CATALOG: &str = "backup/catalog";
+/// Attempts to change the catalog beside other processes.
+const SWAPS: usize = 16;
+/// Of the continuous backups, the first in each such period is kept, and the newest.
+const CONTINUOUS_SPACING_US: u64 = 3_600_000_000;
+/// Backups in one store. Beyond this the oldest go, whatever the retention.
+const MAX_BACKUPS: usize = 10_000;
+
+/// The way in which a backup was made.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+pub enum BackupKind {
+    /// By a command. It is kept for the whole retention.
+    OnDemand,
+    /// As one of a series that follows the archive.
+    Continuous,
+}
+
+/// A backup as the catalog lists it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupRecord {
+    /// Its number, never used again in this store.
+    pub id: u64,
+    /// How it was made.
+    pub kind: BackupKind,
+    /// Wall clock at its start, in microseconds since 1970 UTC.
+    pub created_us: u64,
+    /// It has the commits that were acknowledged before this time.
+    pub recovery_us: u64,
+    /// Bytes of all its objects.
+    pub size_bytes: u64,
+    /// Bytes that were copied for it. It shares the rest with earlier backups.
+    pub copied_bytes: u64,
+    /// Number of its objects.
+    pub objects: u64,
+    /// Names of its branches.
+    pub branches: Vec<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Catalog {
+    /// [`Lineage::log`] of the database.
+    pub(crate) log: u64,
+    /// Counts changes. With the process that made the last one, no two catalogs are alike.
+    changes: u64,
+    writer: u64,
+    pub(crate) last_id: u64,
+    /// Goes up before and after objects are deleted. A backup is listed only if it has not changed since the backup began.
+    pub(crate) deletions: u64,
+    /// The store has become that of a cluster.
+    is_closed: bool,
+    /// By [`BackupRecord::recovery_us`], oldest first.
+    pub(crate) backups: Vec<BackupRecord>,
+}
+
+impl Catalog {
+    /// Lists a backup, and takes those off the list that are older than `retention` or replaced. The newest always stays.
+    pub(crate) fn add(&mut self, record: BackupRecord, retention: Duration) {
+        let oldest_us = record.created_us.saturating_sub(retention.as_micros() as u64);
+        let added = record.id;
+        self.backups.retain(|other| other.id != added);
+        self.backups.push(record);
+        self.backups.sort_by_key(|record| (record.recovery_us, record.id));
+        let newest = self.backups.last().map(|record| record.id);
+        let mut periods = BTreeSet::new();
+        self.backups.retain(|record| {
+            let is_young = record.created_us >= oldest_us;
+            let counts = is_young
+                && (record.kind == BackupKind::OnDemand || periods.insert(record.created_us / CONTINUOUS_SPACING_US));
+            counts || record.id == added || Some(record.id) == newest
+        });
+        self.backups.drain(..self.backups.len().saturating_sub(MAX_BACKUPS));
+    }
+
+    fn refuse_closed(&self) -> Result<(), BackupError> {
+        if self.is_closed {
+            let reason =
+                format!("the store holds no backups any more: a cluster was restored in it (object {CATALOG:?})");
+            return Err(BackupError::Refused(reason));
+        }
+        Ok(())
+    }
+}
+
+/// A store that holds the backups of one database.
+#[derive(Clone, Debug)]
+pub struct BackupStore {
+    objects: ObjectStore,
+    writer: u64,
+}
+
+impl BackupStore {
+    /// Asks the store nothing yet. `writer` is random, and tells this process's changes of the catalog from those of others.
+    pub fn new(objects: ObjectStore, writer: u64) -> BackupStore {
+        BackupStore { objects, writer }
+    }
+
+    /// The store itself.
+    pub fn objects(&self) -> &ObjectStore {
+        &self.objects
+    }
+
+    async fn read(&self) -> Result<Option<(Catalog, Versioned)>, BackupError> {
+        let Some(found) = self.objects.read_versioned(CATALOG).await? else { return Ok(None) };
+        let parts = unframe(CATALOG, found.bytes.clone())?;
+        let catalog = serde_json::from_slice(parts.first().map_or(&[][..], |part| &part[..]));
+        Ok(Some((catalog.map_err(|error| BackupError::damaged(CATALOG, error))?, found)))
+    }
+
+    async fn require(&self) -> Result<(Catalog, Versioned), BackupError> {
+        let missing = || BackupError::NotFound(format!("object {CATALOG:?} is missing: the store holds no backups"));
+        self.read().await?.ok_or_else(missing)
+    }
+
+    pub(crate) async fn exists(&self) -> Result<bool, BackupError> {
+        Ok(self.read().await?.is_some())
+    }
+
+    async fn swap(&self, catalog: &Catalog, expected: Option<&Versioned>) -> Result<Versioned, SwapError> {
+        let json = serde_json::to_vec(catalog).expect("texts and numbers are JSON");
+        self.objects.swap(CATALOG, expected, frame(CATALOG, [json.into()])).await
+    }
+
+    /// Changes the catalog, and returns the new one. `change` may be called several times, also after it has taken effect.
+    pub(crate) async fn change(
+        &self,
+        change: impl Fn(&mut Catalog) -> Result<(), BackupError>,
+    ) -> Result<Catalog, BackupError> {
+        for _ in 0..SWAPS {
+            let (mut catalog, version) = self.require().await?;
+            catalog.refuse_closed()?;
+            change(&mut catalog)?;
+            (catalog.changes, catalog.writer) = (catalog.changes + 1, self.writer);
+            match self.swap(&catalog, Some(&version)).await {
+                Ok(_) => return Ok(catalog),
+                Err(SwapError::Conflict { .. }) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Err(BackupError::Unavailable(format!("object {CATALOG:?} keeps changing")))
+    }
+
+    /// Makes an empty store that of the backups of `lineage`. Refuses one that holds anything else.
+    pub(crate) async fn prepare(&self, lineage: Lineage) -> Result<(), BackupError> {
+        let foreign = |key: &str| {
+            BackupError::Refused(format!(
+                "the store for backups holds a database, or the backups of another one (object {key:?}): choose an empty place"
+            ))
+        };
+        if let Some((catalog, _)) = self.read().await? {
+            catalog.refuse_closed()?;
+            return if catalog.log == lineage.log { Ok(()) } else { Err(foreign(CATALOG)) };
+        }
+        match RecoveryObject::read(&self.objects).await? {
+            Some((found, _)) if found.stage == Stage::Backup && found.point.lineage.log == lineage.log => {
+                if let Some(key) = self.objects.list("backup/descriptors").await?.first() {
+                    return Err(BackupError::Damaged(format!(
+                        "object {CATALOG:?} is missing, though {key:?} is there"
+                    )));
+                }
+            }
+            Some(_) => return Err(foreign(RECOVERY_OBJECT)),
+            None => {
+                for prefix in ["identity", "branches"] {
+                    if let Some(key) = self.objects.list(prefix).await?.first() {
+                        return Err(foreign(key));
+                    }
+                }
+                let point = RecoveryPoint { lineage, ..RecoveryPoint::default() };
+                RecoveryObject { stage: Stage::Backup, fence: 0, point }.swap(&self.objects, None).await?;
+            }
+        }
+        self.objects.put(IDENTITY_OBJECT, Bytes::from_static(b"backups")).await?;
+        self.swap(&Catalog { log: lineage.log, ..Catalog::default() }, None).await?;
+        Ok(())
+    }
+
+    /// Ends the store's use for backups. No backup is added or deleted afterwards.
+    pub(crate) async fn close(&self) -> Result<(), BackupError> {
+        if self.require().await?.0.is_closed {
+            return Ok(());
+        }
+        let close = |catalog: &mut Catalog| {
+            catalog.is_closed = true;
+            Ok(())
+        };
+        self.change(close).await.map(drop)
+    }
+
+    /// The backups, oldest first. None if the store was never used.
+    pub async fn list(&self) -> Result<Vec<BackupRecord>, BackupError> {
+        let catalog = self.read().await?.map(|(catalog, _)| catalog).unwrap_or_default();
+        catalog.refuse_closed()?;
+        Ok(catalog.backups)
+    }
+
+    /// A backup, by default the newest. `may_be_closed`: for the repetition of the restore that closed the store.
+    pub(crate) async fn open(
+        &self,
+        id: Option<u64>,
+        may_be_closed: bool,
+    ) -> Result<(BackupRecord, Descriptor), BackupError> {
+        let (catalog, _) = self.require().await?;
+        if !may_be_closed {
+            catalog.refuse_closed()?;
+        }
+        let record = catalog.backups.iter().rfind(|record| id.is_none_or(|id| record.id == id));
+        let record = record.ok_or_else(|| no_such_backup(id))?;
+        Ok((record.clone(), self.descriptor(&catalog, record).await?))
+    }
+
+    pub(crate) async fn descriptor(&self, catalog: &Catalog, record: &BackupRecord) -> Result<Descriptor, BackupError> {
+        let key = descriptor_key(record.id);
+        let descriptor = Descriptor::decode(&key, self.objects.get(&key).await?)?;
+        let point = &descriptor.image.point;
+        if (point.lineage.log, point.time_us) != (catalog.log, record.recovery_us) {
+            return Err(BackupError::damaged(&key, "it belongs to another backup than the catalog lists"));
+        }
+        Ok(descriptor)
+    }
+
+    /// Deletes a backup, and the objects that no other one needs.
+    pub async fn delete(&self, id: u64) -> Result<(), BackupError> {
+        if !self.list().await?.iter().any(|record| record.id == id) {
+            return Err(no_such_backup(Some(id)));
+        }
+        let unlist = |catalog: &mut Catalog| {
+            catalog.backups.retain(|record| record.id != id);
+            Ok(())
+        };
+        self.change(unlist).await?;
+        self.collect_garbage(None).await.map(drop)
+    }
+
+    /// Deletes the objects that no listed backup needs. With `suspects` only those among them, and the others are returned.
+    pub(crate) async fn collect_garbage(
+        &self,
+        suspects: Option<&HashSet<String>>,
+    ) -> Result<HashSet<String>, BackupError> {
+        let mut unneeded = HashSet::new();
+        for prefix in ["branches", "log", "backup/descriptors"] {
+            unneeded.extend(self.objects.list(prefix).await?);
+        }
+        unneeded.remove(RECOVERY_OBJECT);
+        let (before, _) = self.require().await?;
+        self.remove_needed(&before, &before.backups, &mut unneeded).await?;
+        if !unneeded.iter().any(|key| suspects.is_none_or(|suspects| suspects.contains(key))) {
+            return Ok(unneeded);
+        }
+        let count = |catalog: &mut Catalog| {
+            catalog.deletions += 1;
+            Ok(())
+        };
+        // Backups under way begin again from here on; those that were listed meanwhile are looked at.
+        let catalog = self.change(count).await?;
+        let added: Vec<_> = catalog.backups.iter().filter(|record| !before.backups.contains(record)).cloned().collect();
+        self.remove_needed(&catalog, &added, &mut unneeded).await?;
+        let is_due = |key: &String| suspects.is_none_or(|suspects| suspects.contains(key));
+        let (due, others): (BTreeSet<String>, BTreeSet<String>) = unneeded.into_iter().partition(is_due);
+        let deletions = due.iter().map(|key| async move { Ok(self.objects.delete(key).await?) }).collect();
+        concurrently(SMALL_REQUESTS, deletions).await?;
+        self.change(count).await?;
+        Ok(others.into_iter().collect())
+    }
+
+    async fn remove_needed(
+        &self,
+        catalog: &Catalog,
+        backups: &[BackupRecord],
+        keys: &mut HashSet<String>,
+    ) -> Result<(), BackupError> {
+        for record in backups {
+            keys.remove(&descriptor_key(record.id));
+            for object in self.descriptor(catalog, record).await?.objects {
+                keys.remove(&object.key);
+            }
+        }
+        Ok(())
+    }
+}
+
+fn no_such_backup(id: Option<u64>) -> BackupError {
+    BackupError::NotFound(match id {
+        Some(id) => format!("there is no backup {id}"),
+        None => format!("object {CATALOG:?} lists no backup: the first one has not completed"),
+    })
+}

@@ -1,0 +1,112 @@
+//! A backup's descriptor: its image, and every object that belongs to it with size and checksum.
+//!
+//! ```text
+//! magic "ALBK" · version u8 = 1 · part* · crc32 of the object's key and everything before
+//! part: length u32 · bytes
+//! ```
+//!
+//! Little-endian. A descriptor's parts are the list of objects as JSON, the recovery object, and the manifests. The catalog has the
+//! same frame, with one part.
+
+use bytes::{Buf, Bytes};
+use logstore::archive::{RecoveryObject, Stage};
+use serde::{Deserialize, Serialize};
+use storage::manifest::Manifest;
+
+use crate::copy::Expected;
+use crate::error::BackupError;
+use crate::image::Image;
+
+const MAGIC: [u8; 4] = *b"ALBK";
+const VERSION: u8 = 1;
+
+/// A layer, or a piece of the log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct StoredObject {
+    pub(crate) key: String,
+    pub(crate) size_bytes: u64,
+    /// CRC-32 of the whole object.
+    pub(crate) crc: u32,
+    /// For a piece: its stream, its first position and its end.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) piece: Option<(u64, u64, u64)>,
+}
+
+impl StoredObject {
+    pub(crate) fn expected(&self) -> Expected<'_> {
+        Expected { key: &self.key, size_bytes: self.size_bytes, crc: Some(self.crc) }
+    }
+}
+
+/// See the module.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Descriptor {
+    pub(crate) image: Image,
+    pub(crate) objects: Vec<StoredObject>,
+}
+
+pub(crate) fn descriptor_key(id: u64) -> String {
+    format!("backup/descriptors/{id}")
+}
+
+impl Descriptor {
+    pub(crate) fn encode(&self, key: &str) -> Bytes {
+        let objects = serde_json::to_vec(&self.objects).expect("texts and numbers are JSON");
+        let point = RecoveryObject { stage: Stage::Backup, fence: 0, point: self.image.point.clone() };
+        let manifests = self.image.manifests.iter().map(Manifest::encode);
+        frame(key, [objects.into(), point.encode()].into_iter().chain(manifests))
+    }
+
+    pub(crate) fn decode(key: &str, bytes: Bytes) -> Result<Descriptor, BackupError> {
+        let parts = unframe(key, bytes)?;
+        let [objects, point, manifests @ ..] = &parts[..] else {
+            return Err(BackupError::damaged(key, "it is no descriptor"));
+        };
+        let objects = serde_json::from_slice(objects).map_err(|error| BackupError::damaged(key, error))?;
+        let point = RecoveryObject::decode(point.clone()).map_err(|error| BackupError::damaged(key, error))?.point;
+        let manifests = manifests.iter().map(|bytes| Manifest::decode(bytes)).collect::<Result<_, _>>();
+        let manifests = manifests.map_err(|error| BackupError::damaged(key, error))?;
+        Ok(Descriptor { image: Image { point, manifests }, objects })
+    }
+}
+
+fn checksum(key: &str, bytes: &[u8]) -> u32 {
+    let mut hasher = crc32fast::Hasher::new();
+    hasher.update(key.as_bytes());
+    hasher.update(bytes);
+    hasher.finalize()
+}
+
+pub(crate) fn frame(key: &str, parts: impl IntoIterator<Item = Bytes>) -> Bytes {
+    let mut buffer = MAGIC.to_vec();
+    buffer.push(VERSION);
+    for part in parts {
+        let length = u32::try_from(part.len()).expect("manifests and the metadata map are far below 4 GiB");
+        buffer.extend_from_slice(&length.to_le_bytes());
+        buffer.extend_from_slice(&part);
+    }
+    let crc = checksum(key, &buffer);
+    buffer.extend_from_slice(&crc.to_le_bytes());
+    buffer.into()
+}
+
+pub(crate) fn unframe(key: &str, mut bytes: Bytes) -> Result<Vec<Bytes>, BackupError> {
+    if bytes.len() < MAGIC.len() + 5 || bytes[..MAGIC.len()] != MAGIC {
+        return Err(BackupError::damaged(key, "it has no header"));
+    }
+    if bytes.split_off(bytes.len() - 4).get_u32_le() != checksum(key, &bytes) {
+        return Err(BackupError::damaged(key, "it fails its checksum"));
+    }
+    bytes.advance(MAGIC.len());
+    let version = bytes.get_u8();
+    if version != VERSION {
+        let reason = format!("object {key:?} has format version {version}; this program knows {VERSION}");
+        return Err(BackupError::Refused(reason));
+    }
+    let mut parts = Vec::new();
+    while !bytes.is_empty() {
+        let length = bytes.try_get_u32_le().ok().map(|length| length as usize).filter(|length| *length <= bytes.len());
+        parts.push(bytes.split_to(length.ok_or_else(|| BackupError::damaged(key, "a part is cut short"))?));
+    }
+    Ok(parts)
+}

@@ -1,0 +1,261 @@
+//! An image: a recovery point with a manifest for every shard, none of which reaches past the point.
+//!
+//! The manifests in a store may be ahead of the point or behind it. Records beyond the point are hidden, as they are from a branch.
+//! A split that the point does not know is adopted. A shard without a manifest gets the one that a page server would give it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use logstore::archive::RecoveryPoint;
+use pageserver::branch_history::BranchHistory;
+use pageserver::cluster::agent::{MAIN_BRANCH, MAIN_NAME};
+use pageserver::cluster::directory::Snapshot;
+use pageserver::cluster::record::BranchRecord;
+use pageserver::cluster::restored::consumer_name;
+use pageserver::owner::ManifestOwner;
+use storage::layer::{LayerId, shard_prefix};
+use storage::layout::ShardLayout;
+use storage::manifest::{Manifest, manifest_key};
+use storage::object::{ObjectStore, RetryPolicy, SwapError};
+use storage::{BranchId, Generation, Lsn, ShardId};
+use uuid::Uuid;
+
+use crate::copy::{SMALL_REQUESTS, concurrently};
+use crate::error::BackupError;
+use crate::memory_metadata::MemoryMetadata;
+
+/// Attempts to change a manifest beside a page server that still changes it.
+const SWAPS: usize = 32;
+
+/// See the module.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Image {
+    /// Its directory has the layouts of the manifests, and no placements.
+    pub(crate) point: RecoveryPoint,
+    /// In the order of branches and shards.
+    pub(crate) manifests: Vec<Manifest>,
+}
+
+/// The log that shards need beyond their layers: for each stream, its consumers and their positions.
+pub(crate) type Consumers = BTreeMap<BranchId, BTreeMap<String, Lsn>>;
+
+pub(crate) fn key_of(branch: BranchId, shard: ShardId) -> String {
+    manifest_key(&shard_prefix(branch, shard))
+}
+
+/// The LSN of the first byte of a branch's own stream.
+pub(crate) fn begin_of(record: &BranchRecord) -> Lsn {
+    record.parent.map_or(Lsn::ZERO, |(_, branch_lsn)| branch_lsn)
+}
+
+impl Image {
+    /// Reads the manifests of `store` for `point`. `trusted`: for some streams, a position before the end beyond which layers are
+    /// hidden, too. With `fence` each manifest is taken from its owner for that generation as it is read.
+    ///
+    /// Also returns, for the branches whose layers were ahead, the LSN that they reached.
+    pub(crate) async fn capture(
+        store: &ObjectStore,
+        point: &RecoveryPoint,
+        trusted: &BTreeMap<BranchId, Lsn>,
+        fence: Option<Generation>,
+    ) -> Result<(Image, BTreeMap<BranchId, Lsn>), BackupError> {
+        let (metadata, directory) = MemoryMetadata::of(point.state.clone());
+        if directory.load().await?.branches.is_empty() {
+            // Earlier versions of `alluvium dev` kept no record of their one shard.
+            let main = BranchRecord::new(MAIN_BRANCH, MAIN_NAME, ShardLayout::SINGLE);
+            directory.change_branch(MAIN_BRANCH, &|_| Ok(Some(main.clone()))).await?;
+        }
+        let snapshot = directory.load().await?;
+        let scratch = ObjectStore::memory(RetryPolicy::none());
+        let (mut layouts, mut manifests, mut ahead) = (BTreeMap::new(), Vec::new(), BTreeMap::new());
+        // Parents have lower numbers than their children.
+        for (&branch, record) in &snapshot.branches {
+            let Some(history) = history_if_kept(&snapshot, record) else {
+                let swept = |found| BranchRecord { deleting: true, swept: true, ..unplaced(found, record.layout) };
+                directory.change_branch(branch, &|found| Ok(found.map(swept))).await?;
+                continue;
+            };
+            let inherited = record.parent.and_then(|(parent, _)| layouts.get(&parent).copied());
+            let least = inherited.filter(|layout: &ShardLayout| layout.is_split_of(record.layout));
+            let least = least.unwrap_or(record.layout);
+            let (layout, found) = read_shards(store, branch, least, point.lineage.timeline, fence).await?;
+            layouts.insert(branch, layout);
+            let position = trusted.get(&branch).copied().unwrap_or(point.state.end(branch));
+            let lsn = position.advance(begin_of(record).0);
+            for manifest in found {
+                let key = key_of(branch, manifest.shard);
+                if manifest.durable_lsn > lsn {
+                    let reached = ahead.entry(branch).or_insert(lsn);
+                    *reached = manifest.durable_lsn.max(*reached);
+                }
+                let rewound = manifest.rewound(lsn).ok_or_else(|| {
+                    let horizon = manifest.horizon;
+                    BackupError::Damaged(format!(
+                        "object {key:?} keeps no history before {horizon}, and the log that is left ends at {lsn}"
+                    ))
+                })?;
+                scratch.put(&key, Manifest { generation: Generation(0), ..rewound }.encode()).await?;
+            }
+            for shard in layout.ids() {
+                let owner = ManifestOwner::attach(&scratch, &history, (shard, layout), (Uuid::nil(), Generation(0)));
+                let owner = owner.await.map_err(|error| {
+                    BackupError::Damaged(format!("object {:?} is missing or unfit: {error}", key_of(branch, shard)))
+                })?;
+                manifests.push(owner.manifest().await);
+            }
+            directory.change_branch(branch, &|found| Ok(found.map(|found| unplaced(found, layout)))).await?;
+        }
+        protect_shared_layers(&mut manifests);
+        Ok((Image { point: RecoveryPoint { state: metadata.state(), ..point.clone() }, manifests }, ahead))
+    }
+
+    /// The directory.
+    pub(crate) async fn snapshot(&self) -> Result<Snapshot, BackupError> {
+        Ok(MemoryMetadata::of(self.point.state.clone()).1.load().await?)
+    }
+
+    /// Keys and sizes of all layers. Those that compaction will replace soonest come last.
+    pub(crate) fn layers(&self) -> Vec<(String, u64)> {
+        let layers = self.manifests.iter().flat_map(|manifest| &manifest.layers);
+        let sorted: BTreeSet<_> = layers.map(|layer| (layer.end_lsn, layer.key(), layer.size_bytes)).collect();
+        sorted.into_iter().map(|(_, key, size_bytes)| (key, size_bytes)).collect()
+    }
+
+    /// The log that the shards need. Every branch of the image has an entry.
+    pub(crate) async fn consumers(&self) -> Result<Consumers, BackupError> {
+        let (snapshot, mut consumers) = (self.snapshot().await?, Consumers::new());
+        for Manifest { branch, shard, durable_lsn, .. } in &self.manifests {
+            let history = snapshot.branch_history(*branch);
+            let history = history.ok_or_else(|| BackupError::damaged(&key_of(*branch, *shard), "it has no branch"))?;
+            let untils = history.ancestors().iter().map(|(_, until)| *until).chain([Lsn::MAX]);
+            for ((stream, begin), until) in history.begins().into_iter().zip(untils) {
+                let from = begin.max(*durable_lsn);
+                if from < until {
+                    let position = Lsn(from.since(begin));
+                    consumers.entry(stream).or_default().insert(consumer_name(stream, *branch, *shard), position);
+                }
+            }
+        }
+        Ok(consumers)
+    }
+
+    /// The parts of the streams that are not in layers yet: stream, first position and end.
+    pub(crate) async fn tails(&self) -> Result<Vec<(BranchId, Lsn, Lsn)>, BackupError> {
+        let tail = |(stream, consumers): (BranchId, BTreeMap<String, Lsn>)| {
+            let end = self.point.state.end(stream);
+            (stream, consumers.into_values().fold(end, Lsn::min), end)
+        };
+        Ok(self.consumers().await?.into_iter().map(tail).collect())
+    }
+}
+
+/// The history of a branch that can still be served; `None` for one whose deletion is not taken back.
+fn history_if_kept(snapshot: &Snapshot, record: &BranchRecord) -> Option<BranchHistory> {
+    let history = snapshot.branch_history(record.branch)?;
+    let is_swept = |branch: &BranchId| snapshot.branches.get(branch).is_none_or(|record| record.swept);
+    let is_wanted = !record.deleting || !snapshot.descendants(record.branch).is_empty();
+    (is_wanted && !history.begins().iter().any(|(branch, _)| is_swept(branch))).then_some(history)
+}
+
+fn unplaced(record: BranchRecord, layout: ShardLayout) -> BranchRecord {
+    BranchRecord { layout, placements: layout.ids().map(|_| Default::default()).collect(), ..record }
+}
+
+/// The manifests that a branch has, and the layout of the furthest split that they show.
+async fn read_shards(
+    store: &ObjectStore,
+    branch: BranchId,
+    mut layout: ShardLayout,
+    timeline: u32,
+    fence: Option<Generation>,
+) -> Result<(ShardLayout, Vec<Manifest>), BackupError> {
+    let (mut found, mut read) = (Vec::new(), 0);
+    loop {
+        // The shards that are split off get their manifests first.
+        let shards = u64::from(layout.split().unwrap_or(layout).shards());
+        if shards <= read {
+            return Ok((layout, found));
+        }
+        let reads = (read..shards).map(|shard| read_shard(store, branch, ShardId(shard), timeline, fence)).collect();
+        for manifest in concurrently(SMALL_REQUESTS, reads).await?.into_iter().flatten() {
+            if manifest.layout.is_split_of(layout) {
+                layout = manifest.layout;
+            }
+            found.push(manifest);
+        }
+        read = shards;
+    }
+}
+
+async fn read_shard(
+    store: &ObjectStore,
+    branch: BranchId,
+    shard: ShardId,
+    timeline: u32,
+    fence: Option<Generation>,
+) -> Result<Option<Manifest>, BackupError> {
+    let key = key_of(branch, shard);
+    let mut stored = store.read_versioned(&key).await?;
+    for _ in 0..SWAPS {
+        let Some(version) = stored else { return Ok(None) };
+        let manifest = Manifest::decode(&version.bytes).map_err(|error| BackupError::damaged(&key, error))?;
+        if (manifest.branch, manifest.shard) != (branch, shard) {
+            return Err(BackupError::damaged(&key, "it is the manifest of another shard"));
+        }
+        // Left by a cluster that an earlier restore has fenced.
+        if manifest.generation.timeline() < timeline {
+            return Ok(None);
+        }
+        let Some(generation) = fence else { return Ok(Some(manifest)) };
+        refuse_later(&key, &manifest, generation)?;
+        let fenced = Manifest { generation, writer: Uuid::nil(), ..manifest.successor() };
+        match store.swap(&key, Some(&version), fenced.encode()).await {
+            Ok(_) => return Ok(Some(fenced)),
+            Err(SwapError::Conflict { current, .. }) => stored = current,
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Err(BackupError::Unavailable(format!("object {key:?} keeps changing")))
+}
+
+/// Replaces a shard's manifest, whatever an earlier timeline has stored there.
+pub(crate) async fn write_manifest(
+    store: &ObjectStore,
+    manifest: &Manifest,
+    generation: Generation,
+) -> Result<(), BackupError> {
+    let key = key_of(manifest.branch, manifest.shard);
+    let mut stored = store.read_versioned(&key).await?;
+    for _ in 0..SWAPS {
+        let before = stored.as_ref().and_then(|stored| Manifest::decode(&stored.bytes).ok());
+        before.iter().try_for_each(|before| refuse_later(&key, before, generation))?;
+        let change = before.map_or(0, |before| before.change + 1);
+        let ours = Manifest { generation, change, writer: Uuid::nil(), ..manifest.clone() };
+        match store.swap(&key, stored.as_ref(), ours.encode()).await {
+            Ok(_) => return Ok(()),
+            Err(SwapError::Conflict { current, .. }) => stored = current,
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Err(BackupError::Unavailable(format!("object {key:?} keeps changing")))
+}
+
+fn refuse_later(key: &str, found: &Manifest, generation: Generation) -> Result<(), BackupError> {
+    if found.generation > generation {
+        let timeline = found.generation.timeline();
+        return Err(BackupError::Refused(format!("object {key:?} belongs to another restore, of timeline {timeline}")));
+    }
+    Ok(())
+}
+
+/// A page server deletes the layers of its shard that its manifest does not mention. Those that only other shards name are
+/// therefore listed as garbage, which stays while it is named.
+fn protect_shared_layers(manifests: &mut [Manifest]) {
+    let layers = manifests.iter().flat_map(|manifest| &manifest.layers);
+    let named: BTreeSet<LayerId> = layers.map(|layer| layer.id()).collect();
+    for manifest in manifests {
+        let live: BTreeSet<LayerId> = manifest.layers.iter().map(|layer| layer.id()).collect();
+        let own = named.difference(&live).filter(|id| (id.0, id.1) == (manifest.branch, manifest.shard));
+        let garbage: BTreeSet<_> = own.map(|id| id.2).chain(manifest.garbage.iter().copied()).collect();
+        manifest.garbage = garbage.into_iter().collect();
+    }
+}

@@ -1,0 +1,141 @@
+//! The second half of a restore: an image becomes the state of a store, as a new timeline.
+//!
+//! Processes of the old cluster may still run. Every name that they could hand out again is left behind: the new timeline has its
+//! own archive, identity, generations, epochs, metadata versions and branch numbers.
+
+use bytes::Bytes;
+use cluster::events::{self, Event};
+use logstore::archive::{
+    ARCHIVE_CONSUMER, ARCHIVE_KEY, ArchiveId, ArchivedRange, LINEAGE_KEY, Lineage, LogState, PIECE_BYTES, Piece,
+    RECOVERY_OBJECT, RecoveryObject, RecoveryPoint, Stage, piece_key, range_key,
+};
+use logstore::state_machine::BranchState;
+use pageserver::cluster::record::HorizonRecord;
+use pageserver::cluster::restored::{IDENTITY_OBJECT, first_unused_number, identity_key};
+use storage::object::{ObjectStore, SwapError, Versioned};
+use storage::{BranchId, Epoch, Lsn};
+use uuid::Uuid;
+
+use crate::Stores;
+use crate::copy::{SMALL_REQUESTS, concurrently};
+use crate::error::BackupError;
+use crate::image::{Image, write_manifest};
+use crate::log_source::LogSource;
+use crate::memory_metadata::MemoryMetadata;
+
+/// Epochs, entries of Raft's log and branch numbers that are skipped for each timeline. The old cluster used far fewer between its
+/// last recovery point and its end.
+const SKIPPED_EPOCHS: u64 = 1_000_000;
+const SKIPPED_ENTRIES: u64 = 1 << 36;
+const SKIPPED_BRANCHES: u64 = 1_000;
+
+/// The random values and the time of one attempt to restore. No two attempts may have the same values.
+#[derive(Clone, Copy, Debug)]
+pub struct Renewal {
+    /// The identity that the new log and its store share.
+    pub identity: Uuid,
+    /// Names the new archive, and the new log if it comes from a backup.
+    pub archive: u64,
+    /// Wall clock in microseconds since 1970 UTC.
+    pub now_us: u64,
+}
+
+pub(crate) fn superseded() -> BackupError {
+    BackupError::Refused(format!("object {RECOVERY_OBJECT:?} has changed: another restore has begun"))
+}
+
+/// Writes `image` to `target`, which has its layers, as the timeline of `lineage`. `held` is the recovery object as this attempt
+/// wrote it. Nothing can start from the store before the last step.
+pub(crate) async fn install(
+    target: &Stores,
+    (image, log): (&Image, &LogSource),
+    (lineage, renewal): (Lineage, Renewal),
+    held: &Versioned,
+) -> Result<(), BackupError> {
+    let archive = ArchiveId(renewal.archive);
+    target.archive.put(&logstore::archive::identity_key(archive), archive.encode()).await?;
+    let mut point = RecoveryPoint { lineage, time_us: image.point.time_us, ..RecoveryPoint::default() };
+    for (stream, from, end) in image.tails().await? {
+        point.ranges.insert(stream, copy_tail(log, (stream, from, end), &target.archive, archive).await?);
+    }
+    let generation = lineage.first_generation();
+    let writes = image.manifests.iter().map(|manifest| write_manifest(&target.objects, manifest, generation)).collect();
+    concurrently(SMALL_REQUESTS, writes).await?;
+    point.state = renewed_state(image, &point, renewal).await?;
+    write_identity(target, renewal.identity, held).await?;
+    let prepared = RecoveryObject { stage: Stage::Prepared, fence: lineage.timeline, point };
+    match prepared.swap(&target.archive, Some(held)).await {
+        Ok(_) => Ok(()),
+        // The answer was lost, and a log node has taken the point already.
+        Err(SwapError::Conflict { current: Some(current), .. })
+            if RecoveryObject::decode(current.bytes.clone())
+                .is_ok_and(|found| found.point.lineage == lineage && found.fence == lineage.timeline) =>
+        {
+            Ok(())
+        }
+        Err(SwapError::Conflict { .. }) => Err(superseded()),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Copies the log that is not in layers to the new archive. The old cluster may still add pieces to the old one.
+async fn copy_tail(
+    log: &LogSource,
+    (branch, from, end): (BranchId, Lsn, Lsn),
+    store: &ObjectStore,
+    archive: ArchiveId,
+) -> Result<ArchivedRange, BackupError> {
+    let (mut reader, mut range) = (log.read(branch, from, end), ArchivedRange { archive, begin: end, end });
+    let mut piece = Piece { branch, chunks: Vec::new() };
+    while let Some(chunks) = reader.next().await? {
+        piece.chunks.extend(chunks);
+        if piece.end_lsn() == end || piece.end_lsn().since(piece.start_lsn()) >= PIECE_BYTES as u64 {
+            store.put(&piece_key(archive, branch, piece.start_lsn()), piece.encode(archive)).await?;
+            range.begin = range.begin.min(piece.start_lsn());
+            piece.chunks.clear();
+        }
+    }
+    Ok(range)
+}
+
+/// The state that the new log begins with; `point` has its lineage and its ranges.
+async fn renewed_state(image: &Image, point: &RecoveryPoint, renewal: Renewal) -> Result<LogState, BackupError> {
+    let before = &image.point.state;
+    let timelines = u64::from(point.lineage.timeline.saturating_sub(image.point.lineage.timeline).max(1));
+    let index = before.index + timelines * SKIPPED_ENTRIES;
+    let mut state = LogState { index, metadata: before.metadata.clone(), ..LogState::default() };
+    for (stream, mut consumers) in image.consumers().await? {
+        let BranchState { epoch, end_lsn, .. } = before.streams.get(&stream).cloned().unwrap_or_default();
+        consumers.insert(ARCHIVE_CONSUMER.to_owned(), end_lsn);
+        let epoch = Epoch(epoch.0 + timelines * SKIPPED_EPOCHS);
+        state.streams.insert(stream, BranchState { epoch, end_lsn, consumers });
+    }
+    let (metadata, directory) = MemoryMetadata::of(state);
+    metadata.set(LINEAGE_KEY, point.lineage.encode());
+    metadata.set(ARCHIVE_KEY, ArchiveId(renewal.archive).encode());
+    for (stream, range) in &point.ranges {
+        metadata.set(&range_key(*stream), range.encode());
+    }
+    let next_branch = first_unused_number(&directory.load().await?) + timelines * SKIPPED_BRANCHES;
+    directory.renew(&renewal.identity.to_string(), BranchId(next_branch)).await?;
+    for manifest in &image.manifests {
+        let horizon = HorizonRecord { generation: point.lineage.first_generation(), lsn: manifest.horizon };
+        directory.change_horizon(manifest.branch, manifest.shard, &|_| Ok(Some(horizon))).await?;
+    }
+    let message = format!("the database was restored from its object store as timeline {}", point.lineage.timeline);
+    events::record(&*metadata, renewal.now_us, Event::warning("cluster.restored", "cluster", message)).await;
+    Ok(metadata.state())
+}
+
+/// Pairs the store with the new log. Page servers of the old one refuse the store from then on.
+async fn write_identity(target: &Stores, identity: Uuid, held: &Versioned) -> Result<(), BackupError> {
+    let bytes = Bytes::from(identity.to_string());
+    target.objects.put(&identity_key(&identity.to_string()), bytes.clone()).await?;
+    // In this order: a later restore changes the recovery object before it changes the identity.
+    let before = target.objects.read_versioned(IDENTITY_OBJECT).await?;
+    if target.archive.get(RECOVERY_OBJECT).await? != held.bytes {
+        return Err(superseded());
+    }
+    target.objects.swap(IDENTITY_OBJECT, before.as_ref(), bytes).await?;
+    Ok(())
+}

@@ -1,0 +1,71 @@
+//! Restore and backup. Both work on object stores alone: neither needs a running cluster.
+//!
+//! ```text
+//!   recovery point + manifests ──► image: every shard as of the point ──► restore: a new timeline, for a blank log to begin with
+//!   (or a surviving log node)        │                                      ▲
+//!                                    └──► backup: its layers and log ───────┘
+//! ```
+//!
+//! Rules:
+//! 1. Everything that a restore needs is read and checked before anything is changed.
+//! 2. A restore fences first: the recovery object, then each manifest. It reads its image after that.
+//! 3. Each operation takes effect by one compare-and-swap at its end, and can be repeated after an interruption at any step.
+//! 4. A backup has the keys of its source, so its store can become a cluster's store without a copy.
+
+mod catalog;
+mod copy;
+mod descriptor;
+mod error;
+mod image;
+mod install;
+mod log_source;
+mod memory_metadata;
+mod restore;
+mod service;
+mod status;
+mod verify;
+mod writer;
+
+#[cfg(test)]
+mod tests;
+
+use storage::object::ObjectStore;
+
+pub use catalog::{BackupKind, BackupRecord, BackupStore};
+pub use copy::Progress;
+pub use error::BackupError;
+pub use install::Renewal;
+pub use restore::{BranchSummary, Restore, Source, Summary};
+pub use service::{Backups, Inspector, Job, JobKind, Service};
+pub use status::{ArchiveStatus, archive_status, wait_until_archived};
+pub use verify::verify_objects;
+pub use writer::BackupWriter;
+
+/// Prefixes of the metadata keys that describe running processes. They are neither archived nor restored.
+pub const VOLATILE_PREFIXES: &[&str] = &[
+    "log/",
+    "volatile/",
+    "pages/servers/",
+    "pages/zones/",
+    "pages/horizons/",
+    "pages/refusal",
+    "compute/nodes/",
+    "compute/places/",
+    "compute/next/",
+];
+
+/// The object stores of a database. By default both are the same.
+#[derive(Clone, Debug)]
+pub struct Stores {
+    /// Layers and manifests.
+    pub objects: ObjectStore,
+    /// The log's archive.
+    pub archive: ObjectStore,
+}
+
+impl Stores {
+    /// Of a database that has everything in one store.
+    pub fn single(store: ObjectStore) -> Stores {
+        Stores { objects: store.clone(), archive: store }
+    }
+}

@@ -1,0 +1,150 @@
+//! The log that a restore continues: an archive, the files of a surviving node, or both.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use logstore::archive::{ArchivedRange, LINEAGE_KEY, Lineage, PIECE_BYTES, RecoveryPoint, archived_ranges, find_piece};
+use logstore::client::LogChunk;
+use logstore::survivor::Survivor;
+use pageserver::cluster::directory::Snapshot;
+use storage::batch::BatchDecoder;
+use storage::object::ObjectStore;
+use storage::{BranchId, Lsn};
+
+use crate::VOLATILE_PREFIXES;
+use crate::error::BackupError;
+use crate::image::begin_of;
+use crate::memory_metadata::MemoryMetadata;
+
+/// A state of the log, and where its bytes are.
+pub(crate) struct LogSource {
+    pub(crate) point: RecoveryPoint,
+    /// For streams whose end may not have been committed: the position up to which layers are known to hold this log's records.
+    pub(crate) trusted: BTreeMap<BranchId, Lsn>,
+    archive: ObjectStore,
+    survivor: Option<Arc<Survivor>>,
+}
+
+fn end_of(chunk: &LogChunk) -> Lsn {
+    chunk.start_lsn.advance(chunk.bytes.len() as u64)
+}
+
+/// The range of the archive that holds `position` of a stream.
+pub(crate) fn range_with(point: &RecoveryPoint, stream: BranchId, position: Lsn) -> Result<ArchivedRange, BackupError> {
+    let range = point.ranges.get(&stream).filter(|range| range.begin <= position && position < range.end);
+    range.copied().ok_or_else(|| {
+        BackupError::Damaged(format!(
+            "the log of branch {stream} is needed from position {position}, which is not archived: a manifest below \
+             \"branches/{stream}/shards\" is missing, or older than the archive"
+        ))
+    })
+}
+
+impl LogSource {
+    /// The point of an archive.
+    pub(crate) fn archived(archive: &ObjectStore, point: RecoveryPoint) -> LogSource {
+        LogSource { point, trusted: BTreeMap::new(), archive: archive.clone(), survivor: None }
+    }
+
+    /// All that a surviving node holds, or the archive's point if that is further.
+    pub(crate) async fn surviving(
+        archive: &ObjectStore,
+        archived: Option<RecoveryPoint>,
+        survivor: &Arc<Survivor>,
+    ) -> Result<LogSource, BackupError> {
+        let committed_index = archived.as_ref().map_or(0, |point| point.state.index);
+        let (committed, mut state) = survivor.states(committed_index)?;
+        let snapshot = MemoryMetadata::of(state.clone()).1.load().await?;
+        if let Some(point) = &archived {
+            if MemoryMetadata::of(point.state.clone()).1.load().await?.store != snapshot.store {
+                let reason = "the surviving log is of another database, or from before an earlier restore of this one";
+                return Err(BackupError::Refused(reason.to_owned()));
+            }
+            if !survivor.continues(&point.state) {
+                return Ok(LogSource::archived(archive, point.clone()));
+            }
+        }
+        let malformed = |error| BackupError::Damaged(format!("the surviving log: {error}"));
+        let own = state.metadata.get(LINEAGE_KEY).map(|found| Lineage::decode(found.bytes.clone()));
+        let lineage = own.transpose().map_err(malformed)?.or(archived.as_ref().map(|point| point.lineage));
+        let entries: Vec<_> = state.metadata.clone().into_iter().collect();
+        let ranges = archived_ranges(&entries).map(|found| found.map(|(branch, range, _)| (branch, range)));
+        let ranges = ranges.collect::<Result<_, _>>().map_err(malformed)?;
+        state.metadata.retain(|key, _| !VOLATILE_PREFIXES.iter().any(|prefix| key.starts_with(prefix)));
+        let mut trusted = BTreeMap::new();
+        for (&stream, found) in state.streams.iter().filter(|(stream, found)| found.end_lsn > committed.end(**stream)) {
+            let positions = (committed.end(stream), found.end_lsn);
+            trusted.insert(stream, last_batch_start(survivor, &snapshot, stream, positions)?);
+        }
+        let time_us = archived.map_or(0, |point| point.time_us);
+        let point = RecoveryPoint { lineage: lineage.unwrap_or_default(), time_us, state, ranges };
+        Ok(LogSource { point, trusted, archive: archive.clone(), survivor: Some(survivor.clone()) })
+    }
+
+    /// Whether the point is that of a surviving node.
+    pub(crate) fn is_survivor(&self) -> bool {
+        self.survivor.is_some()
+    }
+
+    /// Reads a stream from the group that holds `from` up to `end`.
+    pub(crate) fn read(&self, stream: BranchId, from: Lsn, end: Lsn) -> Reader<'_> {
+        Reader { source: self, stream, position: from, end, next_piece: None }
+    }
+}
+
+/// The last position up to `committed` at which a group begins with a new batch. A page server cannot begin to read within one.
+fn last_batch_start(
+    survivor: &Survivor,
+    snapshot: &Snapshot,
+    stream: BranchId,
+    (committed, end): (Lsn, Lsn),
+) -> Result<Lsn, BackupError> {
+    let begin = snapshot.branches.get(&stream).map_or(Lsn::ZERO, begin_of);
+    let starts_batch = |chunk: &LogChunk| {
+        let lsn = chunk.start_lsn.advance(begin.0);
+        BatchDecoder::new(lsn).feed(lsn, chunk.epoch, chunk.bytes.clone()).is_ok()
+    };
+    if survivor.read(stream, committed, end, 1)?.first().is_some_and(starts_batch) {
+        return Ok(committed);
+    }
+    let (mut position, mut found) = (survivor.first_lsn(stream), None);
+    while position < committed {
+        for chunk in survivor.read(stream, position, committed, PIECE_BYTES)? {
+            found = if starts_batch(&chunk) { Some(chunk.start_lsn) } else { found };
+            position = end_of(&chunk);
+        }
+    }
+    let reason = || format!("the surviving log of branch {stream} holds only a part of one transaction");
+    found.ok_or_else(|| BackupError::Refused(reason()))
+}
+
+/// A stream in portions of some MiB.
+pub(crate) struct Reader<'a> {
+    source: &'a LogSource,
+    stream: BranchId,
+    position: Lsn,
+    end: Lsn,
+    next_piece: Option<Lsn>,
+}
+
+impl Reader<'_> {
+    /// The next groups, at least one; `None` at the end.
+    pub(crate) async fn next(&mut self) -> Result<Option<Vec<LogChunk>>, BackupError> {
+        let (source, stream, position) = (self.source, self.stream, self.position);
+        if position >= self.end {
+            return Ok(None);
+        }
+        let mut chunks = match source.survivor.as_ref().filter(|survivor| survivor.first_lsn(stream) <= position) {
+            Some(survivor) => survivor.read(stream, position, self.end, PIECE_BYTES)?,
+            None => {
+                let range = range_with(&source.point, stream, position)?;
+                let piece = find_piece(&source.archive, stream, &range, position, self.next_piece).await?;
+                self.next_piece = Some(piece.end_lsn());
+                piece.chunks
+            }
+        };
+        chunks.retain(|chunk| end_of(chunk) > position && chunk.start_lsn < self.end);
+        self.position = end_of(chunks.last().expect("one group holds the position"));
+        Ok(Some(chunks))
+    }
+}

@@ -1,0 +1,71 @@
+//! The metadata map of a [`LogState`], so that the directory's own code reads and changes it.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures::stream::BoxStream;
+use logstore::archive::LogState;
+use logstore::client::{LogError, MetadataClient, MetadataSnapshot, MetadataValue, SwapOutcome};
+use pageserver::cluster::directory::Directory;
+use parking_lot::Mutex;
+
+/// A state in memory. Values that are changed get the state's index as their version.
+pub(crate) struct MemoryMetadata(Mutex<LogState>);
+
+impl MemoryMetadata {
+    /// The map of `state`, and the directory in it.
+    pub(crate) fn of(state: LogState) -> (Arc<MemoryMetadata>, Directory) {
+        let metadata = Arc::new(MemoryMetadata(Mutex::new(state)));
+        (metadata.clone(), Directory::new(metadata))
+    }
+
+    /// The state with all changes.
+    pub(crate) fn state(&self) -> LogState {
+        self.0.lock().clone()
+    }
+
+    /// Sets a key, whatever it holds.
+    pub(crate) fn set(&self, key: &str, bytes: Bytes) {
+        let mut state = self.0.lock();
+        let version = state.index;
+        state.metadata.insert(key.to_owned(), MetadataValue { version, bytes });
+    }
+}
+
+#[async_trait]
+impl MetadataClient for MemoryMetadata {
+    async fn get(&self, key: &str) -> Result<Option<MetadataValue>, LogError> {
+        Ok(self.0.lock().metadata.get(key).cloned())
+    }
+
+    async fn list(&self, prefix: &str) -> Result<Vec<(String, MetadataValue)>, LogError> {
+        let state = self.0.lock();
+        let found = state.metadata.iter().filter(|(key, _)| key.starts_with(prefix));
+        Ok(found.map(|(key, value)| (key.clone(), value.clone())).collect())
+    }
+
+    async fn watch(&self, _: &str) -> Result<BoxStream<'static, Result<MetadataSnapshot, LogError>>, LogError> {
+        Err(LogError::Invalid { reason: "the metadata of a recovery point cannot be watched".to_owned() })
+    }
+
+    async fn compare_and_swap(
+        &self,
+        key: &str,
+        expected: Option<u64>,
+        value: Option<Bytes>,
+    ) -> Result<SwapOutcome, LogError> {
+        let mut state = self.0.lock();
+        let current = state.metadata.get(key).cloned();
+        if current.as_ref().map(|current| current.version) != expected {
+            return Ok(SwapOutcome::Conflict { current });
+        }
+        let version = state.index;
+        let Some(bytes) = value else {
+            state.metadata.remove(key);
+            return Ok(SwapOutcome::Swapped { version: None });
+        };
+        state.metadata.insert(key.to_owned(), MetadataValue { version, bytes });
+        Ok(SwapOutcome::Swapped { version: Some(version) })
+    }
+}

@@ -1,0 +1,421 @@
+//! A restore: its plan, which changes nothing and tells what may be lost, and its run.
+
+use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
+
+use logstore::archive::{Lineage, RECOVERY_OBJECT, RecoveryObject, RecoveryPoint, Stage};
+use logstore::survivor::Survivor;
+use pageserver::cluster::agent::MAIN_BRANCH;
+use pageserver::cluster::restored::{IDENTITY_OBJECT, first_unused_number};
+use storage::batch::BatchDecoder;
+use storage::object::{ObjectStore, SwapError, Versioned};
+use storage::{BranchId, Lsn, ShardId, stored_columns};
+
+use crate::Stores;
+use crate::catalog::BackupStore;
+use crate::copy::{COPIES, Expected, Progress, SMALL_REQUESTS, concurrently};
+use crate::error::BackupError;
+use crate::image::{Image, begin_of, key_of};
+use crate::install::{Renewal, install, superseded};
+use crate::log_source::LogSource;
+use crate::memory_metadata::MemoryMetadata;
+
+/// Attempts to read a consistent image, or to fence, beside a cluster that still runs.
+const ATTEMPTS: usize = 5;
+/// Unused branch numbers in a row after which no later branch is looked for. Deleted branches leave gaps.
+const UNUSED_NUMBERS: u64 = 8;
+
+/// The origin of a restored database.
+#[derive(Clone)]
+pub enum Source {
+    /// The target itself: its archive, or its newest backup if it is a store of backups.
+    Own,
+    /// The target, and the log of one stopped node.
+    Survivor(Arc<Survivor>),
+    /// The target is a store of backups, and ceases to be one: this backup becomes its database.
+    OwnBackup(u64),
+    /// A backup in another store, by default the newest. It is copied to the target, which must be empty.
+    Backup(BackupStore, Option<u64>),
+    /// The same without copying layers: the target reads them from the backup, by [`ObjectStore::with_fallback`].
+    View(BackupStore, Option<u64>),
+    /// The objects and the log of a stopped `alluvium dev`. They are copied to the target, which must be empty.
+    Directory(ObjectStore, Arc<Survivor>),
+}
+
+/// A branch after the restore.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BranchSummary {
+    /// Its number.
+    pub branch: BranchId,
+    /// Its name.
+    pub name: String,
+    /// The end of its log.
+    pub end_lsn: Lsn,
+    /// Wall clock at its last commit, in microseconds since 1970 UTC, if that is known.
+    pub last_commit_us: Option<u64>,
+    /// Bytes of log beyond the end that the layers prove to have been committed, and that are discarded.
+    pub discarded_bytes: u64,
+}
+
+/// The outcome of a restore, and what it loses.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Summary {
+    /// Commits that were acknowledged before this time are kept, in microseconds since 1970 UTC. Later ones may be lost.
+    pub time_us: u64,
+    /// The backup that is restored.
+    pub backup: Option<u64>,
+    /// The target ceases to be a store of backups.
+    pub consumes_backups: bool,
+    /// The log of the surviving node reaches further than the archive.
+    pub uses_survivor: bool,
+    /// A restore has completed before, and no log has begun with it yet. There is nothing to do.
+    pub is_complete: bool,
+    /// The branches.
+    pub branches: Vec<BranchSummary>,
+    /// Branches that were made after that time, and are deleted.
+    pub lost_branches: Vec<BranchId>,
+    /// Bytes of layers that are copied.
+    pub copied_bytes: u64,
+}
+
+/// The steps that a plan has found to be needed.
+enum Steps {
+    /// The image is read again, once the old cluster is fenced.
+    InPlace(Option<Arc<Survivor>>),
+    /// The image comes from elsewhere.
+    Import(Box<Import>),
+    Nothing,
+}
+
+struct Import {
+    image: Image,
+    log: LogSource,
+    /// The store that layers are copied from.
+    layers: Option<ObjectStore>,
+    checksums: BTreeMap<String, u32>,
+    /// The recovery object that the plan found.
+    found: Option<(RecoveryObject, Versioned)>,
+}
+
+/// A restore that has been checked and not begun.
+pub struct Restore {
+    target: Stores,
+    steps: Steps,
+    /// What it would do. Beside a cluster that still runs, [`Restore::run`] may keep more.
+    pub summary: Summary,
+}
+
+fn refused<T>(reason: &str) -> Result<T, BackupError> {
+    Err(BackupError::Refused(reason.to_owned()))
+}
+
+impl Restore {
+    /// Reads and checks what a restore of `target` needs. Changes nothing.
+    pub async fn plan(target: Stores, source: Source) -> Result<Restore, BackupError> {
+        let found = RecoveryObject::read(&target.archive).await?;
+        let stage = found.as_ref().map(|(found, _)| found.stage);
+        let own_backups = BackupStore::new(target.objects.clone(), 0);
+        let holds_backups = matches!(stage, Some(Stage::Backup | Stage::Importing(_))) && own_backups.exists().await?;
+        match source {
+            Source::Own if holds_backups => Restore::of_backup(target, found, &own_backups, None, None).await,
+            Source::OwnBackup(id) if holds_backups => {
+                Restore::of_backup(target, found, &own_backups, Some(id), None).await
+            }
+            Source::OwnBackup(_) => refused("the store holds no backups"),
+            _ if holds_backups => refused("the store holds backups: restore into an empty one"),
+            Source::Own => Restore::in_place(target, None).await,
+            Source::Survivor(survivor) => Restore::in_place(target, Some(survivor)).await,
+            Source::Backup(backups, id) => Restore::of_backup(target, found, &backups, id, Some(true)).await,
+            Source::View(backups, id) => Restore::of_backup(target, found, &backups, id, Some(false)).await,
+            Source::Directory(objects, survivor) => {
+                let log = LogSource::surviving(&objects, None, &survivor).await?;
+                check_pairing(&objects, &log.point).await?;
+                let (image, ahead) = Image::capture(&objects, &log.point, &log.trusted, None).await?;
+                let summary = summarize(&image, &log, &ahead).await?;
+                let import = Import { image, log, layers: Some(objects.clone()), checksums: BTreeMap::new(), found };
+                Restore::import(target, import, &objects, summary).await
+            }
+        }
+    }
+
+    async fn in_place(target: Stores, survivor: Option<Arc<Survivor>>) -> Result<Restore, BackupError> {
+        let mut attempt = 1;
+        loop {
+            let found = RecoveryObject::read(&target.archive).await?.map(|(found, _)| found);
+            let is_complete = found.as_ref().is_some_and(|found| found.stage == Stage::Prepared);
+            let log = own_log(&target, found.as_ref(), survivor.as_ref().filter(|_| !is_complete)).await?;
+            let summary = async {
+                let (image, ahead) = Image::capture(&target.objects, &log.point, &log.trusted, None).await?;
+                let lost_branches = later_branches(&target.objects, &image).await?;
+                Ok(Summary { lost_branches, is_complete, ..summarize(&image, &log, &ahead).await? })
+            };
+            match summary.await {
+                Ok(summary) => {
+                    let steps = if is_complete { Steps::Nothing } else { Steps::InPlace(survivor) };
+                    return Ok(Restore { target, steps, summary });
+                }
+                // A cluster that still runs may have deleted what its newer point does not need.
+                Err(BackupError::Damaged(_)) if attempt < ATTEMPTS => attempt += 1,
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// `copies`: whether layers are copied; `None` if the target is the store of the backups.
+    async fn of_backup(
+        target: Stores,
+        found: Option<(RecoveryObject, Versioned)>,
+        backups: &BackupStore,
+        id: Option<u64>,
+        copies: Option<bool>,
+    ) -> Result<Restore, BackupError> {
+        let (record, descriptor) = backups.open(id, copies.is_none()).await?;
+        let log = LogSource::archived(backups.objects(), descriptor.image.point.clone());
+        let summary = summarize(&descriptor.image, &log, &BTreeMap::new()).await?;
+        let summary = Summary { backup: Some(record.id), consumes_backups: copies.is_none(), ..summary };
+        let checksums = descriptor.objects.into_iter().map(|object| (object.key, object.crc)).collect();
+        let layers = (copies == Some(true)).then(|| backups.objects().clone());
+        let import = Import { image: descriptor.image, log, layers, checksums, found };
+        Restore::import(target, import, backups.objects(), summary).await
+    }
+
+    async fn import(
+        target: Stores,
+        import: Import,
+        source: &ObjectStore,
+        mut summary: Summary,
+    ) -> Result<Restore, BackupError> {
+        let point = &import.image.point;
+        match &import.found {
+            _ if summary.consumes_backups => {}
+            Some((found, _)) if matches!(found.stage, Stage::Importing(_)) => {
+                // Layers that were copied before are kept: they must be of the same history.
+                if identity_of(&found.point).await? != identity_of(point).await? {
+                    return refused(
+                        "the store holds an unfinished restore of another database: restore into an empty one",
+                    );
+                }
+            }
+            Some((found, _)) if found.stage == Stage::Prepared && is_made_of(&found.point, &import.image) => {
+                return Ok(Restore {
+                    target,
+                    steps: Steps::Nothing,
+                    summary: Summary { is_complete: true, ..summary },
+                });
+            }
+            Some(_) => return Err(not_empty(RECOVERY_OBJECT)),
+            None => {
+                for key in [IDENTITY_OBJECT.to_owned(), key_of(MAIN_BRANCH, ShardId(0))] {
+                    if target.objects.read_versioned(&key).await?.is_some() {
+                        return Err(not_empty(&key));
+                    }
+                }
+            }
+        }
+        let layers = import.image.layers();
+        let finds =
+            layers.iter().map(|(key, size)| Expected { key, size_bytes: *size, crc: None }.find(source)).collect();
+        concurrently(SMALL_REQUESTS, finds).await?;
+        if import.layers.is_some() {
+            summary.copied_bytes = layers.iter().map(|(_, size_bytes)| size_bytes).sum();
+        }
+        Ok(Restore { target, steps: Steps::Import(Box::new(import)), summary })
+    }
+
+    /// Fences the old cluster and prepares the store for a blank log. After an error, plan and run it again.
+    pub async fn run(self, renewal: Renewal, progress: &Progress) -> Result<Summary, BackupError> {
+        let Restore { target, steps, summary } = self;
+        match steps {
+            Steps::Nothing => Ok(summary),
+            Steps::InPlace(survivor) => run_in_place(&target, survivor.as_ref(), renewal).await,
+            Steps::Import(import) => {
+                let Import { image, log, layers, checksums, found } = *import;
+                if summary.consumes_backups {
+                    BackupStore::new(target.objects.clone(), renewal.archive).close().await?;
+                }
+                let timeline = found.as_ref().map_or(0, |(found, _)| found.fence).max(image.point.lineage.timeline) + 1;
+                let importing = RecoveryObject {
+                    stage: Stage::Importing(renewal.archive),
+                    fence: timeline,
+                    point: image.point.clone(),
+                };
+                let held = importing.swap(&target.archive, found.as_ref().map(|(_, version)| version)).await?;
+                if let Some(source) = &layers {
+                    copy_layers(&image, &checksums, (source, &target.objects), progress).await?;
+                }
+                let lineage = Lineage { log: renewal.archive, timeline, restored_us: renewal.now_us };
+                install(&target, (&image, &log), (lineage, renewal), &held).await?;
+                Ok(summary)
+            }
+        }
+    }
+}
+
+fn not_empty(key: &str) -> BackupError {
+    BackupError::Refused(format!("the store already holds a database (object {key:?}): restore into an empty one"))
+}
+
+async fn identity_of(point: &RecoveryPoint) -> Result<Option<String>, BackupError> {
+    Ok(MemoryMetadata::of(point.state.clone()).1.load().await?.store)
+}
+
+/// Whether a prepared point came from this image.
+fn is_made_of(prepared: &RecoveryPoint, image: &Image) -> bool {
+    let same_end = |branch: BranchId| prepared.state.end(branch) == image.point.state.end(branch);
+    prepared.time_us == image.point.time_us && image.manifests.iter().all(|manifest| same_end(manifest.branch))
+}
+
+/// Refuses a log that is not the store's own.
+async fn check_pairing(objects: &ObjectStore, point: &RecoveryPoint) -> Result<(), BackupError> {
+    let stored = objects.read_versioned(IDENTITY_OBJECT).await?;
+    let stored = stored.map(|found| String::from_utf8_lossy(&found.bytes).into_owned());
+    match (stored, identity_of(point).await?) {
+        (Some(stored), Some(logged)) if stored == logged => Ok(()),
+        (stored, logged) => {
+            let [stored, logged] = [stored, logged].map(|name| name.unwrap_or_else(|| "none".to_owned()));
+            refused(&format!("the log is of database {logged}, but object {IDENTITY_OBJECT:?} names {stored}"))
+        }
+    }
+}
+
+/// The log that a restore in place continues.
+async fn own_log(
+    target: &Stores,
+    found: Option<&RecoveryObject>,
+    survivor: Option<&Arc<Survivor>>,
+) -> Result<LogSource, BackupError> {
+    let stage = found.map(|found| found.stage);
+    if matches!(stage, Some(Stage::Importing(_) | Stage::Backup)) {
+        return refused("the store holds no complete database or backup: repeat the command that was interrupted");
+    }
+    let log = match (found.map(|found| found.point.clone()), survivor) {
+        (point, Some(survivor)) => LogSource::surviving(&target.archive, point, survivor).await?,
+        (Some(point), None) => LogSource::archived(&target.archive, point),
+        (None, None) => {
+            return Err(BackupError::Damaged(format!(
+                "object {RECOVERY_OBJECT:?} is missing: the store holds no database, or its log was not archived there"
+            )));
+        }
+    };
+    if matches!(stage, Some(Stage::Restoring(_))) {
+        // An interrupted restore may have replaced the current identity already.
+        let identity = identity_of(&log.point).await?.unwrap_or_default();
+        target.objects.get(&pageserver::cluster::restored::identity_key(&identity)).await?;
+    } else {
+        check_pairing(&target.objects, &log.point).await?;
+    }
+    Ok(log)
+}
+
+async fn run_in_place(
+    target: &Stores,
+    survivor: Option<&Arc<Survivor>>,
+    renewal: Renewal,
+) -> Result<Summary, BackupError> {
+    for _ in 0..ATTEMPTS {
+        let (found, version) = RecoveryObject::read(&target.archive).await?.unzip();
+        let log = own_log(target, found.as_ref(), survivor).await?;
+        let timeline = found.as_ref().map_or(0, |found| found.fence).max(log.point.lineage.timeline) + 1;
+        // The archive's own point stays: it is all that a repetition without the surviving node has.
+        let point = match found {
+            Some(found) => found.point,
+            None => {
+                let (committed, _) = survivor.expect("there is a log").states(0)?;
+                RecoveryPoint { state: committed, ..log.point.clone() }
+            }
+        };
+        let restoring = RecoveryObject { stage: Stage::Restoring(renewal.archive), fence: timeline, point };
+        let held = match restoring.swap(&target.archive, version.as_ref()).await {
+            Ok(held) => held,
+            Err(SwapError::Conflict { .. }) => continue,
+            Err(error) => return Err(error.into()),
+        };
+        let id = Some(log.point.lineage.log).filter(|id| *id != 0).unwrap_or(renewal.archive);
+        let lineage = Lineage { log: id, timeline, restored_us: renewal.now_us };
+        let fence = Some(lineage.first_generation());
+        let (image, ahead) = Image::capture(&target.objects, &log.point, &log.trusted, fence).await?;
+        let lost_branches = later_branches(&target.objects, &image).await?;
+        let summary = Summary { lost_branches, ..summarize(&image, &log, &ahead).await? };
+        install(target, (&image, &log), (lineage, renewal), &held).await?;
+        if let Err(error) = delete_leftovers(&target.objects, &image, &summary.lost_branches).await {
+            tracing::warn!(%error, "objects from before the restore are not deleted; they only cost space");
+        }
+        return Ok(summary);
+    }
+    Err(superseded())
+}
+
+/// Reads the whole log that is not in layers, which checks it, and finds each branch's last commit.
+async fn summarize(image: &Image, log: &LogSource, ahead: &BTreeMap<BranchId, Lsn>) -> Result<Summary, BackupError> {
+    let snapshot = image.snapshot().await?;
+    let mut summary = Summary { time_us: image.point.time_us, uses_survivor: log.is_survivor(), ..Summary::default() };
+    for (branch, from, end) in image.tails().await? {
+        let record = snapshot.branches.get(&branch).expect("the tails are those of the directory's branches");
+        let begin = begin_of(record).0;
+        let own = image.manifests.iter().filter(|manifest| manifest.branch == branch);
+        let mut last_commit_us = own.filter_map(|manifest| Some(manifest.marks.last()?.commit_time_us)).max();
+        let (mut reader, mut decoder) = (log.read(branch, from, end), BatchDecoder::new(from.advance(begin)));
+        while let Some(chunks) = reader.next().await? {
+            for chunk in chunks {
+                let fed = decoder.feed(chunk.start_lsn.advance(begin), chunk.epoch, chunk.bytes);
+                fed.map_err(|error| BackupError::Damaged(format!("the log of branch {branch}: {error}")))?;
+                while let Some(batch) = decoder.next_batch() {
+                    last_commit_us = Some(batch.commit_time_us);
+                }
+            }
+        }
+        if summary.uses_survivor {
+            summary.time_us = summary.time_us.max(last_commit_us.unwrap_or(0));
+        }
+        let end_lsn = end.advance(begin);
+        let discarded_bytes = ahead.get(&branch).map_or(0, |reached| reached.0.saturating_sub(end_lsn.0));
+        let name = record.name.clone();
+        summary.branches.push(BranchSummary { branch, name, end_lsn, last_commit_us, discarded_bytes });
+    }
+    Ok(summary)
+}
+
+/// Branches in the store that were made after the image.
+async fn later_branches(store: &ObjectStore, image: &Image) -> Result<Vec<BranchId>, BackupError> {
+    let first = first_unused_number(&image.snapshot().await?);
+    let (mut found, mut number) = (Vec::<BranchId>::new(), first);
+    while number < found.last().map_or(first, |last| last.0 + 1) + UNUSED_NUMBERS {
+        if store.read_versioned(&key_of(BranchId(number), ShardId(0))).await?.is_some() {
+            found.push(BranchId(number));
+        }
+        number += 1;
+    }
+    Ok(found)
+}
+
+/// Deletes the lost branches, and the columnar copies of the old timeline.
+async fn delete_leftovers(store: &ObjectStore, image: &Image, lost: &[BranchId]) -> Result<(), BackupError> {
+    let branches = image.manifests.iter().filter(|manifest| manifest.shard == ShardId(0));
+    let columns = branches.map(|manifest| stored_columns::prefix(manifest.branch, image.point.lineage.timeline));
+    let prefixes: Vec<String> = columns.chain(lost.iter().map(|branch| format!("branches/{branch}"))).collect();
+    for prefix in prefixes {
+        let keys = store.list(&prefix).await?;
+        let deletions = keys.iter().map(|key| async move { Ok(store.delete(key).await?) }).collect();
+        concurrently(SMALL_REQUESTS, deletions).await?;
+    }
+    Ok(())
+}
+
+/// Copies the layers that an interrupted attempt has not. An object appears only once it is whole and checked.
+async fn copy_layers(
+    image: &Image,
+    checksums: &BTreeMap<String, u32>,
+    (from, to): (&ObjectStore, &ObjectStore),
+    progress: &Progress,
+) -> Result<(), BackupError> {
+    let present: HashSet<String> = to.list("branches").await?.into_iter().collect();
+    let mut layers = image.layers();
+    layers.retain(|(key, _)| !present.contains(key));
+    progress.expect(layers.iter().map(|(_, size_bytes)| size_bytes).sum());
+    let mut copies = Vec::new();
+    for (key, size_bytes) in &layers {
+        let expected = Expected { key, size_bytes: *size_bytes, crc: checksums.get(key).copied() };
+        copies.push(expected.copy(from, Some(to), progress));
+    }
+    concurrently(COPIES, copies).await.map(drop)
+}

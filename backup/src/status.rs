@@ -1,0 +1,89 @@
+//! The state of the archive, as a running cluster's metadata tells it.
+
+use std::time::Duration;
+
+use logstore::archive::{LateNote, Lineage, PointNote, recoverable_end};
+use logstore::client::{LogClient, LogError, MetadataClient};
+use storage::{BranchId, Lsn};
+use tokio::time::Instant;
+
+use crate::VOLATILE_PREFIXES;
+use crate::error::BackupError;
+
+/// Prefix of the keys of branch records, which end with the branch's number.
+const BRANCHES: &str = "pages/branches/";
+/// Longest wait in [`wait_until_archived`].
+const ARCHIVED_WITHIN: Duration = Duration::from_secs(60);
+const LOOK_AGAIN: Duration = Duration::from_millis(100);
+
+/// How far the archive is behind.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ArchiveStatus {
+    /// The newest recovery point; `None` if the log is not archived.
+    pub point: Option<PointNote>,
+    /// An upper bound of the age of the oldest commit that a restore would lose.
+    pub lag: Duration,
+    /// Why the lag is beyond its limit.
+    pub problem: Option<String>,
+    /// The log's timeline, and the time of its last restore.
+    pub lineage: Lineage,
+}
+
+async fn stream_ends(log: &dyn LogClient, metadata: &dyn MetadataClient) -> Result<Vec<(BranchId, Lsn)>, LogError> {
+    let mut ends = Vec::new();
+    for (key, _) in metadata.list(BRANCHES).await? {
+        if let Ok(number) = key[BRANCHES.len()..].parse() {
+            ends.push((BranchId(number), log.status(BranchId(number)).await?.durable_lsn));
+        }
+    }
+    Ok(ends)
+}
+
+async fn are_archived(metadata: &dyn MetadataClient, ends: &[(BranchId, Lsn)]) -> Result<bool, LogError> {
+    for (branch, end) in ends {
+        if recoverable_end(metadata, *branch).await?.is_some_and(|archived| archived < *end) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// Asks the log. `now_us` is the wall clock in microseconds since 1970 UTC.
+pub async fn archive_status(
+    log: &dyn LogClient,
+    metadata: &dyn MetadataClient,
+    now_us: u64,
+) -> Result<ArchiveStatus, BackupError> {
+    let lineage = Lineage::read(metadata).await?;
+    let Some(point) = PointNote::read(metadata).await? else {
+        return Ok(ArchiveStatus { lineage, ..ArchiveStatus::default() });
+    };
+    let (lag_us, problem) = match LateNote::read(metadata).await? {
+        Some(late) => (now_us.saturating_sub(late.since_us), Some(late.reason)),
+        None if are_archived(metadata, &stream_ends(log, metadata).await?).await? => (0, None),
+        // After a pause the point is old, and the commits beyond it are not.
+        None => (now_us.saturating_sub(point.time_us).min(point.max_lag_us), None),
+    };
+    Ok(ArchiveStatus { point: Some(point), lag: Duration::from_micros(lag_us), problem, lineage })
+}
+
+/// Waits until the recovery point has all commits and all metadata from before the call.
+pub async fn wait_until_archived(log: &dyn LogClient, metadata: &dyn MetadataClient) -> Result<(), BackupError> {
+    let (ends, values) = (stream_ends(log, metadata).await?, metadata.list("").await?);
+    let is_archived = |key: &str| !VOLATILE_PREFIXES.iter().any(|prefix| key.starts_with(prefix));
+    let version = values.iter().filter(|(key, _)| is_archived(key)).map(|(_, value)| value.version).max();
+    let deadline = Instant::now() + ARCHIVED_WITHIN;
+    loop {
+        let Some(point) = PointNote::read(metadata).await? else {
+            return Err(BackupError::Refused("the log is not archived: start the log nodes with --store".to_owned()));
+        };
+        if point.index >= version.unwrap_or(0) && are_archived(metadata, &ends).await? {
+            return Ok(());
+        }
+        if Instant::now() >= deadline {
+            let reason = LateNote::read(metadata).await?.map_or_else(String::new, |late| format!(": {}", late.reason));
+            return Err(BackupError::Unavailable(format!("the log's archive does not catch up{reason}")));
+        }
+        tokio::time::sleep(LOOK_AGAIN).await;
+    }
+}

@@ -1,0 +1,88 @@
+//! The formats and the retention. Whole restores and backups are tested in the simulator and with processes.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use logstore::archive::{ArchiveId, ArchivedRange, Lineage, LogState, RecoveryObject, RecoveryPoint, Stage};
+use logstore::client::MetadataValue;
+use logstore::state_machine::BranchState;
+use storage::layout::ShardLayout;
+use storage::manifest::Manifest;
+use storage::{BranchId, Epoch, Lsn, ShardId};
+
+use crate::catalog::{BackupKind, BackupRecord, Catalog};
+use crate::descriptor::{Descriptor, StoredObject};
+use crate::image::Image;
+
+fn point() -> RecoveryPoint {
+    let stream = BranchState { epoch: Epoch(3), end_lsn: Lsn(900), consumers: [("shard".to_owned(), Lsn(7))].into() };
+    let value = MetadataValue { version: 5, bytes: Bytes::from_static(b"value") };
+    let metadata = [("key".to_owned(), value)].into();
+    RecoveryPoint {
+        lineage: Lineage { log: 11, timeline: 2, restored_us: 13 },
+        time_us: 17,
+        state: LogState { index: 40, term: 4, streams: [(BranchId(1), stream)].into(), metadata },
+        ranges: [(BranchId(1), ArchivedRange { archive: ArchiveId(9), begin: Lsn(1), end: Lsn(900) })].into(),
+    }
+}
+
+/// The bytes with one bit flipped, and cut short, at each position.
+fn damaged(bytes: &Bytes) -> impl Iterator<Item = Bytes> {
+    (0..bytes.len()).flat_map(move |at| {
+        let mut flipped = bytes.to_vec();
+        flipped[at] ^= 1 << (at % 8);
+        [flipped.into(), bytes.slice(..at)]
+    })
+}
+
+#[test]
+fn a_recovery_object_is_read_back_and_refused_when_damaged() {
+    for stage in
+        [Stage::Live, Stage::Restoring(6), Stage::Importing(7), Stage::Prepared, Stage::Claimed(8), Stage::Backup]
+    {
+        let object = RecoveryObject { stage, fence: 3, point: point() };
+        assert_eq!(RecoveryObject::decode(object.encode()), Ok(object.clone()));
+        assert!(damaged(&object.encode()).all(|bytes| RecoveryObject::decode(bytes).is_err()));
+    }
+}
+
+#[test]
+fn a_descriptor_is_read_back_and_named_when_damaged_or_misplaced() {
+    let manifests = vec![Manifest::empty(BranchId(1), ShardId(0), ShardLayout::SINGLE)];
+    let objects = vec![StoredObject { key: "log/a".to_owned(), size_bytes: 3, crc: 4, piece: Some((1, 1, 900)) }];
+    let descriptor = Descriptor { image: Image { point: point(), manifests }, objects };
+    let bytes = descriptor.encode("one");
+    assert_eq!(Descriptor::decode("one", bytes.clone()), Ok(descriptor));
+    assert!(Descriptor::decode("two", bytes.clone()).is_err());
+    for bytes in damaged(&bytes) {
+        assert!(Descriptor::decode("one", bytes).is_err_and(|error| error.to_string().contains("\"one\"")));
+    }
+}
+
+#[test]
+fn retention_keeps_on_demand_backups_one_continuous_an_hour_and_the_newest() {
+    let mut catalog = Catalog::default();
+    let mut add = |minute: u64, kind| {
+        let time_us = minute * 60_000_000;
+        let record = BackupRecord {
+            id: minute,
+            kind,
+            created_us: time_us,
+            recovery_us: time_us,
+            size_bytes: 0,
+            copied_bytes: 0,
+            objects: 0,
+            branches: Vec::new(),
+        };
+        catalog.add(record, Duration::from_secs(150 * 60));
+        catalog.backups.iter().map(|record| record.id).collect::<Vec<_>>()
+    };
+    add(10, BackupKind::Continuous);
+    assert_eq!(add(20, BackupKind::Continuous), [10, 20]);
+    assert_eq!(add(30, BackupKind::OnDemand), [10, 30]);
+    add(70, BackupKind::Continuous);
+    add(80, BackupKind::Continuous);
+    assert_eq!(add(90, BackupKind::Continuous), [10, 30, 70, 90]);
+    assert_eq!(add(170, BackupKind::Continuous), [30, 70, 170]);
+    assert_eq!(add(1_000, BackupKind::Continuous), [1_000]);
+}

@@ -1,0 +1,287 @@
+//! Making backups beside a running cluster, from its object store alone.
+//!
+//! The cluster is not asked to keep anything. When compaction deletes a layer before it is copied, the backup goes on with a newer
+//! image, and keeps what it has copied. The oldest layers are copied first, so each round has less to do than the one before.
+
+use std::collections::{HashMap, HashSet};
+use std::time::Duration;
+
+use logstore::archive::{ArchivedRange, RECOVERY_OBJECT, RecoveryObject, RecoveryPoint, Stage, find_piece, piece_key};
+use metrics::counter;
+use storage::{BranchId, Lsn};
+use tokio::time::Instant;
+
+use crate::Stores;
+use crate::catalog::{BackupKind, BackupRecord, BackupStore, Catalog};
+use crate::copy::{COPIES, Expected, Progress, concurrently};
+use crate::descriptor::{Descriptor, StoredObject, descriptor_key};
+use crate::error::BackupError;
+use crate::image::Image;
+use crate::log_source::range_with;
+
+/// Images that one backup tries.
+const MAX_ROUNDS: usize = 64;
+/// The same object must be missing in so many rounds in a row to count as lost.
+const ROUNDS_UNTIL_LOST: usize = 3;
+/// Between two rounds.
+const ROUND_PAUSE: Duration = Duration::from_millis(200);
+/// Between two garbage collections of a continuous backup. An object goes at the second one that finds it unneeded, so a restore
+/// from a backup that has just been replaced has at least this long.
+const COLLECT_EVERY: Duration = Duration::from_secs(600);
+
+/// The objects that the store of backups is known to have.
+#[derive(Default)]
+struct Inventory {
+    /// [`Catalog::deletions`] when it was taken.
+    deletions: u64,
+    /// With their checksums.
+    known: HashMap<String, StoredObject>,
+    /// Left by a backup that did not complete, or part of an older one.
+    others: HashSet<String>,
+}
+
+/// Copies a database to a store of backups, once or again and again.
+pub struct BackupWriter {
+    source: Stores,
+    backups: BackupStore,
+    retention: Duration,
+    inventory: Option<Inventory>,
+    /// The last garbage collection, and the unneeded objects that it left.
+    collected: Option<(Instant, HashSet<String>)>,
+}
+
+impl BackupWriter {
+    /// Backups older than `retention` are deleted when a new one is complete.
+    pub fn new(source: Stores, backups: BackupStore, retention: Duration) -> BackupWriter {
+        BackupWriter { source, backups, retention, inventory: None, collected: None }
+    }
+
+    /// The newest recovery point of the source.
+    pub async fn source_point(&self) -> Result<RecoveryPoint, BackupError> {
+        match RecoveryObject::read(&self.source.archive).await? {
+            Some((found, _)) if found.stage == Stage::Live => Ok(found.point),
+            Some(_) => Err(BackupError::Refused("the source is being restored, or is a store of backups".to_owned())),
+            None => Err(BackupError::Refused(format!(
+                "the source has no object {RECOVERY_OBJECT:?}: it holds no database, or its log is not archived there"
+            ))),
+        }
+    }
+
+    /// Makes a backup of the source's newest recovery point. Only objects that the store lacks are copied.
+    pub async fn run(
+        &mut self,
+        kind: BackupKind,
+        now_us: u64,
+        progress: &Progress,
+    ) -> Result<BackupRecord, BackupError> {
+        let lineage = self.source_point().await?.lineage;
+        if self.inventory.is_none() {
+            self.backups.prepare(lineage).await?;
+        }
+        let (mut copied_bytes, mut last, mut repeated) = (0, None, 0);
+        for _ in 0..MAX_ROUNDS {
+            match self.round(kind, now_us, progress, &mut copied_bytes).await {
+                Ok(Some(record)) => {
+                    if let Err(error) = self.collect_garbage(kind).await {
+                        counter!("alluvium_backup_failures_total").increment(1);
+                        tracing::warn!(%error, "the objects of old backups are not deleted");
+                    }
+                    return Ok(record);
+                }
+                Ok(None) => {}
+                Err(BackupError::Damaged(reason)) => {
+                    repeated = if last.as_ref() == Some(&reason) { repeated + 1 } else { 1 };
+                    if repeated >= ROUNDS_UNTIL_LOST {
+                        return Err(BackupError::Damaged(reason));
+                    }
+                    last = Some(reason);
+                }
+                Err(error) => return Err(error),
+            }
+            tokio::time::sleep(ROUND_PAUSE).await;
+        }
+        Err(BackupError::Unavailable("the cluster replaces its layers faster than they are copied".to_owned()))
+    }
+
+    /// One image. `None`: objects were deleted from the store of backups meanwhile.
+    async fn round(
+        &mut self,
+        kind: BackupKind,
+        now_us: u64,
+        progress: &Progress,
+        copied_bytes: &mut u64,
+    ) -> Result<Option<BackupRecord>, BackupError> {
+        let begin = |catalog: &mut Catalog| {
+            catalog.last_id += 1;
+            Ok(())
+        };
+        let catalog = self.backups.change(begin).await?;
+        if self.inventory.as_ref().is_none_or(|inventory| inventory.deletions != catalog.deletions) {
+            self.inventory = Some(take_inventory(&self.backups, &catalog).await?);
+        }
+        // The point before the manifests: its log reaches back to any manifest that is read later.
+        let point = self.source_point().await?;
+        if point.lineage.log != catalog.log {
+            return Err(BackupError::Refused("the source is now another database than that of the backups".to_owned()));
+        }
+        let (mut image, _) = Image::capture(&self.source.objects, &point, &Default::default(), None).await?;
+        let inventory = self.inventory.as_mut().expect("taken above");
+        let mut copier = Copier { source: &self.source, backups: &self.backups, inventory, copied_bytes };
+        // The log first: the archive drops it soon.
+        let mut objects = Vec::new();
+        image.point.ranges.clear();
+        for (stream, from, end) in image.tails().await?.into_iter().filter(|(_, from, end)| from < end) {
+            let range = range_with(&point, stream, from)?;
+            image.point.ranges.insert(stream, copier.copy_pieces(stream, range, (from, end), &mut objects).await?);
+        }
+        objects.extend(copier.copy_layers(&image, progress).await?);
+        let branches = image.snapshot().await?.branches.into_values().filter(|record| !record.deleting);
+        let record = BackupRecord {
+            id: catalog.last_id,
+            kind,
+            created_us: now_us,
+            recovery_us: point.time_us,
+            size_bytes: objects.iter().map(|object| object.size_bytes).sum(),
+            copied_bytes: *copier.copied_bytes,
+            objects: objects.len() as u64,
+            branches: branches.map(|record| record.name).collect(),
+        };
+        let (key, descriptor) = (descriptor_key(record.id), Descriptor { image, objects });
+        self.backups.objects().put(&key, descriptor.encode(&key)).await?;
+        let retention = self.retention;
+        let list = |now: &mut Catalog| {
+            if now.deletions == catalog.deletions {
+                now.add(record.clone(), retention);
+            }
+            Ok(())
+        };
+        let is_listed = self.backups.change(list).await?.backups.contains(&record);
+        // Only the newest backup's objects are remembered, so that the inventory stays small.
+        copier.inventory.known = descriptor.objects.into_iter().map(|object| (object.key.clone(), object)).collect();
+        Ok(is_listed.then_some(record))
+    }
+
+    async fn collect_garbage(&mut self, kind: BackupKind) -> Result<(), BackupError> {
+        let suspects = match (kind, &self.collected) {
+            (BackupKind::OnDemand, None) => return self.backups.collect_garbage(None).await.map(drop),
+            (_, Some((at, _))) if at.elapsed() < COLLECT_EVERY => return Ok(()),
+            _ => self.collected.replace((Instant::now(), HashSet::new())).map(|(_, suspects)| suspects),
+        };
+        let left = self.backups.collect_garbage(Some(&suspects.unwrap_or_default())).await?;
+        self.collected = Some((Instant::now(), left));
+        Ok(())
+    }
+}
+
+/// An object of the newest backup that has gone missing is not in the inventory, so it is copied again.
+async fn take_inventory(backups: &BackupStore, catalog: &Catalog) -> Result<Inventory, BackupError> {
+    let mut inventory = Inventory { deletions: catalog.deletions, ..Inventory::default() };
+    for prefix in ["branches", "log"] {
+        inventory.others.extend(backups.objects().list(prefix).await?);
+    }
+    let objects = match catalog.backups.last() {
+        None => Vec::new(),
+        Some(newest) => match backups.descriptor(catalog, newest).await {
+            Ok(descriptor) => descriptor.objects,
+            // A damaged backup must not prevent the next one.
+            Err(BackupError::Damaged(reason)) => {
+                tracing::warn!(reason, "the newest backup is damaged");
+                Vec::new()
+            }
+            Err(error) => return Err(error),
+        },
+    };
+    for object in objects {
+        if inventory.others.remove(&object.key) {
+            inventory.known.insert(object.key.clone(), object);
+        }
+    }
+    Ok(inventory)
+}
+
+struct Copier<'a> {
+    source: &'a Stores,
+    backups: &'a BackupStore,
+    inventory: &'a mut Inventory,
+    copied_bytes: &'a mut u64,
+}
+
+impl Copier<'_> {
+    fn count(&mut self, bytes: u64) {
+        *self.copied_bytes += bytes;
+        counter!("alluvium_backup_copied_bytes_total").increment(bytes);
+    }
+
+    /// Adds the pieces that hold a stream from `from` to `end` to `objects`, and returns their range.
+    async fn copy_pieces(
+        &mut self,
+        stream: BranchId,
+        range: ArchivedRange,
+        (from, end): (Lsn, Lsn),
+        objects: &mut Vec<StoredObject>,
+    ) -> Result<ArchivedRange, BackupError> {
+        let key_at = |start: u64| piece_key(range.archive, stream, Lsn(start));
+        let holds_first = |object: &&StoredObject| {
+            object
+                .piece
+                .is_some_and(|(_, start, until)| (start..until).contains(&from.0) && object.key == key_at(start))
+        };
+        let mut next = self.inventory.known.values().find(holds_first).and_then(|object| object.piece).map(|at| at.1);
+        let mut copied = ArchivedRange { begin: end, end: from, ..range };
+        while copied.end < end {
+            let object = match next.and_then(|start| self.inventory.known.get(&key_at(start))).cloned() {
+                Some(object) => object,
+                None => {
+                    let piece = find_piece(&self.source.archive, stream, &range, copied.end, next.map(Lsn)).await?;
+                    let (key, bytes) = (key_at(piece.start_lsn().0), piece.encode(range.archive));
+                    let (size_bytes, crc) = (bytes.len() as u64, crc32fast::hash(&bytes));
+                    self.backups.objects().put(&key, bytes).await?;
+                    self.count(size_bytes);
+                    let piece = Some((stream.0, piece.start_lsn().0, piece.end_lsn().0));
+                    let object = StoredObject { key: key.clone(), size_bytes, crc, piece };
+                    self.inventory.known.insert(key, object.clone());
+                    object
+                }
+            };
+            let (_, start, until) = object.piece.expect("only pieces have such keys");
+            (copied.begin, copied.end, next) = (copied.begin.min(Lsn(start)), Lsn(until), Some(until));
+            objects.push(object);
+        }
+        Ok(copied)
+    }
+
+    /// Copies the layers of an image. One that is missing does not keep the others from being copied.
+    async fn copy_layers(&mut self, image: &Image, progress: &Progress) -> Result<Vec<StoredObject>, BackupError> {
+        let layers = image.layers();
+        let wanted: Vec<_> = layers.iter().filter(|(key, _)| !self.inventory.known.contains_key(key)).collect();
+        progress.expect(wanted.iter().map(|(_, size_bytes)| size_bytes).sum());
+        let (source, target) = (&self.source.objects, self.backups.objects());
+        let mut copies = Vec::new();
+        for (key, size_bytes) in wanted {
+            let expected = Expected { key, size_bytes: *size_bytes, crc: None };
+            let is_there = self.inventory.others.contains(key);
+            copies.push(async move {
+                // One that is there is read for its checksum.
+                if is_there && let Ok(crc) = expected.copy(target, None, progress).await {
+                    return Ok((expected, Ok(crc), false));
+                }
+                Ok((expected, expected.copy(source, Some(target), progress).await, true))
+            });
+        }
+        let mut failure = None;
+        for (Expected { key, size_bytes, .. }, outcome, is_copied) in concurrently(COPIES, copies).await? {
+            match outcome {
+                Ok(crc) => {
+                    self.count(if is_copied { size_bytes } else { 0 });
+                    let object = StoredObject { key: key.to_owned(), size_bytes, crc, piece: None };
+                    self.inventory.known.insert(key.to_owned(), object);
+                }
+                Err(error) => failure = failure.or(Some(error)),
+            }
+        }
+        match failure {
+            Some(error) => Err(error),
+            None => Ok(layers.iter().map(|(key, _)| self.inventory.known[key].clone()).collect()),
+        }
+    }
+}

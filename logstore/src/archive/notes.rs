@@ -1,0 +1,164 @@
+//! Metadata keys about recovery points, for the tiers that must not get ahead of them and for the status.
+//!
+//! ```text
+//! log/lineage            version u8 · log u64 · timeline u32 · time of the last restore u64
+//! log/recovery           version u8 · index u64 · time u64 · longest lag u64
+//! log/recovery/<branch>  version u8 · end of the stream u64
+//! log/late               version u8 · since u64 · reason
+//! ```
+//!
+//! Little-endian; times in microseconds, since 1970 UTC. The notes of a point are written after its object, so they never
+//! promise more than a restore finds.
+
+use bytes::Bytes;
+use storage::{BranchId, Generation, Lsn};
+
+use super::ARCHIVE_KEY;
+use crate::client::{LogError, MetadataClient};
+use crate::wire::{Malformed, get_u8, get_u32, get_u64, put_u64};
+
+/// Metadata key of the [`Lineage`].
+pub const LINEAGE_KEY: &str = "log/lineage";
+pub(super) const POINT_KEY: &str = "log/recovery";
+pub(super) const LATE_KEY: &str = "log/late";
+
+const VERSION: u8 = 1;
+const WHAT: &str = "note of the archive";
+
+/// The identity of a log across restores.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Lineage {
+    /// Random. A restore from a backup draws a new one; a restore from the store's own archive keeps it.
+    pub log: u64,
+    /// Zero at first. Each attempt to restore takes a higher one.
+    pub timeline: u32,
+    /// Wall clock at the last restore, in microseconds since 1970 UTC; zero without one.
+    pub restored_us: u64,
+}
+
+impl Lineage {
+    /// The lineage of a log; the default for one that was never archived.
+    pub async fn read(metadata: &dyn MetadataClient) -> Result<Lineage, LogError> {
+        Ok(read(metadata, LINEAGE_KEY, Lineage::decode).await?.unwrap_or_default())
+    }
+
+    /// The lowest generation that page servers of this timeline write.
+    pub fn first_generation(&self) -> Generation {
+        Generation::first_of(self.timeline, self.log)
+    }
+
+    /// The value of [`LINEAGE_KEY`].
+    pub fn encode(&self) -> Bytes {
+        let mut buffer = vec![VERSION];
+        put_u64(&mut buffer, self.log);
+        buffer.extend_from_slice(&self.timeline.to_le_bytes());
+        put_u64(&mut buffer, self.restored_us);
+        buffer.into()
+    }
+
+    /// Reads what [`Lineage::encode`] wrote.
+    pub fn decode(mut bytes: Bytes) -> Result<Lineage, Malformed> {
+        Lineage::take(&mut bytes)
+    }
+
+    pub(super) fn take(bytes: &mut Bytes) -> Result<Lineage, Malformed> {
+        let log = first_number(bytes)?;
+        Ok(Lineage { log, timeline: get_u32(bytes, WHAT)?, restored_us: get_u64(bytes, WHAT)? })
+    }
+}
+
+/// The newest recovery point.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PointNote {
+    /// It has the metadata values whose versions are at most this.
+    pub index: u64,
+    /// Its wall clock, in microseconds since 1970 UTC.
+    pub time_us: u64,
+    /// The archiver's [`super::ArchiveConfig::max_lag`] in microseconds.
+    pub max_lag_us: u64,
+}
+
+impl PointNote {
+    /// `None` if the log is not archived; the default while it has no point yet.
+    pub async fn read(metadata: &dyn MetadataClient) -> Result<Option<PointNote>, LogError> {
+        if metadata.get(ARCHIVE_KEY).await?.is_none() {
+            return Ok(None);
+        }
+        Ok(Some(read(metadata, POINT_KEY, PointNote::decode).await?.unwrap_or_default()))
+    }
+
+    pub(super) fn encode(&self) -> Bytes {
+        numbers(&[self.index, self.time_us, self.max_lag_us]).into()
+    }
+
+    pub(super) fn decode(mut bytes: Bytes) -> Result<PointNote, Malformed> {
+        let index = first_number(&mut bytes)?;
+        Ok(PointNote { index, time_us: get_u64(&mut bytes, WHAT)?, max_lag_us: get_u64(&mut bytes, WHAT)? })
+    }
+}
+
+/// Present while the archive is further behind than it may be.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LateNote {
+    /// Changes since this time are not archived, in microseconds since 1970 UTC.
+    pub since_us: u64,
+    /// The archiver's last failure.
+    pub reason: String,
+}
+
+impl LateNote {
+    /// `None` while the archive keeps up.
+    pub async fn read(metadata: &dyn MetadataClient) -> Result<Option<LateNote>, LogError> {
+        read(metadata, LATE_KEY, |mut bytes| {
+            let since_us = first_number(&mut bytes)?;
+            Ok(LateNote { since_us, reason: String::from_utf8_lossy(&bytes).into_owned() })
+        })
+        .await
+    }
+
+    pub(super) fn encode(&self) -> Bytes {
+        [numbers(&[self.since_us]), self.reason.clone().into_bytes()].concat().into()
+    }
+}
+
+/// The position in a stream that a restore would reach at least. `None` if the log is not archived.
+pub async fn recoverable_end(metadata: &dyn MetadataClient, branch: BranchId) -> Result<Option<Lsn>, LogError> {
+    if metadata.get(ARCHIVE_KEY).await?.is_none() {
+        return Ok(None);
+    }
+    Ok(Some(read(metadata, &end_key(branch), decode_end).await?.unwrap_or(Lsn::ZERO)))
+}
+
+pub(super) fn end_key(branch: BranchId) -> String {
+    format!("{POINT_KEY}/{:016x}", branch.0)
+}
+
+pub(super) fn encode_end(end: Lsn) -> Bytes {
+    numbers(&[end.0]).into()
+}
+
+pub(super) fn decode_end(mut bytes: Bytes) -> Result<Lsn, Malformed> {
+    first_number(&mut bytes).map(Lsn)
+}
+
+fn numbers(numbers: &[u64]) -> Vec<u8> {
+    let mut buffer = vec![VERSION];
+    numbers.iter().for_each(|number| put_u64(&mut buffer, *number));
+    buffer
+}
+
+fn first_number(bytes: &mut Bytes) -> Result<u64, Malformed> {
+    if get_u8(bytes, WHAT)? != VERSION {
+        return Err(Malformed("version of a note of the archive"));
+    }
+    get_u64(bytes, WHAT)
+}
+
+async fn read<T>(
+    metadata: &dyn MetadataClient,
+    key: &str,
+    decode: fn(Bytes) -> Result<T, Malformed>,
+) -> Result<Option<T>, LogError> {
+    let decoded = metadata.get(key).await?.map(|found| decode(found.bytes)).transpose();
+    decoded.map_err(|error| LogError::Corrupt { reason: format!("{key}: {error}") })
+}

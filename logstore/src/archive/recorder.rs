@@ -1,0 +1,242 @@
+//! Writing recovery points, and measuring how far the newest one is behind.
+//!
+//! A point is written when the state has changed and a third of the allowed lag has passed since the last one. So an idle log
+//! makes no requests, and the first commit after a pause is archived by the next round.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use metrics::gauge;
+use parking_lot::Mutex;
+use storage::object::{SwapError, Versioned};
+use storage::{BranchId, Lsn};
+use tokio::time::Instant;
+
+use super::archiver::Trouble;
+use super::notes::{LATE_KEY, POINT_KEY, decode_end, encode_end, end_key};
+use super::{
+    ArchiveConfig, ArchiveId, ArchivedRange, LINEAGE_KEY, LateNote, Lineage, LogState, PointNote, RECOVERY_OBJECT,
+    RecoveryObject, RecoveryPoint, Stage,
+};
+use crate::client::{LogError, MetadataClient, SwapOutcome};
+use crate::local::LocalClient;
+use crate::node::Read;
+
+/// Points within [`ArchiveConfig::max_lag`]. The rest of the lag is for slow requests and a change of the leader.
+const POINTS_IN_MAX_LAG: u32 = 3;
+/// Longest reason in a [`LateNote`], in characters.
+const MAX_REASON: usize = 500;
+
+/// A state, and when it was read.
+pub(super) struct Sample {
+    pub(super) state: LogState,
+    time_us: u64,
+    at: Instant,
+}
+
+impl Sample {
+    pub(super) async fn take(log: &LocalClient, config: &ArchiveConfig) -> Result<Sample, LogError> {
+        let (time_us, at) = ((config.clock)(), Instant::now());
+        Ok(Sample { state: log.read(|reply| Read::State(config.excluded, reply)).await?, time_us, at })
+    }
+
+    /// An empty log has no point: it must not take a store away from the log that the store belongs to.
+    fn is_covered_by(&self, archived: Option<&LogState>) -> bool {
+        let is_empty = self.state.streams.values().all(|stream| stream.end_lsn == Lsn::ZERO);
+        is_empty || archived.is_some_and(|archived| self.state.has_contents_of(archived))
+    }
+}
+
+/// Shared by the recorder and [`measure_lag`].
+#[derive(Default)]
+pub(super) struct Progress {
+    /// The state of the newest point.
+    archived: Option<LogState>,
+    /// Everything that was committed before this is in a point. `None` on a follower.
+    covered_at: Option<Instant>,
+    /// Why the last round failed.
+    pub(super) failure: Option<String>,
+}
+
+/// The part of a leader's archiver that writes points.
+pub(super) struct Recorder {
+    /// The lineage, and the object as it was last read or written. `None`: to be read.
+    stored: Option<(Lineage, Option<(RecoveryObject, Versioned)>)>,
+    written_at: Option<Instant>,
+    is_noted: bool,
+    pub(super) progress: Arc<Mutex<Progress>>,
+}
+
+impl Recorder {
+    pub(super) fn new() -> Recorder {
+        Recorder { stored: None, written_at: None, is_noted: false, progress: Arc::default() }
+    }
+
+    /// Forgets the object: another node writes it while this one does not lead.
+    pub(super) fn step_down(&mut self) {
+        (self.stored, self.written_at) = (None, None);
+    }
+
+    /// Whether `sample` is to become a point.
+    pub(super) fn is_due(&self, sample: &Sample, config: &ArchiveConfig) -> bool {
+        self.written_at.is_none_or(|at| at.elapsed() >= config.max_lag / POINTS_IN_MAX_LAG)
+            && !sample.is_covered_by(self.progress.lock().archived.as_ref())
+    }
+
+    /// Checks that the store is still this log's, and writes a point of `due`, whose streams must be archived to their ends.
+    pub(super) async fn record(
+        &mut self,
+        (log, config): (&LocalClient, &ArchiveConfig),
+        archive: ArchiveId,
+        due: Option<(Sample, BTreeMap<BranchId, ArchivedRange>)>,
+    ) -> Result<(), Trouble> {
+        // After any failure the object is read again.
+        let (lineage, mut stored) = match self.stored.take() {
+            Some(known) => known,
+            None => {
+                self.is_noted = false;
+                load(log, config, archive).await?
+            }
+        };
+        let index = stored.as_ref().map_or(0, |(found, _)| found.point.state.index);
+        let mut covered_at = None;
+        if let Some((Sample { state, time_us, at }, ranges)) = due.filter(|(sample, _)| sample.state.index > index) {
+            let point = RecoveryPoint { lineage, time_us, state, ranges };
+            let object = RecoveryObject { stage: Stage::Live, fence: lineage.timeline, point };
+            let version = match object.swap(&config.store, stored.as_ref().map(|(_, version)| version)).await {
+                Ok(version) => version,
+                Err(SwapError::Conflict { .. }) => {
+                    load(log, config, archive).await?;
+                    let reason = "another node has written a recovery point".to_owned();
+                    return Err(Trouble::Log(LogError::Unavailable { reason }));
+                }
+                Err(error) => return Err(Trouble::Store(error.to_string())),
+            };
+            (stored, covered_at, self.written_at, self.is_noted) = (Some((object, version)), Some(at), Some(at), false);
+        }
+        if let Some((object, _)) = stored.as_ref().filter(|_| !self.is_noted) {
+            {
+                let mut progress = self.progress.lock();
+                progress.archived = Some(object.point.state.clone());
+                progress.covered_at = progress.covered_at.max(covered_at);
+            }
+            write_notes(log, config, &object.point).await?;
+            self.is_noted = true;
+        }
+        self.stored = Some((lineage, stored));
+        Ok(())
+    }
+}
+
+/// Reads the lineage, which begins with the log's first archive, and the object, which must be of that lineage.
+async fn load(
+    log: &LocalClient,
+    config: &ArchiveConfig,
+    archive: ArchiveId,
+) -> Result<(Lineage, Option<(RecoveryObject, Versioned)>), Trouble> {
+    if log.get(LINEAGE_KEY).await?.is_none() {
+        let first = Lineage { log: archive.0, ..Lineage::default() };
+        log.compare_and_swap(LINEAGE_KEY, None, Some(first.encode())).await?;
+    }
+    let lineage = Lineage::read(log).await?;
+    let stored = RecoveryObject::read(&config.store).await.map_err(|error| Trouble::Store(error.to_string()))?;
+    match &stored {
+        Some((found, _)) if found.point.lineage.log != lineage.log || found.stage == Stage::Backup => {
+            Err(Trouble::Store(format!("object {RECOVERY_OBJECT:?} belongs to another log, or to backups")))
+        }
+        Some((found, _)) => refuse_fenced(found, lineage).map(|()| (lineage, stored)),
+        None => Ok((lineage, None)),
+    }
+}
+
+fn refuse_fenced(found: &RecoveryObject, own: Lineage) -> Result<(), Trouble> {
+    if found.point.lineage.log != own.log || found.fence <= own.timeline {
+        return Ok(());
+    }
+    Err(Trouble::Fatal(format!(
+        "this log is fenced: the database was restored as timeline {}, and this is timeline {}; empty the data directory to join the \
+         restored cluster",
+        found.fence, own.timeline
+    )))
+}
+
+/// The check of the fence at the start of any node. One without a majority never leads, and would keep the restored cluster from beginning.
+pub(super) async fn check_fence(log: &LocalClient, config: &ArchiveConfig) -> Result<(), Trouble> {
+    let noted = log.read(|reply| Read::Snapshot(LINEAGE_KEY.to_owned(), reply)).await?.values;
+    let Some((_, noted)) = noted.into_iter().next() else { return Ok(()) };
+    let stored = RecoveryObject::read(&config.store).await.map_err(|error| Trouble::Store(error.to_string()))?;
+    stored.map_or(Ok(()), |(found, _)| refuse_fenced(&found, Lineage::decode(noted.bytes)?))
+}
+
+/// Tells the other tiers of a point. Notes never go back.
+async fn write_notes(log: &LocalClient, config: &ArchiveConfig, point: &RecoveryPoint) -> Result<(), Trouble> {
+    let noted: BTreeMap<_, _> = log.list(POINT_KEY).await?.into_iter().collect();
+    let mut changes = Vec::new();
+    for (branch, stream) in &point.state.streams {
+        let key = end_key(*branch);
+        let before = noted.get(&key).map(|found| decode_end(found.bytes.clone())).transpose()?;
+        if before.unwrap_or(Lsn::ZERO) < stream.end_lsn {
+            changes.push((key, encode_end(stream.end_lsn)));
+        }
+    }
+    let before = noted.get(POINT_KEY).map(|found| PointNote::decode(found.bytes.clone())).transpose()?;
+    let max_lag_us = config.max_lag.as_micros() as u64;
+    let note = PointNote { index: point.state.index, time_us: point.time_us, max_lag_us };
+    if before.is_none_or(|before| before.index <= note.index && before != note) {
+        changes.push((POINT_KEY.to_owned(), note.encode()));
+    }
+    for (key, value) in changes {
+        let expected = noted.get(&key).map(|found| found.version);
+        if let SwapOutcome::Conflict { .. } = log.compare_and_swap(&key, expected, Some(value)).await? {
+            return Err(Trouble::Log(LogError::Unavailable { reason: "another node archives".to_owned() }));
+        }
+    }
+    Ok(())
+}
+
+/// Keeps the metric of the lag and the [`LateNote`] current, without end. It runs beside the rounds, which a store can hold up.
+pub(super) async fn measure_lag(log: LocalClient, config: ArchiveConfig, progress: Arc<Mutex<Progress>>) {
+    let lag_seconds = gauge!("alluvium_log_archive_lag_seconds");
+    gauge!("alluvium_log_archive_max_lag_seconds").set(config.max_lag.as_secs_f64());
+    // The reason that this leader has published; the outer `None`: not known.
+    let mut published: Option<Option<String>> = None;
+    loop {
+        tokio::time::sleep(config.pause).await;
+        let sample = match log.read(Read::View).await {
+            Ok(view) if view.is_leader => Sample::take(&log, &config).await.ok(),
+            _ => None,
+        };
+        let Some(sample) = sample else {
+            (progress.lock().covered_at, published) = (None, None);
+            lag_seconds.set(0.0);
+            continue;
+        };
+        let (lag, failure) = {
+            let mut progress = progress.lock();
+            if sample.is_covered_by(progress.archived.as_ref()) {
+                progress.covered_at = Some(sample.at);
+            }
+            (
+                sample.at.saturating_duration_since(*progress.covered_at.get_or_insert(sample.at)),
+                progress.failure.clone(),
+            )
+        };
+        lag_seconds.set(lag.as_secs_f64());
+        let reason: Option<String> = (lag > config.max_lag)
+            .then(|| failure.as_deref().unwrap_or("the object store is slow").chars().take(MAX_REASON).collect());
+        if published.as_ref() != Some(&reason) {
+            let since_us = sample.time_us.saturating_sub(lag.as_micros() as u64);
+            let note = reason.clone().map(|reason| LateNote { since_us, reason }.encode());
+            published = publish_late(&log, note).await.is_ok().then_some(reason);
+        }
+    }
+}
+
+async fn publish_late(log: &LocalClient, note: Option<Bytes>) -> Result<(), LogError> {
+    let version = log.get(LATE_KEY).await?.map(|found| found.version);
+    if version.is_some() || note.is_some() {
+        log.compare_and_swap(LATE_KEY, version, note).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,224 @@
+//! The recovery point: the log's state at one instant, as an object. Together with the pieces it replaces the log's disks.
+//!
+//! ```text
+//! magic "ALRP" · version u8 = 1 · stage u8 · attempt or claimant u64 · fence u32 · lineage · time u64 · term u64 ·
+//! ranges u32 · (branch u64 · archive u64 · begin u64 · end u64)* · state machine · crc32 of everything before
+//! ```
+//!
+//! Little-endian. A store has one such object, which changes by compare-and-swap only. A restore raises its fence, and so ends the
+//! archiver of the cluster before it.
+
+use std::collections::BTreeMap;
+
+use bytes::{Buf, Bytes};
+use storage::object::{ObjectError, ObjectStore, SwapError, Versioned};
+use storage::{BranchId, Lsn};
+
+use super::notes::Lineage;
+use super::{ArchiveId, ArchivedRange};
+use crate::client::MetadataValue;
+use crate::members::Members;
+use crate::state_machine::{BranchState, MAX_BRANCHES, StateMachine};
+use crate::wire::{Malformed, get_length, get_u8, get_u32, get_u64, put_u64};
+
+/// Key of the object.
+pub const RECOVERY_OBJECT: &str = "log/recovery";
+
+const MAGIC: [u8; 4] = *b"ALRP";
+const VERSION: u8 = 1;
+const WHAT: &str = "recovery point";
+
+/// The streams and the metadata map after one entry of Raft's log.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LogState {
+    /// Index of the entry.
+    pub index: u64,
+    /// Its term.
+    pub term: u64,
+    /// The streams.
+    pub streams: BTreeMap<BranchId, BranchState>,
+    /// The metadata map.
+    pub metadata: BTreeMap<String, MetadataValue>,
+}
+
+impl LogState {
+    /// The state of `machine` without consumers, and without the keys that begin with one of `excluded`.
+    pub fn of(machine: &StateMachine, term: u64, excluded: &[&str]) -> LogState {
+        let stream = |state: &BranchState| BranchState { consumers: BTreeMap::new(), ..*state };
+        let mut metadata = BTreeMap::new();
+        for (key, value) in machine.metadata_with_prefix("") {
+            if !excluded.iter().any(|prefix| key.starts_with(prefix)) {
+                metadata.insert(key.clone(), value.clone());
+            }
+        }
+        let streams = machine.branches().map(|(branch, state)| (branch, stream(state))).collect();
+        LogState { index: machine.applied_index(), term, streams, metadata }
+    }
+
+    /// End of a stream; zero for one that was never written.
+    pub fn end(&self, branch: BranchId) -> Lsn {
+        self.streams.get(&branch).map_or(Lsn::ZERO, |stream| stream.end_lsn)
+    }
+
+    /// Whether the two differ in index and term at most.
+    pub(super) fn has_contents_of(&self, other: &LogState) -> bool {
+        self.streams == other.streams && self.metadata == other.metadata
+    }
+
+    pub(crate) fn into_machine(self, members: Members) -> StateMachine {
+        StateMachine::restored(self.index, members, self.streams, self.metadata)
+    }
+}
+
+/// A state from which a log can begin again.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RecoveryPoint {
+    /// The log that it is of.
+    pub lineage: Lineage,
+    /// Wall clock at the state, in microseconds since 1970 UTC. It includes every commit that was acknowledged before.
+    pub time_us: u64,
+    /// The state.
+    pub state: LogState,
+    /// The pieces of each stream. They reach at least to its end; the oldest may have been dropped since.
+    pub ranges: BTreeMap<BranchId, ArchivedRange>,
+}
+
+/// The use that a store is in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stage {
+    /// A log is archived to it.
+    Live,
+    /// A restore from the store's own point has begun. The number tells concurrent attempts apart.
+    Restoring(u64),
+    /// A restore from a backup has begun: objects may be missing.
+    Importing(u64),
+    /// A restore is complete. The next blank log begins with the point.
+    Prepared,
+    /// The log node with this Raft id begins the log.
+    Claimed(u64),
+    /// It holds backups of the point's log. The point has no state.
+    Backup,
+}
+
+/// Contents of [`RECOVERY_OBJECT`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RecoveryObject {
+    /// The use that the store is in.
+    pub stage: Stage,
+    /// Logs of earlier timelines than this are fenced.
+    pub fence: u32,
+    /// The newest point.
+    pub point: RecoveryPoint,
+}
+
+/// Why [`RECOVERY_OBJECT`] could not be read.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RecoveryError {
+    /// The store failed.
+    #[error(transparent)]
+    Object(#[from] ObjectError),
+    /// The object is damaged, or of a newer version.
+    #[error("object {RECOVERY_OBJECT:?} is damaged or of a newer version: {0}")]
+    Damaged(#[from] Malformed),
+}
+
+impl RecoveryObject {
+    /// Reads a store's object, with the version that a swap needs. `None` if it has none.
+    pub async fn read(store: &ObjectStore) -> Result<Option<(RecoveryObject, Versioned)>, RecoveryError> {
+        let Some(found) = store.read_versioned(RECOVERY_OBJECT).await? else { return Ok(None) };
+        Ok(Some((RecoveryObject::decode(found.bytes.clone())?, found)))
+    }
+
+    /// Replaces the version `expected`.
+    pub async fn swap(&self, store: &ObjectStore, expected: Option<&Versioned>) -> Result<Versioned, SwapError> {
+        store.swap(RECOVERY_OBJECT, expected, self.encode()).await
+    }
+
+    /// The object's bytes.
+    pub fn encode(&self) -> Bytes {
+        let (stage, claimant) = match self.stage {
+            Stage::Live => (0, 0),
+            Stage::Restoring(attempt) => (1, attempt),
+            Stage::Importing(attempt) => (2, attempt),
+            Stage::Prepared => (3, 0),
+            Stage::Claimed(claimant) => (4, claimant),
+            Stage::Backup => (5, 0),
+        };
+        let point = &self.point;
+        let mut buffer = MAGIC.to_vec();
+        buffer.extend_from_slice(&[VERSION, stage]);
+        put_u64(&mut buffer, claimant);
+        buffer.extend_from_slice(&self.fence.to_le_bytes());
+        buffer.extend_from_slice(&point.lineage.encode());
+        put_u64(&mut buffer, point.time_us);
+        put_u64(&mut buffer, point.state.term);
+        buffer.extend_from_slice(&(point.ranges.len() as u32).to_le_bytes());
+        for (branch, range) in &point.ranges {
+            for number in [branch.0, range.archive.0, range.begin.0, range.end.0] {
+                put_u64(&mut buffer, number);
+            }
+        }
+        buffer.extend_from_slice(&point.state.clone().into_machine(Members::default()).encode());
+        let crc = crc32fast::hash(&buffer);
+        buffer.extend_from_slice(&crc.to_le_bytes());
+        buffer.into()
+    }
+
+    /// Checks and reads what [`RecoveryObject::encode`] gave.
+    pub fn decode(mut bytes: Bytes) -> Result<RecoveryObject, Malformed> {
+        if bytes.len() < MAGIC.len() + 4 || bytes[..MAGIC.len()] != MAGIC {
+            return Err(Malformed("header of a recovery point"));
+        }
+        if bytes.split_off(bytes.len() - 4).get_u32_le() != crc32fast::hash(&bytes) {
+            return Err(Malformed("checksum of a recovery point"));
+        }
+        bytes.advance(MAGIC.len());
+        if get_u8(&mut bytes, WHAT)? != VERSION {
+            return Err(Malformed("version of a recovery point"));
+        }
+        let stage = match (get_u8(&mut bytes, WHAT)?, get_u64(&mut bytes, WHAT)?) {
+            (0, 0) => Stage::Live,
+            (1, attempt) => Stage::Restoring(attempt),
+            (2, attempt) => Stage::Importing(attempt),
+            (3, 0) => Stage::Prepared,
+            (4, claimant) => Stage::Claimed(claimant),
+            (5, 0) => Stage::Backup,
+            _ => return Err(Malformed("stage of a recovery point")),
+        };
+        let (fence, lineage) = (get_u32(&mut bytes, WHAT)?, Lineage::take(&mut bytes)?);
+        let (time_us, term) = (get_u64(&mut bytes, WHAT)?, get_u64(&mut bytes, WHAT)?);
+        let mut ranges = BTreeMap::new();
+        for _ in 0..get_length(&mut bytes, MAX_BRANCHES, WHAT)? {
+            let mut number = || get_u64(&mut bytes, WHAT);
+            let (branch, archive) = (BranchId(number()?), ArchiveId(number()?));
+            ranges.insert(branch, ArchivedRange { archive, begin: Lsn(number()?), end: Lsn(number()?) });
+        }
+        let machine = StateMachine::decode(bytes)?;
+        let streams = machine.branches().map(|(branch, state)| (branch, state.clone())).collect();
+        let state = LogState { streams, ..LogState::of(&machine, term, &[]) };
+        Ok(RecoveryObject { stage, fence, point: RecoveryPoint { lineage, time_us, state, ranges } })
+    }
+}
+
+/// The state that a blank log begins with: `None` beside a store without a database, else that of a completed restore, which
+/// `claimant` (a Raft id) takes for itself. An error tells the operator why the log must not begin yet.
+pub async fn starting_state(store: &ObjectStore, claimant: u64) -> Result<Option<LogState>, String> {
+    let found = RecoveryObject::read(store).await.map_err(|error| format!("the archive cannot be read: {error}"))?;
+    let Some((found, version)) = found else { return Ok(None) };
+    let reason = match found.stage {
+        Stage::Claimed(by) if by == claimant => return Ok(Some(found.point.state)),
+        Stage::Prepared => {
+            let claimed = RecoveryObject { stage: Stage::Claimed(claimant), ..found };
+            claimed.swap(store, Some(&version)).await.map_err(|error| error.to_string())?;
+            return Ok(Some(claimed.point.state));
+        }
+        Stage::Live | Stage::Claimed(_) => {
+            "the object store holds a database, and this log is empty: put the log's disks back, or run `alluvium ctl restore`"
+        }
+        Stage::Restoring(_) | Stage::Importing(_) => {
+            "a restore of the object store has not finished: wait for `alluvium ctl restore`, or repeat it"
+        }
+        Stage::Backup => "the object store holds backups: run `alluvium ctl restore` to start from one",
+    };
+    Err(reason.to_owned())
+}

@@ -1,0 +1,52 @@
+//! The directory's part in a restore, and the limits that keep page servers from destroying what a restore needs.
+//!
+//! A restore takes the database back to the log's newest recovery point. Layers beyond that point can be hidden again, but history
+//! that was dropped and branches that were swept cannot be brought back. So both wait for the point.
+
+use bytes::Bytes;
+use logstore::archive::{Lineage, PointNote, recoverable_end};
+use storage::{BranchId, Lsn, ShardId};
+
+use super::directory::{BRANCHES, Directory, DirectoryError, NEXT_BRANCH, Snapshot};
+use super::record::encode_number;
+use super::store_identity::STORE;
+pub use super::store_identity::{CURRENT as IDENTITY_OBJECT, first_unused_number, identity_key};
+
+/// Name of a shard as a consumer of the stream of its own branch, or of an ancestor.
+pub fn consumer_name(stream: BranchId, branch: BranchId, shard: ShardId) -> String {
+    crate::tasks::consumer_name(stream, branch, shard)
+}
+
+impl Directory {
+    /// The lineage of the log that holds the directory.
+    pub async fn lineage(&self) -> Result<Lineage, DirectoryError> {
+        Ok(Lineage::read(&*self.metadata).await?)
+    }
+
+    /// The LSN of a branch that a restore would reach at least; `None` if the log is not archived.
+    pub(super) async fn recoverable_lsn(
+        &self,
+        snapshot: &Snapshot,
+        branch: BranchId,
+    ) -> Result<Option<Lsn>, DirectoryError> {
+        let parent = snapshot.branches.get(&branch).and_then(|record| record.parent);
+        let begin = parent.map_or(Lsn::ZERO, |(_, branch_lsn)| branch_lsn);
+        Ok(recoverable_end(&*self.metadata, branch).await?.map(|end| end.advance(begin.0)))
+    }
+
+    /// Whether a restore would find a branch's record as it is now. True if the log is not archived.
+    pub(super) async fn is_archived(&self, branch: BranchId) -> Result<bool, DirectoryError> {
+        let Some(point) = PointNote::read(&*self.metadata).await? else { return Ok(true) };
+        let record = self.metadata.get(&format!("{BRANCHES}{branch}")).await?;
+        Ok(record.is_some_and(|record| record.version <= point.index))
+    }
+
+    /// Gives a restored directory, which no server uses yet, a new identity and the number of its next branch.
+    pub async fn renew(&self, identity: &str, next_branch: BranchId) -> Result<(), DirectoryError> {
+        for (key, value) in [(STORE, Bytes::from(identity.to_owned())), (NEXT_BRANCH, encode_number(next_branch))] {
+            let version = self.metadata.get(key).await?.map(|found| found.version);
+            self.metadata.compare_and_swap(key, version, Some(value)).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,268 @@
+//! Restores and backups with processes: from the bucket, from one log node, from a second store, and from the directory of `dev`.
+//! The simulator interrupts them at every step; `tests/deployment` runs them at full size.
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+use crate::harness::api::Api;
+use crate::harness::cluster::{Cluster, query};
+use crate::harness::log_nodes::LogNodes;
+use crate::harness::s3::S3Server;
+use crate::harness::{self, Program, binary};
+
+/// Whether `alluvium ctl` succeeded, and all that it printed.
+fn try_ctl(arguments: &[&str]) -> (bool, String) {
+    let output = Command::new(binary()).arg("ctl").args(arguments).stdin(Stdio::null()).output().expect("it starts");
+    (output.status.success(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+}
+
+fn ctl(arguments: &[&str]) -> String {
+    let (succeeded, said) = try_ctl(arguments);
+    assert!(succeeded, "{arguments:?}: {said}");
+    said
+}
+
+fn assert_refused(arguments: &[&str], reason: &str) {
+    let (succeeded, said) = try_ctl(arguments);
+    assert!(!succeeded && said.contains(reason), "{arguments:?} does not say {reason:?}: {said}");
+}
+
+fn url(directory: &Path) -> String {
+    format!("file://{}", directory.display())
+}
+
+/// All files below a directory, with their contents.
+fn files(directory: &Path) -> Vec<(PathBuf, Vec<u8>)> {
+    let mut found = Vec::new();
+    for entry in std::fs::read_dir(directory).expect("a directory") {
+        let path = entry.expect("an entry").path();
+        match path.is_dir() {
+            true => found.extend(files(&path)),
+            false => found.push((path.clone(), std::fs::read(path).expect("a file"))),
+        }
+    }
+    found.sort();
+    found
+}
+
+/// Log nodes that archive to the cluster's store within two seconds, and nothing else yet.
+async fn archiving(directory: &Path, nodes: u64) -> Cluster<'_> {
+    let log = LogNodes::start_with(
+        directory,
+        nodes,
+        &["--store", &url(&directory.join("objects")), "--archive-within", "2s"],
+    );
+    let mut cluster = Cluster::of_log(directory, log).await;
+    cluster.page_options = vec!["--shards".to_owned(), "2".to_owned()];
+    cluster
+}
+
+/// Inserts the keys 1, 2, … until the server is gone, and notes when each was acknowledged.
+async fn insert_on(address: SocketAddr) -> Arc<Mutex<Vec<Instant>>> {
+    let client = harness::connect(&harness::config(address)).await;
+    client.batch_execute("CREATE TABLE written (key int PRIMARY KEY)").await.expect("it is made");
+    let acknowledged = Arc::new(Mutex::new(Vec::new()));
+    let noted = acknowledged.clone();
+    tokio::spawn(async move {
+        for key in 1.. {
+            if client.batch_execute(&format!("INSERT INTO written VALUES ({key})")).await.is_err() {
+                return;
+            }
+            noted.lock().push(Instant::now());
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    });
+    acknowledged
+}
+
+/// The number of rows, which must be a prefix of the keys, in a sound database.
+fn gapless_rows(address: SocketAddr) -> usize {
+    assert_eq!(query(address, "SELECT * FROM alluvium_check()"), "");
+    let found = query(address, "SELECT count(*), coalesce(max(key), 0) FROM written");
+    let (count, last) = found.split_once('|').expect("two columns");
+    assert_eq!(count, last, "there is a gap");
+    count.parse().expect("a number")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_bucket_is_enough_and_the_old_log_is_fenced() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let store = url(&directory.path().join("objects"));
+    let mut cluster = archiving(directory.path(), 1).await;
+    cluster.start_pages("a");
+    cluster.start_compute();
+    cluster.query("CREATE TABLE kept AS SELECT generate_series(1, 1000) AS n");
+    cluster.ctl(&["branch", "create", "trial"]);
+    let acknowledged = insert_on(cluster.address()).await;
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    cluster.log.kill(1);
+    let lost_at = Instant::now();
+    // The page server stores what it has read, which is ahead of the archive. The compute runs on.
+    cluster.pages.remove("a").expect("it runs").stop();
+    let (old_log, new_log) = (directory.path().join("old-log"), cluster.log.data_dir(1));
+    std::fs::rename(&new_log, &old_log).expect("it is ours");
+
+    cluster.log.start_node(1);
+    let before = files(&directory.path().join("objects"));
+    assert!(ctl(&["restore", "--store", &store, "--dry-run"]).contains("Commits after that time are lost"));
+    assert_refused(&["restore", "--store", &store], "confirm with --yes");
+    assert!(files(&directory.path().join("objects")) == before, "the store was changed without consent");
+    assert!(cluster.log.operator().status().await.is_err(), "an empty log has begun beside a database");
+    let said = ctl(&["restore", "--store", &store, "--yes"]);
+    assert!(said.contains("main") && said.contains("trial"), "{said}");
+    // Its cache has rows that are lost.
+    cluster.compute.take().expect("it runs").wait_for_failure();
+    cluster.start_pages("a");
+    cluster.start_compute();
+    let rows = gapless_rows(cluster.address());
+    if let Some(first_lost) = acknowledged.lock().get(rows) {
+        assert!(lost_at.duration_since(*first_lost) < Duration::from_millis(2_500), "{rows} rows are left: {said}");
+    }
+    cluster.query(&format!("INSERT INTO written SELECT generate_series({}, {})", rows + 1, rows + 500));
+    let branch = cluster.compute_of("trial", "127.0.0.1:0", "trial");
+    assert_eq!(query(branch.address("psql"), "SELECT count(*) FROM kept"), "1000");
+
+    let mut old = LogNodes::new(directory.path(), 1);
+    (old.options, old.elsewhere) = (cluster.log.options.clone(), [(1, old_log)].into());
+    old.start_all();
+    old.take(1).wait_for_failure();
+    // From layers, with a new cache.
+    cluster.kill_compute();
+    cluster.pages.remove("a").expect("it runs").stop();
+    cluster.start_pages("b");
+    cluster.start_compute();
+    assert_eq!(gapless_rows(cluster.address()), rows + 500);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_surviving_log_node_has_what_the_archive_lacks() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let store = url(&directory.path().join("objects"));
+    let log = LogNodes::start_with(directory.path(), 3, &["--store", &store, "--archive-within", "1h"]);
+    let mut cluster = Cluster::of_log(directory.path(), log).await;
+    cluster.start_pages("a");
+    cluster.start_compute();
+    tokio::time::sleep(Duration::from_millis(1_200)).await;
+    cluster.query("CREATE TABLE written AS SELECT generate_series(1, 700) AS key");
+    let leader = cluster.log.wait_in_sync(&[1, 2, 3]).await.leader;
+    let survivor = leader % 3 + 1;
+    let data = cluster.log.data_dir(survivor).display().to_string();
+    assert_refused(&["restore", "--store", &store, "--survivor", &data, "--yes"], "in use");
+    cluster.kill_compute();
+    cluster.kill_pages("a");
+    for node in 1..=3 {
+        cluster.log.kill(node);
+        if node != survivor {
+            cluster.log.wipe(node);
+        }
+    }
+    assert!(ctl(&["restore", "--store", &store, "--survivor", &data, "--yes"]).contains("The log on disk has"));
+    cluster.log.start_all();
+    cluster.start_pages("a");
+    cluster.start_compute();
+    assert_eq!(gapless_rows(cluster.address()), 700);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn backups_are_incremental_verified_and_restored() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let path = |name: &str| directory.path().join(name);
+    let (backups, copy) = (url(&path("backups")), url(&path("copy")));
+    let options = ["--backup-to", &backups, "--archive-within", "1s"];
+    let program = Program::start_with(&path("dev"), &options);
+    query(program.address, "CREATE TABLE written AS SELECT key, md5(key::text) FROM generate_series(1, 3000) key");
+    // So that there are layers.
+    program.stop();
+    let program = Program::start_with(&path("dev"), &options);
+    let api = Api { address: program.address_of("watch"), token: "" };
+    let api_url = format!("http://{}", api.address);
+    ctl(&["backup", "create", "--api", &api_url]);
+    query(program.address, "INSERT INTO written VALUES (3001)");
+    ctl(&["backup", "create", "--api", &api_url]);
+    let listed = api.get("/v1/clusters/dev/backups");
+    let bytes = |backup: usize, field: &str| listed["backups"][backup][field].as_u64().expect("a number");
+    assert!(bytes(0, "copiedBytes") * 20 < bytes(1, "copiedBytes"), "{listed}");
+    assert_eq!(api.get("/v1/clusters/dev/archive")["state"], "CURRENT");
+    assert_eq!(api.call("POST", "/v1/clusters/dev/archive:restore", r#"{"confirm": true}"#).0, 400);
+    let before = files(&path("backups"));
+    assert!(ctl(&["backup", "verify", "--api", &api_url]).contains("is sound"));
+    assert!(files(&path("backups")) == before, "verifying has changed the backup");
+
+    let is_layer = |(path, _): &&(PathBuf, Vec<u8>)| path.parent().is_some_and(|parent| parent.ends_with("layers"));
+    let (layer, sound) = before.iter().filter(is_layer).max_by_key(|(_, bytes)| bytes.len()).expect("there is a layer");
+    let key = layer.strip_prefix(path("backups")).expect("it lies there").display().to_string();
+    let mut flipped = sound.clone();
+    flipped[sound.len() / 2] ^= 4;
+    std::fs::write(layer, flipped).expect("it is ours");
+    assert_refused(&["backup", "verify", "--backup-to", &backups], &format!("{key:?} is damaged"));
+    assert_refused(&["restore", "--from", &backups, "--store", &copy, "--yes"], &format!("{key:?} is damaged"));
+    std::fs::remove_file(layer).expect("it is ours");
+    assert_refused(&["backup", "verify", "--backup-to", &backups], &format!("{key:?} is missing"));
+    assert_refused(&["restore", "--store", &backups, "--yes"], &format!("{key:?} is missing"));
+    std::fs::write(layer, sound).expect("it is ours");
+    let live = url(&path("dev/objects"));
+    assert_refused(&["restore", "--from", &backups, "--store", &live, "--yes"], "already holds a database");
+    program.stop();
+
+    // The interrupted restore is repeated, with the older backup.
+    ctl(&["restore", "--from", &backups, "--backup", &bytes(1, "id").to_string(), "--store", &copy, "--yes"]);
+    let restored = Program::start_with(&path("second"), &["--store", &copy, "--archive-within", "1s"]);
+    assert_eq!(gapless_rows(restored.address), 3000);
+    restored.stop();
+    assert_refused(&["backup", "create", "--store", &copy, "--backup-to", &backups], "the backups of another one");
+    assert_refused(&["backup", "create", "--store", &live, "--backup-to", &copy], "holds a database");
+    ctl(&["restore", "--store", &backups, "--yes"]);
+    assert_eq!(gapless_rows(Program::start_with(&path("third"), &["--store", &backups]).address), 3001);
+    assert_refused(&["backup", "create", "--store", &live, "--backup-to", &backups], "holds no backups any more");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_directory_of_dev_becomes_a_cluster() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let data = directory.path().join("dev");
+    let program = Program::start(&data);
+    query(program.address, "CREATE TABLE written AS SELECT generate_series(1, 500) AS key");
+    program.stop();
+    let program = Program::start(&data);
+    query(program.address, "INSERT INTO written VALUES (501)");
+    program.kill();
+    let store = url(&directory.path().join("objects"));
+    ctl(&["restore", "--from-dev", &data.display().to_string(), "--store", &store, "--yes"]);
+    let mut cluster = archiving(directory.path(), 1).await;
+    cluster.start_pages("a");
+    cluster.start_compute();
+    assert_eq!(gapless_rows(cluster.address()), 501);
+    assert_eq!(gapless_rows(Program::start(&data).address), 501);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn dev_keeps_its_data_in_a_bucket_and_asks_nothing_while_idle() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let (server, credentials) = (S3Server::honest().await, directory.path().join("credentials"));
+    std::fs::write(&credentials, "[default]\naws_access_key_id = tester\naws_secret_access_key = secret\n")
+        .expect("ours");
+    let (endpoint, credentials) = (server.endpoint(), credentials.display().to_string());
+    let store = ["--store", "s3://alluvium/dev", "--store-region", "us-east-1", "--store-endpoint", &endpoint];
+    let store = [&store[..], &["--store-credentials", &credentials]].concat();
+    let program =
+        Program::start_with(&directory.path().join("first"), &[&store[..], &["--archive-within", "600ms"]].concat());
+    query(program.address, "CREATE TABLE written AS SELECT generate_series(1, 500) AS key");
+    let begun = Instant::now();
+    // Seven times the archiver's interval.
+    loop {
+        let requests = server.requests();
+        tokio::time::sleep(Duration::from_millis(1_400)).await;
+        if server.requests() == requests {
+            break;
+        }
+        assert!(begun.elapsed() < Duration::from_secs(20), "an idle database keeps making requests");
+    }
+    program.kill();
+    ctl(&[&["restore", "--yes"], &store[..]].concat());
+    assert_eq!(gapless_rows(Program::start_with(&directory.path().join("second"), &store).address), 500);
+}

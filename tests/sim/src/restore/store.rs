@@ -1,0 +1,145 @@
+//! An object store in memory as one process reaches it: requests take time, fail now and then, and wait while the process is frozen.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use futures::StreamExt;
+use futures::stream::BoxStream;
+use object_store::memory::InMemory;
+use object_store::path::Path;
+use object_store::{
+    CopyOptions, Error, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore,
+    PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
+};
+use parking_lot::Mutex;
+use storage::object::RetryPolicy;
+use tokio::sync::watch;
+
+use super::{Dice, sleep};
+
+/// Percent of the requests that are refused, and again of those whose answer is lost.
+const FAILING_PERCENT: u64 = 2;
+
+/// Open while its processes run.
+#[derive(Clone)]
+pub struct Gate(Arc<watch::Sender<bool>>);
+
+impl Gate {
+    pub fn open() -> Gate {
+        Gate(Arc::new(watch::Sender::new(true)))
+    }
+
+    pub fn set(&self, is_open: bool) {
+        self.0.send_replace(is_open);
+    }
+
+    pub async fn pass(&self) {
+        // The sender lives in `self`.
+        let _ = self.0.subscribe().wait_for(|is_open| *is_open).await;
+    }
+}
+
+/// The objects.
+#[derive(Clone, Default)]
+pub struct Bucket(Arc<InMemory>);
+
+/// Requests that a process makes before it is killed; `None`: it is not.
+pub type Budget = Arc<Mutex<Option<u64>>>;
+
+impl Bucket {
+    /// A client whose requests pass `gate`. Once `budget` is used up, no request has an effect.
+    pub fn client(&self, dice: &Dice, gate: &Gate, budget: Budget) -> storage::object::ObjectStore {
+        let handle = Handle { inner: self.0.clone(), dice: dice.clone(), gate: gate.clone(), budget };
+        let retry = RetryPolicy::exponential(6, Duration::from_millis(10), Duration::from_millis(100), || 0.5);
+        storage::object::ObjectStore::new(Arc::new(handle), Path::default(), retry)
+    }
+}
+
+#[derive(Clone)]
+struct Handle {
+    inner: Arc<InMemory>,
+    dice: Dice,
+    gate: Gate,
+    budget: Budget,
+}
+
+fn outage(reason: &'static str) -> Error {
+    Error::Generic { store: "simulated", source: reason.into() }
+}
+
+impl Handle {
+    /// A frozen process may have sent a request that arrives when it wakes up.
+    async fn request<T>(&self, may_fail: bool, effect: impl Future<Output = Result<T>>) -> Result<T> {
+        sleep(self.dice.between(1, 15)).await;
+        self.gate.pass().await;
+        if let Some(left) = &mut *self.budget.lock() {
+            *left = left.checked_sub(1).ok_or_else(|| outage("the process was killed"))?;
+        }
+        if may_fail && self.dice.percent(FAILING_PERCENT) {
+            return Err(outage("refused"));
+        }
+        let done = effect.await;
+        sleep(self.dice.between(1, 15)).await;
+        self.gate.pass().await;
+        if may_fail && self.dice.percent(FAILING_PERCENT) { Err(outage("the answer was lost")) } else { done }
+    }
+}
+
+impl fmt::Debug for Handle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("simulated object store")
+    }
+}
+
+impl fmt::Display for Handle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(self, f)
+    }
+}
+
+#[async_trait]
+impl ObjectStore for Handle {
+    async fn put_opts(&self, location: &Path, payload: PutPayload, options: PutOptions) -> Result<PutResult> {
+        self.request(true, self.inner.put_opts(location, payload, options)).await
+    }
+
+    async fn put_multipart_opts(&self, _: &Path, _: PutMultipartOptions) -> Result<Box<dyn MultipartUpload>> {
+        panic!("the objects of this scenario are smaller than a part")
+    }
+
+    async fn get_opts(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
+        self.request(true, self.inner.get_opts(location, options)).await
+    }
+
+    fn delete_stream(&self, locations: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {
+        let handle = self.clone();
+        let delete = move |location: Result<Path>| {
+            let handle = handle.clone();
+            async move {
+                let mut deleted = handle.inner.delete_stream(futures::stream::iter([location]).boxed());
+                handle.request(true, async { deleted.next().await.expect("one answer for one object") }).await
+            }
+        };
+        locations.then(delete).boxed()
+    }
+
+    fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
+        let (handle, prefix) = (self.clone(), prefix.cloned());
+        let listing = async move {
+            let listed = async { Ok(handle.inner.list(prefix.as_ref()).collect::<Vec<_>>().await) };
+            // The wrapper does not repeat a listing.
+            handle.request(false, listed).await.unwrap_or_else(|error| vec![Err(error)])
+        };
+        futures::stream::once(listing).flat_map(futures::stream::iter).boxed()
+    }
+
+    async fn list_with_delimiter(&self, _: Option<&Path>) -> Result<ListResult> {
+        Err(outage("lists with a delimiter are not simulated"))
+    }
+
+    async fn copy_opts(&self, _: &Path, _: &Path, _: CopyOptions) -> Result<()> {
+        Err(outage("copies are not simulated"))
+    }
+}
