@@ -100,10 +100,10 @@ async fn the_bucket_is_enough_and_the_old_log_is_fenced() {
     cluster.ctl(&["branch", "create", "trial"]);
     let acknowledged = insert_on(cluster.address()).await;
     tokio::time::sleep(Duration::from_secs(3)).await;
+    // The page server stores what it has read, which is mostly ahead of the archive. The compute runs on.
+    cluster.pages.remove("a").expect("it runs").stop();
     cluster.log.kill(1);
     let lost_at = Instant::now();
-    // The page server stores what it has read, which is ahead of the archive. The compute runs on.
-    cluster.pages.remove("a").expect("it runs").stop();
     let (old_log, new_log) = (directory.path().join("old-log"), cluster.log.data_dir(1));
     std::fs::rename(&new_log, &old_log).expect("it is ours");
 

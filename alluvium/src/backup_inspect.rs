@@ -4,6 +4,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use backup::{BackupStore, Progress, Restore, Source, Stores};
 use compute::{Compute, ComputeConfig};
@@ -19,6 +20,7 @@ use sql::session::{ConnectionRequest, Format, RowSink, Server};
 use sql::types::Datum;
 use storage::object::ObjectStore;
 use tokio::task::block_in_place;
+use tokio::time::{Instant, sleep};
 
 use crate::backup_options::renewal;
 use crate::{archive, dev_pages, shell};
@@ -26,6 +28,8 @@ use crate::{archive, dev_pages, shell};
 /// Memory of the page server, and again of the compute.
 const MEMORY_BYTES: u64 = 96 << 20;
 const SEGMENT_BYTES: u64 = 32 << 20;
+/// The time that the page server has to attach a shard.
+const ATTACHED_WITHIN: Duration = Duration::from_secs(60);
 /// Problems that an error lists.
 const MAX_PROBLEMS: usize = 20;
 const CHECK: &str = "SELECT concat_ws(', ', database, relation, 'page ' || page, problem) FROM alluvium_check()";
@@ -89,7 +93,7 @@ pub async fn inspect(backups: &BackupStore, id: u64, temporary: &Path) -> Result
 
 async fn first_problem(pages: &pageserver::PageHost) -> String {
     loop {
-        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        sleep(Duration::from_secs(1)).await;
         if let Some(problem) = pages.problems().into_iter().next() {
             return problem;
         }
@@ -102,10 +106,11 @@ async fn check_branches(clients: &Clients, scratch: &Path) -> Result<Inspection,
     for record in snapshot.branches.values().filter(|record| !record.deleting) {
         let of_branch = |reason: String| format!("branch {}: {reason}", record.name);
         for shard in record.layout.ids() {
+            let deadline = Instant::now() + ATTACHED_WITHIN;
             let report = loop {
                 match clients.pages.scrub(record.branch, shard, u64::MAX).await {
-                    Err(PageError::NotServed { .. }) => {
-                        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+                    Err(PageError::NotServed { .. }) if Instant::now() < deadline => {
+                        sleep(Duration::from_millis(50)).await;
                     }
                     report => break report.map_err(text).map_err(of_branch)?,
                 }
