@@ -70,6 +70,9 @@ pub struct Domain {
     pub collation: Option<Oid>,
     /// NOT NULL.
     pub not_null: bool,
+    /// The name that the NOT NULL constraint was given.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub not_null_name: Option<String>,
     /// DEFAULT, for columns without one of their own.
     pub default: Option<Definition>,
     /// Conditions, in which the value is called VALUE.

@@ -258,6 +258,7 @@ fn comment_class(name: &str) -> Option<Oid> {
         "pg_proc" => Some(class::FUNCTION),
         "pg_operator" => Some(class::OPERATOR),
         "pg_cast" => Some(class::CAST),
+        "pg_collation" => Some(class::COLLATION),
         "pg_database" => Some(class::DATABASE),
         "pg_authid" => Some(class::ROLE),
         _ => None,

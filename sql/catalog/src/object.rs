@@ -368,7 +368,7 @@ impl StoredTable {
             materialized: table.materialized.clone(),
             of_type: table.of_type,
             truncations: table.truncations,
-            marks: table.marks,
+            marks: table.marks.clone(),
             rewrites: table.rewrites,
         }
     }

@@ -16,6 +16,9 @@ pub struct ColumnTuning {
     pub compression: Option<char>,
     /// `attoptions`: `name=value`.
     pub options: Vec<String>,
+    /// The name that the NOT NULL constraint was given.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub not_null_name: Option<String>,
 }
 
 impl ColumnTuning {
@@ -28,13 +31,16 @@ impl ColumnTuning {
 }
 
 /// The indexes that a table has marked. A mark that names a dropped index means none.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TableMarks {
     /// REPLICA IDENTITY.
     pub replica_identity: ReplicaIdentity,
     /// CLUSTER ON.
     pub clustered: Option<Oid>,
+    /// The names of NOT ENFORCED constraints, of which nothing else is kept.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unenforced: Vec<String>,
 }
 
 /// The columns that identify a row for logical replication.

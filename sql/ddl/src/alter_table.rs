@@ -346,6 +346,7 @@ impl DdlTransaction<'_> {
     /// Adds a constraint; with NOT VALID (of CHECK and FOREIGN KEY) without looking at the rows.
     pub fn add_constraint(&mut self, old: &Arc<Table>, constraint: NewConstraint, not_valid: bool) -> Result<()> {
         let mut table = Table::clone(old);
+        let not_valid = not_valid && !matches!(constraint.kind, super::constraint::ConstraintKind::Unenforced);
         self.attach_constraint(&mut table, constraint)?;
         self.next_step_at_newest()?;
         for (at, column) in table.live_columns() {
@@ -429,6 +430,10 @@ impl DdlTransaction<'_> {
             Some(FoundConstraint::Check(at)) => {
                 let check = table.checks.remove(at);
                 self.delete_comments(class::CONSTRAINT, check.oid)?;
+                self.put_table(table)
+            }
+            None if let Some(at) = old.marks.unenforced.iter().position(|own| own == name) => {
+                table.marks.unenforced.remove(at);
                 self.put_table(table)
             }
             None if old.constraint_trigger(name).is_some() => {

@@ -6,7 +6,7 @@ use super::constraint::{FoundConstraint, find_constraint};
 use super::name_of;
 use super::transaction::{DdlTransaction, QualifiedName, qualified, relation_of_column, undefined_relation};
 use crate::catalog::object::{Object, comment_key};
-use crate::catalog::{Oid, Relation, class};
+use crate::catalog::{Column, Domain, Oid, Relation, class};
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
 
@@ -93,6 +93,11 @@ pub(super) fn comment(work: &mut DdlTransaction<'_>, Comment { kind, object, tex
             let domain = qualified(domain, work)?;
             let found = work.lock_own_domain(&domain)?;
             let check = found.domain().and_then(|own| own.checks.iter().find(|check| check.name == name.name));
+            let is_not_null =
+                |own: &Domain| own.not_null && names_not_null(&name.name, &own.not_null_name, &found.name);
+            if check.is_none() && found.domain().is_some_and(is_not_null) {
+                return not_kept(work, &name.name);
+            }
             let message =
                 format!("constraint \"{}\" for domain {} does not exist", name.name, work.shown_type(found.oid));
             (class::CONSTRAINT, check.ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, message))?.oid, 0)
@@ -102,7 +107,8 @@ pub(super) fn comment(work: &mut DdlTransaction<'_>, Comment { kind, object, tex
                 return Err(SqlError::internal("a constraint is of a table or a domain"));
             };
             let table = qualified(relation, work)?;
-            (class::CONSTRAINT, constraint(work, &table, &name.name)?, 0)
+            let Some(oid) = constraint(work, &table, &name.name)? else { return not_kept(work, &name.name) };
+            (class::CONSTRAINT, oid, 0)
         }
         other => return Err(SqlError::unsupported(format!("COMMENT ON {}", other.sql()))),
     };
@@ -124,8 +130,19 @@ fn attribute(work: &mut DdlTransaction<'_>, name: &syntax::ast::QualifiedName) -
     address.map(Some).ok_or_else(|| SqlError::new(SqlState::UNDEFINED_COLUMN, message))
 }
 
-/// The OID of a constraint, with its table locked.
-fn constraint(work: &mut DdlTransaction<'_>, table: &QualifiedName, name: &str) -> Result<Oid> {
+/// Whether `name` is that of a NOT NULL constraint: the one it was given, or else the one PostgreSQL 18 derives from `subject`.
+fn names_not_null(name: &str, given: &Option<String>, subject: &str) -> bool {
+    given.as_ref().map_or_else(|| name.strip_suffix("_not_null") == Some(subject), |given| given == name)
+}
+
+/// Answers a comment on a constraint that `pg_constraint` does not show, as dumps of PostgreSQL 18 have them.
+fn not_kept(work: &DdlTransaction<'_>, name: &str) -> Result<()> {
+    work.warning(format!("the comment on constraint \"{name}\" is not kept"));
+    Ok(())
+}
+
+/// The OID of a constraint, with its table locked. NOT NULL and NOT ENFORCED constraints have none.
+fn constraint(work: &mut DdlTransaction<'_>, table: &QualifiedName, name: &str) -> Result<Option<Oid>> {
     let table = work.lock_table(table, TableLockMode::ShareUpdateExclusive)?;
     let oid = match find_constraint(&table, name) {
         Some(FoundConstraint::PrimaryKey) => table.primary_key.as_ref().map(|key| key.constraint_oid),
@@ -134,7 +151,16 @@ fn constraint(work: &mut DdlTransaction<'_>, table: &QualifiedName, name: &str) 
         Some(FoundConstraint::ForeignKey(at)) => Some(table.foreign_keys[at].oid),
         None => table.constraint_trigger(name).map(|constraint| constraint.oid),
     };
-    oid.ok_or_else(|| {
+    let is_not_null = |column: &Column| {
+        column.not_null
+            && names_not_null(name, &column.tuning.not_null_name, &format!("{}_{}", table.name, column.name))
+    };
+    if table.live_columns().any(|(_, column)| is_not_null(column))
+        || table.marks.unenforced.iter().any(|own| own == name)
+    {
+        return Ok(oid);
+    }
+    oid.map(Some).ok_or_else(|| {
         let message = format!("constraint \"{name}\" for table \"{}\" does not exist", table.name);
         SqlError::new(SqlState::UNDEFINED_OBJECT, message)
     })

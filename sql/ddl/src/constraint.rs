@@ -27,11 +27,13 @@ pub(super) enum ConstraintKind {
     Unique(NewKey),
     Exclusion(Box<ast::Exclusion>, Deferral),
     Check(Box<Expr>),
-    /// `NOT NULL column`. Like that of a column's definition, it keeps no name.
+    /// `NOT NULL column`.
     NotNull(String),
     /// CHECK with NO INHERIT.
     PrivateCheck(Box<Expr>),
     ForeignKey(NewForeignKey),
+    /// A check or a foreign key that is NOT ENFORCED.
+    Unenforced,
 }
 
 /// A PRIMARY KEY or UNIQUE constraint as written.
@@ -46,11 +48,14 @@ pub(super) struct NewKey {
 impl NewConstraint {
     /// A table constraint or, with `column`, a key, check or reference behind a column.
     pub fn new(constraint: &ast::Constraint, column: Option<&str>) -> Result<Self> {
-        let is_private = constraint.attributes.no_inherit && matches!(constraint.kind, ast::ConstraintKind::Check(_));
-        refuse_unsupported_attributes(&ConstraintAttributes {
-            no_inherit: constraint.attributes.no_inherit && !is_private,
-            ..constraint.attributes
-        })?;
+        let name = constraint.name.as_ref().map(|name| name.name.clone());
+        if constraint.attributes.enforced == Some(false) {
+            return Ok(Self { name, kind: ConstraintKind::Unenforced });
+        }
+        let is_private = constraint.attributes.no_inherit;
+        if !matches!(constraint.kind, ast::ConstraintKind::Check(_) | ast::ConstraintKind::NotNull(_)) {
+            refuse_unsupported_attributes(&constraint.attributes)?;
+        }
         let deferral = deferral(&constraint.attributes);
         let kind = match &constraint.kind {
             ast::ConstraintKind::Key(key) => {
@@ -74,21 +79,25 @@ impl NewConstraint {
                 ConstraintKind::ForeignKey(NewForeignKey::new(key, column, deferral)?)
             }
             ast::ConstraintKind::Exclusion(written) => ConstraintKind::Exclusion(Box::new(written.clone()), deferral),
-            // Only a check can be valid for new rows alone.
-            ast::ConstraintKind::NotNull(Some(column)) if constraint.attributes.not_valid => {
-                let operand = Box::new(Expr::column(column.clone()));
-                ConstraintKind::Check(Box::new(
-                    ast::ExprKind::Is { operand, test: ast::Test::Null, negated: true }.into(),
-                ))
+            ast::ConstraintKind::NotNull(written)
+                if let Some(column) = written.as_ref().map(|own| own.name.as_str()).or(column) =>
+            {
+                let (operand, test) = (Box::new(Expr::column(Ident::new(column))), ast::Test::Null);
+                let condition = Box::new(ast::ExprKind::Is { operand, test, negated: true }.into());
+                // Only a check can hold for one table of a hierarchy, or for new rows alone.
+                match (is_private, constraint.attributes.not_valid) {
+                    (true, _) => ConstraintKind::PrivateCheck(condition),
+                    (false, true) => ConstraintKind::Check(condition),
+                    (false, false) => ConstraintKind::NotNull(column.to_owned()),
+                }
             }
-            ast::ConstraintKind::NotNull(Some(column)) => ConstraintKind::NotNull(column.name.clone()),
             ast::ConstraintKind::UsingIndex { .. } => {
                 let message = "cannot use an existing index in CREATE TABLE";
                 return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
             }
             other => return Err(SqlError::internal(format!("{other:?} belongs to the definition of a column"))),
         };
-        Ok(Self { name: constraint.name.as_ref().map(|name| name.name.clone()), kind })
+        Ok(Self { name, kind })
     }
 }
 
@@ -174,6 +183,11 @@ impl DdlTransaction<'_> {
             ConstraintKind::NotNull(column) => {
                 let at = super::alter_table::position(table, &column)?;
                 table.columns[at].not_null = true;
+                table.columns[at].tuning.not_null_name = constraint.name;
+            }
+            ConstraintKind::Unenforced => {
+                self.warning(format!("a NOT ENFORCED constraint of table \"{}\" is not kept", table.name));
+                table.marks.unenforced.extend(constraint.name);
             }
             ConstraintKind::PrimaryKey(key) => {
                 let deferral = key.deferral;

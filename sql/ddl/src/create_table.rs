@@ -65,7 +65,7 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTable) -> 
         ConstraintKind::PrimaryKey(..) => 0,
         ConstraintKind::Unique(..) | ConstraintKind::Exclusion(..) => 1,
         ConstraintKind::Check(..) | ConstraintKind::NotNull(_) | ConstraintKind::PrivateCheck(..) => 2,
-        ConstraintKind::ForeignKey(_) => 3,
+        ConstraintKind::ForeignKey(_) | ConstraintKind::Unenforced => 3,
     });
     for constraint in super::constraint::without_repeated_keys(constraints) {
         work.attach_constraint(&mut table, constraint)?;
@@ -186,12 +186,25 @@ impl DdlTransaction<'_> {
         column.collation = self.declared_collation(definition.qualifiers.collation.as_ref(), data_type)?;
         let (mut constraints, mut nullable, mut identity) = (Vec::new(), None, None);
         for constraint in &definition.qualifiers.constraints {
-            if !matches!(constraint.kind, ast::ConstraintKind::Check(_)) {
+            let (given, is_private) =
+                (constraint.name.as_ref().map(|given| given.name.clone()), constraint.attributes.no_inherit);
+            if !matches!(
+                constraint.kind,
+                ast::ConstraintKind::Check(_) | ast::ConstraintKind::NotNull(_) | ast::ConstraintKind::ForeignKey(_)
+            ) {
                 refuse_unsupported_attributes(&constraint.attributes)?;
             }
             match &constraint.kind {
                 ast::ConstraintKind::Null => set_nullable(&mut nullable, true, table, &name)?,
-                ast::ConstraintKind::NotNull(_) => set_nullable(&mut nullable, false, table, &name)?,
+                ast::ConstraintKind::NotNull(_) if is_private => {
+                    let own =
+                        given.unwrap_or_else(|| self.free_name(table.schema, &table.name, &name, "not_null", &[]));
+                    constraints.push(NewConstraint { name: Some(own), ..NewConstraint::new(constraint, Some(&name))? });
+                }
+                ast::ConstraintKind::NotNull(_) => {
+                    set_nullable(&mut nullable, false, table, &name)?;
+                    column.tuning.not_null_name = given;
+                }
                 ast::ConstraintKind::Default(expr) => {
                     if column.default.is_some() {
                         return Err(multiple("default values", table, &name));

@@ -30,6 +30,7 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateDomain) ->
         data_type,
         collation,
         not_null: false,
+        not_null_name: None,
         default: None,
         checks: Vec::new(),
         program: Default::default(),
@@ -67,6 +68,7 @@ fn add_constraints(
                     return invalid("conflicting NULL/NOT NULL constraints");
                 }
                 domain.not_null = !null;
+                domain.not_null_name = constraint.name.as_ref().map(|given| given.name.clone());
             }
             ConstraintKind::Default(expr) => {
                 if domain.default.is_some() {
@@ -118,8 +120,7 @@ fn free_name(domain: &Domain, name: &str) -> String {
 fn require_condition(work: &DdlTransaction<'_>, domain: &Domain, condition: &Definition) -> Result<()> {
     let columns = domain_scope(domain.data_type);
     let columns = ScalarColumns { relation: "", columns: &columns };
-    let found = bind_scalar(&condition.expression(None)?, columns, &[domain.collation], None, &work.plan_context())?
-        .data_type();
+    let found = bind_scalar(&condition.expression(None)?, columns, &[], None, &work.plan_context())?.data_type();
     if found.same_type(DataType::BOOL) {
         return Ok(());
     }
@@ -211,7 +212,8 @@ impl DdlTransaction<'_> {
                 let mut row: Vec<_> = table.columns.iter().map(|column| (String::new(), column.data_type)).collect();
                 row[at] = ("value".to_owned(), column.data_type.beneath());
                 let columns = ScalarColumns { relation: "", columns: &row };
-                let collations = vec![self.catalog.type_collation(domain.data_type()); row.len()];
+                let collations =
+                    vec![domain.domain().and_then(|own| self.catalog.type_collation(own.data_type)); row.len()];
                 let obeys =
                     bind_scalar(&condition.expression(None)?, columns, &collations, None, &self.plan_context())?;
                 if self.has_row(table, Expr::Not(Box::new(obeys)))? {

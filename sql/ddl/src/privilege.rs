@@ -170,9 +170,6 @@ impl Change {
         let mut items: Vec<_> = statement.privileges.iter().map(item).collect();
         // Dumps of PostgreSQL 17 and later list it among the others.
         let is_maintain = |(word, _): &(Option<String>, Vec<String>)| word.as_deref() == Some("maintain");
-        if items.iter().all(is_maintain) {
-            return Err(SqlError::unsupported("the MAINTAIN privilege"));
-        }
         if grant && items.iter().any(is_maintain) {
             let message = "MAINTAIN was not granted: only the owner of a table maintains it".to_owned();
             work.warning_of(SqlState::PRIVILEGE_NOT_GRANTED, message);

@@ -19,12 +19,25 @@ use crate::types::{BaseType, DataType};
 pub(super) struct Attributes {
     object: Oid,
     list: Vec<(usize, String, DataType)>,
+    /// The positions of those with a COLLATE clause, and its collation.
+    collations: Vec<(usize, Oid)>,
 }
 
 impl Attributes {
     fn of(catalog: &Catalog, object: Oid) -> Option<Self> {
         let list = catalog.attributes(object)?.into_iter().map(|(at, name, of)| (at, name.to_owned(), of));
-        Some(Self { object, list: list.collect() })
+        let collations = match (catalog.table(object), catalog.custom_type(object).and_then(|own| own.composite())) {
+            (Some(table), _) => table.live_columns().filter_map(|(at, own)| Some((at, own.collation?))).collect(),
+            (_, Some(composite)) => {
+                composite.live_attributes().filter_map(|(at, own)| Some((at, own.collation?))).collect()
+            }
+            _ => Vec::new(),
+        };
+        Some(Self { object, list: list.collect(), collations })
+    }
+
+    fn collation_at(&self, position: usize) -> Option<Oid> {
+        self.collations.iter().find(|(at, _)| *at == position).map(|(_, collation)| *collation)
     }
 
     fn type_at(&self, position: usize) -> Option<DataType> {
@@ -93,7 +106,9 @@ impl DdlTransaction<'_> {
         let drops = before.list.iter().any(|(at, ..)| after.type_at(*at).is_none());
         let added: Vec<usize> =
             after.list.iter().map(|(at, ..)| *at).filter(|at| before.type_at(*at).is_none()).collect();
-        let retypes = before.list.iter().any(|(at, _, old)| after.type_at(*at).is_some_and(|new| new != *old));
+        let retypes = before.list.iter().any(|(at, _, old)| {
+            after.type_at(*at).is_some_and(|new| new != *old || after.collation_at(*at) != before.collation_at(*at))
+        });
         if (drops || !added.is_empty()) && !self.catalog.dependents_on(&Dependency::Attributes(object)).is_empty() {
             let what = format!(
                 "changing the attributes of {} while a stored definition lists them",

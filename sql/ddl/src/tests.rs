@@ -75,6 +75,14 @@ impl Session {
     }
 
     fn ddl(&mut self, text: &str) -> Result<String> {
+        self.within(|context| match &syntax::parse(text)?[0].ast {
+            Statement::Ddl(statement) => ddl::execute(statement, context).map(|tag| tag.0),
+            other => panic!("{other:?} is no DDL"),
+        })
+    }
+
+    /// Does something as a statement of this session.
+    pub fn within<T>(&mut self, action: impl FnOnce(&DdlContext<'_>) -> Result<T>) -> Result<T> {
         let implicit = self.transaction.is_none();
         if implicit {
             self.begin();
@@ -100,10 +108,7 @@ impl Session {
             notices: &notices,
             random: &|bytes| bytes.fill(7),
         };
-        let result = syntax::parse(text).and_then(|statements| match &statements[0].ast {
-            Statement::Ddl(statement) => ddl::execute(statement, &context),
-            other => panic!("{other:?} is no DDL"),
-        });
+        let result = action(&context);
         self.notices = notices.into_inner();
         if implicit {
             let (transaction, ..) = self.transaction.take().unwrap();
@@ -112,7 +117,7 @@ impl Session {
                 Err(_) => transaction.rollback(),
             }
         }
-        result.map(|tag| tag.0)
+        result
     }
 
     /// Runs a statement and shows its tag, with notices, or its error.

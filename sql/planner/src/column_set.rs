@@ -115,6 +115,13 @@ fn define(rel: &Rel, set: &mut ColumnSet) {
         }
         _ => {}
     }
+    let old = match rel {
+        Rel::Insert(insert) => insert.old_first.zip(Some(&insert.table)),
+        Rel::Update(update) => update.old_first.zip(Some(&update.target.table)),
+        Rel::Merge(merge) => merge.old_first.zip(Some(&merge.target.table)),
+        _ => None,
+    };
+    old.into_iter().flat_map(|(first, table)| first..first + table.columns.len()).for_each(|id| set.insert(id));
     rel.for_each_input(&mut |input| define(input, set));
     rel.for_each_scalar(&mut |scalar| define_in(scalar, set));
 }

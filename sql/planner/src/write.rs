@@ -85,6 +85,7 @@ impl Planner<'_> {
         row.extend(insert.on_conflict.as_ref().map(|conflict| conflict.updated));
         row.push(insert.row_first + width);
         target.returned_locator = returned_locator(insert.returning.as_deref(), &row, insert.row_first + width);
+        row.extend(old_row(insert.old_first, &insert.table));
         let (returning, layout) = self.lower_returning(insert.returning.as_deref(), &row)?;
         let estimate = Estimate::of(&input.plan);
         let node = Node::Insert(Box::new(plan::Insert { target, input: input.plan, values, on_conflict, returning }));
@@ -99,6 +100,9 @@ impl Planner<'_> {
         self.keep_available(&update.input, &mut others);
         let mut read = others.clone();
         update.checks.iter().for_each(|(_, scalar)| want(scalar, &mut read));
+        if update.old_first.is_some() {
+            read.extend(update.target.columns());
+        }
         let unread = self.mark_unread(&update.target, &update.input, &read);
         let output = target_layout(&update.target, 0..update.target.table.columns.len(), others);
         let input = self.arranged(&update.input, &output)?;
@@ -113,7 +117,8 @@ impl Planner<'_> {
             Writes::Update(&assigned),
         )?;
         target.returned_locator = returned_locator(update.returning.as_deref(), &output, update.target.key());
-        let (returning, layout) = self.lower_returning(update.returning.as_deref(), &output)?;
+        let returned: Vec<_> = output.into_iter().chain(old_row(update.old_first, &update.target.table)).collect();
+        let (returning, layout) = self.lower_returning(update.returning.as_deref(), &returned)?;
         let estimate = Estimate::of(&input);
         let node = Node::Update(Box::new(plan::Update { target, input, recheck, unread, assignments, returning }));
         Ok(self.written(node, layout, estimate))
@@ -172,8 +177,9 @@ impl Planner<'_> {
         let (events, assigned) = merge_events(merge);
         let row: Vec<ColumnId> = merge.target.columns().collect();
         let estimate = Estimate::of(&input);
-        let with_action = [&output[..], &[merge.action]].concat();
-        let (returning, layout) = self.lower_returning(merge.returning.as_deref(), &with_action)?;
+        let returned: Vec<_> =
+            output.iter().copied().chain([merge.action]).chain(old_row(merge.old_first, &table)).collect();
+        let (returning, layout) = self.lower_returning(merge.returning.as_deref(), &returned)?;
         let writes = Writes::Merge(&events, &assigned);
         let mut target = self.result_relation((&table, merge.target.inherit), &merge.checks, &row, writes)?;
         target.returned_locator = returned_locator(merge.returning.as_deref(), &output, merge.target.key());
@@ -314,6 +320,11 @@ fn returned_locator(returning: Option<&[(ColumnId, Scalar)]>, layout: &[ColumnId
     let mut read = Vec::new();
     returning?.iter().for_each(|(_, scalar)| want(scalar, &mut read));
     layout.iter().position(|id| *id == key).filter(|_| read.contains(&key))
+}
+
+/// The columns of the old row, which the executor puts behind all else that RETURNING reads.
+fn old_row(first: Option<ColumnId>, table: &Table) -> std::ops::Range<ColumnId> {
+    first.map_or(0..0, |first| first..first + table.columns.len())
 }
 
 /// The kinds of changes that a MERGE may make, and the columns that its updates assign.

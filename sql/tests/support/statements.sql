@@ -178,8 +178,11 @@ SELECT 'a' COLLATE "C" < 'B';
 = Columns of the collation "C"
 CREATE TABLE bytewise (text text COLLATE "C");
 
-~ COLLATE "C" for case and character classes, which follow Unicode
-SELECT upper('é' COLLATE "C");
+= Case under a collation
+SELECT upper('é' COLLATE "C"), upper('i' COLLATE "tr-x-icu");
+
+~ COLLATE for the character classes of regular expressions, which follow Unicode
+SELECT 'é' COLLATE "C" ~ '[[:alpha:]]';
 
 = Columns of a language's collation
 CREATE TABLE word (text text COLLATE "sv-x-icu" PRIMARY KEY);
@@ -187,6 +190,15 @@ SELECT text FROM word WHERE text = 'ö';
 
 = Ordering by a language's collation
 SELECT text FROM word ORDER BY text;
+
+= CREATE, ALTER, DROP COLLATION, also nondeterministic
+CREATE COLLATION blind (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
+SELECT 'a' = 'A' COLLATE blind;
+ALTER COLLATION blind RENAME TO caseless;
+DROP COLLATION caseless;
+
+= Collations with RULES
+CREATE COLLATION tailored (provider = icu, locale = 'und', rules = '&a < z');
 
 = Full-text search
 SELECT to_tsvector('a fat cat') @@ websearch_to_tsquery('"fat cats" -dog');

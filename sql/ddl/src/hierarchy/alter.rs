@@ -293,7 +293,9 @@ impl Recursion<'_, '_> {
                 ));
             }
             (ast::ConstraintKind::Check(expr), Some(check))
-                if !table.is_partition() && self.work.define_over(expr, &table, None)? == check.expression =>
+                if !table.is_partition()
+                    && constraint.attributes.enforced != Some(false)
+                    && self.work.define_over(expr, &table, None)? == check.expression =>
             {
                 let name = &check.name;
                 if constraint.attributes.no_inherit {

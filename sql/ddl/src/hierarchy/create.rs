@@ -168,7 +168,10 @@ impl DdlTransaction<'_> {
                 let column = &mut table.columns[at];
                 match &constraint.kind {
                     ast::ConstraintKind::Null => {}
-                    ast::ConstraintKind::NotNull(_) => column.not_null = true,
+                    ast::ConstraintKind::NotNull(_) if !constraint.attributes.no_inherit => {
+                        column.not_null = true;
+                        column.tuning.not_null_name = constraint.name.as_ref().map(|given| given.name.clone());
+                    }
                     ast::ConstraintKind::Default(_) if column.generated.is_some() => {
                         return error(
                             SqlState::INVALID_COLUMN_DEFINITION,

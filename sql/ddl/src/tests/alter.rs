@@ -260,3 +260,21 @@ fn rows_in_the_order_of_a_new_key_are_copied_as_they_are() {
     data.insert(vec![vec![Datum::Null, Datum::Null, Datum::Int4(1)]]);
     data.check(&[("alter table t add primary key (b)", "23502 column \"b\" of relation \"t\" contains null values")]);
 }
+
+#[test]
+fn an_index_of_another_collator_version_takes_no_entries_until_reindex() {
+    let mut data = Data::new(&["create table t (s text collate \"en-x-icu\" unique)"]);
+    data.insert(vec![vec![Datum::text("B")], vec![Datum::text("a")]]);
+    let mut table = Table::clone(&data.table());
+    Arc::make_mut(&mut table.indexes[0]).collator_version = "0.1".to_owned();
+    data.session.within(|context| crate::in_statement(context, |work| work.put_table(table))).unwrap();
+
+    let eval = EvalContext::detached();
+    let access = TableAccess::new(&data.table(), &eval);
+    let refused = access.indexes()[0].entry_key(&eval, &[Datum::text("c")], &[], &mut Vec::new()).err().unwrap();
+    assert_eq!(refused.message(), "index \"t_s_key\" has a collation version mismatch");
+
+    data.check(&[("reindex index t_s_key", "REINDEX")]);
+    data.insert(vec![vec![Datum::text("c")]]);
+    assert_eq!(data.rows(), ["B", "a", "c"]);
+}

@@ -145,6 +145,12 @@ impl ConflictAction {
             if writer.update(target, &both, &update.assignments, &mut new, cx)? {
                 new.push(Datum::Bool(true));
                 new.extend_from_slice(&proposed[new.len() - 1..]);
+                if changes.returns_rows() {
+                    // RETURNING finds the old values behind the locator. It does not read those of an inserted row.
+                    both.truncate(both.len() - proposed.len());
+                    new.resize(both.len() + 2, Datum::Null);
+                    new.append(&mut both);
+                }
                 changes.add(&new, cx)?;
             }
         }

@@ -122,6 +122,8 @@ impl Output<'_, '_> {
         if self.changes.returns_rows() {
             row[..self.new.len()].swap_with_slice(&mut self.new);
             row.push(Datum::text(action));
+            // RETURNING finds the old values last.
+            if self.new.is_empty() { row.extend_from_within(..self.columns) } else { row.append(&mut self.new) }
         }
         self.changes.add(row, cx)
     }

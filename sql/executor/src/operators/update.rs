@@ -30,6 +30,10 @@ impl Command for UpdateCode {
                 continue;
             }
             row[..new.len()].swap_with_slice(&mut new);
+            if changes.returns_rows() {
+                // RETURNING finds the old values last.
+                row.append(&mut new);
+            }
             changes.add(&row, cx)?;
         }
         Ok(())

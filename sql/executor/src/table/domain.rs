@@ -14,14 +14,9 @@ fn program<'a>(domain: &'a Domain, eval: &EvalContext) -> Result<&'a RowProgram>
         let columns = [("value".to_owned(), domain.data_type)];
         let columns = ScalarColumns { relation: "", columns: &columns };
         let context = detached_context(eval);
+        // As in PostgreSQL, VALUE has the collation of the type beneath and not the domain's own.
         let bind = |check: &Check| {
-            bind_scalar(
-                &check.expression.expression(None)?,
-                columns,
-                &[domain.collation],
-                Some(DataType::BOOL),
-                &context,
-            )
+            bind_scalar(&check.expression.expression(None)?, columns, &[], Some(DataType::BOOL), &context)
         };
         let conditions: Result<Vec<_>> = domain.checks.iter().map(bind).collect();
         RowProgram::new(&conditions?)

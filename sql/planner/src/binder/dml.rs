@@ -1,19 +1,18 @@
-//! UPDATE and DELETE, RETURNING and SET lists.
+//! UPDATE and DELETE, and SET lists.
 
 use syntax::ast::{self, Assignment, ColumnTarget, Expr, ExprKind, FromItem};
 
 use super::logical::{Delete, Rel, Scan, Update};
 use super::names::{Clause, Level, Namespace, Scope};
 use super::operand::SharedOperands;
+use super::returning::{Change, Returned};
 use super::scalar::{ColumnId, Scalar};
 use super::value_list::{Value, ValueList};
 use super::write_target::{Seen, Write, WriteTarget};
-use super::{Binder, Output, Query};
+use super::{Binder, Query};
 use crate::catalog::{PolicyCommand, Privilege, Table};
 use crate::error::{Result, SqlError, SqlState};
 use crate::plan::{JoinKind, PolicyCheck};
-
-type Returning = Option<Vec<(ColumnId, Scalar)>>;
 
 /// What UPDATE or DELETE works on.
 struct Writing {
@@ -36,7 +35,8 @@ impl Binder<'_> {
             Some(condition) => self.conjuncts(condition, &scope.in_clause(Clause::Where), "WHERE")?,
             None => Vec::new(),
         };
-        let (returning, output) = self.returning(&update.returning, &namespace, parent)?;
+        let Returned { returning, old_first, output } =
+            self.returning(&update.returning, (0, &scan, Change::Update), &namespace, parent)?;
         let assignments = self.assignments(&update.assignments, &target, &scan, &scope)?;
         let assigned: Vec<usize> = assignments.iter().map(|(position, _)| *position).collect();
         self.write_columns(&target, opened, Write::Update, &assigned);
@@ -48,7 +48,7 @@ impl Binder<'_> {
         let recheck = seen.recheck(&conditions);
         checks.extend(seen.checks);
         let input = input.filtered(conditions);
-        let update = Update { target: scan, input, recheck, assignments, checks, returning };
+        let update = Update { target: scan, input, recheck, assignments, checks, returning, old_first };
         Ok(Query { rel: Rel::Update(Box::new(update)), output })
     }
 
@@ -62,7 +62,8 @@ impl Binder<'_> {
             Some(condition) => self.conjuncts(condition, &scope, "WHERE")?,
             None => Vec::new(),
         };
-        let (returning, output) = self.returning(&delete.returning, &namespace, parent)?;
+        let Returned { returning, output, .. } =
+            self.returning(&delete.returning, (0, &scan, Change::Delete), &namespace, parent)?;
         if let Some(subject) = self.subject(&scan, target.view_owner())? {
             seen.restrict(&mut input, &scan, self.target_filter(&scan, subject, PolicyCommand::Delete)?);
         }
@@ -213,37 +214,6 @@ impl Binder<'_> {
             push_assignment(assignments, position, value, &target.table)?;
         }
         Ok(())
-    }
-
-    /// RETURNING.
-    pub(super) fn returning(
-        &mut self,
-        clause: &ast::Returning,
-        namespace: &Namespace,
-        parent: Option<&Scope<'_>>,
-    ) -> Result<(Returning, Vec<Output>)> {
-        if let Some(aliases) = &clause.aliases {
-            return Err(self.place(aliases.error(), aliases.pos));
-        }
-        if clause.targets.is_empty() {
-            return Ok((None, Vec::new()));
-        }
-        let level = Level::default();
-        let scope = Scope { namespace, parent, level: &level, clause: Clause::Returning };
-        let mut exprs = Vec::new();
-        let mut output = Vec::new();
-        for item in self.select_list(&clause.targets, &scope)? {
-            let scalar = self.settle(item.scalar)?;
-            let origin = match &scalar {
-                Scalar::Column { id, .. } => self.columns.infos[*id].origin,
-                _ => None,
-            };
-            let id = self.columns.add(scalar.data_type(), &item.name);
-            self.columns.infos[id].origin = origin;
-            exprs.push((id, scalar));
-            output.push(Output { name: item.name, id });
-        }
-        Ok((Some(exprs), output))
     }
 }
 

@@ -5,6 +5,7 @@ use syntax::ast::{self, ColumnTarget, Expr, ExprKind, Overriding, Pos, QueryBody
 use super::logical::{Insert, Rel, Scan};
 use super::names::{Clause, Item, ItemColumns, Level, Namespace, Scope};
 use super::resolve::Context;
+use super::returning::{Change, Returned};
 use super::scalar::Scalar;
 use super::value_list::Value;
 use super::write_target::{Write, WriteTarget};
@@ -60,7 +61,10 @@ impl Binder<'_> {
         if !insert.returning.targets.is_empty() {
             namespace.items[0].xmax = Some(Box::new(self.inserted_xmax(on_conflict.as_ref())?));
         }
-        let (returning, output) = self.returning(&insert.returning, &namespace, parent)?;
+        let updated =
+            on_conflict.as_ref().filter(|conflict| conflict.update.is_some()).map(|conflict| conflict.updated);
+        let Returned { returning, old_first, output } =
+            self.returning(&insert.returning, (0, &row, Change::Insert(updated)), &namespace, parent)?;
         if let Some(subject) = self.subject(&row, target.view_owner())? {
             let selects = self.reads_row(&row) || self.reads_row(&Scan { first: excluded_first, ..row.clone() });
             let updates = on_conflict.as_ref().is_some_and(|conflict| conflict.update.is_some());
@@ -69,7 +73,8 @@ impl Binder<'_> {
                 checks.extend(self.policy_checks(&row, subject, *kind, selects)?);
             }
         }
-        let insert = Insert { table, input, values, row_first, excluded_first, checks, on_conflict, returning };
+        let insert =
+            Insert { table, input, values, row_first, excluded_first, checks, on_conflict, returning, old_first };
         Ok(Query { rel: Rel::Insert(Box::new(insert)), output })
     }
 

@@ -196,6 +196,8 @@ pub struct Insert {
     pub checks: Vec<(RowCheck, Scalar)>,
     pub on_conflict: Option<OnConflict>,
     pub returning: Option<Vec<(ColumnId, Scalar)>>,
+    /// The row before it was changed, as RETURNING sees it: `old_first + position`.
+    pub old_first: Option<ColumnId>,
 }
 
 /// Assignments and WHERE of DO UPDATE.
@@ -223,6 +225,8 @@ pub struct Update {
     /// Over the target's columns, which stand for the new row.
     pub checks: Vec<(RowCheck, Scalar)>,
     pub returning: Option<Vec<(ColumnId, Scalar)>>,
+    /// The row before it was changed, as RETURNING sees it: `old_first + position`.
+    pub old_first: Option<ColumnId>,
 }
 
 /// DELETE.
@@ -249,6 +253,8 @@ pub struct Merge {
     pub by_source: bool,
     /// Over the written row, the source and `action`.
     pub returning: Option<Vec<(ColumnId, Scalar)>>,
+    /// The row before it was changed, as RETURNING sees it: `old_first + position`.
+    pub old_first: Option<ColumnId>,
     /// The value of `merge_action()`.
     pub action: ColumnId,
     /// Over the target's columns, which stand for the new row.

@@ -4,6 +4,7 @@ use syntax::ast::{self, ColumnTarget, Expr, MergeWhen, Overriding, Pos};
 
 use super::logical::{Merge, MergeAction, MergeClause, Rel, Scan};
 use super::names::{Clause, Level, Namespace, Scope};
+use super::returning::{Change, Returned};
 use super::scalar::{ColumnId, Scalar};
 use super::write_target::{Write, WriteTarget};
 use super::{Binder, Query, constant};
@@ -62,9 +63,10 @@ impl Binder<'_> {
         }
         let action = self.columns.add(DataType::TEXT, "merge_action");
         let outer_action = self.merge_action.replace(action);
-        let returned = self.returning(&merge.returning, &both, parent);
+        let returned =
+            self.returning(&merge.returning, (both.items.len() - 1, &scan, Change::Merge(action)), &both, parent);
         self.merge_action = outer_action;
-        let (returning, output) = returned?;
+        let Returned { returning, old_first, output } = returned?;
         // Rows that match nothing matter only where something is done with them.
         let unmatched = clauses.iter().any(|clause| !clause.matched);
         let kind = match (unmatched, by_source) {
@@ -77,7 +79,8 @@ impl Binder<'_> {
         let input = Rel::Join { kind, left: Box::new(source), right, on };
         let checks = self.checks(&scan)?;
         let returns = returning.is_some();
-        let mut merge = Merge { target: scan, input, recheck, clauses, by_source, returning, action, checks };
+        let mut merge =
+            Merge { target: scan, input, recheck, clauses, by_source, returning, old_first, action, checks };
         self.add_merge_policies(&mut merge, target.view_owner(), returns)?;
         Ok(Query { rel: Rel::Merge(Box::new(merge)), output })
     }

@@ -37,6 +37,7 @@ mod query;
 mod record_function;
 mod recursion;
 mod resolve;
+mod returning;
 mod routine_call;
 mod routine_choice;
 mod routine_inline;

@@ -377,9 +377,6 @@ impl Scope<'_> {
 
     /// The error of a name that no FROM entry answers to, though one may stand for the table under an alias.
     pub fn no_entry(&self, relation: &str) -> SqlError {
-        if self.clause == Clause::Returning && matches!(relation, "old" | "new") {
-            return SqlError::unsupported("RETURNING OLD and NEW");
-        }
         let mut scope = Some(self);
         while let Some(level) = scope {
             let aliased = level

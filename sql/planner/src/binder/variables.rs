@@ -104,6 +104,12 @@ impl<'c> Binder<'c> {
         }
     }
 
+    /// Whether a variable, or the label of one, has this name.
+    pub(super) fn has_variable(&self, name: &str) -> bool {
+        let mut entries = self.variables().into_iter().flat_map(|variables| variables.entries.iter());
+        entries.any(|entry| entry.names.first().is_some_and(|first| *first == name))
+    }
+
     fn parameter_type(&self, index: usize) -> DataType {
         match self.context.variables {
             VariableScope::Constants(constants) => constants.types[index],

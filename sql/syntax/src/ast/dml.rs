@@ -1,8 +1,6 @@
 //! INSERT, UPDATE, DELETE and MERGE.
 
-use super::{
-    CollationName, Expr, FromItem, Ident, Pos, QualifiedName, Query, RelationRef, Step, Target, Unsupported, With,
-};
+use super::{CollationName, Expr, FromItem, Ident, Pos, QualifiedName, Query, RelationRef, Step, Target, With};
 
 /// A statement that is bound and planned. It may be prepared, explained, copied out, or stand in WITH.
 #[derive(Clone, Debug, PartialEq)]
@@ -45,8 +43,10 @@ pub enum Assignment {
 /// `RETURNING [WITH (OLD AS o, NEW AS n)] …`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Returning {
-    /// The `WITH (…)` clause.
-    pub aliases: Option<Box<Unsupported>>,
+    /// `OLD AS name`.
+    pub old: Option<Box<Ident>>,
+    /// `NEW AS name`.
+    pub new: Option<Box<Ident>>,
     /// The output list. Empty without RETURNING.
     pub targets: Vec<Target>,
 }

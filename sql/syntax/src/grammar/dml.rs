@@ -133,16 +133,19 @@ impl Parser<'_> {
         if !self.eat(Kw::Returning) {
             return Ok(Returning::default());
         }
-        let (pos, mut aliases) = (self.pos(), None);
+        let (mut old, mut new) = (None, None);
         if self.eat(Kw::With) {
             self.parenthesized_list(|parser| {
-                parser.expect_one_of(&[(Kw::Old, ()), (Kw::New, ())])?;
+                let pos = parser.pos();
+                let word = parser.expect_one_of(&[(Kw::Old, "OLD"), (Kw::New, "NEW")])?;
                 parser.expect(Kw::As)?;
-                parser.ident()
+                match (if word == "OLD" { &mut old } else { &mut new }).replace(Box::new(parser.ident()?)) {
+                    Some(_) => Err(parser.syntax_error(pos, format!("{word} cannot be specified multiple times"))),
+                    None => Ok(()),
+                }
             })?;
-            aliases = Some(Box::new(self.unsupported("RETURNING OLD and NEW", pos)));
         }
-        Ok(Returning { aliases, targets: self.list(Self::target)? })
+        Ok(Returning { old, new, targets: self.list(Self::target)? })
     }
 
     /// The table of UPDATE, DELETE or MERGE. Its alias needs AS if it is `set`.

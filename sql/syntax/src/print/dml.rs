@@ -29,7 +29,12 @@ impl Print for Dml {
 
 impl Printer {
     fn returning(&mut self, returning: &Returning) -> &mut Self {
-        self.text_if(!returning.targets.is_empty(), " RETURNING").optional(" ", &returning.aliases);
+        self.text_if(!returning.targets.is_empty(), " RETURNING");
+        let Returning { old, new, .. } = returning;
+        if old.is_some() || new.is_some() {
+            self.text(" WITH (").optional("OLD AS ", old).text_if(old.is_some() && new.is_some(), ", ");
+            self.optional("NEW AS ", new).text(")");
+        }
         self.clause(" ", &returning.targets)
     }
 

@@ -45,6 +45,17 @@ pub fn parse(text: &str, data_type: DataType, context: &EvalContext) -> Result<D
     if data_type.modifier < 0 { Ok(value) } else { super::cast::apply_modifier(value, data_type, false) }
 }
 
+/// Reads a number with `parse`, also if it has underscores or a prefix such as `0x`. Errors quote the text as it was given.
+#[inline]
+fn parse_number<T>(text: &str, parse: impl Fn(&str) -> Result<T>) -> Result<T> {
+    parse(text).or_else(|error| match numbers::plain_decimal(text) {
+        Some(plain) => {
+            parse(&plain).map_err(|error| SqlError::new(error.state(), error.message().replace(&plain, text)))
+        }
+        None => Err(error),
+    })
+}
+
 fn parse_bare(text: &str, data_type: DataType, context: &EvalContext) -> Result<Datum> {
     use BaseType::*;
     if data_type.array {
@@ -52,9 +63,9 @@ fn parse_bare(text: &str, data_type: DataType, context: &EvalContext) -> Result<
     }
     let name = || data_type.base.info().sql_name;
     Ok(match data_type.base {
-        Int4 => Datum::Int4(parse_integer(text, name())?),
-        Int8 => Datum::Int8(parse_integer(text, name())?),
-        Int2 => Datum::Int2(parse_integer(text, name())?),
+        Int4 => Datum::Int4(parse_number(text, |text| parse_integer(text, name()))?),
+        Int8 => Datum::Int8(parse_number(text, |text| parse_integer(text, name()))?),
+        Int2 => Datum::Int2(parse_number(text, |text| parse_integer(text, name()))?),
         Text | Varchar | Unknown | PgNodeTree | Refcursor | Cstring => Datum::Text(checked(text)?.into()),
         Bpchar => Datum::Bpchar(checked(text)?.into()),
         Citext => Datum::Citext(checked(text)?.into()),
@@ -62,7 +73,7 @@ fn parse_bare(text: &str, data_type: DataType, context: &EvalContext) -> Result<
         Name => Datum::Text(truncate_name(checked(text)?).into()),
         InternalChar => Datum::Text(single_character(checked(text)?).into()),
         Bool => Datum::Bool(parse_bool(text)?),
-        Numeric => Datum::Numeric(self::Numeric::parse(text)?),
+        Numeric => Datum::Numeric(parse_number(text, self::Numeric::parse)?),
         Float8 => Datum::Float8(parse_float8(text)?),
         Float4 => Datum::Float4(parse_float4(text)?),
         Bytea => Datum::Bytea(parse_bytea(text)?),

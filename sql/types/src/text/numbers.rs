@@ -24,6 +24,31 @@ pub fn parse_integer<T: std::str::FromStr>(text: &str, type_name: &str) -> Resul
     Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message))
 }
 
+/// Rewrites a number in the notations of PostgreSQL 16, with underscores between digits or in another base, as a plain decimal.
+pub(super) fn plain_decimal(text: &str) -> Option<String> {
+    let trimmed = text.trim_matches(is_space);
+    let unsigned = trimmed.strip_prefix(['+', '-']).unwrap_or(trimmed);
+    let (radix, digits) = match unsigned.as_bytes() {
+        [b'0', b'x' | b'X', ..] => (16, &unsigned[2..]),
+        [b'0', b'o' | b'O', ..] => (8, &unsigned[2..]),
+        [b'0', b'b' | b'B', ..] => (2, &unsigned[2..]),
+        _ => (10, unsigned),
+    };
+    let is_digit = |c: char| c.is_digit(radix);
+    let separates = |(at, _): (usize, &str)| {
+        (digits[..at].ends_with(is_digit) || at == 0 && radix != 10) && digits[at + 1..].starts_with(is_digit)
+    };
+    if !digits.match_indices('_').all(separates) {
+        return None;
+    }
+    if radix == 10 {
+        return digits.contains('_').then(|| trimmed.replace('_', ""));
+    }
+    let digits = digits.replace('_', "");
+    let value = u128::from_str_radix(&digits, radix).ok().filter(|_| digits.starts_with(is_digit))?;
+    Some(format!("{}{value}", if trimmed.starts_with('-') { "-" } else { "" }))
+}
+
 /// Reads an OID; negative numbers wrap around, as strtoul has it.
 pub(super) fn parse_oid(text: &str, type_name: &str) -> Result<u32> {
     let value: i64 = parse_integer(text, type_name)?;
