@@ -140,18 +140,20 @@ fn sample(work: &DdlTransaction<'_>, table: &Table, partitions: &[Oid]) -> Resul
 
 impl Sample {
     /// A correction for sampling by leaf: how many more distinct values, and values that occur once, a sample of single rows would
-    /// have. A value that repeats within one leaf only would repeat there with the probability `share`.
+    /// have. A value that repeats within one leaf only stands for `1 / share` such values, each of whose rows would be chosen with
+    /// the probability `share`.
     fn clustering(&self, at: usize, counts: &HashMap<&Datum, usize>) -> (f64, f64) {
-        let (mut values, mut rows) = (0, 0);
+        let (mut distinct, mut once, passed_over) = (0.0, 0.0, 1.0 - self.share);
         for leaf in self.rows.chunk_by(|a, b| a.0 == b.0).filter(|leaf| leaf.len() > 1) {
             let mut within: HashMap<&Datum, usize> = HashMap::new();
             leaf.iter().for_each(|(_, row)| *within.entry(&row[at]).or_default() += 1);
-            for (_, count) in within.iter().filter(|(value, count)| **count > 1 && counts.get(**value) == Some(*count))
-            {
-                (values, rows) = (values + 1, rows + count);
+            for (_, rows) in within.iter().filter(|(value, rows)| **rows > 1 && counts.get(**value) == Some(*rows)) {
+                let rows = *rows as f64;
+                distinct += (1.0 - passed_over.powf(rows)) / self.share - 1.0;
+                once += rows * passed_over.powf(rows - 1.0);
             }
         }
-        ((1.0 - self.share) * (rows - values) as f64, (1.0 - self.share) * rows as f64)
+        (distinct, once)
     }
 }
 

@@ -5,6 +5,9 @@ use super::read::{check_child, check_overflow, check_root};
 use crate::ids::{PageNo, TreeId};
 use crate::page::{EntryValue, Page};
 
+/// Pages of values out of line that are loaded at once. More could replace the first ones before they are read.
+const MOST_VALUE_PAGES: usize = 1024;
+
 /// The depth to which [`load_paths`] reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Depth {
@@ -12,7 +15,7 @@ pub enum Depth {
     InnerPages,
     /// The leaves, too, and the first page of each value out of line: what a write needs.
     Leaves,
-    /// All pages of the values. Of a value with several heads, those that the first one names.
+    /// The other pages of the values, too, up to a limit.
     Values,
 }
 
@@ -62,7 +65,7 @@ pub fn load_paths<R: PageReader>(reader: &R, trees: &[(TreeId, Vec<&[u8]>)], dep
     for (tree, head) in heads {
         let page = reader.page(head)?;
         check_overflow(&page, tree, head)?;
-        pieces.extend(page.overflow_pages());
+        pieces.extend(page.overflow_pages().take(MOST_VALUE_PAGES - pieces.len()));
     }
     reader.load(&pieces)
 }

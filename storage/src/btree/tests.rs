@@ -541,6 +541,33 @@ impl PageReader for Watched<'_> {
 }
 
 #[test]
+fn a_scan_reads_all_rows_up_to_its_end_and_no_leaf_beyond() {
+    let mut pages = MemoryPages::new();
+    let tree = pages.create_tree().expect("room");
+    let key = |number: usize| bytes::Bytes::from([vec![7; 600], (2 * number).to_be_bytes().to_vec()].concat());
+    write(&mut pages, tree, &(0..3_000).map(|number| (key(number).to_vec(), Some(vec![1; 1_500]))).collect());
+    let watch = || Watched { pages: &pages, asked: Default::default(), waited: Default::default() };
+    let leaf_of = |number: usize| LeafFinder::default().find(&pages, tree, &key(number)).expect("readable").number;
+    for (first, last) in (0..2_900).step_by(97).flat_map(|first| [0, 1, 7, 60].map(|rows| (first, first + rows))) {
+        let leaves: BTreeSet<PageNo> = (first..=last).map(leaf_of).collect();
+        for forward in [true, false] {
+            let (watched, (from, to)) = (watch(), if forward { (first, last) } else { (last, first) });
+            let (mut cursor, end) = (Cursor::new(&watched, tree), std::ops::Bound::Included(key(to)));
+            let (mut on_row, mut rows) = (cursor.seek_at_or_above(&key(from)).expect("readable"), 0);
+            while on_row && (&key(first)[..]..=&key(last)[..]).contains(&cursor.key()) {
+                rows += 1;
+                on_row = if forward { cursor.next_row_until(&end) } else { cursor.previous_row_until(&end) }
+                    .expect("readable");
+            }
+            assert_eq!(rows, last - first + 1, "{from} to {to}");
+            let mut read = watched.waited.take();
+            read.extend(watched.asked.take().into_iter().filter(|page| pages.page(*page).is_ok_and(Page::is_leaf)));
+            assert_eq!(read, leaves, "{from} to {to}");
+        }
+    }
+}
+
+#[test]
 fn leaves_found_one_soon_after_another_are_asked_for_ahead() {
     let mut pages = MemoryPages::new();
     let tree = pages.create_tree().expect("room");

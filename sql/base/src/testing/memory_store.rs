@@ -14,6 +14,7 @@ use super::transaction::MemoryTransaction;
 use crate::catalog_history::{CatalogDelta, CatalogHistory};
 use crate::error::{Result, SqlError, SqlState};
 use crate::interrupt::Interrupt;
+use crate::page_reads::PageReads;
 use crate::store::{AdvisoryKey, KeyRange, LockStatus, Store, Transaction, TransactionOptions, WaitPolicy};
 
 /// Versions of one key, oldest first; `None` is a deletion.
@@ -63,6 +64,7 @@ pub(super) struct Shared {
     next_transaction: AtomicU64,
     catalog_version: AtomicU64,
     rows_written: AtomicU64,
+    page_read_queries: AtomicU64,
 }
 
 impl Shared {
@@ -138,6 +140,7 @@ impl MemoryStore {
             next_transaction: AtomicU64::new(1),
             catalog_version: AtomicU64::new(1),
             rows_written: AtomicU64::new(0),
+            page_read_queries: AtomicU64::new(0),
         };
         Self { shared: Arc::new(shared), is_standby: false }
     }
@@ -167,6 +170,16 @@ fn session_owner(session: &Interrupt) -> Owner {
 }
 
 impl Store for MemoryStore {
+    /// Reports a round trip at every third call, so that the tests of SQL run operators both with and without read-ahead.
+    fn page_reads(&self) -> PageReads {
+        let round_trips = self.shared.page_read_queries.fetch_add(1, Ordering::Relaxed) / 3;
+        PageReads { round_trips, ..PageReads::default() }
+    }
+
+    fn batch_pages(&self) -> usize {
+        5
+    }
+
     fn is_standby(&self) -> bool {
         self.is_standby
     }

@@ -25,7 +25,9 @@ impl RowWriter {
     pub(in crate::executor) fn update_reads_keys(&self, assigned: impl Fn(usize) -> bool) -> bool {
         let mut computed = self.access.indexes().iter().map(|index| index.index()).filter(|index| !index.is_plain());
         let referring = self.references.iter().flat_map(|reference| reference.constraint().columns.iter().copied());
-        self.access.unique_columns().into_iter().chain(referring).any(assigned) || computed.any(|index| index.unique)
+        let deferrable = self.access.deferrable().iter().flat_map(|at| self.access.indexes()[*at].columns());
+        let keys = self.access.unique_columns().into_iter().chain(deferrable.map(|key| key.column));
+        keys.chain(referring).any(assigned) || computed.any(|index| index.unique)
     }
 
     /// Loads the pages that the checks of the rows for `inputs` will read. An error in a row is left to its write.
@@ -81,7 +83,9 @@ impl RowWriter {
 
     /// Adds the unique and the referenced keys of a new row, except those that it had before.
     fn add_keys(&self, old: Option<&[Datum]>, new: &[Datum], keys: &mut KeyBatch, cx: &Context) -> Result<()> {
-        for unique in self.access.unique_keys() {
+        let deferrable =
+            self.access.deferrable().iter().filter(|at| !self.access.indexes()[**at].index().is_exclusion());
+        for unique in self.access.unique_keys().chain(deferrable.map(|at| UniqueKey::Index(*at))) {
             let Some(key) = self.unique_key_of(unique, new, cx)? else { continue };
             if old.map(|old| self.unique_key_of(unique, old, cx)).transpose()?.flatten().as_ref() != Some(&key) {
                 keys.push(self.access.unique_tree(unique), &key);
@@ -103,8 +107,9 @@ impl RowWriter {
             UniqueKey::Primary => self.access.primary_key(row, &mut key)?,
             UniqueKey::Index(position) => {
                 let index = &self.access.indexes()[position];
+                let claims = if index.index().is_checked_later() { Entry::Shared } else { Entry::Exclusive };
                 !index.index().definitions().any(Definition::calls_routines)
-                    && index.entry_key(cx.eval(), row, &[], &mut key)? == Entry::Exclusive
+                    && index.entry_key(cx.eval(), row, &[], &mut key)? == claims
             }
         };
         Ok(is_claimed.then_some(key))
