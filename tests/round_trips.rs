@@ -53,7 +53,7 @@ const CASES: [(&str, &str, u64); 11] = [
 async fn a_thousand_scattered_rows_take_few_round_trips() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let mut cluster = Cluster::of_log(directory.path(), LogNodes::start(directory.path(), 1)).await;
-    cluster.compute_options = ["--memory", "128MiB"].map(str::to_owned).into();
+    cluster.compute_options = ["--memory", "128MiB", "--disk-cache", "0", "--no-warm-up"].map(str::to_owned).into();
     cluster.start_pages("one");
     cluster.start_compute();
     cluster.query(SCHEMA);
