@@ -238,7 +238,7 @@ class Cluster:
             self.wait_for("/replica", 60)
         primary, server = self.wait_for("/primary", 60), Server()
         server.name, server.process = "alluvium", self.running[primary]
-        server.url = f"postgresql://postgres@127.0.0.1:{self.computes[primary][0]}/postgres"
+        server.url = f"postgresql://postgres:bench@127.0.0.1:{self.computes[primary][0]}/postgres"
         server.wait()
         return server
 
