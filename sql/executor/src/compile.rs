@@ -113,6 +113,8 @@ struct Compiler {
     is_limited: bool,
     /// Counts the volatile calls, row locks, writes and reads of impure CTEs compiled so far.
     side_effects: usize,
+    /// Counts the calls of user-defined functions compiled so far.
+    routine_calls: usize,
 }
 
 impl Compiler {
@@ -129,6 +131,7 @@ impl Compiler {
             run_once: HashMap::new(),
             is_limited: false,
             side_effects: 0,
+            routine_calls: 0,
         }
     }
 
@@ -169,6 +172,13 @@ impl Compiler {
     fn pure<T>(&mut self, work: impl FnOnce(&mut Self) -> Result<T>) -> Result<(T, bool)> {
         let before = self.side_effects;
         Ok((work(self)?, self.side_effects == before))
+    }
+
+    /// Compiles something, and returns whether it may be evaluated a second time. Even an immutable routine can raise a notice.
+    fn repeatable<T>(&mut self, work: impl FnOnce(&mut Self) -> Result<T>) -> Result<(T, bool)> {
+        let before = self.routine_calls;
+        let (compiled, is_pure) = self.pure(work)?;
+        Ok((compiled, is_pure && self.routine_calls == before))
     }
 
     fn order(&mut self, keys: &[SortKey], width: usize) -> Result<SortOrder> {
@@ -331,14 +341,15 @@ impl Compiler {
                 if matches!(kind, JoinKind::Right | JoinKind::Full) {
                     return Err(SqlError::internal("a join by index keeps its left side only"));
                 }
-                let ((left, mut searched), may_read_ahead) =
-                    self.pure(|inner| Ok((inner.boxed(left)?, inner.searched(table, index.as_ref(), range, false)?)))?;
+                let (left, is_pure) = self.pure(|inner| inner.boxed(left))?;
+                let (mut searched, is_repeatable) =
+                    self.repeatable(|inner| inner.searched(table, index.as_ref(), range, false))?;
                 searched.is_limited |= matches!(kind, JoinKind::Semi | JoinKind::Anti);
                 Arc::new(IndexJoinCode {
                     kind: *kind,
                     left,
                     searched,
-                    may_read_ahead,
+                    may_read_ahead: is_pure && is_repeatable,
                     is_limited: self.is_limited,
                     output: self.output(table, output, None)?,
                     filter: self.optional(filter.as_ref())?,

@@ -470,8 +470,11 @@ ALTER INDEX tuned_a SET (deduplicate_items = off);
 CREATE INDEX ON tuned USING brin (a) WITH (pages_per_range = 8, autosummarize = true);
 CREATE INDEX ON tuned USING gin (b gin_trgm_ops) WITH (fastupdate = off, gin_pending_list_limit = 64);
 
-~ Statistics target, storage and compression of a column; REPLICA IDENTITY
-ALTER TABLE tuned ALTER a SET STATISTICS 1000, ALTER b SET STORAGE EXTERNAL, ALTER b SET COMPRESSION lz4, REPLICA IDENTITY FULL;
+= Statistics target of a column: the pages that ANALYZE reads
+ALTER TABLE tuned ALTER a SET STATISTICS 1000;
+
+~ Storage and compression of a column; REPLICA IDENTITY
+ALTER TABLE tuned ALTER b SET STORAGE EXTERNAL, ALTER b SET COMPRESSION lz4, REPLICA IDENTITY FULL;
 CREATE TABLE tuned_too (LIKE tuned INCLUDING STATISTICS INCLUDING STORAGE INCLUDING COMPRESSION);
 
 ~ The default tablespace, which is the only one
@@ -487,8 +490,11 @@ REINDEX (VERBOSE) TABLE tuned;
 ~ FREEZE in COPY
 COPY tuned FROM STDIN (FREEZE);
 
-~ BUFFERS, WAL and SETTINGS in EXPLAIN; SUMMARY without ANALYZE
-EXPLAIN (ANALYZE, BUFFERS, WAL, SETTINGS) SELECT * FROM tuned;
+= BUFFERS in EXPLAIN: pages read by tier, and round trips
+EXPLAIN (ANALYZE, BUFFERS) SELECT * FROM tuned;
+
+~ WAL and SETTINGS in EXPLAIN; SUMMARY without ANALYZE
+EXPLAIN (ANALYZE, WAL, SETTINGS) SELECT * FROM tuned;
 EXPLAIN (SUMMARY) SELECT * FROM tuned;
 
 ~ DEFERRABLE in BEGIN: every snapshot is safe for a read-only transaction

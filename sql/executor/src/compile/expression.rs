@@ -91,6 +91,7 @@ impl Compiler {
     fn note_call<F: Builtin>(&mut self, function: &FunctionRef<F>) {
         if !function.is_builtin() || function.intrinsic() == Some(crate::functions::Intrinsic::Snapshot) {
             self.shape.routines = self.shape.routines.max(Some(function.volatility()));
+            self.routine_calls += 1;
         }
         if function.volatility() == Volatility::Volatile {
             self.side_effects += 1;

@@ -145,8 +145,8 @@ impl Compiler {
             if has_subquery {
                 return Ok((column, None));
             }
-            let (code, is_pure) = self.pure(|inner| inner.expr(value))?;
-            Ok((column, is_pure.then_some(code)))
+            let (code, is_repeatable) = self.repeatable(|inner| inner.expr(value))?;
+            Ok((column, is_repeatable.then_some(code)))
         };
         values.map(early).collect()
     }
