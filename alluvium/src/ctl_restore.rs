@@ -70,8 +70,8 @@ pub fn mebibytes(bytes: u64) -> String {
 
 /// A line about bytes that are done.
 pub fn show_progress(verb: &str, (done, total): (u64, u64)) {
-    if total > 0 {
-        eprintln!("{verb} {} of {} ({}%)", mebibytes(done), mebibytes(total), done.min(total) * 100 / total);
+    if let Some(percent) = (done.min(total) * 100).checked_div(total) {
+        eprintln!("{verb} {} of {} ({percent}%)", mebibytes(done), mebibytes(total));
     }
 }
 

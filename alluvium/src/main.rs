@@ -103,7 +103,7 @@ struct Arguments {
 #[derive(Subcommand)]
 enum Command {
     /// Runs every tier in one process on a local directory: connect with any Postgres client.
-    Dev(dev::DevArguments),
+    Dev(Box<dev::DevArguments>),
     /// Runs one node of the log service.
     Logstore(logstore_node::LogstoreArguments),
     /// Serves pages: replays the log into layers on an object store. Or, as a compactor, rewrites layers for page servers.
@@ -114,7 +114,7 @@ enum Command {
     /// Lends memory to the computes of a cluster, as a page cache that they share.
     Cache(cache_node::CacheArguments),
     /// Serves the admin API of a cluster: instances of computes, their sizes, failover.
-    Control(control::ControlArguments),
+    Control(Box<control::ControlArguments>),
     /// Runs a standard workload against any Postgres, this one or another.
     Bench(bench::BenchArguments),
     /// Operates a running system.
@@ -124,12 +124,12 @@ enum Command {
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let result = server_log::install().and_then(|()| match arguments.command {
-        Command::Dev(arguments) => dev::run(arguments),
+        Command::Dev(arguments) => dev::run(*arguments),
         Command::Pageserver(arguments) => pageserver::run(arguments),
         Command::Logstore(arguments) => logstore_node::run(arguments),
         Command::Compute(arguments) => compute::run(*arguments),
         Command::Cache(arguments) => cache_node::run(arguments),
-        Command::Control(arguments) => control::run(arguments),
+        Command::Control(arguments) => control::run(*arguments),
         Command::Bench(arguments) => bench::run(arguments),
         Command::Ctl(arguments) => ctl::run(arguments),
     });

@@ -107,8 +107,11 @@ pub struct LateNote {
 }
 
 impl LateNote {
-    /// `None` while the archive keeps up.
+    /// `None` while the archive keeps up, and once it has been given up.
     pub async fn read(metadata: &dyn MetadataClient) -> Result<Option<LateNote>, LogError> {
+        if metadata.get(ARCHIVE_KEY).await?.is_none() {
+            return Ok(None);
+        }
         read(metadata, LATE_KEY, |mut bytes| {
             let since_us = first_number(&mut bytes)?;
             Ok(LateNote { since_us, reason: String::from_utf8_lossy(&bytes).into_owned() })
