@@ -6,8 +6,13 @@ use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use pagecache::disk::{CacheDisk, CacheFile};
+use storage::page::PAGE_SIZE_BYTES;
+
+/// The file counts as cold until so many reads in a row have not waited for the device.
+const COLD_READS: u32 = 4096;
 
 /// The path of the file.
 #[derive(Debug)]
@@ -27,11 +32,16 @@ impl CacheDisk for LocalDisk {
     fn create(&self) -> io::Result<Box<dyn CacheFile>> {
         // The previous compute of this process may still have the old file open.
         let _ = std::fs::remove_file(&self.0);
-        Ok(Box::new(LocalFile(File::options().read(true).write(true).create_new(true).mode(0o600).open(&self.0)?)))
+        let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&self.0)?;
+        Ok(Box::new(LocalFile { file, cold_reads: AtomicU32::new(0) }))
     }
 }
 
-struct LocalFile(File);
+struct LocalFile {
+    file: File,
+    /// Reads for which it still counts as cold.
+    cold_reads: AtomicU32,
+}
 
 impl LocalFile {
     /// Reads without waiting for the device; `None` where the system cannot tell whether that is possible.
@@ -40,7 +50,7 @@ impl LocalFile {
         use std::os::fd::AsRawFd;
         let part = libc::iovec { iov_base: bytes.as_mut_ptr().cast(), iov_len: bytes.len() };
         // SAFETY: the descriptor is open, and the one buffer is `bytes`, which is borrowed for the call.
-        let read = unsafe { libc::preadv2(self.0.as_raw_fd(), &part, 1, offset.try_into().ok()?, libc::RWF_NOWAIT) };
+        let read = unsafe { libc::preadv2(self.file.as_raw_fd(), &part, 1, offset.try_into().ok()?, libc::RWF_NOWAIT) };
         match usize::try_from(read) {
             Ok(length) => Some(length == bytes.len()),
             Err(_) => (io::Error::last_os_error().kind() == io::ErrorKind::WouldBlock).then_some(false),
@@ -57,25 +67,43 @@ impl CacheFile for LocalFile {
     fn read_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<()> {
         // Handing a runtime's worker to another thread costs more than a read from the kernel's cache.
         match self.read_cached(bytes, offset) {
-            Some(true) => Ok(()),
-            Some(false) => compute::blocking::blocking(|| self.0.read_exact_at(bytes, offset)),
-            None => self.0.read_exact_at(bytes, offset),
+            Some(true) => {
+                let _ = self.cold_reads.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
+                Ok(())
+            }
+            Some(false) => {
+                self.cold_reads.store(COLD_READS, Ordering::Relaxed);
+                compute::blocking::blocking(|| self.file.read_exact_at(bytes, offset))
+            }
+            None => self.file.read_exact_at(bytes, offset),
         }
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        self.0.write_all_at(bytes, offset)
+        self.file.write_all_at(bytes, offset)
+    }
+
+    fn is_cold(&self) -> bool {
+        self.cold_reads.load(Ordering::Relaxed) > 0
+    }
+
+    #[cfg(target_os = "linux")]
+    fn read_ahead(&self, offset: u64) {
+        use std::os::fd::AsRawFd;
+        let (offset, length) = (offset.cast_signed(), PAGE_SIZE_BYTES as i64);
+        // SAFETY: the descriptor is open. The advice changes no content, and failing costs only speed.
+        unsafe { libc::posix_fadvise(self.file.as_raw_fd(), offset, length, libc::POSIX_FADV_WILLNEED) };
     }
 
     fn truncate(&self, length: u64) -> io::Result<()> {
-        self.0.set_len(length)
+        self.file.set_len(length)
     }
 }
 
 impl Drop for LocalFile {
     fn drop(&mut self) {
         // The next start removes the file in any case.
-        let _ = self.0.set_len(0);
+        let _ = self.file.set_len(0);
     }
 }
 

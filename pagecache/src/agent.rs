@@ -30,7 +30,23 @@ pub struct CacheAgent {
 
 impl CacheAgent {
     /// Works until it is dropped. The node serves reads whether the log answers or not.
-    pub async fn run(mut self) {
+    pub async fn run(self) {
+        let (directory, name) = (self.directory.clone(), self.name.clone());
+        // Apart from the rounds, whose calls can add up to more than the time after which a node counts as gone.
+        let heartbeats = async {
+            loop {
+                // The rounds report an outage of the log service.
+                let _ = tokio::join!(directory.show_cache_node(&name), sleep(SHOW_EVERY));
+            }
+        };
+        tokio::select! {
+            biased;
+            () = heartbeats => {}
+            () = self.rounds() => {}
+        }
+    }
+
+    async fn rounds(mut self) {
         let (mut absent, mut has_failed) = (BTreeMap::new(), false);
         loop {
             let outcome = self.round(&mut absent).await;
@@ -50,7 +66,6 @@ impl CacheAgent {
     }
 
     async fn round(&mut self, absent: &mut BTreeMap<String, Instant>) -> Result<(), Refusal> {
-        self.directory.show_cache_node(&self.name).await?;
         let wanted = self.directory.wanted_cache_bytes(&self.name).await?;
         let memory_bytes = wanted.map_or(self.record.memory_bytes, |wanted| wanted.min(self.record.max_memory_bytes));
         let is_resized = memory_bytes != self.record.memory_bytes;

@@ -31,6 +31,12 @@ pub trait CacheFile: Send + Sync {
     fn read_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<()>;
     /// Writes all of `bytes` at an offset.
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
+    /// Whether recent reads have waited for the device.
+    fn is_cold(&self) -> bool {
+        false
+    }
+    /// Starts to read a page that [`CacheFile::read_at`] will be asked for.
+    fn read_ahead(&self, _offset: u64) {}
     /// Cuts the file to a length.
     fn truncate(&self, length: u64) -> io::Result<()>;
 }
@@ -162,6 +168,17 @@ impl DiskCache {
             self.note_error("a page of the disk cache cannot be read and is fetched again", &reason);
         }
         None
+    }
+
+    /// Lets the device read these pages in parallel, before [`DiskCache::read`] takes them one at a time.
+    pub fn read_ahead(&self, pages: &[PageNo]) {
+        if pages.len() < 2 || !self.file.is_cold() {
+            return;
+        }
+        let mut index = self.index.lock();
+        let slots: Vec<u32> = pages.iter().filter_map(|page| Some(index.pages.peek(*page)?.slot)).collect();
+        drop(index);
+        slots.into_iter().for_each(|slot| self.file.read_ahead(offset(slot as usize)));
     }
 
     /// Whether the index has an entry that answers a request. Counts no use.

@@ -122,6 +122,7 @@ impl PageCache {
     /// Installs the pages that the local disk has, and removes them from `pages`.
     fn read_from_disk(&self, pages: &mut Vec<PageNo>, at: Lsn, priority: Priority) {
         let (began, wanted) = (Instant::now(), pages.len());
+        self.lower.disk.iter().for_each(|disk| disk.read_ahead(pages));
         pages.retain(|page| {
             let Some(image) = self.lower.read_local(&self.request_for(*page, at, priority)) else { return true };
             if let Some(frame) = self.pool.take().or_else(|| self.evict_for_frame()) {
