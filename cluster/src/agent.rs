@@ -85,6 +85,7 @@ impl Agent {
                 continue;
             }
             self.assign(&seen);
+            seen.heard.clone_from(&presence.heard);
             if let Some(step) = seen.step(&self.name, &self.takes, &gone)
                 && let Err(error) = self.act(&step, &seen, &gone).await
             {

@@ -15,6 +15,8 @@ pub struct Snapshot {
     pub nodes: BTreeMap<String, Node>,
     /// The versions of the nodes' values: the higher, the later it was written.
     pub node_versions: BTreeMap<String, u64>,
+    /// The nodes that are known to be alive. One that is not yet counted as gone may have been dead for long.
+    pub heard: BTreeSet<String>,
 }
 
 /// The next action of a node.
@@ -63,11 +65,11 @@ impl Snapshot {
 
     /// Whether a node should leave a slot of a primary instance to an idle node: its own zone already has one of `others`, and the
     /// idle node's has none.
-    fn yields_to_other_zone(&self, node: &str, id: &str, others: &[&str], gone: &BTreeSet<String>) -> bool {
+    fn yields_to_other_zone(&self, node: &str, id: &str, others: &[&str]) -> bool {
         let zone_of = |name: &str| self.nodes.get(name).map_or("", |node| node.zone.as_str());
         let is_taken = |zone: &str| others.iter().any(|other| zone_of(other) == zone);
         let is_apart = |(name, other): (&String, &Node)| {
-            let is_idle = other.state == NodeState::Idle && !gone.contains(name) && self.slot_of(name).is_none();
+            let is_idle = other.state == NodeState::Idle && self.heard.contains(name) && self.slot_of(name).is_none();
             is_idle && !other.zone.is_empty() && !is_taken(&other.zone)
         };
         self.instances.get(id).is_some_and(|(instance, _)| instance.instance_type == InstanceType::Primary)
@@ -89,7 +91,7 @@ impl Snapshot {
                     && state(members[0]) == Some(NodeState::Primary);
                 is_settled
                     && state(node) == Some(NodeState::Standby)
-                    && self.yields_to_other_zone(node, id, &members[..position], gone)
+                    && self.yields_to_other_zone(node, id, &members[..position])
             });
             return leaves.then(|| Step::Leave(id.to_owned()));
         }
@@ -97,7 +99,7 @@ impl Snapshot {
             let members = self.members(id, gone);
             takes.contains(&instance.instance_type)
                 && members.len() < instance.wanted_nodes()
-                && !self.yields_to_other_zone(node, id, &members, gone)
+                && !self.yields_to_other_zone(node, id, &members)
         };
         // Primaries go before read pools, and instances without nodes before the others.
         let urgency = |(id, (instance, _)): &(&String, &(Instance, u64))| {

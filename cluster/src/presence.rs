@@ -21,6 +21,8 @@ const NODES: BranchId = BranchId(0);
 pub(crate) struct Presence {
     seen: HashMap<String, Instant>,
     looked: Option<Instant>,
+    /// The nodes whose heartbeats the last look has found.
+    pub heard: BTreeSet<String>,
 }
 
 impl Presence {
@@ -40,7 +42,8 @@ impl Presence {
             self.seen.clear();
         }
         self.looked = Some(now);
-        self.seen.extend(present.into_iter().map(|name| (name, now)));
+        self.seen.extend(present.iter().map(|name| (name.clone(), now)));
+        self.heard = present;
         let mut gone = BTreeSet::new();
         for name in known {
             if now.duration_since(*self.seen.entry(name.clone()).or_insert(now)) >= GONE_AFTER {

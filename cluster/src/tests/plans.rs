@@ -91,8 +91,11 @@ fn primary_and_standby_are_placed_in_different_zones() {
         found
     };
     let (take, leave) = (Some(Step::Take("primary".to_owned())), Some(Step::Leave("primary".to_owned())));
-    let steps =
-        |slots: &[&str], gone: &[&str]| ["a1", "a2", "b1"].map(|node| zoned(slots).step(node, ANY, &names(gone)));
+    let steps = |slots: &[&str], silent: &[&str]| {
+        let found = Snapshot { heard: &names(&["a1", "a2", "b1"]) - &names(silent), ..zoned(slots) };
+        ["a1", "a2", "b1"].map(|node| found.step(node, ANY, &names(&[])))
+    };
+    assert_eq!(steps(&["a1", "a2"], &["b1"])[1], None, "no standby leaves for a node that may be dead");
     assert_eq!(steps(&["a1"], &[]), [None, None, take.clone()]);
     assert_eq!(steps(&["a1"], &["b1"])[1], take, "a standby in the same zone is better than none");
     assert_eq!(steps(&["a2", "a1"], &[]), [None, leave, None], "the standby makes room, never the primary");
