@@ -132,7 +132,7 @@ async fn a_fault_of_a_cache_is_only_a_miss() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cache_node_refuses_callers_without_the_token() {
-    const TOKEN: &str = "the token of this test's cluster";
+    const TOKEN: &str = "0123456789abcdef0123456789abcdef";
     let directory = tempfile::tempdir().expect("a temporary directory");
     let path = directory.path().join("token");
     std::fs::write(&path, TOKEN).expect("the directory can be written");
@@ -140,7 +140,7 @@ async fn a_cache_node_refuses_callers_without_the_token() {
     let endpoint = tonic::transport::Endpoint::from_shared(format!("http://{}", node.address("cache")));
     let endpoint = endpoint.expect("it is an address");
     let request = GetPage { page: PageNo(1), at: Lsn(1), not_modified_since: Lsn(1), priority: Priority::Foreground };
-    for (token, is_accepted) in [(TOKEN, true), ("another token, just as long as it", false), ("", false)] {
+    for (token, is_accepted) in [(TOKEN, true), ("fedcba9876543210fedcba9876543210", false), ("", false)] {
         let client = GrpcCacheClient::new(|| endpoint.connect_lazy(), &Secret::new(token));
         let (read, written) = (client.get(Keyspace(1), &[request]).await, client.put(Keyspace(1), Vec::new()).await);
         assert_eq!((read.is_ok(), written.is_ok()), (is_accepted, is_accepted), "{token:?}: {read:?}, {written:?}");

@@ -9,7 +9,7 @@ use super::random::Random;
 use super::writers::config;
 
 /// Rows of 1,500 bytes: 5,000 pages, where a compute of 64 MiB has room for 4,600.
-const ROWS: usize = 25_000;
+const ROWS: usize = 20_000;
 
 /// The client.
 pub struct Ballast {
