@@ -117,7 +117,8 @@ impl PageCache {
     /// Moves the limit towards the wanted size. It falls only by frames that are free, so that misses and commits always find room.
     fn resize(&self) {
         let (limit, wanted) = (self.pool.limit(), frames_of(self.scale.of(self.configured_bytes)));
-        let next = wanted.max(limit.saturating_sub(SHRINK_STEP.min(self.pool.available().div_ceil(2))));
+        let spare = self.pool.available().saturating_sub(self.free_target() / 2);
+        let next = wanted.max(limit.saturating_sub(SHRINK_STEP.min(spare)));
         if next != limit {
             let _residency = self.residency.lock();
             self.pool.set_limit(next);
