@@ -49,8 +49,8 @@ pub fn of(server: &Arc<Server>) -> ActivityStatus {
     }
 }
 
-/// Of the clients of the main branch's primary, which is asked at its admin port. `None` if there is none, or it does not answer.
-pub async fn of_primary(computes: &Computes, secret: &Secret) -> Option<ActivityStatus> {
+/// The activity of the main branch's primary and the reasons of its status, from its admin port. `None` if there is none, or it does not answer.
+pub async fn of_primary(computes: &Computes, secret: &Secret) -> Option<(ActivityStatus, Vec<String>)> {
     let (instances, _) = computes.instances().await.ok()?;
     let mut nodes =
         instances.iter().filter(|instance| instance.branch_name == MAIN_NAME).flat_map(|instance| &instance.nodes);
@@ -62,5 +62,5 @@ pub async fn of_primary(computes: &Computes, secret: &Secret) -> Option<Activity
     stream.take(MAX_STATUS_BYTES).read_to_string(&mut answer).await.ok()?;
     let (_, body) = answer.split_once("\r\n\r\n")?;
     let mut status: serde_json::Value = serde_json::from_str(body).ok()?;
-    serde_json::from_value(status["activity"].take()).ok()
+    serde_json::from_value(status["activity"].take()).ok().zip(serde_json::from_value(status["reasons"].take()).ok())
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use cluster::Computes;
+use cluster::health::subject_of;
 use compute::Compute;
 use control::status::{
     Assignment, ClusterStatus, ComputeStatus, LimitStatus, LogStatus, PageReadsStatus, PageServerStatus, Role,
@@ -103,13 +104,14 @@ impl StatusSource for Tiers {
 
     async fn status(&self) -> ClusterStatus {
         let Served { branch, log, compute, server, .. } = self.served.borrow().clone();
-        let activity = match (&server, &self.computes) {
-            (Some(server), _) => Some(activity::of(server)),
+        let found = match (&server, &self.computes) {
+            (Some(server), _) => Some((activity::of(server), Vec::new())),
             (None, Some((computes, secret))) => {
                 timeout(ANSWER_WITHIN, activity::of_primary(computes, secret)).await.ok().flatten()
             }
             _ => None,
         };
+        let (activity, reasons_of_primary) = found.unzip();
         let (mut problems, mut remarks) = (Vec::new(), Vec::new());
         let positions = compute.as_ref().map(|compute| compute.positions());
         let log = async { settle(timeout(ANSWER_WITHIN, log_status(&*log, branch)).await) };
@@ -161,6 +163,12 @@ impl StatusSource for Tiers {
         }
         if let Some(pages) = page_server.as_ref().filter(|pages| pages.flush_lag_bytes > LAG_WORTH_SAYING_BYTES) {
             remarks.push(format!("{} bytes of log are not on the object store yet", pages.flush_lag_bytes));
+        }
+        // Only the primary knows that its writers are slowed or refused. It also repeats what is known here.
+        for reason in reasons_of_primary.into_iter().flatten() {
+            if !problems.iter().chain(&remarks).any(|known| subject_of(known) == subject_of(&reason)) {
+                remarks.push(reason);
+            }
         }
         ClusterStatus {
             version: env!("CARGO_PKG_VERSION").to_owned(),

@@ -76,17 +76,21 @@ impl Problem {
         Problem { severity, kind: kind.to_owned(), subject: subject.to_owned(), message }
     }
 
-    /// A reason of a process's status. Its subject is its first clause, without the numbers.
+    /// A reason of a process's status.
     pub fn of_reason(severity: Severity, reason: String) -> Problem {
-        let is_number = |word: &&str| word.starts_with(|first: char| first.is_ascii_digit()) && !word.contains(':');
-        let clause = reason.split(": ").next().unwrap_or_default();
-        let subject: Vec<&str> = clause.split(' ').filter(|word| !is_number(word)).collect();
-        Problem::new(severity, "storage.problem", &subject.join(" "), reason.clone())
+        Problem::new(severity, "storage.problem", &subject_of(&reason), reason)
     }
 
     pub(crate) fn is_same(&self, other: &Problem) -> bool {
         (&self.kind, &self.subject) == (&other.kind, &other.subject)
     }
+}
+
+/// The identity of a reason in a process's status: its first clause, without the numbers.
+pub fn subject_of(reason: &str) -> String {
+    let is_number = |word: &&str| word.starts_with(|first: char| first.is_ascii_digit()) && !word.contains(':');
+    let clause = reason.split(": ").next().unwrap_or_default();
+    clause.split(' ').filter(|word| !is_number(word)).collect::<Vec<_>>().join(" ")
 }
 
 /// The result of one inspection. All is well if there is no problem.

@@ -21,7 +21,7 @@ function drawn(node, whole) {
   const source = [node["Relation Name"], alias, node["Index Name"] && `using ${node["Index Name"]}`].filter(Boolean).join(" ");
   const rows = wasRun ? `${count(actual)} rows${loops > 1 ? ` × ${count(loops)}` : ""}` : estimated !== undefined && `about ${count(estimated)} rows`;
   const head = h("div.head",
-    node["Subplan Name"] && badge("plain", node["Subplan Name"]), h("b", node["Node Type"]), h("code", source),
+    node["Subplan Name"] && badge("plain", String(node["Subplan Name"])), h("b", String(node["Node Type"])), h("code", source),
     (factor >= BAD_ESTIMATE || factor <= 1 / BAD_ESTIMATE) && badge("warn", `estimated ${count(estimated)} rows`),
     h("span.numbers", h("span", rows), h("span", wasRun ? duration(own(node) / 1000) : `cost ${decimal(own(node))}`),
       bar([{ share, color: share >= 0.5 ? "#e9a23b" : undefined }]), h("span.share", percent(share))));

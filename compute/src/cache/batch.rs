@@ -121,6 +121,7 @@ impl PageCache {
 
     /// Installs the pages that the local disk has, and removes them from `pages`.
     fn read_from_disk(&self, pages: &mut Vec<PageNo>, at: Lsn, priority: Priority) {
+        let _wait = crate::blocking::waiting(base::interrupt::Wait::PageRead);
         let (began, wanted) = (Instant::now(), pages.len());
         self.lower.disk.iter().for_each(|disk| disk.read_ahead(pages));
         pages.retain(|page| {

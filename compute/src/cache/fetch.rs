@@ -151,6 +151,7 @@ impl PageCache {
         at: Lsn,
         take: impl Fn(&Self) -> Result<Frame, CacheError>,
     ) -> Result<(Frame, Tier), CacheError> {
+        let _wait = crate::blocking::waiting(base::interrupt::Wait::PageRead);
         let began = Instant::now();
         if let Some(image) = self.lower.read_local(&self.request_for(page, at, Priority::Foreground))
             && let Ok(frame) = self.accept(page, at, take(self)?, &image)
