@@ -5,7 +5,7 @@ use axum::http::{HeaderMap, StatusCode};
 use cluster::events::Severity;
 use cluster::health::{self, MISSING, Tier};
 use serde::Serialize;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use utoipa::ToSchema;
 
 use super::{Answer, Console, MONITOR_EVERY, Shared, invalid};
@@ -51,7 +51,15 @@ pub(super) struct ProcessHealth {
 
 impl Console {
     pub(super) async fn inspect(&self) -> health::Health {
-        let health = self.monitor.inspect(self.backend.inspect().await).await;
+        let (mut known, archive) = tokio::join!(self.backend.inspect(), timeout(MONITOR_EVERY, self.backups.archive()));
+        // An archive whose state cannot be read is part of the log service's outage.
+        if let Ok(Ok(archive)) = archive
+            && let Some(reason) = archive.problem
+        {
+            let message = format!("the archive is {} s behind: {reason}", archive.lag.as_secs());
+            known.problems.push(health::Problem::new(Severity::Warning, "archive.late", "archive", message));
+        }
+        let health = self.monitor.inspect(known).await;
         *self.health.lock() = Some((Instant::now(), health.clone()));
         health
     }
