@@ -151,7 +151,7 @@ async fn a_cluster_reports_failovers_and_missing_processes() {
     first.kill();
     wait_for(api, &events, "automatic failover: ");
     wait_for(api, &events, "compute a is missing");
-    assert_eq!(api.get(&health)["state"], "WARNING");
+    wait_for(api, &health, r#""state":"WARNING""#);
     assert!(api.get("/v1/status")["reasons"].to_string().contains("compute a is missing"));
     assert!(api.get(&format!("{main}/insights")).to_string().contains("pg_sleep"), "the history outlives its compute");
     assert_eq!(api.call("DELETE", &format!("{health}/compute/b"), "").0, 400);

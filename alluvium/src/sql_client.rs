@@ -30,8 +30,9 @@ fn failure(sqlstate: &str, message: String) -> SqlFailure {
 fn failure_of(error: &tokio_postgres::Error, prefix: usize) -> SqlFailure {
     let Some(told) = error.as_db_error() else {
         let limit = transport::MAX_READ_BYTES >> 20;
-        let details =
-            vec![format!("It also ends when the results exceed {limit} MiB. A commit may or may not have happened.")];
+        let details = vec![format!(
+            "COPY with the client and results beyond {limit} MiB end it, too. A commit may or may not have happened."
+        )];
         return SqlFailure {
             details,
             ..failure("08006", format!("the connection to the database has ended: {error}"))
@@ -126,7 +127,9 @@ async fn session(target: &SqlTarget, request: &SqlRequest, answer: &mut SqlAnswe
         outcome = receiving => outcome,
     };
     answer.notices = notices.into_inner();
-    outcome.map_err(|found| fatal.into_inner().map_or(found, |error| failure_of(&error, 0)))
+    // An error that ends the session while no statement waits comes to the connection, not to the client.
+    let fatal = fatal.into_inner().filter(|error| error.as_db_error().is_some());
+    outcome.map_err(|found| fatal.map_or(found, |error| failure_of(&error, 0)))
 }
 
 /// Rolls back. Outside a transaction that gives a warning, which is not one of the request's.

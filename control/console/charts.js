@@ -53,7 +53,7 @@ export function chartGrid(names, parameters = () => ({})) {
     const asked = { charts: names, seconds: range(), width, utcOffsetMinutes: -new Date().getTimezoneOffset(), ...parameters() };
     const found = await call(ofBranch("charts", asked));
     // A chart under the pointer stays as it is.
-    found.charts.forEach((chart, at) => cells[at].querySelector(".plot:hover") || fill(cells[at], drawn(chart, found)));
+    found.charts.forEach((chart, at) => cells[at].querySelector(".plot:hover .tip:not(:empty)") || fill(cells[at], drawn(chart, found)));
     return found;
   };
   return { element, refresh };

@@ -67,7 +67,11 @@ function show(title, page, remark) {
   const problem = h("p.problem", { role: "alert" });
   document.title = `${title} · Alluvium`;
   fill(main, h("div.heading", h("h1", title, remark), h("div.actions", page.actions)), problem, page.content);
-  const report = error => fill(problem, error && `Cannot refresh: ${error.message}`);
+  main.ariaBusy = page.refresh ? "true" : null;
+  const report = error => {
+    if (problem.isConnected) main.ariaBusy = null;
+    fill(problem, error && `Cannot refresh: ${error.message}`);
+  };
   const stop = page.refresh && repeat(page.refresh, page.seconds, report);
   shown = () => [stop, page.leave].forEach(end => end?.());
 }

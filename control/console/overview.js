@@ -23,7 +23,7 @@ function tiles(insights, { charts }) {
 }
 
 export function overview() {
-  const [trouble, numbers, connection, recent] = [h("div"), h("div.tiles"), h("div.body"), h("div")];
+  const [trouble, numbers, connection, recent] = [h("div"), h("div.tiles"), h("div.body", empty("Loading…")), h("div", empty("Loading…"))];
   const charts = chartGrid(["transactions", "load"]);
   const connect = () => connectionPanel(context.branch).catch(error => empty(error.message)).then(panel => fill(connection, panel));
   connect();

@@ -5,7 +5,7 @@ use axum::http::{HeaderMap, StatusCode};
 use cluster::events::Severity;
 use cluster::health::{self, MISSING, Tier};
 use serde::Serialize;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 use utoipa::ToSchema;
 
 use super::{Answer, Console, MONITOR_EVERY, Shared, invalid};
@@ -59,9 +59,7 @@ impl Console {
             let message = format!("the archive is {} s behind: {reason}", archive.lag.as_secs());
             known.problems.push(health::Problem::new(Severity::Warning, "archive.late", "archive", message));
         }
-        let health = self.monitor.inspect(known).await;
-        *self.health.lock() = Some((Instant::now(), health.clone()));
-        health
+        self.monitor.inspect(known).await
     }
 
     /// The problems of the last inspection that the status of a single process cannot show, as sentences.
@@ -90,7 +88,8 @@ pub(super) fn publish_metrics(health: &health::Health) {
     responses((status = 200, body = Health), Failures))]
 pub(super) async fn get_health(State(console): Shared, Path(cluster): Path<String>, headers: HeaderMap) -> Answer {
     console.check(&headers, Scope::Read, &cluster)?;
-    let recent = console.health.lock().clone().filter(|(at, _)| at.elapsed() < MONITOR_EVERY);
+    // Requests share the monitor's inspections, so that open consoles add no load to a cluster in trouble.
+    let recent = console.health.lock().clone().filter(|(at, _)| at.elapsed() < 5 * MONITOR_EVERY);
     let health = match recent {
         Some((_, health)) => health,
         None => console.inspect().await,

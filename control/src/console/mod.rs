@@ -76,7 +76,7 @@ pub struct Console {
     monitor: Monitor,
     backend: Box<dyn Backend>,
     read_address: Option<String>,
-    /// The last inspection, and its time.
+    /// The last inspection of [`Console::run`], and its time.
     health: Mutex<Option<(Instant, Health)>>,
     history: Mutex<History>,
     /// For each admin address, the time of the last interval that was copied from there.
@@ -135,6 +135,7 @@ impl Console {
         let monitoring = async {
             loop {
                 let health = self.inspect().await;
+                *self.health.lock() = Some((Instant::now(), health.clone()));
                 health::publish_metrics(&health);
                 self.monitor.note(&health).await;
                 tokio::time::sleep(MONITOR_EVERY).await;
