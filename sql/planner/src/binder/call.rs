@@ -13,7 +13,7 @@ use crate::error::{Result, SqlError, SqlState};
 use crate::functions::extensions::extension_of_function;
 use crate::functions::variadic::{spread_function, variadic_function};
 use crate::functions::{FunctionKind, Intrinsic, Overloads};
-use crate::types::{BaseType, DataType};
+use crate::types::{BaseType, Category, DataType};
 
 /// The parts of a call.
 pub(super) struct Call<'a> {
@@ -166,11 +166,13 @@ impl Binder<'_> {
     fn plain_call(&mut self, call: &Call<'_>, args: Vec<Scalar>, scope: &Scope<'_>) -> Result<Scalar> {
         let name = call.name;
         let types: Vec<DataType> = args.iter().map(Scalar::data_type).collect();
-        // A type's name with an untyped literal is a cast, whatever functions have that name.
-        if let [arg @ Scalar::Literal { .. }] = args.as_slice()
+        // A type's name with an untyped literal is a cast, whatever functions have that name. So is a string type's with an
+        // untyped parameter.
+        if let [arg] = args.as_slice()
             && arg.data_type().is_unknown()
             && !call.overloads.has_routines()
             && let Some(to) = resolve::type_of_call(name)
+            && (matches!(arg, Scalar::Literal { .. }) || to.category() == Category::String)
         {
             return self.coerce(arg.clone(), to, Context::Explicit);
         }

@@ -421,7 +421,9 @@ impl VisitorMut for Rewrite<'_> {
     fn type_name(&mut self, name: &mut TypeName) -> Result<()> {
         let PlanContext { eval, search_path, .. } = self.context;
         match data_type_of(name, eval, search_path)? {
-            found if found.custom != 0 => *name = identity::type_name(found),
+            found if found.custom != 0 || name.name.schema() == Some("information_schema") => {
+                *name = identity::type_name(found)
+            }
             _ => {
                 name.name.qualifiers = vec!["pg_catalog".to_owned()];
                 identity::unqualify(name);
