@@ -1,5 +1,6 @@
 //! The console in headless Chromium, its API in `dev` and in a cluster, and the log of logins and slow statements.
 
+use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
@@ -112,15 +113,16 @@ async fn a_cluster_reports_failovers_and_missing_processes() {
     let compute = |name: &str| {
         start(format!("compute --pool --takeover-after 3s --node-name {name} --temp-dir {root}/{name} {common}"))
     };
-    let (first, _second, spare) = (compute("a"), compute("b"), compute("c"));
+    let mut computes = BTreeMap::from(["a", "b", "c"].map(|name| (name, compute(name))));
     let control = start(format!("control --log {log} --listen 127.0.0.1:0 --tokens {root}/tokens"));
     let api = Api { address: control.address("watch"), token: &operator };
     let [health, events, main] = ["health", "events", "branches/main"].map(|path| format!("/v1/clusters/main/{path}"));
-    let processes = wait_for(api, &health, r#""state":"OK""#)["processes"].to_string();
-    assert!(
-        ["PRIMARY", "STANDBY", "IDLE", "READY", "LEADER"].iter().all(|state| processes.contains(state)),
-        "{processes}"
-    );
+    let found = wait_for(api, &health, r#""state":"OK""#);
+    let [primary, standby, spare, ..] = ["PRIMARY", "STANDBY", "IDLE", "READY", "LEADER"].map(|state| {
+        let process = found["processes"].as_array().unwrap().iter().find(|process| process["state"] == state);
+        process.and_then(|process| process["id"].as_str()).unwrap_or_else(|| panic!("no {state}: {found}"))
+    });
+    let (first, missing) = (computes.remove(primary).unwrap(), format!("compute {primary} is missing"));
 
     // A token is no password, and a reader's token interrupts nothing.
     let sql = |api: Api<'_>, password: Option<&str>| {
@@ -150,16 +152,16 @@ async fn a_cluster_reports_failovers_and_missing_processes() {
     // The spare takes the place of the primary, so every instance is complete, and a process is missing all the same.
     first.kill();
     wait_for(api, &events, "automatic failover: ");
-    wait_for(api, &events, "compute a is missing");
+    wait_for(api, &events, &missing);
     wait_for(api, &health, r#""state":"WARNING""#);
-    assert!(api.get("/v1/status")["reasons"].to_string().contains("compute a is missing"));
+    wait_for(api, "/v1/status", &missing);
     assert!(api.get(&format!("{main}/insights")).to_string().contains("pg_sleep"), "the history outlives its compute");
-    assert_eq!(api.call("DELETE", &format!("{health}/compute/b"), "").0, 400);
-    assert_eq!(api.call("DELETE", &format!("{health}/compute/a"), "").0, 200);
+    assert_eq!(api.call("DELETE", &format!("{health}/compute/{standby}"), "").0, 400);
+    assert_eq!(api.call("DELETE", &format!("{health}/compute/{primary}"), "").0, 200);
     wait_for(api, &health, r#""state":"OK""#);
     // A process that leaves in good order removes its record, and is still expected.
-    spare.stop();
-    wait_for(api, &health, "compute c is missing");
+    computes.remove(spare).unwrap().stop();
+    wait_for(api, &health, &format!("compute {spare} is missing"));
 }
 
 #[test]
