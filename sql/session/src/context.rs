@@ -1,6 +1,6 @@
 //! [`SessionContext`]: the session state shared by statements, functions and system views.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
@@ -17,6 +17,7 @@ use crate::catalog::{
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
 use crate::interrupt::Interrupt;
+use crate::planner::StatementKind;
 use crate::store::Transaction;
 
 /// Memory for the notices of a statement that have not been sent. More are dropped.
@@ -53,6 +54,8 @@ pub struct SessionContext {
     pub(super) call_stack: plpgsql::CallStack,
     pub(super) instances: super::nested::Instances,
     pub(super) cursors: super::open_cursors::Cursors,
+    /// Rows that the session has inserted, updated and deleted. Only its own thread writes these.
+    written_rows: [AtomicU64; 3],
     /// The statements that PREPARE has made, by name.
     pub(super) sql_statements: Mutex<std::collections::BTreeMap<String, super::prepared::NamedStatement>>,
     /// The environment that statements are planned in.
@@ -124,6 +127,7 @@ impl SessionContext {
             planning: Mutex::default(),
             listed: Mutex::default(),
             sql_statements: Mutex::default(),
+            written_rows: Default::default(),
             cursors: Default::default(),
             instances: Default::default(),
             call_stack: Default::default(),
@@ -225,6 +229,18 @@ impl SessionContext {
         now.transaction_started_us = None;
         let counts = &mut now.transactions;
         *(if committed { &mut counts.committed } else { &mut counts.rolled_back }) += 1;
+        counts.written_rows = self.written_rows.each_ref().map(|rows| rows.load(Ordering::Relaxed));
+    }
+
+    /// Counts the rows that a statement has written, for `pg_stat_database`.
+    pub(super) fn count_written(&self, kind: StatementKind, rows: u64) {
+        let counter = match kind {
+            StatementKind::Insert => &self.written_rows[0],
+            StatementKind::Update => &self.written_rows[1],
+            StatementKind::Delete => &self.written_rows[2],
+            StatementKind::Select | StatementKind::Merge => return,
+        };
+        counter.store(counter.load(Ordering::Relaxed) + rows, Ordering::Relaxed);
     }
 
     /// Keeps or undoes the settings of a transaction, or of a group of statements that needed none.

@@ -231,6 +231,7 @@ impl Session {
             return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, "there is no COPY that takes data"));
         };
         let rows = copy.finish(statement).map_err(|error| self.with_schema_name(error))?;
+        self.context.count_written(crate::planner::StatementKind::Insert, rows);
         Ok(format!("COPY {rows}"))
     }
 

@@ -119,7 +119,9 @@ impl Runner {
         Ok(if writes {
             // Triggers and functions that it calls must not change the definitions of its tables.
             let _tables = (!plan.point).then(|| self.use_tables_of(plan));
-            Source::Finished(execution.run_out(statement)?)
+            let finished = execution.run_out(statement)?;
+            self.context.count_written(plan.planned.kind, finished.rows_affected().unwrap_or(0));
+            Source::Finished(finished)
         } else {
             Source::Execution(execution.owning(statement))
         })

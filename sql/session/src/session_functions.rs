@@ -475,6 +475,10 @@ impl SystemInformation for SessionContext {
         Some((counts.committed as i64, counts.rolled_back as i64))
     }
 
+    fn written_rows(&self, database: u32) -> [i64; 3] {
+        self.server.activity.transactions(database).written_rows.map(u64::cast_signed)
+    }
+
     fn setting(&self, name: &str) -> Result<String> {
         self.settings.lock().show(name)
     }

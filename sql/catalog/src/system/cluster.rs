@@ -394,9 +394,11 @@ fn pg_stat_database(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
     for database in context.catalog.databases() {
         let connected = activity.iter().filter(|session| session.database == database.oid).count();
         let (committed, rolled_back) = context.information().transactions(database.oid).unzip();
+        let [inserted, updated, deleted] = context.information().written_rows(database.oid);
         row!(rows,
             datid: database.oid, datname: &database.name, numbackends: connected as i32, xact_commit: committed,
-            xact_rollback: rolled_back, stats_reset: context.started());
+            xact_rollback: rolled_back, tup_inserted: inserted, tup_updated: updated, tup_deleted: deleted,
+            stats_reset: context.started());
         rows.zero_counters(&["checksum_failures"]);
     }
     Ok(())

@@ -33,6 +33,10 @@ pub trait SystemInformation: Send + Sync {
     fn transactions(&self, database: Oid) -> Option<(i64, i64)> {
         None
     }
+    /// Rows that ended transactions have inserted, updated and deleted in a database since the server started.
+    fn written_rows(&self, _database: Oid) -> [i64; 3] {
+        [0; 3]
+    }
     /// The value of a setting, as SHOW prints it.
     fn setting(&self, name: &str) -> Result<String> {
         Err(SqlError::unsupported("reading a setting without a session"))
