@@ -6,7 +6,7 @@ use super::drop::missing;
 use super::role::{connection_limit, note_option};
 use super::transaction::DdlTransaction;
 use crate::catalog::object::{Object, ObjectKind};
-use crate::catalog::{Database, Locale, Schema, TEMPLATE_DATABASE_OID, class};
+use crate::catalog::{Database, Locale, Schema, class};
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
 use crate::types::collation::locale;
@@ -138,8 +138,11 @@ fn locale(work: &DdlTransaction<'_>, option: &str, name: String) -> Result<Strin
 fn template(work: &mut DdlTransaction<'_>, options: &[DatabaseOption]) -> Result<Option<Database>> {
     let named = options.iter().find(|option| option.name.name == "template").and_then(|option| option.value.as_ref());
     let oid = match named.map(super::options::literal_text) {
-        None if work.catalog.database(TEMPLATE_DATABASE_OID).is_none() => return Ok(None),
-        None => TEMPLATE_DATABASE_OID,
+        // By name, because it may have been created again with another locale.
+        None => match work.catalog.database_by_name("template1") {
+            Some(found) => found.oid,
+            None => return Ok(None),
+        },
         Some(name) => match work.catalog.database_by_name(&name) {
             Some(found) => found.oid,
             None if name == "template0" => return Ok(None),
