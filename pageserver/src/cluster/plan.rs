@@ -102,7 +102,13 @@ pub fn steps(sight: Sight<'_>) -> Vec<Step> {
             && *least == me
             && most.len() >= mine + 2
         {
-            steps.extend(most.last().map(|key| Step::Pull(*key)));
+            // From the branch that is spread least evenly: idle branches must not balance the shards of a busy one.
+            let mut surplus = BTreeMap::<BranchId, i64>::new();
+            for (shards, count) in [(most.as_slice(), 1), (loads.get(me).map_or(&[][..], Vec::as_slice), -1)] {
+                shards.iter().for_each(|(branch, _)| *surplus.entry(*branch).or_default() += count);
+            }
+            let uneven = most.iter().max_by_key(|(branch, _)| surplus[branch]);
+            steps.extend(uneven.map(|key| Step::Pull(*key)));
         }
     }
     steps

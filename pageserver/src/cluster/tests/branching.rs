@@ -127,3 +127,46 @@ async fn what_is_refused_and_what_goes() {
     let (next, _) = create(&cluster, "timed", "main", BranchPoint::Now).await.expect("the name is free again");
     assert!(next > grandchild, "numbers are not used again");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_time_is_exact_to_the_commit() {
+    let mut cluster = Cluster::new(501, 2).await;
+    let client = cluster.client();
+    cluster.start("a");
+    wait_until_served(&client, BRANCH).await;
+    let mut commits = Vec::new();
+    for _ in 0..12 {
+        cluster.fixture.workload.run(&cluster.fixture.log, 1);
+        commits.push(cluster.fixture.workload.last_commit());
+    }
+    let (child, _) = create(&cluster, "child", "main", BranchPoint::Now).await.expect("made");
+    wait_until_served(&client, child).await;
+    let (admin, snapshot) = (branches(&cluster), cluster.directory.load().await.expect("it answers"));
+    for record in snapshot.branches.values() {
+        for pair in commits.windows(2) {
+            for time_us in [pair[0].1, pair[1].1 - 1] {
+                let found = admin.locate(&snapshot, record, BranchPoint::Time(time_us), time_us).await;
+                assert_eq!(found, Ok(pair[0].0), "branch {} at {time_us}", record.name);
+            }
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn of_two_restores_in_place_one_takes_the_name() {
+    let mut cluster = Cluster::new(502, 1).await;
+    cluster.start("a");
+    wait_until_served(&cluster.client(), BRANCH).await;
+    cluster.fixture.workload.run(&cluster.fixture.log, 5);
+    let (first, _) = create(&cluster, "first", "main", BranchPoint::Now).await.expect("made");
+    let (second, _) = create(&cluster, "second", "main", BranchPoint::Now).await.expect("made");
+    let (admin, before) = (branches(&cluster), cluster.directory.load().await.expect("it answers").branches);
+    admin.replace(&before[&BRANCH], &before[&first]).await.expect("the first one is in time");
+    let late = admin.replace(&before[&BRANCH], &before[&second]).await.expect_err("its record is stale");
+    assert!(late.to_string().contains("restored meanwhile"), "{late}");
+    let after = cluster.directory.load().await.expect("it answers");
+    assert_eq!(after.branches.values().map(|record| &record.name).collect::<Vec<_>>(), ["first", "main", "second"]);
+    assert_eq!(after.main_branch(), first);
+    cluster.directory.renamed(BRANCH, "main").await;
+    assert_eq!(cluster.directory.is_renamed(first, "main").await, Ok(false));
+}

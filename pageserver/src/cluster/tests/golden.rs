@@ -10,7 +10,8 @@ use storage::{BranchId, Lsn};
 use uuid::Uuid;
 
 use crate::cluster::record::{
-    BranchRecord, LeaseRecord, Placement, RecordError, ServerRecord, ZoneRecord, decode_number, encode_number,
+    BranchRecord, LeaseRecord, Placement, RecordError, ServerRecord, ZoneRecord, decode_names, decode_number,
+    encode_names, encode_number,
 };
 use crate::compaction::Retention;
 
@@ -79,6 +80,8 @@ fn records_of_all_versions() {
     check("branch_1", &BranchRecord { retention: None, ..second }, None, BranchRecord::decode);
 
     check("number", &BranchId(10), Some(&encode_number(BranchId(10))), decode_number);
+    let names = [(BranchId(1), "main-before-1".to_owned()), (BranchId(4), "main".to_owned())].into();
+    check("names", &names, Some(&encode_names(&names)), decode_names);
     let lease = LeaseRecord { lsn: Lsn(123_000), until_us: 1_700_000_100_000_000 };
     check("lease", &lease, Some(&lease.encode()), LeaseRecord::decode);
 }
