@@ -36,7 +36,7 @@ async fn the_past_has_its_own_rows_and_catalog() {
     let time = ask(&client, "SELECT now()").await;
     let after = "UPDATE t SET note = 'x'; INSERT INTO t (note) VALUES ('y'); DROP TABLE gone; DROP VIEW v;
         ALTER TABLE t ADD extra int DEFAULT 7; CREATE INDEX ON t (note); CREATE TABLE later AS SELECT generate_series(1, 5000) AS n;
-        CREATE TEMP TABLE scratch (n int)";
+        CREATE TEMP TABLE scratch (n int) ON COMMIT DELETE ROWS";
     let point = "SELECT note FROM t WHERE id = 1";
     expect(&client, &[(after, ""), (point, "x"), (point, "x"), ("SELECT f()", "3")]).await;
     let prepared = client.prepare(point).await.expect("it is prepared");
@@ -84,7 +84,12 @@ async fn the_past_has_its_own_rows_and_catalog() {
             ("SET alluvium.as_of = '2001-01-01'", "72000"),
             ("SET alluvium.as_of = 'tomorrow'", "22023"),
             ("SET alluvium.as_of = 'soon'", "22007"),
+            (&format!("SELECT set_config('alluvium.as_of', '{time}', false) IS NOT NULL"), "t"),
+            (point, "a"),
+            ("DISCARD TEMP", "25006"),
+            ("RESET ALL", ""),
             ("INSERT INTO scratch VALUES (1) RETURNING n", "1"),
+            ("SELECT count(*) FROM scratch", "0"),
         ],
     )
     .await;

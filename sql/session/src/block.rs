@@ -322,7 +322,7 @@ impl Session {
         if !has_checks && self.context.temporary.on_commit().is_empty() {
             return Ok(());
         }
-        let checked = self.runner()?.check_deferred(None);
+        let checked = self.block.runner().expect("checked above").check_deferred(None);
         checked.and_then(|()| self.run_on_commit()).inspect_err(|_| self.abort_transaction())
     }
 

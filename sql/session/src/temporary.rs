@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 
 use super::{Scope, Server, Session, Settings};
 use crate::catalog::{BOOTSTRAP_ROLE_OID, Catalog, CatalogChanges, Oid, TemporaryObjects};
-use crate::error::Result;
+use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
 use crate::planner::PlannedStatement;
 use crate::store::{Interrupt, TableLockMode, TransactionOptions};
@@ -29,12 +29,12 @@ impl Session {
 
     /// Does what ON COMMIT asks for.
     pub(super) fn run_on_commit(&mut self) -> Result<()> {
-        if self.context.temporary.on_commit().is_empty() {
-            return Ok(());
-        }
-        self.transaction()?.allow_temporary_writes();
+        // A transaction in the past has written nothing, and its catalog may lack the tables.
+        let runner = self.block.runner().filter(|runner| !runner.transaction.reads_history());
+        let Some(runner) = runner.filter(|_| !self.context.temporary.on_commit().is_empty()) else { return Ok(()) };
+        runner.transaction.allow_temporary_writes();
         // Cursors end with the transaction, and can read the old rows until then.
-        self.runner()?.with_ddl(|context| {
+        runner.with_ddl(|context| {
             ddl::run_on_commit(&DdlContext {
                 tables_in_use: &[],
                 temporary_directory: context.temporary_directory.clone(),
@@ -47,6 +47,10 @@ impl Session {
     pub(super) fn discard_temporary_objects(&mut self) -> Result<()> {
         if !self.has_temporary_objects() {
             return Ok(());
+        }
+        if self.transaction()?.reads_history() {
+            let message = "cannot execute DISCARD TEMP in a read-only transaction";
+            return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
         }
         let schema = self.context.temporary.schema().to_owned();
         self.transaction()?.allow_temporary_writes();
