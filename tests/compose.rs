@@ -43,7 +43,10 @@ fn read(path: &str) -> String {
 
 fn yaml(text: &str) -> Value {
     let mut file: Value = serde_yaml_ng::from_str(text).expect("it is YAML");
-    file.apply_merge().expect("its anchors exist");
+    // Twice: an anchor may merge another one.
+    for _ in 0..2 {
+        file.apply_merge().expect("its anchors exist");
+    }
     file
 }
 
@@ -82,8 +85,8 @@ async fn the_compose_file_brings_up_a_cluster() {
     let services = own_services(&file);
     assert_eq!(
         services.len(),
-        14,
-        "secrets, bucket, three log nodes, three page servers, a cache node, four computes, control"
+        15,
+        "two for secrets, bucket, three log nodes, three page servers, a cache node, four computes, control"
     );
 
     let network =
@@ -186,7 +189,9 @@ fn every_container_gets_only_its_own_secrets() {
     let file = yaml(&read("compose/compose.yaml"));
     for (name, found) in file["services"].as_mapping().expect("services") {
         let name = text(name);
-        for mount in found["volumes"].as_sequence().into_iter().flatten().map(text).filter(|_| name != "secrets") {
+        for mount in
+            found["volumes"].as_sequence().into_iter().flatten().map(text).filter(|_| !name.ends_with("secrets"))
+        {
             let is_own = match mount.split(':').next().expect("a volume") {
                 "secrets" => false,
                 "secrets-api" => name == "control",

@@ -59,6 +59,9 @@ pub struct SecretsArguments {
     /// Secret key of that store.
     #[arg(long, env = "ALLUVIUM_STORE_SECRET_KEY", hide_env_values = true, requires = "store_access_key")]
     store_secret_key: Option<String>,
+    /// Print no passwords or tokens.
+    #[arg(long)]
+    quiet: bool,
 }
 
 /// Settings of `alluvium ctl rotate-tokens`.
@@ -210,6 +213,9 @@ pub fn secrets(arguments: &SecretsArguments) -> Result<(), String> {
     }
     files.kept(API_TOKENS, || lines)?;
     files.distribute()?;
+    if arguments.quiet {
+        return Ok(());
+    }
     println!("password of the role postgres    {password}");
     files.print_api_tokens()?;
     println!("password of Grafana's admin      {grafana}");

@@ -4,7 +4,7 @@
 #     docker compose -f deploy/compose/compose.yaml up --build -d
 #     docker compose -f deploy/compose/compose.yaml run --rm secrets        prints the passwords
 #
-# The volume `secrets` has all secrets, and only the service `secrets` mounts it. The others get copies of those that they need.
+# The volume `secrets` has all secrets, and only the two services of that name mount it. The others get copies of those that they need.
 #
 # With --profile metrics also Prometheus (port 9090) and Grafana (port 3000), and with --profile cache a cache node.
 # The zones a, b and c are only names here: they show how standbys and second copies of shards are placed.
@@ -15,7 +15,7 @@ name: alluvium
 
 x-alluvium: &alluvium
   image: ${ALLUVIUM_IMAGE:-alluvium}
-  # The service `secrets` builds the image. Several concurrent builds of one tag fail.
+  # The service `make-secrets` builds the image. Several concurrent builds of one tag fail.
   pull_policy: never
   restart: unless-stopped
   stop_grace_period: 30s
@@ -46,15 +46,13 @@ x-secrets:
   - &postgres secrets-postgres:/secrets/postgres:ro
 
 services:
-  # Creates the secrets that are missing, and prints the passwords.
-  secrets:
+  # Only for `run`: prints the passwords, and rotates tokens.
+  secrets: &secrets
     <<: *alluvium
-    build: {context: ../.., dockerfile: deploy/Dockerfile}
+    profiles: [tools]
     restart: "no"
     depends_on: []
     healthcheck: {disable: true}
-    # It prints passwords, which must not stay in a log.
-    logging: {driver: none}
     command: ctl secrets /all-secrets
     environment:
       <<: *environment
@@ -71,11 +69,18 @@ services:
       - secrets-store-root:/secrets/store-root
       - secrets-grafana:/secrets/grafana
 
+  # Creates the secrets that are missing. It prints none: they would stay in its log.
+  make-secrets:
+    <<: *secrets
+    build: {context: ../.., dockerfile: deploy/Dockerfile}
+    profiles: []
+    command: ctl secrets /all-secrets --quiet
+
   # MinIO's maintained fork, with MinIO's variables and routes. Any store that honours conditional PUT will do.
   store:
     image: docker.io/pgsty/silo:RELEASE.2026-09-03T13-18-01Z
     restart: unless-stopped
-    depends_on: {secrets: {condition: service_completed_successfully}}
+    depends_on: {make-secrets: {condition: service_completed_successfully}}
     command: server /data
     environment: {MINIO_ROOT_USER_FILE: /secrets/s3-user, MINIO_ROOT_PASSWORD_FILE: /secrets/s3-password}
     volumes: ["store:/data", "secrets-store-root:/secrets:ro"]
@@ -84,7 +89,7 @@ services:
   bucket:
     <<: *alluvium
     restart: "no"
-    depends_on: {secrets: {condition: service_completed_successfully}}
+    depends_on: {make-secrets: {condition: service_completed_successfully}}
     healthcheck: {disable: true}
     command: ctl prepare-store --wait 2min
     environment: {<<: *environment, ALLUVIUM_LOG: error}
@@ -133,7 +138,7 @@ services:
   grafana:
     image: docker.io/grafana/grafana:12.1.0
     profiles: [metrics]
-    depends_on: {secrets: {condition: service_completed_successfully}}
+    depends_on: {make-secrets: {condition: service_completed_successfully}}
     environment: {GF_SECURITY_ADMIN_PASSWORD__FILE: /secrets/grafana-password}
     user: "0"
     volumes: ["./grafana:/etc/grafana/provisioning:ro", "secrets-grafana:/secrets:ro"]

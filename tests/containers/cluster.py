@@ -62,7 +62,7 @@ class Cluster:
 
     def write_override(self, log_disk_mib):
         # A relative parent keeps podman's containers within the resource limits of this process.
-        services = {name: {"cgroup_parent": "."} if self.engine.name == "podman" else {} for name in self.services}
+        services = {name: {"cgroup_parent": "."} if self.engine.name == "podman" else {} for name in [*self.services, "secrets"]}
         for name in ("store", "balancer"):
             services[name]["image"] = self.images[name]
         for name in self.old_services:

@@ -1,5 +1,6 @@
 """Drills of planned operations: the procedures of docs/operations.md and the README for branches, upgrades and tokens."""
 
+import itertools
 import re
 import time
 
@@ -44,8 +45,8 @@ def drop_table(cluster, _):
     return f"copied back from a branch in {copied:.1f} s; restored in place in {restored:.1f} s"
 
 
-def verify(writer, options):
-    summary = writer.verify()
+def verify(writer, options, remark=""):
+    summary = writer.verify() + remark
     expect(writer.longest_pause() <= options.max_upgrade_pause, summary)
     return summary
 
@@ -83,8 +84,10 @@ def upgrade(cluster, options):
             primary = cluster.node("primary", "PRIMARY")
             order.remove(primary)
             order.insert(order.index("control"), primary)
+            steps = {}
             for service in order:
                 writer.wait_for_progress()
+                steps[time.monotonic()] = service
                 cluster.old_services.remove(service)
                 cluster.write_override(None)
                 cluster.compose("up", "--detach", "--no-build", "--no-deps", "--force-recreate", service)
@@ -99,4 +102,6 @@ def upgrade(cluster, options):
         return sum(bool(process["version"]) for process in cluster.api("clusters/main/processes")["processes"]) == len(order)
 
     wait_for("all processes to report their version", all_report)
-    return f"{len(order)} processes replaced; {verify(writer, options)}"
+    _, resumed = max(itertools.pairwise(writer.acknowledged.values()), key=lambda pair: pair[1] - pair[0])
+    slowest = [service for begun, service in steps.items() if begun < resumed] or ["none"]
+    return f"{len(order)} processes replaced; {verify(writer, options, f' (at {slowest[-1]})')}"
