@@ -12,10 +12,10 @@ function begin(path, done) {
 }
 
 function archiveTiles(archive, found) {
-  const newest = found.backups?.[0];
+  const [newest, isOff] = [found.backups[0], archive.state === "OFF"];
   return [
-    tile("Archive", state(archive.state), archive.problem ?? "the bucket alone can restore the cluster"),
-    tile("Archive lag", archive.state === "OFF" ? "–" : duration(archive.lagSeconds), `${duration(archive.maxLagSeconds)} at most`),
+    tile("Archive", state(archive.state), archive.problem ?? (isOff ? "a restore needs the log's disks" : "the bucket alone can restore the cluster")),
+    tile("Archive lag", isOff ? "–" : duration(archive.lagSeconds), !isOff && `${duration(archive.maxLagSeconds)} at most`),
     tile("Archived up to", dateTime(archive.recoveryTime).slice(11) || "–", dateTime(archive.recoveryTime).slice(0, 10)),
     tile("Last backup", dateTime(newest?.recoveryTime).slice(11) || "–", dateTime(newest?.recoveryTime).slice(0, 10)),
   ];
