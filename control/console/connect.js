@@ -17,8 +17,8 @@ export async function connectionPanel(branch) {
   const [found, endpoints, { instances }] = await Promise.all(paths.map(path => call(path)));
   if (!found.connectionString) return empty("The address of clients is not known. Start alluvium control with --write-address.");
   const hasReplica = instances.some(one => one.branch === branch && one.nodes.some(node => ["REPLICA", "STANDBY"].includes(node.state)));
-  const addresses = [[found.connectionString, "Read and write"]];
-  if (branch === "main" && hasReplica && endpoints.readConnectionString) addresses.push([endpoints.readConnectionString, "Read only"]);
+  const addresses = [[found.connectionString, "Primary"]];
+  if (branch === "main" && hasReplica && endpoints.readConnectionString) addresses.push([endpoints.readConnectionString, "Replicas"]);
   const result = h("div");
   const update = () => {
     const url = new URL(address.value);
@@ -27,10 +27,10 @@ export async function connectionPanel(branch) {
     fill(result, copyable(FORMATS[format.value](url)));
   };
   const [role, database] = [0, 1].map(() => h("input", { value: "postgres", spellcheck: false, oninput: update }));
-  const address = select("Access", addresses, found.connectionString, update);
+  const address = select("Endpoint", addresses, found.connectionString, update);
   const format = select("Format", Object.keys(FORMATS), "URL", update);
   update();
-  return h("div.connection", h("div.fields", field("Role", role), field("Database", database), field("Access", address), field("Format", format)), result);
+  return h("div.connection", h("div.fields", field("Role", role), field("Database", database), field("Endpoint", address), field("Format", format)), result);
 }
 
 export async function showConnection(branch) {
