@@ -62,7 +62,7 @@ pub struct Process {
 pub struct Problem {
     /// `Error` if clients are not served, otherwise `Warning`.
     pub severity: Severity,
-    /// Its class: `primary.missing`, `node.missing`, `instance.degraded`, `replica.behind`, `archive.late`, `storage.problem`.
+    /// Its class, such as `primary.missing`, `node.missing` or `archive.late`.
     pub kind: String,
     /// The thing that has it. A problem is identified by kind and subject, since its message may hold numbers that change.
     pub subject: String,

@@ -59,6 +59,10 @@ impl Console {
             let message = format!("the archive is {} s behind: {reason}", archive.lag.as_secs());
             known.problems.push(health::Problem::new(Severity::Warning, "archive.late", "archive", message));
         }
+        if let Some(error) = self.backups.jobs().into_iter().find_map(|job| job.ended?.1.err()) {
+            let message = format!("the last backup or verification has failed: {error}");
+            known.problems.push(health::Problem::new(Severity::Warning, "backup.failing", "backups", message));
+        }
         self.monitor.inspect(known).await
     }
 
