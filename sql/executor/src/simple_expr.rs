@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::context::Shape;
 use super::{CompiledExpr, Context, compile};
 use crate::error::Result;
-use crate::functions::EvalContext;
+use crate::functions::{EvalContext, Intrinsic};
 use crate::plan::Expr;
 use crate::types::Datum;
 
@@ -17,9 +17,13 @@ pub struct SimpleExpr {
 }
 
 impl SimpleExpr {
-    /// `None` if the expression has a subquery.
+    /// `None` if the expression needs a statement: it has a subquery, or asks for the snapshot.
     pub fn new(expr: &Expr, eval: &Arc<EvalContext>) -> Result<Option<Self>> {
-        if any(expr, &|part| matches!(part, Expr::Subquery(_))) {
+        let needs_statement = |part: &Expr| match part {
+            Expr::Call { function, .. } => function.intrinsic() == Some(Intrinsic::Snapshot),
+            other => matches!(other, Expr::Subquery(_)),
+        };
+        if any(expr, &needs_statement) {
             return Ok(None);
         }
         let is_pure = !any(expr, &|part| match part {
