@@ -61,7 +61,7 @@ fn text(error: impl std::fmt::Display) -> String {
 pub async fn inspect(backups: &BackupStore, id: u64, temporary: &Path) -> Result<Inspection, String> {
     let renewal = renewal();
     let path = std::path::absolute(temporary.join(format!("alluvium-verify-{}", renewal.identity))).map_err(text)?;
-    std::fs::create_dir_all(&path)
+    std::fs::create_dir_all(path.join("tmp"))
         .map_err(|error| format!("cannot create {}: {error}; see --temp-dir", path.display()))?;
     let scratch = Scratch(path);
     let objects = ObjectStore::open(&format!("file://{}/objects", scratch.0.display()), shell::retry_policy());
@@ -88,7 +88,7 @@ pub async fn inspect(backups: &BackupStore, id: u64, temporary: &Path) -> Result
     placing.abort();
     pages.shutdown().await;
     block_in_place(|| log.shutdown());
-    checked.map_err(|reason| format!("backup {id} is damaged: {reason}"))
+    checked.map_err(|reason| format!("backup {id} fails its verification: {reason}"))
 }
 
 async fn first_problem(pages: &pageserver::PageHost) -> String {
