@@ -8,6 +8,7 @@ use std::cell::RefCell;
 use base::page_reads::PageReads;
 use serde_json::{Map, Value, json};
 use syntax::ast::UtilityOption;
+use types::text::quote_identifier;
 
 use super::deparse::{Names, aggregate, deparse, sort_key};
 use super::explain_buffers;
@@ -316,7 +317,7 @@ impl Explainer<'_> {
                 properties.extend(self.index_condition(table, index.as_deref(), range, &names));
                 properties.extend(filter.iter().map(|filter| ("Filter", text(filter))));
                 let direction = if *backward { " Backward" } else { "" };
-                let index = index_name(table, index.as_deref());
+                let index = quote_identifier(index_name(table, index.as_deref()));
                 let only = if *covered { " Only" } else { "" };
                 format!("Index{only} Scan{direction} using {index} on {}", relation(table, output))
             }
@@ -329,13 +330,13 @@ impl Explainer<'_> {
                 let all = shown.collect::<Vec<_>>().join(" AND ");
                 properties.push(("Index Cond", if conditions.len() > 1 { format!("({all})") } else { all }));
                 properties.extend(filter.iter().map(|filter| ("Filter", text(filter))));
-                format!("Index Scan using {} on {}", index.name, relation(table, output))
+                format!("Index Scan using {} on {}", quote_identifier(&index.name), relation(table, output))
             }
             Node::FunctionScan { function, args, .. } => {
                 properties.extend(
                     self.options.verbose.then(|| ("Function Call", format!("{}({})", function.name(), list(args)))),
                 );
-                format!("Function Scan on {}", function.name())
+                format!("Function Scan on {}", quote_identifier(function.name()))
             }
             Node::ProjectSet { input, .. } => {
                 children.push((None, self.show(input, outer)));
@@ -363,7 +364,7 @@ impl Explainer<'_> {
                 let inner = Shown {
                     title: format!(
                         "Index Scan using {} on {}",
-                        index_name(table, index.as_deref()),
+                        quote_identifier(index_name(table, index.as_deref())),
                         relation(table, output)
                     ),
                     properties: lookup,
@@ -509,7 +510,7 @@ impl Explainer<'_> {
             Node::CteScan { id } => {
                 let ctes = self.ctes.borrow();
                 let name = ctes.iter().find(|(cte, _)| cte == id).map_or("cte", |(_, name)| name.as_str());
-                format!("CTE Scan on {name}")
+                format!("CTE Scan on {}", quote_identifier(name))
             }
             Node::LockRows { input, .. } => {
                 children.push((None, self.show(input, outer)));
@@ -517,22 +518,19 @@ impl Explainer<'_> {
             }
             Node::Insert(insert) => {
                 children.push((None, self.show(&insert.input, outer)));
-                format!("Insert on {}", insert.target.table.name)
+                format!("Insert on {}", quote_identifier(&insert.target.table.name))
             }
             Node::Update(update) => {
                 children.push((None, self.show(&update.input, outer)));
-                format!("Update on {}", update.target.table.name)
+                format!("Update on {}", quote_identifier(&update.target.table.name))
             }
             Node::Merge(merge) => {
                 children.push((None, self.show(&merge.input, outer)));
-                match *merge.alias == *merge.target.table.name {
-                    true => format!("Merge on {}", merge.target.table.name),
-                    false => format!("Merge on {} {}", merge.target.table.name, merge.alias),
-                }
+                format!("Merge on {}", aliased(&merge.target.table.name, &merge.alias))
             }
             Node::Delete(delete) => {
                 children.push((None, self.show(&delete.input, outer)));
-                format!("Delete on {}", delete.target.table.name)
+                format!("Delete on {}", quote_identifier(&delete.target.table.name))
             }
         };
         Shown { title, properties, children, estimate: None, actual: None, reads: None, never_run: false }
@@ -638,7 +636,29 @@ fn single_input(plan: &Plan) -> Option<&Plan> {
 
 /// A scanned table with its alias, where it has one.
 fn relation(table: &crate::catalog::Table, output: &ScanOutput) -> String {
-    if *output.alias == *table.name { table.name.clone() } else { format!("{} {}", table.name, output.alias) }
+    aliased(&table.name, &output.alias)
+}
+
+fn aliased(name: &str, alias: &str) -> String {
+    if alias == name {
+        quote_identifier(name)
+    } else {
+        format!("{} {}", quote_identifier(name), quote_identifier(alias))
+    }
+}
+
+/// Splits a title at the first `separator` that is not inside a quoted identifier.
+fn split_title<'t>(title: &'t str, separator: &str) -> (&'t str, Option<&'t str>) {
+    let is_outside = |(at, _): &(usize, &str)| title[..*at].matches('"').count().is_multiple_of(2);
+    match title.match_indices(separator).find(is_outside) {
+        Some((at, _)) => (&title[..at], Some(&title[at + separator.len()..])),
+        None => (title, None),
+    }
+}
+
+fn unquoted(identifier: &str) -> Value {
+    let inner = identifier.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
+    json!(inner.unwrap_or(identifier).replace("\"\"", "\""))
 }
 
 fn collect_tables(plan: &Plan, tables: &mut Vec<(u32, String)>) {
@@ -694,18 +714,17 @@ fn write_lines(shown: &Shown, indent: usize, label: Option<&str>, options: &Expl
 
 fn to_json(shown: &Shown, label: Option<&str>, options: &ExplainOptions) -> Value {
     let mut node = Map::new();
-    let title = shown.title.as_str();
-    let (kind, relation) = title.split_once(" on ").map_or((title, None), |(kind, relation)| (kind, Some(relation)));
-    let (kind, index) = kind.split_once(" using ").map_or((kind, None), |(kind, index)| (kind, Some(index)));
+    let (kind, relation) = split_title(&shown.title, " on ");
+    let (kind, index) = split_title(kind, " using ");
     node.insert("Node Type".into(), json!(kind));
     if let Some(label) = label {
         node.insert("Subplan Name".into(), json!(label));
     }
-    node.extend(index.map(|index| ("Index Name".to_owned(), json!(index))));
+    node.extend(index.map(|index| ("Index Name".to_owned(), unquoted(index))));
     if let Some(relation) = relation {
-        let (table, alias) = relation.split_once(' ').unwrap_or((relation, relation));
-        node.insert("Relation Name".into(), json!(table));
-        node.insert("Alias".into(), json!(alias));
+        let (table, alias) = split_title(relation, " ");
+        node.insert("Relation Name".into(), unquoted(table));
+        node.insert("Alias".into(), unquoted(alias.unwrap_or(table)));
     }
     let round = |value: f64| json!((value * 100.0).round() / 100.0);
     if let Some((startup, total, rows, width)) = shown.estimate {
