@@ -19,6 +19,7 @@ impl DdlTransaction<'_> {
     /// The collation that COLLATE names for a value of a type, locked.
     pub fn named_collation(&mut self, CollationName(name): &CollationName, data_type: DataType) -> Result<Oid> {
         self.require_named_schema(name)?;
+        self.require_usage(name)?;
         let found = self.catalog.require_collation(name, self.context.search_path);
         let oid = found.map_err(|error| self.place(error, name.pos))?.oid;
         if !collation::is_collatable(data_type) {

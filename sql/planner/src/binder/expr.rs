@@ -56,7 +56,7 @@ impl Binder<'_> {
             ExprKind::Column(column) => self
                 .column_ref(column, scope)
                 .and_then(|scalar| self.record_column(pos, column, &scalar, scope).map(|()| scalar)),
-            ExprKind::Unary { op, operand } => self.unary(op.into(), operand, scope),
+            ExprKind::Unary { op, operand } => self.written_operator(op).and_then(|op| self.unary(op, operand, scope)),
             ExprKind::Default => Err(SqlError::new(SqlState::SYNTAX_ERROR, "DEFAULT is not allowed in this context")),
             ExprKind::CurrentOf(_) => Err(SqlError::unsupported("WHERE CURRENT OF in this statement")),
             ExprKind::Unsupported(form) => Err(form.error()),
@@ -80,10 +80,12 @@ impl Binder<'_> {
                 return self.like(operand, (*kind, *negated), pattern, escape.as_deref(), pos, scope);
             }
             ExprKind::QuantifiedArray { left, op, all, array } => {
-                return self.quantified_array(left, op.into(), array, *all, pos, scope);
+                let op = self.written_operator(op)?;
+                return self.quantified_array(left, op, array, *all, pos, scope);
             }
             ExprKind::QuantifiedQuery { left, op, all, query } => {
-                return self.quantified_query(left, op.into(), query, *all, pos, scope);
+                let op = self.written_operator(op)?;
+                return self.quantified_query(left, op, query, *all, pos, scope);
             }
             ExprKind::Cast { operand, to } => return self.cast_expr(operand, to, pos, scope),
             ExprKind::Collate { operand, collation } => return self.collate(operand, collation, scope),
@@ -169,7 +171,7 @@ impl Binder<'_> {
     fn binary(&mut self, expr: &Expr, scope: &Scope<'_>) -> Result<Scalar> {
         let (mut spine, mut first) = (Vec::new(), expr);
         while let ExprKind::Binary { left, op, right } = &first.kind {
-            spine.push((&**left, Operator::from(op), &**right, first.pos));
+            spine.push((&**left, self.written_operator(op)?, &**right, first.pos));
             first = left;
         }
         let mut scalar: Option<Scalar> = None;

@@ -54,6 +54,15 @@ impl<'c> Binder<'c> {
             .casting(self.implicit_casts())
     }
 
+    /// The operator of a written name. Requires the right to use the schema of `OPERATOR(schema.op)`.
+    pub(super) fn written_operator<'n>(&mut self, name: &'n OperatorName) -> Result<Operator<'n>> {
+        let is_named = name.0.schema().is_some_and(|schema| self.context.catalog.schema_oid(schema).is_some());
+        if is_named && !self.in_stored {
+            self.look_into_schema_of(&name.0)?;
+        }
+        Ok(name.into())
+    }
+
     /// Resolves an operator; `left` is `None` for a prefix operator. 42883, 42725.
     pub(super) fn resolve_operator<'n>(
         &self,

@@ -198,8 +198,8 @@ impl<'c> Binder<'c> {
         Err(SqlError::new(state, format!("{kind} {text} {problem}")).with_hint(hint))
     }
 
-    /// Requires the schema that qualifies a routine's name, and the right to use it.
-    fn look_into_schema_of(&mut self, name: &ast::QualifiedName) -> Result<()> {
+    /// Requires the schema that qualifies a name, and the right to use it.
+    pub(super) fn look_into_schema_of(&mut self, name: &ast::QualifiedName) -> Result<()> {
         let Some(schema) = name.schema().filter(|schema| *schema != "pg_temp" && !schema.starts_with('#')) else {
             return Ok(());
         };

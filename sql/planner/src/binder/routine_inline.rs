@@ -5,6 +5,7 @@ use syntax::ast::{self, Dml, Expr, ExprKind, Ident, QueryBody, Select, Statement
 use syntax::{Visitor, VisitorMut, Walk};
 
 use super::coerce::relabel;
+use super::collation::may_hold_text;
 use super::logical::Rel;
 use super::names::{Clause, Level, Namespace, Scope};
 use super::resolve::{Context, cast_is_immutable};
@@ -169,6 +170,12 @@ impl Binder<'_> {
         Ok(if value.data_type() == to { value } else { relabel(value, to) })
     }
 
+    /// Whether collations could cross the boundary of a call with values of these types. A call takes one collation from all its
+    /// arguments and gives it to its parameters and its result, which an inlined body would not do. Ask after binding the body.
+    fn may_pass_collation(&self, mut types: impl Iterator<Item = DataType>) -> bool {
+        self.has_collations && types.any(may_hold_text)
+    }
+
     /// The expression that a call of a scalar function stands for.
     pub(super) fn inline_expression(&mut self, call: &BoundCall<'_>) -> Option<Scalar> {
         let BoundCall { function, routine, args } = call;
@@ -184,6 +191,9 @@ impl Binder<'_> {
             let value = binder.expr(expr, scope)?;
             binder.as_result(value, routine.result)
         })?;
+        if self.may_pass_collation(routine.args.iter().copied().chain([routine.result])) {
+            return None;
+        }
         let mut read = Vec::new();
         body.for_each_column(&mut |id| read.push(id));
         let keeps_meaning = |(id, arg): (&ColumnId, &Scalar)| match read.iter().filter(|found| *found == id).count() {
@@ -244,7 +254,8 @@ impl Binder<'_> {
             Ok((query.rel.mapped(computed), listed))
         });
         self.writes = wrote;
-        inlined
+        let types = args.iter().map(Scalar::data_type).chain(columns.iter().map(|(_, data_type)| *data_type));
+        inlined.filter(|_| !self.may_pass_collation(types))
     }
 }
 

@@ -52,7 +52,7 @@ pub(super) fn catalog_of<'c>(context: &'c PlanContext<'_>) -> &'c Catalog {
 }
 
 /// Whether values of a type have a collation, or may have fields with one.
-fn may_hold_text(data_type: DataType) -> bool {
+pub(super) fn may_hold_text(data_type: DataType) -> bool {
     is_collatable(data_type) || data_type.base == BaseType::Record
 }
 
@@ -68,6 +68,9 @@ impl Binder<'_> {
         let data_type = value.data_type();
         if !is_collatable(data_type) && !data_type.is_unknown() {
             return Err(self.place(not_collatable(data_type, &self.context.eval), name.0.pos));
+        }
+        if !self.in_stored && self.context.catalog.database_oid() != 0 {
+            self.look_into_schema_of(&name.0)?;
         }
         let oid = self.collation_named(name)?;
         Ok(self.with_collation(value, oid, true))
