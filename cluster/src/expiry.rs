@@ -48,11 +48,16 @@ impl Storage {
         self.branch(name).await
     }
 
-    /// Deletes the branches and restore points whose time has passed. A branch stays while it has descendants or an instance.
+    /// Deletes the branches and restore points whose time has passed. A branch stays while it has descendants, an instance or a
+    /// restore point.
     pub async fn expire(&self) -> Result<(), Refusal> {
         let now_us = self.now_us();
+        self.expire_restore_points(now_us).await?;
         // Descendants have higher numbers, and go first.
         for (branch, _) in self.expiries().await?.into_iter().rev().filter(|(_, expires_us)| *expires_us <= now_us) {
+            if self.restore_points().await?.iter().any(|point| point.branch == branch.0) {
+                continue;
+            }
             match self.remove(&branch.to_string()).await {
                 Ok(name) => {
                     self.record(Event::info("branch.expired", &name, format!("branch {name} has expired"))).await
@@ -62,6 +67,6 @@ impl Storage {
                 Err(error) => return Err(error),
             }
         }
-        self.expire_restore_points(now_us).await
+        Ok(())
     }
 }

@@ -4,7 +4,8 @@
 //! new branch made under the name for the former state ──► served ──► names swapped, old primary fenced ──► computes follow
 //! ```
 //!
-//! Only the swap has an effect on clients. A restore that ends before it leaves an ordinary branch, which can be deleted.
+//! Only the swap has an effect on clients. A restore that ends before it leaves an ordinary branch, which can be deleted,
+//! and may have cleared the expiry of the branch that was to be restored.
 
 use pageserver::cluster::record::BranchRecord;
 use storage::Epoch;
@@ -74,6 +75,8 @@ impl Storage {
             let by_name = |instance: Instance| Instance { branch: old.name.clone(), ..instance };
             change(&*self.metadata, &format!("{INSTANCES}{id}"), |found| found.map(by_name)).await?;
         }
+        // The former state must not expire. Clearing this before the swap means that a crash can lose an expiry, but never data.
+        self.store_expiry(old.branch, None).await?;
         Ok(instances
             .iter()
             .any(|(_, instance)| instance.instance_type == InstanceType::Primary && !instance.is_suspended))
