@@ -55,7 +55,9 @@ impl Storage {
         self.expire_restore_points(now_us).await?;
         // Descendants have higher numbers, and go first.
         for (branch, _) in self.expiries().await?.into_iter().rev().filter(|(_, expires_us)| *expires_us <= now_us) {
-            if self.restore_points().await?.iter().any(|point| point.branch == branch.0) {
+            let has_point = self.restore_points().await?.iter().any(|point| point.branch == branch.0);
+            // An interrupted deletion can leave points of a branch that is gone.
+            if has_point && live(&self.directory.load().await?, &branch.to_string()).is_ok() {
                 continue;
             }
             match self.remove(&branch.to_string()).await {
