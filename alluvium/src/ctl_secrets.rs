@@ -183,7 +183,7 @@ impl Files {
             }
         }
         self.write(API_TOKENS, &lines.concat())?;
-        self.write(CLUSTER_TOKEN, &tokens.join("\n"))?;
+        self.write(CLUSTER_TOKEN, &tokens::cluster_token_text(&tokens))?;
         self.distribute()?;
         if step == Step::Drop {
             std::fs::remove_file(self.directory.join(NEXT_TOKEN)).map_err(|error| format!("{NEXT_TOKEN}: {error}"))?;

@@ -27,7 +27,7 @@ pub struct ClusterOptions {
 #[derive(Args, Clone)]
 pub struct SecretOptions {
     /// File with the secret that all processes of the cluster share, of 16 characters at least. Without it only loopback
-    /// addresses are accepted. Of several lines the first is shown and all are accepted; changes take effect within a second.
+    /// addresses are accepted. In a rotation one token is shown and all are accepted; changes take effect within a second.
     #[arg(long, env = "ALLUVIUM_CLUSTER_TOKEN_FILE")]
     cluster_token_file: Option<PathBuf>,
 

@@ -16,6 +16,8 @@ const READ_EVERY: Duration = Duration::from_millis(500);
 const LEAST_TOKEN_BYTES: usize = 16;
 /// A rotation needs two.
 const MAX_TOKENS: usize = 4;
+/// The line before each token in a file that has several.
+const MARKER: &str = "--- token ---";
 
 /// The SHA-256 of a text, in hexadecimal digits.
 pub fn sha256(text: &str) -> String {
@@ -32,16 +34,28 @@ pub fn read(path: &Path) -> Result<String, String> {
     std::fs::read_to_string(path).map_err(|error| format!("cannot read {}: {error}", path.display()))
 }
 
-/// The tokens of a `--cluster-token-file`, one for each line.
+/// The tokens of a `--cluster-token-file`. Unless it begins with the marker, the whole text is one token, as in earlier
+/// versions. A token may span lines.
 pub fn cluster_tokens(text: &str, path: &Path) -> Result<Vec<String>, String> {
-    let tokens: Vec<String> = text.lines().map(str::trim).filter(|line| !line.is_empty()).map(str::to_owned).collect();
-    if tokens.is_empty() || tokens.iter().any(|token| token.len() < LEAST_TOKEN_BYTES) {
+    let tokens: Vec<String> = match text.trim().strip_prefix(MARKER) {
+        Some(list) => list.split(MARKER).map(str::trim).map(str::to_owned).collect(),
+        None => vec![text.trim().to_owned()],
+    };
+    if tokens.iter().any(|token| token.len() < LEAST_TOKEN_BYTES) {
         return Err(format!("the secret in {} must have at least {LEAST_TOKEN_BYTES} characters", path.display()));
     }
     if tokens.len() > MAX_TOKENS {
-        return Err(format!("{} has more than {MAX_TOKENS} tokens, one for each line", path.display()));
+        return Err(format!("{} has more than {MAX_TOKENS} tokens", path.display()));
     }
     Ok(tokens)
+}
+
+/// The text from which [`cluster_tokens`] reads `tokens`. A single token has no marker, so earlier versions can read it.
+pub fn cluster_token_text(tokens: &[String]) -> String {
+    match tokens {
+        [token] => token.clone(),
+        _ => tokens.iter().map(|token| format!("{MARKER}\n{token}")).collect::<Vec<_>>().join("\n"),
+    }
 }
 
 /// Calls `apply` with the text of a file, now and after each change, for as long as the process runs. While the file is missing or
@@ -77,4 +91,20 @@ pub fn report(log: Arc<dyn LogClient>, tier: &'static str, name: String, secret:
         tokens: secret.tokens().iter().map(|token| fingerprint(token)).collect(),
     };
     tokio::spawn(async move { processes::report(&*log, describe).await });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_may_span_lines() {
+        let path = Path::new("file");
+        let both = vec!["0123456789abcdef\nend=".to_owned(), "fedcba9876543210".to_owned()];
+        assert_eq!(cluster_tokens("0123456789abcdef\nend=\n", path), Ok(both[..1].to_vec()));
+        assert_eq!(cluster_token_text(&both[..1]), both[0]);
+        assert_eq!(cluster_tokens(&cluster_token_text(&both), path), Ok(both));
+        assert!(cluster_tokens("", path).is_err());
+        assert!(cluster_tokens(MARKER, path).is_err());
+    }
 }
