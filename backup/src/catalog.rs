@@ -15,6 +15,7 @@ use logstore::archive::{Lineage, RECOVERY_OBJECT, RecoveryObject, RecoveryPoint,
 use pageserver::cluster::restored::IDENTITY_OBJECT;
 use serde::{Deserialize, Serialize};
 use storage::object::{ObjectStore, SwapError, Versioned};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::copy::{SMALL_REQUESTS, concurrently};
 use crate::descriptor::{Descriptor, descriptor_key, frame, unframe};
@@ -27,6 +28,14 @@ const SWAPS: usize = 16;
 const CONTINUOUS_SPACING_US: u64 = 3_600_000_000;
 /// Backups in one store. Beyond this the oldest go, whatever the retention.
 const MAX_BACKUPS: usize = 10_000;
+/// A garbage collection begins no deletion later than this after it has entered [`Catalog::deleters`]. The next one does the rest.
+const DELETE_FOR: Duration = Duration::from_secs(60);
+/// It gives up the requests that are still unanswered after this time.
+const DELETIONS_END_WITHIN: Duration = Duration::from_secs(75);
+/// Entries of [`Catalog::deleters`] that are seen unchanged for this long are of collections that failed.
+const DELETERS_GONE_AFTER: Duration = Duration::from_secs(120);
+/// Between two looks at the catalog while objects are deleted.
+const DELETERS_POLL: Duration = Duration::from_millis(500);
 
 /// The way in which a backup was made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,6 +78,9 @@ pub(crate) struct Catalog {
     pub(crate) last_id: u64,
     /// Goes up before and after objects are deleted. A backup is listed only if it has not changed since the backup began.
     pub(crate) deletions: u64,
+    /// The processes that are deleting objects. No backup begins meanwhile: it could adopt an object that is about to go.
+    #[serde(default)]
+    pub(crate) deleters: BTreeSet<u64>,
     /// The store has become that of a cluster.
     is_closed: bool,
     /// By [`BackupRecord::recovery_us`], oldest first.
@@ -269,20 +281,63 @@ impl BackupStore {
         if !unneeded.iter().any(|key| suspects.is_none_or(|suspects| suspects.contains(key))) {
             return Ok(unneeded);
         }
-        let count = |catalog: &mut Catalog| {
+        // Before the entry can be seen, so that no other process counts its time from an earlier moment.
+        let started = Instant::now();
+        let enter = |catalog: &mut Catalog| {
             catalog.deletions += 1;
+            catalog.deleters.insert(self.writer);
             Ok(())
         };
         // Backups under way begin again from here on; those that were listed meanwhile are looked at.
-        let catalog = self.change(count).await?;
+        let catalog = self.change(enter).await?;
         let added: Vec<_> = catalog.backups.iter().filter(|record| !before.backups.contains(record)).cloned().collect();
         self.remove_needed(&catalog, &added, &mut unneeded).await?;
         let is_due = |key: &String| suspects.is_none_or(|suspects| suspects.contains(key));
         let (due, others): (BTreeSet<String>, BTreeSet<String>) = unneeded.into_iter().partition(is_due);
-        let deletions = due.iter().map(|key| async move { Ok(self.objects.delete(key).await?) }).collect();
-        concurrently(SMALL_REQUESTS, deletions).await?;
-        self.change(count).await?;
-        Ok(others.into_iter().collect())
+        let deletions = due.iter().map(|key| self.delete_before(key, started + DELETE_FOR)).collect();
+        // After a failure the entry stays, since a request may still take effect.
+        let left = timeout_at(started + DELETIONS_END_WITHIN, concurrently(SMALL_REQUESTS, deletions)).await;
+        let left = left.map_err(|_| BackupError::Unavailable("the store does not answer deletions".to_owned()))??;
+        let leave = |catalog: &mut Catalog| {
+            catalog.deletions += 1;
+            catalog.deleters.remove(&self.writer);
+            Ok(())
+        };
+        self.change(leave).await?;
+        Ok(others.into_iter().chain(left.into_iter().flatten()).collect())
+    }
+
+    /// Deletes an object, or returns its key if it is too late for that.
+    async fn delete_before(&self, key: &str, deadline: Instant) -> Result<Option<String>, BackupError> {
+        if Instant::now() >= deadline {
+            return Ok(Some(key.to_owned()));
+        }
+        self.objects.delete(key).await?;
+        Ok(None)
+    }
+
+    /// Waits until no garbage collection deletes objects. `deletions` is [`Catalog::deletions`] as it was just read.
+    pub(crate) async fn wait_for_deleters(&self, mut deletions: u64) -> Result<(), BackupError> {
+        let mut since = Instant::now();
+        while since.elapsed() < DELETERS_GONE_AFTER {
+            sleep(DELETERS_POLL).await;
+            let (catalog, _) = self.require().await?;
+            catalog.refuse_closed()?;
+            if catalog.deleters.is_empty() {
+                return Ok(());
+            }
+            if catalog.deletions != deletions {
+                (deletions, since) = (catalog.deletions, Instant::now());
+            }
+        }
+        let clear = |catalog: &mut Catalog| {
+            if catalog.deletions == deletions {
+                catalog.deletions += 1;
+                catalog.deleters.clear();
+            }
+            Ok(())
+        };
+        self.change(clear).await.map(drop)
     }
 
     async fn remove_needed(

@@ -28,6 +28,8 @@ use crate::memory_metadata::MemoryMetadata;
 const SKIPPED_EPOCHS: u64 = 1_000_000;
 const SKIPPED_ENTRIES: u64 = 1 << 36;
 const SKIPPED_BRANCHES: u64 = 1_000;
+/// A branch or restore point that has expired, or would within this time after a restore, loses its expiry.
+const EXPIRY_MARGIN_US: u64 = 24 * 3_600_000_000;
 
 /// The random values and the time of one attempt to restore. No two attempts may have the same values.
 #[derive(Clone, Copy, Debug)]
@@ -122,6 +124,9 @@ async fn renewed_state(image: &Image, point: &RecoveryPoint, renewal: Renewal) -
         let horizon = HorizonRecord { generation: point.lineage.first_generation(), lsn: manifest.horizon };
         directory.change_horizon(manifest.branch, manifest.shard, &|_| Ok(Some(horizon))).await?;
     }
+    let cancelled =
+        cluster::cancel_expiries(&*metadata, &directory, renewal.now_us.saturating_add(EXPIRY_MARGIN_US)).await;
+    cancelled.map_err(|error| BackupError::Damaged(format!("the times of expiry: {error}")))?;
     let message = format!("the database was restored from its object store as timeline {}", point.lineage.timeline);
     events::record(&*metadata, renewal.now_us, Event::warning("cluster.restored", "cluster", message)).await;
     Ok(metadata.state())

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use logstore::archive::{Lineage, RECOVERY_OBJECT, RecoveryObject, RecoveryPoint, Stage};
+use logstore::archive::{LINEAGE_KEY, Lineage, RECOVERY_OBJECT, RecoveryObject, RecoveryPoint, Stage};
 use logstore::survivor::Survivor;
 use pageserver::cluster::agent::MAIN_BRANCH;
 use pageserver::cluster::restored::{IDENTITY_OBJECT, first_unused_number};
@@ -143,6 +143,9 @@ impl Restore {
         loop {
             let found = RecoveryObject::read(&target.archive).await?.map(|(found, _)| found);
             let is_complete = found.as_ref().is_some_and(|found| found.stage == Stage::Prepared);
+            if let (true, Some(found), Some(survivor)) = (is_complete, &found, &survivor) {
+                check_covered(&found.point, survivor).await?;
+            }
             let log = own_log(&target, found.as_ref(), survivor.as_ref().filter(|_| !is_complete)).await?;
             let summary = async {
                 let (image, ahead) = Image::capture(&target.objects, &log.point, &log.trusted, None).await?;
@@ -231,7 +234,10 @@ impl Restore {
             Steps::Import(import) => {
                 let Import { image, log, layers, checksums, found } = *import;
                 if summary.consumes_backups {
-                    BackupStore::new(target.objects.clone(), renewal.archive).close().await?;
+                    let backups = BackupStore::new(target.objects.clone(), renewal.archive);
+                    backups.close().await?;
+                    // The backup may have been collected since the plan. One that is listed now keeps its objects.
+                    backups.open(summary.backup, true).await?;
                 }
                 let timeline = found.as_ref().map_or(0, |(found, _)| found.fence).max(image.point.lineage.timeline) + 1;
                 let importing = RecoveryObject {
@@ -263,6 +269,36 @@ async fn identity_of(point: &RecoveryPoint) -> Result<Option<String>, BackupErro
 fn is_made_of(prepared: &RecoveryPoint, image: &Image) -> bool {
     let same_end = |branch: BranchId| prepared.state.end(branch) == image.point.state.end(branch);
     prepared.time_us == image.point.time_us && image.manifests.iter().all(|manifest| same_end(manifest.branch))
+}
+
+/// Refuses a surviving log that a completed restore does not cover: it may be the only copy of its commits.
+async fn check_covered(prepared: &RecoveryPoint, survivor: &Survivor) -> Result<(), BackupError> {
+    let (committed, state) = survivor.states(0)?;
+    if let Some(found) = state.metadata.get(LINEAGE_KEY) {
+        let own = Lineage::decode(found.bytes.clone());
+        let own = own.map_err(|error| BackupError::Damaged(format!("the surviving log: {error}")))?;
+        // A restore in place keeps the log's number, and takes a higher timeline.
+        if (own.log != 0 && own.log != prepared.lineage.log) || own.timeline >= prepared.lineage.timeline {
+            return refused("the store was already restored, from another log than the surviving one: keep that log");
+        }
+    }
+    let surviving = MemoryMetadata::of(state.clone()).1.load().await?;
+    let restored = MemoryMetadata::of(prepared.state.clone()).1.load().await?;
+    for (stream, found) in &state.streams {
+        // A restore leaves out the streams of deleted branches.
+        let is_deleted = !prepared.state.streams.contains_key(stream)
+            && match (surviving.branches.get(stream), restored.branches.get(stream)) {
+                (None, None) => found.end_lsn == committed.end(*stream),
+                (own, other) => own.into_iter().chain(other).any(|record| record.deleting),
+            };
+        if !is_deleted && found.end_lsn > prepared.state.end(*stream) {
+            return refused(&format!(
+                "the store was already restored without later commits of branch {stream} that the surviving log has: keep that \
+                 log, it may be their only copy"
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Refuses a log that is not the store's own.

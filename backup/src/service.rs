@@ -206,9 +206,12 @@ impl Service {
         Ok(started)
     }
 
-    /// Deletes a backup.
+    /// Deletes a backup, once this process is not making one.
     pub async fn delete(&self, id: u64) -> Result<(), BackupError> {
-        self.require()?.0.store.delete(id).await?;
+        let (backups, writer) = self.require()?;
+        let held = writer.lock().await;
+        backups.store.delete(id).await?;
+        drop(held);
         self.record(Event::info("backup.deleted", &id.to_string(), format!("backup {id} was deleted"))).await;
         Ok(())
     }

@@ -103,7 +103,7 @@ impl BackupWriter {
         Err(BackupError::Unavailable("the cluster replaces its layers faster than they are copied".to_owned()))
     }
 
-    /// One image. `None`: objects were deleted from the store of backups meanwhile.
+    /// One image. `None`: objects were deleted from the store of backups at its start or meanwhile.
     async fn round(
         &mut self,
         kind: BackupKind,
@@ -116,6 +116,10 @@ impl BackupWriter {
             Ok(())
         };
         let catalog = self.backups.change(begin).await?;
+        if !catalog.deleters.is_empty() {
+            self.backups.wait_for_deleters(catalog.deletions).await?;
+            return Ok(None);
+        }
         if self.inventory.as_ref().is_none_or(|inventory| inventory.deletions != catalog.deletions) {
             self.inventory = Some(take_inventory(&self.backups, &catalog).await?);
         }

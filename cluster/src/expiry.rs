@@ -2,15 +2,30 @@
 
 use std::collections::BTreeMap;
 
+use logstore::client::MetadataClient;
 use pageserver::cluster::agent::MAIN_NAME;
+use pageserver::cluster::directory::Directory;
 use storage::BranchId;
 
 use crate::events::Event;
 use crate::metadata::{change, decode};
 use crate::operation::{Refusal, RefusalKind};
+use crate::restore_points::cancel_point_expiries;
 use crate::storage::{BranchStatus, Storage, live};
 
 const EXPIRY: &str = "branches/expiry/";
+
+/// Makes the branches and restore points permanent that would expire up to `until_us`. For the state that a restore begins with.
+pub async fn cancel_expiries(
+    metadata: &dyn MetadataClient,
+    directory: &Directory,
+    until_us: u64,
+) -> Result<(), Refusal> {
+    for (key, _) in metadata.list(EXPIRY).await? {
+        change(metadata, &key, |found: Option<u64>| found.filter(|expires_us| *expires_us > until_us)).await?;
+    }
+    cancel_point_expiries(metadata, directory, until_us).await
+}
 
 impl Storage {
     /// The times at which branches are deleted, in microseconds since 1970 UTC.

@@ -39,6 +39,7 @@ mod storage;
 mod view;
 
 pub use computes::Computes;
+pub use expiry::cancel_expiries;
 pub use operation::{Operation, Progress, Refusal, RefusalKind, Request, Verb};
 pub use record::{AutoScaling, Instance, InstanceType, Node, NodeState, Order, OrderKind};
 pub use restore_points::RestorePoint;

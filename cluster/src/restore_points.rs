@@ -2,8 +2,10 @@
 //!
 //! The record is written before the lease and removed after it, so no lease exists that operators cannot see.
 
-use logstore::client::SwapOutcome;
+use logstore::client::{MetadataClient, SwapOutcome};
 use pageserver::cluster::branches::BranchPoint;
+use pageserver::cluster::directory::Directory;
+use pageserver::cluster::record::LeaseRecord;
 use serde::{Deserialize, Serialize};
 use storage::{BranchId, Lsn};
 
@@ -43,6 +45,26 @@ impl RestorePoint {
 
 fn lease_name(point: &str) -> String {
     format!("point:{point}")
+}
+
+/// Makes the restore points permanent that would expire up to `until_us`, and their leases.
+pub(crate) async fn cancel_point_expiries(
+    metadata: &dyn MetadataClient,
+    directory: &Directory,
+    until_us: u64,
+) -> Result<(), Refusal> {
+    for (key, value) in metadata.list(POINTS).await? {
+        let point: RestorePoint = decode(&key, &value)?;
+        if point.expires_us.is_some_and(|expires_us| expires_us <= until_us) {
+            let endless = |lease: LeaseRecord| LeaseRecord { until_us: u64::MAX, ..lease };
+            directory
+                .change_lease(BranchId(point.branch), &lease_name(&point.name), &|found| Ok(found.map(endless)))
+                .await?;
+            let permanent = |found: RestorePoint| RestorePoint { expires_us: None, ..found };
+            change(metadata, &key, |found: Option<RestorePoint>| found.map(permanent)).await?;
+        }
+    }
+    Ok(())
 }
 
 impl Storage {

@@ -234,6 +234,7 @@ async fn back_up(dice: Dice, (from, to): (Bucket, Bucket), gate: Gate, report: A
 
 /// Repeats a restore until one is not killed.
 async fn restore(dice: &Dice, bucket: &Bucket, source: &Source, report: &Mutex<Restores>) -> Summary {
+    let mut was_replaced = false;
     loop {
         let budget = budget(dice, 50, 150);
         let target = Stores::single(bucket.client(dice, &Gate::open(), budget.clone()));
@@ -242,6 +243,8 @@ async fn restore(dice: &Dice, bucket: &Bucket, source: &Source, report: &Mutex<R
         match restored.await {
             Ok(summary) => return summary,
             Err(_) if *budget.lock() == Some(0) => report.lock().interrupted += 1,
+            // A newer backup has replaced the planned one. The store is closed now, so this happens once.
+            Err(BackupError::NotFound(_)) if !was_replaced => was_replaced = true,
             Err(error) => panic!("a restore fails: {error}"),
         }
     }
