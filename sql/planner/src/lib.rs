@@ -213,6 +213,6 @@ fn note_null_extended(rel: &Rel, set: &mut ColumnSet) {
         set.union_with(&ColumnSet::output(rel));
     }
     if let Rel::Map { exprs, .. } = rel {
-        exprs.iter().filter(|(_, expr)| expr.is_group_value()).for_each(|(id, _)| _ = set.insert(*id));
+        exprs.iter().filter(|(_, expr)| expr.is_group_value()).for_each(|(id, _)| set.insert(*id));
     }
 }

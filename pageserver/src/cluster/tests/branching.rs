@@ -107,7 +107,7 @@ async fn what_is_refused_and_what_goes() {
         |outcome: Result<(), crate::cluster::directory::DirectoryError>| outcome.expect_err("refused").to_string();
     let (grandchild, _) = create(&cluster, "grand", "timed", BranchPoint::Now).await.expect("made");
     wait_until_served(&client, grandchild).await;
-    assert!(told(admin.delete("main").await).contains("began with"));
+    assert!(told(admin.delete("main").await).contains("cannot be deleted"));
     assert!(told(admin.delete("timed").await).contains("comes from"));
     assert!(told(admin.delete("nothing").await).contains("there is no branch"));
     for name in ["grand", "timed"] {
