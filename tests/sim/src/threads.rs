@@ -103,7 +103,7 @@ pub fn block_on<F: Future>(future: F) -> F::Output {
 }
 
 /// Gives the thread the baton whenever it is woken, while its process runs.
-async fn drive(process: Arc<Process>, baton: Arc<Baton>) {
+async fn drive(process: Arc<Process>, baton: Arc<Baton>, thread: std::thread::JoinHandle<()>) {
     let mut gate: Option<Pin<Box<dyn Future<Output = ()> + Send>>> = None;
     std::future::poll_fn(|context| {
         if gate.is_none() && !process.runs() {
@@ -119,6 +119,8 @@ async fn drive(process: Arc<Process>, baton: Arc<Baton>) {
         if baton.lend(context.waker()) { Poll::Ready(()) } else { Poll::Pending }
     })
     .await;
+    // Its thread-local destructors advance the page cache's epochs. Beside the simulation, they would free frames in real time.
+    thread.join().expect("a panic ends the seed's process");
 }
 
 impl Scheduler for Threads {
@@ -146,7 +148,7 @@ impl Scheduler for Threads {
             of_thread.give_back(Turn::Ended);
         };
         let thread = std::thread::Builder::new().name(name.into()).stack_size(STACK_BYTES);
-        thread.spawn(run).expect("a thread can be started");
-        self.process.spawn(drive(self.process.clone(), baton));
+        let thread = thread.spawn(run).expect("a thread can be started");
+        self.process.spawn(drive(self.process.clone(), baton, thread));
     }
 }
