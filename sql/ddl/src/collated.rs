@@ -18,8 +18,7 @@ use crate::types::{BaseType, DataType};
 impl DdlTransaction<'_> {
     /// The collation that COLLATE names for a value of a type, locked.
     pub fn named_collation(&mut self, CollationName(name): &CollationName, data_type: DataType) -> Result<Oid> {
-        self.require_named_schema(name)?;
-        self.require_usage(name)?;
+        self.require_usable_schema(name)?;
         let found = self.catalog.require_collation(name, self.context.search_path);
         let oid = found.map_err(|error| self.place(error, name.pos))?.oid;
         if !collation::is_collatable(data_type) {

@@ -42,8 +42,7 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateCollation)
 }
 
 fn copy_of(work: &DdlTransaction<'_>, source: &ast::QualifiedName) -> Result<Collation> {
-    work.require_named_schema(source)?;
-    work.require_usage(source)?;
+    work.require_usable_schema(source)?;
     let found = work.catalog.require_collation(source, work.context.search_path)?;
     if found.provider == Provider::Default {
         return Err(invalid("collation \"default\" cannot be copied"));

@@ -309,6 +309,12 @@ impl<'a> DdlTransaction<'a> {
         qualified(name, self)?.schema.iter().try_for_each(|schema| self.schema(schema).map(drop))
     }
 
+    /// As [`Self::require_named_schema`], and 42501 unless the role may look into the schema.
+    pub fn require_usable_schema(&self, name: &ast::QualifiedName) -> Result<()> {
+        self.require_named_schema(name)?;
+        self.require_usage(&qualified(name, self)?)
+    }
+
     /// The schema that a new object goes to, locked against being dropped.
     pub fn creation_schema(&mut self, name: &QualifiedName) -> Result<Oid> {
         let schema = match &name.schema {
