@@ -31,6 +31,7 @@ mod log_check;
 mod metrics;
 mod page_gc;
 mod positions;
+mod reclamation;
 mod sequencer;
 mod serializable;
 mod shipper;

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use base::page_reads::Tier;
-use crossbeam_epoch as epoch;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use pageserver::client::{PageError, PageImage, Priority};
@@ -18,6 +17,7 @@ use tokio::time::Instant;
 
 use super::fetch::Route;
 use super::{CacheError, Frame, PageCache, SnapshotReader, statistics};
+use crate::reclamation;
 
 /// Pages of one load at most: 8 MiB.
 const MAX_BATCH_PAGES: usize = 1024;
@@ -115,7 +115,7 @@ impl PageCache {
 
     /// The pages without a version in memory that holds `at`.
     fn missing(&self, pages: &mut dyn Iterator<Item = PageNo>, at: Lsn) -> Vec<PageNo> {
-        let guard = epoch::pin();
+        let guard = reclamation::pin();
         pages.filter(|page| self.find(*page, at, &guard).is_none()).collect()
     }
 

@@ -10,12 +10,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crossbeam_epoch as epoch;
 use storage::Lsn;
 use tokio::time::Instant;
 
 use super::pool::{Frame, frames_of};
 use super::{PageCache, Replaced};
+use crate::reclamation;
 use crate::threads::{self, Thread};
 
 /// How often the thread runs when it is not woken.
@@ -136,7 +136,7 @@ impl PageCache {
             if self.make_room() == 0 {
                 break;
             }
-            epoch::pin().flush();
+            reclamation::pin().flush();
         }
         self.resize();
     }

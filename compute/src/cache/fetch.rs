@@ -5,7 +5,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use base::page_reads::Tier;
-use crossbeam_epoch as epoch;
 use hashbrown::HashMap;
 use hashbrown::hash_map::Entry;
 use pageserver::client::{GetPage, PageError, PageImage, Priority};
@@ -18,6 +17,7 @@ use tokio::time::Instant;
 use super::pool::Frame;
 use super::{CacheError, PageCache, PinnedPage, statistics};
 use crate::blocking::{INTERRUPT_POLL, block_on, blocking, check_interrupt};
+use crate::reclamation;
 use crate::threads;
 
 /// How long a page server may be away, or make no progress through the log, before a statement fails.
@@ -80,7 +80,7 @@ impl PageCache {
         at: Lsn,
         take: impl Fn(&Self) -> Result<Frame, CacheError>,
     ) -> Result<PinnedPage, CacheError> {
-        debug_assert!(!epoch::is_pinned(), "fetching page {page} under an epoch guard");
+        debug_assert!(!reclamation::is_pinned(), "fetching page {page} under an epoch guard");
         loop {
             if let Some(found) = self.pin_version(page, at) {
                 return Ok(found);
@@ -102,7 +102,7 @@ impl PageCache {
 
     /// The version that holds `at`, pinned, if it is in memory.
     pub(super) fn pin_version(&self, page: PageNo, at: Lsn) -> Option<PinnedPage> {
-        let guard = epoch::pin();
+        let guard = reclamation::pin();
         let frame = self.find(page, at, &guard)?;
         self.pool.pin(frame);
         let prefetched_from = &self.pool.header(frame).prefetched_from;
@@ -264,7 +264,7 @@ impl PageCache {
     /// Whether the version in memory that holds `at` has these bytes; `None` when there is none.
     pub(crate) fn resident_bytes_are(&self, page: PageNo, at: Lsn, expected: &Page) -> Option<bool> {
         debug_assert!(at <= self.positions.sealed());
-        let guard = epoch::pin();
+        let guard = reclamation::pin();
         let frame = self.find(page, at, &guard)?;
         // SAFETY: it holds `at`, so it is sealed and never changes; the guard keeps the frame.
         Some(unsafe { self.pool.page(frame) }.bytes() == expected.bytes())
@@ -273,7 +273,7 @@ impl PageCache {
     /// A copy of the version in memory that holds `at`, not above the sealed boundary.
     pub(crate) fn resident_copy(&self, page: PageNo, at: Lsn) -> Option<Box<Page>> {
         debug_assert!(at <= self.positions.sealed());
-        let guard = epoch::pin();
+        let guard = reclamation::pin();
         let frame = self.find(page, at, &guard)?;
         // SAFETY: as in `resident_bytes_are`.
         Some(Box::new(unsafe { self.pool.page(frame) }.clone()))
@@ -334,7 +334,7 @@ impl PageCache {
         self.make_room();
         // Frames come back an epoch or two after they were unlinked.
         (0..8).find_map(|_| {
-            epoch::pin().flush();
+            reclamation::pin().flush();
             self.pool.take()
         })
     }
@@ -347,7 +347,7 @@ impl PageCache {
         }
         self.wake_upkeep();
         self.make_room();
-        epoch::pin().flush();
+        reclamation::pin().flush();
         self.pool.take().or_else(|| self.pool.take_reserved()).ok_or(CacheError::NoRoom)
     }
 
@@ -361,7 +361,7 @@ impl PageCache {
             }
             check_interrupt().map_err(CacheError::Interrupted)?;
             self.make_room();
-            epoch::pin().flush();
+            reclamation::pin().flush();
             if self.pool.available() < wanted {
                 blocking(|| threads::sleep(Duration::from_micros(200)));
             }
@@ -374,7 +374,7 @@ impl PageCache {
     pub(crate) fn load_current(self: &Arc<Self>, page: PageNo) -> Result<PinnedPage, CacheError> {
         loop {
             {
-                let guard = epoch::pin();
+                let guard = reclamation::pin();
                 if let Some(frame) = self.current(page, &guard) {
                     self.pool.header(frame).touch();
                     self.pool.pin(frame);

@@ -34,7 +34,6 @@ mod working_set;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
-use crossbeam_epoch::{self as epoch, Guard};
 use logstore::client::EpochGrant;
 use pagecache::disk::DiskCache;
 use pageserver::client::PageClient;
@@ -51,6 +50,7 @@ pub(crate) use reader::{GuardedReader, PinnedPage, SnapshotReader};
 pub(crate) use statistics::thread_reads;
 
 use crate::positions::Positions;
+use crate::reclamation::{self, Guard};
 use crate::snapshot::{Snapshot, Snapshots};
 use crate::tiers::{MemoryScale, TierConfig};
 use directory::Directory;
@@ -246,14 +246,14 @@ impl PageCache {
 
     /// True when the version that holds `at` is also the current one: nothing has changed since.
     pub(crate) fn unchanged_since(&self, page: PageNo, at: Lsn) -> bool {
-        let guard = epoch::pin();
+        let guard = reclamation::pin();
         self.current(page, &guard).is_some_and(|frame| self.pool.header(frame).lsn() <= at)
     }
 
     /// No published record of a page lies above this LSN, whether the page is in memory or not. The sequencer's holder learns it of
     /// all records, while no batch is open.
     pub(crate) fn last_change(&self, page: PageNo) -> Lsn {
-        let _guard = epoch::pin();
+        let _guard = reclamation::pin();
         let slot = self.directory.slot(page);
         let newest = Self::frame(slot.newest.load(Ordering::Acquire)).map(|frame| self.pool.header(frame));
         let lsn = newest.map_or(Lsn::ZERO, |header| header.lsn());
@@ -364,7 +364,7 @@ impl PageCache {
             return;
         }
         let pool = self.pool.clone();
-        let guard = epoch::pin();
+        let guard = reclamation::pin();
         guard.defer(move || pool.release_unlinked(&frames));
         guard.flush();
     }
@@ -513,7 +513,7 @@ impl PageCache {
         if self.pool.available() < self.pool.limit() / 16 {
             return None;
         }
-        let guard = epoch::pin();
+        let guard = reclamation::pin();
         let sealed = self.positions.sealed();
         // What an open group has changed already needs no copy: most of the hottest pages.
         let source = self.current(page, &guard).map(|frame| (frame, self.pool.header(frame).lsn()));

@@ -3,13 +3,13 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-use crossbeam_epoch::{self as epoch, Guard};
 use storage::btree::PageReader;
 use storage::page::Page;
 use storage::{Lsn, PageNo};
 
 use super::pool::{Frame, FramePool};
 use super::{CacheError, PageCache};
+use crate::reclamation::{self, Guard};
 
 /// A version held by a pin: for cursors, and across waits.
 pub(crate) struct PinnedPage {
@@ -93,7 +93,7 @@ impl PageReader for GuardedReader<'_> {
 
     #[inline]
     fn page(&self, page: PageNo) -> Result<PageRef<'_>, CacheError> {
-        let guard = epoch::pin();
+        let guard = reclamation::pin();
         let Some(frame) = self.cache.find(page, self.at, &guard) else { return self.missing(page) };
         self.cache.counters.reads.hit();
         // SAFETY: it holds `at`, so it is sealed; the reference lives no longer than the guard beside it.

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use crossbeam_epoch as epoch;
 use logstore::client::EpochGrant;
 use storage::{BranchId, Epoch, Lsn, PageNo};
 use tokio::runtime::Runtime;
@@ -12,6 +11,7 @@ use super::eviction::Collector;
 use super::pool::FramePool;
 use super::{CacheConfig, CacheError, PageCache};
 use crate::positions::Positions;
+use crate::reclamation;
 use crate::snapshot::Snapshots;
 use crate::testing::{MemoryLog, ReplayPages};
 
@@ -47,7 +47,7 @@ fn fetched(cache: &PageCache, lsn: u64, at: u64) -> Result<(), CacheError> {
 
 /// Pretends that a batch ending at `lsn` changed the page; then that its group is durable.
 fn changed(cache: &PageCache, lsn: u64) {
-    let guard = epoch::pin();
+    let guard = reclamation::pin();
     let (mut changes, mut replaced) = (Vec::new(), Vec::new());
     // SAFETY: the test is alone.
     unsafe {
@@ -62,7 +62,7 @@ fn changed(cache: &PageCache, lsn: u64) {
 
 /// The LSNs of the versions found at each of `ats`.
 fn found(cache: &PageCache, ats: &[u64]) -> Vec<Option<u64>> {
-    let guard = epoch::pin();
+    let guard = reclamation::pin();
     let find = |at: &u64| cache.find(PAGE, Lsn(*at), &guard).map(|frame| cache.pool.header(frame).lsn().0);
     ats.iter().map(find).collect()
 }
@@ -118,7 +118,7 @@ fn eviction_remembers_the_last_change_and_spares_the_undurable() {
     fetched(&cache, 200, 220).expect("sound");
     assert_eq!(found(&cache, &[220, 7000]), [Some(200), Some(200)]);
     // Applied, but not durable.
-    let guard = epoch::pin();
+    let guard = reclamation::pin();
     let mut changes = Vec::new();
     // SAFETY: the test is alone.
     unsafe {
@@ -139,7 +139,7 @@ fn within_a_group_a_page_is_copied_once() {
     let cache = cache(&runtime, 64);
     fetched(&cache, 40, 100).expect("sound");
     let batch = |lsn: u64| {
-        let guard = epoch::pin();
+        let guard = reclamation::pin();
         let (mut changes, mut replaced) = (Vec::new(), Vec::new());
         // SAFETY: the test is alone.
         unsafe {

@@ -3,7 +3,6 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use crossbeam_epoch as epoch;
 use pagecache::page_list::{MAX_LISTED_PAGES, PageList};
 use pageserver::client::{GetPage, PageImage, Priority};
 use storage::page::{PAGE_SIZE_BYTES, Page};
@@ -12,6 +11,7 @@ use tokio::time::sleep;
 
 use super::pool::Frame;
 use super::{MAX_PAGES, PageCache};
+use crate::reclamation;
 
 /// Pages of one request. There is one request at a time, so that statements keep most of the page servers' capacity.
 const BATCH_PAGES: usize = 64;
@@ -106,7 +106,7 @@ impl PageCache {
     /// The request for a listed page, unless it is cached here or has no room.
     fn warm_request(&self, page: PageNo, at: Lsn, target: Target) -> Option<GetPage> {
         {
-            let guard = epoch::pin();
+            let guard = reclamation::pin();
             if let Some(frame) = self.current(page, &guard) {
                 if target == Target::Memory {
                     self.pool.header(frame).touch();
@@ -168,7 +168,7 @@ impl PageCache {
     /// Loads a page from the disk cache before a standby applies a record to it. The entry there would be out of date otherwise,
     /// and the pages that are written most would be missing after a failover.
     pub(crate) fn load_for_redo(&self, page: PageNo) {
-        if self.lower.disk.is_some() && self.current(page, &epoch::pin()).is_none() {
+        if self.lower.disk.is_some() && self.current(page, &reclamation::pin()).is_none() {
             self.load_from_disk(&self.request_for(page, self.positions.durable(), Priority::Background));
         }
     }
@@ -178,7 +178,7 @@ impl PageCache {
     pub(crate) fn changed_after(&self, since: Lsn) -> Vec<(PageNo, Lsn)> {
         let mut changed = Vec::new();
         self.directory.for_each_leaf(|first, slots| {
-            let _guard = epoch::pin();
+            let _guard = reclamation::pin();
             for (page, slot) in (first.0..).zip(slots) {
                 // In this order: eviction raises `evicted_lsn` before it unlinks.
                 let newest =

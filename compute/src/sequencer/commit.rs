@@ -4,7 +4,6 @@ use std::sync::atomic::Ordering;
 
 use base::error::{Result, SqlError, SqlState};
 use bytes::Bytes;
-use crossbeam_epoch as epoch;
 use parking_lot::MutexGuard;
 use smallvec::SmallVec;
 use storage::btree::{self, Depth, LocatedPages, Prepared};
@@ -15,6 +14,7 @@ use super::writer::{BatchWriter, NewestReader};
 use super::{Inner, Sequencer, SequencerError};
 use crate::blocking::{INTERRUPT_POLL, blocking, check_interrupt};
 use crate::cache::{CacheError, CopiedPage, GuardedReader, PinnedPage, SnapshotReader};
+use crate::reclamation;
 use crate::serializable::Validation;
 use crate::threads;
 use crate::transaction::{TreeWrites, Writes};
@@ -306,7 +306,7 @@ impl Sequencer {
         copies: &mut [CopiedPage],
         change: impl FnOnce(&mut BatchWriter<'_>) -> Result<(), SequencerError>,
     ) -> Result<Lsn, SequencerError> {
-        let guard = epoch::pin();
+        let guard = reclamation::pin();
         let _residency = self.cache.hold_residency();
         inner.encoder.begin();
         if std::mem::take(&mut inner.writes_catalog) {
@@ -356,7 +356,7 @@ impl Sequencer {
         loop {
             let outcome = {
                 let _inner = self.enter()?;
-                let guard = epoch::pin();
+                let guard = reclamation::pin();
                 read(&NewestReader::new(&self.cache, &guard))
             };
             match outcome {

@@ -3,12 +3,12 @@
 use std::sync::atomic::Ordering;
 
 use base::error::{Result, SqlError, SqlState};
-use crossbeam_epoch as epoch;
 use storage::Lsn;
 use storage::batch::Batch;
 use storage::redo::redo;
 
 use super::{Inner, Sequencer};
+use crate::reclamation;
 
 impl Sequencer {
     /// Applies a batch to the pages that are in memory, and notes of the others that they have changed. Readers see
@@ -18,7 +18,7 @@ impl Sequencer {
         {
             let mut inner = self.lock_inner();
             let Inner { changes, replaced: made, .. } = &mut *inner;
-            let guard = epoch::pin();
+            let guard = reclamation::pin();
             let _residency = self.cache.hold_residency();
             for record in batch.records() {
                 let record = record.map_err(|error| damaged(batch.start_lsn, error.0))?;

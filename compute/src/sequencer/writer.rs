@@ -2,7 +2,6 @@
 //! the holder of the sequencer reads them.
 
 use base::error::SqlError;
-use crossbeam_epoch::Guard;
 use storage::PageNo;
 use storage::batch::BatchEncoder;
 use storage::btree::{PageReader, PageWriter, TreeError};
@@ -11,6 +10,7 @@ use storage::record::RedoOp;
 
 use super::SequencerError;
 use crate::cache::{Change, CopiedPage, PageCache};
+use crate::reclamation::Guard;
 
 /// Exists only while its maker holds the sequencer.
 pub(super) struct BatchWriter<'a> {
