@@ -240,6 +240,7 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
         computes: Arc::new(computes().of_one_process(MAX_REPLICAS)),
         storage: Arc::new(storage.of_one_process()),
         backups,
+        write_address: Some(shell::reachable(address)),
         ..api
     };
     crate::tokens::report(log.client(), "dev", "dev".to_owned(), Secret::default());
