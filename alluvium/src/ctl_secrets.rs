@@ -1,6 +1,6 @@
 //! `alluvium ctl secrets` and `alluvium ctl rotate-tokens`: the passwords and tokens of a cluster, as files in one directory.
 //!
-//! With `--distribute`, each file is also copied into a directory for those who need it, which containers can mount separately.
+//! With `--distribute`, each file is also copied into a directory for its kind of secret, which containers can mount separately.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -43,7 +43,7 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 struct Files {
     /// Directory with all secrets of the cluster.
     directory: PathBuf,
-    /// Also copy the files into subdirectories of this one, by who needs them: cluster, store, postgres, api, store-root, grafana.
+    /// Also copy the files into subdirectories of this one, one for each kind of secret: cluster, store, postgres, api, store-root, grafana.
     #[arg(long, env = "ALLUVIUM_DISTRIBUTE_SECRETS")]
     distribute: Option<PathBuf>,
 }

@@ -114,7 +114,7 @@ impl S3Arguments {
         let Some(key) = probe_key(url) else { return Ok(()) };
         let lacks_bucket = |error: &str| error.contains("NoSuchBucket");
         let mut outcome = store.probe(&key).await.map_err(|error| error.to_string());
-        // Whoever runs a store of their own wants no other step. On Amazon's, buckets belong to whoever pays for them.
+        // A missing bucket is created only on a self-hosted store. On Amazon S3 the account's owner creates it.
         if self.store_endpoint.is_some() && outcome.as_ref().is_err_and(|error| lacks_bucket(error)) {
             create_bucket(url, &self.options()?)
                 .await

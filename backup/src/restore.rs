@@ -101,7 +101,7 @@ struct Import {
 pub struct Restore {
     target: Stores,
     steps: Steps,
-    /// What it would do. Beside a cluster that still runs, [`Restore::run`] may keep more.
+    /// The plan of the restore. Beside a cluster that still runs, [`Restore::run`] may keep more.
     pub summary: Summary,
 }
 

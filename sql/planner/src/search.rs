@@ -133,7 +133,7 @@ pub(super) struct Searching<'a> {
 }
 
 impl<'a> Searching<'a> {
-    /// What a predicate compares a column with, and how well a search answers it. `collator` orders the column in the index.
+    /// The value that a predicate compares a column with, and how well a search answers it. `collator` orders the column in the index.
     fn compared(
         &self,
         predicate: &'a Scalar,

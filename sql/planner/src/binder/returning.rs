@@ -15,7 +15,7 @@ use crate::error::{Result, SqlError, SqlState};
 use crate::simplify::substitute;
 use crate::types::{DataType, Datum};
 
-/// What a statement does to the rows that it returns.
+/// The kind of change that produced the rows of RETURNING.
 #[derive(Clone, Copy)]
 pub(super) enum Change {
     /// With the column that tells whether ON CONFLICT has updated the row.
