@@ -34,6 +34,7 @@ use types::functions;
 
 mod activity;
 mod advisory;
+mod auto_traits;
 mod block;
 mod check;
 mod connect;
