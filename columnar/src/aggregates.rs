@@ -107,6 +107,8 @@ impl AggregateUDFImpl for Function {
                     distinct,
                     match of {
                         DataType::Utf8View => Box::new(BytesViewDistinctCountAccumulator::new(OutputType::Utf8View)),
+                        DataType::BinaryView =>
+                            Box::new(BytesViewDistinctCountAccumulator::new(OutputType::BinaryView)),
                         DataType::Boolean => Box::new(BooleanDistinctCountAccumulator::new()),
                         _ => return not_impl_err!("count of different values of type {of}"),
                     }

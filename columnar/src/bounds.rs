@@ -3,8 +3,8 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
-use arrow::datatypes::SchemaRef;
+use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, new_empty_array};
+use arrow::datatypes::{DataType, SchemaRef};
 use datafusion_common::{Result, ScalarValue};
 use datafusion_expr::Operator;
 use datafusion_functions_aggregate_common::min_max::{max_batch, min_batch};
@@ -14,15 +14,30 @@ use datafusion_physical_expr_common::physical_expr::PhysicalExpr;
 /// Their places in the arrays that [`bounds`] makes.
 const LEAST: usize = 0;
 const GREATEST: usize = 1;
+/// Longer texts are no bounds, because bounds are never evicted.
+const LONGEST_BOUND_BYTES: usize = 1024;
 
-/// The least and the greatest value; NULL when there are no others.
+/// The least and the greatest value; NULL when there are no others. Empty where they are not known.
 pub(crate) fn bounds(values: &ArrayRef) -> Result<ArrayRef> {
-    ScalarValue::iter_to_array([min_batch(values)?, max_batch(values)?])
+    let unknown = || new_empty_array(values.data_type());
+    if *values.data_type() == DataType::BinaryView && values.null_count() < values.len() {
+        return Ok(unknown());
+    }
+    let both = ScalarValue::iter_to_array([min_batch(values)?, max_batch(values)?])?;
+    let mut texts = both.as_string_view_opt().into_iter().flatten().flatten();
+    Ok(if texts.any(|text| text.len() > LONGEST_BOUND_BYTES) { unknown() } else { both.clone() })
+}
+
+/// Whether [`bounds`] are those of a column that has only NULLs.
+pub(crate) fn are_of_nulls(bounds: &ArrayRef) -> bool {
+    bounds.null_count() > 0
 }
 
 /// What one of the bounds has to pass for any row to pass a filter.
 pub(crate) struct Test {
+    column: usize,
     bound: usize,
+    /// Over the column's bounds alone.
     passes: Arc<dyn PhysicalExpr>,
 }
 
@@ -64,9 +79,10 @@ pub(crate) fn tests(filters: &[Arc<dyn PhysicalExpr>]) -> Vec<Test> {
     let mut tests = Vec::new();
     for filter in filters {
         let Some((column, operator, constant)) = comparison(filter) else { continue };
+        let Some(column) = column.downcast_ref::<Column>().map(Column::index) else { continue };
         let mut add = |bound, operator| {
-            let passes = Arc::new(BinaryExpr::new(column.clone(), operator, constant.clone()));
-            tests.push(Test { bound, passes });
+            let passes = Arc::new(BinaryExpr::new(Arc::new(Column::new("bounds", 0)), operator, constant.clone()));
+            tests.push(Test { column, bound, passes });
         };
         match operator {
             Operator::Lt | Operator::LtEq => add(LEAST, operator),
@@ -82,12 +98,13 @@ pub(crate) fn tests(filters: &[Arc<dyn PhysicalExpr>]) -> Vec<Test> {
 }
 
 /// Whether a row may pass all filters, by the bounds of the columns in `schema`.
-pub(crate) fn may_pass(tests: &[Test], schema: &SchemaRef, bounds: Vec<ArrayRef>) -> Result<bool> {
-    if tests.is_empty() {
-        return Ok(true);
-    }
-    let bounds = RecordBatch::try_new(schema.clone(), bounds)?;
+pub(crate) fn may_pass(tests: &[Test], schema: &SchemaRef, bounds: &[ArrayRef]) -> Result<bool> {
     for test in tests {
+        let bounds = &bounds[test.column];
+        if bounds.is_empty() || bounds.data_type() != schema.field(test.column).data_type() {
+            continue;
+        }
+        let bounds = RecordBatch::try_from_iter([("bounds", bounds.clone())])?;
         let passing = test.passes.evaluate(&bounds)?.into_array(bounds.num_rows())?;
         let passing = passing.as_boolean();
         if passing.is_null(test.bound) || !passing.value(test.bound) {
@@ -100,7 +117,7 @@ pub(crate) fn may_pass(tests: &[Test], schema: &SchemaRef, bounds: Vec<ArrayRef>
 #[cfg(test)]
 mod tests {
     use arrow::array::Int32Array;
-    use arrow::datatypes::{DataType, Field, Schema};
+    use arrow::datatypes::{Field, Schema};
 
     use super::*;
 
@@ -113,7 +130,7 @@ mod tests {
             let (left, right) = if is_swapped { (constant, column) } else { (column, constant) };
             let filter: Arc<dyn PhysicalExpr> = Arc::new(BinaryExpr::new(left, operator, right));
             let values: ArrayRef = Arc::new(Int32Array::from(values.to_vec()));
-            may_pass(&tests(&[filter]), &schema, vec![bounds(&values).expect("bounds")]).expect("an answer")
+            may_pass(&tests(&[filter]), &schema, &[bounds(&values).expect("bounds")]).expect("an answer")
         };
         let values = [Some(7), None, Some(3), Some(5)];
         for operator in [Operator::Lt, Operator::LtEq, Operator::Eq, Operator::GtEq, Operator::Gt, Operator::NotEq] {

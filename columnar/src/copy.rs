@@ -14,25 +14,24 @@ mod tests;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use arrow::datatypes::DataType;
 use bytes::Bytes;
 use sql::catalog::Table;
 use sql::error::{Result, SqlError, SqlState};
 use sql::store::Statement;
 
 use crate::cache::ColumnCache;
+use crate::column_id::{ColumnId, ColumnType};
 use crate::masked::{Masked, merge};
 use crate::segment::{Range, SEGMENT_BYTES, SEGMENT_ROWS, Segment, SegmentWriter};
-use crate::values::arrow_type;
 
 /// A segment with more changed rows than one in so many is rebuilt.
 const REBUILT_FROM: usize = 32;
 
 /// Which columns a copy has, and where they are kept. Copies that derive from one reading of a table share it.
 pub(crate) struct Layout {
-    /// Positions in the table, ascending.
-    pub(crate) columns: Vec<usize>,
-    pub(crate) types: Vec<DataType>,
+    /// Ascending.
+    pub(crate) columns: Vec<ColumnId>,
+    pub(crate) types: Vec<ColumnType>,
     pub(crate) cache: Arc<ColumnCache>,
 }
 
@@ -53,22 +52,22 @@ pub(crate) fn refused(reason: impl Into<String>) -> SqlError {
 
 impl Layout {
     /// An error if a column has been dropped, or its type has no columnar form.
-    pub(crate) fn new(table: &Table, columns: Vec<usize>, cache: &Arc<ColumnCache>) -> Result<Layout> {
-        let types: Option<Vec<DataType>> = columns.iter().map(|column| column_type(table, *column)).collect();
+    pub(crate) fn new(table: &Table, columns: Vec<ColumnId>, cache: &Arc<ColumnCache>) -> Result<Layout> {
+        let types: Option<Vec<ColumnType>> = columns.iter().map(|column| column.type_in(table)).collect();
         let types = types.ok_or_else(|| refused("a column's type has no columnar form"))?;
         Ok(Layout { columns, types, cache: cache.clone() })
     }
 
-    /// Whether it has these columns, and all of its columns have the types that the table has.
-    pub(crate) fn has(&self, table: &Table, columns: &[usize]) -> bool {
-        columns.iter().all(|column| self.columns.contains(column))
-            && self.columns.iter().zip(&self.types).all(|(column, of)| column_type(table, *column).as_ref() == Some(of))
+    /// The place of a column among its own. Panics if it has no such column.
+    pub(crate) fn place(&self, column: &ColumnId) -> usize {
+        self.columns.binary_search(column).expect("the copy was chosen for this column")
     }
-}
 
-/// The Arrow type of a table's column, if it exists and has one.
-pub(crate) fn column_type(table: &Table, column: usize) -> Option<DataType> {
-    arrow_type(table.columns.get(column).filter(|column| !column.dropped)?.data_type)
+    /// Whether it has these columns, and all of its columns have the types that the table has.
+    pub(crate) fn has(&self, table: &Table, columns: &[ColumnId]) -> bool {
+        columns.iter().all(|column| self.columns.contains(column))
+            && self.columns.iter().zip(&self.types).all(|(column, of)| column.type_in(table).as_ref() == Some(of))
+    }
 }
 
 impl TableCopy {
@@ -99,10 +98,10 @@ impl TableCopy {
         self.all().map(|masked| masked.segment.bytes).sum()
     }
 
-    /// The size of a column; `column`: its position in the table.
-    pub(crate) fn column_bytes(&self, column: usize) -> usize {
-        let Some(at) = self.layout.columns.iter().position(|known| *known == column) else { return 0 };
-        self.all().map(|masked| masked.segment.columns[at].bytes).sum()
+    /// The size of the column at a position of the table, with that of its paths.
+    pub(crate) fn column_bytes(&self, position: usize) -> usize {
+        let columns = self.all().flat_map(|masked| self.layout.columns.iter().zip(&masked.segment.columns));
+        columns.filter(|(id, _)| id.position == position).map(|(_, column)| column.bytes).sum()
     }
 
     /// Rows in patches or rows masked in segments, whichever are more.

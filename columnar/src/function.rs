@@ -64,6 +64,9 @@ fn substring(text: &str, skipped: usize, length: usize) -> &str {
 
 impl Kind {
     fn call(&self, values: &ArrayRef) -> Result<ArrayRef> {
+        if crate::values::has_odd_times(values) {
+            return datafusion_common::exec_err!("a time beyond the calendar");
+        }
         Ok(match self {
             Kind::Substring { skipped, length } => {
                 let texts = values.as_string_view().iter();

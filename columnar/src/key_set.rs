@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch};
-use arrow::datatypes::{DataType, Date32Type, Int16Type, Int32Type, Int64Type, Schema, SchemaRef};
+use arrow::datatypes::{DataType, Date32Type, Decimal128Type, Int16Type, Int32Type, Int64Type, Schema, SchemaRef};
 use datafusion_common::Result;
 use datafusion_common::tree_node::TreeNodeRecursion;
 use datafusion_execution::{SendableRecordBatchStream, TaskContext};
@@ -39,7 +39,14 @@ pub(crate) struct Keys {
 }
 
 fn is_whole(of: &DataType) -> bool {
-    matches!(of, DataType::Int16 | DataType::Int32 | DataType::Int64 | DataType::Date32)
+    matches!(of, DataType::Int16 | DataType::Int32 | DataType::Int64 | DataType::Date32 | DataType::Decimal128(..))
+}
+
+/// The key of a decimal's mantissa or a uuid. A number that fits in 64 bits is its own key, as it is in a packed column.
+#[inline]
+pub(crate) fn folded(number: i128) -> i64 {
+    let low = number as i64;
+    low ^ (number >> 64) as i64 ^ (low >> 63)
 }
 
 /// Calls `found` with the numbers of an array that are not NULL.
@@ -48,6 +55,7 @@ fn each(array: &ArrayRef, found: &mut impl FnMut(i64)) {
         DataType::Int16 => array.as_primitive::<Int16Type>().iter().flatten().for_each(|value| found(value.into())),
         DataType::Int32 => array.as_primitive::<Int32Type>().iter().flatten().for_each(|value| found(value.into())),
         DataType::Date32 => array.as_primitive::<Date32Type>().iter().flatten().for_each(|value| found(value.into())),
+        DataType::Decimal128(..) => array.as_primitive::<Decimal128Type>().iter().flatten().map(folded).for_each(found),
         _ => array.as_primitive::<Int64Type>().iter().flatten().for_each(found),
     }
 }
@@ -105,7 +113,7 @@ pub(crate) struct KeyFilter {
 }
 
 impl KeyFilter {
-    /// None for keys that are not whole numbers or no plain columns.
+    /// None for keys that are not numbers inside or no plain columns.
     pub(crate) fn new(key: &Arc<dyn PhysicalExpr>, keys: &Arc<KeySet>, schema: &Schema) -> Option<KeyFilter> {
         let is_column = key.downcast_ref::<Column>().is_some();
         let is_whole = key.data_type(schema).is_ok_and(|of| is_whole(&of));

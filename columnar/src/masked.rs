@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, BinaryArray, BooleanBufferBuilder};
+use arrow::array::{Array, BinaryArray, BooleanBufferBuilder};
 use arrow::buffer::BooleanBuffer;
 use arrow::compute::interleave;
 use sql::error::{Result, SqlError};
 
 use crate::copy::Layout;
+use crate::forms::{common_form, converted, narrowed};
 use crate::packed::Rows;
 use crate::segment::{Range, SEGMENT_BYTES, SEGMENT_ROWS, Segment};
+use crate::values::compacted;
 
 /// See the module. Cheap to clone.
 #[derive(Clone)]
@@ -112,16 +114,18 @@ fn merge_next(sources: &[&Masked], next_rows: &mut [usize], count: usize, layout
     let mut taken = vec![0; open.len()];
     chosen.iter().for_each(|(of, row)| taken[*of] = row + 1);
     let failed = |error: &dyn std::fmt::Display| SqlError::internal(format!("could not merge segments: {error}"));
-    let arrays = (0..layout.columns.len()).map(|column| {
+    let arrays = layout.types.iter().map(|of| of.data_type).enumerate().map(|(column, of)| {
+        let form = common_form(of, open.iter().map(|(at, _)| &sources[*at].segment.bounds[column]));
         let parts = open.iter().zip(&taken).map(|((at, _), length)| {
             let rows = Rows { from: next_rows[*at], length: *length, passing: None };
-            sources[*at].segment.columns[column].get()?.read(rows).map_err(|error| failed(&error))
+            let part = sources[*at].segment.columns[column].get()?.read(rows).map_err(|error| failed(&error))?;
+            converted(&part, of, &form)
         });
         let parts = parts.collect::<Result<Vec<_>>>()?;
         let parts: Vec<&dyn Array> = parts.iter().map(|part| &**part).collect();
         let array = interleave(&parts, &chosen).map_err(|error| failed(&error))?;
-        // Views of texts would keep the sources' buffers alive.
-        Ok(array.as_string_view_opt().map(|texts| Arc::new(texts.gc()) as ArrayRef).unwrap_or(array))
+        // The value that needed a wider form may be gone.
+        Ok(compacted(narrowed(array, of)))
     });
     let keys = BinaryArray::from_iter_values(chosen.iter().map(|(of, row)| open[*of].1.value(*row)));
     let segment = Segment::pack(&layout.cache, keys, arrays)?;

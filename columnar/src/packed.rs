@@ -1,17 +1,17 @@
-//! A column of a segment, packed: numbers as their distances from the least one, in as few bytes as these take; texts of which there are
-//! few as codes. A scan unpacks only the rows that it needs.
+//! A column of a segment, packed: numbers as their distances from the least one, in as few bytes as these take; other values of which
+//! there are few as codes. A scan unpacks only the rows that it needs.
 //!
 //! (Frame of reference and dictionary encoding: Goldstein, Ramakrishnan and Shaft, *Compressing relations and indexes*, 1998.)
 
 mod arrays;
 mod compare;
 
+use std::hash::Hash;
 use std::ops::Range;
 use std::sync::Arc;
 
 use arrow::array::{
-    Array, ArrayRef, ArrowPrimitiveType, AsArray, BooleanArray, PrimitiveArray, StringViewArray, UInt8Array,
-    UInt16Array,
+    Array, ArrayRef, ArrowPrimitiveType, AsArray, BooleanArray, PrimitiveArray, UInt8Array, UInt16Array, UInt32Array,
 };
 use arrow::buffer::{BooleanBuffer, NullBuffer};
 use arrow::compute::{filter, take};
@@ -21,15 +21,20 @@ use arrow::datatypes::{
 use datafusion_common::Result;
 use hashbrown::HashMap;
 
-/// Texts that a column may have to be stored as codes.
-const MOST_TEXTS: usize = 4096;
+use crate::key_set::folded;
+use crate::values::compacted;
+
+/// Different values that a column may have to be stored as codes.
+const MOST_CODES: usize = 4096;
+/// Rows for each different number, at least, in a column that is stored as codes.
+const ROWS_PER_CODE: usize = 4;
 
 /// See the module. It never changes.
 pub(crate) enum Column {
     /// As Arrow has it.
     Plain(ArrayRef),
     Numbers(Numbers),
-    /// Places in an array of texts, one of which may be NULL.
+    /// Places in an array of values, one of which may be NULL.
     Codes(Codes, ArrayRef),
 }
 
@@ -127,8 +132,17 @@ fn values_of<T: ArrowPrimitiveType>(
 impl Column {
     pub(crate) fn new(mut array: ArrayRef) -> Column {
         let packed = match array.data_type() {
-            DataType::Utf8View => codes(array.as_string_view()),
-            _ => Numbers::new(&array).map(Column::Numbers),
+            DataType::Utf8View => codes(&array, array.as_string_view(), MOST_CODES),
+            DataType::BinaryView => codes(&array, array.as_binary_view(), MOST_CODES),
+            // The positions of an enum's labels lie far apart, and so do uuids.
+            of => Numbers::new(&array).map(Column::Numbers).or_else(|| {
+                let most = MOST_CODES.min(array.len() / ROWS_PER_CODE);
+                match of {
+                    DataType::Int64 => codes(&array, array.as_primitive::<Int64Type>(), most),
+                    DataType::Decimal128(..) => codes(&array, array.as_primitive::<Decimal128Type>(), most),
+                    _ => None,
+                }
+            }),
         };
         packed.unwrap_or_else(|| {
             array.shrink_to_fit();
@@ -147,17 +161,17 @@ impl Column {
         Ok(match self {
             Column::Plain(array) => plain(array)?,
             Column::Numbers(numbers) => numbers.read(rows),
-            Column::Codes(Codes::One(codes), texts) => {
-                take(texts, &UInt8Array::from(rows.each(codes, |code| code)), None)?
+            Column::Codes(Codes::One(codes), values) => {
+                take(values, &UInt8Array::from(rows.each(codes, |code| code)), None)?
             }
-            Column::Codes(Codes::Two(codes), texts) => {
-                take(texts, &UInt16Array::from(rows.each(codes, |code| code)), None)?
+            Column::Codes(Codes::Two(codes), values) => {
+                take(values, &UInt16Array::from(rows.each(codes, |code| code)), None)?
             }
         })
     }
 
-    /// The rows whose number passes a test; NULL does not. None for columns that hold no whole numbers.
-    pub(crate) fn numbers_passing(&self, rows: Rows<'_>, test: impl Fn(i64) -> bool) -> Option<BooleanBuffer> {
+    /// The rows whose number passes a test; NULL does not. Numbers of 128 bits are [`folded`]. None for columns that hold no numbers.
+    pub(crate) fn numbers_passing(&self, rows: Rows<'_>, test: &impl Fn(i64) -> bool) -> Option<BooleanBuffer> {
         let (passing, nulls): (Vec<bool>, _) = match self {
             Column::Numbers(Numbers { least, distances, nulls, .. }) => {
                 let passing = match distances {
@@ -180,11 +194,17 @@ impl Column {
                     DataType::Date32 => {
                         rows.each(array.as_primitive::<Date32Type>().values(), |value| test(value.into()))
                     }
+                    DataType::Decimal128(..) => {
+                        rows.each(array.as_primitive::<Decimal128Type>().values(), |value| test(folded(value)))
+                    }
                     _ => return None,
                 };
                 (passing, array.nulls())
             }
-            Column::Codes(..) => return None,
+            Column::Codes(codes, values) => {
+                let all = Rows { from: 0, length: values.len(), passing: None };
+                return Some(codes.passing(rows, &Column::Plain(values.clone()).numbers_passing(all, test)?));
+            }
         };
         let passing = bits(&passing);
         Some(match nulls {
@@ -195,15 +215,15 @@ impl Column {
 
     /// The rows' codes, and what they stand for.
     pub(crate) fn codes(&self) -> Option<(&Codes, &ArrayRef)> {
-        if let Column::Codes(codes, texts) = self { Some((codes, texts)) } else { None }
+        if let Column::Codes(codes, values) = self { Some((codes, values)) } else { None }
     }
 
     /// Memory that it takes.
     pub(crate) fn bytes(&self) -> usize {
         match self {
             Column::Plain(array) => array.get_array_memory_size(),
-            Column::Codes(Codes::One(codes), texts) => codes.len() + texts.get_array_memory_size(),
-            Column::Codes(Codes::Two(codes), texts) => 2 * codes.len() + texts.get_array_memory_size(),
+            Column::Codes(Codes::One(codes), values) => codes.len() + values.get_array_memory_size(),
+            Column::Codes(Codes::Two(codes), values) => 2 * codes.len() + values.get_array_memory_size(),
             Column::Numbers(Numbers { distances, nulls, .. }) => {
                 let distances = match distances {
                     Distances::One(of) => of.len(),
@@ -286,31 +306,31 @@ impl Numbers {
     }
 }
 
-/// None where there are many texts.
-fn codes(array: &StringViewArray) -> Option<Column> {
-    let mut known: HashMap<Option<&str>, u16> = HashMap::new();
-    let mut texts: Vec<Option<&str>> = Vec::new();
+/// None where there are more than `most` different `values`, which are those of `array`.
+fn codes<T: Hash + Eq>(array: &ArrayRef, values: impl IntoIterator<Item = T>, most: usize) -> Option<Column> {
+    let mut known: HashMap<T, u16> = HashMap::new();
+    let mut first_rows: Vec<u32> = Vec::new();
     let mut codes: Vec<u16> = Vec::with_capacity(array.len());
-    for text in array {
-        let code = *known.entry(text).or_insert_with(|| {
-            texts.push(text);
-            (texts.len() - 1) as u16
+    for (value, row) in values.into_iter().zip(0..) {
+        let code = *known.entry(value).or_insert_with(|| {
+            first_rows.push(row);
+            (first_rows.len() - 1) as u16
         });
-        if texts.len() > MOST_TEXTS {
+        if first_rows.len() > most {
             return None;
         }
         codes.push(code);
     }
-    let codes = match texts.len() {
+    let codes = match first_rows.len() {
         ..=256 => Codes::One(codes.into_iter().map(|code| code as u8).collect()),
         _ => Codes::Two(codes),
     };
-    Some(Column::Codes(codes, Arc::new(StringViewArray::from_iter(texts))))
+    Some(Column::Codes(codes, compacted(take(array, &UInt32Array::from(first_rows), None).ok()?)))
 }
 
 #[cfg(test)]
 mod tests {
-    use arrow::array::{Date32Array, Decimal128Array, Int32Array, Int64Array};
+    use arrow::array::{BinaryViewArray, Date32Array, Decimal128Array, Int32Array, Int64Array, StringViewArray};
 
     use super::*;
 
@@ -351,5 +371,12 @@ mod tests {
         check(Arc::new(text(3)), true);
         check(Arc::new(text(1000)), true);
         check(Arc::new(text(8000)), false);
+        check(Arc::new(BinaryViewArray::from_iter(text(1000).iter().map(|text| text.map(str::as_bytes)))), true);
+        let few = || numbers(1).map(|value| value.map(|value| value % 5));
+        check(Arc::new(Int64Array::from_iter(few().map(|value| value.map(|value| value << 40)))), true);
+        check(
+            Arc::new(Decimal128Array::from_iter(few().map(|value| value.map(|value| i128::from(value) << 90)))),
+            true,
+        );
     }
 }

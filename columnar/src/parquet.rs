@@ -26,7 +26,7 @@ use sql::plan::OutputColumn;
 use sql::types::{BaseType, Datum, Numeric, text};
 use storage::Lsn;
 
-use crate::values::{Builder, Unfit, arrow_type};
+use crate::values::{Builder, Unfit, arrow_type, is_odd_time};
 
 /// As many as DuckDB reads at a time in one thread.
 const GROUP_ROWS: usize = 122_880;
@@ -142,9 +142,14 @@ fn plain_type(of: sql::types::DataType) -> Option<DataType> {
             let fits = (1..=MAX_PRECISION).contains(&precision) && (0..=precision).contains(&scale);
             fits.then_some(DataType::Decimal128(precision as u8, scale as i8))
         }
-        // Its trailing blanks count in a file.
-        BaseType::Bpchar => None,
-        _ => arrow_type(of),
+        BaseType::Bool | BaseType::Int2 | BaseType::Int4 | BaseType::Int8 | BaseType::Float4 | BaseType::Float8 => {
+            arrow_type(of)
+        }
+        BaseType::Text | BaseType::Varchar | BaseType::Date | BaseType::Timestamp | BaseType::Timestamptz => {
+            arrow_type(of)
+        }
+        // The trailing blanks of char(n) count in a file, and the arrays of uuids and enums mean nothing to other programs.
+        _ => None,
     }
 }
 
@@ -180,6 +185,7 @@ impl Column {
         eval: &EvalContext,
     ) -> std::result::Result<(), Option<SqlError>> {
         match (self, value) {
+            (Column::Plain(_) | Column::Utc(_), value) if is_odd_time(value) => return Err(None),
             (Column::Plain(builder) | Column::Utc(builder), value) => builder.push(value).map_err(|Unfit| None)?,
             (Column::Bytes(builder), Datum::Null) => builder.append_null(),
             (Column::Text(builder), Datum::Null) => builder.append_null(),

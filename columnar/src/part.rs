@@ -32,6 +32,7 @@ use tokio::task::{AbortHandle, spawn_blocking};
 use tokio::time::sleep;
 
 use crate::admission::Admission;
+use crate::column_id::ColumnId;
 use crate::fragments::Peers;
 use crate::join_filters::push_down;
 use crate::operator_memory::OperatorMemory;
@@ -167,7 +168,7 @@ fn catching<T>(work: impl FnOnce() -> Result<T>) -> Result<T> {
 pub(crate) struct ColumnarPart {
     plan: Arc<Plan>,
     /// The tables that it reads, with the columns.
-    reads: Vec<(Arc<Table>, Vec<usize>)>,
+    reads: Vec<(Arc<Table>, Vec<ColumnId>)>,
     cost_by_rows: f64,
     engine: Columnar,
     outcome: Outcome,

@@ -67,7 +67,9 @@ fn always_converts(batch: &RecordBatch, (output, to): (Output, DataType)) -> boo
         return false;
     };
     match batch.schema_ref().field(at).data_type() {
-        ArrowType::Decimal128(..) => to.base == BaseType::Numeric,
+        ArrowType::Decimal128(..) => matches!(to.base, BaseType::Numeric | BaseType::Uuid),
+        // Bytes of another encoding must be found before the first row goes out.
+        ArrowType::BinaryView => to.base == BaseType::Numeric && !to.array,
         of => arrow_type(to).as_ref() == Some(of),
     }
 }

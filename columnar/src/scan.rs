@@ -6,9 +6,9 @@ use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use arrow::array::{Array, AsArray, RecordBatch, RecordBatchOptions};
+use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions};
 use arrow::buffer::BooleanBuffer;
-use arrow::datatypes::SchemaRef;
+use arrow::datatypes::{DataType, SchemaRef};
 use datafusion_common::config::ConfigOptions;
 use datafusion_common::tree_node::TreeNodeRecursion;
 use datafusion_common::{DataFusionError, Result};
@@ -25,7 +25,9 @@ use datafusion_physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Plan
 
 use crate::bounds;
 use crate::cache::CachedColumn;
+use crate::column_id::ColumnId;
 use crate::copy::TableCopy;
+use crate::forms::{common_form, converted};
 use crate::key_set::ScanFilter;
 use crate::masked::Masked;
 use crate::packed::{Column, Rows, bits};
@@ -44,6 +46,9 @@ const BY_ROWS_COST: u32 = 2;
 #[derive(Clone)]
 struct Piece {
     columns: Vec<(Arc<CachedColumn>, OnceLock<Arc<Column>>)>,
+    bounds: Vec<ArrayRef>,
+    /// For the columns that the segment holds in another form than the scan gives: their type, and that form.
+    conversions: Vec<Option<(sql::types::DataType, DataType)>>,
     rows: usize,
     /// The rows that count; none: all.
     live: Option<BooleanBuffer>,
@@ -56,10 +61,15 @@ fn external(error: sql::error::SqlError) -> DataFusionError {
 impl Piece {
     fn column(&self, at: usize) -> Result<&Arc<Column>> {
         let (cached, pinned) = &self.columns[at];
-        match pinned.get() {
-            Some(column) => Ok(column),
-            None => cached.get().map(|column| pinned.get_or_init(|| column)).map_err(external),
+        if let Some(column) = pinned.get() {
+            return Ok(column);
         }
+        let mut column = cached.get().map_err(external)?;
+        if let Some((of, form)) = &self.conversions[at] {
+            let all = column.read(Rows { from: 0, length: self.rows, passing: None })?;
+            column = Arc::new(Column::Plain(converted(&all, *of, form).map_err(external)?));
+        }
+        Ok(pinned.get_or_init(|| column))
     }
 
     fn read(&self, columns: &[usize], schema: &SchemaRef, rows: Rows<'_>) -> Result<RecordBatch> {
@@ -143,12 +153,12 @@ impl Filter {
 
     /// Which of these rows pass.
     fn passing(&self, piece: &Piece, rows: Rows<'_>) -> Result<BooleanBuffer> {
-        // Of a few texts each is looked at once, however many rows have it.
+        // Of a few values each is looked at once, however many rows have it.
         if let [column] = &self.columns[..]
-            && let Some((codes, texts)) = piece.column(*column)?.codes()
-            && texts.len() <= rows.count() / 2
+            && let Some((codes, values)) = piece.column(*column)?.codes()
+            && values.len() <= rows.count() / 2
         {
-            let passing = self.evaluate(&RecordBatch::try_new(self.schema.clone(), vec![texts.clone()])?)?;
+            let passing = self.evaluate(&RecordBatch::try_new(self.schema.clone(), vec![values.clone()])?)?;
             return Ok(codes.passing(rows, &passing));
         }
         self.evaluate(&piece.read(&self.columns, &self.schema, rows)?)
@@ -156,27 +166,31 @@ impl Filter {
 }
 
 impl Input {
-    /// `columns`: positions in the table, in the order of `schema`. The first `kept` of them come out, the others are for `filters` only.
+    /// `columns`: in the order of `schema`. The first `kept` of them come out, the others are for `filters` only.
     /// `ranges`: the keys that are read; none: all.
     pub(crate) fn new(
         copy: &TableCopy,
-        (columns, kept): (&[usize], usize),
+        (columns, kept): (&[ColumnId], usize),
         schema: &SchemaRef,
         mut filters: Vec<Arc<dyn PhysicalExpr>>,
         ranges: Option<&[Range]>,
     ) -> Result<Input> {
         filters.sort_by_key(|filter| (cost(filter), bounds::passing_numbers(filter).is_none()));
-        let place = |column| copy.layout.columns.binary_search(column).expect("the copy was chosen for these columns");
-        let places: Vec<usize> = columns.iter().map(place).collect();
+        let places: Vec<usize> = columns.iter().map(|column| copy.layout.place(column)).collect();
         let (tests, mut pieces, mut skipped) = (bounds::tests(&filters), Vec::new(), 0);
         for (at, masked) in copy.all().enumerate().filter(|(_, masked)| masked.live_rows > 0) {
             let here = ranges.map_or_else(|| Ok(Some(masked.clone())), |ranges| masked.within(ranges));
             let Some(Masked { segment, live, .. }) = here.map_err(external)? else { continue };
-            let bounds = places.iter().map(|place| segment.bounds[*place].clone()).collect();
+            let bounds: Vec<_> = places.iter().map(|place| segment.bounds[*place].clone()).collect();
             // What cannot be told from the bounds, the filters tell.
-            if bounds::may_pass(&tests, schema, bounds).unwrap_or(true) {
+            if bounds::may_pass(&tests, schema, &bounds).unwrap_or(true) {
                 let columns = places.iter().map(|place| (segment.columns[*place].clone(), OnceLock::new())).collect();
-                pieces.push(Piece { columns, rows: segment.rows, live });
+                let conversions = places.iter().zip(schema.fields()).map(|(place, field)| {
+                    let is_other = segment.bounds[*place].data_type() != field.data_type();
+                    is_other.then(|| (copy.layout.types[*place].data_type, field.data_type().clone()))
+                });
+                let conversions = conversions.collect();
+                pieces.push(Piece { columns, bounds, conversions, rows: segment.rows, live });
             } else if at < copy.segments.len() {
                 skipped += 1;
             }
@@ -190,6 +204,11 @@ impl Input {
             next: AtomicUsize::new(0),
             skipped,
         })
+    }
+
+    /// The narrowest form of one of its columns that holds the values of the segments which are not skipped.
+    pub(crate) fn narrowest_form(&self, column: usize, of: sql::types::DataType) -> DataType {
+        common_form(of, self.pieces.iter().map(|piece| &piece.bounds[column]))
     }
 
     /// The packed size of the columns that it may read.
@@ -210,7 +229,7 @@ impl Input {
             let Some(keys) = filter.keys() else { continue };
             let before = count(&passing);
             let test = |rows: Rows<'_>| {
-                let found = piece.column(filter.column)?.numbers_passing(rows, |key| keys.may_have(key));
+                let found = piece.column(filter.column)?.numbers_passing(rows, &|key| keys.may_have(key));
                 Ok(found.unwrap_or_else(|| BooleanBuffer::new_set(rows.count())))
             };
             passing = Some(narrowed(passing, (from, length), test)?);

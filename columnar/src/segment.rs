@@ -15,15 +15,13 @@ use sql::types::Row;
 use crate::bounds::bounds;
 use crate::cache::{CachedColumn, ColumnCache};
 use crate::copy::{Layout, refused};
+use crate::forms::ColumnBuilder;
 use crate::packed::Column;
-use crate::values::Builder;
 
 /// Most rows of a segment. Tests would have to make long tables for several.
 pub(crate) const SEGMENT_ROWS: usize = if cfg!(test) { 4_096 } else { 65_536 };
-/// A segment ends early when its keys and texts reach this size, because it is built in memory.
+/// A segment ends early when its keys and values of varying length reach this size, because it is built in memory.
 pub(crate) const SEGMENT_BYTES: usize = 16 << 20;
-/// Longer values stay with the row engine: a segment's bounds hold two values of each column and are never evicted.
-const LONGEST_VALUE_BYTES: usize = 1 << 20;
 
 /// Ends of a range of keys.
 pub(crate) type Range = (Bound<Bytes>, Bound<Bytes>);
@@ -37,7 +35,7 @@ pub(crate) struct Segment {
     keys: Arc<CachedColumn>,
     /// In the order of the copy's columns.
     pub(crate) columns: Vec<Arc<CachedColumn>>,
-    /// The [bounds] of each column.
+    /// The [bounds] of each column. They have the type of its array in this segment.
     pub(crate) bounds: Vec<ArrayRef>,
     /// Its size when all of it is in memory.
     pub(crate) bytes: usize,
@@ -151,6 +149,8 @@ pub(crate) struct SegmentWriter<'t> {
     table: &'t Table,
     layout: &'t Layout,
     codec: RowCodec,
+    /// The columns of the table that are read, each once.
+    positions: Vec<usize>,
     row: Row,
     filling: Filling,
     segments: Vec<Arc<Segment>>,
@@ -160,8 +160,8 @@ pub(crate) struct SegmentWriter<'t> {
 #[derive(Default)]
 struct Filling {
     keys: BinaryBuilder,
-    builders: Vec<Builder>,
-    /// Of keys and texts.
+    builders: Vec<ColumnBuilder>,
+    /// Of keys and values of varying length.
     bytes: usize,
 }
 
@@ -173,7 +173,9 @@ impl<'t> SegmentWriter<'t> {
         room_bytes: usize,
     ) -> SegmentWriter<'t> {
         let (codec, filling) = (RowCodec::new(table), Filling::default());
-        Self { statement, table, layout, codec, row: Row::new(), filling, segments: Vec::new(), room_bytes }
+        let mut positions: Vec<usize> = layout.columns.iter().map(|column| column.position).collect();
+        positions.dedup();
+        Self { statement, table, layout, codec, positions, row: Row::new(), filling, segments: Vec::new(), room_bytes }
     }
 
     /// Adds the table's rows of a range of keys, which lies above those added before.
@@ -200,17 +202,17 @@ impl<'t> SegmentWriter<'t> {
     fn push(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
         let (Layout { columns, types, .. }, filling) = (self.layout, &mut self.filling);
         self.row.clear();
-        self.codec.decode(value, columns, self.statement, &mut self.row)?;
+        self.codec.decode(value, &self.positions, self.statement, &mut self.row)?;
         if filling.keys.is_empty() {
-            filling.builders = types.iter().map(Builder::new).collect();
+            filling.builders = types.iter().map(|of| ColumnBuilder::new(of.data_type)).collect();
         }
-        for ((builder, value), column) in filling.builders.iter_mut().zip(&self.row).zip(columns) {
-            let bytes = if matches!(builder, Builder::Text(_)) { value.heap_bytes() } else { 0 };
-            if bytes > LONGEST_VALUE_BYTES || builder.push(value).is_err() {
-                let name = &self.table.columns[*column].name;
-                return Err(refused(format!("column {name} holds values that only rows can hold")));
-            }
-            filling.bytes += bytes;
+        let mut at = 0;
+        for (builder, column) in filling.builders.iter_mut().zip(columns) {
+            at += usize::from(self.positions[at] != column.position);
+            filling.bytes += match &column.path {
+                None => builder.push(&self.row[at])?,
+                Some(path) => builder.push(&path.value_in(&self.row[at]))?,
+            };
         }
         filling.keys.append_value(key);
         filling.bytes += key.len();

@@ -21,9 +21,10 @@ use tokio::time::Instant;
 
 use crate::cache::ColumnCache;
 use crate::changed::{Version, ranges_of};
-use crate::copy::{Layout, TableCopy, column_type, refused};
+use crate::column_id::ColumnId;
+use crate::copy::{Layout, TableCopy, refused};
 use crate::stored::StoredAs;
-use crate::values::arrow_type;
+use crate::values::{BYTES, arrow_type};
 pub(crate) use storing::Storing;
 pub(crate) use upkeep::UPKEEP_EVERY;
 
@@ -39,6 +40,8 @@ const LONGEST_SMALL_TEXT: i32 = 10;
 const SMALL_BYTES: usize = 4;
 /// Columns that are read ahead of any query may take this fraction of the room: 1 / `SPARE`.
 const SPARE: usize = 4;
+/// Paths into documents that a copy keeps beside those of the query at hand.
+const MOST_PATHS: usize = 64;
 
 /// See the module.
 pub(crate) struct Tables {
@@ -78,13 +81,13 @@ struct KnownTable {
     /// What the last query at an older snapshot read. The next statement of its transaction needs it again.
     older: Option<Version>,
     /// Columns that queries have asked for.
-    wanted: BTreeSet<usize>,
+    wanted: BTreeSet<ColumnId>,
     /// A thread reads it, or brings it up to date.
     is_busy: bool,
     /// Oldest first.
     failures: Vec<Failure>,
     /// Reading columns ahead has failed: only those that queries ask for are read.
-    has_odd_columns: bool,
+    lacks_room: bool,
     used: u64,
     /// The table as the last query knew it.
     source: Option<TableSource>,
@@ -101,13 +104,13 @@ struct KnownTable {
 /// A failed attempt to read a table.
 struct Failure {
     /// The columns that were to be added to the copy. Queries that need all of them are refused.
-    columns: BTreeSet<usize>,
+    columns: BTreeSet<ColumnId>,
     reason: String,
     at: Instant,
 }
 
 impl Failure {
-    fn is_within(&self, columns: &[usize]) -> bool {
+    fn is_within(&self, columns: &[ColumnId]) -> bool {
         self.columns.iter().all(|column| columns.contains(column))
     }
 }
@@ -134,7 +137,7 @@ impl Tables {
     pub(crate) fn get(
         self: &Arc<Self>,
         table: &Arc<Table>,
-        columns: &[usize],
+        columns: &[ColumnId],
         (context, waits): (&ExecContext, bool),
     ) -> Result<Arc<TableCopy>> {
         let statement = &context.statement;
@@ -175,7 +178,7 @@ impl Tables {
     }
 
     /// Begins to read a table in the background, if there is no copy with these columns.
-    pub(crate) fn want(self: &Arc<Self>, table: &Arc<Table>, columns: &[usize], context: &ExecContext) {
+    pub(crate) fn want(self: &Arc<Self>, table: &Arc<Table>, columns: &[ColumnId], context: &ExecContext) {
         let Ok(source) = TableSource::new(table, context) else { return };
         if matches!(self.look(&source, columns, false), Ok(None)) && !self.is_stored(table.tree, columns) {
             self.read_in_background(source, false);
@@ -186,7 +189,7 @@ impl Tables {
     pub(crate) fn prepare(
         self: &Arc<Self>,
         table: &Arc<Table>,
-        columns: &[usize],
+        columns: &[ColumnId],
         context: &ExecContext,
     ) -> Result<bool> {
         let source = TableSource::new(table, context)?;
@@ -198,7 +201,7 @@ impl Tables {
     }
 
     /// The copy, if it has the columns; notes that they are wanted.
-    fn look(&self, source: &TableSource, columns: &[usize], waits: bool) -> Result<Option<Version>> {
+    fn look(&self, source: &TableSource, columns: &[ColumnId], waits: bool) -> Result<Option<Version>> {
         let mut known = self.known.lock();
         known.uses += 1;
         let used = known.uses;
@@ -212,7 +215,7 @@ impl Tables {
         {
             return Err(refused(failure.reason.clone()));
         }
-        known.wanted.extend(columns);
+        known.want(columns);
         Ok(found)
     }
 
@@ -249,7 +252,7 @@ impl Tables {
     }
 
     /// Whether there is a copy with these columns, here or in the object store.
-    pub(crate) fn has(&self, table: &Table, columns: &[usize]) -> bool {
+    pub(crate) fn has(&self, table: &Table, columns: &[ColumnId]) -> bool {
         self.newest(table.tree).is_some_and(|newest| newest.copy.layout.has(table, columns))
             || self.is_stored(table.tree, columns)
     }
@@ -272,9 +275,9 @@ impl Tables {
         let tables = known.tables.values().filter_map(|known| {
             let table = &known.source.as_ref()?.table;
             let copy = known.newest.as_ref().map(|newest| &*newest.copy);
-            let columns: BTreeSet<&usize> =
-                known.wanted.iter().chain(copy.iter().flat_map(|copy| &copy.layout.columns)).collect();
-            let sized = |column: &usize| (*column, copy.map_or(0, |copy| copy.column_bytes(*column)));
+            let columns = known.wanted.iter().chain(copy.iter().flat_map(|copy| &copy.layout.columns));
+            let columns: BTreeSet<usize> = columns.map(|column| column.position).collect();
+            let sized = |column: usize| (column, copy.map_or(0, |copy| copy.column_bytes(column)));
             let segments = || copy.into_iter().flat_map(TableCopy::all);
             Some(EngineTable {
                 oid: table.oid,
@@ -295,26 +298,26 @@ impl Tables {
     }
 
     /// Columns that queries have asked for.
-    fn wanted(&self, tree: TreeId) -> BTreeSet<usize> {
+    fn wanted(&self, tree: TreeId) -> BTreeSet<ColumnId> {
         self.known.lock().tables.get(&tree).map_or_else(BTreeSet::new, |known| known.wanted.clone())
     }
 
     /// Reads the columns that are `needed` or wanted, of the newest rows, and those that take little: the next queries will ask for some of
     /// them, and each time the rows would have to be read again.
-    fn read(&self, source: &TableSource, needed: &[usize], interrupt: Arc<Interrupt>) -> Result<Version> {
+    fn read(&self, source: &TableSource, needed: &[ColumnId], interrupt: Arc<Interrupt>) -> Result<Version> {
         let (table, began) = (&source.table, Instant::now());
-        let (wanted, has_odd_columns) = {
+        let (wanted, lacks_room) = {
             let mut known = self.known.lock();
             let known = known.tables.entry(table.tree).or_default();
-            known.wanted.extend(needed);
-            known.wanted.retain(|column| column_type(table, *column).is_some());
-            (known.wanted.clone(), known.has_odd_columns)
+            known.want(needed);
+            known.wanted.retain(|column| column.type_in(table).is_some());
+            (known.wanted.clone(), known.lacks_room)
         };
         let read = |with_small: bool| {
             source.at_newest(interrupt.clone(), |statement, store| {
                 let mut columns = wanted.clone();
                 let small = (0..table.columns.len()).filter(|column| is_small(&table.columns[*column]));
-                let small: Vec<usize> = small.collect();
+                let small: Vec<ColumnId> = small.map(ColumnId::from).collect();
                 let rows = statement.estimated_rows(table.tree)?.unwrap_or(0.0);
                 if with_small && rows * (SMALL_BYTES * small.len()) as f64 <= (self.limit_bytes / SPARE) as f64 {
                     columns.extend(small);
@@ -325,10 +328,10 @@ impl Tables {
                 Ok(Version { copy, at: statement.snapshot_lsn()?, leaves: leaves.map(Arc::new) })
             })
         };
-        let mut outcome = read(!has_odd_columns);
-        // A column that was read ahead may hold values without an Arrow form, such as infinite dates, or need too much room.
-        if !has_odd_columns && outcome.as_ref().is_err_and(is_lasting) {
-            self.known.lock().tables.entry(table.tree).or_default().has_odd_columns = true;
+        let mut outcome = read(!lacks_room);
+        // A column that was read ahead may need too much room.
+        if !lacks_room && outcome.as_ref().is_err_and(is_lasting) {
+            self.known.lock().tables.entry(table.tree).or_default().lacks_room = true;
             outcome = read(false);
         }
         match &outcome {
@@ -377,7 +380,7 @@ impl Tables {
                 let _busy = Busy(&tables, source.table.tree);
                 let _reading = tables.reading.lock();
                 let is_loaded = loads && {
-                    let wanted: Vec<usize> = tables.wanted(source.table.tree).into_iter().collect();
+                    let wanted: Vec<ColumnId> = tables.wanted(source.table.tree).into_iter().collect();
                     matches!(tables.load(&source, &wanted, &Arc::default()), Ok(Some(_)))
                 };
                 if !is_loaded && let Err(error) = tables.read(&source, &[], Arc::default()) {
@@ -400,9 +403,17 @@ fn is_lasting(error: &SqlError) -> bool {
 }
 
 impl KnownTable {
+    /// Notes that a query asks for columns. Applications may make up any number of paths: beyond a limit, the earlier ones are forgotten.
+    fn want(&mut self, columns: &[ColumnId]) {
+        self.wanted.extend(columns.iter().cloned());
+        if self.wanted.iter().filter(|column| column.path.is_some()).count() > MOST_PATHS {
+            self.wanted.retain(|column| column.path.is_none() || columns.contains(column));
+        }
+    }
+
     /// Stops wanting the columns that could not be added to the copy, so that queries of other columns are not affected.
-    fn note_failure(&mut self, tried: BTreeSet<usize>, error: &SqlError) {
-        let present = self.newest.iter().flat_map(|newest| &newest.copy.layout.columns).copied().collect();
+    fn note_failure(&mut self, tried: BTreeSet<ColumnId>, error: &SqlError) {
+        let present = self.newest.iter().flat_map(|newest| &newest.copy.layout.columns).cloned().collect();
         let mut columns = &tried - &present;
         // The copy's own columns cannot be read any more.
         if columns.is_empty() {
@@ -480,9 +491,12 @@ impl Known {
 /// Whether a column takes some bytes a row at most.
 fn is_small(column: &sql::catalog::Column) -> bool {
     let is_short = match column.data_type.base {
-        BaseType::Text => false,
-        BaseType::Varchar | BaseType::Bpchar => (1..=LONGEST_SMALL_TEXT + 4).contains(&column.data_type.modifier),
-        _ => true,
+        BaseType::Text | BaseType::Name | BaseType::Uuid => false,
+        BaseType::Numeric => !column.data_type.array,
+        BaseType::Varchar | BaseType::Bpchar => {
+            !column.data_type.array && (1..=LONGEST_SMALL_TEXT + 4).contains(&column.data_type.modifier)
+        }
+        _ => arrow_type(column.data_type).is_some_and(|form| form != BYTES),
     };
-    !column.dropped && is_short && arrow_type(column.data_type).is_some()
+    !column.dropped && is_short
 }

@@ -105,9 +105,10 @@ fn explain_says_what_stays_with_the_row_engine_and_other_queries_go_on() {
         "CREATE TABLE odd (id int, tag uuid, day date, note text); INSERT INTO odd VALUES (1, NULL, 'infinity', 'a')",
     );
     for (query, expected) in [
-        ("SELECT count(tag) FROM odd", "left to the row engine: column tag is of a type that only rows have"),
+        ("SELECT count(tag) FROM odd", "odd: 1 segments"),
+        ("SELECT count(*) FROM odd WHERE id::regclass::text = note", "left to the row engine: "),
         ("SELECT count(*) FROM odd WHERE random() < 2", "volatile function"),
-        ("SELECT max(day) FROM odd", "column day holds values that only rows can hold"),
+        ("SELECT max(day) FROM odd", "odd: 1 segments"),
         ("SELECT max(note) FROM odd", "odd: 1 segments"),
     ] {
         let explained = check(session, query);

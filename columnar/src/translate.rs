@@ -4,6 +4,9 @@ mod aggregate;
 mod by_rows;
 mod expression;
 mod join;
+mod other_types;
+mod paths;
+mod scan;
 
 use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap};
@@ -11,12 +14,11 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use arrow::array::ArrayRef;
-use arrow::datatypes::{Field, Schema, SchemaRef};
+use arrow::datatypes::SchemaRef;
 use datafusion_common::DataFusionError;
 use datafusion_physical_expr::expressions::Column;
 use datafusion_physical_expr_common::physical_expr::PhysicalExpr;
 use datafusion_physical_plan::coalesce_partitions::CoalescePartitionsExec;
-use datafusion_physical_plan::empty::EmptyExec;
 use datafusion_physical_plan::filter::FilterExec;
 use datafusion_physical_plan::projection::{ProjectionExec, ProjectionExpr};
 use datafusion_physical_plan::{ExecutionPlan, ExecutionPlanProperties};
@@ -24,16 +26,16 @@ use sql::catalog::Table;
 use sql::error::{Result, SqlError};
 use sql::executor::ExecContext;
 use sql::functions::Volatility;
-use sql::plan::{Expr, JoinKind, Node, Plan, ScanOutput, SubqueryKind};
+use sql::plan::{Expr, JoinKind, Node, Plan, SubqueryKind};
 use sql::types::{BaseType, DataType, Datum, Numeric};
 
+use crate::column_id::ColumnId;
 use crate::copy::refused;
 use crate::fragments::{Divided, divisible};
 use crate::part::{Workers, withheld};
-use crate::scan::{Input, ScanExec, is_by_rows};
 use crate::segment::Range;
 use crate::tables::Tables;
-use crate::values::{arrow_type, comes_back, datum};
+use crate::values::{comes_back, datum};
 
 type Physical = Arc<dyn PhysicalExpr>;
 
@@ -61,13 +63,15 @@ pub(crate) struct Translator<'s> {
     /// What was found of each table, for people.
     pub(crate) seen: Vec<String>,
     /// The tables that the plan reads, with the columns.
-    pub(crate) reads: Vec<(Arc<Table>, Vec<usize>)>,
+    pub(crate) reads: Vec<(Arc<Table>, Vec<ColumnId>)>,
     /// See [`sql::engine::Part::cost_by_rows`].
     pub(crate) cost_by_rows: f64,
     /// The aggregate whose rows are not all read here.
     pub(crate) divided: Option<Divided>,
     /// Stops the joins that were made, once it is set.
     pub(crate) has_ended: Arc<AtomicBool>,
+    /// The documents of which scans give only some paths.
+    documents: paths::Documents,
     /// What subqueries that depend on nothing have answered.
     answers: RefCell<HashMap<*const Plan, Result<Datum>>>,
 }
@@ -115,7 +119,11 @@ impl Output {
         let number = |at: usize, to: DataType| datum(&columns[at], row, to);
         match self {
             Output::Column(at) => Ok(number(at, to)),
-            Output::Average { sum, count } => match (number(sum, DataType::NUMERIC), number(count, DataType::INT8)) {
+            Output::Average { sum, count } => match (number(sum, to), number(count, DataType::INT8)) {
+                (Some(Datum::Interval(sum)), Some(Datum::Int8(count))) => {
+                    sql::functions::scale_interval(&sum, 1.0 / count as f64)
+                        .map(|mean| Some(Datum::Interval(mean.into())))
+                }
                 (Some(Datum::Numeric(sum)), Some(Datum::Int8(count))) => {
                     sum.div(&Numeric::new(count.into(), 0)).map(|average| Some(Datum::Numeric(average)))
                 }
@@ -177,6 +185,7 @@ impl<'s> Translator<'s> {
             cost_by_rows: 0.0,
             divided: None,
             has_ended: Arc::default(),
+            documents: paths::Documents::default(),
             answers: RefCell::default(),
         }
     }
@@ -189,6 +198,7 @@ impl<'s> Translator<'s> {
         if depth(plan) > MOST_DEPTH {
             return Err(refused("operators or expressions are nested too deeply"));
         }
+        self.documents = paths::Documents::of(plan);
         let piece = self.node(plan, &(0..plan.columns.len()).collect())?;
         Ok((gathered(piece.operator), piece.outputs))
     }
@@ -201,6 +211,7 @@ impl<'s> Translator<'s> {
         range: Range,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let (scan, _) = divisible(plan).ok_or_else(|| refused("a plan that cannot be divided"))?;
+        self.documents = paths::Documents::of(plan);
         self.divided = Some(Divided { aggregate: plan, scan, ranges: vec![range], others: None });
         Ok(gathered(self.node(plan, wanted)?.operator))
     }
@@ -208,11 +219,7 @@ impl<'s> Translator<'s> {
     fn node(&mut self, plan: &Plan, wanted: &BTreeSet<usize>) -> Result<Piece> {
         sql::stack::check()?;
         match &plan.node {
-            Node::SeqScan { table, output, filter } => {
-                let divided = self.divided.as_ref().filter(|divided| std::ptr::eq(divided.scan, plan));
-                let ranges = divided.map(|divided| divided.ranges.clone());
-                self.scan((table, ranges.as_deref()), output, (filter.as_ref(), plan.total_cost), wanted)
-            }
+            Node::SeqScan { .. } => self.scan(plan, wanted),
             Node::Filter { input, predicate } => {
                 let mut needed = wanted.clone();
                 columns_of(predicate, &mut needed);
@@ -273,59 +280,6 @@ impl<'s> Translator<'s> {
         }
         let operator = ProjectionExec::try_new(projected, piece.operator).map_err(untranslated)?;
         Ok(Piece { operator: Arc::new(operator), outputs })
-    }
-
-    fn scan(
-        &mut self,
-        (table, ranges): (&Arc<Table>, Option<&[Range]>),
-        output: &ScanOutput,
-        (filter, scan_cost): (Option<&Expr>, f64),
-        wanted: &BTreeSet<usize>,
-    ) -> Result<Piece> {
-        let mut filtered = BTreeSet::new();
-        filter.iter().for_each(|filter| columns_of(filter, &mut filtered));
-        let mut columns: Vec<usize> = Vec::new();
-        let (mut fields, mut outputs) = (Vec::new(), vec![Output::Left; output.columns.len() + 1]);
-        // Those that only the filter reads come last, and do not come out.
-        for index in wanted.iter().chain(filtered.difference(wanted)).copied() {
-            let position = *output.columns.get(index).ok_or_else(|| refused("rows are to be found again"))?;
-            let read = &table.columns[position];
-            let of = arrow_type(read.data_type)
-                .ok_or_else(|| refused(format!("column {} is of a type that only rows have", read.name)))?;
-            outputs[index] = Output::Column(columns.len());
-            fields.push(Field::new(&read.name, of, !read.not_null));
-            columns.push(position);
-        }
-        self.reads.push((table.clone(), columns.clone()));
-        let schema = Arc::new(Schema::new(fields));
-        let terms = filter.map(conjuncts).unwrap_or_default();
-        let filters = terms.into_iter().map(|term| self.expr(term, &outputs, &schema)).collect::<Result<Vec<_>>>()?;
-        // Without a cheaper filter before them, about half of the row engine's work in this scan remains.
-        if !filters.is_empty() && filters.iter().all(is_by_rows) {
-            self.cost_by_rows += scan_cost / 2.0;
-        }
-        filtered.difference(wanted).for_each(|index| outputs[*index] = Output::Left);
-        let operator: Arc<dyn ExecutionPlan> = match &self.source {
-            Source::Nothing => {
-                let kept = schema
-                    .project(&(0..wanted.len()).collect::<Vec<_>>())
-                    .map_err(|error| untranslated(error.into()))?;
-                Arc::new(EmptyExec::new(Arc::new(kept)).with_partitions(self.partitions))
-            }
-            Source::Tables { tables, context, waits, .. } => {
-                let copy = tables.get(table, &columns, (context, *waits))?;
-                let input =
-                    Input::new(&copy, (&columns, wanted.len()), &schema, filters, ranges).map_err(untranslated)?;
-                let (segments, changed) = (copy.segments.len(), copy.changed_rows());
-                let (name, skipped, bytes) = (&table.name, input.skipped, input.bytes());
-                self.seen.push(format!(
-                    "{name}: {segments} segments, {skipped} skipped, {changed} changed rows, {bytes} bytes"
-                ));
-                Arc::new(ScanExec::new(input, self.partitions))
-            }
-        };
-        outputs.truncate(output.columns.len() + usize::from(output.with_key));
-        Ok(Piece { operator, outputs })
     }
 
     /// The value of an expression that is the same for all rows. None while the plan is only tried.

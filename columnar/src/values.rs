@@ -1,51 +1,101 @@
 //! Postgres' values in Arrow's arrays, and back.
+//!
+//! | type | array |
+//! |---|---|
+//! | boolean, integers, floating-point numbers, text | the same; `char(n)` without its trailing blanks |
+//! | date, timestamp, timestamptz | the same; the infinities are the least and the greatest integer |
+//! | `numeric` | decimals if all values show the same number of fractional digits, else [`BYTES`] |
+//! | enum | `Int64`: the label's position, which has the labels' order and never changes |
+//! | uuid | `Decimal128`: its bits, in the order of its bytes |
+//! | all others, and values that the arrays above do not hold | [`BYTES`] |
+//!
+//! A domain has the array of the type beneath it. The module `keys` tells where an array's equality and order are those of SQL.
 
 use std::sync::Arc;
 
 use arrow::array::{
-    Array, ArrayRef, AsArray, BooleanBuilder, Date32Builder, Decimal128Builder, Float32Builder, Float64Builder,
-    Int16Builder, Int32Builder, Int64Builder, StringViewBuilder, TimestampMicrosecondBuilder,
+    Array, ArrayRef, AsArray, BinaryViewBuilder, BooleanBuilder, Date32Builder, Decimal128Builder, Float32Builder,
+    Float64Builder, Int16Builder, Int32Builder, Int64Builder, StringViewBuilder, TimestampMicrosecondBuilder,
+    UInt64Array, new_null_array,
 };
+use arrow::compute::take;
 use arrow::datatypes::{
     DataType, Date32Type, Decimal128Type, Float32Type, Float64Type, Int16Type, Int32Type, Int64Type, TimeUnit,
     TimestampMicrosecondType,
 };
+use arrow::error::ArrowError;
 use datafusion_common::ScalarValue;
-use sql::types::{BaseType, Datum, Numeric};
+use sql::executor::{read_tagged, write_tagged};
+use sql::types::codec::{decode_value, encode_value};
+use sql::types::collation::Rule;
+use sql::types::{BaseType, Category, Datum, Numeric};
+
+use crate::numeric_bytes::{NumberBuilder, number_at};
+
+/// Values with the bytes that they have in a row. Types whose bytes need a catalog to be read carry their type along.
+pub(crate) const BYTES: DataType = DataType::BinaryView;
+const UUID: DataType = DataType::Decimal128(38, 0);
 
 /// 2000-01-01, from which Postgres counts, in days and microseconds from 1970-01-01, from which Arrow does.
 const EPOCH_DAYS: i32 = 10_957;
 const EPOCH_US: i64 = 946_684_800_000_000;
-/// Dates and times lie within so many days from 2000, some 250,000 years. Arrow's calendar ends soon after, and gives NULL beyond.
+/// Arrow's calendar holds the days within so many from 1970, some 250,000 years. It gives NULL soon after.
 const MOST_DAYS: u32 = 91_000_000;
-/// Most digits of a column of type numeric: products and sums of them fit in 128 bits, or are found not to.
-const MAX_PRECISION: i32 = 18;
+const MOST_US: u64 = MOST_DAYS as u64 * 86_400_000_000;
+/// Most digits of a column of decimals: products and sums of them fit in 128 bits, or are found not to.
+pub(crate) const MAX_PRECISION: u8 = 18;
 
-/// The type of an array that holds a column of a table; none for types that stay with the row engine.
+/// The type of an array that usually holds values of a type; none for pseudo-types. [`BYTES`] holds them in any case.
 pub(crate) fn arrow_type(of: sql::types::DataType) -> Option<DataType> {
-    if of.array || of.custom != 0 {
-        return None;
-    }
     Some(match of.base {
+        BaseType::Unknown | BaseType::Void | BaseType::Any => return None,
+        base if base.is_signature_only() => return None,
+        _ if of.array => BYTES,
         BaseType::Bool => DataType::Boolean,
         BaseType::Int2 => DataType::Int16,
         BaseType::Int4 => DataType::Int32,
-        BaseType::Int8 => DataType::Int64,
+        BaseType::Int8 | BaseType::Enum => DataType::Int64,
         BaseType::Float4 => DataType::Float32,
         BaseType::Float8 => DataType::Float64,
-        BaseType::Text | BaseType::Varchar | BaseType::Bpchar => DataType::Utf8View,
+        BaseType::Text | BaseType::Varchar | BaseType::Bpchar | BaseType::Name => DataType::Utf8View,
         BaseType::Date => DataType::Date32,
         BaseType::Timestamp | BaseType::Timestamptz => DataType::Timestamp(TimeUnit::Microsecond, None),
-        BaseType::Numeric => {
-            let (precision, scale) = Numeric::precision_and_scale(of.modifier)?;
-            let fits = (1..=MAX_PRECISION).contains(&precision) && (0..=precision).contains(&scale);
-            fits.then_some(DataType::Decimal128(precision as u8, scale as i8))?
-        }
-        _ => return None,
+        BaseType::Uuid => UUID,
+        BaseType::Numeric => match Numeric::precision_and_scale(of.modifier) {
+            Some((precision, scale)) if precision <= MAX_PRECISION.into() && (0..=precision).contains(&scale) => {
+                DataType::Decimal128(precision as u8, scale as i8)
+            }
+            _ => BYTES,
+        },
+        _ => BYTES,
     })
 }
 
-/// A value that has no place in an array of its column: infinities of dates, say.
+/// Whether an array of dates or timestamps has an infinity or a value beyond Arrow's calendar.
+pub(crate) fn has_odd_times(array: &dyn Array) -> bool {
+    match array.data_type() {
+        DataType::Date32 => {
+            let days = array.as_primitive::<Date32Type>().values().iter();
+            days.fold(false, |is_odd, days| is_odd | (days.unsigned_abs() > MOST_DAYS))
+        }
+        DataType::Timestamp(..) => {
+            let times = array.as_primitive::<TimestampMicrosecondType>().values().iter();
+            times.fold(false, |is_odd, us| is_odd | (us.unsigned_abs() > MOST_US))
+        }
+        _ => false,
+    }
+}
+
+/// Whether a value is an infinite date or timestamp, or one beyond Arrow's calendar.
+pub(crate) fn is_odd_time(value: &Datum) -> bool {
+    match value {
+        Datum::Date(days) => date(*days).unsigned_abs() > MOST_DAYS,
+        Datum::Timestamp(us) | Datum::Timestamptz(us) => time(*us).is_none_or(|us| us.unsigned_abs() > MOST_US),
+        _ => false,
+    }
+}
+
+/// A value that has no place in an array of this type: NaN among decimals, say.
 #[derive(Debug)]
 pub(crate) struct Unfit;
 
@@ -61,6 +111,8 @@ pub(crate) enum Builder {
     Text(StringViewBuilder),
     Date(Date32Builder),
     Time(TimestampMicrosecondBuilder),
+    /// With a buffer for the value that is being encoded.
+    Bytes(BinaryViewBuilder, Vec<u8>),
 }
 
 impl Builder {
@@ -79,6 +131,7 @@ impl Builder {
             DataType::Utf8View => Builder::Text(StringViewBuilder::new()),
             DataType::Date32 => Builder::Date(Date32Builder::new()),
             DataType::Timestamp(..) => Builder::Time(TimestampMicrosecondBuilder::new()),
+            DataType::BinaryView => Builder::Bytes(BinaryViewBuilder::new(), Vec::new()),
             other => unreachable!("no column is kept as {other}"),
         }
     }
@@ -95,6 +148,14 @@ impl Builder {
             (Builder::Text(array), Datum::Null) => array.append_null(),
             (Builder::Date(array), Datum::Null) => array.append_null(),
             (Builder::Time(array), Datum::Null) => array.append_null(),
+            (Builder::Bytes(array, _), Datum::Null) => array.append_null(),
+            (Builder::Bytes(array, bytes), value) => {
+                bytes.clear();
+                encode(value, bytes);
+                array.append_value(bytes);
+            }
+            (Builder::Int8(array), Datum::Enum(position)) => array.append_value(label(*position)),
+            (Builder::Decimal(array, _), Datum::Uuid(bytes)) => array.append_value(uuid(bytes)),
             (Builder::Bool(array), Datum::Bool(value)) => array.append_value(*value),
             (Builder::Int2(array), Datum::Int2(value)) => array.append_value(*value),
             (Builder::Int4(array), Datum::Int4(value)) => array.append_value(*value),
@@ -107,7 +168,7 @@ impl Builder {
             },
             (Builder::Text(array), Datum::Text(value)) => array.append_value(value),
             (Builder::Text(array), Datum::Bpchar(value)) => array.append_value(value.trim_end_matches(' ')),
-            (Builder::Date(array), Datum::Date(days)) => array.append_value(date(*days).ok_or(Unfit)?),
+            (Builder::Date(array), Datum::Date(days)) => array.append_value(date(*days)),
             (Builder::Time(array), Datum::Timestamp(us) | Datum::Timestamptz(us)) => {
                 array.append_value(time(*us).ok_or(Unfit)?);
             }
@@ -128,25 +189,114 @@ impl Builder {
             Builder::Text(mut array) => Arc::new(array.finish()),
             Builder::Date(mut array) => Arc::new(array.finish()),
             Builder::Time(mut array) => Arc::new(array.finish()),
+            Builder::Bytes(mut array, _) => Arc::new(array.finish()),
         }
     }
 }
 
-fn date(days: i32) -> Option<i32> {
-    (days.unsigned_abs() <= MOST_DAYS).then(|| days + EPOCH_DAYS)
+fn date(days: i32) -> i32 {
+    if days == i32::MIN { days } else { days.saturating_add(EPOCH_DAYS) }
 }
 
+/// None for the last 30 years of the type.
 fn time(us: i64) -> Option<i64> {
-    (us.unsigned_abs() <= u64::from(MOST_DAYS) * 86_400_000_000).then(|| us + EPOCH_US)
+    match us {
+        i64::MIN | i64::MAX => Some(us),
+        _ => us.checked_add(EPOCH_US).filter(|us| *us < i64::MAX),
+    }
 }
 
-/// A constant; none where it has no place in Arrow.
+/// Flipping the highest bit keeps the order among signed numbers.
+fn label(position: u64) -> i64 {
+    position as i64 ^ i64::MIN
+}
+
+fn uuid(bytes: &[u8; 16]) -> i128 {
+    i128::from_be_bytes(*bytes) ^ i128::MIN
+}
+
+/// Whether values of a type carry their type in [`BYTES`]. `bytea` is also the declared type of sort keys.
+fn is_tagged_type(of: sql::types::DataType) -> bool {
+    use BaseType::{Bytea, Multirange, Range, Record, Tid};
+    matches!(of.base, Bytea | Tid | Record | Range | Multirange) || of.base.info().category == Category::Range
+}
+
+fn is_tagged(value: &Datum) -> bool {
+    match value {
+        Datum::Bytea(_) | Datum::Collated(_) | Datum::Record(_) | Datum::Range(_) => true,
+        Datum::Array(array) => is_tagged_type(array.element) || array.elements.iter().any(is_tagged),
+        _ => false,
+    }
+}
+
+fn encode(value: &Datum, out: &mut Vec<u8>) {
+    if is_tagged(value) { write_tagged(value, out) } else { encode_value(value, out) }
+}
+
+fn decode(mut bytes: &[u8], to: sql::types::DataType) -> Option<Datum> {
+    match is_tagged_type(to) {
+        true => read_tagged(&mut bytes).ok().filter(|_| bytes.is_empty()),
+        false => decode_value(to, bytes).ok(),
+    }
+}
+
+/// The same values of a type in an array of another type.
+pub(crate) fn convert(array: &ArrayRef, of: sql::types::DataType, to: &DataType) -> Result<ArrayRef, Unfit> {
+    if array.data_type() == to {
+        return Ok(array.clone());
+    }
+    if array.null_count() == array.len() {
+        return Ok(new_null_array(to, array.len()));
+    }
+    if let (DataType::Decimal128(_, scale), &BYTES, BaseType::Numeric) = (array.data_type(), to, of.base) {
+        let (mut numbers, scale) = (NumberBuilder::with_capacity(array.len()), scale.unsigned_abs().into());
+        for mantissa in array.as_primitive::<Decimal128Type>() {
+            match mantissa {
+                Some(mantissa) => numbers.push(&Numeric::new(mantissa, scale)),
+                None => numbers.push_null(),
+            }
+        }
+        return Ok(numbers.finish());
+    }
+    let mut builder = Builder::new(to);
+    (0..array.len()).try_for_each(|row| builder.push(&datum(array, row, of).ok_or(Unfit)?))?;
+    Ok(builder.finish())
+}
+
+/// A copy that owns its buffers.
+pub(crate) fn copied(array: &ArrayRef) -> Result<ArrayRef, ArrowError> {
+    take(array, &UInt64Array::from_iter_values(0..array.len() as u64), None).map(compacted)
+}
+
+/// An array that does not keep the unused bytes of other arrays alive, as views into them do.
+pub(crate) fn compacted(array: ArrayRef) -> ArrayRef {
+    match array.data_type() {
+        DataType::Utf8View => Arc::new(array.as_string_view().gc()),
+        DataType::BinaryView => Arc::new(array.as_binary_view().gc()),
+        _ => array,
+    }
+}
+
+/// A constant in its narrowest form. None for NULL, which has no type, and for the rule of a collation.
 pub(crate) fn scalar(value: &Datum) -> Option<ScalarValue> {
+    if value.is_null() || Rule::of(value).is_some() {
+        return None;
+    }
+    narrow_scalar(value).or_else(|| {
+        let mut bytes = Vec::new();
+        encode(value, &mut bytes);
+        Some(ScalarValue::BinaryView(Some(bytes)))
+    })
+}
+
+fn narrow_scalar(value: &Datum) -> Option<ScalarValue> {
     Some(match value {
         Datum::Bool(value) => ScalarValue::Boolean(Some(*value)),
         Datum::Int2(value) => ScalarValue::Int16(Some(*value)),
         Datum::Int4(value) => ScalarValue::Int32(Some(*value)),
         Datum::Int8(value) => ScalarValue::Int64(Some(*value)),
+        Datum::Float4(value) => ScalarValue::Float32(Some(*value)),
+        Datum::Float8(value) => ScalarValue::Float64(Some(*value)),
         Datum::Numeric(value) => {
             let (mantissa, scale) = value.small().filter(|(_, scale)| *scale <= 20)?;
             let digits = mantissa.unsigned_abs().checked_ilog10().unwrap_or(0) + 1;
@@ -155,8 +305,10 @@ pub(crate) fn scalar(value: &Datum) -> Option<ScalarValue> {
         }
         Datum::Text(value) => ScalarValue::Utf8View(Some(value.to_string())),
         Datum::Bpchar(value) => ScalarValue::Utf8View(Some(value.trim_end_matches(' ').to_owned())),
-        Datum::Date(days) => ScalarValue::Date32(Some(date(*days)?)),
+        Datum::Date(days) => ScalarValue::Date32(Some(date(*days))),
         Datum::Timestamp(us) | Datum::Timestamptz(us) => ScalarValue::TimestampMicrosecond(Some(time(*us)?), None),
+        Datum::Enum(position) => ScalarValue::Int64(Some(label(*position))),
+        Datum::Uuid(bytes) => ScalarValue::Decimal128(Some(uuid(bytes)), 38, 0),
         _ => return None,
     })
 }
@@ -188,6 +340,9 @@ pub(crate) fn datum(array: &dyn Array, row: usize, to: sql::types::DataType) -> 
         DataType::Boolean => Some(Datum::Bool(array.as_boolean().value(row))),
         DataType::Int16 => whole(array.as_primitive::<Int16Type>().value(row).into()),
         DataType::Int32 => whole(array.as_primitive::<Int32Type>().value(row).into()),
+        DataType::Int64 if to.base == BaseType::Enum => {
+            Some(Datum::Enum((array.as_primitive::<Int64Type>().value(row) ^ i64::MIN) as u64))
+        }
         DataType::Int64 => whole(array.as_primitive::<Int64Type>().value(row).into()),
         DataType::Float32 => Some(Datum::Float4(array.as_primitive::<Float32Type>().value(row))),
         DataType::Float64 => Some(Datum::Float8(array.as_primitive::<Float64Type>().value(row))),
@@ -195,6 +350,7 @@ pub(crate) fn datum(array: &dyn Array, row: usize, to: sql::types::DataType) -> 
             let value = array.as_primitive::<Decimal128Type>().value(row);
             match to.base {
                 BaseType::Numeric => Some(Datum::Numeric(Numeric::new(value, scale.unsigned_abs().into()))),
+                BaseType::Uuid => Some(Datum::Uuid(Arc::new((value ^ i128::MIN).to_be_bytes()))),
                 _ if *scale == 0 => whole(value),
                 _ => None,
             }
@@ -202,7 +358,7 @@ pub(crate) fn datum(array: &dyn Array, row: usize, to: sql::types::DataType) -> 
         DataType::Utf8View => {
             let text = array.as_string_view().value(row);
             match to.base {
-                BaseType::Text | BaseType::Varchar => Some(Datum::text(text)),
+                BaseType::Text | BaseType::Varchar | BaseType::Name => Some(Datum::text(text)),
                 BaseType::Bpchar => {
                     let length = usize::try_from(to.modifier - 4).ok()?;
                     Some(Datum::Bpchar(format!("{text:<length$}").into()))
@@ -210,9 +366,19 @@ pub(crate) fn datum(array: &dyn Array, row: usize, to: sql::types::DataType) -> 
                 _ => None,
             }
         }
-        DataType::Date32 => Some(Datum::Date(array.as_primitive::<Date32Type>().value(row) - EPOCH_DAYS)),
+        DataType::BinaryView if to.base == BaseType::Numeric && !to.array => {
+            Some(Datum::Numeric(number_at(array.as_binary_view(), row)))
+        }
+        DataType::BinaryView => decode(array.as_binary_view().value(row), to),
+        DataType::Date32 => Some(Datum::Date(match array.as_primitive::<Date32Type>().value(row) {
+            infinite @ (i32::MIN | i32::MAX) => infinite,
+            days => days.checked_sub(EPOCH_DAYS)?,
+        })),
         DataType::Timestamp(..) => {
-            let us = array.as_primitive::<TimestampMicrosecondType>().value(row) - EPOCH_US;
+            let us = match array.as_primitive::<TimestampMicrosecondType>().value(row) {
+                infinite @ (i64::MIN | i64::MAX) => infinite,
+                us => us.checked_sub(EPOCH_US)?,
+            };
             Some(if to.base == BaseType::Timestamptz { Datum::Timestamptz(us) } else { Datum::Timestamp(us) })
         }
         _ => None,
@@ -221,9 +387,6 @@ pub(crate) fn datum(array: &dyn Array, row: usize, to: sql::types::DataType) -> 
 
 /// Whether [`datum`] can make values of the type.
 pub(crate) fn comes_back(to: sql::types::DataType) -> bool {
-    match to.base {
-        BaseType::Numeric => !to.array,
-        BaseType::Bpchar => to.modifier > 4 && arrow_type(to).is_some(),
-        _ => arrow_type(to).is_some(),
-    }
+    // The length tells how many blanks were trimmed.
+    arrow_type(to).is_some() && (to.base != BaseType::Bpchar || to.array || to.modifier > 4)
 }

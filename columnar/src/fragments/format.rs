@@ -22,9 +22,10 @@ use bytes::Bytes;
 use datafusion_common::{DataFusionError, exec_err};
 use sql::catalog::{Catalog, Relation, Table};
 use sql::error::{Result, SqlError, SqlState};
-use sql::functions::{Builtin, EvalContext, FunctionRef, Volatility, registry};
+use sql::executor::{read_tagged, write_tagged};
+use sql::functions::{Builtin, FunctionRef, Volatility, registry};
 use sql::plan::{AggregateCall, Expr, JoinKind, Node, OutputColumn, Plan, ScanOutput};
-use sql::types::{BaseType, DataType, Datum, binary};
+use sql::types::{BaseType, DataType, Datum};
 use storage::Lsn;
 
 use super::Snapshot;
@@ -63,12 +64,11 @@ impl Request {
         wanted: &BTreeSet<usize>,
         constant: Constant<'_>,
     ) -> Result<Request> {
-        let eval = EvalContext::detached();
-        let mut head = Writer { out: Vec::new(), constant, eval: &eval };
+        let mut head = Writer { out: Vec::new(), constant };
         head.bytes(VERSION.as_bytes());
         head.number(u64::from(snapshot.database));
         head.number(snapshot.lsn.0);
-        let mut body = Writer { out: Vec::new(), constant, eval: &eval };
+        let mut body = Writer { out: Vec::new(), constant };
         body.list(wanted, |writer, column| {
             writer.number(*column as u64);
             Ok(())
@@ -79,8 +79,7 @@ impl Request {
 
     /// The request for the rows of a range.
     pub(crate) fn of(&self, (lower, upper): &Range) -> Bytes {
-        let eval = EvalContext::detached();
-        let mut writer = Writer { out: self.head.clone(), constant: &|_| Ok(None), eval: &eval };
+        let mut writer = Writer { out: self.head.clone(), constant: &|_| Ok(None) };
         for end in [lower, upper] {
             match end {
                 Bound::Included(key) | Bound::Excluded(key) => {
@@ -99,8 +98,7 @@ impl Request {
         bytes: &[u8],
         open: impl FnOnce(Snapshot) -> Result<(Arc<Catalog>, C)>,
     ) -> Result<(Asked, C)> {
-        let eval = EvalContext::detached();
-        let mut reader = Reader { rest: bytes, catalog: None, eval: &eval };
+        let mut reader = Reader { rest: bytes, catalog: None };
         let version = reader.text()?;
         if version != VERSION {
             return Err(refused(format!("this compute has version {VERSION}, the other one {version}")));
@@ -136,7 +134,6 @@ fn is_plain_cast(from: DataType, to: DataType) -> bool {
 struct Writer<'w> {
     out: Vec<u8>,
     constant: Constant<'w>,
-    eval: &'w EvalContext,
 }
 
 impl Writer<'_> {
@@ -164,11 +161,9 @@ impl Writer<'_> {
     }
 
     fn data_type(&mut self, of: DataType) -> Result<()> {
-        if of.custom != 0 || DataType::from_oid(of.oid()) != Some(DataType { modifier: -1, ..of }) {
-            return Err(refused(format!("type {} has another meaning elsewhere", of.declared_oid())));
-        }
-        self.number(u64::from(of.oid()));
-        self.number(of.modifier as u64);
+        // User-defined types have the same OIDs and labels on all computes of the branch, at the snapshot.
+        let text = serde_json::to_vec(&of).map_err(|error| SqlError::internal(error.to_string()))?;
+        self.bytes(&text);
         Ok(())
     }
 
@@ -206,12 +201,15 @@ impl Writer<'_> {
     fn expr(&mut self, expr: &Expr) -> Result<()> {
         sql::stack::check()?;
         if let Some(value) = (self.constant)(expr)? {
+            if matches!(value, Datum::Collated(_)) {
+                return Err(refused("a collation stays with its statement"));
+            }
             self.out.push(0);
             self.data_type(expr.data_type())?;
             self.flag(!value.is_null());
             if !value.is_null() {
                 let mut bytes = Vec::new();
-                binary::encode(&value, expr.data_type(), self.eval, &mut bytes);
+                write_tagged(&value, &mut bytes);
                 self.bytes(&bytes);
             }
             return Ok(());
@@ -381,7 +379,6 @@ const JOIN_KINDS: [JoinKind; 6] =
 struct Reader<'r> {
     rest: &'r [u8],
     catalog: Option<Arc<Catalog>>,
-    eval: &'r EvalContext,
 }
 
 impl<'r> Reader<'r> {
@@ -423,9 +420,7 @@ impl<'r> Reader<'r> {
     }
 
     fn data_type(&mut self) -> Result<DataType> {
-        let oid = u32::try_from(self.number()?).map_err(|_| damaged())?;
-        let of = DataType::from_oid(oid).ok_or_else(damaged)?;
-        Ok(DataType { modifier: self.number()? as i32, ..of })
+        serde_json::from_slice(self.bytes()?).map_err(|_| damaged())
     }
 
     fn builtin<F: Builtin>(&mut self, lookup: Lookup<F>) -> Result<FunctionRef<F>> {
@@ -455,7 +450,7 @@ impl<'r> Reader<'r> {
             0 => {
                 let data_type = self.data_type()?;
                 let value = match self.flag()? {
-                    true => binary::decode(self.bytes()?, data_type, self.eval)?,
+                    true => read_tagged(&mut self.bytes()?).map_err(|_| damaged())?,
                     false => Datum::Null,
                 };
                 Expr::Literal { value, data_type }

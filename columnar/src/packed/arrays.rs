@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
-use arrow::array::{
-    Array, ArrayRef, ArrowPrimitiveType, AsArray, DictionaryArray, PrimitiveArray, StringArray, StringViewArray,
-};
+use arrow::array::{Array, ArrayRef, ArrowPrimitiveType, AsArray, DictionaryArray, PrimitiveArray};
 use arrow::datatypes::{DataType, Int64Type, UInt8Type, UInt16Type, UInt32Type};
 use datafusion_common::{DataFusionError, Result};
 
 use super::{Codes, Column, Distances, Numbers};
+use crate::values::copied;
 
 fn numbers<T: ArrowPrimitiveType>(values: &[T::Native], column: &Numbers) -> ArrayRef {
     Arc::new(PrimitiveArray::<T>::new(values.to_vec().into(), column.nulls.clone()))
@@ -18,14 +17,9 @@ fn values<T: ArrowPrimitiveType>(array: &ArrayRef) -> Vec<T::Native> {
     array.as_primitive::<T>().values().to_vec()
 }
 
-fn texts(array: &DictionaryArray<impl arrow::datatypes::ArrowDictionaryKeyType>) -> ArrayRef {
-    Arc::new(StringViewArray::from_iter(array.values().as_string::<i32>().iter()))
-}
-
 impl Column {
     /// The array, and the number that its values are distances from, if they are.
     pub(crate) fn to_array(&self) -> Result<(ArrayRef, Option<i64>)> {
-        let texts = |texts: &ArrayRef| Arc::new(StringArray::from_iter(texts.as_string_view().iter()));
         Ok(match self {
             Column::Plain(array) => (array.clone(), None),
             Column::Numbers(column) => {
@@ -38,10 +32,10 @@ impl Column {
                 (array, Some(column.least))
             }
             Column::Codes(Codes::One(codes), of) => {
-                (Arc::new(DictionaryArray::<UInt8Type>::try_new(codes.clone().into(), texts(of))?), None)
+                (Arc::new(DictionaryArray::<UInt8Type>::try_new(codes.clone().into(), of.clone())?), None)
             }
             Column::Codes(Codes::Two(codes), of) => {
-                (Arc::new(DictionaryArray::<UInt16Type>::try_new(codes.clone().into(), texts(of))?), None)
+                (Arc::new(DictionaryArray::<UInt16Type>::try_new(codes.clone().into(), of.clone())?), None)
             }
         })
     }
@@ -59,11 +53,14 @@ impl Column {
             };
             return Ok(Column::Numbers(Numbers { of: of.clone(), least, distances, nulls: array.nulls().cloned() }));
         }
+        if array.as_any_dictionary_opt().is_some_and(|codes| codes.values().data_type() != of) {
+            return Err(unknown());
+        }
         if let Some(codes) = array.as_dictionary_opt::<UInt8Type>() {
-            return Ok(Column::Codes(Codes::One(codes.keys().values().to_vec()), texts(codes)));
+            return Ok(Column::Codes(Codes::One(codes.keys().values().to_vec()), copied(codes.values())?));
         }
         if let Some(codes) = array.as_dictionary_opt::<UInt16Type>() {
-            return Ok(Column::Codes(Codes::Two(codes.keys().values().to_vec()), texts(codes)));
+            return Ok(Column::Codes(Codes::Two(codes.keys().values().to_vec()), copied(codes.values())?));
         }
         if array.data_type() == of { Ok(Column::Plain(array.clone())) } else { Err(unknown()) }
     }

@@ -9,7 +9,6 @@ use std::io::Cursor;
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, BinaryArray, RecordBatch, RecordBatchOptions, UInt64Array};
-use arrow::compute::take;
 use arrow::datatypes::{DataType, Field, Schema, UInt64Type};
 use arrow::error::ArrowError;
 use arrow::ipc::CompressionType;
@@ -25,6 +24,7 @@ use storage::{Lsn, PageNo};
 use crate::copy::Layout;
 use crate::packed::Column;
 use crate::segment::Segment;
+use crate::values::copied;
 
 /// In a field's metadata: the number that the values are distances from.
 const LEAST: &str = "least";
@@ -132,35 +132,33 @@ fn binary_of<'k>(keys: impl Iterator<Item = &'k [u8]>) -> ArrayRef {
     Arc::new(BinaryArray::from_iter_values(keys))
 }
 
-/// Appends a segment: its keys and columns, then the columns' bounds.
+/// Appends a segment: its keys and columns, then the bounds of each column.
 pub(super) fn write_segment(writer: &mut Writer, segment: &Segment) -> Result<(), FormatError> {
     let mut columns: Vec<(ArrayRef, Option<i64>)> = vec![(Arc::new(segment.keys()?), None)];
     for column in &segment.columns {
         columns.push(column.get()?.to_array()?);
     }
     writer.batch(columns)?;
-    writer.batch(segment.bounds.iter().map(|bounds| (bounds.clone(), None)).collect())
+    segment.bounds.iter().try_for_each(|bounds| writer.batch_with(vec![(bounds.clone(), None)], None))
 }
 
 /// Reads a segment into the cache.
 pub(super) fn read_segment(reader: &mut Reader, layout: &Layout) -> Result<Arc<Segment>, FormatError> {
-    let (rows, bounds) = (unshared(&reader.batch()?)?, unshared(&reader.batch()?)?);
+    let rows = unshared(&reader.batch()?)?;
+    let bounds =
+        layout.types.iter().map(|_| Ok(copied(reader.batch()?.columns().first().ok_or(FormatError::Damaged)?)?));
+    let bounds = bounds.collect::<Result<Vec<_>, FormatError>>()?;
     let keys = rows.columns().first().and_then(|keys| keys.as_binary_opt::<i32>()).ok_or(FormatError::Damaged)?;
-    let has_types = bounds.columns().iter().map(|bounds| bounds.data_type()).eq(&layout.types);
-    if rows.num_columns() != layout.types.len() + 1 || !has_types || keys.is_empty() {
+    if rows.num_columns() != layout.types.len() + 1 || keys.is_empty() {
         return Err(FormatError::Damaged);
     }
-    let columns = layout.types.iter().zip(1..).map(|(of, at)| column(&rows, at, of)).collect::<Result<_, _>>()?;
-    Ok(Segment::new(&layout.cache, keys.clone(), columns, bounds.columns().to_vec())?)
+    let columns = bounds.iter().zip(1..).map(|(of, at)| column(&rows, at, of.data_type())).collect::<Result<_, _>>()?;
+    Ok(Segment::new(&layout.cache, keys.clone(), columns, bounds)?)
 }
 
 /// A batch whose arrays own their buffers. A buffer that was stored uncompressed is a slice of the whole object, and would keep it in memory.
 pub(crate) fn unshared(batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
-    let rows = UInt64Array::from_iter_values(0..batch.num_rows() as u64);
-    let arrays = batch.columns().iter().map(|array| {
-        let copy = take(array, &rows, None)?;
-        Ok(copy.as_string_view_opt().map(|texts| Arc::new(texts.gc()) as ArrayRef).unwrap_or(copy))
-    });
+    let arrays = batch.columns().iter().map(copied);
     let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
     RecordBatch::try_new_with_options(batch.schema(), arrays.collect::<Result<_, ArrowError>>()?, &options)
 }

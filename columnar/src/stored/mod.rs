@@ -22,12 +22,14 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use sql::functions::DocumentPath;
 use sql::store::Leaf;
 use storage::object::{ObjectError, ObjectStore, SwapError, Versioned};
 use storage::stored_columns::MANIFEST;
 use storage::{Lsn, TreeId};
 use tokio::time::timeout;
 
+use crate::column_id::{ColumnId, ColumnType};
 use crate::copy::{Layout, TableCopy};
 use crate::segment::Segment;
 use format::{FormatError, Reader, Writer};
@@ -46,9 +48,9 @@ const LIVE_WRITERS: u64 = 4;
 const LOADED_WITHIN: Duration = Duration::from_secs(30);
 /// How often a change of the manifest is tried beside those of others.
 const SWAPS: usize = 5;
-/// The revision of the code that builds copies. Those of revision 0 may hold a column that was rolled back. A new format version would
-/// discard the manifest, and with it the writers' numbers that keep the names of objects unique during a rolling upgrade.
-const REVISION: u32 = 1;
+/// The revision of the code that builds copies. Those of revision 0 may hold a column that was rolled back, and those of revision 1 do not
+/// name their types. A new format version would discard the manifest, and with it the writers' numbers that keep the names of objects unique during a rolling upgrade.
+const REVISION: u32 = 2;
 
 /// See the module.
 pub(crate) struct StoredCopies {
@@ -95,6 +97,9 @@ struct Entry {
     at: u64,
     /// Positions in the table, ascending.
     columns: Vec<usize>,
+    /// Paths into the documents at these positions. They are apart from `columns`, so that earlier versions can read the manifest.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    paths: Vec<(usize, DocumentPath)>,
     /// Memory of the copy.
     bytes: usize,
     /// A copy of another [`REVISION`] is never loaded, and is replaced.
@@ -102,11 +107,37 @@ struct Entry {
     revision: u32,
 }
 
+impl Entry {
+    fn new(name: String, at: Lsn, copy: &TableCopy) -> Entry {
+        let all = copy.layout.columns.iter();
+        let columns = all.clone().filter(|column| column.path.is_none()).map(|column| column.position).collect();
+        let paths = all.filter_map(|column| Some((column.position, column.path.clone()?))).collect();
+        Entry { name, at: at.0, columns, paths, bytes: copy.bytes(), revision: REVISION }
+    }
+
+    /// The copy's columns, ascending.
+    fn ids(&self) -> Vec<ColumnId> {
+        let paths =
+            self.paths.iter().map(|(position, path)| ColumnId { position: *position, path: Some(path.clone()) });
+        let mut all: Vec<ColumnId> = self.columns.iter().copied().map(ColumnId::from).chain(paths).collect();
+        all.sort();
+        all
+    }
+
+    fn has(&self, columns: &[ColumnId]) -> bool {
+        let own = self.ids();
+        columns.iter().all(|column| own.contains(column))
+    }
+}
+
 /// A state's header.
 #[derive(Debug, Serialize, Deserialize)]
 struct State {
     /// The names of the segments in key order.
     segments: Vec<String>,
+    /// Those of the columns. A table's may have changed since without a change of its rows.
+    #[serde(default)]
+    types: Vec<ColumnType>,
 }
 
 /// What this process has stored or loaded of a table.
@@ -115,7 +146,7 @@ pub(crate) struct StoredAs {
     /// The state's name; empty: another compute stores the table.
     name: String,
     pub(crate) at: Lsn,
-    pub(crate) columns: Vec<usize>,
+    pub(crate) columns: Vec<ColumnId>,
     /// Those in the state, with their names.
     segments: Vec<(Weak<Segment>, String)>,
 }
@@ -146,6 +177,8 @@ pub(crate) enum StoredError {
     Columns(#[from] SqlError),
     #[error("they need more room than --columnar-disk gives")]
     TooLarge,
+    #[error("the columns have other types now")]
+    OtherTypes,
     #[error("the object store takes too long")]
     Slow,
     #[error("the server stops")]
@@ -164,9 +197,9 @@ impl StoredCopies {
     }
 
     /// Whether there is a copy with these columns, as far as is known.
-    pub(crate) fn has(&self, tree: TreeId, columns: &[usize]) -> bool {
+    pub(crate) fn has(&self, tree: TreeId, columns: &[ColumnId]) -> bool {
         let known = self.known.lock();
-        known.usable(tree).is_some_and(|entry| columns.iter().all(|column| entry.columns.contains(column)))
+        known.usable(tree).is_some_and(|entry| entry.has(columns))
     }
 
     /// Reads the manifest again.
@@ -264,7 +297,7 @@ impl StoredCopies {
         let own = before.filter(|before| entry.is_some_and(|entry| entry.name == before.name));
         if let Some(entry) = entry.filter(|_| own.is_none()) {
             let is_kept = at.0 < entry.at + ABANDONED_BYTES && self.known.lock().usable(tree).is_some();
-            if is_kept && columns.iter().all(|column| entry.columns.contains(column)) {
+            if is_kept && entry.has(&columns) {
                 return Ok(StoredAs { name: String::new(), at, columns, segments: Vec::new() });
             }
         }
@@ -283,14 +316,16 @@ impl StoredCopies {
             .try_collect()
             .await?;
         let key = self.key(&name);
-        let state = State { segments: segments.iter().map(|(_, name)| name.clone()).collect() };
+        let state = State {
+            segments: segments.iter().map(|(_, name)| name.clone()).collect(),
+            types: copy.layout.types.clone(),
+        };
         let written = Writer::new(&state).and_then(|mut writer| {
             format::write_changes(&mut writer, leaves, copy.changed_keys()?.iter().map(|key| &**key))?;
             Ok(writer.finish(&key))
         });
         self.objects.put(&key, written.map_err(|error| StoredError::Format { key: key.clone(), error })?).await?;
-        let bytes = copy.bytes();
-        let entry = Entry { name: name.clone(), at: at.0, columns: columns.clone(), bytes, revision: REVISION };
+        let entry = Entry::new(name.clone(), at, copy);
         let limit_bytes = self.limit_bytes;
         let change = move |manifest: &mut Manifest| {
             manifest.tables.insert(tree.0.0, entry.clone());
@@ -335,17 +370,17 @@ impl StoredCopies {
         Ok((opened.0, opened.1, length))
     }
 
-    /// Loads the copy of a table. `layout` is given the positions of its columns.
+    /// Loads the copy of a table. `layout` is given its columns.
     pub(crate) async fn load(
         &self,
         tree: TreeId,
-        layout: impl FnOnce(Vec<usize>) -> sql::error::Result<Layout>,
+        layout: impl FnOnce(Vec<ColumnId>) -> sql::error::Result<Layout>,
     ) -> Result<Option<Loaded>> {
         let Some(entry) = self.known.lock().usable(tree).cloned() else { return Ok(None) };
         if entry.bytes > self.limit_bytes {
             return Err(StoredError::TooLarge);
         }
-        self.load_state(&entry, layout(entry.columns.clone())?).await.map(Some)
+        self.load_state(&entry, layout(entry.ids())?).await.map(Some)
     }
 
     /// Marks a table's stored copy as unusable, so that the next query does not wait for it again and it is stored anew.
@@ -356,6 +391,9 @@ impl StoredCopies {
 
     async fn load_state(&self, entry: &Entry, layout: Layout) -> Result<Loaded> {
         let (at, (state, mut reader, state_bytes)) = (Lsn(entry.at), self.state(entry).await?);
+        if state.types != layout.types {
+            return Err(StoredError::OtherTypes);
+        }
         let changes = format::read_changes(&mut reader, at);
         let (leaves, changed) = changes.map_err(|error| StoredError::Format { key: self.key(&entry.name), error })?;
         let layout = Arc::new(layout);
@@ -380,7 +418,7 @@ impl StoredCopies {
         let stored = StoredAs {
             name: entry.name.clone(),
             at,
-            columns: entry.columns.clone(),
+            columns: entry.ids(),
             segments: segments.iter().map(|(segment, name, _)| (Arc::downgrade(segment), name.clone())).collect(),
         };
         let segments = segments.into_iter().map(|(segment, ..)| segment).collect();

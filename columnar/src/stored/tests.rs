@@ -1,7 +1,7 @@
 //! Copies that are stored, loaded, replaced and damaged, on an object store in memory.
 
 use arrow::array::{ArrayRef, BinaryArray, Int64Array, StringViewArray};
-use arrow::datatypes::DataType;
+use sql::types::DataType;
 use storage::PageNo;
 use storage::object::RetryPolicy;
 
@@ -29,11 +29,15 @@ fn cache() -> Arc<ColumnCache> {
 }
 
 fn copy(segments: Vec<Arc<Segment>>) -> TableCopy {
-    TableCopy::new(layout(vec![0, 2]).expect("a layout"), segments)
+    TableCopy::new(layout(ids(&[0, 2])).expect("a layout"), segments)
 }
 
-fn layout(columns: Vec<usize>) -> sql::error::Result<Layout> {
-    Ok(Layout { columns, types: vec![DataType::Int64, DataType::Utf8View], cache: cache() })
+fn ids(positions: &[usize]) -> Vec<ColumnId> {
+    positions.iter().copied().map(ColumnId::from).collect()
+}
+
+fn layout(columns: Vec<ColumnId>) -> sql::error::Result<Layout> {
+    Ok(Layout { columns, types: vec![DataType::INT8.into(), DataType::TEXT.into()], cache: cache() })
 }
 
 fn copies(objects: &ObjectStore, limit_bytes: usize) -> StoredCopies {
@@ -65,9 +69,9 @@ async fn what_is_stored_comes_back_and_what_is_replaced_is_deleted() {
     assert_eq!(count(&objects).await, 4, "the first segment is still used, the old second one is gone");
 
     let other = self::copies(&objects, 1 << 20);
-    assert!(!other.has(tree(1), &[0]), "it has not looked yet");
+    assert!(!other.has(tree(1), &ids(&[0])), "it has not looked yet");
     other.refresh().await.expect("a manifest");
-    assert!(other.has(tree(1), &[0, 2]) && !other.has(tree(1), &[1]) && !other.has(tree(2), &[]));
+    assert!(other.has(tree(1), &ids(&[0, 2])) && !other.has(tree(1), &ids(&[1])) && !other.has(tree(2), &[]));
     let loaded = other.load(tree(1), layout).await.expect("loaded").expect("there is one");
     assert_eq!((loaded.at, loaded.leaves, loaded.changed.len()), (LSN, leaves(), 0));
     for (found, expected) in loaded.copy.segments.iter().zip(&renewed.segments) {
@@ -82,6 +86,9 @@ async fn what_is_stored_comes_back_and_what_is_replaced_is_deleted() {
         }
         assert_eq!(found.bounds, expected.bounds);
     }
+    let altered =
+        |columns| Ok(Layout { columns, types: vec![DataType::INT8.into(), DataType::CITEXT.into()], cache: cache() });
+    assert!(matches!(other.load(tree(1), altered).await, Err(StoredError::OtherTypes)));
     // It is left to the compute that keeps it.
     other.save(tree(1), (&renewed, at, &leaves()), None).await.expect("nothing to do");
     assert_eq!(count(&objects).await, 4);
@@ -101,7 +108,7 @@ async fn damaged_copies_are_stored_anew() {
     other.refresh().await.expect("a manifest");
     assert!(other.load(tree(1), layout).await.is_err());
     other.give_up(tree(1));
-    assert!(!other.has(tree(1), &[0]), "nobody tries again");
+    assert!(!other.has(tree(1), &ids(&[0])), "nobody tries again");
     other.save(tree(1), (&all, at, &leaves()), None).await.expect("stored");
     assert!(other.load(tree(1), layout).await.expect("loaded").is_some());
 }
@@ -114,7 +121,7 @@ async fn the_oldest_copies_make_room() {
         let at = Lsn(LSN.0 + number);
         copies.save(tree(number), (&all, at, &leaves()), None).await.expect("stored");
     }
-    assert_eq!([1, 2, 3].map(|number| copies.has(tree(number), &[0])), [false, true, true]);
+    assert_eq!([1, 2, 3].map(|number| copies.has(tree(number), &ids(&[0]))), [false, true, true]);
     assert_eq!(count(&objects).await, 5, "the manifest, two states and two segments");
 }
 
@@ -129,8 +136,8 @@ async fn copies_of_an_earlier_revision_are_replaced_and_never_loaded() {
         .expect("changed");
     let later = copies(&objects, 1 << 20);
     later.refresh().await.expect("a manifest");
-    assert!(!later.has(tree(1), &[0]) && later.load(tree(1), layout).await.expect("no error").is_none());
+    assert!(!later.has(tree(1), &ids(&[0])) && later.load(tree(1), layout).await.expect("no error").is_none());
     later.save(tree(1), (&all, LSN, &leaves()), None).await.expect("stored");
-    assert!(later.has(tree(1), &[0]));
+    assert!(later.has(tree(1), &ids(&[0])));
     assert_eq!(count(&objects).await, 3, "the manifest, the new state and its segment");
 }

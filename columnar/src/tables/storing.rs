@@ -13,6 +13,7 @@ use tokio::time::{Instant, timeout};
 
 use super::{TableSource, Tables};
 use crate::changed::{Version, ranges_of};
+use crate::column_id::ColumnId;
 use crate::copy::Layout;
 use crate::part::{INTERRUPT_POLL, wait};
 use crate::stored::{Loaded, STORE_EVERY_BYTES, StoredAs, StoredCopies};
@@ -38,7 +39,7 @@ impl Storing {
     }
 
     /// Whether there is a copy with these columns.
-    fn has(&self, tree: TreeId, columns: &[usize]) -> bool {
+    fn has(&self, tree: TreeId, columns: &[ColumnId]) -> bool {
         if self.copies.has(tree, columns) {
             return true;
         }
@@ -63,7 +64,7 @@ impl Storing {
 
 impl Tables {
     /// Whether a copy with these columns could be loaded.
-    pub(super) fn is_stored(&self, tree: TreeId, columns: &[usize]) -> bool {
+    pub(super) fn is_stored(&self, tree: TreeId, columns: &[ColumnId]) -> bool {
         self.storing.as_ref().is_some_and(|storing| storing.has(tree, columns))
     }
 
@@ -71,7 +72,7 @@ impl Tables {
     pub(super) fn load(
         &self,
         source: &TableSource,
-        columns: &[usize],
+        columns: &[ColumnId],
         interrupt: &Arc<Interrupt>,
     ) -> Result<Option<Version>> {
         let tree = source.table.tree;

@@ -22,6 +22,8 @@ use crate::aggregates;
 use crate::copy::refused;
 use crate::exact_sum::exact_sum;
 use crate::fragments::GatherExec;
+use crate::reduce;
+use crate::values::BYTES;
 
 /// So many groups are joined by one thread; more are spread over all.
 const FEW_GROUPS: f64 = 10_000.0;
@@ -79,15 +81,17 @@ impl Translator<'_> {
         let piece = self.node(input, &needed)?;
         let schema = piece.operator.schema();
         let mut groups = Vec::new();
-        for (at, key) in keys.iter().enumerate() {
-            let key = self.expr(key, &piece.outputs, &schema)?;
-            if key.data_type(&schema).map_err(untranslated)?.is_floating() {
-                return Err(refused("groups by floating-point numbers"));
-            }
+        let (mut outputs, mut calls) = (Vec::new(), Calls::default());
+        for (at, expr) in keys.iter().enumerate() {
+            let value = self.expr(expr, &piece.outputs, &schema)?;
+            let key = crate::keys::key(value.clone(), expr.data_type(), &schema)?;
+            outputs.push(match wanted.contains(&at) {
+                true if Arc::ptr_eq(&key, &value) => Output::Column(at),
+                true => Output::Column(keys.len() + calls.add(reduce::first(), value, (&None, false), &schema)?),
+                false => Output::Left,
+            });
             groups.push((key, format!("k{at}")));
         }
-        let mut outputs: Vec<Output> = (0..keys.len()).map(Output::Column).collect();
-        let mut calls = Calls::default();
         for (at, call) in aggregates.iter().enumerate() {
             outputs.push(match is_wanted(at) {
                 true => self.call_aggregate(call, keys.len(), &piece.outputs, &schema, &mut calls)?,
@@ -141,9 +145,20 @@ impl Translator<'_> {
         // A value that is never NULL is counted as the rows are, unless that would hide an error in computing it.
         let is_computed = intrinsic == Intrinsic::Count && !argument.children().is_empty();
         let counted = match argument.nullable(schema).map_err(untranslated)? || call.distinct || is_computed {
+            true if call.distinct => crate::keys::key(argument.clone(), given.data_type(), schema)?,
             true => argument.clone(),
             false => one(),
         };
+        if of == BYTES && intrinsic != Intrinsic::Count {
+            let function = reduce::of_bytes(intrinsic, given.data_type()).filter(|_| !call.distinct);
+            let found = keys + calls.add(function.ok_or_else(unsupported)?, argument, how, schema)?;
+            return Ok(match intrinsic {
+                Intrinsic::Average => {
+                    Output::Average { sum: found, count: keys + calls.add(aggregates::count(), counted, how, schema)? }
+                }
+                _ => Output::Column(found),
+            });
+        }
         let summed = match of {
             DataType::Int16 | DataType::Int32 => Some(cast_to(argument.clone(), &of, &DataType::Int64)),
             DataType::Int64 | DataType::Decimal128(..) => Some(argument.clone()),

@@ -70,6 +70,13 @@ impl Translator<'_> {
             *expr = Expr::Literal { value, data_type: expr.data_type() };
             return Ok(());
         }
+        if let Some(path) = super::paths::path_column(expr, outputs, schema)? {
+            arguments.reads.push((Output::Column(arguments.columns.len()), expr.data_type()));
+            arguments.columns.push(path);
+            arguments.indexes.push(usize::MAX);
+            *expr = Expr::Column { index: arguments.indexes.len() - 1, data_type: expr.data_type() };
+            return Ok(());
+        }
         if let Expr::Column { index, data_type } = expr {
             let known = arguments.indexes.iter().position(|known| known == index);
             *index = match known {

@@ -118,6 +118,9 @@ impl Translator<'_> {
 
     fn over_arrays(&self, expr: &Expr, outputs: &[Output], schema: &SchemaRef) -> Result<Physical> {
         sql::stack::check()?;
+        if let Some(found) = self.of_other_types(expr, outputs, schema)? {
+            return Ok(found);
+        }
         let inner = |expr: &Expr| self.expr(expr, outputs, schema);
         let all = |exprs: &[Expr]| exprs.iter().map(inner).collect::<Result<Vec<_>>>();
         Ok(match expr {
@@ -203,8 +206,8 @@ impl Translator<'_> {
     }
 
     fn no_floats(&self, of: &DataType) -> Result<()> {
-        match of.is_floating() {
-            true => Err(refused("floating-point numbers are computed by the row engine")),
+        match of.is_floating() || *of == crate::values::BYTES {
+            true => Err(refused("values that the row engine compares")),
             false => Ok(()),
         }
     }

@@ -43,13 +43,10 @@ impl Translator<'_> {
         let (left_schema, right_schema) = (left.operator.schema(), right.operator.schema());
         let mut on = Vec::new();
         for (left_key, right_key) in left_keys.iter().zip(right_keys) {
-            let left_key = self.expr(left_key, &left.outputs, &left_schema)?;
-            let right_key = self.expr(right_key, &right.outputs, &right_schema)?;
-            let of_left = left_key.data_type(&left_schema).map_err(untranslated)?;
-            let of_right = right_key.data_type(&right_schema).map_err(untranslated)?;
-            if of_left != of_right || of_left.is_floating() {
-                return Err(refused("a join of different types"));
-            }
+            let [left_key, right_key] = crate::keys::pair([
+                (self.expr(left_key, &left.outputs, &left_schema)?, left_key.data_type(), &left_schema),
+                (self.expr(right_key, &right.outputs, &right_schema)?, right_key.data_type(), &right_schema),
+            ])?;
             on.push(if builds_left { (left_key, right_key) } else { (right_key, left_key) });
         }
         let equality = match (null_safe.iter().any(|safe| *safe), null_safe.iter().all(|safe| *safe)) {

@@ -78,6 +78,7 @@ pub use row_program::RowExpr;
 pub(crate) use row_program::RowProgram;
 pub(crate) use row_writer::{InsertBuffer, RowWriter};
 use rows::{RowBuffer, RowPosition};
+pub use rows::{read_tagged, write_tagged};
 pub use runner::StatementRunner;
 pub use scroll::{Keep, Scroll, Scrolled};
 pub use simple_expr::{Evaluator, SimpleExpr};

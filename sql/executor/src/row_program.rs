@@ -8,7 +8,7 @@ use super::{CompiledExpr, Context};
 use crate::error::{Result, SqlError};
 use crate::functions::{EvalContext, Volatility};
 use crate::plan::Expr;
-use crate::types::Datum;
+use crate::types::{BaseType, DataType, Datum};
 
 /// Immutable expressions over a row, as indexes and generated columns have them. They ask nothing of a transaction or a
 /// session, so that they give the same whoever evaluates them.
@@ -61,6 +61,10 @@ impl RowExpr {
         if asks_more(expr) {
             return Err(SqlError::unsupported("an expression that reads more than its row"));
         }
+        if has_custom_type(expr) {
+            // Fetches the catalog on the session's thread, so that the other threads find it.
+            eval.types();
+        }
         RowProgram::in_session(std::slice::from_ref(expr), eval).map(Self)
     }
 
@@ -71,14 +75,33 @@ impl RowExpr {
     }
 }
 
+fn has_custom_type(expr: &Expr) -> bool {
+    let mut found = expr.data_type().custom != 0;
+    expr.for_each_child(&mut |child| found |= has_custom_type(child));
+    found
+}
+
+/// Whether making a value of the type may test the constraints of a domain, which needs the session's thread.
+fn may_be_checked(of: DataType) -> bool {
+    of.has_domain() || of.custom != 0 && of.base != BaseType::Enum
+}
+
+/// Whether the names of the type's values are looked up through the session.
+fn is_reference(of: DataType) -> bool {
+    use BaseType::*;
+    matches!(of.base, Regclass | Regtype | Regproc | Regprocedure | Regoper | Regoperator | Regnamespace | Regrole)
+}
+
 fn asks_more(expr: &Expr) -> bool {
     let mut more = match expr {
+        Expr::Column { data_type, .. } => is_reference(*data_type),
+        Expr::Cast { to, .. } => may_be_checked(*to) || is_reference(*to),
+        Expr::Call { data_type, .. } if may_be_checked(*data_type) => true,
         Expr::Subquery(_) | Expr::Outer { .. } | Expr::Parameter { .. } => true,
         Expr::Call { function, .. } | Expr::Quantified { operator: function, .. } => {
             !function.is_builtin() || function.is_session() || function.volatility() == Volatility::Volatile
         }
-        // Types that users have made are known to the session's thread.
-        other => other.data_type().custom != 0,
+        _ => false,
     };
     expr.for_each_child(&mut |child| more |= asks_more(child));
     more

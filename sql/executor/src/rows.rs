@@ -251,7 +251,8 @@ fn take_json<T: serde::de::DeserializeOwned>(rest: &mut &[u8]) -> Result<T> {
     serde_json::from_slice(text).map_err(|_| damaged())
 }
 
-fn write_tagged(datum: &Datum, out: &mut Vec<u8>) {
+/// Appends a value with its type. Stored columnar copies hold these bytes: a change of them needs a new revision there.
+pub fn write_tagged(datum: &Datum, out: &mut Vec<u8>) {
     match datum {
         Datum::Null => out.push(TAG_NULL),
         Datum::Collated(collated) => {
@@ -301,7 +302,8 @@ fn write_tagged(datum: &Datum, out: &mut Vec<u8>) {
     }
 }
 
-fn read_tagged(rest: &mut &[u8]) -> Result<Datum> {
+/// Takes what [`write_tagged`] wrote. XX001 for other bytes.
+pub fn read_tagged(rest: &mut &[u8]) -> Result<Datum> {
     let (tag, tail) = rest.split_first().ok_or_else(damaged)?;
     *rest = tail;
     match *tag {

@@ -97,6 +97,10 @@ pub enum Intrinsic {
     HasKey,
     HasAnyKey,
     HasAllKeys,
+    /// `->` and `#>`; `as_text`: `->>` and `#>>`.
+    Descend {
+        as_text: bool,
+    },
 
     Ascii,
     Extract,
@@ -192,6 +196,9 @@ impl Intrinsic {
 
     /// The tag of a built-in binary operator. `is_predicate`: its result is boolean.
     pub(super) fn of_operator(symbol: &str, is_predicate: bool) -> Option<Self> {
+        if matches!(symbol, "->" | "->>" | "#>" | "#>>") {
+            return Some(Self::Descend { as_text: symbol.ends_with(">>") });
+        }
         let (_, tag) = OPERATORS.iter().find(|(known, _)| *known == symbol)?;
         Some(if *tag == Self::Modulo && is_predicate { Self::Similar } else { *tag })
     }

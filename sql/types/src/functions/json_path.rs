@@ -90,7 +90,7 @@ fn document(value: Value) -> Datum {
     Datum::Jsonb(Arc::new(value))
 }
 
-fn found(value: Option<&Value>) -> Datum {
+pub(super) fn found(value: Option<&Value>) -> Datum {
     value.map_or(Datum::Null, |value| document(value.clone()))
 }
 
@@ -112,13 +112,16 @@ fn key<'a>(from: &'a Datum, wanted: &Datum) -> Result<Option<&'a Value>> {
 }
 
 fn index<'a>(from: &'a Datum, wanted: &Datum) -> Result<Option<&'a Value>> {
-    let (from, wanted) = (jsonb(from)?, int4(wanted)?);
-    Ok(match &**from {
+    Ok(element_at(jsonb(from)?, int4(wanted)?))
+}
+
+pub(super) fn element_at(from: &Value, wanted: i32) -> Option<&Value> {
+    match from {
         Value::Array(items) => position(items.len(), wanted.into()).and_then(|at| items.get(at)),
         Value::Object(_) => None,
         // A scalar is an array of one here.
         scalar => (position(1, wanted.into()) == Some(0)).then_some(scalar),
-    })
+    }
 }
 
 /// Negative positions count from the end.
@@ -140,7 +143,7 @@ fn borrow(words: &[String]) -> Vec<&str> {
     words.iter().map(String::as_str).collect()
 }
 
-fn walk<'a>(from: &'a Value, path: &[String]) -> Option<&'a Value> {
+pub(super) fn walk<'a>(from: &'a Value, path: &[String]) -> Option<&'a Value> {
     path.iter().try_fold(from, |value, step| match value {
         Value::Object(map) => map.get(step),
         Value::Array(items) => items.get(position(items.len(), step.trim().parse().ok()?)?),

@@ -20,6 +20,7 @@ mod datetime;
 pub mod define;
 mod detached;
 mod distance;
+mod document_path;
 mod enumeration;
 pub mod extensions;
 mod format_datetime;
@@ -73,6 +74,7 @@ pub mod variadic;
 use std::sync::{Arc, OnceLock};
 
 pub use administration::{NAME_CHARACTER, ROW_POSITION};
+pub use document_path::DocumentPath;
 pub use hash::{has_partition_hash, partition_hash};
 pub use hierarchy::{
     MEMBER_LOCATOR, MEMBER_POSITION, MEMBER_TABLE, member_locator, member_locator_of, split_member_locator,

@@ -1,0 +1,199 @@
+//! Paths into `jsonb` columns, which copies keep as columns of their own.
+//!
+//! Where a plan uses nothing of a document but constant paths, the scan does not read the document. It gives a struct of these paths in its
+//! place, which operators hand on like any other column.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::fmt;
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+
+use arrow::array::{AsArray, RecordBatch, StructArray};
+use arrow::datatypes::{DataType, Field, Fields, Schema, SchemaRef};
+use datafusion_expr::ColumnarValue;
+use datafusion_physical_expr_common::physical_expr::PhysicalExpr;
+use sql::error::Result;
+use sql::functions::DocumentPath;
+use sql::plan::{Expr, Node, Plan};
+
+use super::{Output, Physical, column};
+
+/// The column and the path of an expression that follows a constant path from a `jsonb` column.
+pub(super) fn path_of(expr: &Expr) -> Option<(usize, DocumentPath)> {
+    let Expr::Call { function, args, .. } = expr else { return None };
+    let [document, Expr::Literal { value, .. }] = &args[..] else { return None };
+    if !document.data_type().same_type(sql::types::DataType::JSONB) {
+        return None;
+    }
+    let (index, path) = match document {
+        Expr::Column { index, .. } => (*index, DocumentPath::default()),
+        _ => path_of(document)?,
+    };
+    Some((index, path.followed_by(function, value)?))
+}
+
+/// The uses of an operator's columns: for each used one its paths, or none if all of it is used.
+#[derive(Clone, Default)]
+struct Uses(BTreeMap<usize, Option<BTreeSet<DocumentPath>>>);
+
+impl Uses {
+    fn all_of(plan: &Plan) -> Uses {
+        Uses((0..plan.columns.len()).map(|index| (index, None)).collect())
+    }
+
+    fn add(&mut self, index: usize, paths: Option<BTreeSet<DocumentPath>>) {
+        match (self.0.entry(index).or_insert_with(|| Some(BTreeSet::new())), paths) {
+            (Some(known), Some(paths)) => known.extend(paths),
+            (known, _) => *known = None,
+        }
+    }
+
+    fn add_expr(&mut self, expr: &Expr) {
+        match (path_of(expr), expr) {
+            (Some((index, path)), _) => self.add(index, Some([path].into())),
+            (None, Expr::Column { index, .. }) => self.add(*index, None),
+            (None, _) => expr.for_each_child(&mut |child| self.add_expr(child)),
+        }
+    }
+
+    /// Those of the two sides of a join, whose left side has `width` columns.
+    fn split(mut self, width: usize) -> [Uses; 2] {
+        let right = self.0.split_off(&width).into_iter().map(|(index, paths)| (index - width, paths));
+        [self, Uses(right.collect())]
+    }
+}
+
+/// For the scans of a plan, the uses of their columns by the operators above them.
+#[derive(Default)]
+pub(super) struct Documents(HashMap<*const Plan, Uses>);
+
+impl Documents {
+    pub(super) fn of(plan: &Plan) -> Documents {
+        let mut documents = Documents::default();
+        documents.visit(plan, Uses::all_of(plan));
+        documents
+    }
+
+    /// The paths of a scan's column, if nothing else of it is used.
+    pub(super) fn paths(&self, scan: &Plan, index: usize) -> Option<&BTreeSet<DocumentPath>> {
+        self.0.get(&std::ptr::from_ref(scan))?.0.get(&index)?.as_ref()
+    }
+
+    fn visit(&mut self, plan: &Plan, mut uses: Uses) {
+        match &plan.node {
+            Node::SeqScan { .. } => _ = self.0.insert(plan, uses),
+            Node::Project { input, exprs } => {
+                let mut below = Uses::default();
+                for (index, paths) in uses.0 {
+                    match &exprs[index] {
+                        Expr::Column { index, .. } => below.add(*index, paths),
+                        expr => below.add_expr(expr),
+                    }
+                }
+                self.visit(input, below);
+            }
+            Node::Aggregate { input, .. } => {
+                let mut below = Uses::default();
+                plan.for_each_expr(&mut |expr| below.add_expr(expr));
+                self.visit(input, below);
+            }
+            Node::Filter { input, .. }
+            | Node::Sort { input, .. }
+            | Node::Limit { input, .. }
+            | Node::Window { input, .. } => {
+                uses.0.split_off(&input.columns.len());
+                plan.for_each_expr(&mut |expr| uses.add_expr(expr));
+                self.visit(input, uses);
+            }
+            Node::HashJoin { left, right, left_keys, right_keys, filter, .. } => {
+                filter.iter().for_each(|filter| uses.add_expr(filter));
+                for ((side, keys), mut uses) in
+                    [(left, left_keys), (right, right_keys)].into_iter().zip(uses.split(left.columns.len()))
+                {
+                    keys.iter().for_each(|key| uses.add_expr(key));
+                    self.visit(side, uses);
+                }
+            }
+            _ => plan.for_each_input(&mut |input| self.visit(input, Uses::all_of(input))),
+        }
+    }
+}
+
+/// The field of a path in a struct.
+pub(super) fn path_field(path: &DocumentPath, form: DataType) -> Field {
+    Field::new(format!("{path:?}"), form, true)
+}
+
+/// The values of an expression that is a path into a document which has come as a struct; none for other expressions.
+pub(super) fn path_column(expr: &Expr, outputs: &[Output], schema: &SchemaRef) -> Result<Option<Physical>> {
+    let Some((index, path)) = path_of(expr) else { return Ok(None) };
+    let at = outputs[index].column()?;
+    let DataType::Struct(fields) = schema.field(at).data_type() else { return Ok(None) };
+    let found = fields.find(path_field(&path, DataType::Null).name());
+    let (field, _) = found.ok_or_else(|| sql::error::SqlError::internal("a path of a document was not read"))?;
+    Ok(Some(Arc::new(Paths { fields: fields.clone(), taken: Some(field), operands: vec![column(schema, at)] })))
+}
+
+/// A struct of these columns.
+pub(super) fn document(columns: std::ops::Range<usize>, schema: &SchemaRef) -> Physical {
+    let operands = columns.clone().map(|at| column(schema, at)).collect();
+    Arc::new(Paths { fields: schema.fields()[columns].into(), taken: None, operands })
+}
+
+/// A struct of the operands, or the field `taken` of the only operand.
+#[derive(Debug, Eq)]
+struct Paths {
+    fields: Fields,
+    taken: Option<usize>,
+    operands: Vec<Physical>,
+}
+
+impl PartialEq for Paths {
+    fn eq(&self, other: &Self) -> bool {
+        self.taken == other.taken && self.operands == other.operands
+    }
+}
+
+impl Hash for Paths {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        (self.taken, &self.operands).hash(state);
+    }
+}
+
+impl fmt::Display for Paths {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "paths {:?} of {:?}", self.taken, self.operands)
+    }
+}
+
+impl PhysicalExpr for Paths {
+    fn data_type(&self, _: &Schema) -> datafusion_common::Result<DataType> {
+        Ok(self.taken.map_or_else(|| DataType::Struct(self.fields.clone()), |at| self.fields[at].data_type().clone()))
+    }
+
+    fn nullable(&self, _: &Schema) -> datafusion_common::Result<bool> {
+        Ok(true)
+    }
+
+    fn evaluate(&self, batch: &RecordBatch) -> datafusion_common::Result<ColumnarValue> {
+        let arrays = self.operands.iter().map(|operand| operand.evaluate(batch)?.into_array(batch.num_rows()));
+        let arrays = arrays.collect::<datafusion_common::Result<Vec<_>>>()?;
+        Ok(ColumnarValue::Array(match self.taken {
+            None => Arc::new(StructArray::try_new(self.fields.clone(), arrays, None)?),
+            // An outer join makes the struct NULL, and may leave its fields as they are.
+            Some(at) => arrays[0].as_struct().flatten().1.swap_remove(at),
+        }))
+    }
+
+    fn children(&self) -> Vec<&Physical> {
+        self.operands.iter().collect()
+    }
+
+    fn with_new_children(self: Arc<Self>, operands: Vec<Physical>) -> datafusion_common::Result<Physical> {
+        Ok(Arc::new(Paths { fields: self.fields.clone(), taken: self.taken, operands }))
+    }
+
+    fn fmt_sql(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{self}")
+    }
+}

@@ -1,0 +1,165 @@
+//! Scans: the columns of a copy that are read, and the forms in which they come out.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use datafusion_physical_plan::ExecutionPlan;
+use datafusion_physical_plan::empty::EmptyExec;
+use datafusion_physical_plan::projection::{ProjectionExec, ProjectionExpr};
+use sql::catalog::Table;
+use sql::error::{Result, SqlError};
+use sql::plan::{Expr, Node, Plan, ScanOutput};
+
+use super::paths::{document, path_field, path_of};
+use super::{Output, Physical, Piece, Source, Translator, column, conjuncts, untranslated};
+use crate::column_id::ColumnId;
+use crate::copy::{TableCopy, refused};
+use crate::forms::{common_form, usual_form};
+use crate::scan::{Input, ScanExec, is_by_rows};
+use crate::segment::Range;
+use crate::values::BYTES;
+
+/// The columns that a scan reads.
+struct Columns<'p> {
+    table: &'p Table,
+    output: &'p ScanOutput,
+    ids: Vec<ColumnId>,
+    /// So many of them come out. Only the filter reads the others.
+    kept: usize,
+}
+
+impl Columns<'_> {
+    fn position(&self, index: usize) -> Result<usize> {
+        self.output.columns.get(index).copied().ok_or_else(|| refused("rows are to be found again"))
+    }
+
+    /// Numbers the columns and paths that a filter reads as `ids` does, and adds those that are missing there.
+    fn add_filter(&mut self, expr: &mut Expr) -> Result<()> {
+        let (index, path) = match (path_of(expr), &*expr) {
+            (Some((index, path)), _) => (index, Some(path)),
+            (None, Expr::Column { index, .. }) => (*index, None),
+            (None, _) => {
+                let mut outcome = Ok(());
+                expr.for_each_child_mut(&mut |child| outcome = outcome.clone().and_then(|()| self.add_filter(child)));
+                return outcome;
+            }
+        };
+        let id = ColumnId { position: self.position(index)?, path };
+        let index = self.ids.iter().position(|known| *known == id).unwrap_or_else(|| {
+            self.ids.push(id);
+            self.ids.len() - 1
+        });
+        *expr = Expr::Column { index, data_type: expr.data_type() };
+        Ok(())
+    }
+
+    /// `form` is given the place of a column in `ids`, and its type.
+    fn schema(&self, form: impl Fn(usize, sql::types::DataType) -> DataType) -> Result<SchemaRef> {
+        let fields = self.ids.iter().enumerate().map(|(at, id)| {
+            let read = &self.table.columns[id.position];
+            let unknown = || refused(format!("column {} is of a type that only rows have", read.name));
+            let form = form(at, id.type_in(self.table).ok_or_else(unknown)?.data_type);
+            Ok(match &id.path {
+                None => Field::new(&read.name, form, !read.not_null),
+                Some(path) => path_field(path, form),
+            })
+        });
+        Ok(Arc::new(Schema::new(fields.collect::<Result<Vec<_>>>()?)))
+    }
+}
+
+impl Translator<'_> {
+    pub(super) fn scan(&mut self, plan: &Plan, wanted: &BTreeSet<usize>) -> Result<Piece> {
+        let Node::SeqScan { table, output, filter } = &plan.node else { return Err(SqlError::internal("not a scan")) };
+        let mut columns = Columns { table, output, ids: Vec::new(), kept: 0 };
+        let mut outputs = vec![Output::Left; output.columns.len() + usize::from(output.with_key)];
+        // For each wanted column, those that are read for it.
+        let mut parts = Vec::new();
+        for index in wanted.iter().copied() {
+            let (position, first) = (columns.position(index)?, columns.ids.len());
+            match self.documents.paths(plan, index) {
+                None => columns.ids.push(position.into()),
+                Some(paths) => {
+                    columns.ids.extend(paths.iter().map(|path| ColumnId { position, path: Some(path.clone()) }))
+                }
+            }
+            outputs[index] = Output::Column(parts.len());
+            parts.push(first..columns.ids.len());
+        }
+        columns.kept = columns.ids.len();
+        let mut filter = filter.clone();
+        filter.iter_mut().try_for_each(|filter| columns.add_filter(filter))?;
+        self.reads.push((table.clone(), columns.ids.clone()));
+        let mut operator: Arc<dyn ExecutionPlan> = match &self.source {
+            Source::Nothing => {
+                let schema = columns.schema(|_, of| usual_form(of))?;
+                let filters = self.filters(filter.as_ref(), &schema)?;
+                // Without a cheaper filter before them, about half of the row engine's work in this scan remains.
+                if !filters.is_empty() && filters.iter().all(is_by_rows) {
+                    self.cost_by_rows += plan.total_cost / 2.0;
+                }
+                let kept = Schema::new(&schema.fields()[..columns.kept]);
+                Arc::new(EmptyExec::new(Arc::new(kept)).with_partitions(self.partitions))
+            }
+            Source::Tables { tables, context, waits, .. } => {
+                let copy = tables.get(table, &columns.ids, (context, *waits))?;
+                let divided = self.divided.as_ref().filter(|divided| std::ptr::eq(divided.scan, plan));
+                let input = self.input(&copy, &columns, filter.as_ref(), divided.map(|divided| &divided.ranges[..]))?;
+                let (segments, changed) = (copy.segments.len(), copy.changed_rows());
+                let (name, skipped, bytes) = (&table.name, input.skipped, input.bytes());
+                self.seen.push(format!(
+                    "{name}: {segments} segments, {skipped} skipped, {changed} changed rows, {bytes} bytes"
+                ));
+                Arc::new(ScanExec::new(input, self.partitions))
+            }
+        };
+        if columns.ids[..columns.kept].iter().any(|id| id.path.is_some()) {
+            let schema = operator.schema();
+            let projected = parts.into_iter().enumerate().map(|(at, part)| {
+                let is_whole = columns.ids[part.start].path.is_none();
+                let expr = if is_whole { column(&schema, part.start) } else { document(part, &schema) };
+                ProjectionExpr { expr, alias: format!("s{at}") }
+            });
+            operator = Arc::new(ProjectionExec::try_new(projected, operator).map_err(untranslated)?);
+        }
+        Ok(Piece { operator, outputs })
+    }
+
+    /// The terms of a filter whose columns are numbered as in `schema`.
+    fn filters(&self, filter: Option<&Expr>, schema: &SchemaRef) -> Result<Vec<Physical>> {
+        let outputs: Vec<Output> = (0..schema.fields().len()).map(Output::Column).collect();
+        filter.into_iter().flat_map(conjuncts).map(|term| self.expr(term, &outputs, schema)).collect()
+    }
+
+    fn input(
+        &self,
+        copy: &TableCopy,
+        columns: &Columns<'_>,
+        filter: Option<&Expr>,
+        ranges: Option<&[Range]>,
+    ) -> Result<Input> {
+        let input = |schema: &SchemaRef| {
+            let filters = self.filters(filter, schema)?;
+            Input::new(copy, (&columns.ids, columns.kept), schema, filters, ranges).map_err(untranslated)
+        };
+        let of_all = columns.schema(|at, of| {
+            let place = copy.layout.place(&columns.ids[at]);
+            common_form(
+                of,
+                copy.all().filter(|masked| masked.live_rows > 0).map(|masked| &masked.segment.bounds[place]),
+            )
+        })?;
+        let found = input(&of_all)?;
+        // Computes that share a scan must agree on the forms, whichever segments each of them reads.
+        if ranges.is_some() {
+            return Ok(found);
+        }
+        // The segments that need a wide form may all be skipped.
+        let of_read = columns.schema(|at, of| match of_all.field(at).data_type() {
+            &BYTES => found.narrowest_form(at, of),
+            form => form.clone(),
+        })?;
+        if of_read == of_all { Ok(found) } else { input(&of_read) }
+    }
+}
