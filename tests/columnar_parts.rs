@@ -109,12 +109,12 @@ async fn parts_fall_back_one_by_one_and_ignore_rows_that_do_not_count() {
         "SELECT pieces, sum(id / pieces) FILTER (WHERE pieces <> 0) FROM line GROUP BY 1",
         "SELECT left(value, pieces), substr(value, pieces + 1, length(value)), count(*) FROM line GROUP BY 1, 2",
         &format!("SELECT count(*) FROM line WHERE id < 20 AND ({many})"),
+        "SELECT extract(year FROM until), date_trunc('month', until), round(sum(id) * 1e9 / 3, 2) FROM line GROUP BY 1, 2",
     ] {
         check(&client, query, by_columns).await;
     }
     for second in [
-        "SELECT count(until) FROM line",
-        "SELECT round(sum(id) * 1e9 / 3, 2) FROM line",
+        "SELECT sum(id * 1e29 * 1e9) FROM line",
         "SELECT count(*) FROM line WHERE pieces = 0 OR pieces = 1 OR value::int > 2",
     ] {
         check(
@@ -131,9 +131,9 @@ async fn parts_fall_back_one_by_one_and_ignore_rows_that_do_not_count() {
     }
     // The first batch fills the memory for results. The second is spilled, or fails.
     let wide = "repeat('x', 4200 + pieces)";
-    for (number, expected) in [("id", "bytes spilled"), ("id * 1.15e10 / 1", "not used")] {
-        let large = format!("WITH w AS MATERIALIZED (SELECT {wide} AS text, {number} AS n FROM line WHERE id > 0)");
-        check(&client, &format!("{large} SELECT count(*), sum(octet_length(text)), sum(n) FROM w"), &[expected]).await;
+    for (number, expected) in [("id", "bytes spilled"), ("id * 1e29 * 2e5", "not used")] {
+        let large = format!("(SELECT {wide} AS text, {number} AS n FROM line WHERE id > 0 OFFSET 0) AS w");
+        check(&client, &format!("SELECT count(*), sum(octet_length(text)), sum(n) FROM {large}"), &[expected]).await;
     }
     rows(&client, "DELETE FROM line WHERE pieces = 0").await;
     check(&client, "SELECT count(*) FROM line WHERE id % pieces >= 0 AND value::int > 0", by_columns).await;

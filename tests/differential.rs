@@ -23,7 +23,7 @@ use grammar::Grammar;
 use step::Step;
 
 /// All but the first are `.grammar` files.
-const GENERATORS: &str = "sessions,towers,values,concurrent,features";
+const GENERATORS: &str = "sessions,towers,values,concurrent,features,analytics";
 /// Runs of each generator in the gate.
 const GATE_SEEDS: u64 = 4;
 

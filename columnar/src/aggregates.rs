@@ -1,5 +1,14 @@
-//! `count`, `min` and `max`, put together from the accumulators that DataFusion's own are made of. The crate with those has many other
+//! Aggregates: see [`Primitive`] for those that operators compute, and [`finish`] for the results that are made of them.
+//!
+//! This file has `count`, `min` and `max`, put together from the accumulators that DataFusion's own are made of. The crate with those has many other
 //! functions, which took minutes to build.
+
+mod collect;
+mod custom;
+pub(crate) mod finish;
+mod fold;
+mod primitive;
+mod semigroups;
 
 use std::sync::{Arc, LazyLock};
 
@@ -13,13 +22,14 @@ use datafusion_common::{Result, ScalarValue, not_impl_err};
 use datafusion_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, EmitTo, GroupsAccumulator, Signature, Volatility};
 use datafusion_functions_aggregate_common::aggregate::count_distinct::{
-    BooleanDistinctCountAccumulator, BytesViewDistinctCountAccumulator, PrimitiveDistinctCountAccumulator,
-    PrimitiveDistinctCountGroupsAccumulator,
+    PrimitiveDistinctCountAccumulator, PrimitiveDistinctCountGroupsAccumulator,
 };
 use datafusion_functions_aggregate_common::aggregate::groups_accumulator::accumulate::accumulate_indices;
 use datafusion_functions_aggregate_common::aggregate::groups_accumulator::prim_op::PrimitiveGroupsAccumulator;
 use datafusion_functions_aggregate_common::min_max::{MaxAccumulator, MinAccumulator};
-use datafusion_physical_expr_common::binary_map::OutputType;
+
+pub(crate) use fold::Fold;
+pub(crate) use primitive::Primitive;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Kind {
@@ -44,21 +54,21 @@ fn function(kind: Kind) -> Arc<AggregateUDF> {
     ALL[kind as usize].clone()
 }
 
-/// Of values that are not NULL, also of different ones.
-pub(crate) fn count() -> Arc<AggregateUDF> {
+/// Of values that are not NULL, or of distinct integers.
+fn count() -> Arc<AggregateUDF> {
     function(Kind::Count)
 }
 
-pub(crate) fn min() -> Arc<AggregateUDF> {
+fn min() -> Arc<AggregateUDF> {
     function(Kind::Min)
 }
 
-pub(crate) fn max() -> Arc<AggregateUDF> {
+fn max() -> Arc<AggregateUDF> {
     function(Kind::Max)
 }
 
 /// Calls a macro with the Arrow type of a column: those of [`crate::values::arrow_type`] that are numbers inside, but for
-/// floating-point ones, which stay with the row engine.
+/// floating-point ones, whose order differs.
 macro_rules! with_number {
     ($of:expr, $then:ident, $otherwise:expr) => {
         match $of {
@@ -96,24 +106,12 @@ impl AggregateUDFImpl for Function {
             Kind::Min => Box::new(MinAccumulator::try_new(of)?),
             Kind::Max => Box::new(MaxAccumulator::try_new(of)?),
             Kind::Count if !args.is_distinct => Box::new(Count(0)),
-            Kind::Count => {
-                macro_rules! distinct {
-                    ($type:ty) => {
-                        Box::new(PrimitiveDistinctCountAccumulator::<$type>::new(of))
-                    };
-                }
-                with_number!(
-                    of,
-                    distinct,
-                    match of {
-                        DataType::Utf8View => Box::new(BytesViewDistinctCountAccumulator::new(OutputType::Utf8View)),
-                        DataType::BinaryView =>
-                            Box::new(BytesViewDistinctCountAccumulator::new(OutputType::BinaryView)),
-                        DataType::Boolean => Box::new(BooleanDistinctCountAccumulator::new()),
-                        _ => return not_impl_err!("count of different values of type {of}"),
-                    }
-                )
-            }
+            Kind::Count => match of {
+                DataType::Int16 => Box::new(PrimitiveDistinctCountAccumulator::<Int16Type>::new(of)),
+                DataType::Int32 => Box::new(PrimitiveDistinctCountAccumulator::<Int32Type>::new(of)),
+                DataType::Int64 => Box::new(PrimitiveDistinctCountAccumulator::<Int64Type>::new(of)),
+                _ => return not_impl_err!("count of different values of type {of}"),
+            },
         })
     }
 

@@ -1,130 +1,132 @@
-//! Functions that mean what Postgres' do.
+//! Scalar functions over arrays, with PostgreSQL's results.
+//!
+//! A kernel fails on any value for which it has no result. The part then runs in the row engine, which has the result or the error.
+
+pub(crate) mod float;
+pub(crate) mod number;
+pub(crate) mod text;
+pub(crate) mod time;
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, AsArray, Int32Array, RecordBatch, StringViewArray};
-use arrow::compute::{DatePart, date_part};
-use arrow::datatypes::{DataType, Int32Type, Schema};
+use arrow::array::{ArrayRef, RecordBatch};
+use arrow::compute::is_not_null;
+use arrow::compute::kernels::zip::zip;
+use arrow::datatypes::{DataType, Schema};
+use arrow::error::ArrowError;
 use datafusion_common::Result;
 use datafusion_expr::ColumnarValue;
 use datafusion_physical_expr_common::physical_expr::PhysicalExpr;
 
-/// Which function; what it takes beside its argument is constant.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Kind {
-    /// So many characters of a text, after others.
-    Substring { skipped: usize, length: usize },
-    /// The code of a text's first character, or 0.
-    Ascii,
-    /// The year of a date or timestamp.
-    Year,
-    /// The month.
-    Month,
-    /// The day of the month.
-    Day,
-    /// The hour of a timestamp.
-    Hour,
-    /// The minute.
-    Minute,
+/// An expression over arrays.
+pub(crate) type Physical = Arc<dyn PhysicalExpr>;
+
+/// A call of a kernel.
+#[derive(Clone)]
+pub(crate) struct Function {
+    /// Identifies the kernel, with all constants that it has captured: calls with equal names and arguments are interchangeable.
+    name: String,
+    arguments: Vec<Physical>,
+    result: DataType,
+    /// The result is NULL only where an argument is.
+    is_total: bool,
+    kernel: Arc<dyn Fn(&[ArrayRef]) -> Result<ArrayRef> + Send + Sync>,
 }
 
-/// A call.
-#[derive(Debug, Eq)]
-pub(crate) struct Function {
-    pub(crate) kind: Kind,
-    pub(crate) argument: Arc<dyn PhysicalExpr>,
+impl Function {
+    /// A call whose result is NULL only where an argument is. `name` must include the constants that the kernel captures.
+    pub(crate) fn total(
+        name: impl Into<String>,
+        arguments: Vec<Physical>,
+        result: DataType,
+        kernel: impl Fn(&[ArrayRef]) -> Result<ArrayRef> + Send + Sync + 'static,
+    ) -> Physical {
+        Arc::new(Function { name: name.into(), arguments, result, is_total: true, kernel: Arc::new(kernel) })
+    }
+
+    /// A call whose result may be NULL for any arguments.
+    pub(crate) fn nullable(
+        name: impl Into<String>,
+        arguments: Vec<Physical>,
+        result: DataType,
+        kernel: impl Fn(&[ArrayRef]) -> Result<ArrayRef> + Send + Sync + 'static,
+    ) -> Physical {
+        Arc::new(Function { name: name.into(), arguments, result, is_total: false, kernel: Arc::new(kernel) })
+    }
+}
+
+/// The error of a kernel that has no result for a value.
+#[cold]
+pub(crate) fn no_result() -> ArrowError {
+    ArrowError::ComputeError("a value has no result in the columnar engine".to_owned())
+}
+
+/// COALESCE of arguments of one type, all of which are evaluated.
+pub(crate) fn coalesce(arguments: Vec<Physical>, of: DataType) -> Physical {
+    Function::total("coalesce", arguments, of, |arrays| {
+        arrays[1..].iter().try_fold(arrays[0].clone(), |found, next| match found.null_count() {
+            0 => Ok(found),
+            _ => Ok(zip(&is_not_null(&found)?, &found, next)?),
+        })
+    })
 }
 
 impl PartialEq for Function {
     fn eq(&self, other: &Self) -> bool {
-        self.kind == other.kind && self.argument.eq(&other.argument)
+        self.name == other.name && self.result == other.result && self.arguments == other.arguments
     }
 }
 
+impl Eq for Function {}
+
 impl Hash for Function {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        self.kind.hash(state);
-        self.argument.hash(state);
+        self.name.hash(state);
+        self.arguments.hash(state);
     }
 }
 
 impl fmt::Display for Function {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{:?}({})", self.kind, self.argument)
+        write!(formatter, "{} of {} arguments", self.name, self.arguments.len())
     }
 }
 
-fn substring(text: &str, skipped: usize, length: usize) -> &str {
-    let from = text.char_indices().nth(skipped).map_or(text.len(), |(at, _)| at);
-    let rest = &text[from..];
-    rest.char_indices().nth(length).map_or(rest, |(at, _)| &rest[..at])
+impl fmt::Debug for Function {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}{:?}", self.name, self.arguments)
+    }
 }
 
-impl Kind {
-    fn call(&self, values: &ArrayRef) -> Result<ArrayRef> {
-        if crate::values::has_odd_times(values) {
-            return datafusion_common::exec_err!("a time beyond the calendar");
-        }
-        Ok(match self {
-            Kind::Substring { skipped, length } => {
-                let texts = values.as_string_view().iter();
-                Arc::new(
-                    texts.map(|text| text.map(|text| substring(text, *skipped, *length))).collect::<StringViewArray>(),
-                )
-            }
-            Kind::Ascii => {
-                let code = |text: &str| text.chars().next().map_or(0, |first| first as i32);
-                Arc::new(values.as_string_view().iter().map(|text| text.map(code)).collect::<Int32Array>())
-            }
-            Kind::Year => {
-                // Postgres has no year 0: 1 BC is -1.
-                let years = date_part(values, DatePart::Year)?;
-                Arc::new(years.as_primitive::<Int32Type>().unary::<_, Int32Type>(|year| year - i32::from(year <= 0)))
-            }
-            Kind::Month => date_part(values, DatePart::Month)?,
-            Kind::Day => date_part(values, DatePart::Day)?,
-            Kind::Hour => date_part(values, DatePart::Hour)?,
-            Kind::Minute => date_part(values, DatePart::Minute)?,
-        })
-    }
+/// The values of expressions in a batch.
+pub(crate) fn arrays_of(exprs: &[Physical], batch: &RecordBatch) -> Result<Vec<ArrayRef>> {
+    exprs.iter().map(|expr| expr.evaluate(batch)?.into_array(batch.num_rows())).collect()
 }
 
 impl PhysicalExpr for Function {
     fn data_type(&self, _: &Schema) -> Result<DataType> {
-        Ok(if matches!(self.kind, Kind::Substring { .. }) { DataType::Utf8View } else { DataType::Int32 })
+        Ok(self.result.clone())
     }
 
     fn nullable(&self, schema: &Schema) -> Result<bool> {
-        self.argument.nullable(schema)
+        self.arguments.iter().try_fold(!self.is_total, |found, argument| Ok(found || argument.nullable(schema)?))
     }
 
     fn evaluate(&self, batch: &RecordBatch) -> Result<ColumnarValue> {
-        let values = self.argument.evaluate(batch)?.into_array(batch.num_rows())?;
-        Ok(ColumnarValue::Array(self.kind.call(&values)?))
+        (self.kernel)(&arrays_of(&self.arguments, batch)?).map(ColumnarValue::Array)
     }
 
-    fn children(&self) -> Vec<&Arc<dyn PhysicalExpr>> {
-        vec![&self.argument]
+    fn children(&self) -> Vec<&Physical> {
+        self.arguments.iter().collect()
     }
 
-    fn with_new_children(self: Arc<Self>, mut children: Vec<Arc<dyn PhysicalExpr>>) -> Result<Arc<dyn PhysicalExpr>> {
-        Ok(Arc::new(Function { kind: self.kind.clone(), argument: children.remove(0) }))
+    fn with_new_children(self: Arc<Self>, arguments: Vec<Physical>) -> Result<Physical> {
+        Ok(Arc::new(Function { arguments, ..Function::clone(&self) }))
     }
 
     fn fmt_sql(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{self}")
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn parts_of_texts_are_counted_in_characters() {
-        for (skipped, length, expected) in [(0, 2, "hé"), (1, 1, "é"), (3, 9, "lo"), (5, 1, ""), (9, 9, ""), (0, 0, "")]
-        {
-            assert_eq!(super::substring("héllo", skipped, length), expected, "{skipped} {length}");
-        }
     }
 }

@@ -13,6 +13,7 @@ use datafusion_physical_plan::filter_pushdown::{
     ChildFilterPushdownResult, ChildPushdownResult, FilterPushdownPhase, FilterPushdownPropagation, PushedDown,
 };
 use datafusion_physical_plan::joins::HashJoinExec;
+use datafusion_physical_plan::sorts::sort::SortExec;
 use datafusion_physical_plan::{ChildrenPropertiesMode, ExecutionPlan, ReplaceChildrenOptions};
 
 use crate::key_set::{KeyFilter, KeySet, KeysExec};
@@ -23,6 +24,7 @@ type Filters = Vec<Arc<dyn PhysicalExpr>>;
 pub(crate) fn push_down(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
     let mut options = ConfigOptions::default();
     options.optimizer.enable_join_dynamic_filter_pushdown = false;
+    options.optimizer.enable_topk_dynamic_filter_pushdown = false;
     Ok(visit(&plan, Vec::new(), &options)?.updated_node.unwrap_or(plan))
 }
 
@@ -47,6 +49,11 @@ fn visit(
     filters: Filters,
     options: &ConfigOptions,
 ) -> Result<FilterPushdownPropagation<Arc<dyn ExecutionPlan>>> {
+    // A sort would put an operator for these filters below itself, which drops nothing.
+    if operator.is::<SortExec>() && !filters.is_empty() {
+        let updated_node = visit(operator, Vec::new(), options)?.updated_node;
+        return Ok(FilterPushdownPropagation { filters: vec![PushedDown::No; filters.len()], updated_node });
+    }
     // The phase for filters that are known only at run time.
     let phase = FilterPushdownPhase::Post;
     let description = operator.gather_filters_for_pushdown(phase, filters.clone(), options)?;

@@ -45,22 +45,8 @@ pub(crate) fn key(value: Physical, of: sql::types::DataType, schema: &Schema) ->
     Ok(Arc::new(Key { value, of: of.beneath(), form }))
 }
 
-/// Keys of one form for the two sides of a comparison or a join.
-pub(crate) fn pair(sides: [(Physical, sql::types::DataType, &Schema); 2]) -> sql::error::Result<[Physical; 2]> {
-    let [(left, of_left, left_schema), (right, of_right, right_schema)] = sides;
-    let forms = [form_of(&left, left_schema)?, form_of(&right, right_schema)?];
-    let is_same_type = of_left.same_type(of_right);
-    if forms[0] == forms[1] && (is_same_type || forms[0] != BYTES) {
-        return Ok([key(left, of_left, left_schema)?, key(right, of_right, right_schema)?]);
-    }
-    if !is_same_type || forms.iter().any(DataType::is_nested) || of_left.base == BaseType::Bpchar {
-        return Err(refused("a comparison of different types"));
-    }
-    Ok([left, right].map(|value| Arc::new(Key { value, of: of_left.beneath(), form: BYTES }) as Physical))
-}
-
 /// The interval in a row of [`BYTES`].
-pub(crate) fn interval(bytes: &[u8]) -> Interval {
+fn interval(bytes: &[u8]) -> Interval {
     let bits = i128::from_le_bytes(bytes.try_into().expect("an interval has 16 bytes"));
     Interval { microseconds: bits as i64, days: (bits >> 64) as i32, months: (bits >> 96) as i32 }
 }

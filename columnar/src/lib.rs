@@ -13,9 +13,10 @@
 //! - Answers are exact at any snapshot, with the transaction's own writes. Where anything is in the way, the row engine answers. A part
 //!   is computed to its end before its first row goes out (`result`), so that this is always possible.
 //! - Columns that do not fit in memory go to local disk (`cache`).
-//! - Operators over arrays run only what means the same in both engines: integers and decimals with checked arithmetic, text by its bytes,
-//!   dates and timestamps. All other expressions over columns are computed by the row engine, row by row. Floating-point numbers are not added
-//!   up, as their sums depend on the order.
+//! - Operators over arrays run only what means the same in both engines (`function`, `aggregates`, `window`). All other expressions over
+//!   columns are computed by the row engine, once for each distinct value where there are few (`memo`). Floating-point numbers are added in any
+//!   order, as in PostgreSQL's parallel plans.
+//! - Sorts and groups spill. A part whose joins do not fit in memory runs again with merge joins, which spill too.
 //! - Operators run on threads of a lower priority, so that transactions go first.
 //!
 //! COPY in Parquet is written here, too (`parquet.rs`), because Arrow is.
@@ -31,6 +32,7 @@
 
 mod admission;
 mod aggregates;
+mod append;
 mod bounds;
 mod cache;
 mod changed;
@@ -46,23 +48,25 @@ mod join_filters;
 mod key_set;
 mod keys;
 mod masked;
+mod memo;
 mod numeric_bytes;
 mod operator_memory;
 mod packed;
 mod parquet;
 mod part;
-mod reduce;
 mod result;
 mod row_function;
 mod scan;
 mod segment;
 mod stoppable;
 mod stored;
+mod streaming;
 mod tables;
 #[cfg(test)]
 mod tests;
 mod translate;
 mod values;
+mod window;
 mod yielding;
 
 use std::path::PathBuf;

@@ -1,15 +1,35 @@
-//! DataFusion's memory pool over the server's limit for hash tables, so that both engines together stay within it.
+//! DataFusion's memory pool for one part of a query, over the server's limit for hash tables: both engines together stay within it.
+//!
+//! An operator that is refused memory spills, or else its part runs in another way (see `part`). A little is granted to each even when others
+//! have taken everything, because spilling needs memory too.
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use datafusion_common::{DataFusionError, Result};
-use datafusion_execution::memory_pool::{MemoryLimit, MemoryPool, MemoryReservation};
+use datafusion_execution::memory_pool::{MemoryConsumer, MemoryLimit, MemoryPool, MemoryReservation};
 use sql::executor::HashMemory;
 
 /// See the module.
 #[derive(Debug)]
-pub(crate) struct OperatorMemory(pub(crate) Arc<HashMemory>);
+pub(crate) struct OperatorMemory {
+    server: Arc<HashMemory>,
+    /// Operators that can spill share half of the limit equally, so that none of them starves the others.
+    is_frugal: bool,
+    spilling_operators: AtomicUsize,
+}
+
+impl OperatorMemory {
+    pub(crate) fn new(server: Arc<HashMemory>, is_frugal: bool) -> OperatorMemory {
+        OperatorMemory { server, is_frugal, spilling_operators: AtomicUsize::new(0) }
+    }
+
+    /// What an operator is granted beyond the limit, up to an eighth of that for all of them.
+    pub(crate) fn floor_bytes(&self) -> usize {
+        (self.server.spill_threshold_bytes() / 16).min(8 << 20)
+    }
+}
 
 impl fmt::Display for OperatorMemory {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -22,29 +42,46 @@ impl MemoryPool for OperatorMemory {
         "hash tables"
     }
 
+    fn register(&self, consumer: &MemoryConsumer) {
+        self.spilling_operators.fetch_add(consumer.can_spill().into(), Ordering::Relaxed);
+    }
+
+    fn unregister(&self, consumer: &MemoryConsumer) {
+        self.spilling_operators.fetch_sub(consumer.can_spill().into(), Ordering::Relaxed);
+    }
+
     fn grow(&self, _: &MemoryReservation, bytes: usize) {
-        self.0.force_take(bytes);
+        self.server.force_take(bytes);
     }
 
     fn shrink(&self, _: &MemoryReservation, bytes: usize) {
-        self.0.give_back(bytes);
+        self.server.give_back(bytes);
     }
 
     fn try_grow(&self, reservation: &MemoryReservation, bytes: usize) -> Result<()> {
-        if self.0.try_take(bytes) {
+        let (limit_bytes, wanted_bytes) = (self.server.spill_threshold_bytes(), reservation.size() + bytes);
+        let share_bytes = match self.is_frugal && reservation.consumer().can_spill() {
+            true => limit_bytes / 2 / self.spilling_operators.load(Ordering::Relaxed).max(1),
+            false => limit_bytes,
+        };
+        if wanted_bytes <= share_bytes && self.server.try_take(bytes) {
             return Ok(());
         }
-        let (operator, limit_bytes) = (reservation.consumer().name(), self.0.spill_threshold_bytes());
+        if wanted_bytes <= self.floor_bytes() && self.server.taken_bytes() + bytes <= limit_bytes + limit_bytes / 8 {
+            self.server.force_take(bytes);
+            return Ok(());
+        }
+        let operator = reservation.consumer().name();
         Err(DataFusionError::ResourcesExhausted(format!(
             "{operator} does not fit in the {limit_bytes} bytes that the hash tables of all statements may take"
         )))
     }
 
     fn reserved(&self) -> usize {
-        self.0.taken_bytes()
+        self.server.taken_bytes()
     }
 
     fn memory_limit(&self) -> MemoryLimit {
-        MemoryLimit::Finite(self.0.spill_threshold_bytes())
+        MemoryLimit::Finite(self.server.spill_threshold_bytes())
     }
 }

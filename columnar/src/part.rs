@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use sql::catalog::Table;
 use sql::engine::{Part, PartOptions, PlannedPart, Rows};
 use sql::error::{Result, SqlError, SqlState};
-use sql::executor::ExecContext;
+use sql::executor::{ExecContext, HashMemory};
 use sql::plan::Plan;
 use sql::priority::lower_priority;
 use sql::store::Interrupt;
@@ -51,8 +51,10 @@ const READY_BATCHES: usize = 2;
 pub(crate) struct Workers {
     /// Dropped in the background: whoever drops the engine may be on a runtime's thread.
     runtime: Option<Runtime>,
-    /// Bounds what the operators of all queries take together. Beyond it groups spill to disk; a join is left to the row engine.
+    /// Has the directory that operators spill to.
     environment: Arc<RuntimeEnv>,
+    /// Bounds what the operators of all queries take together.
+    memory: Arc<HashMemory>,
     admission: Admission,
     /// Local disk that the result of one part may take.
     disk_bytes: usize,
@@ -74,14 +76,12 @@ impl Workers {
         let disk = DiskManagerBuilder::default()
             .with_mode(DiskManagerMode::Directories(vec![limits.directory.clone()]))
             .with_max_temp_directory_size(limits.disk_bytes as u64);
-        let environment = RuntimeEnvBuilder::new()
-            .with_memory_pool(Arc::new(OperatorMemory(limits.hash_memory.clone())))
-            .with_disk_manager_builder(disk)
-            .build_arc()
-            .map_err(std::io::Error::other)?;
+        let environment =
+            RuntimeEnvBuilder::new().with_disk_manager_builder(disk).build_arc().map_err(std::io::Error::other)?;
         Ok(Workers {
             runtime: Some(runtime),
             environment,
+            memory: limits.hash_memory.clone(),
             admission: Admission::new(partitions.max(2)),
             disk_bytes: limits.disk_bytes,
             partitions,
@@ -112,10 +112,14 @@ impl Workers {
         });
     }
 
-    fn task(&self) -> Arc<TaskContext> {
-        let config = SessionConfig::new().with_target_partitions(self.partitions);
+    fn task(&self, is_frugal: bool) -> Arc<TaskContext> {
+        let memory = OperatorMemory::new(self.memory.clone(), is_frugal);
+        let config = SessionConfig::new()
+            .with_target_partitions(self.partitions)
+            .with_sort_spill_reservation_bytes(memory.floor_bytes() / 2);
         let (scalar, higher, aggregate, window) = Default::default();
-        let environment = self.environment.clone();
+        let environment =
+            Arc::new(RuntimeEnv { memory_pool: Arc::new(memory), ..RuntimeEnv::clone(&self.environment) });
         Arc::new(TaskContext::new(None, String::new(), config, scalar, higher, aggregate, window, environment))
     }
 }
@@ -137,7 +141,7 @@ fn failed(error: DataFusionError) -> SqlError {
     tracing::debug!(%error, "a columnar operator failed");
     match error.find_root() {
         DataFusionError::ResourcesExhausted(_) => {
-            SqlError::new(SqlState::OUT_OF_MEMORY, "joins or groups need more memory")
+            SqlError::new(SqlState::OUT_OF_MEMORY, "its operators need more memory, or more disk to spill to")
         }
         DataFusionError::ArrowError(..) | DataFusionError::Execution(_) => {
             withheld(SqlState::NUMERIC_VALUE_OUT_OF_RANGE)
@@ -174,6 +178,16 @@ pub(crate) struct ColumnarPart {
     outcome: Outcome,
 }
 
+/// The ways in which a part is run, in the order in which they are tried. The row engine comes last.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Attempt {
+    First,
+    /// Without other computes.
+    Alone,
+    /// Alone, and with operators that can spill.
+    Frugal,
+}
+
 /// What became of the last execution, for people.
 type Outcome = Arc<Mutex<String>>;
 
@@ -192,13 +206,14 @@ impl ColumnarPart {
         Ok(ColumnarPart { plan, reads, cost_by_rows, engine, outcome: Arc::new(Mutex::new("not run yet".to_owned())) })
     }
 
-    /// Runs the part to its end. `is_alone`: other computes are not asked to run a fragment.
-    fn compute(&self, context: &ExecContext, options: PartOptions, is_alone: bool) -> Result<PartResult> {
+    /// Runs the part to its end.
+    fn compute(&self, context: &ExecContext, options: PartOptions, attempt: Attempt) -> Result<PartResult> {
         let PartOptions { waits, is_limited } = options;
         let Columnar { tables, workers, .. } = &self.engine;
-        let with = (!is_alone).then_some(&**workers);
+        let with = (attempt == Attempt::First).then_some(&**workers);
         let source = Source::Tables { tables, context, waits, workers: with };
         let mut translator = Translator::new(source, workers.partitions);
+        translator.is_frugal = attempt == Attempt::Frugal;
         let translated = translator.whole(&self.plan);
         if translated.is_err() && !waits {
             // All that is missing is read now, not one table for each trial.
@@ -209,20 +224,29 @@ impl ColumnarPart {
         let interrupt = context.statement.interrupt();
         // The turn ends before rows go out: neither a slow client nor the statement's next part may wait with it.
         let turn = wait(&workers.handle(), interrupt, workers.admission.turn())?;
-        let mut batches = Batches::start(operators.clone(), translator.has_ended, workers, interrupt);
+        let mut batches = Batches::start(operators.clone(), &translator, workers, interrupt);
         let outputs = outputs.into_iter().zip(self.plan.columns.iter().map(|column| column.data_type)).collect();
         let limits = ResultLimits::new(&context.temporary_directory, workers.disk_bytes, is_limited);
         let result = PartResult::collect(|| batches.next(), outputs, &limits);
         drop(turn);
-        if let (Err(error), Some(_)) = (&result, &translator.divided) {
-            interrupt.check()?;
-            tracing::info!(%error, "a query runs again without other computes");
-            drop((batches, operators));
-            return self.compute(context, options, true);
+        let spilled = spilled_bytes(&operators) + result.as_ref().map_or(0, |result| result.spilled_bytes);
+        counter!("alluvium_columnar_spilled_bytes_total").increment(spilled as u64);
+        if let Err(error) = &result {
+            let needs_memory =
+                error.state() == SqlState::OUT_OF_MEMORY && translator.can_be_frugal && !translator.is_frugal;
+            if needs_memory || translator.divided.is_some() {
+                interrupt.check()?;
+                tracing::info!(%error, needs_memory, "a query runs again, without other computes");
+                drop((batches, operators, translator));
+                return self.compute(context, options, if needs_memory { Attempt::Frugal } else { Attempt::Alone });
+            }
         }
         let result = result?;
-        if let bytes @ 1.. = spilled_bytes(&operators) + result.spilled_bytes {
-            translator.seen.push(format!("{bytes} bytes spilled"));
+        if translator.is_frugal {
+            translator.seen.push("run again with operators that spill".to_owned());
+        }
+        if spilled > 0 {
+            translator.seen.push(format!("{spilled} bytes spilled"));
         }
         *self.outcome.lock() = translator.seen.join("; ");
         Ok(result)
@@ -238,10 +262,13 @@ fn spilled_bytes(operator: &Arc<dyn ExecutionPlan>) -> usize {
 impl Part for ColumnarPart {
     fn run(&self, context: &ExecContext, options: PartOptions) -> Result<Box<dyn Rows>> {
         counter!("alluvium_columnar_parts_total").increment(1);
-        match catching(|| self.compute(context, options, false)) {
+        match catching(|| self.compute(context, options, Attempt::First)) {
             Ok(result) => Ok(Box::new(result)),
             Err(error) => {
                 counter!("alluvium_columnar_failed_parts_total").increment(1);
+                if error.state() == SqlState::OUT_OF_MEMORY {
+                    counter!("alluvium_columnar_out_of_memory_total").increment(1);
+                }
                 *self.outcome.lock() = format!("not used: {error}");
                 Err(error)
             }
@@ -286,11 +313,11 @@ impl Drop for Batches {
 impl Batches {
     pub(crate) fn start(
         operators: Arc<dyn ExecutionPlan>,
-        has_ended: Arc<AtomicBool>,
+        translator: &Translator<'_>,
         workers: &Arc<Workers>,
         interrupt: &Arc<Interrupt>,
     ) -> Batches {
-        let context = workers.task();
+        let context = workers.task(translator.is_frugal);
         let (sender, batches) = mpsc::channel(READY_BATCHES);
         let task = workers.runtime().spawn(async move {
             let run = async {
@@ -311,7 +338,7 @@ impl Batches {
             interrupt: interrupt.clone(),
             batches,
             task: task.abort_handle(),
-            has_ended,
+            has_ended: translator.has_ended.clone(),
         }
     }
 

@@ -19,8 +19,7 @@ use sql::types::{BaseType, DataType, Datum, Row};
 
 use crate::copy::refused;
 use crate::stored::unshared;
-use crate::translate::Output;
-use crate::values::arrow_type;
+use crate::values::{arrow_type, datum};
 
 /// Memory of one result.
 const MEMORY_BYTES: usize = 32 << 20;
@@ -44,7 +43,7 @@ impl<'d> ResultLimits<'d> {
 
 /// See the module.
 pub(crate) struct PartResult {
-    outputs: Vec<(Output, DataType)>,
+    outputs: Vec<(usize, DataType)>,
     /// The batches in memory, and the next row of the first one.
     batches: VecDeque<RecordBatch>,
     next_row: usize,
@@ -57,15 +56,12 @@ fn unbuffered(error: impl std::fmt::Display) -> SqlError {
     SqlError::new(SqlState::IO_ERROR, format!("could not buffer a columnar result: {error}"))
 }
 
-fn value(batch: &RecordBatch, row: usize, (output, to): (Output, DataType)) -> Result<Datum> {
-    output.value(batch.columns(), row, to)?.ok_or_else(|| refused("a value beyond its type"))
+fn value(batch: &RecordBatch, row: usize, (at, to): (usize, DataType)) -> Result<Datum> {
+    datum(batch.column(at), row, to).ok_or_else(|| refused("a value beyond its type"))
 }
 
 /// Whether the types alone show that every value of a column can be converted.
-fn always_converts(batch: &RecordBatch, (output, to): (Output, DataType)) -> bool {
-    let (Output::Column(at) | Output::Average { sum: at, .. } | Output::Scaled { sum: at, .. }) = output else {
-        return false;
-    };
+fn always_converts(batch: &RecordBatch, (at, to): (usize, DataType)) -> bool {
     match batch.schema_ref().field(at).data_type() {
         ArrowType::Decimal128(..) => matches!(to.base, BaseType::Numeric | BaseType::Uuid),
         // Bytes of another encoding must be found before the first row goes out.
@@ -75,10 +71,10 @@ fn always_converts(batch: &RecordBatch, (output, to): (Output, DataType)) -> boo
 }
 
 impl PartResult {
-    /// Takes all batches of `next`. `outputs`: how the columns of a row come out of them.
+    /// Takes all batches of `next`. `outputs`: the place in them and the type of each value of a row.
     pub(crate) fn collect(
         mut next: impl FnMut() -> Result<Option<RecordBatch>>,
-        outputs: Vec<(Output, DataType)>,
+        outputs: Vec<(usize, DataType)>,
         limits: &ResultLimits<'_>,
     ) -> Result<PartResult> {
         let (mut batches, mut held_bytes, mut spilled_bytes) = (VecDeque::new(), 0, 0);

@@ -1,5 +1,7 @@
 //! The engine under sessions, on a store in memory. The row engine is the oracle.
 
+mod operators;
+
 use std::path::Path;
 
 use sql::error::Result;

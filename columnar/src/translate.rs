@@ -1,23 +1,28 @@
 //! From our planner's operators to DataFusion's: names, types, the order of joins and the sides that they are built from are ours.
 
 mod aggregate;
+mod append;
+mod arithmetic;
 mod by_rows;
+mod calls;
+mod cte;
 mod expression;
+mod forms;
 mod join;
-mod other_types;
 mod paths;
 mod scan;
+mod sort;
+mod time;
+mod window;
 
 use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use arrow::array::ArrayRef;
 use arrow::datatypes::SchemaRef;
 use datafusion_common::DataFusionError;
 use datafusion_physical_expr::expressions::Column;
-use datafusion_physical_expr_common::physical_expr::PhysicalExpr;
 use datafusion_physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion_physical_plan::filter::FilterExec;
 use datafusion_physical_plan::projection::{ProjectionExec, ProjectionExpr};
@@ -25,22 +30,27 @@ use datafusion_physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use sql::catalog::Table;
 use sql::error::{Result, SqlError};
 use sql::executor::ExecContext;
-use sql::functions::Volatility;
+use sql::functions::{EvalContext, Volatility};
 use sql::plan::{Expr, JoinKind, Node, Plan, SubqueryKind};
-use sql::types::{BaseType, DataType, Datum, Numeric};
+use sql::types::{BaseType, DataType, Datum};
 
 use crate::column_id::ColumnId;
 use crate::copy::refused;
 use crate::fragments::{Divided, divisible};
+use crate::function::Physical;
 use crate::part::{Workers, withheld};
 use crate::segment::Range;
 use crate::tables::Tables;
-use crate::values::{comes_back, datum};
-
-type Physical = Arc<dyn PhysicalExpr>;
+use crate::values::comes_back;
+use crate::window::ranks::Rank;
+use aggregate::Grouping;
 
 /// Deeper plans are refused: DataFusion recurses without checking the stack, and derives types anew at each level.
 const MOST_DEPTH: usize = 128;
+/// Larger plans are refused. CTEs that refer to each other twice double the operators at each level.
+const MOST_OPERATORS: usize = 20_000;
+/// So many rows or groups are handled by one thread, and fit in memory.
+const FEW_ROWS: f64 = 10_000.0;
 
 /// Where tables, parameters and subqueries get their values from.
 pub(crate) enum Source<'s> {
@@ -70,6 +80,18 @@ pub(crate) struct Translator<'s> {
     pub(crate) divided: Option<Divided>,
     /// Stops the joins that were made, once it is set.
     pub(crate) has_ended: Arc<AtomicBool>,
+    /// Operators that can spill are used in place of faster ones that cannot.
+    pub(crate) is_frugal: bool,
+    /// The plan has such a faster one.
+    pub(crate) can_be_frugal: bool,
+    /// The CTEs in scope, by their ids.
+    ctes: HashMap<usize, cte::Reference>,
+    inlines_ctes: bool,
+    /// A window operator that is yet to be translated, of whose ranks only so many are wanted.
+    rank_limit: Option<(*const Plan, Rank, usize)>,
+    /// Operators translated so far, and the depth of the current one.
+    operators: usize,
+    depth: usize,
     /// The documents of which scans give only some paths.
     documents: paths::Documents,
     /// What subqueries that depend on nothing have answered.
@@ -83,20 +105,14 @@ pub(crate) enum Output {
     Left,
     /// It is that column.
     Column(usize),
-    /// A sum, and how many values it is of. Divided last, with all of Postgres' digits.
-    Average { sum: usize, count: usize },
-    /// A sum, and with how many fractional digits it is shown.
-    Scaled { sum: usize, scale: usize },
 }
 
 impl Output {
     /// The same of other columns.
-    fn of(self, mut column: impl FnMut(usize) -> usize) -> Output {
+    fn of(self, column: impl FnOnce(usize) -> usize) -> Output {
         match self {
             Output::Left => Output::Left,
             Output::Column(at) => Output::Column(column(at)),
-            Output::Average { sum, count } => Output::Average { sum: column(sum), count: column(count) },
-            Output::Scaled { sum, scale } => Output::Scaled { sum: column(sum), scale: column(scale) },
         }
     }
 
@@ -109,30 +125,6 @@ impl Output {
     fn column(self) -> Result<usize> {
         match self {
             Output::Column(at) => Ok(at),
-            Output::Average { .. } | Output::Scaled { .. } => Err(refused("a number that is finished only at the end")),
-            Output::Left => Err(SqlError::internal("a column that nobody wanted is read")),
-        }
-    }
-
-    /// The value in a row of these columns; none where the type does not hold it.
-    pub(crate) fn value(self, columns: &[ArrayRef], row: usize, to: DataType) -> Result<Option<Datum>> {
-        let number = |at: usize, to: DataType| datum(&columns[at], row, to);
-        match self {
-            Output::Column(at) => Ok(number(at, to)),
-            Output::Average { sum, count } => match (number(sum, to), number(count, DataType::INT8)) {
-                (Some(Datum::Interval(sum)), Some(Datum::Int8(count))) => {
-                    sql::functions::scale_interval(&sum, 1.0 / count as f64)
-                        .map(|mean| Some(Datum::Interval(mean.into())))
-                }
-                (Some(Datum::Numeric(sum)), Some(Datum::Int8(count))) => {
-                    sum.div(&Numeric::new(count.into(), 0)).map(|average| Some(Datum::Numeric(average)))
-                }
-                (found, _) => Ok(found),
-            },
-            Output::Scaled { sum, scale } => match (number(sum, DataType::NUMERIC), number(scale, DataType::INT4)) {
-                (Some(Datum::Numeric(sum)), Some(Datum::Int4(scale))) => Ok(Some(Datum::Numeric(sum.round(scale)))),
-                (found, _) => Ok(found),
-            },
             Output::Left => Err(SqlError::internal("a column that nobody wanted is read")),
         }
     }
@@ -142,6 +134,49 @@ impl Output {
 struct Piece {
     operator: Arc<dyn ExecutionPlan>,
     outputs: Vec<Output>,
+}
+
+impl Piece {
+    /// Without the columns that are not wanted.
+    fn narrowed(self, wanted: &BTreeSet<usize>) -> Result<Piece> {
+        let schema = self.operator.schema();
+        let kept = wanted.iter().map(|index| Ok((*index, column(&schema, self.outputs[*index].column()?))));
+        projected(self.operator, kept.collect::<Result<_>>()?, self.outputs.len())
+    }
+}
+
+/// Computes some of the `width` columns of a plan, each given with its index there.
+fn projected(input: Arc<dyn ExecutionPlan>, results: Vec<(usize, Physical)>, width: usize) -> Result<Piece> {
+    let (mut exprs, mut outputs) = (Vec::new(), vec![Output::Left; width]);
+    for (at, (index, expr)) in results.into_iter().enumerate() {
+        outputs[index] = Output::Column(at);
+        exprs.push(ProjectionExpr { expr, alias: format!("p{at}") });
+    }
+    Ok(Piece { operator: Arc::new(ProjectionExec::try_new(exprs, input).map_err(untranslated)?), outputs })
+}
+
+/// The input with more columns for those of the expressions that are not columns yet, and the column of each expression.
+fn extended(input: Arc<dyn ExecutionPlan>, exprs: &[Physical]) -> Result<(Arc<dyn ExecutionPlan>, Vec<Physical>)> {
+    let schema = input.schema();
+    let mut all: Vec<Physical> = (0..schema.fields().len()).map(|at| column(&schema, at)).collect();
+    let place = |expr: &Physical| {
+        all.iter().position(|known| known == expr).unwrap_or_else(|| {
+            all.push(expr.clone());
+            all.len() - 1
+        })
+    };
+    let (places, width): (Vec<usize>, usize) = (exprs.iter().map(place).collect(), all.len());
+    let operator = match width > schema.fields().len() {
+        true => projected(input, all.into_iter().enumerate().collect(), width)?.operator,
+        false => input,
+    };
+    let columns = places.into_iter().map(|at| column(&operator.schema(), at)).collect();
+    Ok((operator, columns))
+}
+
+/// Whether two parts of a plan are the same, as the row engine compares windows. Plans have no equality of their own.
+fn is_same<T: std::fmt::Debug>(one: &T, other: &T) -> bool {
+    format!("{one:?}") == format!("{other:?}")
 }
 
 fn untranslated(error: DataFusionError) -> SqlError {
@@ -185,13 +220,20 @@ impl<'s> Translator<'s> {
             cost_by_rows: 0.0,
             divided: None,
             has_ended: Arc::default(),
+            is_frugal: false,
+            can_be_frugal: false,
+            ctes: HashMap::new(),
+            inlines_ctes: false,
+            rank_limit: None,
+            operators: 0,
+            depth: 0,
             documents: paths::Documents::default(),
             answers: RefCell::default(),
         }
     }
 
-    /// A whole part, with all of its columns.
-    pub(crate) fn whole(&mut self, plan: &Plan) -> Result<(Arc<dyn ExecutionPlan>, Vec<Output>)> {
+    /// A whole part, and the place of each of its columns.
+    pub(crate) fn whole(&mut self, plan: &Plan) -> Result<(Arc<dyn ExecutionPlan>, Vec<usize>)> {
         if let Some(column) = plan.columns.iter().find(|column| !comes_back(column.data_type)) {
             return Err(refused(format!("column {} is of a type that only rows have", column.name)));
         }
@@ -200,7 +242,8 @@ impl<'s> Translator<'s> {
         }
         self.documents = paths::Documents::of(plan);
         let piece = self.node(plan, &(0..plan.columns.len()).collect())?;
-        Ok((gathered(piece.operator), piece.outputs))
+        let places = piece.outputs.iter().take(plan.columns.len()).map(|output| output.column());
+        Ok((gathered(piece.operator), places.collect::<Result<_>>()?))
     }
 
     /// The groups of an aggregate in a range of keys, not yet joined with those of others.
@@ -218,11 +261,22 @@ impl<'s> Translator<'s> {
 
     fn node(&mut self, plan: &Plan, wanted: &BTreeSet<usize>) -> Result<Piece> {
         sql::stack::check()?;
+        (self.operators, self.depth) = (self.operators + 1, self.depth + 1);
+        let piece = match self.operators > MOST_OPERATORS || self.depth > MOST_DEPTH {
+            true => Err(refused("the plan has too many operators")),
+            false => self.operator(plan, wanted),
+        };
+        self.depth -= 1;
+        piece
+    }
+
+    fn operator(&mut self, plan: &Plan, wanted: &BTreeSet<usize>) -> Result<Piece> {
         match &plan.node {
             Node::SeqScan { .. } => self.scan(plan, wanted),
             Node::Filter { input, predicate } => {
                 let mut needed = wanted.clone();
                 columns_of(predicate, &mut needed);
+                self.note_rank_limit(input, predicate);
                 let piece = self.node(input, &needed)?;
                 let predicate = self.expr(predicate, &piece.outputs, &piece.operator.schema())?;
                 let filter = FilterExec::try_new(predicate, piece.operator).map_err(untranslated)?;
@@ -236,11 +290,30 @@ impl<'s> Translator<'s> {
             Node::Distinct { input, on: None } => {
                 let keys = (0..input.columns.len())
                     .map(|index| Expr::Column { index, data_type: input.columns[index].data_type });
-                self.aggregate(plan, input, (&keys.collect::<Vec<_>>(), &[]), wanted)
+                self.aggregate(
+                    plan,
+                    input,
+                    Grouping { keys: &keys.collect::<Vec<_>>(), aggregates: &[], sets: None },
+                    wanted,
+                )
             }
-            Node::Aggregate { input, keys, aggregates, sets: None } => {
-                self.aggregate(plan, input, (keys, aggregates), wanted)
+            Node::Distinct { input, on: Some(on) } => self.distinct_on(input, on, wanted),
+            Node::Aggregate { input, keys, aggregates, sets } => {
+                self.aggregate(plan, input, Grouping { keys, aggregates, sets: sets.as_deref() }, wanted)
             }
+            Node::Sort { input, keys, limit } => self.sort(input, keys, limit.as_ref(), wanted),
+            Node::Limit { input, limit, offset, ties } if ties.is_empty() => {
+                self.limit(input, [limit.as_ref(), offset.as_ref()], wanted)
+            }
+            Node::Window { input, calls } => self.window(plan, input, calls, wanted),
+            Node::Append { inputs, pruning, order } if order.is_empty() => {
+                self.append(plan, inputs, pruning.as_deref(), wanted)
+            }
+            Node::SetOp { operation, all: false, left, right } => {
+                self.set_operation(plan, *operation, [left, right], wanted)
+            }
+            Node::With { ctes, input } => self.with(plan, ctes, input, wanted),
+            Node::CteScan { id } => self.cte_scan(*id, wanted),
             _ => Err(refused("an operator that only the row engine has")),
         }
     }
@@ -250,36 +323,22 @@ impl<'s> Translator<'s> {
         wanted.iter().for_each(|index| columns_of(&exprs[*index], &mut needed));
         let piece = self.node(input, &needed)?;
         let schema = piece.operator.schema();
-        let (mut projected, mut outputs) = (Vec::new(), vec![Output::Left; exprs.len()]);
-        let mut add = |expr: Physical| {
-            projected.push(ProjectionExpr { expr, alias: format!("p{}", projected.len()) });
-            projected.len() - 1
-        };
-        for index in wanted {
-            // What is finished only at the end is handed through.
-            let found = match &exprs[*index] {
-                Expr::Column { index, .. } => piece.outputs[*index],
-                _ => Output::Left,
-            };
-            outputs[*index] = match found {
-                Output::Average { sum, count } => {
-                    Output::Average { sum: add(column(&schema, sum)), count: add(column(&schema, count)) }
-                }
-                Output::Scaled { sum, scale } => {
-                    Output::Scaled { sum: add(column(&schema, sum)), scale: add(column(&schema, scale)) }
-                }
-                _ => match self.expr(&exprs[*index], &piece.outputs, &schema) {
-                    Ok(expr) => Output::Column(add(expr)),
-                    Err(refusal) => {
-                        let number = self.number_by_rows(&exprs[*index], &piece.outputs, &schema);
-                        let (sum, scale) = number.map_err(|_| refusal)?;
-                        Output::Scaled { sum: add(sum), scale: add(scale) }
-                    }
-                },
-            };
+        let results = wanted.iter().map(|index| Ok((*index, self.expr(&exprs[*index], &piece.outputs, &schema)?)));
+        let results = results.collect::<Result<_>>()?;
+        projected(piece.operator, results, exprs.len())
+    }
+
+    /// The aggregate whose rows are divided, if it is this one.
+    fn divided_at(&mut self, aggregate: &Plan) -> Option<&mut Divided> {
+        self.divided.as_mut().filter(|divided| std::ptr::eq(divided.aggregate, aggregate))
+    }
+
+    /// The session's settings; default ones while the plan is only tried.
+    fn eval(&self) -> Arc<EvalContext> {
+        match &self.source {
+            Source::Nothing => Arc::new(EvalContext::detached()),
+            Source::Tables { context, .. } => context.eval.clone(),
         }
-        let operator = ProjectionExec::try_new(projected, piece.operator).map_err(untranslated)?;
-        Ok(Piece { operator: Arc::new(operator), outputs })
     }
 
     /// The value of an expression that is the same for all rows. None while the plan is only tried.
@@ -313,15 +372,16 @@ fn reads_outer_cte(plan: &Plan) -> bool {
     found
 }
 
+fn expr_depth(expr: &Expr) -> usize {
+    let mut below = 0;
+    expr.for_each_child(&mut |child| below = below.max(expr_depth(child)));
+    below + 1
+}
+
 /// Levels of operators and expressions.
 fn depth(plan: &Plan) -> usize {
-    fn of_expr(expr: &Expr) -> usize {
-        let mut below = 0;
-        expr.for_each_child(&mut |child| below = below.max(of_expr(child)));
-        below + 1
-    }
     let mut below = 0;
-    plan.for_each_expr(&mut |expr| below = below.max(of_expr(expr)));
+    plan.for_each_expr(&mut |expr| below = below.max(expr_depth(expr)));
     plan.for_each_input(&mut |input| below = below.max(depth(input)));
     below + 1
 }
@@ -353,5 +413,5 @@ fn is_constant(expr: &Expr) -> bool {
 
 /// Whether a type holds text.
 fn is_text(of: DataType) -> bool {
-    matches!(of.base, BaseType::Text | BaseType::Varchar | BaseType::Bpchar)
+    !of.array && matches!(of.base, BaseType::Text | BaseType::Varchar | BaseType::Bpchar)
 }

@@ -24,7 +24,7 @@ use sql::catalog::{Catalog, Relation, Table};
 use sql::error::{Result, SqlError, SqlState};
 use sql::executor::{read_tagged, write_tagged};
 use sql::functions::{Builtin, FunctionRef, Volatility, registry};
-use sql::plan::{AggregateCall, Expr, JoinKind, Node, OutputColumn, Plan, ScanOutput};
+use sql::plan::{AggregateCall, Expr, JoinKind, Node, OutputColumn, Plan, ScanOutput, SortKey};
 use sql::types::{BaseType, DataType, Datum};
 use storage::Lsn;
 
@@ -128,7 +128,11 @@ fn is_plain_cast(from: DataType, to: DataType) -> bool {
         BaseType::Date | BaseType::Timestamp => Some(1),
         _ => None,
     };
-    kind(from).is_some() && kind(from) == kind(to)
+    let is_number = |of: DataType| {
+        use BaseType::{Float4, Float8, Int2, Int4, Int8, Numeric};
+        !of.array && matches!(of.base, Int2 | Int4 | Int8 | Numeric | Float4 | Float8)
+    };
+    is_number(from) && is_number(to) || kind(from).is_some() && kind(from) == kind(to)
 }
 
 struct Writer<'w> {
@@ -350,7 +354,8 @@ impl Writer<'_> {
                 self.out.push(5);
                 self.plan(input)
             }
-            Node::Aggregate { input, keys, aggregates, sets: None } => {
+            // Grouping sets are made of the groups of all keys, by the compute that asks.
+            Node::Aggregate { input, keys, aggregates, sets: _ } => {
                 self.out.push(6);
                 self.exprs(keys)?;
                 self.list(aggregates, Self::aggregate)?;
@@ -361,13 +366,15 @@ impl Writer<'_> {
     }
 
     fn aggregate(&mut self, call: &AggregateCall) -> Result<()> {
-        if !call.order_by.is_empty() {
-            return Err(refused("an aggregate of rows in an order"));
-        }
         self.builtin(&call.function, registry::aggregates)?;
         self.exprs(&call.args)?;
         self.flag(call.distinct);
         self.option(call.filter.as_ref())?;
+        self.list(&call.order_by, |writer, key| {
+            writer.flag(key.descending);
+            writer.flag(key.nulls_first);
+            writer.expr(&key.expr)
+        })?;
         self.data_type(call.data_type)
     }
 }
@@ -552,7 +559,9 @@ impl<'r> Reader<'r> {
             args: self.exprs()?,
             distinct: self.flag()?,
             filter: self.option()?,
-            order_by: Vec::new(),
+            order_by: self.list(|reader| {
+                Ok(SortKey { descending: reader.flag()?, nulls_first: reader.flag()?, expr: reader.expr()? })
+            })?,
             data_type: self.data_type()?,
         })
     }

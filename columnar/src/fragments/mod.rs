@@ -10,6 +10,8 @@
 //! The rows of one table, the one that the joins below an aggregate read row by row, are divided by their keys. All other tables are read by
 //! every compute. Each compute makes groups of what it has, and the one that was asked joins them, as it does with those of its own threads.
 //!
+//! Sorts, windows, grouping sets and the results of aggregates are computed above the fragments, by the compute that was asked.
+//!
 //! A compute that cannot run its fragment says why at once, and that fragment stays here. One that fails later makes the query run again without
 //! others.
 
@@ -67,11 +69,19 @@ pub(crate) struct Divided {
     pub(crate) others: Option<Vec<Fragment>>,
 }
 
+impl Divided {
+    /// Takes the fragments of the others. No plan counts as the divided one afterwards, as its address may be used again.
+    pub(crate) fn finish(&mut self) -> Option<Vec<Fragment>> {
+        (self.aggregate, self.scan) = (std::ptr::null(), std::ptr::null());
+        self.others.take()
+    }
+}
+
 /// The scan below an aggregate whose rows can be divided so that the groups of the parts are those of the whole: each of its rows counts for
 /// itself all the way up.
 pub(crate) fn divisible(aggregate: &Plan) -> Option<(&Plan, &Arc<Table>)> {
     match &aggregate.node {
-        Node::Aggregate { input, sets: None, .. } | Node::Distinct { input, on: None } => rows_of(input),
+        Node::Aggregate { input, .. } | Node::Distinct { input, on: None } => rows_of(input),
         _ => None,
     }
 }

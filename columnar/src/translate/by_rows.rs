@@ -2,108 +2,93 @@
 
 use std::sync::Arc;
 
-use arrow::datatypes::SchemaRef;
-use sql::error::{Result, SqlError};
+use arrow::datatypes::{DataType, SchemaRef};
+use sql::error::Result;
 use sql::executor::RowExpr;
-use sql::functions::EvalContext;
+use sql::functions::Intrinsic;
 use sql::plan::Expr;
-use sql::types::{BaseType, DataType, Datum};
+use sql::types::{BaseType, Datum};
 
-use super::{Output, Physical, Source, Translator, column, has_one_value};
+use super::paths::path_column;
+use super::{Output, Physical, Translator, column, expr_depth, has_one_value};
 use crate::copy::refused;
-use crate::row_function::{Part, RowFunction};
-use crate::values::{arrow_type, comes_back};
+use crate::row_function::RowFunction;
+use crate::scan::is_by_rows;
+use crate::values::{BYTES, arrow_type, comes_back};
 
-/// The columns that it reads.
-#[derive(Default)]
-struct Arguments {
-    /// As our plan numbers them.
-    indexes: Vec<usize>,
-    /// How they come out of `columns`.
-    reads: Vec<(Output, DataType)>,
-    columns: Vec<Physical>,
+/// Deeper operands are not tried over arrays again: each level would double the attempts.
+const DEEPEST_BUCKET: usize = 5;
+
+/// The values that it reads, with their types.
+type Arguments = Vec<(Physical, sql::types::DataType)>;
+
+/// The Arrow type for values that the row engine computes.
+pub(super) fn result_form(of: sql::types::DataType) -> Result<DataType> {
+    match arrow_type(of) {
+        // NaN has no decimal, and the blanks of a `char` without a length count in its output.
+        Some(DataType::Decimal128(..)) if of.base == BaseType::Numeric => Ok(BYTES),
+        Some(_) if !comes_back(of) => Ok(BYTES),
+        form => form.ok_or_else(|| refused("a result that only rows can hold")),
+    }
+}
+
+/// Whether an expression maps many values to few. What is computed of these is worth remembering: see [`crate::memo`].
+fn is_bucket(expr: &Expr) -> bool {
+    use Intrinsic::{DateBin, DatePart, DateTruncate, Extract, Floor};
+    let is_bucket = match expr {
+        Expr::Call { function, .. } => {
+            matches!(function.intrinsic(), Some(DateBin | DatePart | DateTruncate | Extract | Floor))
+        }
+        Expr::Cast { to, .. } => to.base == BaseType::Date,
+        _ => false,
+    };
+    is_bucket && expr_depth(expr) <= DEEPEST_BUCKET
 }
 
 impl Translator<'_> {
     pub(super) fn by_rows(&self, expr: &Expr, outputs: &[Output], schema: &SchemaRef) -> Result<Physical> {
-        let result = arrow_type(expr.data_type()).ok_or_else(|| refused("a result that only rows can hold"))?;
-        Ok(Arc::new(self.row_function(expr, outputs, schema, Part::Whole(result))?))
+        let (result, mut expr, mut arguments) = (result_form(expr.data_type())?, expr.clone(), Arguments::new());
+        self.over_arguments(&mut expr, false, outputs, schema, &mut arguments)?;
+        Ok(Arc::new(RowFunction::new(RowExpr::new(&expr, self.eval())?, arguments, result)))
     }
 
-    /// A number whose fractional digits differ from row to row: its value, and how many of them are shown.
-    pub(super) fn number_by_rows(
-        &self,
-        expr: &Expr,
-        outputs: &[Output],
-        schema: &SchemaRef,
-    ) -> Result<(Physical, Physical)> {
-        let of = expr.data_type();
-        if of.base != BaseType::Numeric || of.array {
-            return Err(refused("not a number"));
-        }
-        let value = self.row_function(expr, outputs, schema, Part::Value)?;
-        let scale = value.with_part(Part::Scale);
-        Ok((Arc::new(value), Arc::new(scale)))
-    }
-
-    fn row_function(&self, expr: &Expr, outputs: &[Output], schema: &SchemaRef, part: Part) -> Result<RowFunction> {
-        let (mut expr, mut arguments) = (expr.clone(), Arguments::default());
-        self.over_arguments(&mut expr, outputs, schema, &mut arguments)?;
-        let eval = match &self.source {
-            Source::Nothing => Arc::new(EvalContext::detached()),
-            Source::Tables { context, .. } => context.eval.clone(),
-        };
-        let program = Arc::new(RowExpr::new(&expr, eval)?);
-        Ok(RowFunction { program, arguments: arguments.columns, reads: arguments.reads.into(), part })
-    }
-
-    /// Numbers the columns that an expression reads anew, and puts in what is the same for all rows.
+    /// Numbers the columns that an expression reads anew, and puts in what is the same for all rows. `is_operand`: of a call or cast.
     fn over_arguments(
         &self,
         expr: &mut Expr,
+        is_operand: bool,
         outputs: &[Output],
         schema: &SchemaRef,
         arguments: &mut Arguments,
     ) -> Result<()> {
+        let data_type = expr.data_type();
         if has_one_value(expr) {
-            let value = self.value_of(expr)?.unwrap_or(Datum::Null);
-            *expr = Expr::Literal { value, data_type: expr.data_type() };
+            *expr = Expr::Literal { value: self.value_of(expr)?.unwrap_or(Datum::Null), data_type };
             return Ok(());
         }
-        if let Some(path) = super::paths::path_column(expr, outputs, schema)? {
-            arguments.reads.push((Output::Column(arguments.columns.len()), expr.data_type()));
-            arguments.columns.push(path);
-            arguments.indexes.push(usize::MAX);
-            *expr = Expr::Column { index: arguments.indexes.len() - 1, data_type: expr.data_type() };
+        let read = match &*expr {
+            Expr::Column { index, .. } => Some(column(schema, outputs[*index].column()?)),
+            expr if is_operand && is_bucket(expr) => {
+                self.over_arrays(expr, outputs, schema).ok().filter(|found| !is_by_rows(found))
+            }
+            expr => path_column(expr, outputs, schema)?,
+        };
+        if let Some(read) = read {
+            if !comes_back(data_type) && super::forms::type_of(&read, schema)? != BYTES {
+                return Err(refused("a column of a type that only rows have"));
+            }
+            let read = (read, data_type);
+            let index = arguments.iter().position(|known| *known == read).unwrap_or_else(|| {
+                arguments.push(read);
+                arguments.len() - 1
+            });
+            *expr = Expr::Column { index, data_type };
             return Ok(());
         }
-        if let Expr::Column { index, data_type } = expr {
-            let known = arguments.indexes.iter().position(|known| known == index);
-            *index = match known {
-                Some(at) => at,
-                None => {
-                    let output = outputs[*index];
-                    if output == Output::Left {
-                        return Err(SqlError::internal("a column that nobody wanted is read"));
-                    }
-                    if !comes_back(*data_type) {
-                        return Err(refused("a column of a type that only rows have"));
-                    }
-                    let read = output.of(|at| {
-                        arguments.columns.push(column(schema, at));
-                        arguments.columns.len() - 1
-                    });
-                    arguments.reads.push((read, *data_type));
-                    arguments.indexes.push(*index);
-                    arguments.indexes.len() - 1
-                }
-            };
-            return Ok(());
-        }
-        let mut outcome = Ok(());
+        let (mut outcome, has_operands) = (Ok(()), matches!(expr, Expr::Call { .. } | Expr::Cast { .. }));
         expr.for_each_child_mut(&mut |child| {
             if outcome.is_ok() {
-                outcome = self.over_arguments(child, outputs, schema, arguments);
+                outcome = self.over_arguments(child, has_operands, outputs, schema, arguments);
             }
         });
         outcome

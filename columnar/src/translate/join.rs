@@ -1,19 +1,42 @@
 //! Hash joins. DataFusion's are built from the left side, ours from the right one; semijoins here from the smaller one, as it is the keys of
 //! that side which filter the other's scans.
+//!
+//! DataFusion's hash join does not spill. When one has not fitted in memory, the part is translated again with merge joins.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use arrow::compute::SortOptions;
 use arrow::datatypes::{Field, Schema};
 use datafusion_common::{JoinSide, JoinType, NullEquality};
+use datafusion_physical_expr::PhysicalSortExpr;
 use datafusion_physical_plan::joins::utils::{ColumnIndex, JoinFilter};
-use datafusion_physical_plan::joins::{HashJoinExec, NestedLoopJoinExec, PartitionMode};
+use datafusion_physical_plan::joins::{HashJoinExec, NestedLoopJoinExec, PartitionMode, SortMergeJoinExec};
 use sql::error::{Result, SqlError};
 use sql::plan::{Expr, JoinKind, Node, Plan};
 
-use super::{Output, Piece, Translator, columns_of, gathered, untranslated};
+use super::expression::comparable;
+use super::sort::sorted;
+use super::{FEW_ROWS, Output, Physical, Piece, Translator, columns_of, extended, gathered, untranslated};
 use crate::copy::refused;
 use crate::stoppable::Stoppable;
+
+/// Whether a plan is estimated at few rows, and has no join that could make this far wrong.
+fn is_small(plan: &Plan) -> bool {
+    let mut found = plan.rows <= FEW_ROWS;
+    plan.for_each_node(&mut |plan| {
+        found &= !matches!(plan.node, Node::HashJoin { .. } | Node::NestedLoopJoin { .. } | Node::CteScan { .. });
+    });
+    found
+}
+
+/// Sorts a side of a merge join, and returns the columns of its keys.
+fn sort_by(side: &mut Piece, keys: &[Physical]) -> Result<Vec<Physical>> {
+    let (operator, keys) = extended(side.operator.clone(), keys)?;
+    let order: Vec<_> = keys.iter().cloned().map(PhysicalSortExpr::new_default).collect();
+    side.operator = sorted(gathered(operator), &order, None);
+    Ok(keys)
+}
 
 impl Translator<'_> {
     pub(super) fn hash_join(&mut self, plan: &Plan, wanted: &BTreeSet<usize>) -> Result<Piece> {
@@ -22,6 +45,8 @@ impl Translator<'_> {
         };
         let only_left = matches!(kind, JoinKind::Semi | JoinKind::Anti);
         let builds_left = only_left && left.rows < right.rows;
+        let is_small = is_small(if builds_left { left } else { right });
+        self.can_be_frugal |= !is_small;
         let theirs = match kind {
             JoinKind::Inner => JoinType::Inner,
             JoinKind::Left => JoinType::Right,
@@ -39,14 +64,16 @@ impl Translator<'_> {
         let mut of_right: BTreeSet<usize> = both.range(width..).map(|index| index - width).collect();
         left_keys.iter().for_each(|key| columns_of(key, &mut of_left));
         right_keys.iter().for_each(|key| columns_of(key, &mut of_right));
-        let (left, right) = (self.node(left, &of_left)?, self.node(right, &of_right)?);
+        let (mut left, mut right) = (self.node(left, &of_left)?, self.node(right, &of_right)?);
         let (left_schema, right_schema) = (left.operator.schema(), right.operator.schema());
         let mut on = Vec::new();
         for (left_key, right_key) in left_keys.iter().zip(right_keys) {
-            let [left_key, right_key] = crate::keys::pair([
-                (self.expr(left_key, &left.outputs, &left_schema)?, left_key.data_type(), &left_schema),
-                (self.expr(right_key, &right.outputs, &right_schema)?, right_key.data_type(), &right_schema),
-            ])?;
+            let both = [
+                self.operand(left_key, &left.outputs, &left_schema)?,
+                self.operand(right_key, &right.outputs, &right_schema)?,
+            ];
+            let [left_key, right_key] = comparable(&both)?;
+            let (left_key, right_key) = (left_key.key(&left_schema)?, right_key.key(&right_schema)?);
             on.push(if builds_left { (left_key, right_key) } else { (right_key, left_key) });
         }
         let equality = match (null_safe.iter().any(|safe| *safe), null_safe.iter().all(|safe| *safe)) {
@@ -54,10 +81,16 @@ impl Translator<'_> {
             (_, true) => NullEquality::NullEqualsNull,
             _ => return Err(refused("a join with both kinds of equality")),
         };
+        let merges = self.is_frugal && !is_small;
+        if merges {
+            let (build, probe) = if builds_left { (&mut left, &mut right) } else { (&mut right, &mut left) };
+            let (of_build, of_probe): (Vec<_>, Vec<_>) = on.into_iter().unzip();
+            on = sort_by(build, &of_build)?.into_iter().zip(sort_by(probe, &of_probe)?).collect();
+        }
         let sides = if builds_left { (JoinSide::Left, JoinSide::Right) } else { (JoinSide::Right, JoinSide::Left) };
         let filter = filter.as_ref().map(|filter| self.join_filter(filter, width, (&left, sides.0), (&right, sides.1)));
         let filter = filter.transpose()?;
-        let offset = if only_left { 0 } else { right_schema.fields().len() };
+        let offset = if only_left { 0 } else { right.operator.schema().fields().len() };
         let mut outputs: Vec<Output> = left.outputs.iter().map(|output| output.moved(offset)).collect();
         if !only_left {
             outputs.extend(&right.outputs);
@@ -73,6 +106,12 @@ impl Translator<'_> {
         }
         let (build, probe) = if builds_left { (left, right) } else { (right, left) };
         let (build, probe) = (gathered(build.operator), probe.operator);
+        if merges {
+            let order = vec![SortOptions::default(); on.len()];
+            let join = SortMergeJoinExec::try_new(build, probe, on, filter, theirs, order, equality);
+            let join = join.and_then(|join| join.with_projection(Some(projection)));
+            return Ok(Piece { operator: Arc::new(join.map_err(untranslated)?), outputs });
+        }
         let mode = PartitionMode::CollectLeft;
         let join = HashJoinExec::try_new(build, probe, on, filter, &theirs, Some(projection), mode, equality, false);
         Ok(Piece { operator: Arc::new(join.map_err(untranslated)?), outputs })

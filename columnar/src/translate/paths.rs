@@ -65,23 +65,58 @@ impl Uses {
 
 /// For the scans of a plan, the uses of their columns by the operators above them.
 #[derive(Default)]
-pub(super) struct Documents(HashMap<*const Plan, Uses>);
+pub(super) struct Documents {
+    scans: HashMap<*const Plan, Uses>,
+    /// The uses by all references to each CTE.
+    ctes: HashMap<usize, Uses>,
+}
+
+/// Whether a plan gives only columns of a table, as they are.
+fn is_plain_scan(plan: &Plan) -> bool {
+    match &plan.node {
+        Node::Project { input, exprs } => {
+            exprs.iter().all(|expr| matches!(expr, Expr::Column { .. })) && is_plain_scan(input)
+        }
+        node => matches!(node, Node::SeqScan { .. }),
+    }
+}
 
 impl Documents {
     pub(super) fn of(plan: &Plan) -> Documents {
         let mut documents = Documents::default();
-        documents.visit(plan, Uses::all_of(plan));
+        documents.add(plan);
         documents
+    }
+
+    /// Adds a plan whose columns are all used whole.
+    pub(super) fn add(&mut self, plan: &Plan) {
+        self.visit(plan, Uses::all_of(plan));
+    }
+
+    /// Adds the query of a CTE, or a copy of it, after its references.
+    pub(super) fn add_cte(&mut self, id: usize, plan: &Plan) {
+        self.visit(plan, self.ctes.get(&id).cloned().unwrap_or_default());
     }
 
     /// The paths of a scan's column, if nothing else of it is used.
     pub(super) fn paths(&self, scan: &Plan, index: usize) -> Option<&BTreeSet<DocumentPath>> {
-        self.0.get(&std::ptr::from_ref(scan))?.0.get(&index)?.as_ref()
+        self.scans.get(&std::ptr::from_ref(scan))?.0.get(&index)?.as_ref()
     }
 
     fn visit(&mut self, plan: &Plan, mut uses: Uses) {
         match &plan.node {
-            Node::SeqScan { .. } => _ = self.0.insert(plan, uses),
+            Node::SeqScan { .. } => _ = self.scans.insert(plan, uses),
+            Node::Append { inputs, .. } if inputs.iter().all(is_plain_scan) => {
+                inputs.iter().for_each(|input| self.visit(input, uses.clone()));
+            }
+            Node::With { ctes, input } => {
+                self.visit(input, uses);
+                ctes.iter().rev().for_each(|cte| self.add_cte(cte.id, &cte.plan));
+            }
+            Node::CteScan { id } => {
+                let all = self.ctes.entry(*id).or_default();
+                uses.0.into_iter().for_each(|(index, paths)| all.add(index, paths));
+            }
             Node::Project { input, exprs } => {
                 let mut below = Uses::default();
                 for (index, paths) in uses.0 {
@@ -100,6 +135,7 @@ impl Documents {
             Node::Filter { input, .. }
             | Node::Sort { input, .. }
             | Node::Limit { input, .. }
+            | Node::Distinct { input, on: Some(_) }
             | Node::Window { input, .. } => {
                 uses.0.split_off(&input.columns.len());
                 plan.for_each_expr(&mut |expr| uses.add_expr(expr));

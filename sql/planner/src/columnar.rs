@@ -228,15 +228,20 @@ fn has_expr(plan: &Plan, test: fn(&Expr) -> bool) -> bool {
     found
 }
 
-/// Whether rows get fewer in it: turning all rows of a table from columns into rows would gain nothing.
+/// Whether rows get fewer in it, or are sorted: just turning all rows of a table from columns into rows would gain nothing.
 fn reduces(plan: &Plan) -> bool {
     match &plan.node {
         Node::Aggregate { .. }
         | Node::Distinct { .. }
         | Node::HashJoin { .. }
         | Node::Filter { .. }
+        | Node::Sort { .. }
+        | Node::Window { .. }
+        | Node::SetOp { .. }
         | Node::SeqScan { filter: Some(_), .. } => true,
-        Node::Project { input, .. } => reduces(input),
+        Node::Project { input, .. } | Node::With { input, .. } => reduces(input),
+        // Without a sort below it, the row engine can stop early.
+        Node::Limit { input, .. } => input.is_sorted(),
         _ => false,
     }
 }

@@ -214,6 +214,19 @@ impl Plan {
         }
     }
 
+    /// Whether its rows come from a [`Node::Sort`], through operators that keep their order.
+    pub fn is_sorted(&self) -> bool {
+        match &self.node {
+            Node::Sort { .. } => true,
+            Node::Filter { input, .. }
+            | Node::Project { input, .. }
+            | Node::Limit { input, .. }
+            | Node::With { input, .. }
+            | Node::Distinct { input, on: Some(_) } => input.is_sorted(),
+            _ => false,
+        }
+    }
+
     /// The table that the node writes.
     pub fn result_relation(&self) -> Option<&ResultRelation> {
         match &self.node {

@@ -102,8 +102,19 @@ pub enum Intrinsic {
         as_text: bool,
     },
 
-    Ascii,
+    Absolute,
+    Ceiling,
+    Floor,
+    Round,
+    Truncate,
+
+    AtTimeZone,
+    DateBin,
+    DatePart,
+    DateTruncate,
     Extract,
+
+    Ascii,
     Left,
     Substring,
     /// [`super::collation::SORT_KEY`].
@@ -120,6 +131,12 @@ pub enum Intrinsic {
     Max,
     Min,
     Sum,
+    BoolAnd,
+    BoolOr,
+    /// A variance or a standard deviation.
+    Variance,
+    /// A statistic of pairs: correlation, covariance, or a term of a linear regression.
+    Regression,
     /// An aggregate that lists its input in the order in which it comes.
     Collect,
     /// An aggregate that takes WITHIN GROUP.
@@ -207,6 +224,15 @@ impl Intrinsic {
     pub(super) fn of_function(name: &str) -> Option<Self> {
         Some(match name {
             "ascii" => Self::Ascii,
+            "abs" => Self::Absolute,
+            "ceil" | "ceiling" => Self::Ceiling,
+            "floor" => Self::Floor,
+            "round" => Self::Round,
+            "trunc" => Self::Truncate,
+            "timezone" => Self::AtTimeZone,
+            "date_bin" => Self::DateBin,
+            "date_part" => Self::DatePart,
+            "date_trunc" => Self::DateTruncate,
             "extract" => Self::Extract,
             "left" => Self::Left,
             "substr" | "substring" => Self::Substring,
@@ -219,6 +245,11 @@ impl Intrinsic {
             "max" => Self::Max,
             "min" => Self::Min,
             "sum" => Self::Sum,
+            "bool_and" | "every" => Self::BoolAnd,
+            "bool_or" => Self::BoolOr,
+            "variance" | "var_samp" | "var_pop" | "stddev" | "stddev_samp" | "stddev_pop" => Self::Variance,
+            "corr" | "covar_pop" | "covar_samp" => Self::Regression,
+            _ if name.starts_with("regr_") => Self::Regression,
             "array_agg" | "string_agg" | "json_agg" | "jsonb_agg" | "json_object_agg" | "jsonb_object_agg" => {
                 Self::Collect
             }

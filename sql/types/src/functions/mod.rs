@@ -74,6 +74,7 @@ pub mod variadic;
 use std::sync::{Arc, OnceLock};
 
 pub use administration::{NAME_CHARACTER, ROW_POSITION};
+pub use datetime::extract::unit_name;
 pub use document_path::DocumentPath;
 pub use hash::{has_partition_hash, partition_hash};
 pub use hierarchy::{
@@ -295,6 +296,12 @@ pub trait AggregateState: Send {
     fn declare(&mut self, _types: &[DataType]) {}
     /// Takes one row's arguments, NULLs included.
     fn update(&mut self, context: &EvalContext, args: &[Datum]) -> Result<()>;
+    /// Takes sums that another engine has computed, in place of rows. For [`Intrinsic::Variance`] they are the count, the sum, and the
+    /// sum of squares (of the deviations from the mean, for floats). For [`Intrinsic::Regression`] these three of Y are followed by the two
+    /// sums of X and the sum of the deviations' products. Other aggregates answer with an internal error.
+    fn restore(&mut self, sums: &[Datum]) -> Result<()> {
+        Err(operators::mistyped("the state of an aggregate", sums))
+    }
     /// The result. The state is not used afterwards, unless it is [`AggregateState::resumable`].
     fn finish(&mut self, context: &EvalContext) -> Result<Datum>;
     /// Whether more rows may be taken after `finish`: window frames that only grow are then folded once.

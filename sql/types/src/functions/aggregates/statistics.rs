@@ -33,6 +33,14 @@ impl AggregateState for ExactSquares {
         Ok(())
     }
 
+    fn restore(&mut self, sums: &[Datum]) -> Result<()> {
+        let [Datum::Int8(count), Datum::Numeric(sum), Datum::Numeric(squares)] = sums else {
+            return Err(mistyped("variance", sums));
+        };
+        (self.count, self.sum, self.squares) = (*count, sum.clone(), squares.clone());
+        Ok(())
+    }
+
     fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
         let least = if self.wanted.sample { 2 } else { 1 };
         if self.count < least {
@@ -72,6 +80,11 @@ impl AggregateState for FloatSquares {
         } else if !value.is_finite() {
             self.spread = f64::NAN;
         }
+        Ok(())
+    }
+
+    fn restore(&mut self, sums: &[Datum]) -> Result<()> {
+        [self.count, self.sum, self.spread] = floats(sums)?;
         Ok(())
     }
 
@@ -121,6 +134,11 @@ impl AggregateState for Pairs {
         Ok(())
     }
 
+    fn restore(&mut self, sums: &[Datum]) -> Result<()> {
+        [self.count, self.sum_y, self.spread_y, self.sum_x, self.spread_x, self.spread_xy] = floats(sums)?;
+        Ok(())
+    }
+
     fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
         Ok((self.finish)(self).map_or(Datum::Null, Datum::Float8))
     }
@@ -139,6 +157,15 @@ impl AggregateState for PairCount {
     fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
         Ok(Datum::Int8(self.0))
     }
+}
+
+/// The first `N` values, as floats.
+fn floats<const N: usize>(sums: &[Datum]) -> Result<[f64; N]> {
+    let mut floats = [0.0; N];
+    for (at, float) in floats.iter_mut().enumerate() {
+        *float = sums.get(at).and_then(Datum::as_f64).ok_or_else(|| mistyped("a statistical aggregate", sums))?;
+    }
+    Ok(floats)
 }
 
 const fn when(condition: bool, value: f64) -> Option<f64> {

@@ -67,8 +67,8 @@ fn unknown(name: &str, value: &Datum) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }
 
-/// Names and their synonyms in one form.
-pub(super) fn unit_name(text: &str) -> String {
+/// The standard name of a unit of `extract` or `date_trunc`, given any of its synonyms.
+pub fn unit_name(text: &str) -> String {
     let lower = text.to_ascii_lowercase();
     match lower.as_str() {
         "microsecond" | "usec" | "usecs" | "us" | "useconds" => "microseconds",
