@@ -118,6 +118,21 @@ async fn dev_has_branches_at_its_one_address() {
     assert!(missing.contains("branch \"nothing\" does not exist"), "{missing}");
     assert!(try_at(&rescue, "SET alluvium.branch = main").is_err());
 
+    // Retention and leases need no `--log`. The lease of a restore point is not the caller's to change.
+    let api = crate::harness::api::Api { address: program.address_of("watch"), token: "" };
+    let retention = || api.get("/v1/clusters/dev/branches/rescue")["retention"].clone();
+    ctl.run("branch retention rescue --bytes 2GiB --time 1h");
+    assert_eq!(retention(), serde_json::json!({ "bytes": 2_u64 << 30, "time": "3600s" }));
+    ctl.run("branch retention rescue");
+    assert!(retention().is_null());
+    let lsn = query(program.address, "SELECT pg_current_wal_lsn()");
+    ctl.run(&format!("branch lease export {lsn} --for 2h"));
+    assert!(ctl.run("branch leases").lines().any(|line| line.starts_with("export") && line.contains(&lsn)));
+    ctl.refuses(&format!("branch lease export {lsn} --for 2d"), "hours at most");
+    ctl.refuses("branch release point:clean", "reserved");
+    ctl.run("branch release export");
+    ctl.refuses("branch release export", "no lease");
+
     // Roles are the branch's own.
     query(program.address, "CREATE ROLE later LOGIN");
     assert!(try_at(&rescue.replace("postgres@", "later@"), "SELECT 1").is_err());

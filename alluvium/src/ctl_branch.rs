@@ -1,20 +1,17 @@
 //! `alluvium ctl branch`: creates, lists, restores and deletes branches.
 
 use std::io::IsTerminal;
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::Method;
 use clap::{Args, Subcommand};
 use control::admin::percent_encoded;
 use jiff::Timestamp;
-use pageserver::cluster::branches::Branches;
-use pageserver::cluster::directory::Directory;
 use serde_json::{Value, json};
 use storage::Lsn;
 
 use crate::ctl_api::{ApiArguments, short_name, short_time, text};
-use crate::{shell, size};
+use crate::size;
 
 /// Settings of `alluvium ctl branch`.
 #[derive(Args)]
@@ -131,6 +128,12 @@ enum BranchCommand {
         #[arg(long = "for", default_value = "1h", value_parser = size::parse_duration)]
         time: Duration,
     },
+    /// Shows the leases of a branch, with those of restore points and long queries.
+    Leases {
+        /// The branch, by name or number.
+        #[arg(long, default_value = "main")]
+        branch: String,
+    },
     /// Gives a lease up.
     Release {
         /// Name of the lease.
@@ -152,6 +155,10 @@ fn told(error: impl std::fmt::Display) -> String {
 
 fn path(name: &str) -> String {
     format!("branches/{}", percent_encoded(name))
+}
+
+fn lease_path(branch: &str, name: &str) -> String {
+    format!("{}/leases/{}", path(branch), percent_encoded(name))
 }
 
 /// Does one thing and ends. Only a connection string or a list goes to standard output, so that scripts can use it.
@@ -206,18 +213,29 @@ pub async fn run(arguments: BranchArguments) -> Result<(), String> {
             }
         }
         BranchCommand::Retention { name, bytes, time } => {
-            let retention = bytes.zip(time).map(|(bytes, time)| size::retention(bytes, time));
-            branches(&api)?.retain(&name, retention).await.map_err(told)?;
-            eprintln!("the retention of branch {name} is set");
+            let body = json!({ "bytes": bytes, "time": time.map(|time| format!("{}s", time.as_secs())) });
+            call(Method::PUT, &format!("{}/retention", path(&name)), body).await?;
+            match bytes {
+                Some(_) => eprintln!("the retention of branch {name} is set"),
+                None => eprintln!("branch {name} has the default retention"),
+            }
         }
         BranchCommand::Lease { name, lsn, branch, time } => {
-            let now_us = shell::clock_since_1970();
-            let until_us = now_us.saturating_add(u64::try_from(time.as_micros()).unwrap_or(u64::MAX));
-            branches(&api)?.lease(&name, &branch, lsn, until_us, now_us).await.map_err(told)?;
-            eprintln!("branch {branch} stays readable from {lsn} on for {} s", time.as_secs());
+            let body = json!({ "lsn": lsn.to_string(), "ttl": ttl(Some(time)) });
+            let taken = call(Method::PUT, &lease_path(&branch, &name), body).await?;
+            eprintln!("branch {branch} stays readable from {lsn} on until {}", short_time(&taken, "expireTime"));
+        }
+        BranchCommand::Leases { branch } => {
+            let found = call(Method::GET, &format!("{}/leases", path(&branch)), Value::Null).await?;
+            println!("{:<32} {:<17} expires", "name", "from");
+            for lease in found["leases"].as_array().into_iter().flatten() {
+                let line =
+                    format!("{:<32} {:<17} {}", short_name(lease), text(lease, "lsn"), short_time(lease, "expireTime"));
+                println!("{}", line.trim_end());
+            }
         }
         BranchCommand::Release { name, branch } => {
-            branches(&api)?.release(&name, &branch).await.map_err(told)?;
+            call(Method::DELETE, &lease_path(&branch, &name), Value::Null).await?;
             eprintln!("lease {name} is given up");
         }
         BranchCommand::Delete { name } => {
@@ -226,12 +244,6 @@ pub async fn run(arguments: BranchArguments) -> Result<(), String> {
         }
     }
     Ok(())
-}
-
-fn branches(api: &ApiArguments) -> Result<Branches, String> {
-    let cluster = api.cluster()?;
-    let log = cluster.log()?;
-    Ok(Branches::new(Directory::new(log.clone()), log.clone(), Arc::new(cluster.pages(log))))
 }
 
 fn confirm(name: &str) -> Result<(), String> {

@@ -15,6 +15,8 @@ use crate::operation::{Refusal, RefusalKind};
 use crate::storage::{Storage, live};
 
 const POINTS: &str = "branches/points/";
+/// Beginning of the name of a restore point's lease.
+pub(crate) const LEASE_PREFIX: &str = "point:";
 /// As in PostgreSQL.
 const MAX_NAME_BYTES: usize = 63;
 /// Restore points of a cluster.
@@ -44,7 +46,7 @@ impl RestorePoint {
 }
 
 fn lease_name(point: &str) -> String {
-    format!("point:{point}")
+    format!("{LEASE_PREFIX}{point}")
 }
 
 /// Makes the restore points permanent that would expire up to `until_us`, and their leases.

@@ -20,6 +20,7 @@ use crate::events::{self, Event};
 use crate::metadata::{INSTANCES, decode};
 use crate::operation::{Refusal, RefusalKind};
 use crate::record::Instance;
+use crate::retention::Retention;
 
 /// How long a change waits until page servers or computes have followed it.
 pub(crate) const FOLLOWED_WITHIN: Duration = Duration::from_secs(10);
@@ -52,6 +53,8 @@ pub struct BranchStatus {
     pub deleting: bool,
     /// Wall clock at which it is deleted, in microseconds since 1970 UTC; none: never.
     pub expires_us: Option<u64>,
+    /// Its own retention; none: that of the page servers' options.
+    pub retention: Option<Retention>,
 }
 
 /// A page server.
@@ -112,6 +115,7 @@ fn shown(found: &Snapshot, expiries: &BTreeMap<BranchId, u64>, record: &BranchRe
         created_us: record.created_us,
         deleting: record.deleting,
         expires_us: expiries.get(&record.branch).copied(),
+        retention: record.retention,
     }
 }
 

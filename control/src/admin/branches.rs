@@ -1,5 +1,6 @@
 //! Branches over HTTP.
 
+use std::str::FromStr;
 use std::sync::Arc;
 
 use axum::body::Bytes;
@@ -58,14 +59,22 @@ fn microseconds(field: &str, text: &str) -> Result<u64, ErrorBody> {
     time.ok_or_else(|| ErrorBody::invalid(format!("{field}: {text:?} is not a time such as 2026-11-20T14:00:00Z")))
 }
 
+/// The value of a field such as `3600s`.
+pub(super) fn seconds(field: &str, text: &str) -> Result<u64, ErrorBody> {
+    let seconds = text.strip_suffix('s').and_then(|seconds| seconds.parse::<u32>().ok()).map(u64::from);
+    seconds.ok_or_else(|| ErrorBody::invalid(format!("{field}: {text:?} is not a number of seconds such as 3600s")))
+}
+
+/// The value of the field `lsn`.
+pub(super) fn position<Lsn: FromStr>(lsn: &str) -> Result<Lsn, ErrorBody> {
+    lsn.parse().map_err(|_| ErrorBody::invalid(format!("lsn: {lsn:?} is not a position such as 0/16B3748")))
+}
+
 /// The point that the fields `lsn` and `time` name.
 pub(super) fn point(lsn: Option<&str>, time: Option<&str>) -> Result<BranchPoint, ErrorBody> {
     match (lsn, time) {
         (None, None) => Ok(BranchPoint::Now),
-        (Some(lsn), None) => {
-            let invalid = |_| ErrorBody::invalid(format!("lsn: {lsn:?} is not a position such as 0/16B3748"));
-            lsn.parse().map(BranchPoint::At).map_err(invalid)
-        }
+        (Some(lsn), None) => position(lsn).map(BranchPoint::At),
         (None, Some(time)) => microseconds("time", time).map(BranchPoint::Time),
         (Some(_), Some(_)) => Err(ErrorBody::invalid("lsn and time exclude each other")),
     }
@@ -109,10 +118,7 @@ impl Admin {
         match (expire_time, ttl) {
             (None, None) => Ok(None),
             (Some(time), None) => microseconds("expireTime", time).map(Some),
-            (None, Some(ttl)) => match ttl.strip_suffix('s').and_then(|seconds| seconds.parse::<u32>().ok()) {
-                Some(seconds) => Ok(Some(self.storage.now_us() + u64::from(seconds) * 1_000_000)),
-                None => Err(ErrorBody::invalid(format!("ttl: {ttl:?} is not a number of seconds such as 3600s"))),
-            },
+            (None, Some(ttl)) => Ok(Some(self.storage.now_us() + seconds("ttl", ttl)? * 1_000_000)),
             (Some(_), Some(_)) => Err(ErrorBody::invalid("expireTime and ttl exclude each other")),
         }
     }
@@ -139,7 +145,7 @@ impl Admin {
         }
     }
 
-    async fn answer_branch(&self, found: &BranchStatus) -> Answer {
+    pub(super) async fn answer_branch(&self, found: &BranchStatus) -> Answer {
         Ok(json(&self.show_branch(found, self.client_address().await.as_deref()).await))
     }
 }

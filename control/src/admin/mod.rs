@@ -15,6 +15,7 @@ mod query;
 mod reference_tests;
 mod resource;
 mod restore_points;
+mod retention;
 #[cfg(test)]
 mod tests;
 
@@ -25,7 +26,7 @@ use axum::body::Bytes;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{Html, IntoResponse, Response};
-use axum::routing::{delete, get};
+use axum::routing::{delete, get, put};
 use cluster::{AutoScaling, Computes, Instance, InstanceType, Operation, Progress, Request, Storage, Verb};
 use serde::Serialize;
 
@@ -42,6 +43,7 @@ pub use resource::{
     Availability, Branch, Cluster, InstanceResource, Node, OperationMetadata, OperationResource, PageServer,
     ReadPoolConfig,
 };
+pub use retention::Retention;
 
 /// Page that shows the OpenAPI document.
 const REFERENCE: &str = include_str!("reference.html");
@@ -84,6 +86,12 @@ pub fn router(admin: Admin) -> Router {
                 .patch(branches::update_branch)
                 .delete(branches::delete_branch)
                 .post(branches::restore_branch),
+        )
+        .route("/v1/clusters/{cluster}/branches/{branch}/retention", put(retention::set_retention))
+        .route("/v1/clusters/{cluster}/branches/{branch}/leases", get(retention::list_leases))
+        .route(
+            "/v1/clusters/{cluster}/branches/{branch}/leases/{lease}",
+            put(retention::put_lease).delete(retention::delete_lease),
         )
         .route(
             "/v1/clusters/{cluster}/restorePoints",

@@ -89,6 +89,10 @@ impl Modify for Bearer {
         super::branches::update_branch,
         super::branches::restore_branch,
         super::branches::delete_branch,
+        super::retention::set_retention,
+        super::retention::list_leases,
+        super::retention::put_lease,
+        super::retention::delete_lease,
         super::restore_points::list_restore_points,
         super::restore_points::create_restore_point,
         super::restore_points::delete_restore_point

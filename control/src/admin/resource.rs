@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::error::ErrorBody;
+use super::retention::Retention;
 
 /// A cluster: one log service, its page servers, and the computes that use them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
@@ -90,6 +91,9 @@ pub struct Branch {
     /// Output. The beginning of its window of restore, which reaches from there to now.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub earliest_restore_time: Option<String>,
+    /// Output. Its own retention; absent if it has that of the page servers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub retention: Option<Retention>,
     /// Output. A URI for libpq and other drivers, without the password. Absent while no address is known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub connection_string: Option<String>,
@@ -110,6 +114,7 @@ impl Branch {
             parent: found.parent.as_ref().map(|(parent, _)| parent.clone()),
             lsn: found.parent.as_ref().map(|(_, lsn)| lsn.to_string()),
             expire_time: found.expires_us.map(time),
+            retention: found.retention.map(Retention::of),
             create_time: if found.created_us == 0 { String::new() } else { time(found.created_us) },
             state: if found.deleting { "DELETING" } else { "READY" }.to_owned(),
             ..Branch::default()

@@ -1,0 +1,136 @@
+//! Retention and leases of branches over HTTP.
+
+use axum::body::Bytes;
+use axum::extract::{Path, RawQuery, State};
+use axum::http::HeaderMap;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::branches::{body, position, seconds};
+use super::error::ErrorBody;
+use super::query::Query;
+use super::resource::{Branch, time};
+use super::{Answer, Scope, Shared, json, openapi};
+
+/// The history that a branch keeps: as much as either field asks for. A request has both, or neither for the page servers' default.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
+pub struct Retention {
+    /// Distance in the log.
+    bytes: Option<u64>,
+    /// Time in seconds, such as `604800s`.
+    time: Option<String>,
+}
+
+impl Retention {
+    pub(super) fn of(found: cluster::Retention) -> Retention {
+        Retention { bytes: Some(found.bytes), time: Some(format!("{}s", found.time_us / 1_000_000)) }
+    }
+}
+
+/// A lease: the history of a branch stays readable from an LSN on, whatever its retention is. Fields that are marked as output are
+/// ignored in requests.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
+pub(super) struct Lease {
+    /// Output. `clusters/{cluster}/branches/{branch}/leases/{lease}`
+    name: String,
+    /// The oldest position that stays readable, such as `0/16B3748`.
+    lsn: String,
+    /// Its end, as in RFC 3339; within a day. Only the lease of a restore point can lack one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expire_time: Option<String>,
+    /// In a request, in place of `expireTime`: seconds from now, such as `3600s`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ttl: Option<String>,
+}
+
+/// The leases of a branch.
+#[derive(Serialize, ToSchema)]
+pub(super) struct Leases {
+    leases: Vec<Lease>,
+}
+
+impl Lease {
+    fn of(cluster: &str, branch: &str, found: &cluster::Lease) -> Lease {
+        Lease {
+            name: format!("clusters/{cluster}/branches/{branch}/leases/{}", found.name),
+            lsn: found.lsn.to_string(),
+            expire_time: found.expires_us.map(time),
+            ttl: None,
+        }
+    }
+}
+
+/// Sets the retention of a branch. History that it no longer covers is removed by the next garbage collection.
+#[utoipa::path(put, path = "/v1/clusters/{cluster}/branches/{branch}/retention",
+    params(("cluster" = String, Path), ("branch" = String, Path)),
+    request_body = Retention, responses((status = 200, body = Branch), openapi::Failures))]
+pub(super) async fn set_retention(
+    State(admin): Shared,
+    Path((cluster, branch)): Path<(String, String)>,
+    RawQuery(query): RawQuery,
+    headers: HeaderMap,
+    bytes: Bytes,
+) -> Answer {
+    admin.check(&headers, Scope::Operate, &cluster)?;
+    Query::parse_immediate(query.as_deref(), &[])?;
+    let retention = match body(&bytes)? {
+        Retention { bytes: None, time: None } => None,
+        Retention { bytes: Some(bytes), time: Some(time) } => {
+            Some(cluster::Retention { bytes, time_us: seconds("time", &time)? * 1_000_000 })
+        }
+        Retention { .. } => return Err(ErrorBody::invalid("a retention has both bytes and time, or neither")),
+    };
+    admin.answer_branch(&admin.storage.set_retention(&branch, retention).await?).await
+}
+
+/// The leases of a branch, with those that restore points (`point:…`) and long queries (`node-…`) hold.
+#[utoipa::path(get, path = "/v1/clusters/{cluster}/branches/{branch}/leases",
+    params(("cluster" = String, Path), ("branch" = String, Path)),
+    responses((status = 200, body = Leases), openapi::Failures))]
+pub(super) async fn list_leases(
+    State(admin): Shared,
+    Path((cluster, branch)): Path<(String, String)>,
+    headers: HeaderMap,
+) -> Answer {
+    admin.check(&headers, Scope::Read, &cluster)?;
+    let found = admin.storage.leases(&branch).await?;
+    Ok(json(&Leases { leases: found.iter().map(|lease| Lease::of(&cluster, &branch, lease)).collect() }))
+}
+
+/// Takes a lease, or changes the one of this name.
+#[utoipa::path(put, path = "/v1/clusters/{cluster}/branches/{branch}/leases/{lease}",
+    params(("cluster" = String, Path), ("branch" = String, Path), ("lease" = String, Path)),
+    request_body = Lease, responses((status = 200, body = Lease), openapi::Failures))]
+pub(super) async fn put_lease(
+    State(admin): Shared,
+    Path((cluster, branch, name)): Path<(String, String, String)>,
+    RawQuery(query): RawQuery,
+    headers: HeaderMap,
+    bytes: Bytes,
+) -> Answer {
+    admin.check(&headers, Scope::Operate, &cluster)?;
+    Query::parse_immediate(query.as_deref(), &[])?;
+    let given: Lease = body(&bytes)?;
+    let until_us = admin.expiry(given.expire_time.as_deref(), given.ttl.as_deref())?;
+    let until_us = until_us.ok_or_else(|| ErrorBody::invalid("a lease needs expireTime or ttl"))?;
+    let taken = admin.storage.lease(&branch, &name, position(&given.lsn)?, until_us).await?;
+    Ok(json(&Lease::of(&cluster, &branch, &taken)))
+}
+
+/// Ends a lease.
+#[utoipa::path(delete, path = "/v1/clusters/{cluster}/branches/{branch}/leases/{lease}",
+    params(("cluster" = String, Path), ("branch" = String, Path), ("lease" = String, Path)),
+    responses((status = 200), openapi::Failures))]
+pub(super) async fn delete_lease(
+    State(admin): Shared,
+    Path((cluster, branch, name)): Path<(String, String, String)>,
+    RawQuery(query): RawQuery,
+    headers: HeaderMap,
+) -> Answer {
+    admin.check(&headers, Scope::Operate, &cluster)?;
+    Query::parse_immediate(query.as_deref(), &[])?;
+    admin.storage.release(&branch, &name).await?;
+    Ok(json(&serde_json::Map::new()))
+}
