@@ -153,7 +153,8 @@ impl<'a, H: Host> RoleMachine<'a, H> {
     async fn resolve(&self, role: &Role) -> Result<Branch, NodeError> {
         let branch = Branch::find(&role.branch, &self.node.clients).await?;
         let (branch_name, instance) = (branch.name.clone(), role.instance.clone());
-        self.node.served.send_replace(Served { branch_name, instance, ..Served::new(branch.id, branch.log.clone()) });
+        let resolved = Served { branch_name, instance, ..Served::new(branch.id, branch.log.clone()) };
+        self.node.served.send_modify(|served| *served = Served { is_suspended: served.is_suspended, ..resolved });
         Ok(branch)
     }
 
@@ -273,8 +274,10 @@ impl<'a, H: Host> RoleMachine<'a, H> {
             tasks.spawn(warm_up::run(compute.clone(), clients.clone(), self.compute_config(role, branch), database));
             tasks.spawn(history_lease::hold(compute.clone(), clients, self.compute_config(role, branch)));
         }
-        served
-            .send_modify(|served| (served.compute, served.server) = (Some(compute.clone()), Some(front_end.server())));
+        served.send_modify(|served| {
+            (served.compute, served.server) = (Some(compute.clone()), Some(front_end.server()));
+            served.is_suspended = false;
+        });
         let state = match role.kind {
             _ if !compute.is_replica() => NodeState::Primary,
             RoleKind::Replica => NodeState::Replica,

@@ -23,7 +23,7 @@ pub struct Served<S> {
     pub server: Option<S>,
     /// The node is leaving its role: load balancers must send no more clients.
     pub is_draining: bool,
-    /// The compute starts at the next connection: load balancers must send it here.
+    /// The compute starts at the next connection, or is starting for one: load balancers must send it here.
     pub is_suspended: bool,
 }
 

@@ -30,11 +30,13 @@ impl<H: Host> RoleMachine<'_, H> {
             _ = self.roles.wait_for(has_changed) => Some(Ok(Next::Role)),
             connected = node.host.wait_for_client() => connected.err().map(|error| Err(NodeError::Host(error))),
         };
-        node.served.send_modify(|served| served.is_suspended = false);
-        match without_client {
+        let outcome = match without_client {
             Some(outcome) => outcome,
+            // The node passes health checks while its compute starts. Otherwise a balancer would end the waiting connection.
             None => self.serve(role).await,
-        }
+        };
+        node.served.send_modify(|served| served.is_suspended = false);
+        outcome
     }
 
     /// Ends the suspension of the instance, which then gets all its nodes again. Returns when this node's role shows it.

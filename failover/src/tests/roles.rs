@@ -97,6 +97,9 @@ async fn an_unused_primary_is_suspended_until_a_client_connects() {
     assert!(node.served.borrow().is_suspended && node.served.borrow().compute.is_none());
 
     cluster.has_client.send_replace(true);
+    // Health checks pass throughout the start.
+    let mut served = node.served.clone();
+    assert!(served.wait_for(|served| !served.is_suspended).await.expect("the node runs").compute.is_some());
     let instance = async || cluster.computes.instance(PRIMARY).await.expect("it exists").instance;
     until("the end of the suspension", async || !instance().await.is_suspended).await;
     assert_eq!((node.state(), node.served.borrow().is_suspended), (NodeState::Primary, false));
