@@ -51,6 +51,10 @@ pub struct ApiArguments {
     #[arg(long, env = "ALLUVIUM_WRITE_ADDRESS", value_parser = check_address, global = true)]
     write_address: Option<String>,
 
+    /// With --log: the address at which clients reach the read replicas of main, for connection strings.
+    #[arg(long, env = "ALLUVIUM_READ_ADDRESS", value_parser = check_address, global = true)]
+    read_address: Option<String>,
+
     #[command(flatten)]
     secret: SecretOptions,
 }
@@ -90,7 +94,9 @@ impl ApiArguments {
             let api = admin::api(shell::CLUSTER, (log.clone(), log.clone()), pages.clone(), Access::Open);
             let served = follow_main(Clients { log: log.clone(), metadata: log.clone(), pages: pages.clone() });
             let tiers = Arc::new(Tiers { served, pages: Some(pages), ..Tiers::without_compute(log.clone()) });
-            let console = ClusterTiers { tiers, metadata: log, remote: Some(cluster) }.console(&api, None).router();
+            let console = ClusterTiers { tiers, metadata: log, remote: Some(cluster) }
+                .console(&api, self.read_address.clone())
+                .router();
             let router = control::admin::router(Admin { write_address: self.write_address.clone(), ..api });
             return Ok(Api {
                 transport: Transport::InProcess(router.merge(console)),

@@ -183,6 +183,8 @@ async fn wait_for(api: &Api, started: &Value, verb: &str) -> Result<u64, String>
         let job = job.ok_or("the job is no longer known: its process has restarted, or another job has followed")?;
         let number = |field: &str| job[field].as_u64().unwrap_or(0);
         match text(job, "state") {
+            // A verification goes on after the last byte.
+            "RUNNING" if number("doneBytes") == number("totalBytes") => {}
             "RUNNING" => show_progress(verb, (number("doneBytes"), number("totalBytes"))),
             "SUCCEEDED" => return Ok(number("backupId")),
             _ => return Err(text(job, "error").to_owned()),

@@ -123,7 +123,8 @@ enum Command {
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    let result = server_log::install().and_then(|()| match arguments.command {
+    let is_server = !matches!(arguments.command, Command::Ctl(_));
+    let result = server_log::install(is_server).and_then(|()| match arguments.command {
         Command::Dev(arguments) => dev::run(*arguments),
         Command::Pageserver(arguments) => pageserver::run(arguments),
         Command::Logstore(arguments) => logstore_node::run(arguments),

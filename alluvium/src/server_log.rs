@@ -102,12 +102,13 @@ pub fn flush() {
 }
 
 /// Sends panics and `tracing`'s events to standard error, filtered by `ALLUVIUM_LOG`, in the format `ALLUVIUM_LOG_FORMAT`. Fails
-/// for an unknown format; [`fatal`] works even then.
-pub fn install() -> Result<(), String> {
+/// for an unknown format; [`fatal`] works even then. Without the variable, only a server logs more than warnings.
+pub fn install(is_server: bool) -> Result<(), String> {
     let writer = std::thread::Builder::new().name("server-log".to_owned());
     writer.spawn(write_queued).expect("a new process can start a thread");
     std::panic::set_hook(Box::new(report_panic));
-    let filter = EnvFilter::try_from_env("ALLUVIUM_LOG").unwrap_or_else(|_| EnvFilter::new("info,raft=warn,slog=warn"));
+    let default = if is_server { "info,raft=warn,slog=warn" } else { "warn" };
+    let filter = EnvFilter::try_from_env("ALLUVIUM_LOG").unwrap_or_else(|_| EnvFilter::new(default));
     // The subscriber would report its own errors with `eprintln!`.
     let subscriber =
         tracing_subscriber::fmt().log_internal_errors(false).with_env_filter(filter).with_writer(|| QueueWriter);
