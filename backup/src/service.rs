@@ -97,6 +97,8 @@ impl Service {
             let writer = BackupWriter::new(source, backups.store.clone(), backups.retention);
             (backups, tokio::sync::Mutex::new(writer))
         });
+        // A series that first appears with the value 1 has not increased, and would raise no alert.
+        counter!("alluvium_backup_failures_total").increment(0);
         Arc::new(Service { log, metadata, stores, backups, inspector, jobs: Mutex::default() })
     }
 

@@ -16,7 +16,7 @@ groups:
         for: 15s
         annotations: {summary: "A branch has no primary: its clients cannot write"}
       - alert: NoLogLeader
-        expr: sum(alluvium_log_is_leader) < 1
+        expr: absent(alluvium_log_is_leader == 1)
         for: 10s
         annotations: {summary: "The log has no leader: nothing can be committed"}
       - alert: LogDiskFull
@@ -45,10 +45,12 @@ groups:
         expr: max by (branch, shard) (alluvium_pageserver_ingested_lsn - alluvium_pageserver_durable_lsn) > 1e9
         for: 5m
         annotations: {summary: "The object store takes no layers, and the log cannot be trimmed"}
+      # A compute that is no longer a replica keeps its last lag.
       - alert: ReplicaBehind
-        expr: max by (instance) (alluvium_replica_lag_seconds) > 10
+        expr: max by (instance) (alluvium_replica_lag_seconds) > 10 and on (instance) alluvium_compute_role{role="replica"} == 1
         for: 1m
         annotations: {summary: "{{ $labels.instance }} answers with old rows"}
+      # The series begins with the first damage. The alert lasts until the page server is restarted.
       - alert: DamageFound
-        expr: increase(alluvium_pageserver_scrub_damages_total[1h]) > 0
+        expr: alluvium_pageserver_scrub_damages_total > 0
         annotations: {summary: "The scrubber has found damage"}
