@@ -21,18 +21,24 @@ function archiveTiles(archive, found) {
   ];
 }
 
+function progress({ error, state, doneBytes, totalBytes }) {
+  if (error) return error;
+  if (!totalBytes) return state === "RUNNING" ? "preparing" : "no new layers";
+  return [`${bytes(doneBytes)} of ${bytes(totalBytes)}`, state === "RUNNING" && bar([{ share: doneBytes / totalBytes }])];
+}
+
 const JOB_COLUMNS = [
   ["Job", job => `${word(job.kind)} ${job.backupId ?? ""}`],
   ["State", job => state(job.state)],
   ["Started", job => h("time", dateTime(job.startTime))],
-  ["Progress", job => job.error ?? [`${bytes(job.doneBytes)} of ${bytes(job.totalBytes)}`, job.state === "RUNNING" && bar([{ share: job.doneBytes / Math.max(1, job.totalBytes) }])]],
+  ["Progress", progress],
 ];
 
 const BACKUP_COLUMNS = [
   ["Backup", backup => h("b", backup.id)],
   ["Data as of", backup => h("time", dateTime(backup.recoveryTime))],
   ["Type", backup => word(backup.type)],
-  ["Branches", backup => backup.branches.join(", ")],
+  ["Branches", ({ branches }) => h("span", { title: branches.join(", ") }, branches.length > 2 ? `${branches.length} branches` : branches.join(", "))],
   [">Objects", backup => count(backup.objects)],
   [">Size", backup => bytes(backup.sizeBytes)],
   [">Copied", backup => bytes(backup.copiedBytes)],

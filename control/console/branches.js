@@ -2,11 +2,12 @@
 
 import { call, context, link, post, remove } from "./api.js";
 import { showConnection } from "./connect.js";
-import { dateTime, duration, shortName, word } from "./format.js";
+import { bytes, dateTime, duration, shortName, word } from "./format.js";
 import { action, ask, badge, card, field, fill, h, refill, select, table } from "./widgets.js";
 
 const LIFETIMES = [["", "Never"], ["3600s", "After an hour"], ["86400s", "After a day"], ["604800s", "After a week"]];
 const path = name => `branches/${encodeURIComponent(name)}`;
+const readyNames = known => known.branches.filter(branch => branch.state === "READY").map(shortName);
 const nameInput = () => h("input", { name: "name", required: true, autocomplete: "off", spellcheck: false });
 
 /** The branches in the order of their tree, each with its depth. */
@@ -16,8 +17,11 @@ function inTreeOrder(all) {
   return all.filter(branch => !names.has(branch.parent)).flatMap(root => below(root, 0));
 }
 
-/** Fields that choose a point in a branch's history. `value` gives that part of a request. */
-function pointChoice(known, branchName, { allowsNow, chosen }) {
+/**
+ * Fields that choose a point in a branch's history. `value` gives that part of a request. A restore may also take any other state:
+ * after an earlier restore, the restore points and the former state belong to the saved branch.
+ */
+function pointChoice(known, branchName, { isRestore, chosen }) {
   const element = h("div.stack");
   const time = h("input", { name: "time", type: "datetime-local", step: 1, required: true });
   const kind = h("select", { name: "point", onchange: () => showTime() });
@@ -27,21 +31,27 @@ function pointChoice(known, branchName, { allowsNow, chosen }) {
     fill(element, field("Data as of", kind), kind.value === "time" && field("Time", time, help));
   };
   const update = () => {
-    const points = known.restorePoints.filter(point => point.branch === branchName()).map(shortName);
-    const options = [...(allowsNow ? [["now", "Now"]] : []), ["time", "A time"], ...points.map(name => [`point ${name}`, `Restore point ${name}`])];
+    const points = known.restorePoints.filter(point => isRestore || point.branch === branchName())
+      .map(point => [`point ${shortName(point)}`, `Restore point ${shortName(point)}${point.branch === branchName() ? "" : ` of ${point.branch}`}`]);
+    const others = readyNames(known).filter(name => name !== branchName()).map(name => [`branch ${name}`, `Present state of ${name}`]);
+    const options = isRestore ? [["time", "A time"], ...points, ...others] : [["now", "Now"], ["time", "A time"], ...points];
     fill(kind, options.map(([value, text]) => h("option", { value, selected: value === `point ${chosen}` }, text)));
     showTime();
   };
   time.value = dateTime(Date.now()).replace(" ", "T");
   update();
-  const value = () => (kind.value === "now" ? {} : kind.value === "time" ? { time: new Date(time.value).toISOString() } : { restorePoint: kind.value.slice(6) });
+  const value = () => {
+    const [, prefix, name] = kind.value.match(/^(\w+) ?(.*)/s);
+    if (prefix === "time") return { time: new Date(time.value).toISOString() };
+    return { now: {}, point: { restorePoint: name }, branch: { source: name } }[prefix];
+  };
   return { element, update, value };
 }
 
 function create(known, from, chosen) {
   const name = nameInput();
-  const parent = select("Parent", known.branches.map(shortName), from, () => point.update());
-  const point = pointChoice(known, () => parent.value, { allowsNow: true, chosen });
+  const parent = select("Parent", readyNames(known), from, () => point.update());
+  const point = pointChoice(known, () => parent.value, { chosen });
   const lifetime = select("Delete automatically", LIFETIMES, "");
   const run = async () => {
     await post(`branches?branchId=${encodeURIComponent(name.value)}`, { parent: parent.value, ...point.value(), ttl: lifetime.value || undefined });
@@ -52,7 +62,7 @@ function create(known, from, chosen) {
 }
 
 function restore(known, name, chosen) {
-  const point = pointChoice(known, () => name, { allowsNow: false, chosen });
+  const point = pointChoice(known, () => name, { isRestore: true, chosen });
   const run = async () => `Restored. The former state is the branch ${shortName((await post(`${path(name)}:restore`, point.value())).saved)}`;
   const text = `All sessions of ${name} are ended, and its data goes back to that point. Its address stays. Its present state is kept as another branch.`;
   ask({ title: `Restore ${name}?`, text, fields: [point.element], confirm: "Restore", danger: true, typeToConfirm: name, run });
@@ -60,7 +70,7 @@ function restore(known, name, chosen) {
 
 function createPoint(known) {
   const name = nameInput();
-  const branch = select("Branch", known.branches.map(shortName), context.branch);
+  const branch = select("Branch", readyNames(known), context.branch);
   const lifetime = select("Delete automatically", LIFETIMES, "");
   const run = () => post(`restorePoints?restorePointId=${encodeURIComponent(name.value)}`, { branch: branch.value, ttl: lifetime.value || undefined }).then(() => "Restore point created");
   const fields = [field("Name", name), field("Branch", branch), field("Delete automatically", lifetime)];
@@ -71,10 +81,11 @@ function deletion(title, text, resource, typeToConfirm) {
   return action("Delete", () => ask({ title, text, confirm: "Delete", danger: true, typeToConfirm, run: () => remove(resource).then(() => "Deleted") }));
 }
 
-function restoreWindow({ earliestRestoreTime: earliest }) {
+function restoreWindow({ earliestRestoreTime: earliest, retention }) {
   if (!earliest) return "";
+  const own = retention && h("small", `kept for ${duration(parseInt(retention.time))} and ${bytes(retention.bytes)} of log`);
   const seconds = (Date.now() - new Date(earliest)) / 1000;
-  return [h("div", seconds < 120 ? "since" : `${duration(seconds)}, since`, " ", h("time", dateTime(earliest)))];
+  return [h("div", seconds < 120 ? "since" : `${duration(seconds)}, since`, " ", h("time", dateTime(earliest))), own];
 }
 
 export function branches() {
@@ -83,7 +94,7 @@ export function branches() {
   const columns = [
     ["Branch", branch => h("div.tree", { style: { paddingLeft: `${Math.min(8, Math.max(0, branch.depth - 1)) * 18}px` } },
       branch.depth > 0 && h("i"), h("a", { href: link("overview", { branch: shortName(branch) }) }, shortName(branch)),
-      branch.state !== "READY" && badge("warn", word(branch.state)))],
+      shortName(branch) === "main" && badge("plain", "default"), branch.state !== "READY" && badge("warn", word(branch.state)))],
     ["Created", branch => h("time", dateTime(branch.createTime))],
     ["Window of restore", restoreWindow],
     ["Expires", branch => h("time", dateTime(branch.expireTime) || "never")],
@@ -102,7 +113,7 @@ export function branches() {
     ["Expires", point => h("time", dateTime(point.expireTime) || "never")],
     [">", point => h("div.actions",
       action("Branch", () => create(known, point.branch, shortName(point))),
-      action("Restore", () => restore(known, point.branch, shortName(point))),
+      action(`Restore ${point.branch}`, () => restore(known, point.branch, shortName(point))),
       deletion(`Delete restore point ${shortName(point)}?`, "The history that only it keeps may be removed.", `restorePoints/${encodeURIComponent(shortName(point))}`))],
   ];
   const refresh = async () => {

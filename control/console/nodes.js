@@ -37,7 +37,7 @@ function instance(found, operations) {
   const columns = [
     ["Node", node => h("b", node.id)],
     ["State", node => state(node.state)],
-    ["Address", node => h("code", node.address, node.zone && ` (${node.zone})`)],
+    ["Address", node => [h("code", node.address), node.zone && h("span.remark", ` zone ${node.zone}`)]],
     [">CPU", node => (node.load > 0 ? percent(node.load) : "")],
     [">Lag", node => (follows(node) ? duration(node.lagSeconds) : "")],
   ];

@@ -68,11 +68,16 @@ def branches(browser):
     browser.click("Create branch", DIALOG)
     browser.wait_for("dialog .copyable", "alluvium.branch%3Dtrial")
     browser.click("Close", DIALOG)
-    browser.click("Delete", "//tr[contains(., 'trial')]")
+    browser.click("Restore", "//tr[contains(., 'trial')]")
+    browser.act("xpath", "//option[.='Present state of main']", "click", {})
+    browser.type("dialog [name=confirm]", "trial")
+    browser.click("Restore", DIALOG)
+    browser.wait_for(".toast", "trial-before-")
+    browser.click("Delete", "//tr[.//a[.='trial']]")
     assert browser.evaluate("document.querySelector('dialog .danger').disabled")
     browser.type("dialog [name=confirm]", "trial")
     browser.click("Delete", DIALOG)
-    browser.until("the end of the branch", lambda: "trial" not in browser.text("main table"))
+    browser.until("the end of the branch", lambda: "trial" not in browser.text("main table a").split())
 
 
 def other_pages(browser):
