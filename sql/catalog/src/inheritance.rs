@@ -51,6 +51,9 @@ pub struct Inheritance {
     /// Indexes and foreign keys of a partition, each with the parent's object that it is a part of.
     #[serde(skip_serializing_if = "is_default")]
     pub attached: Vec<(Oid, Oid)>,
+    /// Number of times that DETACH PARTITION or NO INHERIT has taken a child from it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub detachments: u64,
 }
 
 /// PARTITION BY.

@@ -9,6 +9,7 @@
 //! | new index, new NOT NULL | do not rely on it | maintain it |
 //! | CREATE TABLE, TRUNCATE | find no rows, as in PostgreSQL | go ahead |
 //! | ATTACH PARTITION, a new partition | do not prune | go ahead |
+//! | DETACH PARTITION, NO INHERIT: for the former ancestors | 40001 | 40001 |
 //! | the same rows in new trees: another primary key, COPY into an emptied table | use the old trees | 40001 |
 //! | rows computed anew: ALTER TYPE, a volatile default, REFRESH | 40001 | 40001 |
 //!
@@ -42,6 +43,8 @@ pub(super) enum Visibility {
     OldTrees(Arc<Table>),
     /// Not at all.
     Rewritten,
+    /// Not at all: it has lost a child whose rows the snapshot counts as its own.
+    Detached,
 }
 
 /// A catalog in which the tables of one statement are adapted to its snapshot.
@@ -70,7 +73,8 @@ impl CatalogManager {
         {
             return Ok(None);
         }
-        let comparison = Comparison { store, transaction, snapshot, database: catalog.database_oid() };
+        let committed = catalog.committed.as_deref().unwrap_or(catalog);
+        let comparison = Comparison { store, transaction, snapshot, committed };
         let mut adapted = None;
         for table in tables.flat_map(|oid| catalog.table(oid).into_iter().chain(catalog.descendants(oid))) {
             let (readable, allows_columnar) = match comparison.cached(table, changes)? {
@@ -82,6 +86,9 @@ impl CatalogManager {
                     if !locks_rows_of(table.oid) && !transaction.has_written_to(table.tree) =>
                 {
                     (readable, false)
+                }
+                Visibility::Detached => {
+                    return Err(conflict(&format!("A partition or child of table \"{}\" was detached", table.name)));
                 }
                 Visibility::OldTrees(_) | Visibility::Rewritten => {
                     return Err(conflict(&format!("Table \"{}\" was rewritten", table.name)));
@@ -127,7 +134,8 @@ struct Comparison<'a> {
     store: &'a dyn Store,
     transaction: &'a dyn Transaction,
     snapshot: Lsn,
-    database: Oid,
+    /// The newest catalog without the changes of the transaction.
+    committed: &'a Catalog,
 }
 
 impl Comparison<'_> {
@@ -152,6 +160,11 @@ impl Comparison<'_> {
             _ if is_own(now.tree) => return Ok(Visibility::Current),
             _ => return Ok(empty()),
         };
+        // The transaction's own DETACH is no conflict.
+        let committed = self.committed.table(now.oid).map_or(0, |table| table.inheritance.detachments);
+        if then.inheritance.detachments < committed {
+            return Ok(Visibility::Detached);
+        }
         if then.rewrites != now.rewrites {
             return Ok(if is_own(now.tree) { Visibility::Current } else { Visibility::Rewritten });
         }
@@ -187,7 +200,7 @@ impl Comparison<'_> {
     }
 
     fn descriptor(&self, table: Oid, reader: &store::Statement) -> Result<Option<Table>> {
-        let key = ObjectKey::new(ObjectKind::Table, self.database, table);
+        let key = ObjectKey::new(ObjectKind::Table, self.committed.database_oid(), table);
         let stored = reader.get(self.store.catalog_tree(), &key.encode())?;
         Ok(match stored.map(|value| decode_row(key, &value)).transpose()? {
             Some(Object::Table(table)) => Some(table),

@@ -239,9 +239,10 @@ impl DdlTransaction<'_> {
             self.drop_trigger(child.oid, trigger.oid)?;
         }
         self.change_table(child.oid, |table| {
-            let Inheritance { key, private_checks, .. } = std::mem::take(&mut table.inheritance);
-            table.inheritance = Inheritance { key, private_checks, ..Inheritance::default() };
+            let Inheritance { key, private_checks, detachments, .. } = std::mem::take(&mut table.inheritance);
+            table.inheritance = Inheritance { key, private_checks, detachments, ..Inheritance::default() };
         })?;
+        self.change_table(parent.oid, |table| table.inheritance.detachments += 1)?;
         let references = self.catalog.references_into(&parent).into_iter().filter(|(_, key)| !key.not_valid);
         for (table, key) in references.map(|(table, key)| (table.oid, key.clone())).collect::<Vec<_>>() {
             self.lock(table, TableLockMode::AccessShare)?;
@@ -294,6 +295,7 @@ impl DdlTransaction<'_> {
             );
         }
         self.change_table(child.oid, |table| table.inheritance.parents.retain(|other| *other != parent.oid))?;
+        self.change_table(parent.oid, |table| table.inheritance.detachments += 1)?;
         self.own_orphans(child.oid)
     }
 
