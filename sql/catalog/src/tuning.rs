@@ -77,6 +77,14 @@ pub struct Locale {
     pub icu: Option<String>,
 }
 
+impl Locale {
+    /// The locale of `template1`. Some programs refuse any name but `C`. It behaves as the default does, because the case of letters
+    /// never comes from the C library: PostgreSQL 17 reports the same names for its built-in locale `C.UTF-8` after `initdb --locale=C`.
+    pub(crate) fn of_template() -> Self {
+        Self { collate: "C".to_owned(), ctype: "C".to_owned(), icu: None }
+    }
+}
+
 impl Default for Locale {
     fn default() -> Self {
         Self { collate: "C.UTF-8".to_owned(), ctype: "C.UTF-8".to_owned(), icu: None }
