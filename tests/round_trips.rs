@@ -85,6 +85,18 @@ async fn a_thousand_scattered_rows_take_few_round_trips() {
         JOIN orders ON id = i * 200 AND x IS NOT NULL LIMIT 6) s;";
     assert_eq!(cold(join), ["6"]);
 
+    // No row is read ahead of a trigger that changes a setting which the statement reads.
+    let lines = cold(
+        "CREATE TABLE marks (id bigint PRIMARY KEY);
+         CREATE FUNCTION stop() RETURNS trigger LANGUAGE plpgsql AS
+             $$ BEGIN PERFORM set_config('app.most', '0', false); RETURN NEW; END $$;
+         CREATE TRIGGER stop BEFORE INSERT ON marks FOR EACH ROW WHEN (NEW.id = 400) EXECUTE FUNCTION stop();
+         SET app.most = 200;
+         INSERT INTO marks SELECT id FROM generate_series(1, 200) i JOIN orders ON id = i * 80
+             WHERE i <= current_setting('app.most')::int;",
+    );
+    assert_eq!(lines[4..], ["INSERT 0 5"]);
+
     // LIMIT keeps the window small.
     let plan =
         cold("EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) SELECT total FROM orders WHERE shop = 4 LIMIT 3;").concat();

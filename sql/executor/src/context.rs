@@ -32,6 +32,17 @@ pub(super) struct Shape {
     pub(super) routines: Option<Volatility>,
     /// RETURNING reads the locators of written rows.
     pub(super) returns_locators: bool,
+    /// It calls `set_config` or fires triggers.
+    pub(super) may_change_settings: bool,
+    /// It calls a STABLE function that the session answers, or a routine that may call one.
+    pub(super) may_read_settings: bool,
+}
+
+impl Shape {
+    /// Whether rows may be computed before the earlier ones have been used, because using them changes nothing that the plan reads.
+    fn allows_read_ahead(&self) -> bool {
+        self.routines != Some(Volatility::Volatile) && !(self.may_change_settings && self.may_read_settings)
+    }
 }
 
 /// The table and the key of a row.
@@ -62,6 +73,8 @@ pub(crate) struct Context {
     pub(super) allowance: Cell<u32>,
     /// Whether it calls a VOLATILE routine, which may read and write any table.
     pub(super) calls_volatile_routine: bool,
+    /// See [`Shape::allows_read_ahead`].
+    pub(super) allows_read_ahead: bool,
     /// Whether a query of its WITH writes, beside the statement itself.
     pub(super) has_several_writers: bool,
     /// The table and the key of the row that was written last. `None` unless RETURNING reads them.
@@ -89,6 +102,7 @@ impl Context {
             members: RefCell::default(),
             allowance: Cell::new(u32::MAX),
             calls_volatile_routine: shape.routines == Some(Volatility::Volatile),
+            allows_read_ahead: shape.allows_read_ahead(),
             has_several_writers: shape.writers > 1,
             written: shape.returns_locators.then(Box::default),
         }
@@ -112,6 +126,7 @@ impl Context {
             members: RefCell::default(),
             allowance: Cell::new(u32::MAX),
             calls_volatile_routine: shape.routines == Some(Volatility::Volatile),
+            allows_read_ahead: shape.allows_read_ahead(),
             has_several_writers: shape.writers > 1,
             written: shape.returns_locators.then(Box::default),
         }

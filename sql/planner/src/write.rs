@@ -60,18 +60,22 @@ impl Planner<'_> {
         let values = self.lower_all(&insert.values, &input.layout)?;
         let width = insert.table.columns.len();
         let mut row: Vec<ColumnId> = (insert.row_first..insert.row_first + width).collect();
-        let locator = insert.table.is_partitioned().then_some(insert.row_first + width);
+        let locator = insert.row_first + width;
         let on_conflict = match &insert.on_conflict {
             None => None,
             Some(conflict) => {
                 let mut both = row.clone();
                 both.extend(insert.excluded_first..insert.excluded_first + width);
-                both.extend(locator);
+                both.push(locator);
                 let update = match &conflict.update {
                     None => None,
                     Some((assignments, filter)) => Some(plan::ConflictUpdate {
                         assignments: self.lower_assignments(assignments, &both)?,
                         filter: filter.as_ref().map(|filter| self.lower(filter, &both)).transpose()?,
+                        reads_locator: assignments.iter().map(|(_, value)| value).chain(filter).any(|scalar| {
+                            scalar.any(&|part| matches!(part, Scalar::Column { id, .. } if *id == locator))
+                                || scalar.has_subquery()
+                        }),
                     }),
                 };
                 Some(plan::OnConflict { arbiter: conflict.arbiter.clone(), update })

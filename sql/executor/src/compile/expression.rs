@@ -92,6 +92,7 @@ impl Compiler {
         if !function.is_builtin() || function.intrinsic() == Some(crate::functions::Intrinsic::Snapshot) {
             self.shape.routines = self.shape.routines.max(Some(function.volatility()));
             self.routine_calls += 1;
+            self.shape.may_read_settings |= function.volatility() != Volatility::Immutable;
         }
         if function.volatility() == Volatility::Volatile {
             self.side_effects += 1;
@@ -107,6 +108,8 @@ impl Compiler {
 
     fn call(&mut self, function: &FunctionRef, args: &[Expr]) -> Result<CompiledExpr> {
         self.note_call(function);
+        self.shape.may_change_settings |= function.changes_settings();
+        self.shape.may_read_settings |= function.is_session() && function.volatility() == Volatility::Stable;
         if operand::takes_slot(function)
             && let [Expr::Literal { value: Datum::Int4(slot), .. }, rest @ ..] = args
         {

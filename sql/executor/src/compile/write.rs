@@ -32,6 +32,8 @@ impl Compiler {
     pub(super) fn writer(&mut self, relation: &ResultRelation) -> Result<RowWriter> {
         self.side_effects += 1;
         self.shape.writers += 1;
+        self.shape.may_change_settings |=
+            !relation.triggers.is_empty() || relation.members.as_ref().is_some_and(|members| members.have_triggers);
         let table = &relation.table;
         let generated = table.columns.iter().flat_map(|column| &column.generated);
         if table.indexes.iter().flat_map(|index| index.definitions()).chain(generated).any(Definition::calls_routines) {
@@ -185,6 +187,7 @@ impl Compiler {
             Some(update) => Some(ConflictUpdateCode {
                 assignments: self.assignments(access, &update.assignments)?,
                 filter: self.optional(update.filter.as_ref())?,
+                reads_locator: update.reads_locator,
             }),
         };
         let is_arbiter =

@@ -57,7 +57,7 @@ impl Operator for IndexJoin {
         loop {
             if !self.searching {
                 let mut left = |row: &mut Row| self.left.next(cx, row);
-                let has_row = match *may_read_ahead && !cx.calls_volatile_routine {
+                let has_row = match *may_read_ahead && cx.allows_read_ahead {
                     true => self.ahead.next(cx, &mut self.row, left, |rows| searched.load(output, rows, cx))?,
                     false => left(&mut self.row)?,
                 };

@@ -11,7 +11,7 @@ use crate::error::{Result, SqlError, SqlState};
 use crate::executor::hierarchy::{Member, Members};
 use crate::executor::row_writer::{Assignments, MemberRow, TargetRow};
 use crate::executor::{CompiledExpr, Context, InsertBuffer, RowWriter};
-use crate::functions::member_locator_of;
+use crate::functions::{member_locator, member_locator_of};
 use crate::store::{LockedRow, RowLockMode, WaitPolicy};
 use crate::table::{Entry, Exclusion, RunContext, TableAccess, UniqueKey};
 use crate::types::{Datum, Row};
@@ -38,6 +38,7 @@ pub(crate) struct ConflictAction {
 pub(crate) struct ConflictUpdateCode {
     pub(crate) assignments: Assignments,
     pub(crate) filter: Option<CompiledExpr>,
+    pub(crate) reads_locator: bool,
 }
 
 impl Command for InsertCode {
@@ -139,7 +140,15 @@ impl ConflictAction {
             member.export(&values, &mut both);
             target.member = Some(Box::new(MemberRow { member: member.clone(), values, may_move: false }));
         }
-        both.extend_from_slice(proposed);
+        let width = both.len();
+        both.extend_from_slice(&proposed[..width]);
+        if update.reads_locator {
+            let (table, locator) = (access.table(), access.locator(&target.key, true));
+            both.push(match routed {
+                Some(_) => member_locator(table.oid, &locator, table.long_values.is_some(), table.has_integer_key())?,
+                None => locator,
+            });
+        }
         if passes(update.filter.as_ref(), &both, cx)? {
             let mut new = Row::with_capacity(proposed.len() + 1);
             if writer.update(target, &both, &update.assignments, &mut new, cx)? {
@@ -147,7 +156,7 @@ impl ConflictAction {
                 new.extend_from_slice(&proposed[new.len() - 1..]);
                 if changes.returns_rows() {
                     // RETURNING finds the old values behind the locator. It does not read those of an inserted row.
-                    both.truncate(both.len() - proposed.len());
+                    both.truncate(width);
                     new.resize(both.len() + 2, Datum::Null);
                     new.append(&mut both);
                 }

@@ -116,7 +116,7 @@ impl<C: Command> Operator for Modify<C> {
                 Changes { main: *main, returning: returning.as_deref(), returned: &mut self.returned, locator };
             writer.begin_statement(cx)?;
             let input = &mut *self.input;
-            match forecast.as_ref().filter(|_| !cx.calls_volatile_routine) {
+            match forecast.as_ref().filter(|_| cx.allows_read_ahead) {
                 None => command.run(input, writer, &mut changes, cx)?,
                 Some(forecast) => {
                     let mut input = InputAhead { input, ahead: RowsAhead::new(false), writer, forecast };

@@ -174,7 +174,7 @@ fn on_conflict() {
     // Existing columns first, then the proposed ones.
     let update = |filter: Option<Expr>| OnConflict {
         arbiter: Some(None),
-        update: Some(ConflictUpdate { assignments: vec![(1, add(col(1), col(3)))], filter }),
+        update: Some(ConflictUpdate { assignments: vec![(1, add(col(1), col(3)))], filter, reads_locator: false }),
     };
     let rows = [ints(&[1, 5]), ints(&[7, 70])];
     let plan = with_conflict(insert(&table, values(&rows), Some(vec![col(0), col(1)])), update(None));
@@ -184,7 +184,7 @@ fn on_conflict() {
 
     let by_index = OnConflict {
         arbiter: Some(Some(Arc::clone(&table.indexes[0]))),
-        update: Some(ConflictUpdate { assignments: vec![(1, int(21))], filter: None }),
+        update: Some(ConflictUpdate { assignments: vec![(1, int(21))], filter: None, reads_locator: false }),
     };
     bed.run(with_conflict(insert(&table, values(&[ints(&[9, 20])]), None), by_index)).expect("insert");
     assert_eq!(bed.contents(&table), "1 15; 2 21; 4 40; 7 70");

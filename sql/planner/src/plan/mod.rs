@@ -430,6 +430,8 @@ pub struct OnConflict {
 pub struct ConflictUpdate {
     pub assignments: Vec<(usize, Expr)>,
     pub filter: Option<Expr>,
+    /// Whether they may read the locator of the existing row, which then follows the two rows.
+    pub reads_locator: bool,
 }
 
 /// UPDATE. Input rows: all columns of the table by position (dropped ones included), then the row's key, then

@@ -234,6 +234,12 @@ impl FunctionRef {
         matches!(self.0, Target::Builtin { function: ScalarFunction { body: Body::Session(_), .. }, .. })
     }
 
+    /// Whether it is `set_config`.
+    pub fn changes_settings(&self) -> bool {
+        let Target::Builtin { function, .. } = &self.0 else { return false };
+        matches!(function.body, Body::Session(super::SessionFunction::SetConfig))
+    }
+
     /// The built-in comparison that it is. Those agree with the order of keys and with hashing.
     pub fn comparison(&self) -> Option<Comparison> {
         match self.intrinsic()? {
