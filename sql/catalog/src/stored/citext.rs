@@ -5,7 +5,8 @@
 
 use syntax::VisitorMut;
 use syntax::ast::{
-    Alias, Call, Expr, ExprKind, FromItem, Ident, OperatorName, Pos, QualifiedName, Query, QueryBody, Select, Target,
+    Alias, Call, Expr, ExprKind, FromItem, Ident, Literal, OperatorName, Pos, QualifiedName, Query, QueryBody, Select,
+    SpecialForm, Step, Target,
 };
 
 use super::{identity, markers};
@@ -35,6 +36,13 @@ fn has_marked_field(row: &Expr) -> bool {
 fn lower(operand: Expr) -> Expr {
     let text = ExprKind::Cast { operand: Box::new(operand), to: Box::new(identity::type_name(DataType::TEXT)) };
     ExprKind::Call(Box::new(Call::new(QualifiedName::system("lower", Pos::NONE), vec![text.into()]))).into()
+}
+
+/// NULLIF as `(array_remove(ARRAY[value], other))[1]`, which compares by the type's own equality and evaluates each operand once.
+fn null_if(value: Expr, other: Expr) -> ExprKind {
+    let args = vec![ExprKind::Array(vec![value]).into(), other];
+    let rest = ExprKind::Call(Box::new(Call::new(QualifiedName::system("array_remove", Pos::NONE), args)));
+    ExprKind::Indirection { base: Box::new(rest.into()), steps: vec![Step::Index(Literal::Integer(1).into())] }
 }
 
 /// Puts the outputs of a query in lower case where the fields of `row` are marked.
@@ -83,6 +91,14 @@ impl VisitorMut for Comparisons {
             ExprKind::QuantifiedQuery { left, op, query, .. } if !self.are_visible && has_marked_field(left) => {
                 lower_outputs(query, left);
                 op.0.qualifiers.clear();
+            }
+            ExprKind::Special { form: SpecialForm::NullIf, args } if !self.are_visible => {
+                if let [value, other] = args.as_mut_slice()
+                    && is_marked(value)
+                {
+                    let plain = |operand: &mut Expr| markers::plain_operand(markers::take(operand));
+                    expr.kind = null_if(plain(value), plain(other));
+                }
             }
             ExprKind::Binary { left, op, .. } if has_marked_field(left) => op.0.qualifiers.clear(),
             _ => {}

@@ -80,7 +80,7 @@ impl Deparser<'_> {
 
     fn named<T: Walk>(&self, definition: &Definition, mut query: T) -> Result<T> {
         if definition.is_bound() {
-            query.walk_mut(&mut ShowUsing(self.catalog))?;
+            query.walk_mut(&mut ShowUsing { catalog: self.catalog, search_path: self.search_path })?;
             query.walk_mut(&mut Unmark { shows_casts: true })?;
             names::of_query(&mut query, self.catalog, Some(self.search_path))?;
             self.put_equivalents(&mut query)?;

@@ -1,7 +1,8 @@
 //! Display of joins that were written with USING or NATURAL.
 //!
 //! Such a join is stored with its equalities. It is shown with USING as long as that still means them: a rename or an added
-//! column can make a name differ between the sides or occur twice on one, and then the join is shown with ON.
+//! column can make a name differ between the sides or occur twice on one, and then the join is shown with ON. So is one whose
+//! operator needs its schema.
 
 use syntax::ast::{ColumnRef, Expr, ExprKind, FromItem, Ident, JoinCondition, Select};
 use syntax::{Visitor, VisitorMut, Walk};
@@ -11,7 +12,10 @@ use crate::catalog::{Catalog, Oid};
 use crate::error::Result;
 
 /// Turns marked conditions back into USING, in a query that still has its identities.
-pub(super) struct ShowUsing<'a>(pub &'a Catalog);
+pub(super) struct ShowUsing<'a> {
+    pub catalog: &'a Catalog,
+    pub search_path: &'a [String],
+}
 
 /// The columns that USING has merged: the stored alias of the entry and the stored name of the column.
 #[derive(Default)]
@@ -29,14 +33,14 @@ impl Visitor for Merged {
 impl ShowUsing<'_> {
     /// The stored name of a relation's column that has this name now.
     fn column_named(&self, relation: Oid, name: &str) -> Option<Ident> {
-        let position = match self.0.table(relation) {
+        let position = match self.catalog.table(relation) {
             Some(table) => table.column(name),
-            None => self.0.view(relation)?.columns.iter().position(|(column, _)| column == name),
+            None => self.catalog.view(relation)?.columns.iter().position(|(column, _)| column == name),
         };
         Some(identity::column(relation, position?))
     }
 
-    /// Whether an equality compares columns that all have this name now.
+    /// Whether an equality compares columns that all have this name now, by an operator that the search path finds.
     fn compares(&self, equality: &Expr, name: &str, merged: &mut Merged) -> Result<bool> {
         let first = merged.0.len();
         equality.walk(merged)?;
@@ -44,7 +48,11 @@ impl ShowUsing<'_> {
             Some((relation, _)) => self.column_named(relation, name).is_some_and(|found| found.name == *stored),
             None => stored == name,
         };
-        Ok(matches!(equality.kind, ExprKind::Binary { .. }) && merged.0[first..].iter().all(has_name))
+        let ExprKind::Binary { op, .. } = &equality.kind else { return Ok(false) };
+        let extension = op.0.schema().and_then(identity::extension_of);
+        let is_visible =
+            extension.is_none_or(|name| self.catalog.extension_qualifier(name, self.search_path).is_none());
+        Ok(is_visible && merged.0[first..].iter().all(has_name))
     }
 
     /// Whether an entry has a column of this name that has not been merged. Only those of relations can be new.

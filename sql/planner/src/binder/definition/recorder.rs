@@ -21,6 +21,7 @@ use crate::binder::select;
 use crate::catalog::stored::{Dependency, UniqueNames, identity, own_entries};
 use crate::catalog::{FIRST_USER_OID, Oid, Privilege, Relation};
 use crate::error::{Result, SqlError};
+use crate::functions::extensions::extension_of_type;
 use crate::functions::{DateOrder, EvalContext};
 use crate::types::{BaseType, DataType, Datum};
 
@@ -459,8 +460,10 @@ impl Binder<'_> {
     /// Notes a pair of columns that USING or NATURAL compares.
     pub(in crate::binder) fn record_equality(&mut self, name: &str, left: &Scalar, right: &Scalar) -> Result<()> {
         let Some(recorder) = &mut self.recorder else { return Ok(()) };
+        let (own, other) = (left.data_type(), right.data_type());
+        let extension = extension_of_type(own.base.info().name).filter(|_| own.base == other.base && !own.array);
+        let op = OperatorName(QualifiedName::new(extension.map(identity::extension).as_deref(), "="));
         let (left, right) = (Box::new(recorder.column(left)?), Box::new(recorder.column(right)?));
-        let op = OperatorName(QualifiedName::new(None, "="));
         recorder.equalities.push((Ident::new(name), ExprKind::Binary { left, op, right }.into()));
         Ok(())
     }

@@ -193,6 +193,11 @@ impl Rewrite<'_> {
             ExprKind::Binary { left, right, .. } if matches!(left.kind, ExprKind::Row { .. }) => {
                 self.mark_compared(left, &mut [&mut **right]);
             }
+            ExprKind::Special { form: SpecialForm::NullIf, args } => {
+                if let [left, right] = args.as_mut_slice() {
+                    self.mark_compared(left, &mut [right]);
+                }
+            }
             ExprKind::Distinct { left, right, .. } => self.mark_compared(left, &mut [&mut **right]),
             ExprKind::InList { operand, list, .. } => {
                 self.mark_compared(operand, &mut list.iter_mut().collect::<Vec<_>>())
