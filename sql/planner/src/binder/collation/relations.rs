@@ -8,6 +8,7 @@ use super::may_hold_text;
 use super::scalars::{Need, Pass, key_value};
 use crate::binder::logical::{Cte, Rel, WindowFunction};
 use crate::binder::scalar::{Aggregate, ColumnId, Order, Scalar};
+use crate::catalog::Oid;
 use crate::error::{SqlError, SqlState};
 use crate::functions::Intrinsic;
 use crate::plan::SetOperation;
@@ -200,12 +201,16 @@ impl Pass<'_> {
 
     /// [`Pass::key`] for a key of a sort or a grouping, where a conflict is an error at once.
     fn ordering_key(&mut self, key: &mut Scalar, derived: &Derivation, need: Need) -> bool {
-        let Some((left, right)) = derived.conflict() else { return self.key(key, derived, need) };
+        let Some(conflict) = derived.conflict() else { return self.key(key, derived, need) };
+        self.fail_conflict(conflict);
+        false
+    }
+
+    fn fail_conflict(&mut self, (left, right): (Oid, Oid)) {
         let (left, right) = (self.name(left), self.name(right));
         let message = format!("collation mismatch between implicit collations \"{left}\" and \"{right}\"");
         let hint = "You can choose the collation by applying the COLLATE clause to one or both expressions.";
         self.fail(SqlError::new(SqlState::COLLATION_MISMATCH, message).with_hint(hint));
-        false
     }
 
     fn sort_keys(&mut self, keys: &mut [Order]) {
@@ -249,6 +254,7 @@ impl Pass<'_> {
     fn cte(&mut self, cte: &mut Cte) {
         self.relation(&mut cte.query);
         let is_distinct = cte.recursive.as_ref().is_some_and(|(.., all)| !all);
+        let written: Vec<Derivation> = cte.output.iter().map(|id| self.written(*id, &cte.query)).collect();
         let (mut columns, mut keys) = (Vec::new(), Computed::new());
         for id in &mut cte.output {
             let derived = self.column(*id).weakened(Strength::Implicit);
@@ -261,20 +267,38 @@ impl Pass<'_> {
         self.relation(term);
         let mut keys = Computed::new();
         for (at, (id, (first, is_key))) in output.iter_mut().zip(columns).enumerate() {
-            if let (Derivation::Known(own, Strength::Default), Some(other)) = (&first, self.column(*id).chosen()) {
-                let (name, own, other) = (&cte.name, self.name(*own), self.name(other));
-                let message = format!(
-                    "recursive query \"{name}\" column {} has collation \"{own}\" in non-recursive term but collation \
-                     \"{other}\" overall",
-                    at + 1
-                );
-                let hint = "Use the COLLATE clause to set the collation of the non-recursive term.";
-                self.fail(SqlError::new(SqlState::COLLATION_MISMATCH, message).with_hint(hint));
+            let second = self.written(*id, term);
+            let overall = self.merge(written[at].clone(), second);
+            if let Derivation::Known(own, _) = first {
+                self.require_same_collation((&cte.name, at), own, &overall, is_distinct);
             }
             if is_key {
                 self.input_key(id, &first, &mut keys);
             }
         }
         add_columns(term, keys);
+    }
+
+    /// 42P21 unless both terms of a recursive query together give a column the collation of the first.
+    fn require_same_collation(
+        &mut self,
+        (query, at): (&str, usize),
+        own: Oid,
+        overall: &Derivation,
+        is_distinct: bool,
+    ) {
+        let other = match (overall.conflict(), overall.chosen()) {
+            (Some(conflict), _) if is_distinct => return self.fail_conflict(conflict),
+            (Some(_), _) => "(null)",
+            (None, Some(other)) if other != own => self.name(other),
+            _ => return,
+        };
+        let message = format!(
+            "recursive query \"{query}\" column {} has collation \"{}\" in non-recursive term but collation \"{other}\" overall",
+            at + 1,
+            self.name(own)
+        );
+        let hint = "Use the COLLATE clause to set the collation of the non-recursive term.";
+        self.fail(SqlError::new(SqlState::COLLATION_MISMATCH, message).with_hint(hint));
     }
 }
