@@ -78,7 +78,9 @@ impl SessionContext {
                 self.settings.lock().set(name, &time, scope)
             }
             Some(value) if name.eq_ignore_ascii_case(DEFAULT_SETTING) => {
-                let qualified = self.catalog()?.configuration_setting(value, &self.search_path())?;
+                let catalog = self.catalog()?;
+                catalog.require_usage_of_name(self.role(), value)?;
+                let qualified = catalog.configuration_setting(value, &self.search_path())?;
                 self.settings.lock().set(name, &qualified, scope)
             }
             Some(value) => self.settings.lock().set(name, value, scope),

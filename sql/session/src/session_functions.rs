@@ -218,6 +218,10 @@ impl SessionFunctions for SessionContext {
         Some(format!("{schema}.{name}"))
     }
 
+    fn require_schema_usage(&self, name: &str) -> Result<()> {
+        self.catalog()?.require_usage_of_name(self.role(), name)
+    }
+
     fn object_oid(&self, kind: BaseType, name: &str) -> Result<Option<u32>> {
         let parts = crate::catalog::split_qualified_name(name)?;
         let [name] = parts.as_slice() else {

@@ -126,6 +126,12 @@ impl Binder<'_> {
             }
             return Ok(Datum::Oid(relation));
         }
+        if matches!(data_type.base, BaseType::Regconfig | BaseType::Regdictionary)
+            && !self.in_stored
+            && let Some(schema) = self.context.catalog.schema_of_name(text.trim())
+        {
+            self.accesses.look_into(schema);
+        }
         resolve::parse_text(text, data_type, &self.context.eval)
     }
 

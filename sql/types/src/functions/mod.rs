@@ -208,6 +208,10 @@ pub trait SessionFunctions: Send + Sync {
     }
     /// Sends a NOTICE to the client, if there is one.
     fn notice(&self, _notice: crate::error::SqlError) {}
+    /// 42501 if a name is qualified by a schema that the current role may not use.
+    fn require_schema_usage(&self, _name: &str) -> Result<()> {
+        Ok(())
+    }
     /// Name → OID of a schema (regnamespace) or a role (regrole).
     fn object_oid(&self, _kind: BaseType, _name: &str) -> Result<Option<u32>> {
         Ok(None)

@@ -159,7 +159,7 @@ pub(super) fn dictionary(oid: u32, context: &EvalContext) -> Result<&Dictionary>
     by_oid(kind, oid, context).and_then(TextSearchObject::dictionary).ok_or_else(|| kind.undefined(&oid.to_string()))
 }
 
-/// Input of `regconfig` and `regdictionary`. 42704.
+/// Input of `regconfig` and `regdictionary`. 42704, or 42501 without USAGE on the named schema.
 pub fn oid_of(kind: TextSearchKind, text: &str, context: &EvalContext) -> Result<u32> {
     let parts = split_qualified_name(text)?;
     let (schema, name) = match parts.as_slice() {
@@ -171,7 +171,10 @@ pub fn oid_of(kind: TextSearchKind, text: &str, context: &EvalContext) -> Result
         || built_in().iter().find(|object| object.kind() == kind && object.name == *name).map(|object| object.oid);
     let path = || context.session.system_information().search_path();
     let found = match (schema == Some("pg_catalog")).then(own).flatten() {
-        None if let Some(catalog) = context.types() => catalog.text_search_oid(kind, schema, name, &path()),
+        None if let Some(catalog) = context.types() => {
+            context.session.require_schema_usage(text)?;
+            catalog.text_search_oid(kind, schema, name, &path())
+        }
         None if schema.is_none() => own(),
         found => found,
     };
