@@ -136,6 +136,9 @@ CREATE VIEW app.labels AS SELECT app.joined(word OPERATOR(app.<+>) '?') FROM app
 INSERT INTO app.label VALUES ('Fragile'), (DEFAULT);
 CREATE TABLE app.shelf (tenant int, id int, label text COMPRESSION pglz NOT NULL, PRIMARY KEY (tenant, id));
 CREATE UNIQUE INDEX shelf_label ON app.shelf (label);
+CREATE STATISTICS app.shelf_keys (ndistinct, mcv) ON tenant, lower(label), (id % 10) FROM app.shelf;
+ALTER STATISTICS app.shelf_keys SET STATISTICS 20;
+COMMENT ON STATISTICS app.shelf_keys IS 'correlated';
 ALTER TABLE app.shelf ALTER label SET STATISTICS 50, ALTER label SET (n_distinct = -1), REPLICA IDENTITY USING INDEX shelf_label, CLUSTER ON shelf_pkey;
 CREATE TABLE app.book (tenant int, shelf int, seen xid8, FOREIGN KEY (tenant, shelf) REFERENCES app.shelf ON DELETE SET NULL (shelf));
 INSERT INTO app.book VALUES (1, NULL, '5000000000');

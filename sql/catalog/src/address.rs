@@ -136,6 +136,10 @@ impl Address<'_> {
                 shown: catalog.collation_name(oid, path).unwrap_or_default(),
                 ..Found::named("collation", Some(found.schema), &found.name)
             }),
+            class::STATISTICS => catalog.statistics_object(oid).map(|(_, found)| Found {
+                shown: catalog.statistics_object_name(found, path),
+                ..Found::named("statistics object", Some(found.schema), &found.name)
+            }),
             class::TEXT_SEARCH_TEMPLATE => {
                 Template::ALL.into_iter().find(|template| *template as Oid == oid).and_then(|template| {
                     Some(Found::named(

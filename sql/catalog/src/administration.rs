@@ -31,7 +31,7 @@ pub fn call(function: F, args: &[Datum], catalog: &Catalog, context: &EvalContex
             Some(Relation::Table(_) | Relation::Index(_) | Relation::Sequence(_)) => Datum::Oid(*oid),
             _ => Datum::Null,
         }),
-        (F::PgGetFunctionArgDefault | F::PgGetStatisticsobjdef, _) => Ok(Datum::Null),
+        (F::PgGetFunctionArgDefault, _) => Ok(Datum::Null),
         (F::PgRelationSize, [Datum::Oid(oid), Datum::Text(fork)]) if &**fork != "main" => match &**fork {
             // Trees have no other forks.
             "fsm" | "vm" | "init" => size(catalog.relation_by_oid(*oid).map(|_| 0.0)),

@@ -27,6 +27,8 @@ pub enum Dependent {
     Index(Oid, Oid),
     /// A policy, by table and policy.
     Policy(Oid, Oid),
+    /// The expressions of a statistics object, by table and object.
+    Statistics(Oid, Oid),
     /// The signature, the defaults or the bound body of a routine.
     Function(Oid),
     /// An operator.
@@ -134,6 +136,9 @@ impl Table {
         add_triggers(&mut edges, self.oid, &self.triggers);
         for policy in &self.row_security.policies {
             add(&mut edges, Dependent::Policy(self.oid, policy.oid), policy.definitions());
+        }
+        for object in &self.statistics_objects {
+            add(&mut edges, Dependent::Statistics(self.oid, object.oid), &object.expressions);
         }
         for index in &self.indexes {
             let dependent = Dependent::Index(self.oid, index.oid);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use storage::TreeId;
 
+use super::extended_statistics::{ExtendedStatistics, StatisticsObject};
 use super::stored::{Definition, Deparser};
 use super::tuning::{ColumnTuning, Locale, TableMarks};
 
@@ -55,6 +56,8 @@ pub struct Table {
     pub inheritance: super::Inheritance,
     /// What ANALYZE found.
     pub statistics: Option<Arc<TableStatistics>>,
+    /// The objects of CREATE STATISTICS, by OID.
+    pub statistics_objects: Vec<StatisticsObject>,
     /// Storage parameters as `pg_class.reloptions` shows them (`fillfactor=70`). Kept and shown; pages here
     /// have no fill factor and no vacuum, so they change nothing.
     pub options: Vec<String>,
@@ -110,6 +113,7 @@ impl Table {
             disabled_keys: Vec::new(),
             inheritance: super::Inheritance::default(),
             statistics: None,
+            statistics_objects: Vec::new(),
             options: Vec::new(),
             privileges: Vec::new(),
             materialized: None,
@@ -595,6 +599,8 @@ pub struct TableStatistics {
     pub row_bytes: f64,
     /// One per column of the table.
     pub columns: Vec<ColumnStatistics>,
+    /// One for each statistics object that the table had.
+    pub extended: Vec<ExtendedStatistics>,
 }
 
 /// What ANALYZE found about a column.

@@ -88,10 +88,7 @@ pub fn call(
         (F::PgGetFunctiondef, [Datum::Oid(oid)]) if super::system::function_signature(*oid).is_some() => {
             Err(SqlError::unsupported("the definition of a built-in function"))
         }
-        (
-            F::PgGetRuledef | F::PgGetFunctiondef | F::PgGetFunctionSqlbody | F::PgGetStatisticsobjdefColumns,
-            [_, ..],
-        ) => Ok(Datum::Null),
+        (F::PgGetRuledef | F::PgGetFunctiondef | F::PgGetFunctionSqlbody, [_, ..]) => Ok(Datum::Null),
         (F::PgGetFunctionResult, [Datum::Oid(oid)]) => text(super::system::function_result(*oid)),
         (F::PgGetFunctionArguments, [Datum::Oid(oid)]) => text(super::system::function_arguments(*oid, true)),
         (F::PgGetFunctionIdentityArguments, [Datum::Oid(oid)]) => text(super::system::function_arguments(*oid, false)),
@@ -124,8 +121,23 @@ pub fn call(
             F::PgTsConfigIsVisible | F::PgTsDictIsVisible | F::PgTsParserIsVisible | F::PgTsTemplateIsVisible,
             [Datum::Oid(oid)],
         ) => Ok(catalog.text_search_visibility(function, *oid, search_path).map_or(Datum::Null, Datum::Bool)),
+        (F::PgGetStatisticsobjdef, [Datum::Oid(oid)]) => {
+            text(catalog.statistics_object(*oid).map(|found| deparser.statistics_definition(found)).transpose()?)
+        }
+        (F::PgGetStatisticsobjdefColumns, [Datum::Oid(oid)]) => {
+            text(catalog.statistics_object(*oid).map(|found| deparser.statistics_keys(found)).transpose()?)
+        }
+        (F::PgGetStatisticsobjdefExpressions, [Datum::Oid(oid)]) => {
+            let shown = catalog.statistics_object(*oid).map(|found| deparser.statistics_expressions(found));
+            Ok(super::system::text_array_or_null(&shown.transpose()?.unwrap_or_default()))
+        }
+        (F::PgStatisticsObjIsVisible, [Datum::Oid(oid)]) => {
+            let found = catalog.statistics_object(*oid);
+            Ok(found
+                .map_or(Datum::Null, |(_, own)| Datum::Bool(catalog.is_statistics_object_visible(own, search_path))))
+        }
         // There are no such objects.
-        (F::PgConversionIsVisible | F::PgStatisticsObjIsVisible, _) => Ok(Datum::Null),
+        (F::PgConversionIsVisible, _) => Ok(Datum::Null),
         (F::PgRelationIsPublishable, [Datum::Oid(oid)]) => {
             let table =
                 catalog.table(*oid).filter(|table| table.materialized.is_none() && !catalog.is_temporary(table.schema));
@@ -248,6 +260,7 @@ fn comment_class(name: &str) -> Option<Oid> {
         "pg_namespace" => Some(class::SCHEMA),
         "pg_constraint" => Some(class::CONSTRAINT),
         "pg_policy" => Some(class::POLICY),
+        "pg_statistic_ext" => Some(class::STATISTICS),
         "pg_trigger" => Some(class::TRIGGER),
         "pg_ts_config" => Some(class::TEXT_SEARCH_CONFIGURATION),
         "pg_ts_dict" => Some(class::TEXT_SEARCH_DICTIONARY),

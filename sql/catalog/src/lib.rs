@@ -27,6 +27,7 @@ mod definition;
 mod dependents;
 mod derived;
 mod descriptor;
+pub mod extended_statistics;
 mod extension;
 mod function;
 pub mod information_functions;
@@ -132,6 +133,8 @@ pub mod class {
     pub const ROLE: Oid = 1260;
     /// `pg_policy`
     pub const POLICY: Oid = 3256;
+    /// `pg_statistic_ext`
+    pub const STATISTICS: Oid = 3381;
     /// `pg_trigger`
     pub const TRIGGER: Oid = 2620;
     /// `pg_database`

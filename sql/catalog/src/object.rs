@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use storage::{PageNo, TreeId};
 
 use super::datum_codec::{decode_datum, encode_datum};
+use super::extended_statistics::{StatisticsObject, StoredExtendedStatistics};
 use super::stored::{Definition, format_1};
 use super::{
     Check, Column, ColumnStatistics, CustomType, Database, Extension, ForeignKey, Grant, Identity, Index, Materialized,
@@ -298,6 +299,8 @@ struct StoredTable {
     disabled_keys: Vec<Oid>,
     #[serde(default, skip_serializing_if = "super::descriptor::is_default")]
     inheritance: super::Inheritance,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    statistics_objects: Vec<StatisticsObject>,
     options: Vec<String>,
     privileges: Vec<Grant>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -363,6 +366,7 @@ impl StoredTable {
             triggers: table.triggers.clone(),
             disabled_keys: table.disabled_keys.clone(),
             inheritance: table.inheritance.clone(),
+            statistics_objects: table.statistics_objects.clone(),
             options: table.options.clone(),
             privileges: table.privileges.clone(),
             materialized: table.materialized.clone(),
@@ -406,6 +410,7 @@ impl StoredTable {
             disabled_keys: self.disabled_keys,
             inheritance: self.inheritance,
             statistics: None,
+            statistics_objects: self.statistics_objects,
             options: self.options,
             privileges: self.privileges,
             materialized: self.materialized,
@@ -424,11 +429,13 @@ struct StoredStatistics {
     rows: f64,
     row_bytes: f64,
     columns: Vec<StoredColumnStatistics>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    extended: Vec<StoredExtendedStatistics>,
 }
 
 /// [`ColumnStatistics`] as stored.
 #[derive(Serialize, Deserialize)]
-struct StoredColumnStatistics {
+pub(super) struct StoredColumnStatistics {
     data_type: DataType,
     null_fraction: f64,
     distinct: f64,
@@ -438,39 +445,43 @@ struct StoredColumnStatistics {
 
 impl StoredStatistics {
     fn new(statistics: &TableStatistics) -> Self {
-        let column = |column: &ColumnStatistics| StoredColumnStatistics {
+        Self {
+            rows: statistics.rows,
+            row_bytes: statistics.row_bytes,
+            columns: statistics.columns.iter().map(StoredColumnStatistics::new).collect(),
+            extended: statistics.extended.iter().map(StoredExtendedStatistics::new).collect(),
+        }
+    }
+
+    fn restore(self) -> Result<TableStatistics> {
+        Ok(TableStatistics {
+            rows: self.rows,
+            row_bytes: self.row_bytes,
+            columns: self.columns.into_iter().map(StoredColumnStatistics::restore).collect::<Result<_>>()?,
+            extended: self.extended.into_iter().map(StoredExtendedStatistics::restore).collect::<Result<_>>()?,
+        })
+    }
+}
+
+impl StoredColumnStatistics {
+    pub fn new(column: &ColumnStatistics) -> Self {
+        Self {
             data_type: column.data_type,
             null_fraction: column.null_fraction,
             distinct: column.distinct,
             common: column.common.iter().map(|(datum, share)| (encode_datum(datum, None), *share)).collect(),
             histogram: column.histogram.iter().map(|datum| encode_datum(datum, None)).collect(),
-        };
-        Self {
-            rows: statistics.rows,
-            row_bytes: statistics.row_bytes,
-            columns: statistics.columns.iter().map(column).collect(),
         }
     }
 
-    fn restore(self) -> Result<TableStatistics> {
-        let column = |column: StoredColumnStatistics| {
-            let datum = |text: Option<String>| decode_datum(text.as_deref(), column.data_type, None);
-            Ok(ColumnStatistics {
-                data_type: column.data_type,
-                null_fraction: column.null_fraction,
-                distinct: column.distinct,
-                common: column
-                    .common
-                    .into_iter()
-                    .map(|(text, share)| Ok((datum(text)?, share)))
-                    .collect::<Result<_>>()?,
-                histogram: column.histogram.into_iter().map(datum).collect::<Result<_>>()?,
-            })
-        };
-        Ok(TableStatistics {
-            rows: self.rows,
-            row_bytes: self.row_bytes,
-            columns: self.columns.into_iter().map(column).collect::<Result<_>>()?,
+    pub fn restore(self) -> Result<ColumnStatistics> {
+        let datum = |text: Option<String>| decode_datum(text.as_deref(), self.data_type, None);
+        Ok(ColumnStatistics {
+            data_type: self.data_type,
+            null_fraction: self.null_fraction,
+            distinct: self.distinct,
+            common: self.common.into_iter().map(|(text, share)| Ok((datum(text)?, share))).collect::<Result<_>>()?,
+            histogram: self.histogram.into_iter().map(datum).collect::<Result<_>>()?,
         })
     }
 }

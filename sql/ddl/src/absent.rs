@@ -8,7 +8,7 @@ use crate::error::{Result, SqlError, SqlState};
 /// DROP of any other kind, or without IF EXISTS, is 0A000.
 pub(super) fn drop(work: &mut DdlTransaction<'_>, statement: &DropObjects) -> Result<()> {
     use ObjectKind::*;
-    let kinds = [EventTrigger, ForeignDataWrapper, ForeignTable, Publication, Rule, Server, Statistics, Subscription];
+    let kinds = [EventTrigger, ForeignDataWrapper, ForeignTable, Publication, Rule, Server, Subscription];
     if !statement.if_exists || !kinds.contains(&statement.kind) {
         return Err(SqlError::unsupported(format!("DROP {}", statement.kind.sql())));
     }
@@ -30,8 +30,7 @@ pub(super) fn drop(work: &mut DdlTransaction<'_>, statement: &DropObjects) -> Re
                     return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
                         .with_hint("Use DROP TABLE to remove a table."));
                 }
-                let what = if statement.kind == Statistics { "statistics object" } else { &kind };
-                skip(work, &format!("{what} \"{shown}\""));
+                skip(work, &format!("{kind} \"{shown}\""));
             }
         }
     }

@@ -210,6 +210,7 @@ impl DdlTransaction<'_> {
                 table.indexes[position] = Arc::new(self.retyped_index(&table, &table.indexes[position])?);
             }
         }
+        self.retype_statistics_objects(&mut table, at)?;
         if let Some(default) = &column.default {
             self.check_default(default, &column.name, target).map_err(|_| {
                 let message = format!(

@@ -542,6 +542,7 @@ impl DdlTransaction<'_> {
         table.foreign_keys.retain(|key| !gone_keys.contains(&key.oid));
         gone_keys.iter().try_for_each(|key| self.delete_comments(class::CONSTRAINT, *key))?;
         gone.iter().try_for_each(|check| self.delete_comments(class::CONSTRAINT, check.oid))?;
+        self.remove_statistics_objects(&mut table, Some(at))?;
         let over: Vec<Oid> =
             table.indexes.iter().filter(|index| reads_column(index, at)).map(|index| index.oid).collect();
         over.into_iter().try_for_each(|index| self.remove_index(&mut table, index))?;

@@ -1,6 +1,6 @@
 //! ANALYZE: statistics of a table from a sample of its rows.
 
-use std::hash::BuildHasher;
+use std::hash::{BuildHasher, Hash};
 use std::ops::Bound;
 
 use foldhash::quality::FixedState;
@@ -8,7 +8,7 @@ use hashbrown::HashMap;
 
 use super::transaction::DdlTransaction;
 use crate::catalog::object::Object;
-use crate::catalog::{ColumnStatistics, Oid, Table, TableStatistics};
+use crate::catalog::{Column, ColumnStatistics, Oid, Table, TableStatistics};
 use crate::error::{Result, SqlState};
 use crate::store::{Direction, KeyBatch, KeyRange, TableLockMode, WaitPolicy};
 use crate::table::{RowCodec, decode_columns};
@@ -19,11 +19,11 @@ const SAMPLE_ROWS: usize = 30_000;
 /// Leaves read for each unit of the statistics target, as in PostgreSQL.
 const LEAVES_PER_TARGET: f64 = 300.0;
 /// Buckets of a histogram, and most common values kept.
-const TARGET: usize = 100;
+pub(super) const TARGET: usize = 100;
 /// The values of the upper half of a hash.
 const HALF_HASHES: f64 = (1u64 << 32) as f64;
 /// A value wider than this is counted but not kept.
-const MAX_KEPT_BYTES: usize = 1024;
+pub(super) const MAX_KEPT_BYTES: usize = 1024;
 
 /// Analyzes a table, or skips it with a WARNING if the role may not or `wait` does not get the lock.
 pub(super) fn analyze(work: &mut DdlTransaction<'_>, table: &Table, wait: WaitPolicy) -> Result<()> {
@@ -52,15 +52,16 @@ pub(super) fn analyze(work: &mut DdlTransaction<'_>, table: &Table, wait: WaitPo
 }
 
 /// Rows of a table, and the number of the chosen leaf that each came from.
-struct Sample {
-    rows: Vec<(u64, Row)>,
+pub(super) struct Sample {
+    pub rows: Vec<(u64, Row)>,
     /// The share of the leaves that was read.
-    share: f64,
+    pub share: f64,
 }
 
 /// The share of the leaves of some tables to be read.
 fn share_of_leaves(work: &DdlTransaction<'_>, table: &Table, sources: &[&Table]) -> Result<f64> {
     let targets = table.live_columns().map(|(_, column)| column.tuning.statistics_target.filter(|target| *target >= 0));
+    let targets = targets.chain(table.statistics_objects.iter().filter_map(|object| object.target).map(Some));
     let target = targets.map(|target| target.map_or(TARGET as f64, f64::from)).fold(1.0, f64::max);
     let mut pages = 0.0;
     for source in sources {
@@ -135,19 +136,29 @@ fn sample(work: &DdlTransaction<'_>, table: &Table, partitions: &[Oid]) -> Resul
     let sample = Sample { rows: kept.into_iter().map(|(_, row)| row).collect(), share };
     let columns = (0..table.columns.len()).map(|at| column_statistics(table, at, &sample, rows));
     let row_bytes = if seen == 0 { 0.0 } else { bytes as f64 / seen as f64 };
-    Ok(TableStatistics { rows, row_bytes, columns: columns.collect() })
+    let mut extended = Vec::new();
+    for object in &table.statistics_objects {
+        extended.extend(super::analyze_extended::gather(work, table, object, &sample, rows)?);
+    }
+    Ok(TableStatistics { rows, row_bytes, columns: columns.collect(), extended })
+}
+
+/// Whether a sampled value stands for a long one, which has not been read (`table::long_value`).
+pub(super) fn is_unread(column: &Column, value: &Datum) -> bool {
+    column.may_be_long() && matches!(value, Datum::Bool(_))
 }
 
 impl Sample {
     /// A correction for sampling by leaf: how many more distinct values, and values that occur once, a sample of single rows would
     /// have. A value that repeats within one leaf only stands for `1 / share` such values, each of whose rows would be chosen with
-    /// the probability `share`.
-    fn clustering(&self, at: usize, counts: &HashMap<&Datum, usize>) -> (f64, f64) {
+    /// the probability `share`. `value_of` takes the number of a row.
+    pub fn clustering<K: Hash + Eq>(&self, value_of: impl Fn(usize) -> K, counts: &HashMap<K, usize>) -> (f64, f64) {
         let (mut distinct, mut once, passed_over) = (0.0, 0.0, 1.0 - self.share);
-        for leaf in self.rows.chunk_by(|a, b| a.0 == b.0).filter(|leaf| leaf.len() > 1) {
-            let mut within: HashMap<&Datum, usize> = HashMap::new();
-            leaf.iter().for_each(|(_, row)| *within.entry(&row[at]).or_default() += 1);
-            for (_, rows) in within.iter().filter(|(value, rows)| **rows > 1 && counts.get(**value) == Some(*rows)) {
+        let (mut numbers, mut within) = (0.., HashMap::<K, usize>::new());
+        for leaf in self.rows.chunk_by(|a, b| a.0 == b.0) {
+            within.clear();
+            numbers.by_ref().take(leaf.len()).for_each(|row| *within.entry(value_of(row)).or_default() += 1);
+            for (_, rows) in within.iter().filter(|(value, rows)| **rows > 1 && counts.get(*value) == Some(*rows)) {
                 let rows = *rows as f64;
                 distinct += (1.0 - passed_over.powf(rows)) / self.share - 1.0;
                 once += rows * passed_over.powf(rows - 1.0);
@@ -157,7 +168,7 @@ impl Sample {
     }
 }
 
-fn column_statistics(table: &Table, at: usize, sampled: &Sample, rows: f64) -> ColumnStatistics {
+pub(super) fn column_statistics(table: &Table, at: usize, sampled: &Sample, rows: f64) -> ColumnStatistics {
     let sample = &sampled.rows;
     let column = &table.columns[at];
     let mut found = ColumnStatistics { data_type: column.data_type, ..ColumnStatistics::default() };
@@ -172,15 +183,15 @@ fn column_statistics(table: &Table, at: usize, sampled: &Sample, rows: f64) -> C
     if values.is_empty() {
         return found;
     }
-    // Long values have not been read (`table::long_value`): they are taken to differ from all others.
+    // Long values are taken to differ from all others.
     let read = values.len();
-    values.retain(|value| !(column.may_be_long() && matches!(value, Datum::Bool(_))));
+    values.retain(|value| !is_unread(column, value));
     let long = read - values.len();
     let mut counts: HashMap<&Datum, usize> = HashMap::new();
     values.iter().for_each(|value| *counts.entry(value).or_default() += 1);
     let non_null_rows = rows * (1.0 - found.null_fraction);
     let once = (counts.values().filter(|count| **count == 1).count() + long) as f64;
-    let (more_distinct, more_once) = sampled.clustering(at, &counts);
+    let (more_distinct, more_once) = sampled.clustering(|row| &sample[row].1[at], &counts);
     let different = (counts.len() + long) as f64 + more_distinct;
     let estimate =
         if unique { non_null_rows } else { distinct(read as f64, different, once + more_once, non_null_rows) };
@@ -210,7 +221,7 @@ fn column_statistics(table: &Table, at: usize, sampled: &Sample, rows: f64) -> C
 }
 
 /// Distinct values of all rows from those of a sample: the estimator of Haas and Stokes that Postgres uses.
-fn distinct(sampled: f64, found: f64, once: f64, rows: f64) -> f64 {
+pub(super) fn distinct(sampled: f64, found: f64, once: f64, rows: f64) -> f64 {
     if sampled >= rows {
         return found;
     }

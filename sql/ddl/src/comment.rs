@@ -70,6 +70,10 @@ pub(super) fn comment(work: &mut DdlTransaction<'_>, Comment { kind, object, tex
             (class::OPERATOR, super::operator::lock(work, object, super::operator::require_owner)?.oid, 0)
         }
         ObjectKind::Collation => (class::COLLATION, work.lock_own_collation(name_of(object)?)?.oid, 0),
+        ObjectKind::Statistics => {
+            let found = work.lock_statistics_object(&qualified(name_of(object)?, work)?, false, false)?;
+            (class::STATISTICS, found.map_or(0, |(_, own)| own.oid), 0)
+        }
         ObjectKind::Cast => (class::CAST, super::cast::lock(work, object)?, 0),
         ObjectKind::Extension => {
             let extension = super::extension::find(work, &name_of(object)?.name)?;

@@ -44,6 +44,8 @@ pub(super) enum Target {
     DomainCheck(Oid, Oid),
     /// A policy, by table and policy.
     Policy(Oid, Oid),
+    /// A statistics object, by table and object.
+    Statistics(Oid, Oid),
     /// A trigger, by table or view and trigger.
     Trigger(Oid, Oid),
     /// The default of a column.
@@ -72,6 +74,7 @@ impl Target {
             Target::Type(oid) | Target::Extension(oid) | Target::Index(_, oid) => oid,
             Target::ForeignKey(_, oid)
             | Target::Policy(_, oid)
+            | Target::Statistics(_, oid)
             | Target::Trigger(_, oid)
             | Target::Check(_, oid)
             | Target::DomainCheck(_, oid)
@@ -88,6 +91,7 @@ impl Target {
             | Target::ForeignKey(table, _)
             | Target::Check(table, _)
             | Target::Policy(table, _)
+            | Target::Statistics(table, _)
             | Target::Trigger(table, _)
             | Target::Index(table, _)
             | Target::Attribute(table, _)
@@ -136,6 +140,7 @@ pub(super) fn drop(work: &mut DdlTransaction<'_>, statement: &DropObjects) -> Re
                 name().and_then(|name| super::text_search::find_root(work, kind, &name, if_exists))?
             }
             Kind::Collation => name().and_then(|name| super::collation::find_root(work, &name, if_exists))?,
+            Kind::Statistics => name().and_then(|name| super::statistics::find_root(work, &name, if_exists))?,
             Kind::Operator => super::operator::find_root(work, object, if_exists)?,
             Kind::Cast => super::cast::find_root(work, object, if_exists)?,
             Kind::Schema => name().and_then(|name| find_schema(work, &name.name, if_exists))?,
@@ -404,6 +409,7 @@ impl DdlTransaction<'_> {
                 let collations = catalog.user_collations().filter(|collation| inside(collation.schema));
                 found.extend(collations.map(|collation| (Target::Collation(collation.oid), false)));
                 found.extend(self.text_search_targets(|object| inside(object.schema)));
+                found.extend(self.statistics_targets(|own| inside(own.schema)).into_iter().map(|own| (own, false)));
                 let extensions = catalog.extensions().filter(|extension| inside(extension.schema));
                 found.extend(extensions.map(|extension| (Target::Extension(extension.oid), false)));
             }
@@ -470,6 +476,7 @@ impl DdlTransaction<'_> {
             | Target::ForeignKey(..)
             | Target::Check(..)
             | Target::Policy(..)
+            | Target::Statistics(..)
             | Target::Trigger(..)
             | Target::DomainCheck(..)
             | Target::Index(..) => {}
@@ -498,6 +505,7 @@ impl DdlTransaction<'_> {
                     (!loses_column).then_some(Target::Index(table, oid))?
                 }
                 Dependent::Policy(table, oid) => Target::Policy(table, oid),
+                Dependent::Statistics(table, oid) => Target::Statistics(table, oid),
                 Dependent::Trigger(relation, oid) => Target::Trigger(relation, oid),
                 Dependent::Typed(table) => Target::Table(table),
                 Dependent::Attribute(oid, at) => Target::Attribute(oid, at),
@@ -605,6 +613,7 @@ impl DdlTransaction<'_> {
             Target::TextSearch(oid) => self.describe_text_search(oid),
             Target::ForeignKey(table, key) => self.describe_foreign_key((table, key)),
             Target::Policy(table, policy) => self.describe_policy(table, policy),
+            Target::Statistics(_, oid) => self.describe_statistics_object(oid),
             Target::Trigger(relation, trigger) => self.describe_trigger(relation, trigger),
             Target::Check(table, check) => {
                 let found = self.catalog.table(table).and_then(|table| table.checks.iter().find(|c| c.oid == check));
@@ -673,6 +682,7 @@ impl DdlTransaction<'_> {
                 for index in &table.indexes {
                     self.delete_comments(class::RELATION, index.oid)?;
                 }
+                self.remove_statistics_objects(&mut Table::clone(&table), None)?;
                 self.delete_trigger_comments(&table.triggers)?;
                 for policy in &table.row_security.policies {
                     self.delete_comments(class::POLICY, policy.oid)?;
@@ -715,6 +725,7 @@ impl DdlTransaction<'_> {
             Target::TextSearch(oid) => self.drop_text_search(oid),
             Target::ForeignKey(table, key) => self.drop_foreign_key(table, key),
             Target::Policy(table, policy) => self.drop_policy(table, policy),
+            Target::Statistics(table, oid) => self.drop_statistics_object(table, oid),
             Target::Trigger(relation, trigger) => self.drop_trigger(relation, trigger),
             Target::Check(table, check) => {
                 let Some(table) = self.catalog.table(table) else { return Ok(()) };

@@ -28,6 +28,7 @@ mod alter_column;
 mod alter_relation;
 mod alter_table;
 mod analyze;
+mod analyze_extended;
 mod attributes;
 mod build;
 mod cast;
@@ -75,6 +76,7 @@ mod row_type;
 mod schema;
 mod sequence;
 mod signature;
+mod statistics;
 mod stored_settings;
 mod template;
 mod temporary;
@@ -255,6 +257,7 @@ fn dispatch(statement: &Ddl, work: &mut DdlTransaction<'_>) -> Result<CommandTag
         Ddl::AlterRole(alter) => role::alter(work, alter),
         Ddl::AlterObject(alter) if alter.kind == ObjectKind::Policy => policy::rename(work, alter),
         Ddl::AlterObject(alter) if alter.kind == ObjectKind::Trigger => trigger::rename(work, alter),
+        Ddl::AlterObject(alter) if alter.kind == ObjectKind::Statistics => statistics::alter(work, alter),
         Ddl::AlterObject(alter) => alter_object(work, alter),
         Ddl::AlterDefaultPrivileges(alter) => default_privileges::alter(work, alter),
         Ddl::Drop(objects) => drop::drop(work, objects),
@@ -274,6 +277,7 @@ fn dispatch(statement: &Ddl, work: &mut DdlTransaction<'_>) -> Result<CommandTag
         Ddl::CreateTrigger(create) => trigger::create(work, create),
         Ddl::MoveAll(_) => Err(SqlError::unsupported("moving relations to another tablespace")),
         Ddl::Cluster(cluster) => tuning::cluster(work, cluster),
+        Ddl::CreateStatistics(create) => statistics::create(work, create),
         Ddl::CreateCollation(create) => collation::create(work, create),
     }?;
     Ok(CommandTag(statement.tag()))

@@ -76,7 +76,7 @@ impl Likenesses {
         Ok(())
     }
 
-    /// Adds CHECK constraints, indexes and comments.
+    /// Adds CHECK constraints, indexes, statistics objects and comments.
     pub fn finish(self, work: &mut DdlTransaction<'_>, table: &mut Table) -> Result<()> {
         for (like, source) in self.0 {
             let comments = like.includes(LikeOption::Comments);
@@ -93,6 +93,11 @@ impl Likenesses {
             }
             if like.includes(LikeOption::Indexes) {
                 work.copy_indexes(table, &source, comments)?;
+            }
+            for object in source.statistics_objects.iter().filter(|_| like.includes(LikeOption::Statistics)) {
+                let copied = work.copied_statistics_object(table, &source, object)?;
+                work.copy_comment(comments, (class::STATISTICS, object.oid, 0), (copied.oid, 0))?;
+                table.statistics_objects.push(copied);
             }
             for (at, column) in source.live_columns() {
                 let Some(copied) = table.column(&column.name) else { continue };

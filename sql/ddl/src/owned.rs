@@ -37,6 +37,7 @@ pub(super) fn reassign(work: &mut DdlTransaction<'_>, statement: &ReassignOwned)
             work.lock(relation.oid(), TableLockMode::AccessExclusive)?;
             work.give_relation(relation, to.oid)?;
         }
+        work.give_statistics_objects(role, to.oid)?;
         for custom in work.catalog.custom_types().filter(|custom| custom.owner == role).cloned().collect::<Vec<_>>() {
             let privileges = grants_of_new_owner(Securable::Type, &custom.privileges, role, to.oid);
             work.put(Object::Type(CustomType { owner: to.oid, privileges, ..CustomType::clone(&custom) }))?;
@@ -88,6 +89,7 @@ pub(super) fn drop(work: &mut DdlTransaction<'_>, statement: &DropOwned) -> Resu
         work.catalog.extensions().filter(|extension| owned(extension.owner) && extension.name != "plpgsql");
     targets.extend(extensions.map(|extension| Target::Extension(extension.oid)));
     targets.extend(work.catalog.user_collations().filter(|it| owned(it.owner)).map(|it| Target::Collation(it.oid)));
+    targets.extend(work.statistics_targets(|object| owned(object.owner)));
     let searches = work.text_search_targets(|object| owned(object.owner) && object.extension.is_none());
     targets.extend(searches.into_iter().map(|(target, _)| target));
     work.drop_targets(targets, statement.cascade)?;
@@ -242,6 +244,10 @@ impl DdlTransaction<'_> {
             for operator in catalog.operators().filter(|operator| operator.owner == role) {
                 let name = catalog.operator_name(operator.oid, true, self.context.search_path).unwrap_or_default();
                 found.push(format!("owner of operator {name}"));
+            }
+            for (_, object) in catalog.statistics_objects().filter(|(_, object)| object.owner == role) {
+                let name = catalog.statistics_object_name(object, self.context.search_path);
+                found.push(format!("owner of statistics object {name}"));
             }
             for collation in catalog.user_collations().filter(|collation| collation.owner == role) {
                 let name = catalog.collation_name(collation.oid, self.context.search_path).unwrap_or_default();

@@ -139,8 +139,8 @@ impl Planner<'_> {
 
     /// Share of rows that meet all predicates.
     pub(super) fn selectivity_of_all(&self, predicates: &[Scalar]) -> f64 {
+        let mut total = self.correlation(predicates.iter());
         // Both ends of a range on one column are not independent.
-        let mut total = 1.0;
         let mut used = vec![false; predicates.len()];
         for (at, predicate) in predicates.iter().enumerate() {
             if used[at] {

@@ -23,6 +23,7 @@ pub mod binder;
 mod column_set;
 mod columnar;
 mod context;
+mod correlation;
 mod cost;
 mod ctes;
 mod decorrelate;

@@ -520,7 +520,7 @@ impl Planner<'_> {
 
     /// How many groups rows fall into.
     pub(super) fn group_count(&self, keys: &[Scalar], rows: f64) -> f64 {
-        let mut groups = 1.0;
+        let (mut groups, keys) = self.correlated_groups(keys);
         for key in keys {
             groups *= match key {
                 Scalar::Column { id, .. } => self.distinct(*id),

@@ -281,6 +281,8 @@ impl Planner<'_> {
             self.bound_range(searching, at, &mut path);
             break;
         }
+        let equalities = path.decided.iter().take(path.equal.len());
+        path.selectivity *= self.correlation(equalities.map(|at| &searching.predicates[*at]));
         path
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::{PlanContext, lower_over};
 use crate::binder::bind_over_row;
 use crate::binder::scalar::Scalar;
+use crate::catalog::extended_statistics::StatisticsObject;
 use crate::catalog::stored::Definition;
 use crate::catalog::{Catalog, Index, Table};
 use crate::error::Result;
@@ -73,6 +74,16 @@ impl BoundIndex {
         scalars.for_each(|scalar| scalar.for_each_column(&mut |id| found |= id == column));
         found
     }
+}
+
+/// The expressions of a statistics object, as [`bind`] gives them. The descriptor keeps the result.
+pub fn statistics_expressions<'a>(
+    object: &'a StatisticsObject,
+    table: &Table,
+    eval: &EvalContext,
+) -> Result<&'a [(Scalar, Expr)]> {
+    let bind_all = || object.expressions.iter().map(|definition| bind(definition, table, None, eval)).collect();
+    object.program.get_or_compute::<Vec<(Scalar, Expr)>>(bind_all).map(Vec::as_slice)
 }
 
 /// Whether a row's index entry depends on a column.

@@ -473,6 +473,10 @@ CREATE INDEX ON tuned USING gin (b gin_trgm_ops) WITH (fastupdate = off, gin_pen
 = Statistics target of a column: the pages that ANALYZE reads
 ALTER TABLE tuned ALTER a SET STATISTICS 1000;
 
+= Extended statistics: distinct combinations, dependencies, common values, expressions
+CREATE STATISTICS tuned_pairs (ndistinct, dependencies, mcv) ON a, lower(b) FROM tuned;
+ALTER STATISTICS tuned_pairs SET STATISTICS 50;
+
 ~ Storage and compression of a column; REPLICA IDENTITY
 ALTER TABLE tuned ALTER b SET STORAGE EXTERNAL, ALTER b SET COMPRESSION lz4, REPLICA IDENTITY FULL;
 CREATE TABLE tuned_too (LIKE tuned INCLUDING STATISTICS INCLUDING STORAGE INCLUDING COMPRESSION);

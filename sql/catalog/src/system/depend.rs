@@ -35,6 +35,7 @@ fn address(dependent: Dependent) -> Address {
         Dependent::Check(_, check) | Dependent::DomainCheck(_, check) => (class::CONSTRAINT, check, 0),
         Dependent::Index(_, oid) | Dependent::Typed(oid) => relation(oid),
         Dependent::Policy(_, policy) => (class::POLICY, policy, 0),
+        Dependent::Statistics(_, object) => (class::STATISTICS, object, 0),
         Dependent::Trigger(_, trigger) => (class::TRIGGER, trigger, 0),
         Dependent::Function(oid) => (class::FUNCTION, oid, 0),
         Dependent::Operator(oid) => (class::OPERATOR, oid, 0),
@@ -46,7 +47,10 @@ fn address(dependent: Dependent) -> Address {
 /// The referenced object of an edge, and the type of the dependency.
 fn referenced(catalog: &Catalog, dependent: Dependent, dependency: &Dependency) -> Option<(Address, &'static str)> {
     let address = match (dependency, dependent) {
-        (&Dependency::OwnColumn(at), Dependent::Check(table, _) | Dependent::Index(table, _)) => {
+        (
+            &Dependency::OwnColumn(at),
+            Dependent::Check(table, _) | Dependent::Index(table, _) | Dependent::Statistics(table, _),
+        ) => {
             return Some((column(table, at), "a"));
         }
         (&Dependency::OwnColumn(at), Dependent::Generated(table, _)) => column(table, at),
@@ -198,6 +202,14 @@ fn add_parts(catalog: &Catalog, table: &Arc<Table>, add: &mut dyn FnMut(Address,
     }
     for policy in &table.row_security.policies {
         add((class::POLICY, policy.oid, 0), relation(table.oid), "a");
+    }
+    for object in &table.statistics_objects {
+        let own = (class::STATISTICS, object.oid, 0);
+        add(own, (class::SCHEMA, object.schema, 0), "n");
+        object.columns.iter().for_each(|at| add(own, column(table.oid, *at), "a"));
+        if object.columns.is_empty() {
+            add(own, relation(table.oid), "a");
+        }
     }
     for key in &table.foreign_keys {
         let own = (class::CONSTRAINT, key.oid, 0);

@@ -34,14 +34,6 @@ system_views! { "pg_catalog"
     1418 pg_user_mapping = empty {
         oid: OID, umuser: OID, umserver: OID, umoptions: TEXT_ARRAY
     }
-    3381 pg_statistic_ext = empty {
-        oid: OID, stxrelid: OID, stxname: NAME, stxnamespace: OID, stxowner: OID, stxstattarget: INT4,
-        stxkeys: INT2_VECTOR, stxkind: CHAR_ARRAY, stxexprs: NODE_TREE
-    }
-    3429 pg_statistic_ext_data = empty {
-        stxoid: OID, stxdinherit: BOOL, stxdndistinct: BYTEA, stxddependencies: BYTEA, stxdmcv: BYTEA,
-        stxdexpr: TEXT_ARRAY
-    }
     3466 pg_event_trigger = empty {
         oid: OID, evtname: NAME, evtevent: NAME, evtowner: OID, evtfoid: OID, evtenabled: INTERNAL_CHAR,
         evttags: TEXT_ARRAY

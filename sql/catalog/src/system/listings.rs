@@ -122,15 +122,22 @@ fn pg_stats(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             if column.dropped || !context.catalog.has_column_privilege(reader, table.oid, at, Privilege::Select) {
                 continue;
             }
-            let shares: Vec<f32> = found.common.iter().map(|(_, share)| *share as f32).collect();
-            let values = found.common.iter().map(|(value, _)| value.clone()).collect();
             row!(rows,
                 schemaname: schema(context, table.schema), tablename: &table.name, attname: &column.name,
-                inherited: false, null_frac: found.null_fraction as f32,
-                n_distinct: found.distinct as f32, most_common_vals: any_array(found.data_type, values),
-                most_common_freqs: if shares.is_empty() { Datum::Null } else { float4_array(shares) },
-                histogram_bounds: any_array(found.data_type, found.histogram.clone()));
+                inherited: false);
+            amend_statistics(rows, found);
         }
     }
     Ok(())
+}
+
+/// Sets the columns of the last row that tell of the values of a column or an expression.
+pub(super) fn amend_statistics(rows: &mut Rows, found: &crate::catalog::ColumnStatistics) {
+    let (values, shares): (Vec<Datum>, Vec<f32>) =
+        found.common.iter().map(|(value, share)| (value.clone(), *share as f32)).unzip();
+    rows.amend("null_frac", Datum::Float4(found.null_fraction as f32));
+    rows.amend("n_distinct", Datum::Float4(found.distinct as f32));
+    rows.amend("most_common_vals", any_array(found.data_type, values));
+    rows.amend("most_common_freqs", if shares.is_empty() { Datum::Null } else { float4_array(shares) });
+    rows.amend("histogram_bounds", any_array(found.data_type, found.histogram.clone()));
 }

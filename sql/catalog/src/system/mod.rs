@@ -8,6 +8,7 @@ mod composites;
 mod depend;
 mod domains;
 mod empty;
+mod extended_statistics;
 mod extensions;
 mod information_schema;
 mod inheritance;
@@ -36,6 +37,7 @@ pub(super) use relations::{defined_relations, derived_oid};
 pub use routines::{JOIN_ESTIMATORS, RESTRICTION_ESTIMATORS};
 pub(super) use routines::{builtin_operator, function_arguments, function_result};
 pub use routines::{function_by_name, function_by_signature, function_name, function_signature};
+pub(super) use rows::text_array_or_null;
 pub(super) use types::{LANGUAGES, PSEUDO_TYPES};
 pub use wanted::{RelationKey, wanted_relations};
 
@@ -78,7 +80,10 @@ impl SystemView {
 
     /// Whether everyone may read it: `pg_authid` and `pg_shadow` hold passwords, `pg_statistic` values of all tables.
     pub fn readable_by_all(&self) -> bool {
-        !matches!(self.name, "pg_authid" | "pg_shadow" | "pg_statistic" | "pg_user_mapping" | "pg_largeobject")
+        !matches!(
+            self.name,
+            "pg_authid" | "pg_shadow" | "pg_statistic" | "pg_statistic_ext_data" | "pg_user_mapping" | "pg_largeobject"
+        )
     }
 
     /// OID of its schema.
@@ -151,6 +156,7 @@ static VIEWS: &[&[SystemView]] = &[
     policies::VIEWS,
     triggers::VIEWS,
     statistics::VIEWS,
+    extended_statistics::VIEWS,
     empty::VIEWS,
     extensions::VIEWS,
     information_schema::VIEWS,

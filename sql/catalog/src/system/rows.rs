@@ -32,8 +32,10 @@ pub(super) mod column {
     pub const NODE_TREE: DataType = DataType::new(BaseType::PgNodeTree);
     pub const OID_VECTOR: DataType = DataType::new(BaseType::OidVector);
     pub const XID: DataType = DataType::new(BaseType::Xid);
+    pub const BOOL_ARRAY: DataType = DataType::array_of(BaseType::Bool);
     pub const CHAR_ARRAY: DataType = DataType::array_of(BaseType::InternalChar);
     pub const FLOAT4_ARRAY: DataType = DataType::array_of(BaseType::Float4);
+    pub const FLOAT8_ARRAY: DataType = DataType::array_of(BaseType::Float8);
     pub const INT2_ARRAY: DataType = DataType::array_of(BaseType::Int2);
     pub const NAME_ARRAY: DataType = DataType::array_of(BaseType::Name);
     pub const OID_ARRAY: DataType = DataType::array_of(BaseType::Oid);
@@ -243,6 +245,6 @@ pub(super) fn acl_items(items: Option<Vec<String>>) -> Datum {
 }
 
 /// NULL instead of an empty list.
-pub(super) fn text_array_or_null<T: AsRef<str>>(items: &[T]) -> Datum {
+pub(crate) fn text_array_or_null<T: AsRef<str>>(items: &[T]) -> Datum {
     if items.is_empty() { Datum::Null } else { text_array(items) }
 }

@@ -1,6 +1,7 @@
 //! The rows of the catalog tree: round trips and damage.
 
 use super::*;
+use crate::catalog::extended_statistics::{Combination, ExtendedStatistics, FunctionalDependency};
 use crate::catalog::object::{Object, ObjectKey, ObjectKind, decode_row};
 use crate::types::DataType;
 
@@ -44,7 +45,20 @@ fn every_kind_comes_back() {
         common: vec![(Datum::text("é"), 0.5), (Datum::Null, 0.25)],
         histogram: vec![Datum::text("a"), Datum::text("")],
     };
-    check_round_trip(Object::Statistics(20_000, TableStatistics { rows: 1e9, row_bytes: 33.3, columns: vec![text] }));
+    let extended = vec![ExtendedStatistics {
+        object: 20_002,
+        types: vec![DataType::INT4, DataType::TEXT],
+        distinct: vec![(3, 7.0)],
+        dependencies: vec![FunctionalDependency { determinant: 1, dependent: 1, degree: 0.5 }],
+        common: vec![Combination {
+            values: vec![Datum::Null, Datum::text("é")], frequency: 0.5, base_frequency: 0.25
+        }],
+        expressions: vec![text.clone()],
+    }];
+    check_round_trip(Object::Statistics(
+        20_000,
+        TableStatistics { rows: 1e9, row_bytes: 33.3, columns: vec![text], extended },
+    ));
 }
 
 #[test]

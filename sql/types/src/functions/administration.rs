@@ -39,6 +39,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     session(F::PgRelationFilepath, &[T::REGCLASS], T::TEXT),
     session(F::PgGetFunctionArgDefault, &[T::OID, T::INT4], T::TEXT),
     session(F::PgGetStatisticsobjdef, &[T::OID], T::TEXT),
+    session(F::PgGetStatisticsobjdefExpressions, &[T::OID], TEXTS),
     session(F::PgTablespaceSize, &[T::OID], T::INT8).volatile(),
     session(F::PgTablespaceSize, &[T::NAME], T::INT8).volatile(),
     session(F::PgTsParserIsVisible, &[T::OID], T::BOOL),

@@ -109,6 +109,7 @@ session_functions! {
     PgGetSerialSequence "pg_get_serial_sequence",
     PgGetStatisticsobjdef "pg_get_statisticsobjdef",
     PgGetStatisticsobjdefColumns "pg_get_statisticsobjdef_columns",
+    PgGetStatisticsobjdefExpressions "pg_get_statisticsobjdef_expressions",
     PgGetTriggerdef "pg_get_triggerdef",
     PgGetUserbyid "pg_get_userbyid",
     PgGetViewdef "pg_get_viewdef",

@@ -34,6 +34,7 @@ mod database;
 mod maintenance;
 mod object;
 mod role;
+mod statistics;
 mod table;
 mod text_search;
 
@@ -44,6 +45,7 @@ pub use database::*;
 pub use maintenance::*;
 pub use object::*;
 pub use role::*;
+pub use statistics::*;
 pub use table::*;
 pub use text_search::*;
 
@@ -76,6 +78,7 @@ pub enum Ddl {
     CreateCast(super::CreateCast),
     CreateExtension(CreateExtension),
     CreateCollation(CreateCollation),
+    CreateStatistics(CreateStatistics),
     CreateTextSearch(CreateTextSearch),
     AlterTextSearch(AlterTextSearch),
     AlterTable(AlterTable),
@@ -135,6 +138,7 @@ impl Ddl {
             Self::CreateDomain(_) => "CREATE DOMAIN",
             Self::CreateExtension(_) => "CREATE EXTENSION",
             Self::CreateCollation(_) => "CREATE COLLATION",
+            Self::CreateStatistics(_) => "CREATE STATISTICS",
             Self::AlterType(_) => "ALTER TYPE",
             Self::AlterDomain(_) => "ALTER DOMAIN",
             Self::AlterDatabase(_) => "ALTER DATABASE",

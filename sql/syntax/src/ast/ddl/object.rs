@@ -178,4 +178,6 @@ pub enum ObjectAction {
     Depends { extension: Ident, remove: bool },
     /// `REFRESH VERSION` of a collation.
     RefreshVersion,
+    /// `SET STATISTICS target` of a statistics object. `None` is DEFAULT.
+    SetStatistics(Option<i32>),
 }

@@ -186,7 +186,7 @@ impl Parser<'_> {
         Ok(TableAction::ExpressionStatistics { number, target: self.statistics_target()? })
     }
 
-    fn statistics_target(&mut self) -> Result<Option<i32>> {
+    pub(super) fn statistics_target(&mut self) -> Result<Option<i32>> {
         if self.eat(Kw::Default) { Ok(None) } else { self.signed_integer().map(Some) }
     }
 

@@ -286,17 +286,22 @@ impl Parser<'_> {
 
     /// A key with its collation and operator class, as a partitioned table has it.
     pub(super) fn partition_key(&mut self) -> Result<IndexElement> {
-        let expr = if self.at(Tk::LParen) {
-            self.parenthesized(Self::expr)?
-        } else if self.at_call() {
-            self.windowless_call()?
-        } else {
-            Expr::column(self.ident()?)
-        };
+        let expr = self.key_expression()?;
         let collation = self.after(Kw::Collate, Self::collation_name)?;
         let at_nulls_order = self.at(Kw::Nulls) && matches!(self.keyword_at(1), Some(Kw::First | Kw::Last));
         let class = if self.at_ident() && !at_nulls_order { Some(self.any_name()?) } else { None };
         Ok(IndexElement { expr, collation, class, class_options: Vec::new(), descending: None, nulls_first: None })
+    }
+
+    /// A column, a call, or an expression in parentheses.
+    pub(super) fn key_expression(&mut self) -> Result<Expr> {
+        if self.at(Tk::LParen) {
+            self.parenthesized(Self::expr)
+        } else if self.at_call() {
+            self.windowless_call()
+        } else {
+            self.ident().map(Expr::column)
+        }
     }
 
     pub(super) fn index_element(&mut self) -> Result<IndexElement> {

@@ -10,6 +10,7 @@ mod object;
 mod operator;
 mod relation;
 mod role;
+mod statistics;
 mod table;
 mod text_search;
 
@@ -59,6 +60,7 @@ impl Parser<'_> {
             Some(Kw::Operator) if !matches!(self.keyword_at(2), Some(Kw::Class | Kw::Family)) => Self::create_operator,
             Some(Kw::Cast) => Self::create_cast,
             Some(Kw::Collation) => Self::create_collation,
+            Some(Kw::Statistics) => Self::create_statistics,
             Some(Kw::Text) if self.at_text_search() => Self::create_text_search,
             _ if self.at_create_relation() => Self::create_relation,
             _ => return Ok(None),
@@ -109,6 +111,7 @@ impl Parser<'_> {
             ObjectKind::Database => Self::alter_database,
             ObjectKind::Extension => Self::alter_extension,
             ObjectKind::TextSearchConfiguration | ObjectKind::TextSearchDictionary => Self::alter_text_search,
+            ObjectKind::Statistics => Self::alter_statistics,
             ObjectKind::Schema | ObjectKind::Collation => Self::alter_object,
             _ if self.ends_in_object_action(kind) => Self::alter_object,
             ObjectKind::Operator => Self::alter_operator,

@@ -4,7 +4,7 @@ use crate::ast::{AlterTable, ColumnAction, MoveAll, SequenceOptionKind, TableAct
 use crate::print::{Print, Printer};
 
 impl Printer {
-    fn statistics_target(&mut self, target: Option<i32>) -> &mut Self {
+    pub(super) fn statistics_target(&mut self, target: Option<i32>) -> &mut Self {
         match target {
             Some(target) => self.text("SET STATISTICS ").number(target),
             None => self.text("SET STATISTICS DEFAULT"),

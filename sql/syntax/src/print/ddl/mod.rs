@@ -7,6 +7,7 @@ mod database;
 mod maintenance;
 mod object;
 mod role;
+mod statistics;
 mod table;
 mod text_search;
 
@@ -33,6 +34,7 @@ impl Print for Ddl {
             Self::CreateOperator(statement) => statement.print(out),
             Self::CreateCast(statement) => statement.print(out),
             Self::CreateExtension(statement) => statement.print(out),
+            Self::CreateStatistics(statement) => statement.print(out),
             Self::CreateCollation(statement) => statement.print(out),
             Self::CreateTextSearch(statement) => statement.print(out),
             Self::AlterTextSearch(statement) => statement.print(out),

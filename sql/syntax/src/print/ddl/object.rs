@@ -120,6 +120,7 @@ impl Print for AlterObject {
             ObjectAction::SetSchema(name) => out.text("SET SCHEMA ").node(name),
             ObjectAction::Depends { extension, remove } => out.depends_on(extension, *remove),
             ObjectAction::RefreshVersion => out.text("REFRESH VERSION"),
+            ObjectAction::SetStatistics(target) => out.statistics_target(*target),
         };
     }
 }

@@ -1,0 +1,159 @@
+//! `pg_statistic_ext`, `pg_statistic_ext_data`, `pg_stats_ext` and `pg_stats_ext_exprs`.
+
+use std::sync::Arc;
+
+use super::SystemContext;
+use super::listings::{amend_statistics, schema};
+use super::rows::{Rows, char_array, int2_vector, name_array, row, system_views, text_array_or_null};
+use crate::catalog::extended_statistics::{
+    ExtendedStatistics, KeySet, StatisticsObject, TableStatisticsObject, keys_in,
+};
+use crate::error::Result;
+use crate::types::{Array, DataType, Datum, text};
+
+system_views! { "pg_catalog"
+    3381 pg_statistic_ext = pg_statistic_ext {
+        oid: OID, stxrelid: OID, stxname: NAME, stxnamespace: OID, stxowner: OID, stxstattarget: INT4,
+        stxkeys: INT2_VECTOR, stxkind: CHAR_ARRAY, stxexprs: NODE_TREE
+    }
+    3429 pg_statistic_ext_data = pg_statistic_ext_data {
+        stxoid: OID, stxdinherit: BOOL, stxdndistinct: TEXT, stxddependencies: TEXT, stxdmcv: TEXT_ARRAY,
+        stxdexpr: TEXT_ARRAY
+    }
+    12058 pg_stats_ext = pg_stats_ext {
+        schemaname: NAME, tablename: NAME, statistics_schemaname: NAME, statistics_name: NAME, statistics_owner: NAME,
+        attnames: NAME_ARRAY, exprs: TEXT_ARRAY, kinds: CHAR_ARRAY, inherited: BOOL, n_distinct: TEXT,
+        dependencies: TEXT, most_common_vals: TEXT_ARRAY, most_common_val_nulls: BOOL_ARRAY,
+        most_common_freqs: FLOAT8_ARRAY, most_common_base_freqs: FLOAT8_ARRAY
+    }
+    12063 pg_stats_ext_exprs = pg_stats_ext_exprs {
+        schemaname: NAME, tablename: NAME, statistics_schemaname: NAME, statistics_name: NAME, statistics_owner: NAME,
+        expr: TEXT, inherited: BOOL, null_frac: FLOAT4, avg_width: INT4, n_distinct: FLOAT4,
+        most_common_vals: ANY_ARRAY, most_common_freqs: FLOAT4_ARRAY, histogram_bounds: ANY_ARRAY, correlation: FLOAT4,
+        most_common_elems: ANY_ARRAY, most_common_elem_freqs: FLOAT4_ARRAY, elem_count_histogram: FLOAT4_ARRAY
+    }
+}
+
+fn kinds(object: &StatisticsObject) -> Datum {
+    char_array(object.kinds.iter().map(|kind| kind.letter()).chain(object.expressions.first().map(|_| "e")))
+}
+
+/// The attribute numbers of some keys. Those of expressions are negative.
+fn numbers(object: &StatisticsObject, keys: KeySet) -> String {
+    let number = |key: usize| match object.columns.get(key) {
+        Some(position) => (position + 1).to_string(),
+        None => format!("-{}", key - object.columns.len() + 1),
+    };
+    keys_in(keys).map(number).collect::<Vec<_>>().join(", ")
+}
+
+fn braced(entries: Vec<String>) -> Option<String> {
+    (!entries.is_empty()).then(|| format!("{{{}}}", entries.join(", ")))
+}
+
+fn distinct(object: &StatisticsObject, found: &ExtendedStatistics) -> Option<String> {
+    braced(found.distinct.iter().map(|(keys, count)| format!("\"{}\": {count:.0}", numbers(object, *keys))).collect())
+}
+
+fn dependencies(object: &StatisticsObject, found: &ExtendedStatistics) -> Option<String> {
+    let entries = found.dependencies.iter().map(|own| {
+        let (determinant, dependent) = (numbers(object, own.determinant), numbers(object, 1 << own.dependent));
+        format!("\"{determinant} => {dependent}\": {:.6}", own.degree)
+    });
+    braced(entries.collect())
+}
+
+/// An array with an item for each common combination, and with `width` elements in each item if that is given.
+fn by_combination(found: &ExtendedStatistics, element: DataType, width: Option<usize>, elements: Vec<Datum>) -> Datum {
+    if elements.is_empty() {
+        return Datum::Null;
+    }
+    let dimensions = [found.common.len()].into_iter().chain(width).map(|length| (length as u32, 1)).collect();
+    Datum::Array(Arc::new(Array { element, dimensions, elements }))
+}
+
+fn common_values(context: &SystemContext<'_>, found: &ExtendedStatistics) -> Result<Datum> {
+    let shown = |(value, data_type): (&Datum, &DataType)| match value {
+        Datum::Null => Ok(Datum::Null),
+        _ => text::to_string(value, *data_type, context.eval).map(Datum::text),
+    };
+    let values = found.common.iter().flat_map(|own| own.values.iter().zip(&found.types)).map(shown);
+    Ok(by_combination(found, DataType::TEXT, Some(found.types.len()), values.collect::<Result<_>>()?))
+}
+
+/// The objects whose results the role may see: those of its own tables, unless policies hide rows from it.
+fn readable<'c>(context: &SystemContext<'c>) -> impl Iterator<Item = TableStatisticsObject<'c>> + use<'c> {
+    let (catalog, reader) = (context.catalog, context.information().current_role());
+    let objects = catalog.statistics_objects();
+    objects.filter(move |(table, _)| {
+        catalog.acts_as(reader, table.owner) && !catalog.is_subject_to_policies(reader, table)
+    })
+}
+
+fn pg_statistic_ext(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for (table, object) in context.catalog.statistics_objects() {
+        let expressions = context.deparse(|shown| shown.statistics_expressions((table, object)))?;
+        row!(rows,
+            oid: object.oid, stxrelid: table.oid, stxname: &object.name, stxnamespace: object.schema,
+            stxowner: object.owner, stxstattarget: object.target.unwrap_or(-1),
+            stxkeys: int2_vector(object.columns.iter().map(|at| *at as i16 + 1)), stxkind: kinds(object),
+            stxexprs: (!expressions.is_empty()).then(|| expressions.join(", ")));
+    }
+    Ok(())
+}
+
+fn pg_statistic_ext_data(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for (table, object) in context.catalog.statistics_objects() {
+        let Some(found) = table.extended_statistics(object) else { continue };
+        row!(rows,
+            stxoid: object.oid, stxdinherit: table.is_partitioned(), stxdndistinct: distinct(object, found),
+            stxddependencies: dependencies(object, found), stxdmcv: common_values(context, found)?);
+    }
+    Ok(())
+}
+
+fn add_names(context: &SystemContext<'_>, rows: &mut Rows, (table, object): TableStatisticsObject<'_>) {
+    row!(rows,
+        schemaname: schema(context, table.schema), tablename: &table.name,
+        statistics_schemaname: schema(context, object.schema), statistics_name: &object.name,
+        statistics_owner: context.role_name(object.owner), inherited: table.is_partitioned());
+}
+
+fn pg_stats_ext(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for (table, object) in readable(context) {
+        let Some(found) = table.extended_statistics(object) else { continue };
+        let names: Vec<String> = object.columns.iter().map(|at| table.columns[*at].name.clone()).collect();
+        let expressions = context.deparse(|shown| shown.statistics_expressions((table, object)))?;
+        let nulls = found.common.iter().flat_map(|own| &own.values).map(|value| Datum::Bool(value.is_null()));
+        let (shares, base_shares) =
+            found.common.iter().map(|own| (Datum::Float8(own.frequency), Datum::Float8(own.base_frequency))).unzip();
+        add_names(context, rows, (table, object));
+        rows.amend("attnames", if names.is_empty() { Datum::Null } else { name_array(names) });
+        rows.amend("exprs", text_array_or_null(&expressions));
+        rows.amend("kinds", kinds(object));
+        rows.amend("n_distinct", distinct(object, found).map_or(Datum::Null, Datum::text));
+        rows.amend("dependencies", dependencies(object, found).map_or(Datum::Null, Datum::text));
+        rows.amend("most_common_vals", common_values(context, found)?);
+        rows.amend(
+            "most_common_val_nulls",
+            by_combination(found, DataType::BOOL, Some(found.types.len()), nulls.collect()),
+        );
+        rows.amend("most_common_freqs", by_combination(found, DataType::FLOAT8, None, shares));
+        rows.amend("most_common_base_freqs", by_combination(found, DataType::FLOAT8, None, base_shares));
+    }
+    Ok(())
+}
+
+fn pg_stats_ext_exprs(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for (table, object) in readable(context) {
+        let expressions = context.deparse(|shown| shown.statistics_expressions((table, object)))?;
+        for (at, expression) in expressions.into_iter().enumerate() {
+            add_names(context, rows, (table, object));
+            rows.amend("expr", Datum::text(expression));
+            if let Some(found) = table.extended_statistics(object).and_then(|found| found.expressions.get(at)) {
+                amend_statistics(rows, found);
+            }
+        }
+    }
+    Ok(())
+}
