@@ -1,4 +1,4 @@
-//! Entries set aside on local disk: sorted runs in temporary files.
+//! Temporary files on local disk ([`BlockFile`]), and sorted runs in them.
 //!
 //! A run holds keys in ascending order, each with a value or the mark that it is deleted. It is written once
 //! and read in both directions, from any key, by any number of readers. [`Sorter`] makes runs of entries in
@@ -8,10 +8,11 @@
 //! given back when the last reader is gone. Nothing here is durable, and nothing is meant to be.
 //!
 //! ```text
-//!   block   length u32 · crc32 u32 over the entries · entries
+//!   block   entries; its length and CRC-32 are kept in memory
 //!   entry   key length u32 · value length u32 (all ones: deleted) · key · value
 //! ```
 
+mod block_file;
 mod bloom;
 mod cursor;
 mod merge;
@@ -20,11 +21,11 @@ mod sorter;
 #[cfg(test)]
 mod tests;
 
-use std::fs::{File, OpenOptions};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+pub use block_file::{BlockFile, BlockPlace};
 pub use cursor::RunCursor;
 pub use merge::Merge;
 pub use run::{Run, RunWriter};
@@ -103,39 +104,5 @@ impl SpillSpace {
     /// Bytes that its files hold now.
     pub fn used_bytes(&self) -> u64 {
         self.used_bytes.load(Ordering::Relaxed)
-    }
-
-    /// A new file without a name.
-    fn file(&self) -> Result<File, SpillError> {
-        let number = FILES.fetch_add(1, Ordering::Relaxed);
-        let path = self.directory.join(format!("spill-{}-{number}.tmp", std::process::id()));
-        let file = OpenOptions::new().read(true).write(true).create_new(true).open(&path)?;
-        std::fs::remove_file(&path)?;
-        Ok(file)
-    }
-}
-
-/// Bytes of a space that one file has taken; given back when it is dropped.
-#[derive(Debug)]
-struct Reservation {
-    space: Arc<SpillSpace>,
-    bytes: u64,
-}
-
-impl Reservation {
-    fn grow(&mut self, bytes: u64) -> Result<(), SpillError> {
-        let before = self.space.used_bytes.fetch_add(bytes, Ordering::Relaxed);
-        self.bytes += bytes;
-        USED_BYTES.fetch_add(bytes, Ordering::Relaxed);
-        WRITTEN_BYTES.fetch_add(bytes, Ordering::Relaxed);
-        let limit_bytes = self.space.limit_bytes;
-        if before.saturating_add(bytes) > limit_bytes { Err(SpillError::Limit { limit_bytes }) } else { Ok(()) }
-    }
-}
-
-impl Drop for Reservation {
-    fn drop(&mut self) {
-        self.space.used_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
-        USED_BYTES.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }

@@ -1,30 +1,28 @@
 //! [`Run`]: one sorted run, and its writer.
 
-use std::fs::File;
-use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
 use super::bloom::Bloom;
-use super::{BLOCK_BYTES, Reservation, RunCursor, SpillError, SpillSpace};
+use super::{BLOCK_BYTES, BlockFile, BlockPlace, RunCursor, SpillError, SpillSpace};
 
-const HEADER_BYTES: usize = 8;
+/// The two lengths before an entry.
+const ENTRY_HEADER_BYTES: u64 = 8;
 /// The value's length of a key that is deleted.
 pub(super) const DELETED: u32 = u32::MAX;
 
 /// Where a block lies, and its first key among those of all blocks.
 #[derive(Clone, Copy, Debug)]
 struct Block {
-    offset: u64,
-    length: u32,
+    place: BlockPlace,
     key_start: usize,
 }
 
 /// A sorted run. In memory are the first key of every block and, if asked for, a filter of a byte for each key.
 #[derive(Debug)]
 pub struct Run {
-    file: File,
+    file: Arc<BlockFile>,
     blocks: Vec<Block>,
     first_keys: Vec<u8>,
     last_key: Vec<u8>,
@@ -34,7 +32,6 @@ pub struct Run {
     payload_bytes: u64,
     /// The block that a lookup read last: the next one often falls into it.
     recent: Mutex<Option<(usize, Vec<u8>)>>,
-    reservation: Reservation,
 }
 
 impl Run {
@@ -50,7 +47,7 @@ impl Run {
 
     /// Bytes on disk.
     pub fn file_bytes(&self) -> u64 {
-        self.reservation.bytes
+        self.payload_bytes + self.entries * ENTRY_HEADER_BYTES
     }
 
     /// Bytes that it takes in memory.
@@ -86,14 +83,7 @@ impl Run {
 
     /// Replaces `payload` by a block's entries.
     pub(super) fn read_block(&self, block: usize, payload: &mut Vec<u8>) -> Result<(), SpillError> {
-        let Block { offset, length, .. } = self.blocks[block];
-        payload.resize(length as usize, 0);
-        let mut header = [0; HEADER_BYTES];
-        self.file.read_exact_at(&mut header, offset)?;
-        self.file.read_exact_at(payload, offset + HEADER_BYTES as u64)?;
-        let (stored_length, crc) = header.split_at(4);
-        let sound = stored_length == length.to_le_bytes() && crc == crc32fast::hash(payload).to_le_bytes();
-        if sound { Ok(()) } else { Err(SpillError::Damaged) }
+        self.file.read(self.blocks[block].place, payload)
     }
 
     /// Looks a key up: `None` when the run does not know it, `Some(None)` when it is deleted.
@@ -149,10 +139,12 @@ pub(super) fn entry_at(payload: &[u8], at: usize) -> Result<EntryAt<'_>, SpillEr
 /// Writes a run; keys ascend (the same key may come again where a reader takes that for what it means).
 #[derive(Debug)]
 pub struct RunWriter {
-    file: File,
-    reservation: Reservation,
-    /// The block being filled, with room for its header.
+    file: Arc<BlockFile>,
+    /// Whether the first key of each block is kept.
+    is_indexed: bool,
+    /// The block being filled, and the place of its first key in `first_keys`.
     block: Vec<u8>,
+    key_start: usize,
     blocks: Vec<Block>,
     first_keys: Vec<u8>,
     last_key: Vec<u8>,
@@ -165,29 +157,35 @@ impl RunWriter {
     /// A run in a file of its own. `lookups_of`: the run will be asked for single keys, of which it will have
     /// so many at most.
     pub fn new(space: &Arc<SpillSpace>, lookups_of: Option<u64>) -> Result<Self, SpillError> {
-        Ok(Self {
-            file: space.file()?,
-            reservation: Reservation { space: Arc::clone(space), bytes: 0 },
-            block: vec![0; HEADER_BYTES],
+        let bloom = lookups_of.map(|keys| Bloom::new(usize::try_from(keys).unwrap_or(usize::MAX)));
+        Ok(Self { is_indexed: true, bloom, ..Self::sequential(&BlockFile::new(space)?) })
+    }
+
+    /// A run that is only read from its start. It keeps no keys in memory, and may share its file.
+    pub(super) fn sequential(file: &Arc<BlockFile>) -> Self {
+        Self {
+            file: Arc::clone(file),
+            is_indexed: false,
+            block: Vec::new(),
+            key_start: 0,
             blocks: Vec::new(),
             first_keys: Vec::new(),
             last_key: Vec::new(),
-            bloom: lookups_of.map(|keys| Bloom::new(usize::try_from(keys).unwrap_or(usize::MAX))),
+            bloom: None,
             entries: 0,
             payload_bytes: 0,
-        })
+        }
     }
 
     /// Adds an entry; `None` marks the key as deleted. Values are shorter than 4 GiB.
     pub fn push(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), SpillError> {
         debug_assert!(self.entries == 0 || key >= self.last_key.as_slice(), "keys of a run must ascend");
-        if self.block.len() == HEADER_BYTES {
-            let block = Block { offset: self.reservation.bytes, length: 0, key_start: self.first_keys.len() };
-            self.blocks.push(block);
+        if self.is_indexed && self.block.is_empty() {
+            self.key_start = self.first_keys.len();
             self.first_keys.extend_from_slice(key);
         }
         let length = |bytes: &[u8]| u32::try_from(bytes.len()).ok().filter(|length| *length != DELETED);
-        let key_len = length(key).expect("keys are shorter than a page");
+        let key_len = length(key).expect("keys are shorter than 4 GiB");
         let value_len = value.map_or(DELETED, |value| length(value).expect("values are shorter than 4 GiB"));
         self.block.extend_from_slice(&key_len.to_le_bytes());
         self.block.extend_from_slice(&value_len.to_le_bytes());
@@ -196,26 +194,21 @@ impl RunWriter {
         if let Some(bloom) = &mut self.bloom {
             bloom.add(key);
         }
-        self.last_key.clear();
-        self.last_key.extend_from_slice(key);
+        if self.is_indexed {
+            self.last_key.clear();
+            self.last_key.extend_from_slice(key);
+        }
         self.entries += 1;
         self.payload_bytes += (key.len() + value.map_or(0, <[u8]>::len)) as u64;
         if self.block.len() >= BLOCK_BYTES { self.close_block() } else { Ok(()) }
     }
 
     fn close_block(&mut self) -> Result<(), SpillError> {
-        if self.block.len() == HEADER_BYTES {
+        if self.block.is_empty() {
             return Ok(());
         }
-        let length = u32::try_from(self.block.len() - HEADER_BYTES).map_err(|_| SpillError::Damaged)?;
-        let crc = crc32fast::hash(&self.block[HEADER_BYTES..]);
-        self.block[..4].copy_from_slice(&length.to_le_bytes());
-        self.block[4..HEADER_BYTES].copy_from_slice(&crc.to_le_bytes());
-        let offset = self.reservation.bytes;
-        self.reservation.grow(self.block.len() as u64)?;
-        self.file.write_all_at(&self.block, offset)?;
-        self.blocks.last_mut().expect("an entry opened the block").length = length;
-        self.block.truncate(HEADER_BYTES);
+        self.blocks.push(Block { place: self.file.append(&self.block)?, key_start: self.key_start });
+        self.block.clear();
         // A block of one very long value is not kept for the next.
         self.block.shrink_to(2 * BLOCK_BYTES);
         Ok(())
@@ -233,7 +226,6 @@ impl RunWriter {
             entries: self.entries,
             payload_bytes: self.payload_bytes,
             recent: Mutex::new(None),
-            reservation: self.reservation,
         })
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Merge, Run, RunWriter, SpillError, SpillSpace};
+use super::{BlockFile, Merge, Run, RunWriter, SpillError, SpillSpace};
 
 /// Runs read at once, a block of each in memory; beyond it they are first merged into longer ones.
 const MERGE_RUNS: usize = 64;
@@ -30,12 +30,19 @@ pub struct Sorter {
     bytes: Vec<u8>,
     places: Vec<Place>,
     runs: Vec<Arc<Run>>,
+    /// The file that new runs are written to. Each pass of merges has its own, which releases the room of the pass before.
+    file: Option<Arc<BlockFile>>,
+    /// The runs before this one have been merged in the present pass.
+    merged: usize,
 }
 
 impl Sorter {
+    /// Memory of an entry beside its key and value, bytes.
+    pub const ENTRY_BYTES: usize = size_of::<Place>();
+
     /// At most `limit_bytes` in memory, and beyond it what the longest entry takes.
     pub fn new(limit_bytes: usize, space: Arc<SpillSpace>) -> Self {
-        Self { space, limit_bytes, bytes: Vec::new(), places: Vec::new(), runs: Vec::new() }
+        Self { space, limit_bytes, bytes: Vec::new(), places: Vec::new(), runs: Vec::new(), file: None, merged: 0 }
     }
 
     /// Whether an entry of that many bytes goes to memory, with nothing on disk.
@@ -55,7 +62,7 @@ impl Sorter {
     /// Adds an entry.
     pub fn push(&mut self, key: &[u8], value: &[u8]) -> Result<(), SpillError> {
         let added = key.len() + value.len() + size_of::<Place>();
-        if !self.places.is_empty() && self.used_bytes() + added > self.limit_bytes {
+        if self.used_bytes() + added > self.limit_bytes {
             self.spill()?;
         }
         let length = |bytes: &[u8]| u32::try_from(bytes.len()).expect("keys and values are shorter than 4 GiB");
@@ -70,9 +77,21 @@ impl Sorter {
         sort_from(0, &mut self.places, &self.bytes);
     }
 
-    fn spill(&mut self) -> Result<(), SpillError> {
+    fn writer(&mut self) -> Result<RunWriter, SpillError> {
+        let file = match &mut self.file {
+            Some(file) => file,
+            empty => empty.insert(BlockFile::new(&self.space)?),
+        };
+        Ok(RunWriter::sequential(file))
+    }
+
+    /// Writes the entries in memory to a run. Their memory is kept for the next ones.
+    pub fn spill(&mut self) -> Result<(), SpillError> {
+        if self.places.is_empty() {
+            return Ok(());
+        }
         self.sort();
-        let mut run = RunWriter::new(&self.space, None)?;
+        let mut run = self.writer()?;
         for place in &self.places {
             run.push(key(&self.bytes, place), Some(value(&self.bytes, place)))?;
         }
@@ -84,23 +103,43 @@ impl Sorter {
         Ok(())
     }
 
+    /// Whether entries have been written to disk.
+    pub fn has_spilled(&self) -> bool {
+        !self.runs.is_empty()
+    }
+
     /// What was added, by key.
-    pub fn finish(mut self) -> Result<Sorted, SpillError> {
+    pub fn finish(self) -> Result<Sorted, SpillError> {
+        Ok(self.finish_while(&|| true)?.expect("nothing stops it"))
+    }
+
+    /// As [`Sorter::finish`]; `None` as soon as `goes_on` returns false during a merge of runs.
+    pub fn finish_while(mut self, goes_on: &dyn Fn() -> bool) -> Result<Option<Sorted>, SpillError> {
         if self.runs.is_empty() {
             self.sort();
-            return Ok(Sorted(Inner::Memory { bytes: self.bytes, places: self.places, next: 0 }));
+            return Ok(Some(Sorted(Inner::Memory { bytes: self.bytes, places: self.places, next: 0 })));
         }
-        if !self.places.is_empty() {
-            self.spill()?;
-        }
-        (self.bytes, self.places) = (Vec::new(), Vec::new());
+        self.spill()?;
+        (self.bytes, self.places, self.file) = (Vec::new(), Vec::new(), None);
         while self.runs.len() > MERGE_RUNS {
-            let some: Vec<_> = self.runs.drain(..MERGE_RUNS.min(self.runs.len() - MERGE_RUNS + 1)).collect();
-            let merged = Merge::of_runs(&some)?.into_run(&self.space, None, false)?;
-            // Merged from the front and put at the front: equal keys keep their order.
-            self.runs.insert(0, Arc::new(merged));
+            if self.merged + 1 >= self.runs.len() {
+                (self.merged, self.file) = (0, None);
+            }
+            let count = MERGE_RUNS.min(self.runs.len() - MERGE_RUNS + 1).min(self.runs.len() - self.merged);
+            let some = self.merged..self.merged + count;
+            let (mut merge, mut run) = (Merge::of_runs(&self.runs[some.clone()])?, self.writer()?);
+            while let Some((key, value)) = merge.entry() {
+                if !goes_on() {
+                    return Ok(None);
+                }
+                run.push(key, value)?;
+                merge.advance()?;
+            }
+            // The result takes the place of its inputs, so that equal keys keep their order.
+            self.runs.splice(some, [Arc::new(run.finish()?)]);
+            self.merged += 1;
         }
-        Ok(Sorted(Inner::Merge { merge: Merge::of_runs(&self.runs)?, started: false }))
+        Ok(Some(Sorted(Inner::Merge { merge: Merge::of_runs(&self.runs)?, started: false })))
     }
 }
 

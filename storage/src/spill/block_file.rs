@@ -1,0 +1,66 @@
+//! [`BlockFile`]: a temporary file of blocks. Runs of entries and the row engine's rows are both stored in it.
+
+use std::fs::{File, OpenOptions};
+use std::os::unix::fs::FileExt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use super::{FILES, SpillError, SpillSpace, USED_BYTES, WRITTEN_BYTES};
+
+/// The place of a block in its file, and its checksum.
+#[derive(Clone, Copy, Debug)]
+pub struct BlockPlace {
+    offset: u64,
+    length: u32,
+    crc: u32,
+}
+
+/// A file without a name that grows by blocks. Several sequences of blocks may share it. Its room is released when it is dropped.
+#[derive(Debug)]
+pub struct BlockFile {
+    file: File,
+    space: Arc<SpillSpace>,
+    /// Its length, all of which counts against `space`.
+    bytes: AtomicU64,
+}
+
+impl BlockFile {
+    /// An empty file in `space`.
+    pub fn new(space: &Arc<SpillSpace>) -> Result<Arc<Self>, SpillError> {
+        let number = FILES.fetch_add(1, Ordering::Relaxed);
+        let path = space.directory.join(format!("spill-{}-{number}.tmp", std::process::id()));
+        let file = OpenOptions::new().read(true).write(true).create_new(true).open(&path)?;
+        std::fs::remove_file(&path)?;
+        Ok(Arc::new(Self { file, space: Arc::clone(space), bytes: AtomicU64::new(0) }))
+    }
+
+    /// Appends a block of less than 4 GiB. Fails beyond the limit of the space.
+    pub fn append(&self, block: &[u8]) -> Result<BlockPlace, SpillError> {
+        let length = u32::try_from(block.len()).map_err(|_| SpillError::Limit { limit_bytes: u32::MAX.into() })?;
+        let bytes = u64::from(length);
+        let offset = self.bytes.fetch_add(bytes, Ordering::Relaxed);
+        USED_BYTES.fetch_add(bytes, Ordering::Relaxed);
+        WRITTEN_BYTES.fetch_add(bytes, Ordering::Relaxed);
+        let limit_bytes = self.space.limit_bytes;
+        if self.space.used_bytes.fetch_add(bytes, Ordering::Relaxed).saturating_add(bytes) > limit_bytes {
+            return Err(SpillError::Limit { limit_bytes });
+        }
+        self.file.write_all_at(block, offset)?;
+        Ok(BlockPlace { offset, length, crc: crc32fast::hash(block) })
+    }
+
+    /// Replaces `block` by the block at `place`.
+    pub fn read(&self, place: BlockPlace, block: &mut Vec<u8>) -> Result<(), SpillError> {
+        block.resize(place.length as usize, 0);
+        self.file.read_exact_at(block, place.offset)?;
+        if crc32fast::hash(block) == place.crc { Ok(()) } else { Err(SpillError::Damaged) }
+    }
+}
+
+impl Drop for BlockFile {
+    fn drop(&mut self) {
+        let bytes = *self.bytes.get_mut();
+        self.space.used_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        USED_BYTES.fetch_sub(bytes, Ordering::Relaxed);
+    }
+}
