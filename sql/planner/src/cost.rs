@@ -15,6 +15,8 @@ pub(super) const LOOKUP: f64 = 0.25;
 pub(super) const RANDOM_MISS: f64 = 4.0;
 /// The same for a page of a scan, whose neighbours come with it.
 pub(super) const SEQUENTIAL_MISS: f64 = 2.0;
+/// The greatest cost of a scan that may stand in for an index search: that of some hundred rows.
+pub(super) const SMALL_SCAN: f64 = 5.0;
 /// Putting a row into a hash table.
 pub(super) const HASH_BUILD: f64 = 0.02;
 /// Probing a hash table with a row.

@@ -3,6 +3,7 @@
 
 use crate::binder::logical::Rel;
 use crate::binder::scalar::{ColumnId, Scalar};
+use crate::plan::{self, Node, Plan};
 
 /// Merges all such CTEs of a statement.
 pub(super) fn merge(rel: &mut Rel, output: &mut [ColumnId]) {
@@ -46,6 +47,28 @@ pub(super) fn merge(rel: &mut Rel, output: &mut [ColumnId]) {
             *column = renamed(*column, &renames);
         }
     }
+}
+
+/// The cost of one of the CTEs of a query. Rows are computed on demand, so a LIMIT over its only scan saves a part of it.
+pub(super) fn cost_as_read(cte: &plan::Cte, all: &[plan::Cte], query: &Plan) -> f64 {
+    let Plan { startup_cost, total_cost, .. } = cte.plan;
+    let is_scan = |plan: &Plan| matches!(plan.node, Node::CteScan { id } if id == cte.id);
+    let (mut plan, mut share) = (query, 1.0);
+    while let Node::Limit { input, .. } | Node::Project { input, .. } | Node::Filter { input, .. } = &plan.node {
+        if matches!(plan.node, Node::Limit { .. }) {
+            share *= (plan.rows / input.rows.max(1.0)).min(1.0);
+        }
+        plan = input;
+    }
+    if !is_scan(plan) || cte.plan.result_relation().is_some() {
+        return total_cost;
+    }
+    let mut scans = 0;
+    let others = all.iter().flat_map(|other| other.recursive.iter().map(|(term, _)| term).chain([&other.plan]));
+    for reader in others.chain([query]) {
+        reader.for_each_node(&mut |node| scans += usize::from(is_scan(node)));
+    }
+    if scans == 1 { startup_cost + (total_cost - startup_cost) * share } else { total_cost }
 }
 
 fn renamed(id: ColumnId, renames: &[(ColumnId, ColumnId)]) -> ColumnId {

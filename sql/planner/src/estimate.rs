@@ -60,7 +60,7 @@ impl Planner<'_> {
     }
 
     fn statistics(&self, id: ColumnId) -> Option<&ColumnStatistics> {
-        let (table, position) = self.columns.table_column(id)?;
+        let (table, position) = self.source_column(id)?;
         table.statistics.as_ref()?.columns.get(position)
     }
 
@@ -69,9 +69,9 @@ impl Planner<'_> {
         self.statistics(id).is_some()
     }
 
-    /// Distinct values of a column in its table.
+    /// Distinct values of a column in the table that it comes from.
     pub(super) fn distinct(&self, id: ColumnId) -> f64 {
-        let Some((table, position)) = self.columns.table_column(id) else { return cost::UNKNOWN_DISTINCT };
+        let Some((table, position)) = self.columns.table_column(id) else { return self.derived_distinct(id) };
         let rows = self.table_rows(table);
         if is_unique(table, position) {
             return rows;
@@ -261,7 +261,7 @@ impl Planner<'_> {
 
     /// Share of rows whose column has a value.
     fn equal_to(&self, id: ColumnId, value: &Scalar) -> f64 {
-        let Some((table, position)) = self.columns.table_column(id) else { return EQUAL };
+        let Some((table, position)) = self.source_column(id) else { return 1.0 / self.distinct(id).max(1.0) };
         if is_unique(table, position) {
             return 1.0 / self.table_rows(table);
         }

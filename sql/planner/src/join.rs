@@ -11,7 +11,7 @@ use super::physical::{Demand, Physical, want};
 use crate::binder::logical::Rel;
 use crate::binder::scalar::{ColumnId, Scalar};
 use crate::error::{Result, SqlError};
-use crate::plan::{JoinKind, Node};
+use crate::plan::{JoinKind, Node, Plan};
 
 /// Keys of an equality: left side, right side, NULLs equal.
 type HashKeys<'s> = (&'s Scalar, &'s Scalar, bool);
@@ -19,6 +19,17 @@ type HashKeys<'s> = (&'s Scalar, &'s Scalar, bool);
 /// Whether a hash join of this kind may be made with its sides exchanged.
 pub(super) fn may_exchange(kind: JoinKind) -> bool {
     matches!(kind, JoinKind::Inner | JoinKind::Left | JoinKind::Full)
+}
+
+/// Whether a plan finds its rows through indexes. It may scan small tables, such as the empty parent of a hierarchy.
+fn is_indexed(plan: &Plan) -> bool {
+    let mut scans = false;
+    plan.for_each_node(&mut |node| match node.node {
+        Node::SeqScan { .. } => scans |= node.total_cost > cost::SMALL_SCAN,
+        Node::CteScan { .. } => scans = true,
+        _ => {}
+    });
+    !scans
 }
 
 impl Planner<'_> {
@@ -47,9 +58,11 @@ impl Planner<'_> {
         let mut plans: Vec<Option<Physical>> = Vec::with_capacity(graph.leaves.len());
         for leaf in &graph.leaves {
             let table_rows = leaf.scan().map(|(scan, _)| self.table_rows(&scan.table));
+            let is_single = self.is_single_row(leaf.rel);
             if leaf.lateral {
                 infos.push(LeafInfo {
-                    rows: cost::FUNCTION_ROWS,
+                    is_single,
+                    rows: if is_single { 1.0 } else { cost::FUNCTION_ROWS },
                     cost: cost::FUNCTION_ROWS * cost::ROW,
                     table_rows: None,
                     lookup: None,
@@ -60,7 +73,7 @@ impl Planner<'_> {
             let own: Vec<ColumnId> = wanted.iter().copied().filter(|id| leaf.columns.contains(*id)).collect();
             let plan = self.plan_rel(leaf.rel, &Demand::all(&own))?;
             let (rows, cost) = (plan.plan.rows.max(1.0), plan.plan.total_cost);
-            infos.push(LeafInfo { rows, cost, table_rows, lookup: None });
+            infos.push(LeafInfo { is_single, rows, cost, table_rows, lookup: None });
             plans.push(Some(plan));
         }
         for (at, info) in infos.iter_mut().enumerate() {
@@ -88,7 +101,7 @@ impl Planner<'_> {
                 }
             }
             let other_choices = Orderer::new(self, &other, &other_infos).solve();
-            let cost_of = |choices: &HashMap<Leaves, Choice>| choices.get(&all).map_or(f64::INFINITY, |c| c.cost);
+            let cost_of = |choices: &HashMap<Leaves, Choice>| choices.get(&all).map_or((u32::MAX, 0.0), Choice::rank);
             if cost_of(&other_choices) >= cost_of(&choices) {
                 continue;
             }
@@ -249,8 +262,9 @@ impl Planner<'_> {
         self.outer.push((0..self.columns.infos.len()).filter(|id| read.contains(*id)).collect());
         let planned = self.plan_rel(&rel, &Demand::all(&own));
         self.outer.pop();
-        let cost = planned?.plan.total_cost;
-        Ok((cost < whole).then_some(Lookup { requires, cost, rel }))
+        let plan = planned?.plan;
+        let cost = plan.total_cost;
+        Ok((cost < whole).then(|| Lookup { requires, cost, rel, is_indexed: is_indexed(&plan) }))
     }
 
     /// The keys of an equality between other columns and those of `right`: other side first.

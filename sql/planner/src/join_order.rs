@@ -1,5 +1,8 @@
 //! Join ordering: dynamic programming over sets of leaves while they are few, greedy beyond. Only numbers are handled
 //! here; the plan of the order chosen is built by [`super::join`].
+//!
+//! A loop without an index takes quadratic time if its inputs were underestimated. So the order with the fewest such loops wins, whatever
+//! its cost. A loop does not count if one of its inputs is certain to have at most one row.
 
 use hashbrown::HashMap;
 
@@ -31,8 +34,19 @@ pub(super) enum Method {
 pub(super) struct Choice {
     pub rows: f64,
     pub cost: f64,
+    /// Its loops without an index.
+    loops: u32,
+    /// It is certain to have at most one row.
+    is_single: bool,
     /// Left set, right set, method; none for a single leaf.
     pub split: Option<(Leaves, Leaves, Method)>,
+}
+
+impl Choice {
+    /// The order of preference: less is better.
+    pub fn rank(&self) -> (u32, f64) {
+        (self.loops, self.cost)
+    }
 }
 
 /// Two sets that may be joined next.
@@ -42,12 +56,16 @@ struct Pair {
     right: Leaves,
     /// Whether a condition joins them.
     connected: bool,
+    /// Whether their join is a loop without an index.
+    is_loop: bool,
     choice: Choice,
 }
 
 /// What is known of a leaf.
 #[derive(Clone, Debug)]
 pub(super) struct LeafInfo {
+    /// It is certain to have at most one row.
+    pub is_single: bool,
     /// Rows after its own predicates.
     pub rows: f64,
     /// Cost of its own best plan.
@@ -67,6 +85,8 @@ pub(super) struct Lookup {
     pub cost: f64,
     /// The leaf with the condition of its join moved in.
     pub rel: Rel,
+    /// Whether it reads through indexes. Otherwise it serves only a single left row.
+    pub is_indexed: bool,
 }
 
 /// Costs of the joins of one graph.
@@ -82,6 +102,7 @@ impl<'p, 'c, 'g, 'r> Orderer<'p, 'c, 'g, 'r> {
     pub fn new(planner: &'p Planner<'c>, graph: &'g JoinGraph<'r>, infos: &'g [LeafInfo]) -> Self {
         let mut orderer = Self { planner, graph, infos, selectivities: Vec::new() };
         orderer.selectivities = orderer.condition_selectivities();
+        orderer.bound_by_rows();
         orderer
     }
 
@@ -130,12 +151,36 @@ impl<'p, 'c, 'g, 'r> Orderer<'p, 'c, 'g, 'r> {
         selectivities
     }
 
+    /// The equalities between a derived table and another leaf are not independent either. Their columns together cannot have more
+    /// distinct values than the larger side has rows.
+    fn bound_by_rows(&mut self) {
+        let (graph, infos) = (self.graph, self.infos);
+        for (first, condition) in graph.conditions.iter().enumerate() {
+            if condition.leaves.count_ones() != 2 || condition.sides.is_none() {
+                continue;
+            }
+            let pair = [condition.leaves.trailing_zeros(), condition.leaves.ilog2()].map(|at| &infos[at as usize]);
+            let equates =
+                |at: &usize| graph.conditions[*at].leaves == condition.leaves && graph.conditions[*at].sides.is_some();
+            if pair.iter().all(|info| info.table_rows.is_some()) || (0..first).any(|at| equates(&at)) {
+                continue;
+            }
+            let [a, b] = pair.map(|info| info.table_rows.unwrap_or(info.rows));
+            let together: f64 =
+                (first..graph.conditions.len()).filter(equates).map(|at| self.selectivities[at]).product();
+            if together > 0.0 {
+                self.selectivities[first] *= (1.0 / a.max(b) / together).max(1.0);
+            }
+        }
+    }
+
     /// The best choice for every set reached.
     pub fn solve(&self) -> HashMap<Leaves, Choice> {
         let count = self.graph.leaves.len();
         let mut best: HashMap<Leaves, Choice> = HashMap::new();
         for (at, info) in self.infos.iter().enumerate() {
-            best.insert(1 << at, Choice { rows: info.rows, cost: info.cost, split: None });
+            let LeafInfo { rows, cost, is_single, .. } = *info;
+            best.insert(1 << at, Choice { rows, cost, loops: 0, is_single, split: None });
         }
         if count <= EXHAUSTIVE {
             self.exhaustive(&mut best)
@@ -162,7 +207,7 @@ impl<'p, 'c, 'g, 'r> Orderer<'p, 'c, 'g, 'r> {
                         && (l.split.is_some() || self.may_start(left))
                     {
                         let choice = self.join(set, left, right, l, r);
-                        if found.as_ref().is_none_or(|found| choice.cost < found.cost) {
+                        if found.as_ref().is_none_or(|found| choice.rank() < found.rank()) {
                             found = Some(choice);
                         }
                     }
@@ -187,7 +232,7 @@ impl<'p, 'c, 'g, 'r> Orderer<'p, 'c, 'g, 'r> {
         }
         while parts.len() > 1 {
             let order = |a: &&Pair, b: &&Pair| {
-                let connected = b.connected.cmp(&a.connected);
+                let connected = b.connected.cmp(&a.connected).then(a.is_loop.cmp(&b.is_loop));
                 connected.then(a.choice.rows.total_cmp(&b.choice.rows)).then(a.choice.cost.total_cmp(&b.choice.cost))
             };
             let Some(Pair { left, right, choice, .. }) = pairs.iter().min_by(order).cloned() else { return };
@@ -205,7 +250,8 @@ impl<'p, 'c, 'g, 'r> Orderer<'p, 'c, 'g, 'r> {
         for (left, right) in others.iter().flat_map(|other| [(*other, new), (new, *other)]) {
             if self.allowed(left, right) && (left.count_ones() > 1 || self.may_start(left)) {
                 let choice = self.join(left | right, left, right, &best[&left], &best[&right]);
-                pairs.push(Pair { left, right, connected: self.connected(left, right), choice });
+                let is_loop = choice.loops > best[&left].loops + best[&right].loops;
+                pairs.push(Pair { left, right, connected: self.connected(left, right), is_loop, choice });
             }
         }
     }
@@ -307,6 +353,7 @@ impl<'p, 'c, 'g, 'r> Orderer<'p, 'c, 'g, 'r> {
         if single
             && let Some(lookup) = &self.infos[right.trailing_zeros() as usize].lookup
             && lookup.requires & !left == 0
+            && (lookup.is_indexed || l.is_single)
         {
             let cost = l.cost + l.rows * lookup.cost + output;
             if cost < best.0 {
@@ -339,7 +386,11 @@ impl<'p, 'c, 'g, 'r> Orderer<'p, 'c, 'g, 'r> {
                 best = (looped, Method::NestedLoop);
             }
         }
-        Choice { rows, cost: best.0, split: Some((left, right, best.1)) }
+        // A lateral leaf has no other method in any order.
+        let is_loop = best.1 == Method::NestedLoop && !lateral && !l.is_single && !r.is_single;
+        let loops = l.loops + r.loops + u32::from(is_loop);
+        let is_single = l.is_single && (r.is_single || matches!(kind, JoinKind::Semi | JoinKind::Anti));
+        Choice { rows, cost: best.0, loops, is_single, split: Some((left, right, best.1)) }
     }
 
     fn has_equality(&self, left: Leaves, right: Leaves) -> bool {

@@ -28,6 +28,7 @@ mod cost;
 mod ctes;
 mod decorrelate;
 mod deparse;
+mod derived;
 mod estimate;
 mod explain;
 mod explain_buffers;
@@ -49,6 +50,7 @@ pub mod plan;
 mod pushdown;
 mod search;
 mod simplify;
+mod single_row;
 mod special_indexes;
 pub mod stored;
 mod subquery;
@@ -92,6 +94,7 @@ pub(crate) struct Planner<'c> {
     outer: Vec<Vec<ColumnId>>,
     /// Estimated rows of CTEs by id.
     cte_rows: Vec<f64>,
+    derived: derived::DerivedColumns,
     /// Columns that an outer join or a grouping set may fill with NULL.
     null_extended: ColumnSet,
     /// Columns of rows to be changed or locked whose long values nothing reads.
@@ -115,6 +118,7 @@ impl<'c> Planner<'c> {
             parameters,
             outer: Vec::new(),
             cte_rows: Vec::new(),
+            derived: Default::default(),
             null_extended: ColumnSet::default(),
             unread: ColumnSet::default(),
             run_once: Vec::new(),
@@ -160,7 +164,8 @@ pub fn plan_bound(bound: Bound, context: &PlanContext<'_>) -> Result<PlannedStat
     }
     subquery::run_locking_once(&mut rel);
     rel.for_each_rel_mut(&mut |rel| note_null_extended(rel, &mut planner.null_extended));
-    let rel = planner.optimize(rel);
+    let mut rel = planner.optimize(rel);
+    planner.derived = derived::DerivedColumns::of(&mut rel);
     let mut plan = match kind {
         StatementKind::Select if !writes => planner.plan_for_both_engines(&rel, &output)?,
         _ => planner.arranged(&rel, &output)?,

@@ -231,6 +231,9 @@ impl Planner<'_> {
                         self.cte_rows.resize(cte.id + 1, cost::FUNCTION_ROWS);
                     }
                     self.cte_rows[cte.id] = base.rows;
+                    if cte.recursive.is_none() && self.is_single_row(&cte.query) {
+                        self.derived.single_ctes.insert(cte.id);
+                    }
                     let recursive = match &cte.recursive {
                         Some((term, output, all)) => {
                             self.cte_rows[cte.id] = base.rows * 10.0;
@@ -242,7 +245,7 @@ impl Planner<'_> {
                 }
                 let input = self.plan_rel(input, &Demand { order: &[], ..*demand })?;
                 let (rows, startup, total) = (input.plan.rows, input.plan.startup_cost, input.plan.total_cost);
-                let extra: f64 = planned.iter().map(|cte| cte.plan.total_cost).sum();
+                let extra: f64 = planned.iter().map(|cte| super::ctes::cost_as_read(cte, &planned, &input.plan)).sum();
                 let node = Node::With { ctes: planned, input: Box::new(input.plan) };
                 Ok(self.physical(node, input.layout, rows, startup + extra, total + extra))
             }
