@@ -150,7 +150,7 @@ async fn a_flood_of_connections_is_bounded_and_superusers_get_in() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn statements_beyond_their_memory_set_rows_aside_or_are_ended() {
+async fn statements_beyond_their_memory_spill() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let program = Program::start(directory.path());
     let client = program.connect().await;
@@ -167,24 +167,19 @@ async fn statements_beyond_their_memory_set_rows_aside_or_are_ended() {
         (format!("SELECT count(*) FROM ({more}) AS v JOIN ({many}) AS w ON w.t = v.t"), 6000),
         (format!("SELECT count(*) FROM ({more}) AS v LEFT JOIN ({many}) AS w ON w.t = v.t WHERE w.t IS NULL"), 500),
         (format!("SELECT count(*) FROM (SELECT t FROM ({many}) AS v UNION SELECT t FROM ({more}) AS w) AS u"), 6500),
+        (format!("SELECT count(DISTINCT t) FROM ({many}) AS w"), 6000),
+        (
+            format!("SELECT count(*) FROM (SELECT t FROM ({many}) AS v INTERSECT SELECT t FROM ({more}) AS w) AS i"),
+            6000,
+        ),
+        (format!("SELECT count(*) FROM ({more}) AS v WHERE t NOT IN (SELECT t FROM ({many}) AS w)"), 500),
+        (format!("SELECT max(n) FROM (SELECT count(t) OVER () AS n FROM ({more}) AS w) AS c"), 6500),
     ] {
         let rows: i64 = client.query_one(&statement, &[]).await.expect(&statement).get(0);
         assert_eq!(rows, expected, "{statement}");
-    }
-    // What cannot do so is ended.
-    for statement in [
-        format!("SELECT count(DISTINCT t) FROM ({}) AS w", wide(200_000)),
-        format!(
-            "SELECT count(*) FROM (SELECT t FROM ({0}) AS v INTERSECT SELECT t FROM ({0}) AS w) AS i",
-            wide(200_000)
-        ),
-    ] {
-        let failed = client.query(&statement, &[]).await.map(|rows| rows.len());
-        assert_eq!(state(failed), "53200", "{statement}");
         assert_eq!(other.query_one("SELECT 1", &[]).await.expect("it lives").get::<_, i32>(0), 1);
-        assert_eq!(client.query_one("SELECT 2", &[]).await.expect("it lives").get::<_, i32>(0), 2);
     }
-    // A sort of as many rows spills.
+    // A sort spills.
     let sorted = format!("SELECT count(*) FROM (SELECT g FROM ({}) AS w ORDER BY t OFFSET 10) AS s", wide(20_000));
     let rows: i64 = client.query_one(&sorted, &[]).await.expect("it spills").get(0);
     assert_eq!(rows, 19_990);

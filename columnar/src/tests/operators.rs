@@ -55,7 +55,8 @@ fn only_the_chosen_partitions_are_read() {
          CREATE TABLE p2 PARTITION OF p FOR VALUES IN (2); INSERT INTO p VALUES (1, 1.5), (2, 2.25), (2, NULL)",
     );
     for (bound, read) in [(0, 2), (1, 1), (2, 0)] {
-        let explained = check_whole(session, &format!("SELECT sum(n), count(*) FROM p WHERE k > (SELECT {bound} OFFSET 0)"));
+        let explained =
+            check_whole(session, &format!("SELECT sum(n), count(*) FROM p WHERE k > (SELECT {bound} OFFSET 0)"));
         assert_eq!(explained.matches("1 segments").count(), read, "{explained}");
     }
 }
@@ -71,13 +72,16 @@ fn operators_spill_or_leave_their_part_to_the_row_engine() {
     let sorted = format!("SELECT id, row_number() OVER (ORDER BY pad, id) AS v FROM {pairs} AS p");
     assert!(check_whole(session, &checksum(&sorted)).contains("bytes spilled"));
     let groups = format!("(SELECT id, min(pad) AS pad FROM {pairs} AS p GROUP BY id)");
-    let join = format!("SELECT count(*), max(l.pad), max(r.pad) FROM {groups} l LEFT JOIN {groups} r ON l.id = r.id + 900 AND l.pad < r.pad");
+    let join = format!(
+        "SELECT count(*), max(l.pad), max(r.pad) FROM {groups} l LEFT JOIN {groups} r ON l.id = r.id + 900 AND l.pad < r.pad"
+    );
     assert!(check_whole(session, &join).contains("run again with operators that spill"));
     // Another statement has taken all the memory.
     let taken = server.hash_memory.spill_threshold_bytes();
     server.hash_memory.force_take(taken);
     check_whole(session, "SELECT kind, count(*) FROM t GROUP BY 1 ORDER BY 1");
-    let explained = check(session, "SELECT count(DISTINCT a.id * 20000 + b.id) FROM t a JOIN t b USING (day) WHERE a.id < 4000");
+    let explained =
+        check(session, "SELECT count(DISTINCT a.id * 20000 + b.id) FROM t a JOIN t b USING (day) WHERE a.id < 4000");
     assert!(explained.contains("not used") && explained.contains("need more memory"), "{explained}");
     server.hash_memory.give_back(taken);
 }

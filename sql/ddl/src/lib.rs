@@ -69,6 +69,7 @@ mod privilege;
 mod progress;
 mod range_type;
 mod recluster;
+mod refresh_changes;
 mod relabel;
 mod role;
 mod routine;

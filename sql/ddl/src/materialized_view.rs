@@ -1,10 +1,7 @@
 //! Materialized views: tables that hold the rows of a query. REFRESH runs it again.
 
-use std::hash::BuildHasher;
 use std::sync::Arc;
 
-use foldhash::quality::FixedState;
-use hashbrown::HashMap;
 use syntax::ast::{CreateTableAs, Persistence, Refresh};
 
 use super::create_table::add_column;
@@ -13,12 +10,7 @@ use super::transaction::{DdlTransaction, qualified, undefined_relation};
 use super::view::{define, name_columns};
 use crate::catalog::{Column, Materialized, Relation, Table};
 use crate::error::{Result, SqlError, SqlState};
-use crate::executor::{Reservation, row_bytes};
-use crate::plan::Plan;
 use crate::store::TableLockMode;
-use crate::table::{RowCodec, TableAccess};
-use crate::types::codec::encode_value;
-use crate::types::{Datum, Row};
 
 fn unsupported(message: &str) -> SqlError {
     SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
@@ -130,57 +122,4 @@ fn replace_rows(
         }
     }
     Ok(())
-}
-
-/// What tells rows apart that are not stored the same.
-fn digest(row: &[Datum]) -> [u64; 2] {
-    let mut bytes = Vec::new();
-    for value in row {
-        let start = bytes.len();
-        bytes.extend([0; 5]);
-        if !value.is_null() {
-            encode_value(value, &mut bytes);
-            bytes[start] = 1;
-            let length = (bytes.len() - start) as u32;
-            bytes[start + 1..start + 5].copy_from_slice(&length.to_le_bytes());
-        }
-    }
-    [1, 2].map(|seed| FixedState::with_seed(seed).hash_one(&bytes))
-}
-
-impl DdlTransaction<'_> {
-    /// Makes the rows of a table those of a plan: deletes what it does not give and inserts what is not there.
-    fn change_rows(&self, table: &Arc<Table>, plan: Arc<Plan>) -> Result<()> {
-        self.context.manager.require_same_rows(table, &**self.context.transaction)?;
-        let decoders = RowCodec::new(table).all_decoders(&[]);
-        let mut memory = Reservation::new(self.context.hash_memory);
-        let mut old: HashMap<[u64; 2], u32> = HashMap::new();
-        self.for_each_decoded(table, &decoders, &mut |_, row, _| {
-            memory.grow(size_of::<([u64; 2], u32)>())?;
-            *old.entry(digest(row)).or_default() += 1;
-            Ok(())
-        })?;
-        let (mut execution, mut row, mut added) = (self.execute(plan)?, Row::new(), Vec::new());
-        while execution.next(&mut row)? {
-            match old.get_mut(&digest(&row)) {
-                Some(left) if *left > 0 => *left -= 1,
-                _ => {
-                    memory.grow(row_bytes(&row))?;
-                    added.push(std::mem::take(&mut row));
-                }
-            }
-        }
-        drop(execution);
-        let statement = self.statement();
-        let (access, context) = (TableAccess::new(table, self.context.eval), self.write_context(&statement));
-        self.for_each_decoded(table, &decoders, &mut |key, row, stored| match old.get_mut(&digest(row)) {
-            Some(left) if *left > 0 => {
-                *left -= 1;
-                let long_values = access.codec().long_values(stored.unwrap_or_default())?;
-                access.delete(context, key, (row, long_values))
-            }
-            _ => Ok(()),
-        })?;
-        added.iter().try_for_each(|row| access.insert(context, row).map(drop))
-    }
 }

@@ -3,10 +3,13 @@
 mod cte;
 mod expression;
 mod wanted;
+mod window;
 mod write;
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
+
+use storage::key::KeyOrder;
 
 use super::RowWriter;
 use super::actuals::identity;
@@ -16,9 +19,7 @@ use super::operators::*;
 use crate::catalog::{Index, Table};
 use crate::error::{Result, SqlError};
 use crate::functions::EvalContext;
-use crate::plan::{
-    self, AggregateCall, Expr, IndexRange, JoinKind, Plan, RangeEnd, ScanOutput, SortKey, WindowFunction,
-};
+use crate::plan::{self, AggregateCall, Expr, IndexRange, JoinKind, Plan, RangeEnd, ScanOutput, SortKey};
 use crate::table::{ForeignKeyAccess, IndexAccess, TableAccess};
 use crate::types::DataType;
 
@@ -390,16 +391,7 @@ impl Compiler {
                     sets: sets.collect(),
                 })
             }
-            plan::Node::Window { input, calls } => {
-                let width = input.columns.len();
-                let input = self.boxed(input)?;
-                let mut codes: Vec<WindowCallCode> = Vec::new();
-                for (number, call) in calls.iter().enumerate() {
-                    let previous = number.checked_sub(1).map(|previous| &calls[previous]);
-                    codes.push(self.window_call(call, previous, width)?);
-                }
-                Arc::new(WindowCode { input, calls: codes, width })
-            }
+            plan::Node::Window { input, calls } => self.windows(input, calls)?,
             plan::Node::Distinct { input, on: None } => Arc::new(DistinctCode { input: self.boxed(input)? }),
             plan::Node::Distinct { input, on: Some(on) } => {
                 Arc::new(DistinctOnCode { input: self.boxed(input)?, on: self.exprs(on)? })
@@ -456,15 +448,10 @@ impl Compiler {
     }
 
     fn aggregate(&mut self, call: &AggregateCall) -> Result<AggregateFunctionCode> {
-        let order = if call.order_by.is_empty() {
-            None
-        } else {
-            // Keys stand behind the arguments, in order.
-            let width = call.args.len();
-            let positions = (0..call.order_by.len()).map(|key| CompiledExpr::Column(width + key)).collect();
-            let keys = call.order_by.iter().map(|key| self.expr(&key.expr)).collect::<Result<Vec<_>>>()?;
-            Some((SortOrder::new(&call.order_by, positions, width), keys))
-        };
+        let order = call.order_by.iter().map(|key| {
+            Ok((self.expr(&key.expr)?, KeyOrder { descending: key.descending, nulls_first: key.nulls_first }))
+        });
+        let order = order.collect::<Result<_>>()?;
         Ok(AggregateFunctionCode {
             function: self.called(&call.function),
             args: self.exprs(&call.args)?,
@@ -473,49 +460,6 @@ impl Compiler {
             distinct: call.distinct,
             filter: self.optional(call.filter.as_ref())?,
             order,
-        })
-    }
-
-    fn window_call(
-        &mut self,
-        call: &plan::WindowCall,
-        previous: Option<&plan::WindowCall>,
-        width: usize,
-    ) -> Result<WindowCallCode> {
-        let partition: Vec<SortKey> = call
-            .partition_by
-            .iter()
-            .map(|expr| SortKey { expr: expr.clone(), descending: false, nulls_first: false })
-            .collect();
-        let window = |call: &plan::WindowCall| format!("{:?} {:?}", call.partition_by, call.order_by);
-        Ok(WindowCallCode {
-            function: match &call.function {
-                WindowFunction::RowNumber => WindowFunctionCode::RowNumber,
-                WindowFunction::Rank => WindowFunctionCode::Rank,
-                WindowFunction::DenseRank => WindowFunctionCode::DenseRank,
-                WindowFunction::PercentRank => WindowFunctionCode::PercentRank,
-                WindowFunction::CumeDist => WindowFunctionCode::CumeDist,
-                WindowFunction::Ntile => WindowFunctionCode::Ntile,
-                WindowFunction::Lag => WindowFunctionCode::Lag,
-                WindowFunction::Lead => WindowFunctionCode::Lead,
-                WindowFunction::FirstValue => WindowFunctionCode::FirstValue,
-                WindowFunction::LastValue => WindowFunctionCode::LastValue,
-                WindowFunction::NthValue => WindowFunctionCode::NthValue,
-                WindowFunction::Aggregate(aggregate) => {
-                    WindowFunctionCode::Aggregate(Box::new(self.aggregate(aggregate)?))
-                }
-            },
-            args: self.exprs(&call.args)?,
-            partition: self.order(&partition, width)?,
-            order: self.order(&call.order_by, width)?,
-            ordered: !call.order_by.is_empty(),
-            same_window: previous.is_some_and(|previous| window(previous) == window(call)),
-            frame: call.frame.try_map(&mut |expr| self.expr(expr))?,
-            edges: call.order_by.first().map(|key| {
-                let column =
-                    SortKey { expr: Expr::Column { index: 0, data_type: key.expr.data_type() }, ..key.clone() };
-                SortOrder::new(&[column], vec![CompiledExpr::Column(0)], 1)
-            }),
         })
     }
 

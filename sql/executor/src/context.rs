@@ -87,7 +87,7 @@ impl Context {
             Arc::make_mut(&mut exec.eval).statement = Some(exec.statement.clone());
         }
         Self {
-            charged: RefCell::new(Some(Reservation::new(&exec.hash_memory))),
+            charged: RefCell::new(Some(Reservation::for_hash_table(&exec.hash_memory, exec.work_mem_bytes))),
             eval: Arc::clone(&exec.eval),
             exec: Some(exec),
             operands: RefCell::default(),
@@ -268,19 +268,26 @@ impl Context {
         &self.ctes[slot]
     }
 
-    /// An account for the memory of one hash table, which closes with it.
-    pub(crate) fn reservation(&self) -> Reservation {
-        Reservation::new(&self.exec().hash_memory)
+    /// The memory of one hash table.
+    pub(crate) fn hash_table_memory(&self) -> Reservation {
+        Reservation::for_hash_table(&self.exec().hash_memory, self.exec().work_mem_bytes)
     }
 
-    /// Memory for an operator that sets rows aside when there is no more: it always gets `work_mem`.
-    pub(super) fn spilling_reservation(&self) -> Reservation {
-        Reservation::with_floor(&self.exec().hash_memory, self.exec().work_mem_bytes)
+    /// The memory of one sort or buffer.
+    pub(crate) fn work_memory(&self) -> Reservation {
+        Reservation::new(&self.exec().hash_memory, self.exec().work_mem_bytes)
     }
 
-    /// Accounts for memory held until the execution ends; 53200 beyond the limit.
-    pub(crate) fn charge(&self, bytes: usize) -> Result<()> {
-        self.charged.borrow_mut().as_mut().map_or(Ok(()), |charged| charged.grow(bytes))
+    /// Counts memory that is held until the execution ends and cannot be spilled.
+    pub(crate) fn charge(&self, bytes: usize) {
+        if let Some(charged) = self.charged.borrow_mut().as_mut() {
+            charged.grow(bytes);
+        }
+    }
+
+    /// Counts the memory of a cache that is held until the execution ends; false: there is no room for it.
+    pub(crate) fn try_charge(&self, bytes: usize) -> bool {
+        self.charged.borrow_mut().as_mut().is_none_or(|charged| charged.try_grow(bytes))
     }
 
     pub(super) fn is_measured(&self) -> bool {

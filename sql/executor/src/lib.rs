@@ -12,9 +12,8 @@
 //! - An operator fills a row of its caller's: no allocation per row on its own account.
 //! - Expressions read the operator's input row. Rows of enclosing queries lie on a stack in `Context`: a
 //!   subquery or the right side of a lateral join runs with the row pushed.
-//! - Sorts and materialised results spill to temporary files beyond `work_mem`. Hash tables share one limit
-//!   ([`HashMemory`]). Beyond it, joins, GROUP BY, DISTINCT and UNION spill to partitions, and the others end their
-//!   statement with 53200.
+//! - Hash tables, sorts and buffers share one limit ([`HashMemory`]). Beyond it, and sorts and buffers also beyond `work_mem`, they
+//!   spill to temporary files (`spill`).
 //! - Every loop over rows polls the interrupt flag, through the cursor loops of the scans and in each loop
 //!   that runs over rows in memory.
 
@@ -38,21 +37,18 @@ mod compile;
 mod context;
 pub mod copy;
 pub mod engine;
-pub mod entry_sorter;
 mod expr;
 mod hierarchy;
 mod memory;
 mod operators;
-mod partitions;
 mod read_ahead;
 mod references;
 mod row_program;
 mod row_writer;
-mod rows;
 mod runner;
 mod scroll;
 mod simple_expr;
-mod spool;
+mod spill;
 pub mod table;
 mod trigger;
 mod uniqueness;
@@ -77,12 +73,11 @@ pub use references::{DeletedKeys, TakenKey};
 pub use row_program::RowExpr;
 pub(crate) use row_program::RowProgram;
 pub(crate) use row_writer::{InsertBuffer, RowWriter};
-use rows::{RowBuffer, RowPosition};
-pub use rows::{read_tagged, write_tagged};
 pub use runner::StatementRunner;
 pub use scroll::{Keep, Scroll, Scrolled};
 pub use simple_expr::{Evaluator, SimpleExpr};
-pub use spool::Spool;
+use spill::{RowBuffer, RowPosition};
+pub use spill::{Spool, entry_sorter, read_tagged, write_tagged};
 pub use trigger::{AfterTriggers, DeferredEvent, EventLog, TransitionTables, TriggerCall};
 
 use crate::catalog::Catalog;
@@ -113,7 +108,7 @@ pub struct ExecContext {
     pub row_ids: Arc<RowIds>,
     /// Memory of one sort or materialised result before it goes to a temporary file, bytes.
     pub work_mem_bytes: usize,
-    /// What hash tables may take.
+    /// The limit that the hash tables, sorts and buffers of all statements share.
     pub hash_memory: Arc<HashMemory>,
     /// Where temporary files are made.
     pub temporary_directory: Arc<Path>,

@@ -1,13 +1,40 @@
-//! [`HashMemory`]: the server-wide memory limit for the hash tables of all statements.
+//! [`HashMemory`]: the server-wide memory limit for the hash tables, sorts and buffers of all statements.
+//!
+//! No statement fails at the limit: an operator whose [`Reservation`] may not grow spills. A reservation gets
+//! - 256 KiB and its first row in any case, so that every operator makes progress;
+//! - its guaranteed share, a 32nd of the limit, while the limit is not reached;
+//! - more while less than three quarters of the limit are taken. The last quarter is thus kept for the shares.
+//!
+//! `work_mem` lowers the first two amounts. It is also the most that a sort or a buffer takes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use crate::error::{Result, SqlError, SqlState};
+use crate::hash::row_bytes;
+use crate::types::{Datum, Row};
 
-/// A limit, and what has been taken of it. Shared by all statements, so that many of them cannot take more
-/// memory than the server has. Joins, GROUP BY, DISTINCT and UNION set rows aside on disk when it is used up; what
-/// cannot do so is ended with 53200.
+/// The memory that a reservation gets whatever others have taken.
+const LEAST_BYTES: usize = 256 << 10;
+/// The number of guaranteed shares that would fill the limit.
+const SHARES: usize = 32;
+/// The least that a reservation takes at a time, so that few rows touch the shared counter.
+const STEP_BYTES: usize = 16 << 10;
+
+/// The memory of a row in a vector, with its spare capacity and the allocator's rounding.
+#[inline]
+pub(crate) fn owned_bytes(row: &Row) -> usize {
+    let bytes = row_bytes(row) + (row.capacity() - row.len()) * size_of::<Datum>();
+    bytes + bytes / 8 + size_of::<Row>() / 2
+}
+
+/// The memory of the copy of a row in a hash table.
+#[inline]
+pub(crate) fn hashed_bytes(row: &[Datum]) -> usize {
+    let bytes = row_bytes(row);
+    bytes + bytes / 8 + size_of::<Row>()
+}
+
+/// A limit, and the bytes that all statements have taken of it.
 #[derive(Debug)]
 pub struct HashMemory {
     limit_bytes: AtomicUsize,
@@ -42,7 +69,7 @@ impl HashMemory {
         self.taken_bytes.load(Ordering::Relaxed)
     }
 
-    /// The limit for operators that can spill. They leave a quarter to those that cannot.
+    /// The limit for memory beyond the guaranteed shares.
     pub fn spill_threshold_bytes(&self) -> usize {
         self.limit() / 4 * 3
     }
@@ -60,73 +87,115 @@ impl HashMemory {
     /// Takes so many bytes if they fit below [`HashMemory::spill_threshold_bytes`].
     #[inline]
     pub fn try_take(&self, bytes: usize) -> bool {
+        self.try_take_below(bytes, self.spill_threshold_bytes())
+    }
+
+    fn try_take_below(&self, bytes: usize, limit_bytes: usize) -> bool {
         let before = self.taken_bytes.fetch_add(bytes, Ordering::Relaxed);
-        let fits = before + bytes <= self.spill_threshold_bytes();
+        let fits = before + bytes <= limit_bytes;
         if !fits {
             self.give_back(bytes);
         }
         fits
     }
-
-    #[inline]
-    fn take(&self, bytes: usize) -> Result<()> {
-        let before = self.taken_bytes.fetch_add(bytes, Ordering::Relaxed);
-        if before + bytes > self.limit() { Err(self.exhausted()) } else { Ok(()) }
-    }
-
-    #[cold]
-    fn exhausted(&self) -> SqlError {
-        SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory").with_detail(format!(
-            "The hash tables of the statements that are running would exceed {} bytes.",
-            self.limit()
-        ))
-    }
 }
 
-/// Memory that one operator has taken of the limit; given back when it is dropped.
+/// The memory of one hash table, sort or buffer. It is given back when the reservation is dropped.
 pub struct Reservation {
-    memory: Arc<HashMemory>,
-    bytes: usize,
-    /// What it may always take: an operator that sets rows aside needs some memory to get on.
-    floor_bytes: usize,
+    /// `None`: outside the server's limit.
+    memory: Option<Arc<HashMemory>>,
+    used_bytes: usize,
+    /// The bytes taken of the limit; at least `used_bytes`.
+    taken_bytes: usize,
+    work_mem_bytes: usize,
+    most_bytes: usize,
 }
 
 impl Reservation {
-    pub fn new(memory: &Arc<HashMemory>) -> Self {
-        Self::with_floor(memory, 0)
+    /// For a sort or a buffer: at most `work_mem_bytes`.
+    pub fn new(memory: &Arc<HashMemory>, work_mem_bytes: usize) -> Self {
+        Self::of(Some(Arc::clone(memory)), work_mem_bytes, work_mem_bytes)
     }
 
-    /// A reservation that gets so many bytes whatever others have taken.
-    pub(super) fn with_floor(memory: &Arc<HashMemory>, floor_bytes: usize) -> Self {
-        Self { memory: Arc::clone(memory), bytes: 0, floor_bytes }
+    /// For a hash table: as much as is free.
+    pub(crate) fn for_hash_table(memory: &Arc<HashMemory>, work_mem_bytes: usize) -> Self {
+        Self::of(Some(Arc::clone(memory)), work_mem_bytes, usize::MAX)
     }
 
-    /// Takes more if it may; false: rows must be set aside at this level of [`super::partitions`]. 53200 where that
-    /// would not help any more.
+    /// So many bytes outside the server's limit.
+    pub(crate) fn private(limit_bytes: usize) -> Self {
+        Self::of(None, limit_bytes, limit_bytes)
+    }
+
+    fn of(memory: Option<Arc<HashMemory>>, work_mem_bytes: usize, most_bytes: usize) -> Self {
+        Self { memory, used_bytes: 0, taken_bytes: 0, work_mem_bytes, most_bytes }
+    }
+
+    /// Counts more bytes if they may be taken; false: the caller must spill. An empty reservation always grows.
     #[inline]
-    pub(super) fn grow_or_spill(&mut self, bytes: usize, level: u32) -> Result<bool> {
-        if self.bytes + bytes <= self.floor_bytes {
-            self.memory.force_take(bytes);
-        } else if level >= super::partitions::LEVELS {
-            self.grow(bytes)?;
-            return Ok(true);
-        } else if !self.memory.try_take(bytes) {
-            return Ok(false);
+    pub(crate) fn try_grow(&mut self, bytes: usize) -> bool {
+        if self.used_bytes + bytes > self.taken_bytes && !self.try_take(self.used_bytes + bytes) {
+            return false;
         }
-        self.bytes += bytes;
-        Ok(true)
+        self.used_bytes += bytes;
+        true
     }
 
-    /// Takes more; 53200 beyond the limit.
+    /// Raises `taken_bytes` to at least `needed_bytes`.
+    fn try_take(&mut self, needed_bytes: usize) -> bool {
+        let least_bytes = LEAST_BYTES.min(self.work_mem_bytes);
+        let step_bytes = (self.taken_bytes / 16).max(STEP_BYTES.min(least_bytes));
+        let total_bytes = (self.taken_bytes + step_bytes).min(self.most_bytes).max(needed_bytes);
+        let added_bytes = total_bytes - self.taken_bytes;
+        let is_granted = match &self.memory {
+            _ if needed_bytes > self.most_bytes && self.used_bytes > 0 => false,
+            None => true,
+            Some(memory) if needed_bytes <= least_bytes || self.used_bytes == 0 => {
+                memory.force_take(added_bytes);
+                true
+            }
+            Some(memory) if needed_bytes <= (memory.limit() / SHARES).min(self.work_mem_bytes) => {
+                memory.try_take_below(added_bytes, memory.limit())
+            }
+            Some(memory) => memory.try_take(added_bytes),
+        };
+        if is_granted {
+            self.taken_bytes = total_bytes;
+        }
+        is_granted
+    }
+
+    /// Counts bytes that cannot be spilled, even beyond the limit. Other operators then spill earlier.
+    pub(crate) fn grow(&mut self, bytes: usize) {
+        self.used_bytes += bytes;
+        if let Some(memory) = &self.memory {
+            memory.force_take(self.used_bytes.saturating_sub(self.taken_bytes));
+        }
+        self.taken_bytes = self.taken_bytes.max(self.used_bytes);
+    }
+
+    /// Counts bytes as free, and keeps them for later rows.
+    pub(crate) fn shrink(&mut self, bytes: usize) {
+        self.used_bytes = self.used_bytes.saturating_sub(bytes);
+    }
+
+    /// Counts all bytes as free, and keeps them for later rows.
+    pub(crate) fn reuse(&mut self) {
+        self.used_bytes = 0;
+    }
+
+    /// Gives all bytes back.
     #[inline]
-    pub fn grow(&mut self, bytes: usize) -> Result<()> {
-        self.bytes += bytes;
-        self.memory.take(bytes)
+    pub(crate) fn release(&mut self) {
+        if let Some(memory) = self.memory.as_ref().filter(|_| self.taken_bytes > 0) {
+            memory.give_back(self.taken_bytes);
+        }
+        (self.used_bytes, self.taken_bytes) = (0, 0);
     }
 }
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        self.memory.give_back(self.bytes);
+        self.release();
     }
 }

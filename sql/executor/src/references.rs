@@ -16,7 +16,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::read_ahead::{RowLoader, Window};
-use super::rows::{RowBuffer, RowPosition};
+use super::spill::{RowBuffer, RowPosition};
 use super::{AfterTriggers, Context, ExecContext};
 use crate::catalog::{ForeignKeyAction, Oid};
 use crate::error::{Result, SqlError};

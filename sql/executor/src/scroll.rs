@@ -1,15 +1,15 @@
 //! [`Scroll`]: the rows of a scrollable cursor.
 
 use super::hash::row_bytes;
-use super::rows::RowBuffer;
+use super::spill::{RowBuffer, RowCursor};
 use super::{Execution, Finished};
 use crate::error::Result;
 use crate::functions::EvalContext;
 use crate::store::Statement;
 use crate::types::Row;
 
-/// Memory of a scrolling cursor's rows before they go to its file, which is read back in pieces of this size, bytes.
-const PIECE_BYTES: usize = 1 << 20;
+/// Memory of a scrolling cursor's rows before they go to its file, bytes.
+const MEMORY_BYTES: usize = 1 << 20;
 
 /// Which rows a cursor keeps once they have been passed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,8 +30,7 @@ pub struct Scroll {
     passed: u64,
     rows: RowBuffer,
     memory_bytes: usize,
-    /// A piece of the file: the number of its first row, and the rows.
-    piece: Option<(usize, Vec<Row>)>,
+    cursor: RowCursor,
 }
 
 /// What asking for a row gives.
@@ -49,9 +48,9 @@ impl Scroll {
     /// Nothing runs before the first row is asked for. `passed`: the rows that the execution has given already.
     pub fn new(execution: Execution, passed: u64, keep: Keep) -> Self {
         let exec = execution.context.exec();
-        let memory_bytes = if let Keep::UpTo(bytes) = keep { bytes.max(PIECE_BYTES) } else { PIECE_BYTES };
+        let memory_bytes = if let Keep::UpTo(bytes) = keep { bytes.max(MEMORY_BYTES) } else { MEMORY_BYTES };
         let rows = RowBuffer::new(memory_bytes, &exec.temporary_directory);
-        Self { execution: Some(execution), keep, passed, rows, memory_bytes: 0, piece: None }
+        Self { execution: Some(execution), keep, passed, rows, memory_bytes: 0, cursor: RowCursor::default() }
     }
 
     /// Row `number`, counted from 1, into `out`.
@@ -62,7 +61,7 @@ impl Scroll {
             }
             let at = (number - self.passed - 1) as usize;
             if at < self.rows.len() {
-                self.rows.get(at, &mut self.piece, out)?;
+                self.rows.get(at, &mut self.cursor, out)?;
                 return Ok(Scrolled::Row);
             }
             let Some(execution) = &mut self.execution else { return Ok(Scrolled::End) };
@@ -126,6 +125,13 @@ impl Scroll {
 
     /// The rows of a statement that has done its work.
     pub fn finished(finished: Finished) -> Self {
-        Self { execution: None, keep: Keep::All, passed: 0, rows: finished.rows, memory_bytes: 0, piece: None }
+        Self {
+            execution: None,
+            keep: Keep::All,
+            passed: 0,
+            rows: finished.rows,
+            memory_bytes: 0,
+            cursor: RowCursor::default(),
+        }
     }
 }

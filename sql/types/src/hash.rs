@@ -94,4 +94,9 @@ impl RowSet {
     pub fn row(&self, index: usize) -> &Row {
         &self.rows[index]
     }
+
+    /// The rows in the order of their numbers.
+    pub fn into_rows(self) -> Vec<Row> {
+        self.rows
+    }
 }

@@ -22,7 +22,7 @@ impl ListSource {
                 _ => return Ok(None),
             },
         };
-        cx.charge(row_bytes(&values) * 2)?;
+        cx.charge(row_bytes(&values) * 2);
         Ok(Some(ConstantList::new(values)))
     }
 }

@@ -6,6 +6,7 @@
 
 mod compare;
 mod eval;
+mod in_set;
 mod integer;
 mod list;
 mod subquery;

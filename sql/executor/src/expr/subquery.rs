@@ -6,15 +6,19 @@
 
 use super::CompiledExpr;
 use super::eval::{array_of, call_predicate};
+use super::in_set::{InSet, row_matches};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::Context;
 use crate::executor::hash::{RowSet, hash_row, row_bytes};
 use crate::executor::operators::Node;
+use crate::executor::spill::{RowBuffer, RowCursor};
 use crate::functions::FunctionRef;
 use crate::types::{DataType, Datum, Row};
 
 /// Answers of a correlated subquery that are remembered at most.
 const REMEMBERED_ANSWERS: usize = 100_000;
+/// The most memory of the result of `ARRAY(…)`, which is one value and cannot spill.
+const MOST_ARRAY_BYTES: usize = 1 << 30;
 
 /// What a compiled subquery is asked.
 pub(crate) enum SubqueryQuestion {
@@ -56,59 +60,12 @@ pub(crate) struct SubqueryCode {
 #[derive(Default)]
 pub(crate) struct SubqueryState {
     answer: Option<Datum>,
-    set: Option<InSet>,
-    rows: Option<Vec<Datum>>,
+    set: Option<Box<InSet>>,
+    rows: Option<Box<RowBuffer>>,
     remembered: RowSet,
     answers: Vec<Datum>,
     /// How often it has been run.
     runs: usize,
-}
-
-/// The rows of an `IN` subquery.
-#[derive(Default)]
-struct InSet {
-    /// Rows without NULL.
-    rows: RowSet,
-    with_null: Vec<Row>,
-}
-
-impl InSet {
-    fn contains(&self, key: &[Datum]) -> Option<bool> {
-        if self.rows.is_empty() && self.with_null.is_empty() {
-            return Some(false);
-        }
-        if !key.iter().any(Datum::is_null) {
-            if self.rows.find(key).is_some() {
-                return Some(true);
-            }
-            // Rows with NULLs leave it open unless one of their other columns differs.
-            let open = self.with_null.iter().any(|row| row_matches(key, row).is_none());
-            return if open { None } else { Some(false) };
-        }
-        let all = (0..self.rows.len()).map(|index| self.rows.row(index)).chain(&self.with_null);
-        let mut answer = Some(false);
-        for row in all {
-            match row_matches(key, row) {
-                Some(true) => return Some(true),
-                Some(false) => {}
-                None => answer = None,
-            }
-        }
-        answer
-    }
-}
-
-/// Row-wise `=`, three-valued.
-fn row_matches(a: &[Datum], b: &[Datum]) -> Option<bool> {
-    let mut answer = Some(true);
-    for (a, b) in a.iter().zip(b) {
-        if a.is_null() || b.is_null() {
-            answer = None;
-        } else if super::compare(a, b).is_ne() {
-            return Some(false);
-        }
-    }
-    answer
 }
 
 fn boolean(value: Option<bool>) -> Datum {
@@ -123,7 +80,7 @@ impl SubqueryCode {
                 let found = if self.constant {
                     self.constant_set(cx)?;
                     let state = cx.subquery(self.slot).borrow();
-                    state.set.as_ref().expect("the set has been made").contains(&key)
+                    state.set.as_ref().expect("the set has been made").contains(&key, cx)?
                 } else {
                     self.find(&key, row, cx)?
                 };
@@ -170,8 +127,7 @@ impl SubqueryCode {
         }
         let answer = self.ask(row, cx)?;
         let mut state = cx.subquery(self.slot).borrow_mut();
-        if state.answers.len() < REMEMBERED_ANSWERS {
-            cx.charge(row_bytes(&key) * 2)?;
+        if state.answers.len() < REMEMBERED_ANSWERS && cx.try_charge(row_bytes(&key) * 2 + answer.heap_bytes()) {
             state.remembered.insert_hashed(hash, &key);
             state.answers.push(answer.clone());
         }
@@ -208,9 +164,17 @@ impl SubqueryCode {
                 Ok(Datum::Bool(exists != *negated))
             }
             SubqueryQuestion::Array { element } => {
-                let mut values = Vec::new();
+                let (mut values, mut memory, mut total_bytes) = (Vec::new(), cx.hash_table_memory(), 0);
                 self.run(row, cx, |found| {
-                    cx.charge(row_bytes(found))?;
+                    let bytes = size_of::<Datum>() + found[0].heap_bytes();
+                    if !memory.try_grow(bytes) {
+                        memory.grow(bytes);
+                    }
+                    total_bytes += bytes;
+                    if total_bytes > MOST_ARRAY_BYTES {
+                        let message = format!("array size exceeds the maximum allowed ({MOST_ARRAY_BYTES})");
+                        return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+                    }
                     values.push(std::mem::take(&mut found[0]));
                     Ok(true)
                 })?;
@@ -235,19 +199,10 @@ impl SubqueryCode {
         if cx.subquery(self.slot).borrow().set.is_some() {
             return Ok(());
         }
-        let mut set = InSet::default();
+        let mut set = Box::new(InSet::new(cx));
         self.run(&[], cx, |found| {
             cx.poll()?;
-            if found.iter().any(Datum::is_null) {
-                // All-NULL rows say the same; keep one.
-                if !set.with_null.iter().any(|row| row.iter().all(Datum::is_null)) {
-                    cx.charge(row_bytes(found))?;
-                    set.with_null.push(found.clone());
-                }
-            } else if set.rows.insert(found).1 {
-                cx.charge(row_bytes(found))?;
-            }
-            Ok(true)
+            set.insert(found, cx).map(|()| true)
         })?;
         cx.subquery(self.slot).borrow_mut().set = Some(set);
         Ok(())
@@ -294,17 +249,15 @@ impl SubqueryCode {
             return Ok(boolean(answer));
         }
         if cx.subquery(self.slot).borrow().rows.is_none() {
-            let mut values = Vec::new();
-            self.run(&[], cx, |found| {
-                cx.charge(row_bytes(found))?;
-                values.push(std::mem::take(&mut found[0]));
-                Ok(true)
-            })?;
+            let mut values = Box::new(RowBuffer::of(cx));
+            self.run(&[], cx, |found| values.push(vec![std::mem::take(&mut found[0])]).map(|()| true))?;
             cx.subquery(self.slot).borrow_mut().rows = Some(values);
         }
         let state = cx.subquery(self.slot).borrow();
-        for value in state.rows.as_ref().expect("the rows have been read") {
-            if !check(value)? {
+        let (values, mut cursor) = (state.rows.as_ref().expect("the rows have been read"), RowCursor::default());
+        for number in 0..values.len() {
+            cx.poll()?;
+            if !check(&values.row(number, &mut cursor)?[0])? {
                 break;
             }
         }

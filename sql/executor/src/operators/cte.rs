@@ -5,9 +5,8 @@ use std::sync::Arc;
 
 use super::{Factory, Node, Operator};
 use crate::error::{Result, SqlError};
-use crate::executor::hash::{RowSet, row_bytes};
-use crate::executor::rows::{RowBuffer, RowPosition};
-use crate::executor::{Context, Reservation};
+use crate::executor::Context;
+use crate::executor::spill::{RowBuffer, RowPosition, SpillingSet};
 use crate::types::Row;
 
 /// One compiled query of a WITH.
@@ -32,7 +31,7 @@ pub(crate) struct CteState {
     producer: Option<Box<Producer>>,
     rows: Option<RowBuffer>,
     /// What the recursive term reads in this round.
-    working: Arc<Vec<Row>>,
+    working: Option<Arc<RowBuffer>>,
     /// Enclosing rows where the WITH stands; readers may be deeper in.
     depth: usize,
 }
@@ -42,10 +41,9 @@ struct Producer {
     code: Arc<CteCode>,
     operator: Box<dyn Operator>,
     /// Rows of this round, which the next round works on.
-    fresh: Vec<Row>,
+    fresh: RowBuffer,
     /// UNION without ALL: rows put out.
-    seen: RowSet,
-    memory: Reservation,
+    seen: SpillingSet,
 }
 
 impl Producer {
@@ -54,20 +52,18 @@ impl Producer {
             cx.poll()?;
             if self.operator.next(cx, out)? {
                 let Some((_, all)) = &self.code.recursive else { return Ok(true) };
-                if !all {
-                    if !self.seen.insert(out).1 {
-                        continue;
-                    }
-                    self.memory.grow(row_bytes(out))?;
+                if !all && !self.seen.insert(out, cx)? {
+                    continue;
                 }
-                self.fresh.push(out.clone());
+                self.fresh.push(out.clone())?;
                 return Ok(true);
             }
             let Some((term, _)) = &self.code.recursive else { return Ok(false) };
-            if self.fresh.is_empty() {
+            if self.fresh.len() == 0 {
                 return Ok(false);
             }
-            cx.cte(self.code.slot).borrow_mut().working = Arc::new(std::mem::take(&mut self.fresh));
+            let working = std::mem::replace(&mut self.fresh, RowBuffer::of(cx));
+            cx.cte(self.code.slot).borrow_mut().working = Some(Arc::new(working));
             self.operator = term.open(cx);
         }
     }
@@ -93,17 +89,12 @@ impl Operator for With {
                     continue;
                 }
                 let operator = cte.node.open(cx);
-                let producer = Producer {
-                    code: Arc::clone(cte),
-                    operator,
-                    fresh: Vec::new(),
-                    seen: RowSet::default(),
-                    memory: cx.reservation(),
-                };
+                let producer =
+                    Producer { code: Arc::clone(cte), operator, fresh: RowBuffer::of(cx), seen: SpillingSet::new(cx) };
                 *cx.cte(cte.slot).borrow_mut() = CteState {
                     producer: Some(Box::new(producer)),
-                    rows: Some(RowBuffer::new(cx.exec().work_mem_bytes, cx.temporary_directory())),
-                    working: Arc::default(),
+                    rows: Some(RowBuffer::of(cx)),
+                    working: None,
                     depth,
                 };
             }
@@ -175,23 +166,22 @@ pub(crate) struct WorkTableCode {
 
 struct WorkTable {
     slot: usize,
-    rows: Option<Arc<Vec<Row>>>,
-    next: usize,
+    rows: Option<Arc<RowBuffer>>,
+    position: RowPosition,
 }
 
 impl Factory for WorkTableCode {
     fn open(self: Arc<Self>, _: &Context) -> Box<dyn Operator> {
-        Box::new(WorkTable { slot: self.slot, rows: None, next: 0 })
+        Box::new(WorkTable { slot: self.slot, rows: None, position: RowPosition::default() })
     }
 }
 
 impl Operator for WorkTable {
     fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
         cx.poll()?;
-        let rows = self.rows.get_or_insert_with(|| Arc::clone(&cx.cte(self.slot).borrow().working));
-        let Some(row) = rows.get(self.next) else { return Ok(false) };
-        self.next += 1;
-        out.clone_from(row);
-        Ok(true)
+        if self.rows.is_none() {
+            self.rows.clone_from(&cx.cte(self.slot).borrow().working);
+        }
+        self.rows.as_ref().map_or(Ok(false), |rows| self.position.next(rows, out))
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{Factory, Node, Operator, eval_into};
 use crate::error::Result;
-use crate::executor::partitions::{Deduplicator, Source};
+use crate::executor::spill::{Deduplicator, Source};
 use crate::executor::{CompiledExpr, Context};
 use crate::types::Row;
 
@@ -34,7 +34,7 @@ impl Operator for Distinct {
                 }
             }
             match self.rows.next_part(cx)? {
-                Some(part) => self.source = Source::Run(part),
+                Some(part) => self.source = part,
                 None => return Ok(false),
             }
         }

@@ -1,5 +1,6 @@
 //! Hash joins: the right side is the build side, the left side probes. When the hash table would exceed its memory,
-//! both sides spill to partitions, which are joined one after another.
+//! both sides spill to partitions, which are joined one after another. A right partition that cannot be divided is joined in
+//! batches, each with all rows of the left partition.
 
 use std::sync::Arc;
 
@@ -7,8 +8,9 @@ use hashbrown::HashTable;
 
 use super::{Factory, Node, Operator, passes};
 use crate::error::Result;
-use crate::executor::hash::{hash_row, row_bytes};
-use crate::executor::partitions::{PARTITIONS, Partition, Partitions, Source};
+use crate::executor::hash::hash_row;
+use crate::executor::memory::{hashed_bytes, owned_bytes};
+use crate::executor::spill::{PARTITIONS, Partition, Partitions, Source};
 use crate::executor::{CompiledExpr, Context, Reservation};
 use crate::plan::JoinKind;
 use crate::types::{Datum, Row};
@@ -83,6 +85,7 @@ struct HashJoin {
     /// Partitions of both sides that are still to be joined.
     parts: Vec<Part>,
     begun: bool,
+    batches: Option<Box<Batches>>,
     left_row: Row,
     key: Row,
     /// The next right row to try for the left row.
@@ -100,6 +103,35 @@ struct Part {
     right: Option<Partition>,
 }
 
+/// The join of a right partition that exceeds the memory and cannot be divided, mostly because it has a single key.
+struct Batches {
+    left: Option<Partition>,
+    right: Source,
+    /// The first right row of the next batch; `None` during the last one.
+    next_right: Option<Row>,
+    /// The left rows that the present batch has read.
+    left_rows: usize,
+    /// A bit for each left row: whether a batch has matched it.
+    left_matched: Vec<u64>,
+}
+
+impl Batches {
+    /// Moves to the next left row, and returns whether an earlier batch has matched it.
+    fn next_left(&mut self) -> bool {
+        let number = self.left_rows;
+        self.left_rows += 1;
+        if self.left_matched.len() <= number / 64 {
+            self.left_matched.push(0);
+        }
+        self.left_matched[number / 64] & (1 << (number % 64)) != 0
+    }
+
+    fn note_match(&mut self) {
+        let number = self.left_rows - 1;
+        self.left_matched[number / 64] |= 1 << (number % 64);
+    }
+}
+
 impl Factory for HashJoinCode {
     fn open(self: Arc<Self>, cx: &Context) -> Box<dyn Operator> {
         Box::new(HashJoin {
@@ -107,6 +139,7 @@ impl Factory for HashJoinCode {
             table: None,
             parts: Vec::new(),
             begun: false,
+            batches: None,
             left_row: Row::new(),
             key: Row::new(),
             candidate: NONE,
@@ -141,18 +174,19 @@ impl HashJoinCode {
         matches!(self.kind, JoinKind::Right | JoinKind::Full)
     }
 
-    /// Makes a table of the right side; or, when it is too much for the memory, partitions of it.
-    fn build(&self, right: &mut Source, level: u32, cx: &Context) -> Result<Built> {
-        let mut table = Table::new(cx.spilling_reservation());
-        let (mut row, mut key) = (Row::new(), Row::new());
-        while right.next(cx, &mut row)? {
+    /// Makes a table of `first` and the rest of the right side. If they exceed the memory, also returns the first row that is not in it.
+    fn build(&self, first: Option<Row>, right: &mut Source, cx: &Context) -> Result<(Table, Option<Row>)> {
+        let mut table = Table::new(cx.hash_table_memory());
+        let mut has_first = first.is_some();
+        let (mut row, mut key) = (first.unwrap_or_default(), Row::new());
+        while std::mem::take(&mut has_first) || right.next(cx, &mut row)? {
             cx.poll()?;
             let can_match = self.key(&self.right_keys, &row, cx, &mut key)?;
             if !can_match && !self.keeps_right() {
                 continue;
             }
-            if !table.memory.grow_or_spill(row_bytes(&row) + row_bytes(&key), level)? {
-                return self.partition_right(table, row, right, level, cx);
+            if !table.memory.try_grow(owned_bytes(&row) + hashed_bytes(&key)) {
+                return Ok((table, Some(row)));
             }
             let row = std::mem::take(&mut row);
             if can_match {
@@ -161,9 +195,10 @@ impl HashJoinCode {
                 table.push(row);
             }
         }
-        Ok(Built::Table(table))
+        Ok((table, None))
     }
 
+    /// Partitions the right side: the rows of a table, then `row`, then the rest.
     #[cold]
     fn partition_right(
         &self,
@@ -172,41 +207,36 @@ impl HashJoinCode {
         right: &mut Source,
         level: u32,
         cx: &Context,
-    ) -> Result<Built> {
-        let mut partitions = Partitions::new(level, cx);
+    ) -> Result<[Option<Partition>; PARTITIONS]> {
+        let mut partitions = Partitions::new(level);
         let mut key = Row::new();
-        let mut set_aside = |row: &[Datum]| {
+        let mut spill = |row: &[Datum]| {
+            cx.poll()?;
             if self.key(&self.right_keys, row, cx, &mut key)? || self.keeps_right() {
-                partitions.push(hash_row(&key), row)?;
+                partitions.push(hash_row(&key), row, cx)?;
             }
             Ok::<_, crate::error::SqlError>(())
         };
-        table.rows.iter().try_for_each(|row| set_aside(row))?;
+        table.rows.iter().try_for_each(|row| spill(row))?;
         drop(table);
-        set_aside(&row)?;
+        spill(&row)?;
         while right.next(cx, &mut row)? {
-            cx.poll()?;
-            set_aside(&row)?;
+            spill(&row)?;
         }
-        Ok(Built::Partitions(Box::new(partitions.finish()?)))
+        partitions.finish()
     }
 
     fn partition_left(&self, left: &mut Source, level: u32, cx: &Context) -> Result<[Option<Partition>; PARTITIONS]> {
-        let mut partitions = Partitions::new(level, cx);
+        let mut partitions = Partitions::new(level);
         let (mut row, mut key) = (Row::new(), Row::new());
         while left.next(cx, &mut row)? {
             cx.poll()?;
             if self.key(&self.left_keys, &row, cx, &mut key)? || self.keeps_left() {
-                partitions.push(hash_row(&key), &row)?;
+                partitions.push(hash_row(&key), &row, cx)?;
             }
         }
         partitions.finish()
     }
-}
-
-enum Built {
-    Table(Table),
-    Partitions(Box<[Option<Partition>; PARTITIONS]>),
 }
 
 impl HashJoin {
@@ -229,33 +259,45 @@ impl HashJoin {
         let code = Arc::clone(&self.code);
         // Its memory serves the next one.
         (self.table, self.tail) = (None, None);
-        loop {
-            let (mut right, level) = if !std::mem::replace(&mut self.begun, true) {
-                (Some(Source::Input(code.right.open(cx))), 0)
+        let table = loop {
+            if let Some(batches) = &mut self.batches
+                && let Some(first) = batches.next_right.take()
+            {
+                let (table, next_right) = code.build(Some(first), &mut batches.right, cx)?;
+                (batches.next_right, batches.left_rows) = (next_right, 0);
+                self.left = Source::of(batches.left.as_ref());
+                break table;
+            }
+            self.batches = None;
+            let (mut right, part) = if !std::mem::replace(&mut self.begun, true) {
+                (Source::Input(code.right.open(cx)), Part { left: None, right: None })
             } else {
                 let Some(part) = self.parts.pop() else { return Ok(false) };
-                let level = part.right.as_ref().map_or(0, |right| right.level);
                 if part.right.is_none() && !code.keeps_left() || part.left.is_none() && !code.keeps_right() {
                     continue;
                 }
-                self.left = part.left.map_or(Source::Nothing, |left| Source::Run(left.rows.read()));
-                (part.right.map(|right| Source::Run(right.rows.read())), level)
+                self.left = Source::of(part.left.as_ref());
+                (Source::of(part.right.as_ref()), part)
             };
-            match code.build(right.get_or_insert(Source::Nothing), level, cx)? {
-                Built::Table(table) => {
-                    if code.keeps_right() {
-                        self.right_matched = vec![false; table.rows.len()];
-                    }
-                    self.table = Some(table);
-                    return Ok(true);
-                }
-                Built::Partitions(right) => {
-                    let left = code.partition_left(&mut self.left, level, cx)?;
-                    let parts = left.into_iter().zip(*right).map(|(left, right)| Part { left, right });
-                    self.parts.extend(parts.filter(|part| part.left.is_some() || part.right.is_some()));
-                }
+            let (table, next_right) = code.build(None, &mut right, cx)?;
+            let Some(row) = next_right else { break table };
+            if part.right.as_ref().is_some_and(|right| right.is_indivisible) {
+                let (left, next_right) = (part.left, Some(row));
+                self.batches =
+                    Some(Box::new(Batches { left, right, next_right, left_rows: 0, left_matched: Vec::new() }));
+                break table;
             }
+            let level = part.right.map_or(0, |right| right.level);
+            let right = code.partition_right(table, row, &mut right, level, cx)?;
+            let left = code.partition_left(&mut self.left, level, cx)?;
+            let parts = left.into_iter().zip(right).map(|(left, right)| Part { left, right });
+            self.parts.extend(parts.filter(|part| part.left.is_some() || part.right.is_some()));
+        };
+        if code.keeps_right() {
+            self.right_matched = vec![false; table.rows.len()];
         }
+        self.table = Some(table);
+        Ok(true)
     }
 
     /// The next row of the table at hand.
@@ -277,10 +319,13 @@ impl HashJoin {
                     self.tail = Some(0);
                     return Ok(self.next_unmatched_right(out));
                 }
+                self.matched = self.batches.as_mut().is_some_and(|batches| batches.next_left());
+                if self.matched && matches!(kind, JoinKind::Semi | JoinKind::Anti) {
+                    continue;
+                }
                 let can_match = code.key(&code.left_keys, &self.left_row, cx, &mut self.key)?;
                 self.candidate = if can_match { table.find(&self.key) } else { NONE };
                 self.active = true;
-                self.matched = false;
             }
             while self.candidate != NONE {
                 cx.poll()?;
@@ -295,6 +340,9 @@ impl HashJoin {
                     }
                 }
                 self.matched = true;
+                if let Some(batches) = &mut self.batches {
+                    batches.note_match();
+                }
                 match kind {
                     JoinKind::Semi => {
                         self.active = false;
@@ -311,7 +359,10 @@ impl HashJoin {
                 }
             }
             self.active = false;
-            if !self.matched && code.keeps_left() {
+            if !self.matched
+                && code.keeps_left()
+                && self.batches.as_ref().is_none_or(|batches| batches.next_right.is_none())
+            {
                 out.clear();
                 out.append(&mut self.left_row);
                 if kind != JoinKind::Anti {

@@ -9,7 +9,7 @@ use crate::error::Result;
 use crate::executor::context::WrittenRow;
 use crate::executor::read_ahead::RowsAhead;
 use crate::executor::row_writer::WriteForecast;
-use crate::executor::rows::{RowBuffer, RowPosition};
+use crate::executor::spill::{RowBuffer, RowPosition};
 use crate::executor::{CompiledExpr, Context, RowWriter};
 use crate::functions::member_locator;
 use crate::types::{Datum, Row};
@@ -60,7 +60,7 @@ impl Changes<'_> {
             Some((locator, written)) => eval_into(returning, &with_locator(row, locator, written)?, cx, &mut out)?,
             None => eval_into(returning, row, cx, &mut out)?,
         }
-        let new = || RowBuffer::new(cx.exec().work_mem_bytes, cx.temporary_directory());
+        let new = || RowBuffer::of(cx);
         self.returned.get_or_insert_with(new).push(out)
     }
 }

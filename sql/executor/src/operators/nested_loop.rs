@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{Factory, Node, Operator, passes};
 use crate::error::Result;
-use crate::executor::rows::{RowBuffer, RowPosition};
+use crate::executor::spill::{RowBuffer, RowPosition};
 use crate::executor::{CompiledExpr, Context};
 use crate::plan::JoinKind;
 use crate::types::{Datum, Row};
@@ -59,7 +59,7 @@ impl Factory for NestedLoopCode {
 
 impl NestedLoop {
     fn fill_buffer(&mut self, cx: &Context) -> Result<()> {
-        let mut buffer = RowBuffer::new(cx.exec().work_mem_bytes, cx.temporary_directory());
+        let mut buffer = RowBuffer::of(cx);
         let mut right = self.code.right.open(cx);
         while right.next(cx, &mut self.right_row)? {
             buffer.push(std::mem::take(&mut self.right_row))?;

@@ -1,14 +1,17 @@
-//! UNION, INTERSECT and EXCEPT. UNION ALL is compiled to [`super::AppendCode`], UNION to that and
-//! [`super::DistinctCode`].
+//! INTERSECT and EXCEPT. UNION ALL is compiled to [`super::AppendCode`], UNION to that and [`super::DistinctCode`].
+//!
+//! The right side's rows are counted in a hash table. Rows of either side that the table has no room for spill to partitions.
 
 use std::sync::Arc;
 
 use super::{Factory, Node, Operator};
 use crate::error::Result;
-use crate::executor::hash::{RowSet, row_bytes};
+use crate::executor::hash::{RowSet, hash_row};
+use crate::executor::memory::hashed_bytes;
+use crate::executor::spill::{Partition, Partitions, Source};
 use crate::executor::{Context, Reservation};
 use crate::plan::SetOperation;
-use crate::types::Row;
+use crate::types::{Datum, Row};
 
 pub(crate) struct SetOperationCode {
     pub(crate) operation: SetOperation,
@@ -17,90 +20,112 @@ pub(crate) struct SetOperationCode {
     pub(crate) right: Node,
 }
 
+/// One pass over both inputs, or over a partition of both.
+struct Pass {
+    left: Source,
+    /// The right side's rows, and those that EXCEPT without ALL has put out.
+    rows: RowSet,
+    /// For each of them, how often it is still to be matched.
+    counts: Vec<u64>,
+    memory: Reservation,
+    spilled_left: Partitions,
+    spilled_right: Partitions,
+}
+
 struct SetOperator {
     code: Arc<SetOperationCode>,
-    left: Option<Box<dyn Operator>>,
-    right: Option<Box<dyn Operator>>,
-    /// The right side's rows.
-    rows: RowSet,
-    /// How often each right row is still to be matched (or, without ALL, whether it was put out).
-    counts: Vec<u64>,
-    counted: bool,
-    /// Rows of the left side put out by EXCEPT.
-    given: RowSet,
-    memory: Reservation,
+    inputs: Option<(Source, Source)>,
+    pass: Option<Pass>,
+    /// Left and right partitions that are still to be compared.
+    parts: Vec<(Partition, Option<Partition>)>,
 }
 
 impl Factory for SetOperationCode {
     fn open(self: Arc<Self>, cx: &Context) -> Box<dyn Operator> {
-        Box::new(SetOperator {
-            left: Some(self.left.open(cx)),
-            right: Some(self.right.open(cx)),
-            rows: RowSet::default(),
-            counts: Vec::new(),
-            counted: false,
-            given: RowSet::default(),
-            memory: cx.reservation(),
-            code: self,
-        })
+        let inputs = Some((Source::Input(self.left.open(cx)), Source::Input(self.right.open(cx))));
+        Box::new(SetOperator { inputs, pass: None, parts: Vec::new(), code: self })
     }
 }
 
-impl SetOperator {
-    fn count_right(&mut self, cx: &Context) -> Result<()> {
-        self.counted = true;
-        let Some(mut right) = self.right.take() else { return Ok(()) };
+impl Pass {
+    /// Counts the right side.
+    fn begin(left: Source, mut right: Source, level: u32, cx: &Context) -> Result<Self> {
+        let mut pass = Self {
+            left,
+            rows: RowSet::default(),
+            counts: Vec::new(),
+            memory: cx.hash_table_memory(),
+            spilled_left: Partitions::new(level),
+            spilled_right: Partitions::new(level),
+        };
         let mut row = Row::new();
         while right.next(cx, &mut row)? {
             cx.poll()?;
-            let (number, added) = self.rows.insert(&row);
-            if added {
-                self.memory.grow(row_bytes(&row))?;
-                self.counts.push(0);
+            let hash = hash_row(&row);
+            match pass.rows.find_hashed(hash, &row) {
+                Some(number) => pass.counts[number] += 1,
+                None if pass.add(hash, &row) => {}
+                None => pass.spilled_right.push(hash, &row, cx)?,
             }
-            self.counts[number] += 1;
         }
-        Ok(())
+        Ok(pass)
+    }
+
+    /// Adds a row to the table if it may. Once a row was spilled, an equal one may come, so none is added any more.
+    fn add(&mut self, hash: u64, row: &[Datum]) -> bool {
+        let fits = self.spilled_right.is_empty()
+            && self.spilled_left.is_empty()
+            && self.memory.try_grow(hashed_bytes(row) + size_of::<u64>());
+        if fits {
+            self.rows.insert_hashed(hash, row);
+            self.counts.push(1);
+        }
+        fits
+    }
+
+    fn next(&mut self, code: &SetOperationCode, cx: &Context, out: &mut Row) -> Result<bool> {
+        let intersects = code.operation == SetOperation::Intersect;
+        while self.left.next(cx, out)? {
+            cx.poll()?;
+            let hash = hash_row(out);
+            let is_wanted = match self.rows.find_hashed(hash, out) {
+                Some(number) => {
+                    let count = self.counts[number];
+                    self.counts[number] = if code.all { count.saturating_sub(1) } else { 0 };
+                    if intersects { count > 0 } else { code.all && count == 0 }
+                }
+                None if self.spilled_right.is_empty() && intersects => false,
+                None if self.spilled_right.is_empty() && (code.all || self.add(hash, out)) => true,
+                None => {
+                    self.spilled_left.push(hash, out, cx)?;
+                    false
+                }
+            };
+            if is_wanted {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 }
 
 impl Operator for SetOperator {
     fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
-        let (operation, all) = (self.code.operation, self.code.all);
-        if !self.counted {
-            self.count_right(cx)?;
+        if let Some((left, right)) = self.inputs.take() {
+            self.pass = Some(Pass::begin(left, right, 0, cx)?);
         }
-        let Some(left) = &mut self.left else { return Ok(false) };
-        while left.next(cx, out)? {
-            cx.poll()?;
-            let found = self.rows.find(out);
-            let wanted = match (operation, found) {
-                (SetOperation::Intersect, None) => false,
-                (SetOperation::Intersect, Some(number)) => {
-                    let left = self.counts[number];
-                    self.counts[number] = if all { left.saturating_sub(1) } else { 0 };
-                    left > 0
-                }
-                (_, Some(number)) if all => {
-                    let left = self.counts[number];
-                    self.counts[number] = left.saturating_sub(1);
-                    left == 0
-                }
-                (_, Some(_)) => false,
-                (_, None) if all => true,
-                (_, None) => {
-                    let (_, added) = self.given.insert(out);
-                    if added {
-                        self.memory.grow(row_bytes(out))?;
-                    }
-                    added
-                }
-            };
-            if wanted {
+        while let Some(pass) = &mut self.pass {
+            if pass.next(&self.code, cx, out)? {
                 return Ok(true);
             }
+            let parts = pass.spilled_left.finish()?.into_iter().zip(pass.spilled_right.finish()?);
+            self.parts.extend(parts.filter_map(|(left, right)| Some((left?, right))));
+            // Its memory serves the next one.
+            self.pass = None;
+            if let Some((left, right)) = self.parts.pop() {
+                self.pass = Some(Pass::begin(left.read(), Source::of(right.as_ref()), left.level, cx)?);
+            }
         }
-        self.left = None;
         Ok(false)
     }
 }

@@ -8,12 +8,11 @@ use bytes::Bytes;
 use storage::TreeId;
 use storage::key::KeyReader;
 use storage::row::RowEncoder;
-use storage::spill::Sorted;
 
 use super::access::{TableAccess, UniqueKey, WriteContext};
 use super::long_key::{indexed_columns, is_abbreviated};
 use super::long_value::{LoadingLongValues, LongValueLoader, LongValues};
-use crate::entry_sorter::{EntrySorter, spill_failed};
+use crate::entry_sorter::{EntrySorter, SortedEntries};
 use crate::error::{Result, SqlError};
 use crate::store::{BulkLoader, BulkPush, Statement};
 use crate::types::codec::decode_key;
@@ -186,7 +185,7 @@ impl TableLoader {
             }
         } else {
             let mut sorted = rows.sorted()?;
-            while let Some((key, stored)) = sorted.next().map_err(spill_failed)? {
+            while let Some((key, stored)) = sorted.next_entry()? {
                 context.statement.interrupt().check()?;
                 if loader.push(key, split_number(stored).0)? == BulkPush::OutOfOrder {
                     let (key, stored) = (key.to_vec(), stored.to_vec());
@@ -214,8 +213,8 @@ impl TableLoader {
     }
 
     /// Rows whose keys came after greater ones.
-    fn put_late_rows(&self, context: WriteContext<'_>, mut sorted: Sorted) -> Result<(), LoadFailure> {
-        while let Some((key, stored)) = sorted.next().map_err(spill_failed)? {
+    fn put_late_rows(&self, context: WriteContext<'_>, mut sorted: SortedEntries) -> Result<(), LoadFailure> {
+        while let Some((key, stored)) = sorted.next_entry()? {
             context.statement.interrupt().check()?;
             let (value, number) = split_number(stored);
             if self.access.holder(context, UniqueKey::Primary, key)?.is_some() {
@@ -259,10 +258,10 @@ impl TableLoader {
 /// The row that came first of those whose key had come before, as Postgres would meet it. `stored` is the first
 /// that was found.
 #[cold]
-fn first_duplicate(mut sorted: Sorted, mut key: Vec<u8>, stored: Vec<u8>) -> Result<(Vec<u8>, u64)> {
+fn first_duplicate(mut sorted: SortedEntries, mut key: Vec<u8>, stored: Vec<u8>) -> Result<(Vec<u8>, u64)> {
     let (value, mut number) = split_number(&stored);
     let mut value = value.to_vec();
-    while let Some((next, stored)) = sorted.next().map_err(spill_failed)? {
+    while let Some((next, stored)) = sorted.next_entry()? {
         let (later, later_number) = split_number(stored);
         if next == key && later_number < number {
             (value, number) = (later.to_vec(), later_number);

@@ -16,11 +16,10 @@ use std::path::Path;
 
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
-use storage::spill::Sorted;
 
 use super::{IndexAccess, MAX_KEY_BYTES, RowCodec};
 use crate::catalog::Table;
-use crate::entry_sorter::{EntrySorter, spill_failed};
+use crate::entry_sorter::{EntrySorter, SortedEntries};
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::{Cursor, Direction, KeyRange, PeekVisitor, Statement};
 use crate::types::{Datum, Row};
@@ -74,7 +73,7 @@ pub(crate) struct IndexCursor {
 
 /// A sorted run and its current entry.
 struct Run {
-    sorted: Sorted,
+    sorted: SortedEntries,
     key: Vec<u8>,
     value: Vec<u8>,
     /// Whether the stored cursor is on the entry after the run, rather than at its end.
@@ -130,7 +129,7 @@ impl IndexCursor {
     fn advance_in_runs(&mut self, index: &IndexAccess, context: &RunContext<'_>) -> Result<bool> {
         loop {
             if let Some(run) = self.run.as_deref_mut() {
-                if let Some((key, value)) = run.sorted.next().map_err(spill_failed)? {
+                if let Some((key, value)) = run.sorted.next_entry()? {
                     run.key = directed(key, self.backward);
                     value.clone_into(&mut run.value);
                     return Ok(true);

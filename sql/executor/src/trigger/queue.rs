@@ -8,7 +8,7 @@ use super::{TriggerCall, Triggers};
 use crate::catalog::{Oid, TriggerEvent};
 use crate::error::{Result, SqlError};
 use crate::executor::ExecContext;
-use crate::executor::rows::{RowBuffer, RowPosition};
+use crate::executor::spill::{RowBuffer, RowPosition};
 use crate::functions::{EvalContext, FunctionRows, Volatility};
 use crate::store::OpenStatement;
 use crate::types::{Datum, Row};

@@ -141,6 +141,10 @@ impl AggregateState for OverKeys {
         self.state.declare(types);
     }
 
+    fn expect_values(&mut self, count: usize) {
+        self.state.expect_values(count);
+    }
+
     fn update(&mut self, context: &EvalContext, args: &[Datum]) -> Result<()> {
         match self.compares {
             true => self.state.update(context, args),

@@ -298,6 +298,8 @@ pub struct AggregateFunction {
 pub trait AggregateState: Send {
     /// Tells the declared types of the arguments, before the first row.
     fn declare(&mut self, _types: &[DataType]) {}
+    /// Tells an aggregate over sorted input, before the first row, how many rows will have a last argument that is not NULL.
+    fn expect_values(&mut self, _count: usize) {}
     /// Takes one row's arguments, NULLs included.
     fn update(&mut self, context: &EvalContext, args: &[Datum]) -> Result<()>;
     /// Takes sums that another engine has computed, in place of rows. For [`Intrinsic::Variance`] they are the count, the sum, and the

@@ -99,6 +99,7 @@ impl AggregateState for Elements {
 #[derive(Default)]
 struct Arrays {
     arrays: Vec<Arc<Array>>,
+    bytes: usize,
 }
 
 impl AggregateState for Arrays {
@@ -111,6 +112,7 @@ impl AggregateState for Arrays {
                 if self.arrays.first().is_some_and(|first| first.dimensions != array.dimensions) {
                     return invalid("cannot accumulate arrays of different dimensionality");
                 }
+                self.bytes += args[0].heap_bytes();
                 self.arrays.push(array.clone());
                 Ok(())
             }
@@ -124,6 +126,10 @@ impl AggregateState for Arrays {
         let dimensions = [(length, 1)].into_iter().chain(first.dimensions.iter().copied()).collect();
         let elements = self.arrays.drain(..).flat_map(|array| array.elements.clone()).collect();
         Ok(Datum::Array(Arc::new(Array { element: first.element, dimensions, elements })))
+    }
+
+    fn memory_bytes(&self) -> usize {
+        64 + self.bytes
     }
 }
 

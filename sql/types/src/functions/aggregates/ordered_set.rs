@@ -12,29 +12,54 @@ use crate::types::{Array, BaseType, DataType, Datum};
 /// Names of the functions that need WITHIN GROUP.
 pub const ORDERED_SET: [&str; 3] = ["mode", "percentile_cont", "percentile_disc"];
 
-/// What is asked of the sorted values.
-#[derive(Clone, Copy)]
-enum Wanted {
-    /// The value at a fraction of the way, between two where it falls there.
-    Continuous,
-    /// The first value that has the fraction of all at or below it.
-    Discrete,
-    /// The commonest value.
-    Mode,
-}
-
-/// Keeps the values, which come sorted.
-struct OrderedSet {
-    wanted: Wanted,
+/// A percentile of values that come sorted. If their number is announced, it keeps only those that the answer needs.
+struct Percentile {
+    /// `percentile_cont`, which interpolates between two values. Otherwise the first value that has the fraction of all at or below it.
+    is_continuous: bool,
     element: DataType,
     fraction: Datum,
-    values: Vec<Datum>,
+    expected: Option<usize>,
+    /// The ranks that are still to be kept, in descending order.
+    wanted: Vec<usize>,
+    count: usize,
+    /// The kept values with their ranks, counted from 0.
+    values: Vec<(usize, Datum)>,
     bytes: usize,
 }
 
-impl OrderedSet {
-    fn boxed(wanted: Wanted) -> Box<dyn AggregateState> {
-        Box::new(Self { wanted, element: DataType::FLOAT8, fraction: Datum::Null, values: Vec::new(), bytes: 0 })
+impl Percentile {
+    fn boxed(is_continuous: bool) -> Box<dyn AggregateState> {
+        let (element, fraction, wanted, values) = (DataType::FLOAT8, Datum::Null, Vec::new(), Vec::new());
+        Box::new(Self { is_continuous, element, fraction, expected: None, wanted, count: 0, values, bytes: 0 })
+    }
+
+    /// The ranks of the two values around a fraction of `count` values, and the fraction's place between them.
+    fn ranks(&self, fraction: f64, count: usize) -> ([usize; 2], f64) {
+        let last = count.saturating_sub(1);
+        if !self.is_continuous {
+            return ([((fraction * count as f64).ceil() as usize).saturating_sub(1).min(last); 2], 0.0);
+        }
+        let place = fraction * last as f64;
+        ([place.floor() as usize, (place.ceil() as usize).min(last)], place - place.floor())
+    }
+
+    fn wanted_ranks(&self, count: usize) -> Vec<usize> {
+        let fractions = match &self.fraction {
+            Datum::Array(fractions) => fractions.elements.as_slice(),
+            fraction => std::slice::from_ref(fraction),
+        };
+        let fractions = fractions.iter().filter_map(Datum::as_f64);
+        let mut ranks: Vec<usize> = fractions.flat_map(|fraction| self.ranks(fraction, count).0).collect();
+        ranks.sort_unstable_by(|a, b| b.cmp(a));
+        ranks.dedup();
+        ranks
+    }
+
+    fn value(&self, rank: usize) -> Result<&Datum> {
+        match self.values.binary_search_by_key(&rank, |(rank, _)| *rank) {
+            Ok(at) => Ok(&self.values[at].1),
+            Err(_) => Err(SqlError::internal("a percentile got another number of values than was announced")),
+        }
     }
 
     /// The answer to one fraction.
@@ -48,63 +73,50 @@ impl OrderedSet {
             let message = format!("percentile value {fraction} is not between 0 and 1");
             return Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message));
         }
-        let last = self.values.len() - 1;
-        if let Wanted::Discrete = self.wanted {
-            let rank = (fraction * self.values.len() as f64).ceil() as usize;
-            return Ok(self.values[rank.saturating_sub(1).min(last)].clone());
-        }
-        let place = fraction * last as f64;
-        let (low, high) = (place.floor() as usize, (place.ceil() as usize).min(last));
-        match (&self.values[low], &self.values[high]) {
+        let ([low, high], between) = self.ranks(fraction, self.count);
+        match (self.value(low)?, self.value(high)?) {
             (Datum::Float8(below), Datum::Float8(above)) if low != high => {
-                Ok(Datum::Float8(below + (place - place.floor()) * (above - below)))
+                Ok(Datum::Float8(below + between * (above - below)))
             }
             (Datum::Interval(below), Datum::Interval(above)) if low != high => {
-                let part = scale_interval(&add_intervals(above, &below.negated()?)?, place - place.floor())?;
+                let part = scale_interval(&add_intervals(above, &below.negated()?)?, between)?;
                 Ok(Datum::Interval(Arc::new(add_intervals(&part, below)?)))
             }
             (value, _) => Ok(value.clone()),
         }
     }
-
-    fn mode(&self) -> Datum {
-        let (mut best, mut best_length, mut start) = (&self.values[0], 0, 0);
-        for at in 1..=self.values.len() {
-            let ends = self.values.get(at).is_none_or(|value| value.compare(&self.values[start]).is_ne());
-            if ends {
-                if at - start > best_length {
-                    (best, best_length) = (&self.values[start], at - start);
-                }
-                start = at;
-            }
-        }
-        best.clone()
-    }
 }
 
-impl AggregateState for OrderedSet {
+impl AggregateState for Percentile {
     fn declare(&mut self, types: &[DataType]) {
         self.element = types.last().map_or(DataType::FLOAT8, |data_type| data_type.bare());
     }
 
+    fn expect_values(&mut self, count: usize) {
+        self.expected = Some(count);
+    }
+
     fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
-        let (Some(value), fraction) = (args.last(), &args[0]) else { return Err(mistyped("percentile", args)) };
-        if self.values.is_empty() && args.len() > 1 {
-            self.fraction = fraction.clone();
+        let [fraction, value] = args else { return Err(mistyped("percentile", args)) };
+        if value.is_null() {
+            return Ok(());
         }
-        if !value.is_null() {
-            self.bytes += std::mem::size_of::<Datum>() + value.heap_bytes();
-            self.values.push(value.clone());
+        if self.count == 0 {
+            self.fraction = fraction.clone();
+            self.wanted = self.expected.map_or_else(Vec::new, |count| self.wanted_ranks(count));
+        }
+        let rank = self.count;
+        self.count += 1;
+        if self.expected.is_none() || self.wanted.pop_if(|wanted| *wanted == rank).is_some() {
+            self.bytes += size_of::<(usize, Datum)>() + value.heap_bytes();
+            self.values.push((rank, value.clone()));
         }
         Ok(())
     }
 
     fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
-        if self.values.is_empty() {
+        if self.count == 0 {
             return Ok(Datum::Null);
-        }
-        if let Wanted::Mode = self.wanted {
-            return Ok(self.mode());
         }
         let Datum::Array(fractions) = &self.fraction else { return self.at(&self.fraction) };
         let elements = fractions.elements.iter().map(|fraction| self.at(fraction)).collect::<Result<Vec<_>>>()?;
@@ -117,23 +129,50 @@ impl AggregateState for OrderedSet {
     }
 }
 
+/// The first of the commonest values, which come sorted.
+#[derive(Default)]
+struct Mode {
+    /// A value and how often it has occurred.
+    best: (Datum, usize),
+    last: (Datum, usize),
+}
+
+impl AggregateState for Mode {
+    fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
+        let [value] = args else { return Err(mistyped("mode", args)) };
+        if value.is_null() {
+            return Ok(());
+        }
+        if *value != self.last.0 {
+            self.last = (value.clone(), 0);
+        }
+        self.last.1 += 1;
+        if self.last.1 > self.best.1 {
+            self.best = self.last.clone();
+        }
+        Ok(())
+    }
+
+    fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
+        Ok(std::mem::take(&mut self.best.0))
+    }
+}
+
 const ELEMENT: DataType = DataType::new(BaseType::AnyElement);
 const ARRAY: DataType = DataType::new(BaseType::AnyArray);
 const FLOATS: DataType = DataType::array_of(BaseType::Float8);
 
 /// The aggregates of this file.
 pub const AGGREGATES: &[AggregateFunction] = &[
-    aggregate("percentile_cont", &[DataType::FLOAT8, DataType::FLOAT8], DataType::FLOAT8, || {
-        OrderedSet::boxed(Wanted::Continuous)
-    }),
-    aggregate("percentile_cont", &[FLOATS, DataType::FLOAT8], FLOATS, || OrderedSet::boxed(Wanted::Continuous)),
+    aggregate("percentile_cont", &[DataType::FLOAT8, DataType::FLOAT8], DataType::FLOAT8, || Percentile::boxed(true)),
+    aggregate("percentile_cont", &[FLOATS, DataType::FLOAT8], FLOATS, || Percentile::boxed(true)),
     aggregate("percentile_cont", &[DataType::FLOAT8, DataType::INTERVAL], DataType::INTERVAL, || {
-        OrderedSet::boxed(Wanted::Continuous)
+        Percentile::boxed(true)
     }),
     aggregate("percentile_cont", &[FLOATS, DataType::INTERVAL], DataType::array_of(BaseType::Interval), || {
-        OrderedSet::boxed(Wanted::Continuous)
+        Percentile::boxed(true)
     }),
-    aggregate("percentile_disc", &[DataType::FLOAT8, ELEMENT], ELEMENT, || OrderedSet::boxed(Wanted::Discrete)),
-    aggregate("percentile_disc", &[FLOATS, ELEMENT], ARRAY, || OrderedSet::boxed(Wanted::Discrete)),
-    aggregate("mode", &[ELEMENT], ELEMENT, || OrderedSet::boxed(Wanted::Mode)),
+    aggregate("percentile_disc", &[DataType::FLOAT8, ELEMENT], ELEMENT, || Percentile::boxed(false)),
+    aggregate("percentile_disc", &[FLOATS, ELEMENT], ARRAY, || Percentile::boxed(false)),
+    aggregate("mode", &[ELEMENT], ELEMENT, || Box::<Mode>::default()),
 ];

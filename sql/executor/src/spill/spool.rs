@@ -1,9 +1,10 @@
-//! [`Spool`]: the result of a set-returning routine.
+//! [`Spool`]: rows that are written and then read once, such as the result of a set-returning routine.
 
 use std::path::Path;
 use std::sync::Arc;
 
-use super::rows::{RowBuffer, RowPosition};
+use super::{RowBuffer, RowPosition};
+use crate::Reservation;
 use crate::error::Result;
 use crate::types::Row;
 
@@ -17,6 +18,11 @@ impl Spool {
     /// An empty one that keeps `limit_bytes` in memory.
     pub fn new(limit_bytes: usize, directory: &Arc<Path>) -> Self {
         Self { rows: RowBuffer::new(limit_bytes, directory), position: RowPosition::default() }
+    }
+
+    /// An empty one that keeps rows in memory while `memory` may grow.
+    pub fn within(memory: Reservation, directory: &Arc<Path>) -> Self {
+        Self { rows: RowBuffer::within(memory, directory), position: RowPosition::default() }
     }
 
     /// Appends a row.

@@ -1,0 +1,224 @@
+//! One aggregate call over all groups of a pass.
+//!
+//! Most calls fold each row into the state of its group at once. The arguments of the others are deferred: they go to one sorter for all
+//! groups, and are folded when their group is put out. These are calls with DISTINCT or ORDER BY, and calls whose states grow with their
+//! input, such as `array_agg`, from the moment that memory runs out.
+
+use std::sync::Arc;
+
+use storage::key::KeyOrder;
+
+use crate::error::Result;
+use crate::executor::hash::{RowSet, hash_row};
+use crate::executor::memory::hashed_bytes;
+use crate::executor::operators::{SortOrder, eval_into, passes};
+use crate::executor::spill::{RowSorter, SortedRows};
+use crate::executor::{CompiledExpr, Context, Reservation};
+use crate::functions::{AggregateRef, AggregateState};
+use crate::types::{DataType, Datum, Row};
+
+/// One compiled aggregate call.
+pub(crate) struct AggregateFunctionCode {
+    pub(crate) function: AggregateRef,
+    pub(crate) args: Vec<CompiledExpr>,
+    /// Their declared types.
+    pub(crate) types: Vec<DataType>,
+    /// Whether some arguments are the sort keys of values of these types.
+    pub(crate) has_keys: bool,
+    pub(crate) distinct: bool,
+    pub(crate) filter: Option<CompiledExpr>,
+    /// ORDER BY inside the call.
+    pub(crate) order: Vec<(CompiledExpr, KeyOrder)>,
+}
+
+impl AggregateFunctionCode {
+    /// An empty state.
+    pub(crate) fn state(&self) -> Box<dyn AggregateState> {
+        let mut state = if self.has_keys { self.function.state_over_keys() } else { self.function.state() };
+        state.declare(&self.types);
+        state
+    }
+
+    /// Evaluates the arguments into `args`; false if FILTER rejects the row.
+    #[inline]
+    pub(crate) fn arguments(&self, row: &[Datum], cx: &Context, args: &mut Row) -> Result<bool> {
+        if !passes(self.filter.as_ref(), row, cx)? {
+            return Ok(false);
+        }
+        eval_into(&self.args, row, cx, args).map(|()| true)
+    }
+
+    /// The state of a new group.
+    pub(super) fn group_state(&self) -> CallState {
+        if self.distinct || !self.order.is_empty() {
+            return CallState::Sorted { values: 0 };
+        }
+        let state = self.state();
+        // A state that can give a result without being consumed is a summary of its input.
+        if state.resumable() { CallState::Summary(state) } else { CallState::Growing(state) }
+    }
+
+    /// The order of deferred rows, which consist of the arguments, the group and the keys of ORDER BY.
+    fn deferred_order(&self) -> SortOrder {
+        let group = self.args.len();
+        let keys = self.order.iter().enumerate().map(|(at, (_, order))| (group + 1 + at, *order));
+        // Equal arguments become neighbours.
+        let args = (0..if self.distinct { group } else { 0 }).map(|at| (at, KeyOrder::ASCENDING));
+        SortOrder::of_columns([(group, KeyOrder::ASCENDING)].into_iter().chain(keys).chain(args).collect())
+    }
+}
+
+/// The state of one call over one group.
+pub(super) enum CallState {
+    Summary(Box<dyn AggregateState>),
+    /// Its memory is counted after each row.
+    Growing(Box<dyn AggregateState>),
+    /// All rows are deferred. So many have a last argument that is not NULL.
+    Sorted {
+        values: usize,
+    },
+}
+
+/// The deferred rows of a call, while the input is read.
+#[derive(Default)]
+pub(super) struct CallInput(Option<Box<Deferred>>);
+
+struct Deferred {
+    sorter: RowSorter,
+    /// DISTINCT: rows that have not gone to the sorter yet. This removes most duplicates before the sort.
+    recent: RowSet,
+    memory: Reservation,
+}
+
+impl Deferred {
+    fn flush(&mut self, cx: &Context) -> Result<()> {
+        for mut row in std::mem::take(&mut self.recent).into_rows() {
+            cx.poll()?;
+            self.sorter.push(&mut row, cx)?;
+        }
+        self.memory.reuse();
+        Ok(())
+    }
+}
+
+/// An input row with its group.
+#[derive(Clone, Copy)]
+pub(super) struct GroupedRow<'r> {
+    pub(super) row: &'r [Datum],
+    /// Groups are put out in the order of these numbers.
+    pub(super) group: i64,
+}
+
+impl CallInput {
+    /// Takes one input row. `args` is scratch, and `memory` that of the groups.
+    #[inline]
+    pub(super) fn update(
+        &mut self,
+        call: &AggregateFunctionCode,
+        state: &mut CallState,
+        input: GroupedRow<'_>,
+        args: &mut Row,
+        memory: &mut Reservation,
+        cx: &Context,
+    ) -> Result<()> {
+        if !call.arguments(input.row, cx, args)? {
+            return Ok(());
+        }
+        match state {
+            CallState::Summary(state) => return state.update(cx.eval(), args),
+            CallState::Growing(state) if self.0.is_none() => {
+                let before = state.memory_bytes();
+                state.update(cx.eval(), args)?;
+                let added = state.memory_bytes().saturating_sub(before);
+                if added > 0 && !memory.try_grow(added) {
+                    memory.grow(added);
+                    self.deferred(call, cx);
+                }
+                return Ok(());
+            }
+            CallState::Growing(_) => {}
+            CallState::Sorted { values } => *values += usize::from(args.last().is_some_and(|last| !last.is_null())),
+        }
+        self.defer(call, input, args, cx)
+    }
+
+    fn deferred(&mut self, call: &AggregateFunctionCode, cx: &Context) -> &mut Deferred {
+        self.0.get_or_insert_with(|| {
+            let sorter = RowSorter::new(&Arc::new(call.deferred_order()), call.args.len() + 1, cx);
+            Box::new(Deferred { sorter, recent: RowSet::default(), memory: cx.work_memory() })
+        })
+    }
+
+    fn defer(
+        &mut self,
+        call: &AggregateFunctionCode,
+        input: GroupedRow<'_>,
+        row: &mut Row,
+        cx: &Context,
+    ) -> Result<()> {
+        row.push(Datum::Int8(input.group));
+        for (key, _) in &call.order {
+            row.push(key.eval(input.row, cx)?);
+        }
+        let deferred = self.deferred(call, cx);
+        if !call.distinct {
+            return deferred.sorter.push(row, cx);
+        }
+        let hash = hash_row(row);
+        if deferred.recent.find_hashed(hash, row).is_some() {
+            return Ok(());
+        }
+        deferred.recent.insert_hashed(hash, row);
+        if deferred.memory.try_grow(hashed_bytes(row)) { Ok(()) } else { deferred.flush(cx) }
+    }
+
+    /// Sorts the deferred rows.
+    pub(super) fn finish(self, cx: &Context) -> Result<CallOutput> {
+        let Some(mut deferred) = self.0 else { return Ok(CallOutput(None)) };
+        deferred.flush(cx)?;
+        let (mut rows, mut next) = (deferred.sorter.finish(cx)?, Row::new());
+        let has_rows = rows.next(&mut next)?;
+        Ok(CallOutput(has_rows.then(|| Box::new((rows, next)))))
+    }
+}
+
+/// The deferred rows of a call in the order of their groups, and the first of them. `None` after the last.
+pub(super) struct CallOutput(Option<Box<(SortedRows, Row)>>);
+
+impl CallOutput {
+    /// The result of the next group.
+    pub(super) fn result(
+        &mut self,
+        call: &AggregateFunctionCode,
+        state: CallState,
+        group: i64,
+        cx: &Context,
+    ) -> Result<Datum> {
+        let mut state = match state {
+            CallState::Summary(state) | CallState::Growing(state) => state,
+            CallState::Sorted { values } => {
+                let mut state = call.state();
+                if !call.distinct {
+                    state.expect_values(values);
+                }
+                state
+            }
+        };
+        let (width, mut last) = (call.args.len(), Row::new());
+        while let Some((rows, next)) = self.0.as_deref_mut()
+            && next[width].as_i64() == Some(group)
+        {
+            cx.poll()?;
+            if !call.distinct || last != *next {
+                state.update(cx.eval(), &next[..width])?;
+            }
+            if call.distinct {
+                std::mem::swap(&mut last, next);
+            }
+            if !rows.next(next)? {
+                self.0 = None;
+            }
+        }
+        state.finish(cx.eval())
+    }
+}

@@ -1,0 +1,192 @@
+//! GROUP BY and grouping sets, by hashing. Rows of groups for which there is no memory spill to partitions, which get passes of their own.
+
+mod call;
+
+use std::sync::Arc;
+
+pub(crate) use call::AggregateFunctionCode;
+use call::{CallInput, CallOutput, CallState, GroupedRow};
+
+use super::{Factory, Node, Operator, eval_into};
+use crate::error::Result;
+use crate::executor::hash::{RowSet, hash_row};
+use crate::executor::memory::hashed_bytes;
+use crate::executor::spill::{Partition, Partitions, Source};
+use crate::executor::{CompiledExpr, Context, Reservation};
+use crate::types::{Datum, Row};
+
+/// Approximate memory of the state of a call.
+const STATE_BYTES: usize = 96;
+
+pub(crate) struct AggregateCode {
+    pub(crate) input: Node,
+    pub(crate) keys: Vec<CompiledExpr>,
+    pub(crate) calls: Vec<AggregateFunctionCode>,
+    /// Which keys each grouping set groups by.
+    pub(crate) sets: Vec<Vec<bool>>,
+}
+
+struct Aggregate {
+    code: Arc<AggregateCode>,
+    input: Option<Box<dyn Operator>>,
+    /// The complete groups of the last pass, the next grouping set last.
+    sets: Vec<CompleteGroups>,
+    calls: Vec<CallOutput>,
+    /// The memory of the groups.
+    memory: Reservation,
+    /// Rows of other groups, with the grouping set that they are to be grouped by.
+    parts: Vec<(usize, Partition)>,
+}
+
+impl Factory for AggregateCode {
+    fn open(self: Arc<Self>, cx: &Context) -> Box<dyn Operator> {
+        Box::new(Aggregate {
+            input: Some(self.input.open(cx)),
+            code: self,
+            sets: Vec::new(),
+            calls: Vec::new(),
+            memory: cx.hash_table_memory(),
+            parts: Vec::new(),
+        })
+    }
+}
+
+/// The groups of one grouping set.
+struct Groups {
+    /// Position of the set.
+    set: usize,
+    keys: RowSet,
+    /// For each group, one for each call.
+    states: Vec<CallState>,
+    spilled: Partitions,
+}
+
+/// The groups of one grouping set that have not been put out.
+struct CompleteGroups {
+    /// The [`group_number`] of the next one.
+    next: i64,
+    keys: std::vec::IntoIter<Row>,
+    states: std::vec::IntoIter<CallState>,
+}
+
+/// A number that orders the groups of all sets. A hash table has fewer than 2³² groups.
+#[inline]
+fn group_number(set: usize, group: usize) -> i64 {
+    ((set << 32) | group) as i64
+}
+
+impl Groups {
+    fn new(code: &AggregateCode, set: usize, level: u32) -> Self {
+        let mut groups = Self { set, keys: RowSet::default(), states: Vec::new(), spilled: Partitions::new(level) };
+        // Without keys there is a group even without rows.
+        if !code.sets[set].contains(&true) {
+            groups.states.extend(code.calls.iter().map(AggregateFunctionCode::group_state));
+        }
+        groups
+    }
+
+    /// The group that a row belongs to; none when the row is spilled. `key` is scratch.
+    #[inline]
+    fn of(
+        &mut self,
+        code: &AggregateCode,
+        row: &[Datum],
+        keys: &[Datum],
+        key: &mut Row,
+        memory: &mut Reservation,
+        cx: &Context,
+    ) -> Result<Option<usize>> {
+        let set = &code.sets[self.set];
+        if !set.contains(&true) {
+            return Ok(Some(0));
+        }
+        let key = if set.contains(&false) {
+            key.clear();
+            let members = keys.iter().zip(set);
+            key.extend(members.map(|(value, member)| if *member { value.clone() } else { Datum::Null }));
+            key
+        } else {
+            keys
+        };
+        let hash = hash_row(key);
+        if let Some(group) = self.keys.find_hashed(hash, key) {
+            return Ok(Some(group));
+        }
+        // Once a row was spilled, another of its group may come: no group is begun any more.
+        if !self.spilled.is_empty() || !memory.try_grow(hashed_bytes(key) + code.calls.len() * STATE_BYTES) {
+            self.spilled.push(hash, row, cx)?;
+            return Ok(None);
+        }
+        self.states.extend(code.calls.iter().map(AggregateFunctionCode::group_state));
+        Ok(Some(self.keys.insert_hashed(hash, key)))
+    }
+}
+
+impl Aggregate {
+    /// Groups all rows of a source by some of the grouping sets.
+    fn fold(&mut self, mut source: Source, mut sets: Vec<Groups>, cx: &Context) -> Result<()> {
+        let code = &*self.code;
+        let mut calls: Vec<CallInput> = code.calls.iter().map(|_| CallInput::default()).collect();
+        let (mut row, mut keys, mut key, mut args) = (Row::new(), Row::new(), Row::new(), Row::new());
+        while source.next(cx, &mut row)? {
+            cx.poll()?;
+            eval_into(&code.keys, &row, cx, &mut keys)?;
+            for groups in &mut sets {
+                let Some(group) = groups.of(code, &row, &keys, &mut key, &mut self.memory, cx)? else { continue };
+                let input = GroupedRow { row: &row, group: group_number(groups.set, group) };
+                let states = &mut groups.states[group * code.calls.len()..];
+                for ((call, deferred), state) in code.calls.iter().zip(&mut calls).zip(states) {
+                    deferred.update(call, state, input, &mut args, &mut self.memory, cx)?;
+                }
+            }
+        }
+        drop(source);
+        self.calls = calls.into_iter().map(|call| call.finish(cx)).collect::<Result<_>>()?;
+        for groups in &mut sets {
+            if !groups.spilled.is_empty() {
+                self.parts.extend(groups.spilled.finish()?.into_iter().flatten().map(|part| (groups.set, part)));
+            }
+        }
+        self.sets.extend(sets.into_iter().rev().map(|Groups { set, keys, states, .. }| {
+            let members = &code.sets[set];
+            let keys = if members.contains(&true) { keys.into_rows() } else { vec![vec![Datum::Null; members.len()]] };
+            CompleteGroups { next: group_number(set, 0), keys: keys.into_iter(), states: states.into_iter() }
+        }));
+        Ok(())
+    }
+
+    /// Makes the next pass; false when there are no more.
+    fn fold_next(&mut self, cx: &Context) -> Result<bool> {
+        if let Some(input) = self.input.take() {
+            let sets = (0..self.code.sets.len()).map(|set| Groups::new(&self.code, set, 0)).collect();
+            return self.fold(Source::Input(input), sets, cx).map(|()| true);
+        }
+        self.memory.release();
+        let Some((set, part)) = self.parts.pop() else { return Ok(false) };
+        self.fold(part.read(), vec![Groups::new(&self.code, set, part.level)], cx).map(|()| true)
+    }
+}
+
+impl Operator for Aggregate {
+    fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
+        loop {
+            cx.poll()?;
+            let Some(groups) = self.sets.last_mut() else {
+                if self.fold_next(cx)? {
+                    continue;
+                }
+                return Ok(false);
+            };
+            let Some(key) = groups.keys.next() else {
+                self.sets.pop();
+                continue;
+            };
+            *out = key;
+            for ((call, deferred), state) in self.code.calls.iter().zip(&mut self.calls).zip(&mut groups.states) {
+                out.push(deferred.result(call, state, groups.next, cx)?);
+            }
+            groups.next += 1;
+            return Ok(true);
+        }
+    }
+}

@@ -1,0 +1,185 @@
+//! The peers and the frame of a window's current row. Their ends only move forward, so each is found by one scan of the partition.
+
+use std::cmp::Ordering;
+use std::slice::from_ref;
+
+use super::WindowCallCode;
+use crate::error::{Result, SqlError, SqlState};
+use crate::executor::spill::{RowBuffer, RowCursor};
+use crate::executor::{CompiledExpr, Context, compare};
+use crate::plan::{FrameBound, FrameExclusion, FrameUnits};
+use crate::types::{Datum, Interval, Numeric};
+
+/// Rows of a partition: the first, and the one behind the last.
+pub(super) type Span = (usize, usize);
+
+/// The current row of a partition.
+#[derive(Clone, Copy)]
+pub(super) struct Current<'a> {
+    pub(super) partition: &'a RowBuffer,
+    pub(super) number: usize,
+    pub(super) row: &'a [Datum],
+    pub(super) peers: Span,
+}
+
+/// The number of a row's group of peers, counted from 0. It is the last column of a row in a partition.
+#[inline]
+pub(super) fn peer_group(row: &[Datum]) -> i64 {
+    row.last().and_then(Datum::as_i64).expect("a row of a partition ends with its group")
+}
+
+/// A position that moves forward through a partition.
+#[derive(Default)]
+pub(super) struct Seeker {
+    number: usize,
+    cursor: RowCursor,
+}
+
+impl Seeker {
+    /// Returns to the first row.
+    pub(super) fn rewind(&mut self) {
+        self.number = 0;
+    }
+
+    /// Moves past the rows that meet a test, and returns the number of the next one.
+    pub(super) fn pass(
+        &mut self,
+        partition: &RowBuffer,
+        cx: &Context,
+        mut test: impl FnMut(&[Datum]) -> Result<bool>,
+    ) -> Result<usize> {
+        while self.number < partition.len() && test(partition.row(self.number, &mut self.cursor)?)? {
+            cx.poll()?;
+            self.number += 1;
+        }
+        Ok(self.number)
+    }
+}
+
+/// One end of the frames of a call.
+#[derive(Default)]
+struct Edge {
+    /// ROWS and GROUPS: so many behind the current one.
+    offset: i64,
+    seeker: Seeker,
+}
+
+impl Edge {
+    fn begin(&mut self, bound: &FrameBound<CompiledExpr>, which: &str, cx: &Context) -> Result<()> {
+        self.seeker.rewind();
+        let FrameBound::Offset { offset, preceding, edge } = bound else { return Ok(()) };
+        let offset = offset.eval(&[], cx)?;
+        let invalid = SqlState::INVALID_PRECEDING_OR_FOLLOWING_SIZE;
+        if offset.is_null() {
+            let message = format!("frame {which} offset must not be null");
+            return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
+        }
+        if edge.is_some() {
+            return match is_negative(&offset) {
+                false => Ok(()),
+                true => Err(SqlError::new(invalid, "invalid preceding or following size in window function")),
+            };
+        }
+        let rows = offset.as_i64().ok_or_else(|| SqlError::internal(format!("a frame offset of {offset:?}")))?;
+        if rows < 0 {
+            return Err(SqlError::new(invalid, format!("frame {which} offset must not be negative")));
+        }
+        self.offset = if *preceding { -rows } else { rows };
+        Ok(())
+    }
+
+    /// The frame's first row or, with `is_end`, the one behind its last.
+    fn find(&mut self, call: &WindowCallCode, is_end: bool, current: Current<'_>, cx: &Context) -> Result<usize> {
+        let Current { partition, number, row, peers } = current;
+        let moved = |from: i64| from.saturating_add(self.offset).saturating_add(i64::from(is_end));
+        match if is_end { &call.frame.end } else { &call.frame.start } {
+            FrameBound::Unbounded => Ok(if is_end { partition.len() } else { 0 }),
+            _ if call.frame.units == FrameUnits::Rows => {
+                Ok(moved(number as i64).clamp(0, partition.len() as i64) as usize)
+            }
+            FrameBound::CurrentRow => Ok(if is_end { peers.1 } else { peers.0 }),
+            FrameBound::Offset { edge: None, .. } => {
+                let group = moved(peer_group(row));
+                self.seeker.pass(partition, cx, |row| Ok(peer_group(row) < group))
+            }
+            FrameBound::Offset { edge: Some(edge), .. } => {
+                let (Some(key), Some(order)) = (&call.frame.key, &call.edges) else {
+                    return Err(SqlError::internal("a RANGE frame with an offset has no key"));
+                };
+                let mut edge = edge.eval(row, cx)?;
+                // Infinitely far from an infinity: the frame reaches over all numbers. NaN is none.
+                if let Some([low, high]) = infinities(&edge)
+                    && !is_nan(&key.eval(row, cx)?)
+                {
+                    let rises = order.compare(from_ref(&low), from_ref(&high)).is_lt();
+                    edge = if rises == is_end { high } else { low };
+                }
+                self.seeker.pass(partition, cx, |row| {
+                    let order = order.compare(&[key.eval(row, cx)?], from_ref(&edge));
+                    Ok(order == Ordering::Less || is_end && order == Ordering::Equal)
+                })
+            }
+        }
+    }
+}
+
+/// The frames of one call.
+#[derive(Default)]
+pub(super) struct Frames {
+    start: Edge,
+    end: Edge,
+}
+
+impl Frames {
+    /// The frame of the current row, in up to three pieces. Without EXCLUDE it is the first. Must be called for each row in turn.
+    pub(super) fn of(&mut self, call: &WindowCallCode, current: Current<'_>, cx: &Context) -> Result<[Span; 3]> {
+        let number = current.number;
+        if number == 0 {
+            self.start.begin(&call.frame.start, "starting", cx)?;
+            self.end.begin(&call.frame.end, "ending", cx)?;
+        }
+        let first = self.start.find(call, false, current, cx)?;
+        let end = self.end.find(call, true, current, cx)?.max(first);
+        let (without, but) = match call.frame.exclude {
+            FrameExclusion::None => return Ok([(first, end), (end, end), (end, end)]),
+            FrameExclusion::CurrentRow => ((number, number + 1), (0, 0)),
+            FrameExclusion::Group => (current.peers, (0, 0)),
+            FrameExclusion::Ties => (current.peers, (number, number + 1)),
+        };
+        let within = |(a, b): Span| {
+            let a = a.clamp(first, end);
+            (a, b.clamp(a, end))
+        };
+        Ok([within((first, without.0)), within(but), within((without.1, end))])
+    }
+}
+
+fn is_nan(value: &Datum) -> bool {
+    match value {
+        Datum::Float4(number) => number.is_nan(),
+        Datum::Float8(number) => number.is_nan(),
+        Datum::Numeric(number) => number.is_nan(),
+        _ => false,
+    }
+}
+
+/// Both infinities of the type of a NaN.
+fn infinities(value: &Datum) -> Option<[Datum; 2]> {
+    match value {
+        _ if !is_nan(value) => None,
+        Datum::Float4(_) => Some([f32::NEG_INFINITY, f32::INFINITY].map(Datum::Float4)),
+        Datum::Float8(_) => Some([f64::NEG_INFINITY, f64::INFINITY].map(Datum::Float8)),
+        _ => Some([Numeric::NEGATIVE_INFINITY, Numeric::INFINITY].map(Datum::Numeric)),
+    }
+}
+
+fn is_negative(offset: &Datum) -> bool {
+    match offset {
+        value if is_nan(value) => true,
+        Datum::Float4(number) => *number < 0.0,
+        Datum::Float8(number) => *number < 0.0,
+        Datum::Numeric(number) => number.signum() < 0,
+        Datum::Interval(_) => compare(offset, &Datum::Interval(Interval::default().into())).is_lt(),
+        other => other.as_i64().is_some_and(|number| number < 0),
+    }
+}

@@ -1,0 +1,145 @@
+//! The value of a window function for the current row.
+
+use super::frame::{Current, Frames, Span, peer_group};
+use super::{WindowCallCode, WindowFunctionCode};
+use crate::error::{Result, SqlError, SqlState};
+use crate::executor::Context;
+use crate::executor::operators::AggregateFunctionCode;
+use crate::executor::spill::RowCursor;
+use crate::functions::AggregateState;
+use crate::plan::FrameExclusion;
+use crate::types::{Datum, Row};
+
+/// The state of one call, from row to row.
+#[derive(Default)]
+pub(super) struct CallState {
+    frames: Frames,
+    /// Reads other rows than the current one.
+    cursor: RowCursor,
+    /// The argument of `ntile` in the partition's first row.
+    buckets: Option<i64>,
+    /// The aggregate of the last frame.
+    folded: Option<Folded>,
+    args: Row,
+}
+
+struct Folded {
+    frame: [Span; 3],
+    state: Box<dyn AggregateState>,
+    value: Datum,
+}
+
+fn argument(call: &WindowCallCode, position: usize, row: &[Datum], cx: &Context) -> Result<Datum> {
+    call.args.get(position).map_or(Ok(Datum::Null), |arg| arg.eval(row, cx))
+}
+
+/// An integer argument; `None` is NULL.
+fn integer(call: &WindowCallCode, position: usize, row: &[Datum], cx: &Context) -> Result<Option<i64>> {
+    match argument(call, position, row, cx)? {
+        Datum::Null => Ok(None),
+        value => {
+            value.as_i64().map(Some).ok_or_else(|| SqlError::internal(format!("window function argument {value:?}")))
+        }
+    }
+}
+
+/// The row at a place in a frame, counted from 0.
+fn nth(frame: [Span; 3], mut place: usize) -> Option<usize> {
+    for (first, end) in frame {
+        if place < end - first {
+            return Some(first + place);
+        }
+        place -= end - first;
+    }
+    None
+}
+
+impl CallState {
+    /// The value for the current row. Must be called for each row of a partition in turn.
+    pub(super) fn value(&mut self, call: &WindowCallCode, current: Current<'_>, cx: &Context) -> Result<Datum> {
+        let Current { partition, number, row, peers } = current;
+        let count = partition.len();
+        let source = match &call.function {
+            WindowFunctionCode::RowNumber => return Ok(Datum::Int8(number as i64 + 1)),
+            WindowFunctionCode::Rank => return Ok(Datum::Int8(peers.0 as i64 + 1)),
+            WindowFunctionCode::DenseRank => return Ok(Datum::Int8(peer_group(row) + 1)),
+            WindowFunctionCode::PercentRank => return Ok(Datum::Float8(peers.0 as f64 / (count - 1).max(1) as f64)),
+            WindowFunctionCode::CumeDist => return Ok(Datum::Float8(peers.1 as f64 / count as f64)),
+            WindowFunctionCode::Ntile => return self.ntile(call, current, cx),
+            WindowFunctionCode::Aggregate(aggregate) => return self.aggregate(call, aggregate, current, cx),
+            WindowFunctionCode::Lag | WindowFunctionCode::Lead => {
+                let offset = if call.args.len() > 1 { integer(call, 1, row, cx)? } else { Some(1) };
+                let Some(offset) = offset else { return Ok(Datum::Null) };
+                let offset =
+                    if matches!(call.function, WindowFunctionCode::Lag) { offset.saturating_neg() } else { offset };
+                match (number as i64).checked_add(offset).filter(|at| (0..count as i64).contains(at)) {
+                    Some(at) => Some(at as usize),
+                    None => return argument(call, 2, row, cx),
+                }
+            }
+            WindowFunctionCode::FirstValue => nth(self.frames.of(call, current, cx)?, 0),
+            WindowFunctionCode::LastValue => {
+                let frame = self.frames.of(call, current, cx)?;
+                frame.into_iter().rfind(|(first, end)| first < end).map(|(_, end)| end - 1)
+            }
+            WindowFunctionCode::NthValue => {
+                let frame = self.frames.of(call, current, cx)?;
+                let Some(place) = integer(call, 1, row, cx)? else { return Ok(Datum::Null) };
+                if place <= 0 {
+                    return Err(SqlError::new(SqlState("22016"), "argument of nth_value must be greater than zero"));
+                }
+                nth(frame, place as usize - 1)
+            }
+        };
+        source.map_or(Ok(Datum::Null), |at| argument(call, 0, partition.row(at, &mut self.cursor)?, cx))
+    }
+
+    fn ntile(&mut self, call: &WindowCallCode, current: Current<'_>, cx: &Context) -> Result<Datum> {
+        if current.number == 0 {
+            self.buckets = integer(call, 0, current.row, cx)?;
+        }
+        let Some(buckets) = self.buckets else { return Ok(Datum::Null) };
+        if buckets <= 0 {
+            return Err(SqlError::new(SqlState("22014"), "argument of ntile must be greater than zero"));
+        }
+        let (count, number) = (current.partition.len() as i64, current.number as i64);
+        let (size, larger) = (count / buckets, count % buckets);
+        // The first `larger` buckets have one row more.
+        let in_larger = larger * (size + 1);
+        let bucket = if number < in_larger { number / (size + 1) } else { larger + (number - in_larger) / size };
+        Ok(Datum::Int4((bucket + 1) as i32))
+    }
+
+    /// Frames that only grow at their end are folded once where the aggregate allows it, others anew for each row.
+    fn aggregate(
+        &mut self,
+        call: &WindowCallCode,
+        aggregate: &AggregateFunctionCode,
+        current: Current<'_>,
+        cx: &Context,
+    ) -> Result<Datum> {
+        let frame = self.frames.of(call, current, cx)?;
+        if current.number == 0 {
+            self.folded = None;
+        }
+        if let Some(folded) = self.folded.as_ref().filter(|folded| folded.frame == frame) {
+            return Ok(folded.value.clone());
+        }
+        let grows = |folded: &Folded| {
+            call.frame.exclude == FrameExclusion::None && folded.frame[0].0 == frame[0].0 && folded.state.resumable()
+        };
+        let (mut state, missing) = match self.folded.take().filter(grows) {
+            Some(folded) => (folded.state, [(folded.frame[0].1, frame[0].1), (0, 0), (0, 0)]),
+            None => (aggregate.state(), frame),
+        };
+        for member in missing.into_iter().flat_map(|(first, end)| first..end) {
+            cx.poll()?;
+            if aggregate.arguments(current.partition.row(member, &mut self.cursor)?, cx, &mut self.args)? {
+                state.update(cx.eval(), &self.args)?;
+            }
+        }
+        let value = state.finish(cx.eval())?;
+        self.folded = Some(Folded { frame, state, value: value.clone() });
+        Ok(value)
+    }
+}

@@ -1,0 +1,88 @@
+//! [`EntrySorter`]: keys with values, sorted by key in bounded memory.
+
+use std::path::Path;
+
+use storage::spill::{Sorted, Sorter, SpillSpace};
+
+use super::spill_failed;
+use crate::Reservation;
+use crate::error::Result;
+use crate::interrupt::Interrupt;
+
+/// Collects entries in any order and gives them back by key; equal keys in the order in which they came.
+pub struct EntrySorter {
+    sorter: Sorter,
+    memory: Reservation,
+}
+
+/// The entries of an [`EntrySorter`], by key.
+pub struct SortedEntries {
+    sorted: Sorted,
+    /// The memory of the entries, if they have not been spilled.
+    _memory: Option<Reservation>,
+}
+
+impl EntrySorter {
+    /// At most `limit_bytes` in memory, outside the server's limit, and the rest in temporary files in `directory`.
+    pub fn new(limit_bytes: usize, directory: &Path) -> Self {
+        let sorter = Sorter::new(limit_bytes, SpillSpace::unlimited(directory));
+        Self { sorter, memory: Reservation::private(usize::MAX) }
+    }
+
+    /// A sorter that writes a run whenever `memory` may not grow.
+    pub fn within(memory: Reservation, directory: &Path) -> Self {
+        Self { sorter: Sorter::new(usize::MAX, SpillSpace::unlimited(directory)), memory }
+    }
+
+    /// Whether an entry of that many bytes stays within the limit of [`EntrySorter::new`], with nothing on disk.
+    pub(crate) fn has_room(&self, entry_bytes: usize) -> bool {
+        self.sorter.has_room(entry_bytes)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.sorter.is_empty()
+    }
+
+    pub fn push(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
+        let bytes = key.len() + value.len() + Sorter::ENTRY_BYTES;
+        if !self.memory.try_grow(bytes) {
+            self.sorter.spill().map_err(spill_failed)?;
+            self.memory.reuse();
+            self.memory.grow(bytes);
+        }
+        self.sorter.push(key, value).map_err(spill_failed)
+    }
+
+    /// The entries by key, one after another.
+    pub(crate) fn sorted(self) -> Result<SortedEntries> {
+        let memory = (!self.sorter.has_spilled()).then_some(self.memory);
+        Ok(SortedEntries { sorted: self.sorter.finish().map_err(spill_failed)?, _memory: memory })
+    }
+
+    /// The entries by key. `interrupt` ends the merge of runs that comes before the first one.
+    pub fn sorted_unless(self, interrupt: &Interrupt) -> Result<SortedEntries> {
+        let memory = (!self.sorter.has_spilled()).then_some(self.memory);
+        let stop = std::cell::OnceCell::new();
+        let goes_on = || interrupt.check().map_err(|error| stop.set(error)).is_ok();
+        match self.sorter.finish_while(&goes_on).map_err(spill_failed)? {
+            Some(sorted) => Ok(SortedEntries { sorted, _memory: memory }),
+            None => Err(stop.into_inner().expect("only an interrupt stops the merge")),
+        }
+    }
+
+    /// Calls `take` with every entry, by key.
+    pub fn finish(self, mut take: impl FnMut(&[u8], &[u8]) -> Result<()>) -> Result<()> {
+        let mut sorted = self.sorted()?;
+        while let Some((key, value)) = sorted.next_entry()? {
+            take(key, value)?;
+        }
+        Ok(())
+    }
+}
+
+impl SortedEntries {
+    /// The next key and value.
+    pub fn next_entry(&mut self) -> Result<Option<(&[u8], &[u8])>> {
+        self.sorted.next().map_err(spill_failed)
+    }
+}

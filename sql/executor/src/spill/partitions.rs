@@ -1,0 +1,159 @@
+//! Grace-hash partitioning for hash tables that exceed their memory.
+//!
+//! Rows with equal keys come to the same partition, so that each partition can be worked on by itself, with a
+//! fraction of the memory; one that is still too much is partitioned again by another function of the hash. (Grace hash
+//! join: Kitsuregawa, Tanaka and Moto-oka, 1983; hybrid hashing of aggregates as in PostgreSQL 13.)
+
+use std::hash::BuildHasher;
+use std::sync::Arc;
+
+use foldhash::quality::FixedState;
+use storage::spill::BlockFile;
+
+use super::new_file;
+use super::row_file::{RowCursor, RowFile};
+use crate::error::Result;
+use crate::hash::{RowSet, hash_row};
+use crate::memory::hashed_bytes;
+use crate::operators::Operator;
+use crate::types::{Datum, Row};
+use crate::{Context, Reservation};
+
+/// Partitions of a level.
+pub(crate) const PARTITIONS: usize = 16;
+/// The level from which a partition counts as indivisible, whatever its hashes.
+const LAST_LEVEL: u32 = 16;
+
+/// Rows of one level, by the hash of their keys. The partitions share a temporary file.
+pub(crate) struct Partitions {
+    level: u32,
+    file: Option<Arc<BlockFile>>,
+    /// For each partition its rows, and their hash while all have the same.
+    parts: Vec<Option<(RowFile, Option<u64>)>>,
+}
+
+/// One of the partitions.
+#[derive(Clone)]
+pub(crate) struct Partition {
+    rows: Arc<RowFile>,
+    /// The level that its rows are to be partitioned at if they are too many.
+    pub(crate) level: u32,
+    /// Partitioning would keep its rows together.
+    pub(crate) is_indivisible: bool,
+}
+
+impl Partition {
+    /// Its rows, in the order in which they came.
+    pub(crate) fn read(&self) -> Source {
+        Source::Partition { rows: Arc::clone(&self.rows), next: 0, cursor: Box::default() }
+    }
+}
+
+impl Partitions {
+    /// Empty partitions. They take no memory and no file before the first row.
+    pub(crate) fn new(level: u32) -> Self {
+        Self { level, file: None, parts: Vec::new() }
+    }
+
+    #[inline]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.file.is_none()
+    }
+
+    /// Spills a row whose key has this hash.
+    pub(crate) fn push(&mut self, hash: u64, row: &[Datum], cx: &Context) -> Result<()> {
+        let file = match &mut self.file {
+            Some(file) => file,
+            empty => {
+                self.parts.resize_with(PARTITIONS, || None);
+                empty.insert(new_file(cx.temporary_directory())?)
+            }
+        };
+        let number = FixedState::default().hash_one((self.level, hash)) as usize % PARTITIONS;
+        let (rows, only) = self.parts[number].get_or_insert_with(|| (RowFile::new(Arc::clone(file)), Some(hash)));
+        only.take_if(|only| *only != hash);
+        rows.push(row)
+    }
+
+    /// Takes the partitions, by number; none for those without rows.
+    pub(crate) fn finish(&mut self) -> Result<[Option<Partition>; PARTITIONS]> {
+        self.file = None;
+        let level = self.level + 1;
+        let mut partitions = [const { None }; PARTITIONS];
+        for (partition, part) in partitions.iter_mut().zip(std::mem::take(&mut self.parts)) {
+            let Some((mut rows, only)) = part else { continue };
+            rows.seal()?;
+            let is_indivisible = only.is_some() || level >= LAST_LEVEL;
+            *partition = Some(Partition { rows: Arc::new(rows), level, is_indivisible });
+        }
+        Ok(partitions)
+    }
+}
+
+/// Finds the first occurrences among any number of rows.
+///
+/// Rows that are new when the memory is used up are spilled; [`Deduplicator::next_part`] gives them back.
+pub(crate) struct Deduplicator {
+    seen: RowSet,
+    memory: Reservation,
+    spilled: Partitions,
+    parts: Vec<Partition>,
+}
+
+impl Deduplicator {
+    pub(crate) fn new(cx: &Context) -> Self {
+        Self { seen: RowSet::default(), memory: cx.hash_table_memory(), spilled: Partitions::new(0), parts: Vec::new() }
+    }
+
+    /// Whether the row is new and can be put out now.
+    #[inline]
+    pub(crate) fn admit(&mut self, row: &[Datum], cx: &Context) -> Result<bool> {
+        let hash = hash_row(row);
+        if self.seen.find_hashed(hash, row).is_some() {
+            return Ok(false);
+        }
+        // Once a row was spilled, another of the same value may come: none is admitted any more.
+        if self.spilled.is_empty() && self.memory.try_grow(hashed_bytes(row)) {
+            self.seen.insert_hashed(hash, row);
+            return Ok(true);
+        }
+        self.spilled.push(hash, row, cx)?;
+        Ok(false)
+    }
+
+    /// When all rows have been offered: rows to be offered again, none of which equals one admitted so far.
+    pub(crate) fn next_part(&mut self, cx: &Context) -> Result<Option<Source>> {
+        self.parts.extend(self.spilled.finish()?.into_iter().flatten());
+        (self.seen, self.memory) = (RowSet::default(), cx.hash_table_memory());
+        let Some(part) = self.parts.pop() else { return Ok(None) };
+        self.spilled = Partitions::new(part.level);
+        Ok(Some(part.read()))
+    }
+}
+
+/// The origin of an operator's rows: another operator, and later a partition.
+pub(crate) enum Source {
+    Input(Box<dyn Operator>),
+    Partition { rows: Arc<RowFile>, next: usize, cursor: Box<RowCursor> },
+    Nothing,
+}
+
+impl Source {
+    /// The rows of a partition that may be empty.
+    pub(crate) fn of(partition: Option<&Partition>) -> Self {
+        partition.map_or(Self::Nothing, Partition::read)
+    }
+
+    #[inline]
+    pub(crate) fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
+        match self {
+            Source::Input(input) => input.next(cx, out),
+            Source::Partition { rows, next, cursor } if *next < rows.len() => {
+                cx.poll()?;
+                *next += 1;
+                rows.read(*next - 1, cursor, out).map(|()| true)
+            }
+            Source::Partition { .. } | Source::Nothing => Ok(false),
+        }
+    }
+}

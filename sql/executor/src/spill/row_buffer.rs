@@ -1,0 +1,126 @@
+//! [`RowBuffer`]: rows in the order of their arrival. The first ones are in memory, the rest in a temporary file.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use super::new_file;
+use super::row_file::{RowCursor, RowFile};
+use crate::error::Result;
+use crate::memory::owned_bytes;
+use crate::types::{Datum, Row};
+use crate::{Context, Reservation};
+
+/// Rows to be read any number of times from any position, also while more are added.
+pub(crate) struct RowBuffer {
+    memory: Reservation,
+    directory: Arc<Path>,
+    rows: Vec<Row>,
+    file: Option<Box<RowFile>>,
+    /// Counts the times that rows of the file were forgotten, which makes the caches of cursors stale.
+    generation: u64,
+}
+
+impl RowBuffer {
+    /// An operator's buffer: it has up to `work_mem` of the server's limit.
+    pub(crate) fn of(cx: &Context) -> Self {
+        Self::within(cx.work_memory(), cx.temporary_directory())
+    }
+
+    /// A buffer with memory of its own, outside the server's limit.
+    pub(crate) fn new(limit_bytes: usize, directory: &Arc<Path>) -> Self {
+        Self::within(Reservation::private(limit_bytes), directory)
+    }
+
+    pub(super) fn within(memory: Reservation, directory: &Arc<Path>) -> Self {
+        Self { memory, directory: Arc::clone(directory), rows: Vec::new(), file: None, generation: 0 }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.rows.len() + self.file.as_ref().map_or(0, |file| file.len())
+    }
+
+    /// Forgets all rows.
+    pub(crate) fn clear(&mut self) {
+        self.rows.clear();
+        self.memory.reuse();
+        self.generation += u64::from(self.file.take().is_some());
+    }
+
+    /// Forgets all but the first rows.
+    pub(crate) fn truncate(&mut self, rows: usize) {
+        self.generation += 1;
+        match &mut self.file {
+            Some(file) if rows > self.rows.len() => file.truncate(rows - self.rows.len()),
+            file => {
+                *file = None;
+                let kept = rows.min(self.rows.len());
+                self.memory.shrink(self.rows.drain(kept..).map(|row| owned_bytes(&row)).sum());
+            }
+        }
+    }
+
+    pub(crate) fn push(&mut self, row: Row) -> Result<()> {
+        match &mut self.file {
+            Some(file) => file.push(&row),
+            None if self.memory.try_grow(owned_bytes(&row)) => {
+                self.rows.push(row);
+                Ok(())
+            }
+            empty => empty.insert(Box::new(RowFile::new(new_file(&self.directory)?))).push(&row),
+        }
+    }
+
+    /// A row, which must exist.
+    #[inline]
+    pub(crate) fn row<'r>(&'r self, number: usize, cursor: &'r mut RowCursor) -> Result<&'r [Datum]> {
+        match self.rows.get(number) {
+            Some(row) => Ok(row),
+            None => self.file_for(cursor).row(number - self.rows.len(), cursor),
+        }
+    }
+
+    /// Replaces `out` by a row, which must exist.
+    #[inline]
+    pub(crate) fn get(&self, number: usize, cursor: &mut RowCursor, out: &mut Row) -> Result<()> {
+        let Some(row) = self.rows.get(number) else {
+            return self.file_for(cursor).read(number - self.rows.len(), cursor, out);
+        };
+        out.clone_from(row);
+        Ok(())
+    }
+
+    fn file_for(&self, cursor: &mut RowCursor) -> &RowFile {
+        if cursor.generation != self.generation {
+            *cursor = RowCursor::default();
+            cursor.generation = self.generation;
+        }
+        self.file.as_ref().expect("a row that is not in memory is in the file")
+    }
+}
+
+/// A reader's place in a [`RowBuffer`], which may grow meanwhile.
+#[derive(Default)]
+pub(crate) struct RowPosition {
+    next: usize,
+    /// Made when the first row is read from the file.
+    cursor: Option<Box<RowCursor>>,
+}
+
+impl RowPosition {
+    /// A second reader at the same row.
+    pub(crate) fn fork(&self) -> Self {
+        Self { next: self.next, cursor: None }
+    }
+
+    /// Replaces `out` by the next row; false when all rows there are have been read.
+    #[inline]
+    pub(crate) fn next(&mut self, buffer: &RowBuffer, out: &mut Row) -> Result<bool> {
+        match buffer.rows.get(self.next) {
+            Some(row) => out.clone_from(row),
+            None if self.next >= buffer.len() => return Ok(false),
+            None => buffer.get(self.next, self.cursor.get_or_insert_default(), out)?,
+        }
+        self.next += 1;
+        Ok(true)
+    }
+}
