@@ -23,7 +23,7 @@ use grammar::Grammar;
 use step::Step;
 
 /// All but the first are `.grammar` files.
-const GENERATORS: &str = "sessions,towers,values,concurrent,features,analytics";
+const GENERATORS: &str = "sessions,towers,values,concurrent,features,analytics,types";
 /// Runs of each generator in the gate.
 const GATE_SEEDS: u64 = 4;
 

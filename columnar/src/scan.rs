@@ -95,6 +95,8 @@ pub(crate) struct Input {
     /// Of what comes out: the first of the columns that are read.
     schema: SchemaRef,
     columns: Vec<usize>,
+    /// Of all columns that are read.
+    types: Vec<sql::types::DataType>,
     pieces: Vec<Piece>,
     filters: Vec<Filter>,
     /// So many of them run before the filters of joins.
@@ -172,10 +174,9 @@ impl Input {
         copy: &TableCopy,
         (columns, kept): (&[ColumnId], usize),
         schema: &SchemaRef,
-        mut filters: Vec<Arc<dyn PhysicalExpr>>,
+        filters: Vec<Arc<dyn PhysicalExpr>>,
         ranges: Option<&[Range]>,
     ) -> Result<Input> {
-        filters.sort_by_key(|filter| (cost(filter), bounds::passing_numbers(filter).is_none()));
         let places: Vec<usize> = columns.iter().map(|column| copy.layout.place(column)).collect();
         let (tests, mut pieces, mut skipped) = (bounds::tests(&filters), Vec::new(), 0);
         for (at, masked) in copy.all().enumerate().filter(|(_, masked)| masked.live_rows > 0) {
@@ -185,25 +186,38 @@ impl Input {
             // What cannot be told from the bounds, the filters tell.
             if bounds::may_pass(&tests, schema, &bounds).unwrap_or(true) {
                 let columns = places.iter().map(|place| (segment.columns[*place].clone(), OnceLock::new())).collect();
-                let conversions = places.iter().zip(schema.fields()).map(|(place, field)| {
-                    let is_other = segment.bounds[*place].data_type() != field.data_type();
-                    is_other.then(|| (copy.layout.types[*place].data_type, field.data_type().clone()))
-                });
-                let conversions = conversions.collect();
-                pieces.push(Piece { columns, bounds, conversions, rows: segment.rows, live });
+                pieces.push(Piece { columns, bounds, conversions: Vec::new(), rows: segment.rows, live });
             } else if at < copy.segments.len() {
                 skipped += 1;
             }
         }
-        Ok(Input {
-            cheap_filters: filters.partition_point(|filter| cost(filter) == 0),
-            filters: filters.into_iter().map(|filter| Filter::new(filter, schema)).collect::<Result<_>>()?,
+        let input = Input {
+            schema: schema.clone(),
             columns: (0..kept).collect(),
-            schema: Arc::new(schema.project(&(0..kept).collect::<Vec<_>>())?),
+            types: places.iter().map(|place| copy.layout.types[*place].data_type).collect(),
             pieces,
+            filters: Vec::new(),
+            cheap_filters: 0,
             next: AtomicUsize::new(0),
             skipped,
-        })
+        };
+        input.in_forms(schema, filters)
+    }
+
+    /// The scan of the same segments with its columns in the forms of `schema`, and with the same filters over these forms.
+    pub(crate) fn in_forms(mut self, schema: &SchemaRef, mut filters: Vec<Arc<dyn PhysicalExpr>>) -> Result<Input> {
+        filters.sort_by_key(|filter| (cost(filter), bounds::passing_numbers(filter).is_none()));
+        for piece in &mut self.pieces {
+            let columns = piece.bounds.iter().zip(schema.fields()).zip(&self.types);
+            let conversions = columns.map(|((bounds, field), of)| {
+                (bounds.data_type() != field.data_type()).then(|| (*of, field.data_type().clone()))
+            });
+            piece.conversions = conversions.collect();
+        }
+        self.cheap_filters = filters.partition_point(|filter| cost(filter) == 0);
+        self.filters = filters.into_iter().map(|filter| Filter::new(filter, schema)).collect::<Result<_>>()?;
+        self.schema = Arc::new(schema.project(&self.columns)?);
+        Ok(self)
     }
 
     /// The narrowest form of one of its columns that holds the values of the segments which are not skipped.

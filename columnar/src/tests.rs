@@ -1,6 +1,7 @@
 //! The engine under sessions, on a store in memory. The row engine is the oracle.
 
 mod operators;
+mod types;
 
 use std::path::Path;
 
@@ -20,6 +21,13 @@ pub(crate) const TABLES: &str = "CREATE TABLE t (id int PRIMARY KEY, kind text, 
     CREATE TABLE of_kind (kind text PRIMARY KEY, name varchar(20));
     INSERT INTO of_kind SELECT 'kind ' || g, 'name ' || g % 3 FROM generate_series(0, 5) g;
     ANALYZE t; ANALYZE of_kind";
+/// `e` has three segments, with the types that applications use.
+pub(crate) const EVENTS: &str = "CREATE TYPE mood AS ENUM ('sad', 'calm', 'glad');
+    CREATE TABLE e (id int PRIMARY KEY, u uuid, m mood, n numeric, at timestamptz, j jsonb, c char(3), b bpchar, note text);
+    INSERT INTO e SELECT g, md5((g % 50)::text)::uuid, (enum_range(NULL::mood))[g % 4], g % 100 * 0.25,
+        timestamptz '2024-01-01' + g * interval '1 hour', jsonb_build_object('os', 'os' || g % 3, 'id', g), g % 11, g % 7 || '  '
+        FROM generate_series(1, 9000) g;
+    ANALYZE e";
 
 /// Rows as text.
 #[derive(Default)]

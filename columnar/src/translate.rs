@@ -41,7 +41,7 @@ use crate::function::Physical;
 use crate::part::{Workers, withheld};
 use crate::segment::Range;
 use crate::tables::Tables;
-use crate::values::comes_back;
+use crate::values::{BYTES, comes_back};
 use crate::window::ranks::Rank;
 use aggregate::Grouping;
 
@@ -234,16 +234,19 @@ impl<'s> Translator<'s> {
 
     /// A whole part, and the place of each of its columns.
     pub(crate) fn whole(&mut self, plan: &Plan) -> Result<(Arc<dyn ExecutionPlan>, Vec<usize>)> {
-        if let Some(column) = plan.columns.iter().find(|column| !comes_back(column.data_type)) {
-            return Err(refused(format!("column {} is of a type that only rows have", column.name)));
-        }
         if depth(plan) > MOST_DEPTH {
             return Err(refused("operators or expressions are nested too deeply"));
         }
         self.documents = paths::Documents::of(plan);
         let piece = self.node(plan, &(0..plan.columns.len()).collect())?;
         let places = piece.outputs.iter().take(plan.columns.len()).map(|output| output.column());
-        Ok((gathered(piece.operator), places.collect::<Result<_>>()?))
+        let (places, schema) = (places.collect::<Result<Vec<_>>>()?, piece.operator.schema());
+        for (column, at) in plan.columns.iter().zip(&places) {
+            if !comes_back(column.data_type) && *schema.field(*at).data_type() != BYTES {
+                return Err(refused(format!("column {} is of a type that only rows have", column.name)));
+            }
+        }
+        Ok((gathered(piece.operator), places))
     }
 
     /// The groups of an aggregate in a range of keys, not yet joined with those of others.

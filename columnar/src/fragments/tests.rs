@@ -7,7 +7,7 @@ use sql::store::Interrupt;
 use sql::testing::MemoryStore;
 
 use super::*;
-use crate::tests::{MUCH, TABLES, connect, run, server_with};
+use crate::tests::{EVENTS, MUCH, TABLES, connect, run, server_with};
 
 /// What another compute does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -116,6 +116,22 @@ fn several_computes_answer_as_one_whatever_becomes_of_them() {
         let own = run(&mut session, "BEGIN; DELETE FROM t WHERE id = 11999; SELECT count(*) FROM t; ROLLBACK");
         assert_eq!(own, ["11999"], "other computes do not see a transaction's writes");
     }
+}
+
+#[test]
+fn enums_uuids_and_paths_are_sent_to_other_computes() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let store = Arc::new(MemoryStore::default());
+    let second = server(&store, directory.path(), &[]);
+    let query = "SELECT m, j ->> 'os', count(DISTINCT u), sum(n) FROM e WHERE m > 'sad' AND u < 'c0000000000000000000000000000000' GROUP BY 1, 2";
+    let session = &mut connect(&second);
+    let expected = run(session, &format!("{EVENTS}; SET alluvium.columnar = off; {query}"));
+    run(session, &format!("SET alluvium.columnar = force; {query}"));
+    let session = &mut connect(&server(&store, directory.path(), &[(&second, Does::All)]));
+    run(session, &format!("SET alluvium.columnar = force; {query}; SET alluvium.distributed = force"));
+    assert_eq!(run(session, query), expected);
+    let explained = run(session, &format!("EXPLAIN ANALYZE {query}")).join("\n");
+    assert!(explained.contains("1 other computes read e"), "{explained}");
 }
 
 #[test]

@@ -177,9 +177,14 @@ impl Translator<'_> {
                 let filter = calls.with_value(&second, filter)?;
                 calls.count(Some(&value.expr), &filter)?
             }
-            (Intrinsic::Min, ..) => calls.add(Primitive::Extreme(Ordering::Less, value.of), &[&value.expr], filter)?,
-            (Intrinsic::Max, ..) => {
-                calls.add(Primitive::Extreme(Ordering::Greater, value.of), &[&value.expr], filter)?
+            (Intrinsic::Min | Intrinsic::Max, ..) => {
+                let wanted = if function == Intrinsic::Min { Ordering::Less } else { Ordering::Greater };
+                let expr = calls.add(Primitive::Extreme(wanted, value.of), &[&value.expr], filter)?;
+                // The result of a `char(n)` has lost the length, from which its blanks are restored.
+                match comes_back(value.of) && !comes_back(call.data_type) {
+                    true => Operand { expr, ..value.clone() }.converted(&BYTES).expr,
+                    false => expr,
+                }
             }
             (Intrinsic::BoolAnd | Intrinsic::BoolOr, ..) => {
                 let wanted = if function == Intrinsic::BoolAnd { Ordering::Less } else { Ordering::Greater };

@@ -13,7 +13,7 @@ use sql::error::Result;
 use super::untranslated;
 use crate::copy::refused;
 use crate::function::{Function, Physical, no_result, number, time};
-use crate::values::{BYTES, convert};
+use crate::values::{BYTES, comes_back, convert};
 
 /// A translated expression with its types.
 #[derive(Clone)]
@@ -127,9 +127,12 @@ impl Operand {
         let expr = literal_as(&value, to).unwrap_or_else(|| match &self.form {
             form if form == to => value,
             _ if *to == BYTES && self.is_numeric() => number::to_bytes(value),
-            _ if *to == BYTES => Function::total(format!("{of:?} to bytes"), vec![value], BYTES, move |arrays| {
-                Ok(convert(&arrays[0], of, &BYTES).map_err(|_| no_result())?)
-            }),
+            form if *to == BYTES || *form == BYTES => {
+                let to = to.clone();
+                Function::total(format!("{of:?} converted"), vec![value], to.clone(), move |arrays| {
+                    Ok(convert(&arrays[0], of, &to).map_err(|_| no_result())?)
+                })
+            }
             DataType::Date32 => time::midnight(value),
             form => cast_to(value, form, to),
         });
@@ -172,10 +175,17 @@ pub(super) fn alike(operands: &[Operand], keep: Keep) -> Result<Vec<Operand>> {
         };
     }
     let Some(first) = operands.first() else { return Ok(Vec::new()) };
-    let to = found.unwrap_or_else(|| first.form.clone());
+    let mut to = found.unwrap_or_else(|| first.form.clone());
     let kind = |operand: &Operand| (operand.of.base, operand.of.array);
     if to == BYTES && operands.iter().any(|operand| kind(operand) != kind(first)) {
         return Err(refused("values of different types are compared"));
+    }
+    // Text arrays hold a `char` without its trailing blanks. These count in its output, but not in comparisons.
+    if to == BYTES && operands.iter().any(|operand| operand.form == DataType::Utf8View && !comes_back(operand.of)) {
+        if keep == Keep::Scale {
+            return Err(refused("a char without a length"));
+        }
+        to = DataType::Utf8View;
     }
     Ok(operands.iter().map(|operand| operand.converted(&to)).collect())
 }

@@ -13,6 +13,7 @@ use sql::plan::{Expr, Node, Plan, ScanOutput};
 
 use super::paths::{document, path_field, path_of};
 use super::{Output, Physical, Piece, Source, Translator, column, conjuncts, untranslated};
+use crate::bounds::are_of_nulls;
 use crate::column_id::ColumnId;
 use crate::copy::{TableCopy, refused};
 use crate::forms::{common_form, usual_form};
@@ -139,27 +140,27 @@ impl Translator<'_> {
         filter: Option<&Expr>,
         ranges: Option<&[Range]>,
     ) -> Result<Input> {
-        let input = |schema: &SchemaRef| {
-            let filters = self.filters(filter, schema)?;
-            Input::new(copy, (&columns.ids, columns.kept), schema, filters, ranges).map_err(untranslated)
+        let bounds = |at: usize| {
+            let (place, live) = (copy.layout.place(&columns.ids[at]), copy.all().filter(|masked| masked.live_rows > 0));
+            live.map(move |masked| &masked.segment.bounds[place])
         };
-        let of_all = columns.schema(|at, of| {
-            let place = copy.layout.place(&columns.ids[at]);
-            common_form(
-                of,
-                copy.all().filter(|masked| masked.live_rows > 0).map(|masked| &masked.segment.bounds[place]),
-            )
+        // Bytes have no bounds, so segments are skipped by the filters over the form that the others have.
+        let narrow =
+            columns.schema(|at, of| match bounds(at).find(|bounds| !bounds.is_empty() && !are_of_nulls(bounds)) {
+                Some(bounds) => bounds.data_type().clone(),
+                None => common_form(of, bounds(at)),
+            })?;
+        let filters = self.filters(filter, &narrow)?;
+        let input = Input::new(copy, (&columns.ids, columns.kept), &narrow, filters, ranges).map_err(untranslated)?;
+        let read = columns.schema(|at, of| match common_form(of, bounds(at)) {
+            // Computes that share a scan must agree on the forms, whichever segments each of them reads.
+            BYTES if ranges.is_none() => input.narrowest_form(at, of),
+            form => form,
         })?;
-        let found = input(&of_all)?;
-        // Computes that share a scan must agree on the forms, whichever segments each of them reads.
-        if ranges.is_some() {
-            return Ok(found);
+        if read == narrow {
+            Ok(input)
+        } else {
+            input.in_forms(&read, self.filters(filter, &read)?).map_err(untranslated)
         }
-        // The segments that need a wide form may all be skipped.
-        let of_read = columns.schema(|at, of| match of_all.field(at).data_type() {
-            &BYTES => found.narrowest_form(at, of),
-            form => form.clone(),
-        })?;
-        if of_read == of_all { Ok(found) } else { input(&of_read) }
     }
 }
