@@ -37,10 +37,11 @@ use crate::fragments::Peers;
 use crate::join_filters::push_down;
 use crate::operator_memory::OperatorMemory;
 use crate::result::{PartResult, ResultLimits};
+use crate::streaming::FRUGAL_BATCH_ROWS;
 use crate::tables::{Tables, UPKEEP_EVERY};
 use crate::translate::{Source, Translator};
 use crate::yielding::with_yields;
-use crate::{Columnar, Limits, Refusal};
+use crate::{Columnar, Limits, Refusal, window};
 
 /// How often a query that waits for its next rows looks whether it is to end.
 pub(crate) const INTERRUPT_POLL: Duration = Duration::from_millis(20);
@@ -117,6 +118,7 @@ impl Workers {
         let config = SessionConfig::new()
             .with_target_partitions(self.partitions)
             .with_sort_spill_reservation_bytes(memory.floor_bytes() / 2);
+        let config = if is_frugal { config.with_batch_size(FRUGAL_BATCH_ROWS) } else { config };
         let (scalar, higher, aggregate, window) = Default::default();
         let environment =
             Arc::new(RuntimeEnv { memory_pool: Arc::new(memory), ..RuntimeEnv::clone(&self.environment) });
@@ -184,7 +186,7 @@ enum Attempt {
     First,
     /// Without other computes.
     Alone,
-    /// Alone, and with operators that can spill.
+    /// Alone, on one thread, and with operators that can spill.
     Frugal,
 }
 
@@ -212,7 +214,7 @@ impl ColumnarPart {
         let Columnar { tables, workers, .. } = &self.engine;
         let with = (attempt == Attempt::First).then_some(&**workers);
         let source = Source::Tables { tables, context, waits, workers: with };
-        let mut translator = Translator::new(source, workers.partitions);
+        let mut translator = Translator::new(source, if attempt == Attempt::Frugal { 1 } else { workers.partitions });
         translator.is_frugal = attempt == Attempt::Frugal;
         let translated = translator.whole(&self.plan);
         if translated.is_err() && !waits {
@@ -232,8 +234,10 @@ impl ColumnarPart {
         let spilled = spilled_bytes(&operators) + result.as_ref().map_or(0, |result| result.spilled_bytes);
         counter!("alluvium_columnar_spilled_bytes_total").increment(spilled as u64);
         if let Err(error) = &result {
-            let needs_memory =
-                error.state() == SqlState::OUT_OF_MEMORY && translator.can_be_frugal && !translator.is_frugal;
+            let needs_memory = error.state() == SqlState::OUT_OF_MEMORY
+                && translator.can_be_frugal
+                && !translator.is_frugal
+                && error.fields().message != window::TOO_LARGE;
             if needs_memory || translator.divided.is_some() {
                 interrupt.check()?;
                 tracing::info!(%error, needs_memory, "a query runs again, without other computes");

@@ -12,10 +12,14 @@ use datafusion_physical_expr::{EquivalenceProperties, Partitioning};
 use datafusion_physical_plan::execution_plan::{Boundedness, EmissionType};
 use datafusion_physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion_physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties};
-use futures::StreamExt;
 use futures::stream::BoxStream;
+use futures::{StreamExt, TryStreamExt, stream};
 
 use crate::function::Physical;
+use crate::stored::unshared;
+
+/// Rows of a batch while a part runs with little memory.
+pub(crate) const FRUGAL_BATCH_ROWS: usize = 512;
 
 /// The rows of a partition.
 pub(crate) type BatchStream = BoxStream<'static, Result<RecordBatch>>;
@@ -28,6 +32,20 @@ pub(crate) fn unordered(schema: SchemaRef, partitions: usize) -> Arc<PlanPropert
         EmissionType::Incremental,
         Boundedness::Bounded,
     ))
+}
+
+/// A batch as copies of its pieces of so many rows. Operators would count all of its memory for each slice.
+pub(crate) fn pieces(batch: RecordBatch, step: usize) -> impl Iterator<Item = Result<RecordBatch>> {
+    let rows = batch.num_rows();
+    (0..rows).step_by(step).map(move |from| Ok(unshared(&batch.slice(from, step.min(rows - from)))?))
+}
+
+/// The same rows in batches of at most [`FRUGAL_BATCH_ROWS`]: a sort fails unless it can hold a few batches.
+pub(crate) fn in_small_batches(input: Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan> {
+    let schema = input.schema();
+    StreamingExec::over("SmallBatchesExec", input, schema, |batches, _, _| {
+        batches.map_ok(|batch| stream::iter(pieces(batch, FRUGAL_BATCH_ROWS))).try_flatten().boxed()
+    })
 }
 
 /// See the module. Join filters do not pass it.

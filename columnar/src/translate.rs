@@ -5,6 +5,7 @@ mod append;
 mod arithmetic;
 mod by_rows;
 mod calls;
+mod constant_rows;
 mod cte;
 mod expression;
 mod forms;
@@ -82,8 +83,10 @@ pub(crate) struct Translator<'s> {
     pub(crate) has_ended: Arc<AtomicBool>,
     /// Operators that can spill are used in place of faster ones that cannot.
     pub(crate) is_frugal: bool,
-    /// The plan has such a faster one.
+    /// The plan has such a faster one, or a large sort, which needs less memory then.
     pub(crate) can_be_frugal: bool,
+    /// A column that is read has an infinite date or timestamp, whose fields only the row engine can compute.
+    reads_odd_times: bool,
     /// The CTEs in scope, by their ids.
     ctes: HashMap<usize, cte::Reference>,
     inlines_ctes: bool,
@@ -222,6 +225,7 @@ impl<'s> Translator<'s> {
             has_ended: Arc::default(),
             is_frugal: false,
             can_be_frugal: false,
+            reads_odd_times: false,
             ctes: HashMap::new(),
             inlines_ctes: false,
             rank_limit: None,
@@ -239,6 +243,9 @@ impl<'s> Translator<'s> {
         }
         self.documents = paths::Documents::of(plan);
         let piece = self.node(plan, &(0..plan.columns.len()).collect())?;
+        if !reads_table(plan) {
+            return Err(refused("operators that read no table"));
+        }
         let places = piece.outputs.iter().take(plan.columns.len()).map(|output| output.column());
         let (places, schema) = (places.collect::<Result<Vec<_>>>()?, piece.operator.schema());
         for (column, at) in plan.columns.iter().zip(&places) {
@@ -316,6 +323,8 @@ impl<'s> Translator<'s> {
                 self.set_operation(plan, *operation, [left, right], wanted)
             }
             Node::With { ctes, input } => self.with(plan, ctes, input, wanted),
+            Node::Values { .. } => self.constant_rows(plan, wanted),
+            Node::FunctionScan { function, .. } if function.is_builtin() => self.constant_rows(plan, wanted),
             Node::CteScan { id } => self.cte_scan(*id, wanted),
             _ => Err(refused("an operator that only the row engine has")),
         }
@@ -362,6 +371,13 @@ impl<'s> Translator<'s> {
             }
         }
     }
+}
+
+/// Whether an operator of the plan scans a table.
+fn reads_table(plan: &Plan) -> bool {
+    let mut found = matches!(plan.node, Node::SeqScan { .. });
+    plan.for_each_input(&mut |input| found = found || reads_table(input));
+    found
 }
 
 /// Whether a subquery reads a CTE of the query around it, which only that query's execution has.

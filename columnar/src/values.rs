@@ -71,6 +71,21 @@ pub(crate) fn arrow_type(of: sql::types::DataType) -> Option<DataType> {
     })
 }
 
+/// Whether an array of dates or timestamps has an infinity or a value beyond Arrow's calendar.
+pub(crate) fn has_odd_times(array: &dyn Array) -> bool {
+    match array.data_type() {
+        DataType::Date32 => {
+            let days = array.as_primitive::<Date32Type>().values().iter();
+            days.fold(false, |is_odd, days| is_odd | (days.unsigned_abs() > MOST_DAYS))
+        }
+        DataType::Timestamp(..) => {
+            let times = array.as_primitive::<TimestampMicrosecondType>().values().iter();
+            times.fold(false, |is_odd, us| is_odd | (us.unsigned_abs() > MOST_US))
+        }
+        _ => false,
+    }
+}
+
 /// Whether a value is an infinite date or timestamp, or one beyond Arrow's calendar.
 pub(crate) fn is_odd_time(value: &Datum) -> bool {
     match value {

@@ -15,18 +15,20 @@ use arrow::compute::kernels::cmp::distinct;
 use arrow::compute::kernels::zip::zip;
 use arrow::compute::{concat_batches, is_not_null, take};
 use arrow::datatypes::{DataType, SchemaRef};
-use datafusion_common::Result;
+use datafusion_common::{DataFusionError, Result};
 use datafusion_execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion_physical_plan::ExecutionPlan;
 use futures::{StreamExt, TryStreamExt, stream};
+use sql::error::{SqlError, SqlState};
 
 use crate::aggregates::Fold;
 use crate::function::{Physical, arrays_of};
-use crate::stored::unshared;
-use crate::streaming::{BatchStream, StreamingExec};
+use crate::streaming::{BatchStream, StreamingExec, pieces};
 use frame::Frame;
 use ranks::{Counters, Rank};
 
+/// The message of the error for a partition that is too large. No other choice of operators would help.
+pub(crate) const TOO_LARGE: &str = "a partition of a window needs more memory";
 /// Rows of the batches that long partitions are cut into.
 const BATCH_ROWS: usize = 8192;
 /// Memory for the frame and the values of a row while one function is computed, and for each result.
@@ -169,7 +171,8 @@ impl Partitions {
     /// The rows are held twice while they are joined into one batch.
     fn hold(&mut self, batch: RecordBatch) -> Result<()> {
         let work = batch.num_rows() * (WORK_BYTES + RESULT_BYTES * self.window.calls.len());
-        self.memory.try_grow(2 * own_bytes(&batch) + work)?;
+        let too_large = |_| DataFusionError::External(Box::new(SqlError::new(SqlState::OUT_OF_MEMORY, TOO_LARGE)));
+        self.memory.try_grow(2 * own_bytes(&batch) + work).map_err(too_large)?;
         self.pending.push(batch);
         Ok(())
     }
@@ -211,7 +214,11 @@ impl Window {
             let memory = MemoryConsumer::new("a partition of a window").register(context.memory_pool());
             let partitions = Partitions { window: window.clone(), input: input.fuse(), pending: Vec::new(), memory };
             let results = stream::try_unfold(partitions, |mut partitions| async move {
-                Result::<_>::Ok(partitions.next().await?.map(|batch| (stream::iter(pieces(batch)), partitions)))
+                let batches = partitions.next().await?.map(|batch| match batch.num_rows() > 2 * BATCH_ROWS {
+                    true => stream::iter(pieces(batch, BATCH_ROWS)).boxed(),
+                    false => stream::iter([Ok(batch)]).boxed(),
+                });
+                Result::<_>::Ok(batches.map(|batches| (batches, partitions)))
             });
             results.try_flatten().boxed()
         })
@@ -228,14 +235,4 @@ impl Window {
         }
         Ok(RecordBatch::try_new(self.schema.clone(), columns)?)
     }
-}
-
-/// A long batch as copies of its pieces: the operators above would count all of its memory for each slice.
-fn pieces(batch: RecordBatch) -> impl Iterator<Item = Result<RecordBatch>> {
-    let rows = batch.num_rows();
-    let step = if rows <= 2 * BATCH_ROWS { rows } else { BATCH_ROWS };
-    (0..rows).step_by(step).map(move |from| match step == rows {
-        true => Ok(batch.clone()),
-        false => Ok(unshared(&batch.slice(from, step.min(rows - from)))?),
-    })
 }

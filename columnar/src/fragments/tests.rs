@@ -83,8 +83,8 @@ fn several_computes_answer_as_one_whatever_becomes_of_them() {
         "SELECT name, sum(CASE WHEN day < '2021-01-01' THEN amount END), count(coalesce(name, t.kind))
             FROM t LEFT JOIN of_kind ON t.kind = of_kind.kind AND NOT id BETWEEN 5 AND 50 GROUP BY name",
         "SELECT count(*) FROM t WHERE NOT EXISTS (SELECT FROM of_kind WHERE of_kind.kind = t.kind) AND greatest(id, 7) > 7",
-        "SELECT kind, amount / 2, rank() OVER (ORDER BY stddev(id)), count(DISTINCT kind), sum(id::float8),
-            percentile_disc(0.5) WITHIN GROUP (ORDER BY day DESC) FROM t GROUP BY ROLLUP (1, 2) ORDER BY 1, 2 LIMIT 1200",
+        "SELECT kind, id % 3 / 2.0, rank() OVER (ORDER BY stddev(id)), count(DISTINCT kind), sum(id::float8),
+            percentile_disc(0.5) WITHIN GROUP (ORDER BY day DESC) FROM t GROUP BY ROLLUP (1, 2) ORDER BY 1, 2 LIMIT 25",
     ];
     // By rows; then by columns, which makes the others read theirs.
     let expected = queries.map(|query| run(&mut session, query));

@@ -35,11 +35,13 @@ fn operators_span_segments_and_batches() {
         "SELECT id, kind FROM t ORDER BY amount / 3 DESC, id LIMIT 5 OFFSET 9000",
         "SELECT DISTINCT ON (day) day, id FROM t ORDER BY day, amount DESC, id",
         "SELECT * FROM (SELECT id, rank() OVER (PARTITION BY kind ORDER BY amount) AS place FROM t) AS s WHERE place <= 3",
-        "SELECT kind, amount / 3, count(DISTINCT kind), stddev(amount), sum(coalesce(amount, 0)) FROM t GROUP BY CUBE (1, 2)",
+        "SELECT kind, id % 20 / 3.0, count(DISTINCT kind), stddev(amount), sum(coalesce(amount, 0)) FROM t GROUP BY CUBE (1, 2)",
         "SELECT count(*), max(kind), sum(amount::float8) FROM t WHERE id < 0 GROUP BY ROLLUP (kind)",
         "SELECT date_trunc('month', day), percentile_cont(0.9) WITHIN GROUP (ORDER BY id), string_agg(kind, '' ORDER BY id) FROM t GROUP BY 1",
         "WITH w AS (SELECT kind, day, sum(amount) AS s FROM t GROUP BY 1, 2) SELECT a.kind, sum(b.s) FROM w a JOIN w b USING (day) GROUP BY 1",
         "SELECT count(*) FROM (SELECT kind FROM t EXCEPT SELECT kind FROM of_kind) AS s",
+        "SELECT n, count(id), sum(amount * r) FROM t RIGHT JOIN (VALUES (1, 1.5), (2, 2), (-1, NULL)) AS v (n, r) ON id % 9 = n GROUP BY 1",
+        "SELECT step, count(*) FROM generate_series(0, 3) AS step JOIN t ON amount < step WHERE id % 9 = ANY (ARRAY[1, 2, NULL]) GROUP BY 1",
     ] {
         check_whole(session, query);
     }
@@ -64,24 +66,28 @@ fn only_the_chosen_partitions_are_read() {
 #[test]
 fn operators_spill_or_leave_their_part_to_the_row_engine() {
     let directory = tempfile::tempdir().unwrap();
-    let server = server_with(&Arc::default(), directory.path(), (MUCH, 16 << 20), None);
-    let session = &mut connect(&server);
+    let server = server_with(&Arc::default(), directory.path(), (MUCH, MUCH), None);
+    let (session, memory) = (&mut connect(&server), &server.hash_memory);
     run(session, TABLES);
-    // 160,000 rows of more than 100 bytes.
-    let pairs = "(SELECT a.id * 20000 + b.id AS id, repeat(a.kind, 15) AS pad FROM t a JOIN t b USING (day))";
-    let sorted = format!("SELECT id, row_number() OVER (ORDER BY pad, id) AS v FROM {pairs} AS p");
-    assert!(check_whole(session, &checksum(&sorted)).contains("bytes spilled"));
-    let groups = format!("(SELECT id, min(pad) AS pad FROM {pairs} AS p GROUP BY id)");
-    let join = format!(
-        "SELECT count(*), max(l.pad), max(r.pad) FROM {groups} l LEFT JOIN {groups} r ON l.id = r.id + 900 AND l.pad < r.pad"
-    );
-    assert!(check_whole(session, &join).contains("run again with operators that spill"));
-    // Another statement has taken all the memory.
-    let taken = server.hash_memory.spill_threshold_bytes();
-    server.hash_memory.force_take(taken);
-    check_whole(session, "SELECT kind, count(*) FROM t GROUP BY 1 ORDER BY 1");
-    let explained =
-        check(session, "SELECT count(DISTINCT a.id * 20000 + b.id) FROM t a JOIN t b USING (day) WHERE a.id < 4000");
-    assert!(explained.contains("not used") && explained.contains("need more memory"), "{explained}");
-    server.hash_memory.give_back(taken);
+    // `is_taken`: another statement has taken all of the memory.
+    let mut check_with_little_memory = |query: &str, is_taken: bool, expected: &str| {
+        memory.set_limit(MUCH);
+        let by_rows = run(session, &format!("SET alluvium.columnar = off; {query}"));
+        memory.set_limit(16 << 20);
+        let taken_bytes = if is_taken { memory.spill_threshold_bytes() } else { 0 };
+        memory.force_take(taken_bytes);
+        let explained = run(session, &format!("SET alluvium.columnar = force; EXPLAIN ANALYZE {query}")).join("\n");
+        assert!(explained.contains(expected), "{query}\n{explained}");
+        assert_eq!(run(session, query), by_rows, "{query}");
+        memory.give_back(taken_bytes);
+    };
+    // 14 MB, in 36,000 rows.
+    let wide = "(SELECT id * 3 + ascii(right(o.kind, 1)) AS id, repeat(id::text, 90) AS pad FROM t, of_kind o WHERE o.kind < 'kind 3')";
+    let sorted = checksum(&format!("SELECT id, row_number() OVER (ORDER BY pad, id) AS v FROM {wide} AS w"));
+    check_with_little_memory(&sorted, false, "bytes spilled");
+    let join =
+        format!("SELECT count(*), max(r.pad) FROM {wide} l FULL JOIN {wide} r ON l.id = r.id + 900 AND l.pad < r.pad");
+    check_with_little_memory(&join, false, "run again with operators that spill");
+    check_with_little_memory("SELECT kind, count(*) FROM t GROUP BY 1 ORDER BY 1", true, "3 segments");
+    check_with_little_memory(&format!("SELECT bit_xor(id) FROM {wide} AS w, of_kind"), true, "need more memory");
 }

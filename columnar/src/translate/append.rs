@@ -24,7 +24,13 @@ impl Translator<'_> {
         wanted: &BTreeSet<usize>,
     ) -> Result<Piece> {
         let chosen = self.chosen_inputs(inputs.len(), pruning)?;
-        let pieces = chosen.into_iter().map(|at| self.node(&inputs[at], wanted)).collect::<Result<Vec<_>>>()?;
+        let known_reads = self.reads.len();
+        // All are tried, so that the columns of all are built if some are missing. Those of partitions that are never chosen are not.
+        let pieces: Vec<_> = chosen.into_iter().map(|at| self.node(&inputs[at], wanted)).collect();
+        if pruning.is_some() {
+            self.reads.truncate(known_reads);
+        }
+        let pieces = pieces.into_iter().collect::<Result<Vec<_>>>()?;
         let (mut fields, mut outputs) = (Vec::new(), vec![Output::Left; plan.columns.len()]);
         let mut results = vec![Vec::new(); pieces.len()];
         for (at, index) in wanted.iter().copied().enumerate() {

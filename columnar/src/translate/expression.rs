@@ -133,6 +133,18 @@ impl Translator<'_> {
                 }
                 in_list(value, keys, negated, schema).map_err(untranslated)?
             }
+            Expr::Quantified { expr, operator, array, all }
+                if operator.comparison() == Some(if *all { Comparison::NotEqual } else { Comparison::Equal })
+                    && let Some(Datum::Array(array)) = self.known(array)
+                    && !array.elements.is_empty() =>
+            {
+                let item = |value: &Datum| Expr::Literal { value: value.clone(), data_type: array.element };
+                let list = array.elements.iter().map(item).collect();
+                if !array.element.same_type(expr.data_type()) {
+                    return Err(refused("values of different types are compared"));
+                }
+                self.over_arrays(&Expr::InList { expr: expr.clone(), list, negated: *all }, outputs, schema)?
+            }
             Expr::Cast { expr, to, .. } => self.cast(self.operand(expr, outputs, schema)?, *to)?,
             Expr::Call { function, args, data_type } => self.call(function, args, *data_type, outputs, schema)?,
             _ => return Err(refused("an expression that only the row engine has")),

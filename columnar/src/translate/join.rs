@@ -20,6 +20,7 @@ use super::sort::sorted;
 use super::{FEW_ROWS, Output, Physical, Piece, Translator, columns_of, extended, gathered, untranslated};
 use crate::copy::refused;
 use crate::stoppable::Stoppable;
+use crate::streaming::in_small_batches;
 
 /// Whether a plan is estimated at few rows, and has no join that could make this far wrong.
 fn is_small(plan: &Plan) -> bool {
@@ -34,7 +35,7 @@ fn is_small(plan: &Plan) -> bool {
 fn sort_by(side: &mut Piece, keys: &[Physical]) -> Result<Vec<Physical>> {
     let (operator, keys) = extended(side.operator.clone(), keys)?;
     let order: Vec<_> = keys.iter().cloned().map(PhysicalSortExpr::new_default).collect();
-    side.operator = sorted(gathered(operator), &order, None);
+    side.operator = sorted(in_small_batches(gathered(operator)), &order, None);
     Ok(keys)
 }
 

@@ -19,7 +19,7 @@ use crate::copy::{TableCopy, refused};
 use crate::forms::{common_form, usual_form};
 use crate::scan::{Input, ScanExec, is_by_rows};
 use crate::segment::Range;
-use crate::values::BYTES;
+use crate::values::{BYTES, has_odd_times};
 
 /// The columns that a scan reads.
 struct Columns<'p> {
@@ -105,6 +105,9 @@ impl Translator<'_> {
             }
             Source::Tables { tables, context, waits, .. } => {
                 let copy = tables.get(table, &columns.ids, (context, *waits))?;
+                let places: Vec<usize> = columns.ids.iter().map(|id| copy.layout.place(id)).collect();
+                self.reads_odd_times |=
+                    copy.all().any(|masked| places.iter().any(|place| has_odd_times(&masked.segment.bounds[*place])));
                 let divided = self.divided.as_ref().filter(|divided| std::ptr::eq(divided.scan, plan));
                 let input = self.input(&copy, &columns, filter.as_ref(), divided.map(|divided| &divided.ranges[..]))?;
                 let (segments, changed) = (copy.segments.len(), copy.changed_rows());

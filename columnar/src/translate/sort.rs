@@ -19,8 +19,11 @@ use sql::plan::{Expr, Node, Plan, SortKey};
 use sql::types::Datum;
 
 use super::forms::literal;
-use super::{Physical, Piece, Translator, column, columns_of, extended, has_one_value, is_same, untranslated};
+use super::{
+    FEW_ROWS, Physical, Piece, Translator, column, columns_of, extended, has_one_value, is_same, untranslated,
+};
 use crate::copy::refused;
+use crate::streaming::in_small_batches;
 use crate::window::ranks::Rank;
 use crate::window::{Call, Window};
 
@@ -81,6 +84,7 @@ impl Translator<'_> {
         let schema = piece.operator.schema();
         let exprs = keys.iter().map(|key| self.key(&key.expr, &piece.outputs, &schema)).collect::<Result<Vec<_>>>()?;
         let (operator, columns) = extended(piece.operator, &exprs)?;
+        let operator = if self.is_frugal { in_small_batches(operator) } else { operator };
         let mut keyed = Keyed { piece: Piece { operator, outputs: piece.outputs }, keys: Vec::new(), prefix: 0 };
         for (at, (expr, key)) in columns.into_iter().zip(keys).enumerate() {
             if keyed.keys.iter().all(|known| !known.expr.eq(&expr)) {
@@ -122,6 +126,7 @@ impl Translator<'_> {
     fn sort_input(&mut self, input: &Plan, keys: &[SortKey], prefix: usize, wanted: &BTreeSet<usize>) -> Result<Keyed> {
         let mut needed = wanted.clone();
         keys.iter().for_each(|key| columns_of(&key.expr, &mut needed));
+        self.can_be_frugal |= input.rows > FEW_ROWS;
         let piece = self.node(input, &needed)?;
         self.keyed(piece, keys, prefix)
     }

@@ -129,6 +129,7 @@ impl Translator<'_> {
             return Ok((value.form == TIMESTAMP).then(|| self.mapped_time(function, &unit, value, args)).flatten());
         }
         let field = match value {
+            _ if self.reads_odd_times => None,
             Expr::Call { function: inner, args: both, .. }
                 if unit == "epoch"
                     && inner.intrinsic() == Some(Intrinsic::Subtract)

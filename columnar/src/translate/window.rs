@@ -123,6 +123,7 @@ impl Translator<'_> {
         let width = input.columns.len();
         let mut needed: BTreeSet<usize> = wanted.range(..width).copied().collect();
         plan.for_each_expr(&mut |expr| columns_of(expr, &mut needed));
+        self.can_be_frugal |= input.rows > FEW_ROWS;
         let mut piece = self.node(input, &needed)?;
         piece.outputs.resize(plan.columns.len(), Output::Left);
         let mut waiting: Vec<(usize, &WindowCall)> =

@@ -1,0 +1,73 @@
+//! VALUES and built-in set-returning functions, such as the series of days that a table is joined with.
+//!
+//! The row engine computes their rows before the operators start.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use arrow::array::{RecordBatch, RecordBatchOptions};
+use arrow::datatypes::{Field, Schema};
+use datafusion_physical_plan::empty::EmptyExec;
+use futures::{StreamExt, stream};
+use sql::error::Result;
+use sql::executor::{ExecContext, Execution, Prepared, row_bytes};
+use sql::plan::Plan;
+use sql::types::Row;
+
+use super::by_rows::result_form;
+use super::{Output, Piece, Source, Translator, reads_outer_cte, untranslated};
+use crate::copy::refused;
+use crate::forms::narrowed;
+use crate::part::withheld;
+use crate::streaming::StreamingExec;
+use crate::values::{BYTES, Builder};
+
+/// With more rows, or larger ones, the part runs in the row engine.
+const MOST_ROWS: usize = 1 << 16;
+const MOST_BYTES: usize = 16 << 20;
+
+fn rows_of(plan: &Plan, context: &ExecContext) -> Result<Vec<Row>> {
+    let prepared = Arc::new(Prepared::new(Arc::new(plan.clone()), &context.eval)?);
+    let mut execution = Execution::open(prepared, context.clone())?;
+    let (mut rows, mut row, mut bytes) = (Vec::new(), Row::new(), 0);
+    while execution.next(&mut row).map_err(|error| withheld(error.state()))? {
+        bytes += row_bytes(&row);
+        if rows.len() == MOST_ROWS || bytes > MOST_BYTES {
+            return Err(refused("VALUES or a function has too many rows"));
+        }
+        rows.push(std::mem::take(&mut row));
+    }
+    Ok(rows)
+}
+
+impl Translator<'_> {
+    pub(super) fn constant_rows(&self, plan: &Plan, wanted: &BTreeSet<usize>) -> Result<Piece> {
+        let rows = match &self.source {
+            _ if reads_outer_cte(plan) => return Err(refused("a subquery that reads a CTE")),
+            Source::Nothing => Vec::new(),
+            Source::Tables { context, .. } => rows_of(plan, context)?,
+        };
+        let (mut fields, mut arrays, mut outputs) = (Vec::new(), Vec::new(), vec![Output::Left; plan.columns.len()]);
+        for index in wanted.iter().copied() {
+            let of = plan.columns[index].data_type;
+            result_form(of)?;
+            let mut values = Builder::new(&BYTES);
+            rows.iter()
+                .try_for_each(|row| values.push(&row[index]))
+                .map_err(|_| refused("a value that only rows can hold"))?;
+            let array = narrowed(values.finish(), of);
+            outputs[index] = Output::Column(arrays.len());
+            fields.push(Field::new(format!("v{index}"), array.data_type().clone(), true));
+            arrays.push(array);
+        }
+        let (schema, options) =
+            (Arc::new(Schema::new(fields)), RecordBatchOptions::new().with_row_count(Some(rows.len())));
+        let batch = RecordBatch::try_new_with_options(schema.clone(), arrays, &options)
+            .map_err(|error| untranslated(error.into()))?;
+        let nothing = Arc::new(EmptyExec::new(schema.clone()));
+        let operator = StreamingExec::over("ValuesExec", nothing, schema, move |_, _, _| {
+            stream::iter([Ok(batch.clone())]).boxed()
+        });
+        Ok(Piece { operator, outputs })
+    }
+}
