@@ -162,6 +162,7 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
     let ended = tokio::select! {
         signal = signals.next() => {
             tracing::info!("{signal}: stopping");
+            member.store().resign().await;
             Ok(())
         }
         reason = archive::run(member.store(), archive) => Err(reason),

@@ -49,6 +49,10 @@ const SLOW_WRITE_MS: u64 = 200;
 const TELL_FOLLOWERS_AFTER: Duration = Duration::from_millis(5);
 /// Between two looks at where the writers are.
 const WRITERS_PAUSE: Duration = Duration::from_secs(2);
+/// Limit of [`LogStore::resign`]: one election timeout, after which Raft gives a transfer up.
+const RESIGN_WITHIN: Duration = Duration::from_secs(1);
+/// Interval at which it looks for the new leader.
+const RESIGN_POLL: Duration = Duration::from_millis(5);
 /// Largest setting of the longest append.
 const MAX_APPEND_BYTES: usize = 32 << 20;
 /// Of writers and peers; those beyond are closed.
@@ -214,6 +218,8 @@ pub(crate) enum Request {
     /// A sync has ended, after so many microseconds.
     Synced(SyncRequest, std::io::Result<()>, u64),
     Bootstrap(Members, Option<Box<LogState>>, oneshot::Sender<bool>),
+    /// Answered with whether a transfer of leadership has begun.
+    HandOver(oneshot::Sender<bool>),
     /// To be served by the thread.
     Connection(Connection),
     Shutdown,
@@ -473,6 +479,25 @@ impl LogStore {
         self.local_client().propose(Command::RemoveMember { node_id }, 0).await.map(|_| ())
     }
 
+    /// Transfers leadership before a planned stop, and waits up to a second for the new leader. Returns at once unless this node
+    /// leads and a follower is up to date. Without it the followers hold an election, and a split vote stops commits for seconds.
+    pub async fn resign(&self) {
+        let (reply, begun) = oneshot::channel();
+        self.inbox.push(Request::HandOver(reply));
+        let replaced = async {
+            if begun.await != Ok(true) {
+                return;
+            }
+            // Not only until it has stepped down: the successor may need its vote.
+            while self.view().await.is_ok_and(|view| view.is_leader || view.leader.is_none()) {
+                tokio::time::sleep(RESIGN_POLL).await;
+            }
+        };
+        if tokio::time::timeout(RESIGN_WITHIN, replaced).await.is_err() {
+            tracing::warn!("no other log node has taken over the leadership");
+        }
+    }
+
     /// The transport could not reach `peer`.
     pub fn report_unreachable(&self, peer: u64) {
         self.inbox.push(Request::Unreachable(peer));
@@ -657,6 +682,9 @@ fn serve_batch(
             }
             Request::Bootstrap(members, restored, reply) => {
                 let _ = reply.send(node.bootstrap_from(members, restored.map(|state| *state), transport)?);
+            }
+            Request::HandOver(reply) => {
+                let _ = reply.send(node.resign());
             }
             Request::Unreachable(peer) => node.report_unreachable(peer),
             Request::Connection(_) => unreachable!("taken out before"),

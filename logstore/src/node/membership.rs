@@ -248,6 +248,12 @@ impl Node {
         }
     }
 
+    /// Begins to hand leadership over because this node is about to stop. False if it does not lead, or has no successor.
+    pub(crate) fn resign(&mut self) -> bool {
+        let successor = self.core.is_leader().then(|| self.hand_over(|_| true)).flatten();
+        successor.inspect(|to| tracing::info!(to = node_id(*to), "leadership is handed over before the stop")).is_some()
+    }
+
     /// Hands leadership to a follower that is up to date and has disk space, and not again for a while.
     pub(super) fn hand_over(&mut self, suits: impl Fn(u64) -> bool) -> Option<u64> {
         let committed = self.core.committed_index();
