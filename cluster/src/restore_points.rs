@@ -120,10 +120,14 @@ impl Storage {
             return Err(Refusal::new(RefusalKind::AlreadyExists, message));
         }
         let until_us = expires_us.unwrap_or(u64::MAX);
-        if let Err(error) = self.branches.hold(&lease_name(name), &made.branch.to_string(), lsn, until_us, now_us).await
-        {
+        let held = async {
+            self.refuse_expired(record.branch).await?;
+            let lease = lease_name(name);
+            self.branches.hold(&lease, &made.branch.to_string(), lsn, until_us, now_us).await.map_err(Refusal::from)
+        };
+        if let Err(error) = held.await {
             self.forget_restore_point(&made).await?;
-            return Err(error.into());
+            return Err(error);
         }
         let message = format!("restore point {name} was created in branch {} at {lsn}", record.name);
         self.record(Event::info("restore_point.created", name, message)).await;

@@ -204,7 +204,9 @@ impl Storage {
     pub async fn create(&self, name: &str, source: &Source, expires_us: Option<u64>) -> Result<BranchStatus, Refusal> {
         self.check_expiry(expires_us)?;
         let record = self.make(name, source).await?;
-        self.store_expiry(record.branch, expires_us).await?;
+        if expires_us.is_some() {
+            self.store_expiry(record.branch, expires_us).await?;
+        }
         self.wait_until_served(record.branch, Lsn::ZERO).await;
         let made = self.branch(&record.branch.to_string()).await?;
         if let Some((parent, lsn)) = &made.parent {
@@ -273,7 +275,7 @@ impl Storage {
         }
         self.branches.delete(&record.branch.to_string()).await?;
         self.forget_restore_points(record.branch).await?;
-        self.store_expiry(record.branch, None).await?;
+        self.forget_expiry(record.branch).await?;
         Ok(record.name.clone())
     }
 }

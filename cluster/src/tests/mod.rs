@@ -1,6 +1,7 @@
-//! Plans for themselves, and agents around a log service.
+//! Plans for themselves, and agents and expiry around a log service.
 
 #![allow(clippy::disallowed_methods, reason = "tests may read the clock")]
 
 mod agents;
+mod expiry;
 mod plans;
