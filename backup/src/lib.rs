@@ -27,6 +27,8 @@ mod verify;
 mod writer;
 
 #[cfg(test)]
+mod loss_tests;
+#[cfg(test)]
 mod tests;
 
 use storage::object::ObjectStore;

@@ -1,0 +1,162 @@
+//! Sequences in which a backup or a restore could lose data.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use logstore::archive::{Lineage, LogState, RecoveryObject, RecoveryPoint, Stage};
+use logstore::client::MetadataClient;
+use logstore::survivor::Survivor;
+use logstore::{LogStore, LogStoreConfig};
+use object_store::memory::InMemory;
+use object_store::throttle::{ThrottleConfig, ThrottledStore};
+use pageserver::cluster::agent::{MAIN_BRANCH, MAIN_NAME};
+use pageserver::cluster::record::{BranchRecord, LeaseRecord};
+use pageserver::cluster::restored::IDENTITY_OBJECT;
+use serde_json::{Value, json};
+use storage::layer::{LayerDescriptor, LayerKind, LayerName};
+use storage::layout::ShardLayout;
+use storage::manifest::Manifest;
+use storage::object::{ObjectStore, RetryPolicy};
+use storage::{BranchId, Generation, Lsn, PageNo, ShardId};
+use uuid::Uuid;
+
+use crate::image::key_of;
+use crate::memory_metadata::MemoryMetadata;
+use crate::*;
+
+const HOUR_US: u64 = 3_600_000_000;
+const RENEWAL: Renewal = Renewal { identity: Uuid::max(), archive: 7, now_us: 1_000 * HOUR_US };
+/// The end of the database's log.
+const END: Lsn = Lsn(8);
+
+/// The store of a database whose log is all in one layer. `keys` are added to its metadata map.
+async fn database(keys: &[(&str, Value)]) -> Stores {
+    let store = ObjectStore::memory(RetryPolicy::none());
+    let mut state = LogState::default();
+    state.streams.entry(MAIN_BRANCH).or_default().end_lsn = END;
+    let (metadata, directory) = MemoryMetadata::of(state);
+    let main = BranchRecord::new(MAIN_BRANCH, MAIN_NAME, ShardLayout::SINGLE);
+    directory.change_branch(MAIN_BRANCH, &|_| Ok(Some(main.clone()))).await.unwrap();
+    directory.renew("database", BranchId(2)).await.unwrap();
+    let lease = LeaseRecord { lsn: END, until_us: HOUR_US };
+    directory.change_lease(MAIN_BRANCH, "point:due", &|_| Ok(Some(lease))).await.unwrap();
+    keys.iter().for_each(|(key, value)| metadata.set(key, value.to_string().into()));
+    let lineage = Lineage { log: 1, ..Lineage::default() };
+    let point = RecoveryPoint { lineage, state: metadata.state(), ..RecoveryPoint::default() };
+    RecoveryObject { stage: Stage::Live, fence: 0, point }.swap(&store, None).await.unwrap();
+    store.put(IDENTITY_OBJECT, Bytes::from_static(b"database")).await.unwrap();
+    set_layer(&store, 1).await;
+    Stores::single(store)
+}
+
+/// Replaces the database's layer, as compaction does.
+async fn set_layer(store: &ObjectStore, number: u64) {
+    let layer = LayerDescriptor {
+        branch: MAIN_BRANCH,
+        shard: ShardId(0),
+        name: LayerName { generation: Generation(0), sequence: number },
+        kind: LayerKind::Delta,
+        level: 0,
+        first_page: PageNo(0),
+        last_page: PageNo(0),
+        start_lsn: Lsn::ZERO,
+        end_lsn: END,
+        visible_lsn: END,
+        size_bytes: 5,
+        entries: 1,
+    };
+    store.put(&layer.key(), Bytes::from_static(b"layer")).await.unwrap();
+    let empty = Manifest::empty(MAIN_BRANCH, ShardId(0), ShardLayout::SINGLE);
+    let (key, manifest) =
+        (key_of(MAIN_BRANCH, ShardId(0)), Manifest { durable_lsn: END, layers: vec![layer], ..empty });
+    let found = store.read_versioned(&key).await.unwrap();
+    store.swap(&key, found.as_ref(), manifest.encode()).await.unwrap();
+}
+
+/// Makes a backup as a new process would, and returns its number.
+async fn back_up(source: &Stores, target: &ObjectStore, writer: u64) -> u64 {
+    let mut writer =
+        BackupWriter::new(source.clone(), BackupStore::new(target.clone(), writer), Duration::from_secs(1));
+    writer.run(BackupKind::OnDemand, 0, &Progress::default()).await.unwrap().id
+}
+
+async fn restore(target: &Stores, source: Source) -> Result<Summary, BackupError> {
+    Restore::plan(target.clone(), source).await?.run(RENEWAL, &Progress::default()).await
+}
+
+#[tokio::test]
+async fn nothing_expires_in_the_first_day_after_a_restore() {
+    let (soon, later) = (RENEWAL.now_us + 23 * HOUR_US, RENEWAL.now_us + 25 * HOUR_US);
+    let point = |name: &str, expires_us: u64| json!({ "name": name, "branch": 1, "lsn": END.0, "time_us": null, "created_us": 0, "expires_us": expires_us });
+    let store = database(&[
+        ("branches/expiry/2", json!(HOUR_US)),
+        ("branches/expiry/3", json!(soon)),
+        ("branches/expiry/4", json!(later)),
+        ("branches/points/due", point("due", HOUR_US)),
+        ("branches/points/later", point("later", later)),
+    ])
+    .await;
+    restore(&store, Source::Own).await.unwrap();
+    let (metadata, directory) =
+        MemoryMetadata::of(RecoveryObject::read(&store.archive).await.unwrap().unwrap().0.point.state);
+    let values = async |prefix| -> Vec<Value> {
+        let found = metadata.list(prefix).await.unwrap();
+        found.iter().map(|(_, value)| serde_json::from_slice(&value.bytes).unwrap()).collect()
+    };
+    assert_eq!(values("branches/expiry/").await, [json!(later)]);
+    let points = values("branches/points/").await;
+    assert_eq!((&points[0]["expires_us"], &points[1]["expires_us"]), (&Value::Null, &json!(later)));
+    assert_eq!(directory.load().await.unwrap().leases[&(MAIN_BRANCH, "point:due".to_owned())].until_us, u64::MAX);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backup_adopts_no_object_that_is_being_deleted() {
+    let (source, objects) = (database(&[]).await, Arc::new(InMemory::new()));
+    let target = ObjectStore::new(objects.clone(), Default::default(), RetryPolicy::none());
+    let first = back_up(&source, &target, 1).await;
+    let slow = ThrottleConfig { wait_delete_per_call: Duration::from_secs(10), ..ThrottleConfig::default() };
+    let slow = ObjectStore::new(Arc::new(ThrottledStore::new(objects, slow)), Default::default(), RetryPolicy::none());
+    let deleter = BackupStore::new(slow, 2);
+    let second = async {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let backups = BackupStore::new(target.clone(), 3);
+        let mut writer = BackupWriter::new(source, backups, Duration::from_secs(1));
+        writer.run(BackupKind::Continuous, 0, &Progress::default()).await.unwrap().id
+    };
+    let (deleted, second) = tokio::join!(deleter.delete(first), second);
+    deleted.unwrap();
+    assert_eq!(verify_objects(&deleter, Some(second), &Progress::default()).await.unwrap().objects, 1);
+}
+
+#[tokio::test]
+async fn a_backup_that_is_collected_during_the_prompt_is_not_restored() {
+    let (source, target) = (database(&[]).await, Stores::single(ObjectStore::memory(RetryPolicy::none())));
+    let first = back_up(&source, &target.objects, 1).await;
+    let planned = Restore::plan(target.clone(), Source::Own).await.unwrap();
+    set_layer(&source.objects, 2).await;
+    let second = back_up(&source, &target.objects, 2).await;
+    BackupStore::new(target.objects.clone(), 3).delete(first).await.unwrap();
+    let outcome = planned.run(RENEWAL, &Progress::default()).await;
+    assert!(matches!(outcome, Err(BackupError::NotFound(_))), "{outcome:?}");
+    assert_eq!(restore(&target, Source::Own).await.unwrap().backup, Some(second));
+}
+
+#[tokio::test]
+async fn a_survivor_with_later_commits_is_not_ignored_after_a_restore() {
+    let store = database(&[]).await;
+    restore(&store, Source::Own).await.unwrap();
+    for (bytes, is_covered) in [(END.0, true), (END.0 + 1, false)] {
+        let directory = tempfile::tempdir().unwrap();
+        let config = LogStoreConfig::new(directory.path());
+        let log =
+            LogStore::open(LogStoreConfig { segment_bytes: 1 << 20, max_append_bytes: 1 << 10, ..config }).unwrap();
+        let epoch = log.client().acquire_epoch(MAIN_BRANCH).await.unwrap().epoch;
+        log.client().append(MAIN_BRANCH, epoch, Lsn::ZERO, vec![0; bytes as usize].into()).await.unwrap();
+        log.shutdown();
+        match restore(&store, Source::Survivor(Arc::new(Survivor::open(directory.path()).unwrap()))).await {
+            Ok(summary) => assert!(is_covered && summary.is_complete, "{summary:?}"),
+            Err(error) => assert!(!is_covered && error.to_string().contains("their only copy"), "{error}"),
+        }
+    }
+}
