@@ -5,6 +5,7 @@ mod transport;
 use std::pin::pin;
 use std::time::Duration;
 
+use control::admin::branch_option;
 use control::console::{Explain, SqlAnswer, SqlFailure, SqlRequest, SqlResult, SqlTarget};
 use futures::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
@@ -67,7 +68,7 @@ async fn session(target: &SqlTarget, request: &SqlRequest, answer: &mut SqlAnswe
         config.password(password);
     }
     if target.branch != target.port_branch {
-        config.options(format!("-c alluvium.branch={}", target.branch));
+        config.options(branch_option(&target.branch));
     }
     let login = async {
         let stream = transport::connect(target).await;

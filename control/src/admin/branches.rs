@@ -102,14 +102,18 @@ pub fn percent_encoded(text: &str) -> String {
     text.bytes().map(encoded).collect()
 }
 
+/// The start-up option that selects a branch. Without its escapes, a name with a blank or a backslash would select another one.
+pub fn branch_option(branch: &str) -> String {
+    let escaped = |one: char| (one == '\\' || one.is_whitespace()).then_some('\\').into_iter().chain([one]);
+    "-c alluvium.branch=".chars().chain(branch.chars().flat_map(escaped)).collect()
+}
+
 fn connection_string(address: &str, branch: &str) -> String {
     let server = format!("postgresql://postgres@{address}/postgres");
     if branch == MAIN {
         return server;
     }
-    let escaped = |one: char| (one == '\\' || one.is_whitespace()).then_some('\\').into_iter().chain([one]);
-    let option: String = "-c alluvium.branch=".chars().chain(branch.chars().flat_map(escaped)).collect();
-    format!("{server}?options={}", percent_encoded(&option))
+    format!("{server}?options={}", percent_encoded(&branch_option(branch)))
 }
 
 impl Admin {

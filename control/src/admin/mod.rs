@@ -32,7 +32,7 @@ use serde::Serialize;
 
 pub use access::{Access, CurrentAccess, Scope};
 pub use backups::BackupResource;
-pub use branches::percent_encoded;
+pub use branches::{branch_option, percent_encoded};
 pub use error::{ErrorAnswer, ErrorBody};
 pub use memory::CacheNode;
 pub(crate) use openapi::Failures;
