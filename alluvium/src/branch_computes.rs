@@ -1,4 +1,4 @@
-//! Computes for branches without an instance. They run in the process of the primary of `main`, start at the first connection
+//! Computes for branches without an instance. They run in the process of the primary of `main`, start at the first login
 //! that asks for their branch, and stop when unused. So one address reaches every branch, and a branch needs no node.
 //!
 //! A branch with a primary instance is served by that: its connections are relayed.
@@ -122,22 +122,27 @@ impl BranchComputes {
 }
 
 impl OtherBranches for BranchComputes {
-    fn route<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Destination, SqlError>> {
+    fn instance<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Option<Arc<str>>, SqlError>> {
         Box::pin(async move {
-            let (directory, primaries) = self.0.look().await.map_err(|error| unavailable(name, error))?;
-            let Some(record) = directory.branch(name).filter(|record| record.name == name) else {
+            let instance = self.0.find(name).await?.and_then(|(_, instance)| instance);
+            instance.map(|instance| self.0.remote(name, &instance)).transpose()
+        })
+    }
+
+    fn host<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Arc<Hosted>, SqlError>> {
+        Box::pin(async move {
+            let Some((branch, instance)) = self.0.find(name).await? else {
                 return Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, format!("branch {name:?} does not exist")));
             };
-            if let Some(instance) = primaries.iter().find(|instance| instance.branch == record.branch) {
-                return self.0.remote(name, instance).map(Destination::Remote);
+            if instance.is_some() {
+                return Err(unavailable(name, "it has just been given an instance: connect again"));
             }
-            if let Some(hosted) = self.0.hosted(record.branch, name) {
-                return Ok(Destination::Hosted(hosted));
+            if let Some(hosted) = self.0.hosted(branch, name) {
+                return Ok(hosted);
             }
             // A task of its own: a client that leaves must not abandon a compute that has started half way.
             let (shared, owned) = (self.0.clone(), name.to_owned());
-            let opened = tokio::spawn(async move { shared.open(&owned).await }).await;
-            opened.map_err(|error| unavailable(name, error))?.map(Destination::Hosted)
+            tokio::spawn(async move { shared.open(&owned).await }).await.map_err(|error| unavailable(name, error))?
         })
     }
 
@@ -159,6 +164,13 @@ impl Shared {
         let (mut instances, _) = self.computes.instances().await.map_err(|error| error.to_string())?;
         instances.retain(|found| found.instance.instance_type == InstanceType::Primary);
         Ok((directory, instances))
+    }
+
+    /// The branch of a name, with its primary instance.
+    async fn find(&self, name: &str) -> Result<Option<(BranchId, Option<InstanceStatus>)>, SqlError> {
+        let (directory, primaries) = self.look().await.map_err(|error| unavailable(name, error))?;
+        let branch = directory.branch(name).filter(|record| record.name == name).map(|record| record.branch);
+        Ok(branch.map(|branch| (branch, primaries.into_iter().find(|instance| instance.branch == branch))))
     }
 
     fn remote(&self, name: &str, instance: &InstanceStatus) -> Result<Arc<str>, SqlError> {
@@ -261,7 +273,7 @@ impl Shared {
         };
         match server {
             Ok(server) => {
-                let _observed = crate::observed::register(&branch.name, &compute, &server);
+                let _observed = crate::observed::register(&branch.name, &compute, &server, None);
                 let hosted = Arc::new(Hosted::new(server));
                 Ok(Running { name: branch.name.clone(), compute, hosted, used: Instant::now(), _observed })
             }

@@ -233,7 +233,7 @@ impl Front {
             trusted_proxies: arguments.trusted_proxies(),
             ..wire
         };
-        let _observed = observed::register(&wire.branch, &compute, &server);
+        let _observed = observed::register(&wire.branch, &compute, &server, wire.other_branches.clone());
         let serving = tokio::spawn(wire::serve(listener, server.clone(), wire, stopped));
         Ok(Front { server, stop, serving, _observed, branches: None })
     }

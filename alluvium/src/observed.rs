@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use sql::error::{SqlError, SqlState};
 use sql::interrupt::{InterruptReason, Wait};
 use sql::session::{ActivityState, Server, SessionActivity};
+use wire::{Hosted, OtherBranches};
 
 use crate::{sampler, shell};
 
@@ -37,6 +38,8 @@ pub struct Observed {
     pub node: Arc<str>,
     pub compute: Arc<Compute>,
     pub server: Arc<Server>,
+    /// The branches that its port leads to.
+    other_branches: Option<Arc<dyn OtherBranches>>,
 }
 
 /// Keeps a compute in the list.
@@ -50,7 +53,12 @@ impl Drop for Registration {
 
 /// Shows a compute in the console and in the metrics of sessions, until the result is dropped.
 #[must_use]
-pub fn register(branch: &str, compute: &Arc<Compute>, server: &Arc<Server>) -> Registration {
+pub fn register(
+    branch: &str,
+    compute: &Arc<Compute>,
+    server: &Arc<Server>,
+    other_branches: Option<Arc<dyn OtherBranches>>,
+) -> Registration {
     static SAMPLER: Once = Once::new();
     SAMPLER.call_once(sampler::start);
     let observed = Arc::new(Observed {
@@ -58,6 +66,7 @@ pub fn register(branch: &str, compute: &Arc<Compute>, server: &Arc<Server>) -> R
         node: compute.name().into(),
         compute: compute.clone(),
         server: server.clone(),
+        other_branches,
     });
     COMPUTES.lock().push(observed.clone());
     Registration(observed)
@@ -76,13 +85,27 @@ pub fn wait_name(wait: Option<Wait>) -> String {
 /// Answers a question, on a thread that may wait for pages.
 pub async fn answer(question: Question) -> Result<Value, ErrorBody> {
     let failed = |code, status: &str, message: &str| Err(ErrorBody::new(code, status, message));
-    match tokio::task::spawn_blocking(move || answer_now(&question)).await {
+    let answered = match host(&question).await {
+        Ok(_hosted) => tokio::task::spawn_blocking(move || answer_now(&question)).await,
+        Err(error) => Ok(Err(error)),
+    };
+    match answered {
         Ok(Ok(answer)) => Ok(answer),
         Ok(Err(error)) if error.state() == SqlState::INVALID_CATALOG_NAME => {
             failed(StatusCode::NOT_FOUND, "NOT_FOUND", error.message())
         }
         Ok(Err(error)) => failed(StatusCode::SERVICE_UNAVAILABLE, "UNAVAILABLE", error.message()),
         Err(error) => failed(StatusCode::INTERNAL_SERVER_ERROR, "INTERNAL", &error.to_string()),
+    }
+}
+
+/// Starts the compute of a branch whose tables are asked for, if that is this process's task. It runs while the result is held.
+async fn host(question: &Question) -> Result<Option<Arc<Hosted>>, SqlError> {
+    let Question::Tables { branch, .. } = question else { return Ok(None) };
+    let others = all().iter().filter(|found| *found.branch != **branch).find_map(|found| found.other_branches.clone());
+    match others {
+        Some(others) if matches!(others.instance(branch).await, Ok(None)) => others.host(branch).await.map(Some),
+        _ => Ok(None),
     }
 }
 

@@ -1,6 +1,8 @@
 //! Connections that ask for another branch than the port's own, by the start-up option `alluvium.branch`.
 //!
-//! The client authenticates against the roles of the branch that it asks for.
+//! A branch has the passwords of its time. So a client of a hosted branch authenticates against the port's own branch, before any
+//! compute starts: a password that was changed or a role that was dropped there opens no branch. A relayed client authenticates at
+//! the branch's own instance.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -24,8 +26,11 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The branches that can be reached through a port besides its own.
 pub trait OtherBranches: Send + Sync {
-    /// The destination of a connection to the branch `name`. May start a compute.
-    fn route<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Destination, SqlError>>;
+    /// The address of the instance that serves the branch `name`; none if it has none, or does not exist. Starts nothing.
+    fn instance<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Option<Arc<str>>, SqlError>>;
+
+    /// The server of a branch without an instance. May start a compute.
+    fn host<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Arc<Hosted>, SqlError>>;
 
     /// The destinations that have connections.
     fn in_use(&self) -> Vec<Destination>;

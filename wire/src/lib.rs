@@ -116,6 +116,8 @@ struct Front {
     server: Arc<Server>,
     config: WireConfig,
     sessions: AtomicUsize,
+    /// Relayed connections. They have not authenticated here, so they must not use up the slots of `sessions`.
+    relays: AtomicUsize,
     opening: Openings,
     watchers: Watchers,
     proxies: Arc<TrustedProxies>,
@@ -168,10 +170,11 @@ impl Drop for Opened<'_> {
 struct Slot<'a>(&'a AtomicUsize);
 
 impl<'a> Slot<'a> {
-    fn take(counter: &'a AtomicUsize, limit: usize) -> Option<Self> {
+    fn take(counter: &'a AtomicUsize, limit: usize) -> Result<Self, SqlError> {
         let taken = counter.fetch_add(1, Ordering::AcqRel);
         let slot = Slot(counter);
-        (taken < limit).then_some(slot)
+        let full = || SqlError::new(SqlState::TOO_MANY_CONNECTIONS, "sorry, too many clients already");
+        (taken < limit).then_some(slot).ok_or_else(full)
     }
 }
 
@@ -196,6 +199,7 @@ pub async fn serve(
         server,
         config,
         sessions: AtomicUsize::new(0),
+        relays: AtomicUsize::new(0),
         opening: Openings::default(),
         watchers: Watchers::default(),
         stop: stop.clone(),
@@ -334,22 +338,17 @@ impl Front {
         origin.check_branch(&self.config.branch)?;
         let branch = branches::take_option(&mut startup).unwrap_or_else(|| self.config.branch.clone());
         let ordinary_limit = self.config.max_connections - self.config.reserved_connections;
-        let hosted = match self.destination(&branch).await? {
-            None => None,
-            Some(Destination::Hosted(hosted)) => Some(hosted),
-            Some(Destination::Remote(_)) if stream.is_encrypted() => {
+        let others = self.other_branches(&branch)?;
+        if let Some(others) = others
+            && let Some(address) = others.instance(&branch).await?
+        {
+            if stream.is_encrypted() {
                 let error = SqlError::unsupported("relaying a TLS connection to a branch's own instance");
                 return Err(error.with_hint("Connect to the address of that instance.").into());
             }
-            Some(Destination::Remote(address)) => {
-                let slot = self.slot(ordinary_limit)?;
-                return Ok(Some(Admitted::Relay(
-                    Relay::open(address, (origin.client, &branch), &startup).await?,
-                    slot,
-                )));
-            }
-        };
-        let target = hosted.as_ref().map_or(&self.server, |hosted| &hosted.server);
+            let slot = Slot::take(&self.relays, ordinary_limit)?;
+            return Ok(Some(Admitted::Relay(Relay::open(address, (origin.client, &branch), &startup).await?, slot)));
+        }
         if startup.minor_version > 0 || !startup.unknown_options.is_empty() {
             let mut out = Vec::new();
             backend::negotiate_protocol_version(&mut out, &startup.unknown_options);
@@ -358,14 +357,26 @@ impl Front {
         }
         let trusted = self.config.authentication == Authentication::TrustLoopback && origin.is_local;
         if !trusted {
-            let verifier = target.verifier(&startup.user)?;
+            let verifier = self.server.verifier(&startup.user)?;
             let binding = stream.binding().map(<[u8]>::to_vec);
             startup::authenticate_scram(stream, input, &startup.user, verifier.as_deref(), binding.as_deref()).await?;
         }
         let Startup { user, database, settings, .. } = startup;
+        let is_superuser = self.server.is_superuser(&user)?;
         // The reserved connections are for superusers of the port's own branch.
-        let is_superuser = hosted.is_none() && target.is_superuser(&user)?;
-        let slot = self.slot(if is_superuser { self.config.max_connections } else { ordinary_limit })?;
+        let limit = if is_superuser && others.is_none() { self.config.max_connections } else { ordinary_limit };
+        let slot = Slot::take(&self.sessions, limit)?;
+        let hosted = match others {
+            Some(others) => Some(others.host(&branch).await?),
+            None => None,
+        };
+        let target = hosted.as_ref().map_or(&self.server, |hosted| &hosted.server);
+        // The role may have been demoted since, or be a new one with the name of a dropped superuser.
+        if hosted.is_some() && !trusted && !is_superuser && target.is_superuser(&user)? {
+            let own = &self.config.branch;
+            let message = format!("role \"{user}\" is a superuser in branch {branch:?}, but not in {own:?}");
+            return Err(SqlError::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message).into());
+        }
         #[expect(clippy::disallowed_methods, reason = "a secret must not repeat, also not in tests")]
         let secret = rand::rng().random();
         let client = origin.client.to_string();
@@ -391,16 +402,11 @@ impl Front {
         Ok(Some(Admitted::Session(out, session, (slot, hosted))))
     }
 
-    fn slot(&self, limit: usize) -> Result<Slot<'_>, SqlError> {
-        Slot::take(&self.sessions, limit)
-            .ok_or_else(|| SqlError::new(SqlState::TOO_MANY_CONNECTIONS, "sorry, too many clients already"))
-    }
-
-    /// The destination of a connection that asks for a branch; none for the port's own.
-    async fn destination(&self, branch: &str) -> Result<Option<Destination>, SqlError> {
+    /// The way to a branch that a connection asks for; none for the port's own.
+    fn other_branches(&self, branch: &str) -> Result<Option<&dyn OtherBranches>, SqlError> {
         match &self.config.other_branches {
             _ if branch == self.config.branch => Ok(None),
-            Some(others) => others.route(branch).await.map(Some),
+            Some(others) => Ok(Some(&**others)),
             None => {
                 let message = format!("this compute does not serve branch {branch:?}");
                 Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, message)

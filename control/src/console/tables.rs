@@ -58,7 +58,7 @@ impl Console {
         failure.map_or(Ok(None), Err)
     }
 
-    /// Starts the compute of a branch that is suspended or not in use, by a connection that ends when it is asked for a password.
+    /// Resumes the suspended instance that serves a branch, by a connection that ends when it is asked for a password.
     async fn wake(&self, branch: &str) -> Result<(), ErrorBody> {
         let target = self.sql_target(branch, SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)), false).await?;
         self.backend.run_sql(&target, &SqlRequest { user: "postgres".to_owned(), ..SqlRequest::default() }).await;
