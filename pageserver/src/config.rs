@@ -43,6 +43,8 @@ pub struct PageServerConfig {
     /// Or until so much log has gone by, most of it of other shards: nothing of it can be trimmed before, and writers are
     /// slowed when it is too much.
     pub buffer_log_bytes: u64,
+    /// Or until the buffer stops growing, if it covers at least so much log for each shard.
+    pub burst_bytes: u64,
     /// Limit of the cache of materialised pages.
     pub page_cache_bytes: u64,
     /// Limit of the cache of layer blocks.
@@ -89,6 +91,7 @@ impl PageServerConfig {
             frozen_bytes: buffer * 2,
             buffer_age: Duration::from_secs(60),
             buffer_log_bytes: 256 << 20,
+            burst_bytes: 4 << 20,
             page_cache_bytes: share(4),
             block_cache_bytes: share(4),
             wait_timeout: Duration::from_secs(30),

@@ -248,13 +248,13 @@ impl PageHost {
         Ok(())
     }
 
-    /// Stops serving a shard. What is in memory is written first, unless another owns the shard already.
-    pub async fn detach(&self, branch: BranchId, shard: ShardId) {
+    /// Stops serving a shard. With `flushes`, what is in memory is written first, unless another owns the shard already.
+    pub async fn detach(&self, branch: BranchId, shard: ShardId, flushes: bool) {
         let served = self.shards.write().remove(&(branch, shard));
         if let Some(served) = served
             && !served.server.is_lost()
         {
-            served.server.shutdown().await;
+            served.server.stop(flushes).await;
         }
     }
 
@@ -272,7 +272,7 @@ impl PageHost {
     pub async fn shutdown(&self) {
         self.secondaries.clear();
         let keys: Vec<_> = self.shards.read().keys().copied().collect();
-        join_all(keys.into_iter().map(|(branch, shard)| self.detach(branch, shard))).await;
+        join_all(keys.into_iter().map(|(branch, shard)| self.detach(branch, shard, true))).await;
     }
 
     /// What is wrong with the shards served here, for people.

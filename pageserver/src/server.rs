@@ -171,13 +171,20 @@ impl PageServer {
     /// Ends all tasks, after what was frozen has been written: the next start then has little log to read. It is as
     /// safe, only slower, to be killed.
     pub async fn shutdown(&self) {
+        self.stop(true).await;
+    }
+
+    /// The same. Without `flushes`, the records of the open buffer stay in the log only.
+    pub(crate) async fn stop(&self, flushes: bool) {
         let ingest = self.ingest.lock().take();
         if let Some(ingest) = ingest {
             ingest.abort();
             // Cancelled is what was asked for.
             let _ = ingest.await;
         }
-        self.shard.freeze();
+        if flushes {
+            self.shard.freeze();
+        }
         self.shard.stop();
         let others = std::mem::take(&mut *self.others.lock());
         for task in others {

@@ -102,7 +102,8 @@ async fn decoded_only(directory: &Path, log: &Arc<FileLog>, from: Lsn, end: Lsn,
     let until = Lsn(end.0.min(from.0 + (64 << 20)));
     let layout = ShardLayout::new(shards, STRIPE_PAGES).expect("within the limits");
     let (buffer_bytes, buffer_log_bytes, buffer_age) = (usize::MAX, u64::MAX, Duration::MAX);
-    let config = PageServerConfig { buffer_bytes, buffer_log_bytes, buffer_age, layout, ..config() };
+    let config =
+        PageServerConfig { buffer_bytes, buffer_log_bytes, burst_bytes: u64::MAX, buffer_age, layout, ..config() };
     log.end_at(from);
     let store = open(&directory.join(format!("decoded-{shards}")));
     let server = PageServer::start(config, store, log.clone()).await.expect("starts");

@@ -435,7 +435,9 @@ impl Agent {
             Step::Detach(key) => {
                 tracing::info!(branch = %key.0, shard = %key.1, "detaching a shard");
                 self.targets.remove(&key);
-                self.host.detach(key.0, key.1).await;
+                // New branches wait for this step. If a deletion is taken back, the log still has what was not flushed.
+                let stays = snapshot.branches.get(&key.0).is_some_and(|record| !record.deleting);
+                self.host.detach(key.0, key.1, stays).await;
                 // Its objects were removed without waiting for this server, which may have slept and written some since. Numbers
                 // are not used again.
                 if snapshot.is_gone(key.0)

@@ -10,6 +10,7 @@ use storage::Lsn;
 use storage::layer::DiskCache;
 use tokio::time::Instant;
 
+use super::bursts::Bursts;
 use super::{AGE_CHECK, after_failure};
 use crate::buffer::MOST_BUFFER_BYTES;
 use crate::decode::LogDecoder;
@@ -57,6 +58,7 @@ async fn ingest_stream(shard: &Shard, log: &dyn LogClient) -> Result<(), String>
     let (mut read_until, mut heard, mut owed) = (from_lsn, Instant::now(), None);
     let mut age_check = tokio::time::interval(AGE_CHECK);
     let mut opened = Instant::now();
+    let mut bursts = Bursts::new(shard.config.burst_bytes, opened);
     loop {
         tokio::select! {
             piece = pieces.next() => {
@@ -104,7 +106,9 @@ async fn ingest_stream(shard: &Shard, log: &dyn LogClient) -> Result<(), String>
                 let repairs = shard.disk.as_ref().map_or(0, DiskCache::repairs);
                 metrics::counter!(names::CACHE_REPAIRS).absolute(repairs);
                 let log_bytes = view.open().end_lsn().since(view.open().start_lsn());
-                let is_due = opened.elapsed() >= shard.config.buffer_age || log_bytes >= shard.config.buffer_log_bytes;
+                let is_due = bursts.has_ended(log_bytes / u64::from(shard.config.layout.shards()), Instant::now())
+                    || opened.elapsed() >= shard.config.buffer_age
+                    || log_bytes >= shard.config.buffer_log_bytes;
                 if log_bytes == 0 {
                     opened = Instant::now();
                 } else if is_due && view.oldest_frozen().is_none() {

@@ -1,6 +1,7 @@
 //! The background work of a shard: reading the log, writing buffers as layers, rewriting layers, deleting garbage.
 //! Every task repeats what failed after a pause, and ends when the server stops or the shard is lost.
 
+mod bursts;
 mod compact;
 mod flush;
 mod garbage;

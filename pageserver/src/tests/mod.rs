@@ -114,7 +114,7 @@ pub(crate) async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool)
 async fn log_that_goes_by_a_quiet_shard_is_let_go() {
     let mut fixture = Fixture::new(91, 40);
     let mut config = config();
-    (config.buffer_bytes, config.buffer_age) = (usize::MAX, Duration::from_secs(3600));
+    (config.buffer_bytes, config.buffer_age, config.burst_bytes) = (usize::MAX, Duration::from_secs(3600), u64::MAX);
     config.buffer_log_bytes = 4 << 10;
     let server = fixture.start(config).await;
     let client = server.client();
