@@ -3,7 +3,6 @@
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use serde_json::json;
 
@@ -12,18 +11,10 @@ use crate::harness::cluster::query;
 use crate::harness::ports::free_port;
 use crate::harness::tier::{Tier, spawn};
 use crate::harness::tools::succeeded;
-use crate::harness::{Program, binary};
+use crate::harness::{Program, binary, wait_for};
 
 fn code(address: SocketAddr, path: &str) -> u16 {
     Api { address, token: "" }.call("GET", path, "").0
-}
-
-fn wait_for(what: &str, holds: impl Fn() -> bool) {
-    let begun = Instant::now();
-    while !holds() {
-        assert!(begun.elapsed() < Duration::from_secs(60), "timed out waiting for {what}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
 }
 
 /// The first message of a compute to a client at 203.0.113.7, whose load balancer names `branch` in its PROXY header.

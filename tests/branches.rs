@@ -2,14 +2,15 @@
 
 use std::net::SocketAddr;
 use std::process::{Command, Output};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tokio_postgres::{Config, NoTls};
 
+use crate::harness::api::Api;
 use crate::harness::cluster::query;
 use crate::harness::tier::{TestLog, Tier};
 use crate::harness::tools::{client_program, succeeded};
-use crate::harness::{PASSWORD, Program, binary, connect, state};
+use crate::harness::{PASSWORD, Program, binary, connect, state, wait_for};
 
 /// `alluvium ctl`, with the option that names the database.
 struct Ctl([String; 2]);
@@ -54,15 +55,6 @@ fn try_at(uri: &str, sql: &str) -> Result<String, String> {
 #[track_caller]
 fn at(uri: &str, sql: &str) -> String {
     try_at(uri, sql).unwrap_or_else(|error| panic!("{sql} at {uri}: {error}"))
-}
-
-#[track_caller]
-fn wait_for(what: &str, holds: impl Fn() -> bool) {
-    let begun = Instant::now();
-    while !holds() {
-        assert!(begun.elapsed() < Duration::from_secs(60), "timed out waiting for {what}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
 }
 
 fn config(uri: &str) -> Config {
@@ -157,6 +149,37 @@ async fn dev_has_branches_at_its_one_address() {
     assert_eq!(at(&rescue, "SELECT count(*) FROM orders"), "10");
     assert_eq!(at(&rescue, "SELECT * FROM alluvium_check()"), "");
     program.stop();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_branch_is_opened_only_with_the_present_passwords_of_main() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let password_file = directory.path().join("password").display().to_string();
+    std::fs::write(&password_file, PASSWORD).expect("the directory can be written");
+    let options = ["--require-password", "--initial-password-file", &password_file];
+    let program = Program::start_with(&directory.path().join("data"), &options);
+    let (ctl, main) = (Ctl::of_dev(&program), program.address);
+    for role in ["rotated", "dropped", "locked", "demoted SUPERUSER"] {
+        query(main, &format!("CREATE ROLE {role} LOGIN PASSWORD 'old'"));
+    }
+    let (trial, unused) = (ctl.run("branch create trial"), "/v1/clusters/dev/branches/unused/tables");
+    ctl.run("branch create unused");
+    query(main, "ALTER ROLE rotated PASSWORD 'new'; DROP ROLE dropped; ALTER ROLE locked NOLOGIN");
+    query(main, "ALTER ROLE demoted NOSUPERUSER; CREATE ROLE later LOGIN PASSWORD 'new'");
+    let login = async |uri: &str, role: &str, password: &str| {
+        config(&uri.replace("postgres@", &format!("{role}@"))).password(password).connect(NoTls).await.map(drop)
+    };
+    for role in ["rotated", "dropped", "locked"] {
+        assert_eq!(state(login(&trial, role, "old").await), "28P01", "{role}");
+    }
+    // Without a password, a client learns no name and starts no compute.
+    assert_eq!(state(login(&trial.replace("trial", "nothing"), "postgres", "wrong").await), "28P01");
+    assert!(program.admin_get("/metrics").contains("\nalluvium_branch_computes 0"));
+    login(&trial, "rotated", "new").await.expect("the present password opens the branch");
+    assert_eq!(state(login(&trial, "demoted", "old").await), "28000");
+    assert_eq!(state(login(&trial, "later", "new").await), "28000");
+    // The console needs no password for the names of tables.
+    assert_eq!(Api { address: program.address_of("watch"), token: "" }.get(unused)["tableCount"], 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

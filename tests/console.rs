@@ -27,7 +27,7 @@ fn tokens(directory: &Path) -> [String; 2] {
 }
 
 /// Asks until the answer, as text, holds `text`.
-fn wait_for(api: Api<'_>, path: &str, text: &str) -> Value {
+fn answer_with(api: Api<'_>, path: &str, text: &str) -> Value {
     let begun = Instant::now();
     loop {
         let (_, found) = api.call("GET", path, "");
@@ -95,6 +95,13 @@ fn sql_runs_with_limits_and_only_for_this_machines_pages() {
     }
     let count = run("SELECT count(*) FROM t", None);
     assert_eq!((&count["results"][0]["rows"], &count["notices"]), (&json!([["1500"]]), &json!([])));
+    // Unescaped in the start-up option, each of these names would select main.
+    for name in ["main%20", "ma%5Cin"] {
+        assert_eq!(api.call("POST", &format!("/v1/clusters/dev/branches?branchId={name}"), "").0, 200);
+        let answer = api.call("POST", &format!("/v1/clusters/dev/branches/{name}/sql"), &body).1;
+        assert_eq!(answer["results"][0]["rowCount"], 1500, "{answer}");
+        assert_eq!(run("SELECT count(*) FROM t", None)["results"][0]["rows"], json!([["1500"]]));
+    }
     assert!(raw_request(api.address, "GET / HTTP/1.1\r\nHost: localhost", "").contains("frame-ancestors 'none'"));
 }
 
@@ -117,7 +124,7 @@ async fn a_cluster_reports_failovers_and_missing_processes() {
     let control = start(format!("control --log {log} --listen 127.0.0.1:0 --tokens {root}/tokens"));
     let api = Api { address: control.address("watch"), token: &operator };
     let [health, events, main] = ["health", "events", "branches/main"].map(|path| format!("/v1/clusters/main/{path}"));
-    let found = wait_for(api, &health, r#""state":"OK""#);
+    let found = answer_with(api, &health, r#""state":"OK""#);
     let [primary, standby, spare, ..] = ["PRIMARY", "STANDBY", "IDLE", "READY", "LEADER"].map(|state| {
         let process = found["processes"].as_array().unwrap().iter().find(|process| process["state"] == state);
         process.and_then(|process| process["id"].as_str()).unwrap_or_else(|| panic!("no {state}: {found}"))
@@ -138,30 +145,30 @@ async fn a_cluster_reports_failovers_and_missing_processes() {
     assert_eq!(sql(looking, Some(PASSWORD)).0, 403);
     let client = connect(&config(first.address("psql"))).await;
     let sleeping = tokio::spawn(async move { client.batch_execute("SELECT 'private', pg_sleep(600)").await });
-    let found = wait_for(looking, &format!("{main}/sessions"), "Sleep");
+    let found = answer_with(looking, &format!("{main}/sessions"), "Sleep");
     let session = found["sessions"].as_array().unwrap().iter().find(|session| session["wait"] == "Sleep").unwrap();
     assert_eq!(session["statement"], "SELECT $1, pg_sleep($2)");
     let (cancel, target) = (format!("{main}/sessions:cancel"), json!({ "pid": session["pid"] }).to_string());
     assert_eq!(looking.call("POST", &cancel, &target).0, 403);
     let order = json!({ "Signal": { "branch": "main", "session": { "pid": session["pid"] }, "terminate": true } });
     assert_eq!(Api { address: first.address("watch"), ..api }.call("POST", "/node", &order.to_string()).0, 401);
-    wait_for(looking, &format!("{main}/insights"), "pg_sleep");
+    answer_with(looking, &format!("{main}/insights"), "pg_sleep");
     assert_eq!(api.call("POST", &cancel, &target).0, 200);
     assert_eq!(state(sleeping.await.unwrap()), "57014");
 
     // The spare takes the place of the primary, so every instance is complete, and a process is missing all the same.
     first.kill();
-    wait_for(api, &events, "automatic failover: ");
-    wait_for(api, &events, &missing);
-    wait_for(api, &health, r#""state":"WARNING""#);
-    wait_for(api, "/v1/status", &missing);
+    answer_with(api, &events, "automatic failover: ");
+    answer_with(api, &events, &missing);
+    answer_with(api, &health, r#""state":"WARNING""#);
+    answer_with(api, "/v1/status", &missing);
     assert!(api.get(&format!("{main}/insights")).to_string().contains("pg_sleep"), "the history outlives its compute");
     assert_eq!(api.call("DELETE", &format!("{health}/compute/{standby}"), "").0, 400);
     assert_eq!(api.call("DELETE", &format!("{health}/compute/{primary}"), "").0, 200);
-    wait_for(api, &health, r#""state":"OK""#);
+    answer_with(api, &health, r#""state":"OK""#);
     // A process that leaves in good order removes its record, and is still expected.
     computes.remove(spare).unwrap().stop();
-    wait_for(api, &health, &format!("compute {spare} is missing"));
+    answer_with(api, &health, &format!("compute {spare} is missing"));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use serde_json::{Value, json};
 
@@ -11,6 +11,7 @@ use crate::harness::cluster::query;
 use crate::harness::ports::free_port;
 use crate::harness::tier::{TestLog, Tier};
 use crate::harness::tools::succeeded;
+use crate::harness::wait_for;
 
 /// One that may look and one that may change things, as `sha256sum` gives them.
 fn tokens() -> String {
@@ -35,15 +36,6 @@ fn compute(directory: &Path, log: &str, port: u16) -> Tier {
 fn nodes(instance: &Value, state: &str) -> Vec<SocketAddr> {
     let nodes = instance["nodes"].as_array().expect("a list").iter().filter(|node| node["state"] == state);
     nodes.map(|node| node["address"].as_str().expect("text").parse().expect("an address")).collect()
-}
-
-fn wait_for(what: &str, mut holds: impl FnMut() -> bool) -> Duration {
-    let begun = Instant::now();
-    while !holds() {
-        assert!(begun.elapsed() < Duration::from_secs(60), "waited in vain for {what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
-    begun.elapsed()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

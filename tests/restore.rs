@@ -10,10 +10,11 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use crate::harness::api::Api;
-use crate::harness::cluster::{Cluster, query};
+use crate::harness::cluster::{Cluster, metric, query};
 use crate::harness::log_nodes::LogNodes;
 use crate::harness::s3::S3Server;
-use crate::harness::{self, Program, binary};
+use crate::harness::tier::Tier;
+use crate::harness::{self, Program, binary, wait_for};
 
 /// Whether `alluvium ctl` succeeded, and all that it printed.
 fn try_ctl(arguments: &[&str]) -> (bool, String) {
@@ -219,6 +220,54 @@ async fn backups_are_incremental_verified_and_restored() {
     ctl(&["restore", "--store", &backups, "--yes"]);
     assert_eq!(gapless_rows(Program::start_with(&path("third"), &["--store", &backups]).address), 3001);
     assert_refused(&["backup", "create", "--store", &live, "--backup-to", &backups], "holds no backups any more");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cache_node_serves_no_page_from_before_a_restore() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let (objects, backups) = (directory.path().join("objects"), directory.path().join("backups"));
+    let mut cluster = archiving(directory.path(), 1).await;
+    let line = format!(
+        "cache --listen 127.0.0.1:0 --admin-listen 127.0.0.1:0 --memory 64MiB --log {}",
+        cluster.log.address(1)
+    );
+    let node = Tier::start(&line.split(' ').collect::<Vec<_>>());
+    cluster.compute_options = ["--no-warm-up", "--cache-latency-target", "10s"].map(str::to_owned).into();
+    // A new compute reads the table through the node.
+    let versions = |cluster: &mut Cluster<'_>| {
+        cluster.kill_compute();
+        cluster.start_compute();
+        let asked =
+            || metric(&node, "alluvium_cache_node_hits_total") + metric(&node, "alluvium_cache_node_misses_total");
+        let (before, mut keys) = (asked(), (1..).step_by(15));
+        wait_for("a request to the cache node", || {
+            cluster.query(&format!("SELECT version FROM t WHERE key = {}", keys.next().expect("it has no end")));
+            asked() > before
+        });
+        cluster.query("SELECT DISTINCT version FROM t")
+    };
+    cluster.start_pages("a");
+    cluster.start_compute();
+    cluster.query("CREATE TABLE t (key int PRIMARY KEY, version text, padding text)");
+    cluster.query("INSERT INTO t SELECT n, 'old', repeat('x', 500) FROM generate_series(1, 3000) n");
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    ctl(&["backup", "create", "--store", &url(&objects), "--backup-to", &url(&backups)]);
+    // The node's entries are valid beyond the LSNs at which the next timeline changes the table.
+    cluster.query("CREATE TABLE filler AS SELECT repeat(md5(n::text), 20) FROM generate_series(1, 8000) n");
+    assert_eq!(versions(&mut cluster), "old");
+    wait_for("the table's pages", || metric(&node, "alluvium_cache_node_used_bytes") > 500_000.0);
+
+    cluster.kill_compute();
+    cluster.kill_pages("a");
+    cluster.log.kill(1);
+    cluster.log.wipe(1);
+    std::fs::remove_dir_all(&objects).expect("it is ours");
+    ctl(&["restore", "--from", &url(&backups), "--store", &url(&objects), "--yes"]);
+    cluster.log.start_all();
+    cluster.start_pages("b");
+    cluster.start_compute();
+    cluster.query("UPDATE t SET version = 'new'");
+    assert_eq!(versions(&mut cluster), "new");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

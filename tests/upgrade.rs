@@ -13,22 +13,15 @@ use tokio_postgres::config::TargetSessionAttrs;
 use tokio_postgres::{Config, NoTls};
 
 use crate::harness::api::Api;
+use crate::harness::cluster::metric;
+use crate::harness::log_nodes::LogNodes;
 use crate::harness::ports::free_port;
 use crate::harness::tier::Tier;
 use crate::harness::tools::{setting, succeeded};
-use crate::harness::{PASSWORD, binary, connect};
+use crate::harness::{PASSWORD, binary, connect, wait_for};
 
 fn local() -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], free_port()))
-}
-
-#[track_caller]
-fn wait_for(what: &str, holds: impl Fn() -> bool) {
-    let begun = Instant::now();
-    while !holds() {
-        assert!(begun.elapsed() < Duration::from_secs(60), "timed out waiting for {what}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
 }
 
 /// Inserts ascending keys, and reconnects after errors. Returns the acknowledged keys, and the longest pause between two.
@@ -50,6 +43,17 @@ async fn write(config: Config, stop: Arc<AtomicBool>) -> (Vec<i32>, Duration) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_leader_of_the_log_hands_over_before_it_stops() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    // One of two nodes cannot begin a term without the other.
+    let mut nodes = LogNodes::start(directory.path(), 2);
+    let before = nodes.wait_in_sync(&[1, 2]).await;
+    nodes.take(before.leader).stop();
+    let other = nodes.take(3 - before.leader);
+    wait_for("the next term", || metric(&other, "alluvium_log_term") > before.term as f64);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -22,7 +22,7 @@ pub mod writers;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Child;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tier::Tier;
 use tokio_postgres::{Client, Config, NoTls};
@@ -132,6 +132,17 @@ pub async fn connect(config: &Config) -> Client {
     let (client, connection) = config.connect(NoTls).await.expect("the server accepts the connection");
     tokio::spawn(connection);
     client
+}
+
+/// Waits up to a minute until a condition holds, and returns the time that it took.
+#[track_caller]
+pub fn wait_for(what: &str, mut holds: impl FnMut() -> bool) -> Duration {
+    let begun = Instant::now();
+    while !holds() {
+        assert!(begun.elapsed() < Duration::from_secs(60), "timed out waiting for {what}");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    begun.elapsed()
 }
 
 /// SQLSTATE of a failed statement.
