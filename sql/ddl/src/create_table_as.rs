@@ -10,6 +10,7 @@ use super::transaction::DdlTransaction;
 use crate::catalog::{Column, Oid, Table};
 use crate::error::{Result, SqlError, SqlState};
 use crate::plan::Plan;
+use crate::planner::{PlanContext, PlannedStatement};
 use crate::store::{StatementMode, TableLockMode};
 use crate::types::{DataType, Row};
 
@@ -69,7 +70,7 @@ impl DdlTransaction<'_> {
         }
         self.refresh()?;
         self.next_step_at_newest()?;
-        Ok(self.plan_query(&statement)?.plan)
+        self.plan_to_run(|context| crate::planner::plan(&statement, &context))
     }
 
     /// Like `locked_plan`, but under REPEATABLE READ the step is at the transaction's snapshot.
@@ -85,7 +86,16 @@ impl DdlTransaction<'_> {
         let adapted =
             planned.adapt_to_snapshot(self.context.manager, &self.catalog, transaction, self.context.changes)?;
         let Some(adapted) = adapted else { return Ok(plan) };
-        Ok(crate::planner::plan_adapted(&statement, adapted, self.plan_context())?.plan)
+        self.plan_to_run(|context| crate::planner::plan_adapted(&statement, adapted, context))
+    }
+
+    /// Plans a query as the session would plan it on its own, for either engine.
+    fn plan_to_run(&self, plan: impl FnOnce(PlanContext<'_>) -> Result<PlannedStatement>) -> Result<Arc<Plan>> {
+        let planned = match self.context.runner {
+            Some(runner) => Arc::clone(runner).plan_as_query(self.plan_context(), Box::new(plan)),
+            None => plan(self.plan_context()),
+        };
+        Ok(planned?.plan)
     }
 
     /// Writes a plan's rows into a table whose trees this transaction has made; answers their number.

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use planner::{PlanContext, PlannedStatement};
+
 use super::{Context, DeletedKeys, TriggerCall};
 use crate::catalog::Oid;
 use crate::error::{Result, SqlError};
@@ -22,6 +24,14 @@ pub trait StatementRunner: Send + Sync {
 
     /// The catalog as the next statement of the transaction would see it.
     fn newest_catalog(&self) -> Result<Arc<crate::catalog::Catalog>>;
+
+    /// Calls `plan` with `context` completed as for the session's own queries: with the current sizes of tables, the planner's
+    /// settings and the columnar engine.
+    fn plan_as_query(
+        self: Arc<Self>,
+        context: PlanContext<'_>,
+        plan: Box<dyn FnOnce(PlanContext<'_>) -> Result<PlannedStatement> + '_>,
+    ) -> Result<PlannedStatement>;
 }
 
 impl Context {

@@ -59,7 +59,7 @@ impl<'a> EngineChoice<'a> {
 }
 
 impl<'c> Planner<'c> {
-    /// Plans a query that only reads, with columnar parts where they are cheaper.
+    /// Plans a query that only reads, or an INSERT, with columnar parts where they are cheaper.
     pub(super) fn plan_for_both_engines(&mut self, rel: &Rel, output: &[ColumnId]) -> Result<Plan> {
         let choice = EngineChoice::new(self.context.other_engine, 0);
         if !choice.is_forced() {
@@ -104,6 +104,12 @@ impl<'c> Planner<'c> {
     }
 
     fn choose_engine(&mut self, rel: &Rel, demand: &Demand<'_>) -> Result<Physical> {
+        // A part only reads. UPDATE, DELETE and MERGE lock and recheck the rows of their input, which therefore stays with the row engine.
+        match rel {
+            Rel::Insert(_) | Rel::With { .. } if changes_rows(rel) => return self.plan_operator(rel, demand),
+            _ if changes_rows(rel) => return self.by_rows(|planner| planner.plan_operator(rel, demand)),
+            _ => {}
+        }
         // A correlated subtree runs once for each outer row.
         if self.choice.depth >= MOST_DEPTH || !ColumnSet::free(rel).is_empty() {
             return self.by_rows(|planner| planner.plan_operator(rel, demand));
@@ -194,6 +200,20 @@ fn reads_much(plan: &Plan) -> bool {
             plan,
             |expr| matches!(expr, Expr::Subquery(query) if !query.correlated && query.plan.total_cost >= BULK_COST),
         )
+}
+
+/// Whether a statement is INSERT … VALUES. A long list is not planned twice.
+pub(super) fn inserts_values(rel: &Rel) -> bool {
+    matches!(rel, Rel::Insert(insert) if matches!(insert.input, Rel::Values { .. }))
+}
+
+/// Whether a subtree is a data change, or a WITH around one. Data changes occur nowhere else.
+fn changes_rows(rel: &Rel) -> bool {
+    match rel {
+        Rel::Insert(_) | Rel::Update(_) | Rel::Delete(_) | Rel::Merge(_) => true,
+        Rel::With { ctes, input } => changes_rows(input) || ctes.iter().any(|cte| changes_rows(&cte.query)),
+        _ => false,
+    }
 }
 
 /// Replaces the parts among the inputs of a join by their columnar plans, or by their fallbacks.

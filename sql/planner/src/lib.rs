@@ -168,6 +168,7 @@ pub fn plan_bound(bound: Bound, context: &PlanContext<'_>) -> Result<PlannedStat
     planner.derived = derived::DerivedColumns::of(&mut rel);
     let mut plan = match kind {
         StatementKind::Select if !writes => planner.plan_for_both_engines(&rel, &output)?,
+        StatementKind::Insert if !columnar::inserts_values(&rel) => planner.plan_for_both_engines(&rel, &output)?,
         _ => planner.arranged(&rel, &output)?,
     };
     for (column, output) in plan.columns.iter_mut().zip(query.output) {

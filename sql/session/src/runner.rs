@@ -19,6 +19,7 @@ use crate::catalog::Oid;
 use crate::error::{Result, SqlError};
 use crate::executor::{DeletedKeys, ExecContext, Execution, Finished, StatementRunner, TriggerCall};
 use crate::functions::EvalContext;
+use crate::planner::{PlanContext, PlannedStatement};
 use crate::store::{SavepointId, Statement, StatementMode, Transaction};
 use crate::types::{Datum, Row};
 
@@ -90,6 +91,14 @@ impl StatementRunner for SessionContext {
     }
     fn has_pending_triggers(&self, table: Oid) -> Result<bool> {
         self.has_deferred_triggers(table)
+    }
+
+    fn plan_as_query(
+        self: Arc<Self>,
+        context: PlanContext<'_>,
+        plan: Box<dyn FnOnce(PlanContext<'_>) -> Result<PlannedStatement> + '_>,
+    ) -> Result<PlannedStatement> {
+        Runner::of(self)?.complete_context(context, plan)
     }
 }
 

@@ -77,6 +77,18 @@ impl Runner {
         Some(OtherEngine { engine, used })
     }
 
+    /// Calls `plan` with a context to which the sizes of tables, the planner's settings and the columnar engine have been added.
+    pub fn complete_context<T>(&self, context: PlanContext<'_>, plan: impl FnOnce(PlanContext<'_>) -> T) -> T {
+        let sizes = TableSizes::new(self.transaction.clone());
+        plan(PlanContext {
+            row_estimate: Some(&|table| sizes.rows(table.newest())),
+            cache_pages: self.context.server.store.cache_pages(),
+            other_engine: self.other_engine(&self.context.server.engine),
+            scans: self.scan_methods(),
+            ..context
+        })
+    }
+
     /// Binds and plans a statement without regard to its parameters' values.
     pub(super) fn make_plan(&self, parsed: &ParsedStatement, hints: &[Option<DataType>]) -> Result<CachedPlan> {
         self.make_plan_as(parsed, hints, None, false)
