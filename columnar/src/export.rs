@@ -10,6 +10,9 @@ use tokio::runtime::Handle;
 
 use crate::part::wait;
 
+/// The prefix of the keys that COPY writes and reads.
+pub(crate) const DIRECTORY: &str = "exports/";
+
 /// An object under way. It exists only once it is finished.
 pub(crate) struct ExportedObject {
     /// None once it is finished.
@@ -29,7 +32,7 @@ impl ExportedObject {
             return Err(SqlError::new(SqlState::INVALID_NAME, format!("invalid object name \"{name}\""))
                 .with_hint("Use letters, digits and . _ - = between slashes. No part may begin with a dot."));
         }
-        Ok(ExportedObject { upload: Some(objects.upload(&format!("exports/{name}"))), runtime, interrupt })
+        Ok(ExportedObject { upload: Some(objects.upload(&format!("{DIRECTORY}{name}"))), runtime, interrupt })
     }
 }
 

@@ -19,7 +19,7 @@
 //! - Sorts and groups spill. A part whose joins do not fit in memory runs again with merge joins, which spill too.
 //! - Operators run on threads of a lower priority, so that transactions go first.
 //!
-//! COPY in Parquet is written here, too (`parquet.rs`), because Arrow is.
+//! COPY in Parquet is written (`parquet.rs`) and read (`import`) here, too, because Arrow is.
 //!
 //! Other computes of the branch may run a fragment of a large query (`fragments`).
 //!
@@ -44,6 +44,7 @@ mod export;
 mod forms;
 mod fragments;
 mod function;
+mod import;
 mod join_filters;
 mod key_set;
 mod keys;
@@ -67,11 +68,14 @@ mod tests;
 mod translate;
 mod values;
 mod window;
+#[cfg(test)]
+mod write_tests;
 mod yielding;
 
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use sql::copy::CopyIn;
 use sql::engine::{Engine, EngineTable, ExportFile, FragmentBatches, ParquetFile, PartPlanner, PlannedPart};
 use sql::error::SqlError;
 use sql::executor::{ExecContext, HashMemory};
@@ -125,6 +129,14 @@ impl Columnar {
         workers.keep_up(Arc::downgrade(&tables));
         Ok(Columnar { tables, workers, objects: objects.map(|(objects, _)| objects) })
     }
+
+    /// The object store; without one, 0A000 for `command`.
+    fn objects_for(&self, command: &str) -> sql::error::Result<&ObjectStore> {
+        self.objects.as_ref().ok_or_else(|| {
+            SqlError::unsupported(format!("{command} the object store on a compute without one"))
+                .with_hint("Start it with --store.")
+        })
+    }
 }
 
 impl PartPlanner for Columnar {
@@ -147,11 +159,12 @@ impl Engine for Columnar {
     }
 
     fn export(&self, name: &str, interrupt: &Arc<Interrupt>) -> sql::error::Result<Box<dyn ExportFile>> {
-        let objects = self.objects.as_ref().ok_or_else(|| {
-            SqlError::unsupported("COPY to the object store on a compute without one")
-                .with_hint("Start it with --store.")
-        })?;
+        let objects = self.objects_for("COPY to")?;
         Ok(Box::new(export::ExportedObject::begin(objects, name, self.workers.handle(), interrupt.clone())?))
+    }
+
+    fn import(&self, pattern: &str, copy: &mut CopyIn, interrupt: &Arc<Interrupt>) -> sql::error::Result<()> {
+        import::run((self.objects_for("COPY from")?, &self.workers), pattern, copy, interrupt)
     }
 
     fn parquet(&self, columns: &[OutputColumn], lsn: Lsn) -> sql::error::Result<Box<dyn ParquetFile>> {

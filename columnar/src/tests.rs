@@ -45,7 +45,7 @@ impl RowSink for Lines {
 }
 
 /// The rows of all statements, sorted.
-fn try_run(session: &mut Session, statements: &str) -> Result<Vec<String>> {
+pub(crate) fn try_run(session: &mut Session, statements: &str) -> Result<Vec<String>> {
     let mut lines = Lines::default();
     let mut all = || -> Result<()> {
         for statement in session.parse_script(statements)? {

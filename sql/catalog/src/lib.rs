@@ -89,8 +89,8 @@ pub use operator_class::OperatorClass;
 pub use past::PastCatalog;
 pub use policy::{Policy, PolicyCommand, RowSecurity};
 pub use predefined::{
-    CHECKPOINT_OID, DATABASE_OWNER_OID, READ_ALL_STATS_OID, READ_HISTORY_OID, SIGNAL_BACKEND_OID,
-    WRITE_SERVER_FILES_OID, is_predefined,
+    CHECKPOINT_OID, DATABASE_OWNER_OID, READ_ALL_STATS_OID, READ_HISTORY_OID, READ_SERVER_FILES_OID,
+    SIGNAL_BACKEND_OID, WRITE_SERVER_FILES_OID, is_predefined,
 };
 pub use relation::{Relation, TableIndex};
 pub use rights::{Access, denied};

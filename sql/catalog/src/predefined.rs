@@ -14,6 +14,8 @@ pub const SIGNAL_BACKEND_OID: Oid = 4200;
 pub const READ_ALL_STATS_OID: Oid = 3375;
 /// `pg_write_server_files`
 pub const WRITE_SERVER_FILES_OID: Oid = 4570;
+/// `pg_read_server_files`: may COPY from the object store.
+pub const READ_SERVER_FILES_OID: Oid = 4569;
 /// `pg_checkpoint`
 pub const CHECKPOINT_OID: Oid = 4544;
 /// `pg_read_history`, which PostgreSQL does not have: its members may set `alluvium.as_of`.
@@ -30,7 +32,7 @@ const ROLES: &[(Oid, &str)] = &[
     (STAT_SCAN_TABLES_OID, "pg_stat_scan_tables"),
     (SIGNAL_BACKEND_OID, "pg_signal_backend"),
     (CHECKPOINT_OID, "pg_checkpoint"),
-    (4569, "pg_read_server_files"),
+    (READ_SERVER_FILES_OID, "pg_read_server_files"),
     (WRITE_SERVER_FILES_OID, "pg_write_server_files"),
     (4571, "pg_execute_server_program"),
     (DATABASE_OWNER_OID, "pg_database_owner"),

@@ -150,6 +150,11 @@ impl Context {
         &self.eval
     }
 
+    /// [`Context::eval`], for another thread.
+    pub(crate) fn shared_eval(&self) -> Arc<EvalContext> {
+        Arc::clone(&self.eval)
+    }
+
     #[inline]
     pub(crate) fn statement(&self) -> &Statement {
         &self.exec().statement

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use storage::Lsn;
 
+use crate::copy::CopyIn;
 use crate::error::{Result, SqlError};
 use crate::executor::ExecContext;
 use crate::functions::EvalContext;
@@ -27,6 +28,9 @@ pub trait Engine: PartPlanner {
 
     /// Begins an object in the server's object store, for COPY TO.
     fn export(&self, name: &str, interrupt: &Arc<Interrupt>) -> Result<Box<dyn ExportFile>>;
+
+    /// Feeds a COPY FROM with the objects in the server's object store whose names match a pattern. 58P01 if there is none.
+    fn import(&self, pattern: &str, copy: &mut CopyIn, interrupt: &Arc<Interrupt>) -> Result<()>;
 
     /// Begins a Parquet file with rows of these columns, as of an LSN.
     fn parquet(&self, columns: &[OutputColumn], lsn: Lsn) -> Result<Box<dyn ParquetFile>>;

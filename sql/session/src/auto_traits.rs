@@ -33,6 +33,7 @@ const _: fn(&Server) = check_fields!(
     plans,
     statements,
     exported_snapshots,
+    copies,
     channels,
     engine,
     history,

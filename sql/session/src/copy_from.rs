@@ -1,15 +1,15 @@
-//! COPY between a client and a table or a query.
+//! COPY: its start in either direction, and the data from a client or from the object store.
 
 use std::sync::Arc;
 
 use syntax::ast::{CopyEndpoint, CopyRelation, CopyStatement, Ident, ParsedStatement, QualifiedName};
 
 use super::copy_to::{CopyTo, Writer};
-use super::export::Export;
+use super::export::{Export, STORE_SCHEME};
 use super::portal::State;
 use super::utility::Utility;
 use super::{Fetched, Prepared, Session};
-use crate::catalog::{Oid, Privilege, Relation, Table, TriggerEvent};
+use crate::catalog::{Oid, Privilege, READ_SERVER_FILES_OID, Relation, Table, TriggerEvent};
 use crate::copy::{CopyFormat, CopyIn, CopyOptions, CopyOut, CopyTarget};
 use crate::engine::Engine;
 use crate::error::{Result, SqlError, SqlState};
@@ -19,48 +19,75 @@ use crate::store::{Direction, KeyRange, OpenStatement, TableLockMode, WaitPolicy
 
 /// A COPY that is going on.
 pub(super) enum CopyInProgress {
-    /// FROM STDIN. Its tables are protected from the DDL of routines that it calls.
-    In { copy: Box<CopyIn>, statement: OpenStatement, _tables: Arc<[Oid]> },
+    /// FROM STDIN.
+    In(Load),
     /// TO STDOUT.
     Out(Box<CopyTo>),
+}
+
+/// A COPY FROM that has begun. Its tables are protected from the DDL of routines that it calls.
+pub(super) struct Load {
+    copy: Box<CopyIn>,
+    statement: OpenStatement,
+    _tables: Arc<[Oid]>,
 }
 
 impl Session {
     /// Begins a COPY.
     pub(super) fn start_copy(&mut self, statement: &CopyStatement, parsed: &ParsedStatement) -> Result<Utility> {
-        let (source, to) = (&statement.relation, !statement.from);
+        let to = !statement.from;
+        let mut pattern = None;
         match &statement.endpoint {
             CopyEndpoint::Client => {}
             CopyEndpoint::File(_) if to => self.require_export_privilege()?,
+            CopyEndpoint::File(name) if name.starts_with(STORE_SCHEME) => pattern = name.strip_prefix(STORE_SCHEME),
             CopyEndpoint::File(_) | CopyEndpoint::Program(_) => {
-                return Err(SqlError::unsupported("COPY from a file or with a program on the server")
-                    .with_hint("Use COPY FROM STDIN or COPY TO STDOUT, such as psql's \\copy does."));
+                return Err(SqlError::unsupported("COPY from a file or with a program on the server").with_hint(
+                    "Use COPY FROM STDIN or COPY TO STDOUT, such as psql's \\copy does, or store://name for the server's object store.",
+                ));
             }
         }
         let options = CopyOptions::of(&statement.options, statement.from)?;
         let binary = matches!(options.format, CopyFormat::Binary | CopyFormat::Parquet);
         self.runner()?.context.note_work(true, !to);
         if to {
-            let (copy, columns) = self.start_copy_out(parsed, source, options)?;
+            let (copy, columns) = self.start_copy_out(parsed, statement, options)?;
             if let CopyEndpoint::File(filename) = &statement.endpoint {
                 let file = self.create_export(filename)?;
                 return Ok(Utility::Running(State::Export(Box::new(Export { copy, file }))));
             }
             self.copy_in = Some(CopyInProgress::Out(Box::new(copy)));
-            Ok(Utility::Fetched(Fetched::CopyOut { columns, binary }))
-        } else {
-            let columns = self.start_copy_in(source, statement.filter.as_ref(), options)?;
-            Ok(Utility::Fetched(Fetched::CopyIn { columns, binary }))
+            return Ok(Utility::Fetched(Fetched::CopyOut { columns, binary }));
         }
+        if let Some(pattern) = pattern {
+            return Ok(Utility::Fetched(Fetched::Complete(self.import(pattern, statement, options)?)));
+        }
+        if options.format == CopyFormat::Parquet {
+            return Err(SqlError::unsupported("COPY FROM STDIN with format \"parquet\"")
+                .with_hint("Put the file into the server's object store, and use COPY FROM 'store://name'."));
+        }
+        let load = self.start_copy_in(statement, options)?;
+        let columns = load.copy.parser().columns().len();
+        self.copy_in = Some(CopyInProgress::In(load));
+        Ok(Utility::Fetched(Fetched::CopyIn { columns, binary }))
     }
 
-    fn start_copy_in(
-        &mut self,
-        source: &CopyRelation,
-        filter: Option<&syntax::ast::Expr>,
-        options: CopyOptions,
-    ) -> Result<usize> {
-        let CopyRelation::Table { name: table_name, columns } = source else {
+    /// Runs a COPY FROM the objects that match a pattern. Returns the command tag.
+    fn import(&mut self, pattern: &str, statement: &CopyStatement, options: CopyOptions) -> Result<String> {
+        if !self.context.catalog()?.acts_as(self.context.role(), READ_SERVER_FILES_OID) {
+            let message = "must be superuser or have privileges of the pg_read_server_files role to COPY from a file";
+            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
+                .with_hint("COPY FROM STDIN and psql's \\copy need no such privilege."));
+        }
+        let engine = Arc::clone(self.engine_for("COPY from the object store")?);
+        let mut load = self.start_copy_in(statement, options)?;
+        let imported = engine.import(pattern, &mut load.copy, &self.context.interrupt);
+        imported.map_err(|error| self.with_schema_name(error))?;
+        self.finish_copy_in(load)
+    }
+
+    fn start_copy_in(&mut self, written: &CopyStatement, options: CopyOptions) -> Result<Load> {
+        let CopyRelation::Table { name: table_name, columns } = &written.relation else {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "COPY query cannot be used with FROM"));
         };
         let runner = self.runner()?.clone();
@@ -88,17 +115,23 @@ impl Session {
             return Err(SqlError::internal("an INSERT was not planned as one"));
         };
         let mut target = CopyTarget::of_insert(insert, positions);
-        if let Some(filter) = filter {
+        target.has_column_list = !columns.is_empty();
+        if let Some(filter) = &written.filter {
             target.filter =
                 Some(runner.with_ddl(|context| ddl::bind_copy_filter(filter, &insert.target.table, context))?);
         }
         let statement = runner.transaction.begin_statement()?;
         let context = runner.exec_context(statement.handle(), Arc::from([]), eval)?;
         let copy = CopyIn::begin(target, options, context)?;
-        let columns = copy.columns();
-        self.copy_in =
-            Some(CopyInProgress::In { copy: Box::new(copy), statement, _tables: runner.use_tables_of(&plan) });
-        Ok(columns)
+        self.report_copy(written, table.oid, copy.progress());
+        Ok(Load { copy: Box::new(copy), statement, _tables: runner.use_tables_of(&plan) })
+    }
+
+    /// Returns the command tag.
+    fn finish_copy_in(&mut self, Load { copy, statement, _tables }: Load) -> Result<String> {
+        let rows = copy.finish(statement).map_err(|error| self.with_schema_name(error))?;
+        self.context.count_written(crate::planner::StatementKind::Insert, rows);
+        Ok(format!("COPY {rows}"))
     }
 
     /// An empty table that no other session uses is given new trees, as TRUNCATE does: trees of this transaction
@@ -137,12 +170,14 @@ impl Session {
     fn start_copy_out(
         &mut self,
         parsed: &ParsedStatement,
-        source: &CopyRelation,
+        written: &CopyStatement,
         options: CopyOptions,
     ) -> Result<(CopyTo, usize)> {
-        let prepared = match source {
+        let mut oid = 0;
+        let prepared = match &written.relation {
             CopyRelation::Table { name: table_name, columns } => {
                 let table = self.copied_table(table_name, "from")?;
+                oid = table.oid;
                 if table.is_partitioned() {
                     let message = format!("cannot copy from partitioned table \"{}\"", table.name);
                     return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
@@ -175,12 +210,14 @@ impl Session {
         } else {
             Writer::lines(lines)
         };
-        Ok((CopyTo::new(running.into_parts(), writer), columns.len()))
+        let copy = CopyTo::new(running.into_parts(), writer);
+        self.report_copy(written, oid, &copy.progress);
+        Ok((copy, columns.len()))
     }
 
     /// The columnar engine; without one, 0A000 for `feature`.
-    pub(super) fn engine_for(&self, feature: &str) -> Result<&dyn Engine> {
-        self.context.server.engine.as_deref().ok_or_else(|| {
+    pub(super) fn engine_for(&self, feature: &str) -> Result<&Arc<dyn Engine>> {
+        self.context.server.engine.as_ref().ok_or_else(|| {
             SqlError::unsupported(format!("{feature} without the columnar engine"))
                 .with_hint("Start the server with --columnar-memory above 0.")
         })
@@ -220,19 +257,20 @@ impl Session {
     /// CopyData from the client.
     pub fn copy_data(&mut self, bytes: &[u8]) -> Result<()> {
         match &mut self.copy_in {
-            Some(CopyInProgress::In { copy, .. }) => copy.push(bytes).map_err(|error| self.with_schema_name(error)),
+            Some(CopyInProgress::In(Load { copy, .. })) => {
+                copy.progress().bytes_processed.add(bytes.len() as u64);
+                copy.push(bytes).map_err(|error| self.with_schema_name(error))
+            }
             _ => Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, "there is no COPY that takes data")),
         }
     }
 
     /// CopyDone: the command tag.
     pub fn copy_done(&mut self) -> Result<String> {
-        let Some(CopyInProgress::In { copy, statement, _tables }) = self.copy_in.take() else {
+        let Some(CopyInProgress::In(load)) = self.copy_in.take() else {
             return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, "there is no COPY that takes data"));
         };
-        let rows = copy.finish(statement).map_err(|error| self.with_schema_name(error))?;
-        self.context.count_written(crate::planner::StatementKind::Insert, rows);
-        Ok(format!("COPY {rows}"))
+        self.finish_copy_in(load)
     }
 
     /// CopyFail: the error to report.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::runner::Source;
-use crate::copy::CopyOut;
+use crate::copy::{CopyOut, CopyProgress};
 use crate::engine::ParquetFile;
 use crate::error::Result;
 use crate::functions::EvalContext;
@@ -17,7 +17,7 @@ pub(super) struct CopyTo {
     execution: Source,
     eval: Arc<EvalContext>,
     writer: Writer,
-    rows: u64,
+    pub(super) progress: Arc<CopyProgress>,
 }
 
 /// What makes bytes of rows.
@@ -40,12 +40,16 @@ impl Writer {
 
 impl CopyTo {
     pub(super) fn new((execution, eval): (Source, Arc<EvalContext>), writer: Writer) -> CopyTo {
-        CopyTo { execution, eval, writer, rows: 0 }
+        CopyTo { execution, eval, writer, progress: Arc::default() }
     }
 
     /// Gives messages until `take` asks for a pause (`None`), or all are given: then the command tag.
     pub(super) fn give(&mut self, take: &mut dyn FnMut(&[u8]) -> bool) -> Result<Option<String>> {
-        let CopyTo { execution, eval, writer, rows } = self;
+        let CopyTo { execution, eval, writer, progress } = self;
+        let mut take = |bytes: &[u8]| {
+            progress.bytes_processed.add(bytes.len() as u64);
+            take(bytes)
+        };
         let mut row = Row::new();
         match writer {
             Writer::Lines { writer, line, is_begun } => {
@@ -59,7 +63,7 @@ impl CopyTo {
                     }
                 }
                 while execution.next(&mut row)? {
-                    *rows += 1;
+                    progress.rows_processed.add(1);
                     if !writer.is_text() {
                         row.iter().try_for_each(|value| eval.encoding.require(value))?;
                     }
@@ -89,7 +93,7 @@ impl CopyTo {
                 *given = 0;
                 let Some(writer) = file else { break };
                 if execution.next(&mut row)? {
-                    *rows += 1;
+                    progress.rows_processed.add(1);
                     writer.row(&row, eval, written)?;
                 } else {
                     writer.end(written)?;
@@ -97,6 +101,6 @@ impl CopyTo {
                 }
             },
         }
-        Ok(Some(format!("COPY {rows}")))
+        Ok(Some(format!("COPY {}", progress.rows_processed.get())))
     }
 }

@@ -10,7 +10,7 @@ use crate::engine::ExportFile;
 use crate::error::{Result, SqlError, SqlState};
 
 /// What the names of objects in the server's object store begin with.
-const STORE_SCHEME: &str = "store://";
+pub(super) const STORE_SCHEME: &str = "store://";
 /// Bytes that are written at a time.
 const BUFFER_BYTES: usize = 256 << 10;
 

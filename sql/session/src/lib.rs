@@ -41,6 +41,7 @@ mod connect;
 mod constraint_update;
 mod context;
 mod copy_from;
+mod copy_progress;
 mod copy_to;
 mod current_of;
 mod cursor;
@@ -133,6 +134,7 @@ pub struct Server {
     /// What statements have cost.
     statements: StatementStatistics,
     exported_snapshots: snapshots::ExportedSnapshots,
+    copies: copy_progress::RunningCopies,
     /// LISTEN and NOTIFY.
     channels: notifications::Channels,
     /// Runs queries that read much, where it can.
@@ -169,6 +171,7 @@ impl Server {
             statements: StatementStatistics::default(),
             channels: notifications::Channels::default(),
             exported_snapshots: Default::default(),
+            copies: Default::default(),
             engine: None,
             history: None,
             defaults: Vec::new(),

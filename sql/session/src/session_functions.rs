@@ -427,6 +427,10 @@ impl SystemInformation for SessionContext {
         self.listening()
     }
 
+    fn copies(&self) -> Vec<crate::functions::information::CopyEntry> {
+        self.server.copies.list()
+    }
+
     fn index_builds(&self) -> Vec<crate::catalog::progress::IndexBuildEntry> {
         self.server.catalogs.index_builds().list()
     }

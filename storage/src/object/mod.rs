@@ -14,6 +14,7 @@ mod compare_and_swap;
 mod counted;
 mod durable_local;
 mod error;
+mod foreign;
 mod probe;
 mod retry;
 mod s3;
@@ -35,6 +36,7 @@ use object_store::{GetOptions, GetRange, ObjectStoreExt, PutMode, PutOptions, Pu
 pub use compare_and_swap::{SwapError, Versioned};
 pub use durable_local::DurableLocal;
 pub use error::ObjectError;
+pub use foreign::ForeignObject;
 pub use probe::ProbeError;
 pub use retry::RetryPolicy;
 pub use s3::{S3Credentials, S3Options, create_bucket};

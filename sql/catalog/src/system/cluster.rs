@@ -57,6 +57,10 @@ system_views! { "pg_catalog"
         wait_event_type: TEXT, wait_event: TEXT, state: TEXT, backend_xid: XID, backend_xmin: XID, query_id: INT8,
         query: TEXT, backend_type: TEXT
     }
+    12322 pg_stat_progress_copy = pg_stat_progress_copy {
+        pid: INT4, datid: OID, datname: NAME, relid: OID, command: TEXT, type: TEXT, bytes_processed: INT8,
+        bytes_total: INT8, tuples_processed: INT8, tuples_excluded: INT8
+    }
     12312 pg_stat_progress_create_index = pg_stat_progress_create_index {
         pid: INT4, datid: OID, datname: NAME, relid: OID, index_relid: OID, command: TEXT, phase: TEXT,
         lockers_total: INT8, lockers_done: INT8, current_locker_pid: INT8, blocks_total: INT8, blocks_done: INT8,
@@ -275,6 +279,21 @@ fn pg_stat_activity(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
             xact_start: timestamptz(session.transaction_start_us), query_start: timestamptz(session.query_start_us),
             state_change: timestamptz(session.state_change_us), wait_event_type: wait_type, wait_event: wait,
             state: session.state, query: session.query, backend_type: "client backend");
+    }
+    Ok(())
+}
+
+fn pg_stat_progress_copy(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for copy in context.information().copies() {
+        let name = context.catalog.database(copy.database).map(|database| database.name.clone());
+        if !sees_sessions_of(context, copy.role) {
+            row!(rows, pid: copy.process as i32, datid: copy.database, datname: name);
+            continue;
+        }
+        row!(rows,
+            pid: copy.process as i32, datid: copy.database, datname: name, relid: copy.table, command: copy.command,
+            type: copy.endpoint, bytes_processed: copy.bytes_processed as i64, bytes_total: copy.bytes_total as i64,
+            tuples_processed: copy.rows_processed as i64, tuples_excluded: copy.rows_excluded as i64);
     }
     Ok(())
 }

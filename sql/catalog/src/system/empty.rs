@@ -116,10 +116,6 @@ system_views! { "pg_catalog"
         heap_tuples_scanned: INT8, heap_tuples_written: INT8, heap_blks_total: INT8, heap_blks_scanned: INT8,
         index_rebuild_count: INT8
     }
-    12322 pg_stat_progress_copy = empty {
-        pid: INT4, datid: OID, datname: NAME, relid: OID, command: TEXT, type: TEXT, bytes_processed: INT8,
-        bytes_total: INT8, tuples_processed: INT8, tuples_excluded: INT8
-    }
     12302 pg_stat_progress_vacuum = empty {
         pid: INT4, datid: OID, datname: NAME, relid: OID, phase: TEXT, heap_blks_total: INT8, heap_blks_scanned: INT8,
         heap_blks_vacuumed: INT8, index_vacuum_count: INT8, max_dead_tuples: INT8, num_dead_tuples: INT8

@@ -1,16 +1,16 @@
 //! COPY FROM: parses input and writes the rows to a table.
 
-use std::borrow::Cow;
+use std::sync::Arc;
 
 use super::binary::BinaryReader;
-use super::split::{Field, Lines, bad_format, split_csv, split_text};
-use super::{CopyFormat, CopyOptions, Header};
+use super::split::Lines;
+use super::{BadRow, CopyFormat, CopyOptions, CopyProgress, FieldColumn, Header, LineBlock, LineParser};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::{CompiledExpr, Context, ExecContext, InsertBuffer, RowWriter, compile_writer};
 use crate::plan::{Expr, ResultRelation};
 use crate::store::OpenStatement;
 use crate::table::LoadFailure;
-use crate::types::{DataType, Datum, Row, text};
+use crate::types::{Datum, Row};
 
 /// Longest piece of data shown in an error's context, bytes.
 const SHOWN_BYTES: usize = 100;
@@ -22,6 +22,8 @@ pub struct CopyTarget {
     pub relation: ResultRelation,
     /// Column positions of the fields, in their order.
     pub columns: Vec<usize>,
+    /// The statement names them.
+    pub has_column_list: bool,
     /// For every column of the table (dropped ones included) its value over a row of the fields, as in
     /// [`crate::plan::Insert::values`]: the field, or the default.
     pub values: Vec<Expr>,
@@ -33,7 +35,7 @@ impl CopyTarget {
     /// The target of an INSERT of one row of parameters into the same columns, as the planner has bound it.
     pub fn of_insert(insert: &crate::plan::Insert, columns: Vec<usize>) -> Self {
         let values = insert.values.iter().cloned().map(field_of_parameter).collect();
-        Self { relation: insert.target.clone(), columns, values, filter: None }
+        Self { relation: insert.target.clone(), columns, has_column_list: false, values, filter: None }
     }
 }
 
@@ -54,19 +56,24 @@ fn field_of_parameter(expr: Expr) -> Expr {
 pub struct CopyIn {
     source: Source,
     sink: Sink,
+    has_column_list: bool,
 }
 
 enum Source {
     Lines(Lines),
     Binary(BinaryReader),
+    /// The caller decodes the input, and calls [`CopyIn::push_row`].
+    Rows,
 }
 
-/// A column as fields of it are read.
-pub(super) struct FieldColumn {
-    pub(super) name: String,
-    pub(super) data_type: DataType,
-    force_not_null: bool,
-    force_null: bool,
+impl Source {
+    fn new(options: &CopyOptions) -> Self {
+        match options.format {
+            CopyFormat::Binary => Source::Binary(BinaryReader::default()),
+            CopyFormat::Text | CopyFormat::Csv => Source::Lines(Lines::new(options)),
+            CopyFormat::Parquet => Source::Rows,
+        }
+    }
 }
 
 /// Where a column's value comes from.
@@ -80,8 +87,7 @@ enum Value {
 struct Sink {
     writer: RowWriter,
     buffer: InsertBuffer,
-    columns: Vec<FieldColumn>,
-    options: CopyOptions,
+    parser: Arc<LineParser>,
     context: Context,
     values: Vec<Value>,
     filter: Option<CompiledExpr>,
@@ -89,8 +95,11 @@ struct Sink {
     header: Header,
     /// The end marker has been met; what follows is ignored.
     ended: bool,
+    /// Of the current file, from 1.
     line_number: u64,
-    rows: u64,
+    /// The files so far, each with the number of rows inserted before it. None for STDIN.
+    files: Vec<(String, u64)>,
+    progress: Arc<CopyProgress>,
     /// Values of the fields.
     fields: Row,
     row: Row,
@@ -118,35 +127,41 @@ impl CopyIn {
             _ => Value::Computed(code),
         });
         let values: Vec<Value> = values.collect();
-        let source = match options.format {
-            CopyFormat::Binary => Source::Binary(BinaryReader::default()),
-            CopyFormat::Text | CopyFormat::Csv => Source::Lines(Lines::new(&options)),
-            CopyFormat::Parquet => return Err(SqlError::internal("COPY FROM does not read Parquet")),
-        };
+        let source = Source::new(&options);
         writer.begin_statement(&context)?;
         let sink = Sink {
-            columns: columns.collect(),
             // The line of a held-back row is known by the number of rows before it.
             buffer: if filter.is_some() { InsertBuffer::None } else { writer.buffer(&context) },
             filter,
             writer,
             header: options.header,
-            options,
+            parser: Arc::new(LineParser { columns: columns.collect(), options, eval: context.shared_eval() }),
             context,
             values,
             ended: false,
             line_number: 0,
-            rows: 0,
+            files: Vec::new(),
+            progress: Arc::default(),
             fields: Row::new(),
             row: Row::new(),
             was_quoted: Vec::new(),
         };
-        Ok(Self { source, sink })
+        Ok(Self { source, sink, has_column_list: target.has_column_list })
     }
 
-    /// Number of fields in a row.
-    pub fn columns(&self) -> usize {
-        self.sink.columns.len()
+    /// The columns that it reads, and their parser.
+    pub fn parser(&self) -> &Arc<LineParser> {
+        &self.sink.parser
+    }
+
+    /// Its counters. The caller counts the bytes.
+    pub fn progress(&self) -> &Arc<CopyProgress> {
+        &self.sink.progress
+    }
+
+    /// Whether the statement names its columns.
+    pub fn has_column_list(&self) -> bool {
+        self.has_column_list
     }
 
     /// Takes the next bytes, cut anywhere. After an error the statement must be discarded.
@@ -156,23 +171,57 @@ impl CopyIn {
         }
         match &mut self.source {
             Source::Lines(lines) => {
-                lines.push(bytes).map_err(|error| self.sink.at_next_line(error))?;
+                lines.push(bytes).map_err(|error| self.sink.at_next_line(error.into()))?;
                 self.sink.take_lines(lines, false)
             }
             Source::Binary(reader) => {
-                reader.push(bytes).map_err(|error| self.sink.at_next_line(error))?;
+                reader.push(bytes).map_err(|error| self.sink.at_next_line(error.into()))?;
                 self.sink.take_tuples(reader)
             }
+            Source::Rows => Err(SqlError::internal("COPY cannot read this format from a stream")),
         }
     }
 
-    /// All bytes have come: finishes the statement, checks its deferrable constraints and returns the number of rows.
-    pub fn finish(mut self, statement: OpenStatement) -> Result<u64> {
-        match &mut self.source {
-            Source::Lines(lines) if !self.sink.ended => self.sink.take_lines(lines, true)?,
-            Source::Binary(reader) => reader.finish().map_err(|error| self.sink.at_next_line(error))?,
-            Source::Lines(_) => {}
+    /// Begins the next file. It has its own header, end marker and line numbers.
+    pub fn begin_file(&mut self, name: &str) {
+        let sink = &mut self.sink;
+        sink.files.push((name.to_owned(), sink.progress.rows_processed.get()));
+        (sink.header, sink.ended, sink.line_number) = (sink.parser.options.header, false, 0);
+        self.source = Source::new(&sink.parser.options);
+    }
+
+    /// Takes the next lines of a file.
+    pub fn push_lines(&mut self, block: LineBlock) -> Result<()> {
+        self.sink.take_block(block)
+    }
+
+    /// Takes the next row of a file. `decode` appends a value for each column.
+    pub fn push_row(&mut self, decode: impl FnOnce(&mut Row) -> Result<(), BadRow>) -> Result<()> {
+        let sink = &mut self.sink;
+        sink.context.poll()?;
+        sink.fields.clear();
+        decode(&mut sink.fields).map_err(|bad| sink.at_next_line(bad))?;
+        sink.line_number += 1;
+        sink.insert().map_err(|error| with_context(error, sink.place()))
+    }
+
+    /// An error in reading the next row of a file, with that place as its context.
+    pub fn at_next_row(&self, bad: BadRow) -> SqlError {
+        self.sink.at_next_line(bad)
+    }
+
+    /// Ends a file, or the client's data.
+    pub fn end_input(&mut self) -> Result<()> {
+        match std::mem::replace(&mut self.source, Source::Rows) {
+            Source::Lines(mut lines) => self.sink.take_lines(&mut lines, true),
+            Source::Binary(reader) => reader.finish().map_err(|error| self.sink.at_next_line(error.into())),
+            Source::Rows => Ok(()),
         }
+    }
+
+    /// All input has come: finishes the statement, checks its deferrable constraints and returns the number of rows.
+    pub fn finish(mut self, statement: OpenStatement) -> Result<u64> {
+        self.end_input()?;
         std::mem::take(&mut self.sink.buffer)
             .finish(&self.sink.context)
             .map_err(|failure| self.sink.at_end(failure))?;
@@ -180,124 +229,72 @@ impl CopyIn {
         self.sink.context.finish_references()?;
         statement.finish();
         self.sink.context.run_after_statement()?;
-        Ok(self.sink.rows)
+        Ok(self.sink.progress.rows_processed.get())
     }
 }
 
 impl Sink {
     fn take_lines(&mut self, lines: &mut Lines, last: bool) -> Result<()> {
         while !self.ended {
-            let Some(range) = lines.next(last).map_err(|error| self.at_next_line(error))? else { break };
-            self.context.poll()?;
-            self.line_number += 1;
+            let Some(range) = lines.next(last).map_err(|error| self.at_next_line(error.into()))? else { break };
             let line = &lines.bytes()[range];
-            match std::mem::take(&mut self.header) {
-                Header::None => {}
-                Header::Names => continue,
-                Header::Match => {
-                    self.match_header(line)?;
-                    continue;
-                }
+            if self.begin_line(line)? {
+                self.take_line(line)?;
             }
-            if line == b"\\." {
-                self.ended = true;
-                break;
-            }
-            self.take_line(line)?;
         }
         Ok(())
     }
 
-    fn split<'a>(&self, line: &'a [u8], fields: &mut Vec<Field<'a>>, was_quoted: &mut Vec<bool>) -> Result<()> {
-        if self.options.format == CopyFormat::Csv {
-            return split_csv(line, &self.options, fields, was_quoted).map_err(|error| self.in_line(error, line));
+    fn take_block(&mut self, block: LineBlock) -> Result<()> {
+        let parser = Arc::clone(&self.parser);
+        let width = parser.columns.len();
+        let rest: Vec<usize> = (0..width).filter(|position| parser.columns[*position].needs_session()).collect();
+        let mut values = block.values.into_iter();
+        for (position, range) in block.lines.into_iter().enumerate() {
+            let line = &block.bytes[range];
+            if self.ended || !self.begin_line(line)? {
+                continue;
+            }
+            if !block.parsed.contains(&position) {
+                self.take_line(line)?;
+                continue;
+            }
+            self.fields.clear();
+            self.fields.extend(values.by_ref().take(width));
+            parser.parse_rest(&rest, &mut self.fields).map_err(|bad| self.in_line(bad, line))?;
+            self.insert().map_err(|error| self.in_line(error.into(), line))?;
         }
-        split_text(line, &self.options, fields);
-        Ok(())
+        block.error.filter(|_| !self.ended).map_or(Ok(()), |error| Err(self.at_next_line(error.into())))
     }
 
-    /// HEADER match: the line names the columns, in order.
-    fn match_header(&self, line: &[u8]) -> Result<()> {
-        let (mut fields, mut was_quoted) = (Vec::new(), Vec::new());
-        self.split(line, &mut fields, &mut was_quoted)?;
-        let refused = |message: String| Err(self.in_line(bad_format(message), line));
-        let (found, expected) = (fields.len(), self.columns.len());
-        if found != expected {
-            return refused(format!(
-                "wrong number of fields in header line: field count is {found}, expected {expected}"
-            ));
+    /// Counts a line. False for the header and the end marker.
+    #[inline]
+    fn begin_line(&mut self, line: &[u8]) -> Result<bool> {
+        self.context.poll()?;
+        self.line_number += 1;
+        match std::mem::take(&mut self.header) {
+            Header::None => self.ended = line == b"\\.",
+            Header::Names => return Ok(false),
+            Header::Match => {
+                self.parser.match_header(line).map_err(|error| self.in_line(error.into(), line))?;
+                return Ok(false);
+            }
         }
-        for (position, (field, column)) in fields.iter().zip(&self.columns).enumerate() {
-            let (name, null, number) = (&column.name, &self.options.null, position + 1);
-            // In csv, NULL is told from a string by its quotes.
-            let is_null = |field: &&[u8]| was_quoted.get(position) == Some(&false) && *field == null.as_bytes();
-            let got = match field.as_deref().filter(|field| !is_null(field)) {
-                Some(field) if field == name.as_bytes() => continue,
-                Some(field) => format!("\"{}\"", shown(field)),
-                None => format!("null value (\"{null}\")"),
-            };
-            return refused(format!(
-                "column name mismatch in header line field {number}: got {got}, expected \"{name}\""
-            ));
-        }
-        Ok(())
+        Ok(!self.ended)
     }
 
     fn take_line(&mut self, line: &[u8]) -> Result<()> {
-        let mut fields: Vec<Field<'_>> = Vec::with_capacity(self.columns.len());
-        let mut was_quoted = std::mem::take(&mut self.was_quoted);
-        let csv = self.options.format == CopyFormat::Csv;
-        self.split(line, &mut fields, &mut was_quoted)?;
-        if fields.len() > self.columns.len() {
-            let empty = self.columns.is_empty() && line.is_empty();
-            if !empty {
-                return Err(self.in_line(bad_format("extra data after last expected column"), line));
-            }
-        }
-        let mut values = std::mem::take(&mut self.fields);
-        values.clear();
-        for (position, column) in self.columns.iter().enumerate() {
-            let Some(field) = fields.get_mut(position) else {
-                let message = format!("missing data for column \"{}\"", column.name);
-                return Err(self.in_line(bad_format(message), line));
-            };
-            let mut field = field.take();
-            if csv && let Some(bytes) = &field {
-                let may_be_null = if was_quoted[position] { column.force_null } else { !column.force_not_null };
-                if may_be_null && **bytes == *self.options.null.as_bytes() {
-                    field = None;
-                }
-            }
-            let value = self.parse_field(column, field.as_ref())?;
-            values.push(value);
-        }
-        self.fields = values;
-        self.was_quoted = was_quoted;
-        self.insert().map_err(|error| self.in_line(error, line))
-    }
-
-    fn parse_field(&self, column: &FieldColumn, field: Option<&Cow<'_, [u8]>>) -> Result<Datum> {
-        let Some(bytes) = field else { return Ok(Datum::Null) };
-        let encoding = self.options.encoding.unwrap_or(self.context.eval().encoding);
-        let parsed = encoding.decode(bytes).and_then(|foreign| match foreign {
-            Some(value) => text::parse(&value, column.data_type, self.context.eval()),
-            None => match std::str::from_utf8(bytes) {
-                Ok(value) => text::parse(value, column.data_type, self.context.eval()),
-                Err(error) => Err(invalid_utf8(bytes, error)),
-            },
-        });
-        parsed.map_err(|error| {
-            let place = format!("{}, column {}: \"{}\"", self.place(), column.name, shown(bytes));
-            with_context(error, place)
-        })
+        let parsed = self.parser.parse(line, &self.parser.columns, &mut self.fields, &mut self.was_quoted);
+        parsed.map_err(|bad| self.in_line(bad, line))?;
+        self.insert().map_err(|error| self.in_line(error.into(), line))
     }
 
     fn take_tuples(&mut self, reader: &mut BinaryReader) -> Result<()> {
-        while reader.next_tuple(self.columns.len()).map_err(|error| self.at_next_line(error))? {
+        while reader.next_tuple(self.parser.columns.len()).map_err(|error| self.at_next_line(error.into()))? {
             self.context.poll()?;
             self.line_number += 1;
             self.fields.clear();
-            for (position, column) in self.columns.iter().enumerate() {
+            for (position, column) in self.parser.columns.iter().enumerate() {
                 let value = reader.field(position).map_or(Ok(Datum::Null), |bytes| {
                     crate::types::binary::decode(bytes, column.data_type, self.context.eval())
                 });
@@ -323,10 +320,11 @@ impl Sink {
         if let Some(filter) = &self.filter
             && filter.logic(&self.row, &self.context)? != Some(true)
         {
+            self.progress.rows_excluded.add(1);
             return Ok(());
         }
         let inserted = self.writer.insert(&mut self.row, &mut self.buffer, &self.context);
-        self.rows += u64::from(inserted.map_err(|failure| self.in_row(failure))?);
+        self.progress.rows_processed.add(u64::from(inserted.map_err(|failure| self.in_row(failure))?));
         Ok(())
     }
 
@@ -335,7 +333,13 @@ impl Sink {
     }
 
     fn place(&self) -> String {
-        format!("COPY {}, line {}", self.table_name(), self.line_number)
+        self.place_in(self.files.last(), self.line_number)
+    }
+
+    fn place_in(&self, file: Option<&(String, u64)>, line: u64) -> String {
+        let file = file.map_or_else(String::new, |(name, _)| format!(", file \"{name}\""));
+        let unit = if self.parser.options.format == CopyFormat::Parquet { "row" } else { "line" };
+        format!("COPY {}{file}, {unit} {line}", self.table_name())
     }
 
     /// An error of a row that had been taken before.
@@ -345,9 +349,10 @@ impl Sink {
         if row == LoadFailure::EARLIER_ROW {
             return with_context(failure.error, format!("COPY {}", self.table_name()));
         }
+        let file = self.files.iter().rfind(|(_, before)| *before < row);
         // A header is a line, and no row.
-        let line = row + u64::from(self.options.header != Header::None);
-        with_context(failure.error, format!("COPY {}, line {}", self.table_name(), line))
+        let line = row - file.map_or(0, |(_, before)| *before) + u64::from(self.parser.options.header != Header::None);
+        with_context(failure.error, self.place_in(file, line))
     }
 
     /// An error when all lines have been taken.
@@ -358,20 +363,21 @@ impl Sink {
 
     /// An error of the line under way.
     #[cold]
-    fn in_line(&self, error: SqlError, line: &[u8]) -> SqlError {
-        // By the time Postgres meets a duplicate it does not have the line any more.
-        let place = match error.state() {
-            SqlState::UNIQUE_VIOLATION => self.place(),
-            _ => format!("{}: \"{}\"", self.place(), shown(line)),
+    fn in_line(&self, BadRow { error, column }: BadRow, line: &[u8]) -> SqlError {
+        let place = match column {
+            Some(column) => format!("{}, column {column}", self.place()),
+            // By the time Postgres meets a duplicate it does not have the line any more.
+            None if error.state() == SqlState::UNIQUE_VIOLATION => self.place(),
+            None => format!("{}: \"{}\"", self.place(), shown(line)),
         };
         with_context(error, place)
     }
 
     /// An error before a line was complete.
     #[cold]
-    fn at_next_line(&self, error: SqlError) -> SqlError {
-        let place = format!("COPY {}, line {}", self.table_name(), self.line_number + 1);
-        with_context(error, place)
+    fn at_next_line(&self, BadRow { error, column }: BadRow) -> SqlError {
+        let column = column.map_or_else(String::new, |column| format!(", column {column}"));
+        with_context(error, self.place_in(self.files.last(), self.line_number + 1) + &column)
     }
 }
 
@@ -383,7 +389,7 @@ fn with_context(error: SqlError, place: String) -> SqlError {
 }
 
 /// Data as an error's context shows it: cut, and with what is not UTF-8 replaced.
-fn shown(bytes: &[u8]) -> String {
+pub(super) fn shown(bytes: &[u8]) -> String {
     let text = String::from_utf8_lossy(bytes);
     if text.len() <= SHOWN_BYTES {
         return text.into_owned();
@@ -396,7 +402,7 @@ fn shown(bytes: &[u8]) -> String {
 }
 
 #[cold]
-fn invalid_utf8(bytes: &[u8], error: std::str::Utf8Error) -> SqlError {
+pub(super) fn invalid_utf8(bytes: &[u8], error: std::str::Utf8Error) -> SqlError {
     let start = error.valid_up_to();
     // Postgres shows as many bytes as the first one announces.
     let announced = match bytes[start] {

@@ -8,18 +8,24 @@
 //! Bytes come in pieces of any size; what is not yet a whole line waits, up to [`MAX_LINE_BYTES`]. Rows go to
 //! the table as INSERT would put them, or, into a table made or truncated by the same transaction and still
 //! empty, straight into its trees ([`crate::table::TableLoader`]).
+//!
+//! Files are split ([`LineSplitter`]) and parsed ([`LineParser`]) ahead on other threads. Their rows take the same path from there, in order.
 
 mod binary;
 mod input;
+mod line_parser;
 mod options;
 mod output;
+mod progress;
 mod split;
 #[cfg(test)]
 mod tests;
 
 pub use input::{CopyIn, CopyTarget};
+pub use line_parser::{BadRow, FieldColumn, LineBlock, LineParser, LineSplitter, utf8};
 pub use options::{Columns, CopyFormat, CopyOptions, Header};
 pub use output::CopyOut;
+pub use progress::{CopyProgress, Counter};
 
 /// Longest line (of text and csv) or row (binary), bytes.
 pub const MAX_LINE_BYTES: usize = 2 * crate::table::MAX_ROW_BYTES;

@@ -183,14 +183,8 @@ impl Given {
                 return Err(unavailable(format!("cannot specify HEADER in {mode} mode")));
             }
         }
-        if self.format == CopyFormat::Parquet {
-            if from {
-                return Err(SqlError::unsupported("COPY FROM with format \"parquet\"")
-                    .with_hint("Rows can be read in the formats text, csv and binary."));
-            }
-            if self.encoding.is_some() {
-                return Err(unavailable("cannot specify ENCODING in PARQUET mode"));
-            }
+        if self.format == CopyFormat::Parquet && self.encoding.is_some() {
+            return Err(unavailable("cannot specify ENCODING in PARQUET mode"));
         }
         let one_byte = |given: &Option<String>, default: u8, what: &str| match given.as_deref().map(str::as_bytes) {
             None => Ok(default),

@@ -27,6 +27,7 @@ fn target(table: &Arc<Table>, columns: &[usize]) -> CopyTarget {
         }
     };
     CopyTarget {
+        has_column_list: false,
         relation: result_relation(table),
         columns: columns.to_vec(),
         filter: None,

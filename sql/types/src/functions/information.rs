@@ -21,6 +21,10 @@ pub trait SystemInformation: Send + Sync {
     fn index_builds(&self) -> Vec<IndexBuildEntry> {
         Vec::new()
     }
+    /// Running COPY statements, for `pg_stat_progress_copy`.
+    fn copies(&self) -> Vec<CopyEntry> {
+        Vec::new()
+    }
     /// What statements have cost, for `pg_stat_statements`.
     fn statements(&self) -> Vec<StatementTotals> {
         Vec::new()
@@ -194,6 +198,24 @@ pub struct IndexBuildEntry {
     pub estimated_rows: u64,
     /// Rows or entries that the phase has processed.
     pub rows_done: u64,
+}
+
+/// A COPY statement, as `pg_stat_progress_copy` shows it.
+#[derive(Clone, Debug, Default)]
+#[allow(missing_docs)]
+pub struct CopyEntry {
+    pub process: u32,
+    pub database: Oid,
+    pub role: Oid,
+    /// 0 for a query.
+    pub table: Oid,
+    pub command: &'static str,
+    /// `FILE` or `PIPE`.
+    pub endpoint: &'static str,
+    pub bytes_processed: u64,
+    pub bytes_total: u64,
+    pub rows_processed: u64,
+    pub rows_excluded: u64,
 }
 
 /// A setting, as `pg_settings` shows it.

@@ -230,7 +230,7 @@ fn write_list(context: &EvalContext, array: &Array, separator: &str, out: &mut S
 }
 
 /// The value as a jsonb.
-pub(crate) fn to_jsonb(context: &EvalContext, value: &Datum, data_type: T) -> Result<Value> {
+pub fn to_jsonb(context: &EvalContext, value: &Datum, data_type: T) -> Result<Value> {
     Ok(match value {
         Datum::Null => Value::Null,
         Datum::Bool(value) => Value::Bool(*value),

@@ -81,6 +81,7 @@ pub use hierarchy::{
     MEMBER_LOCATOR, MEMBER_POSITION, MEMBER_TABLE, member_locator, member_locator_of, split_member_locator,
 };
 pub use intrinsic::{Comparison, Intrinsic};
+pub use json_build::to_jsonb;
 pub use json_member::member_function;
 pub use jsonpath::path_pattern;
 pub use misc::{defined_field_function, domain_function, field_assignment, field_function, row_null_test};

@@ -1,0 +1,280 @@
+//! Conversion of the values of a Parquet file to the types of a table's columns.
+//!
+//! | in the file | to |
+//! |---|---|
+//! | strings | any type, by its input function |
+//! | bytes | bytea; uuid, if they are 16; otherwise as strings |
+//! | other primitive types | any type with an assignment cast from their counterpart; json and jsonb |
+//! | lists | arrays, with a dimension for each level; json and jsonb |
+//! | structs and maps | json and jsonb |
+//!
+//! String types, and types such as `vector`, take the JSON text of a nested value. Nanoseconds are rounded to microseconds.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use arrow::array::{Array, AsArray};
+use arrow::datatypes::{
+    DataType as Arrow, Date32Type, Decimal128Type, Decimal256Type, Float16Type, Float32Type, Float64Type, Int8Type,
+    Int16Type, Int32Type, Int64Type, Time32MillisecondType, Time64MicrosecondType, Time64NanosecondType, TimeUnit,
+    TimestampMicrosecondType, TimestampMillisecondType, TimestampNanosecondType, UInt8Type, UInt16Type, UInt32Type,
+    UInt64Type,
+};
+use serde_json::Value;
+use sql::copy::utf8;
+use sql::error::{Result, SqlError, SqlState};
+use sql::functions::{EvalContext, to_jsonb};
+use sql::types::cast::{CastContext, can_cast, cast};
+use sql::types::datetime::{DAY_US, check_date, check_timestamp};
+use sql::types::{BaseType, Category, DataType, Datum, Interval, Numeric, json, text};
+
+use super::shape::{Leaf, Shape};
+
+/// 2000-01-01, from which PostgreSQL counts: in days from 1970-01-01, and as a Julian day.
+const EPOCH_DAYS: i64 = 10_957;
+const EPOCH_JULIAN_DAY: i64 = 2_451_545;
+
+fn is(of: DataType, base: BaseType) -> bool {
+    !of.array && of.base == base
+}
+
+fn is_json(of: DataType) -> bool {
+    is(of, BaseType::Json) || is(of, BaseType::Jsonb)
+}
+
+/// The type that a primitive column has on its way to `to`.
+fn counterpart(leaf: Leaf, to: DataType) -> DataType {
+    match leaf {
+        Leaf::Null | Leaf::Text => DataType::TEXT,
+        Leaf::Json => DataType::JSON,
+        Leaf::Bytes => DataType::BYTEA,
+        Leaf::Uuid => DataType::UUID,
+        Leaf::Interval | Leaf::Duration(_) => DataType::INTERVAL,
+        // The file does not say whether it is an instant in UTC or a local time.
+        Leaf::Int96 if is(to, BaseType::Timestamptz) => DataType::TIMESTAMPTZ,
+        Leaf::Int96 => DataType::TIMESTAMP,
+        Leaf::Plain(of) => of,
+    }
+}
+
+/// The element type of `to`, and the part of a list that becomes an element, with the number of dimensions above it.
+fn elements_of(mut shape: &Shape, to: DataType) -> Option<(DataType, &Shape, usize)> {
+    let (element, mut dimensions) = (to.element().filter(|_| to.array)?, 0);
+    while let Shape::List(item) = shape
+        && (dimensions == 0 || !element.array)
+    {
+        (shape, dimensions) = (item, dimensions + 1);
+    }
+    (1..=sql::types::Array::MAX_DIMENSIONS).contains(&dimensions).then_some((element, shape, dimensions))
+}
+
+/// Whether [`value`] converts a column of the file to a type.
+pub(super) fn is_convertible(shape: &Shape, to: DataType) -> bool {
+    match shape {
+        _ if is_json(to) => true,
+        Shape::Leaf(Leaf::Null | Leaf::Text | Leaf::Json | Leaf::Bytes) => true,
+        Shape::Leaf(leaf) => can_cast(counterpart(*leaf, to), to, CastContext::Assignment),
+        _ if to.array => elements_of(shape, to).is_some_and(|(element, item, _)| is_convertible(item, element)),
+        _ => to.category() == Category::String || to.base.extension().is_some(),
+    }
+}
+
+/// The type of a column of the file, for messages.
+pub(super) fn type_name(shape: &Shape) -> String {
+    match shape {
+        Shape::Leaf(leaf) => counterpart(*leaf, DataType::UNKNOWN).builtin_name(),
+        Shape::List(item) => format!("list of {}", type_name(item)),
+        Shape::Struct(_) => "struct".to_owned(),
+        Shape::Map(_) => "map".to_owned(),
+    }
+}
+
+fn is_null(shape: &Shape, array: &dyn Array, row: usize) -> bool {
+    matches!(shape, Shape::Leaf(Leaf::Null)) || array.is_null(row)
+}
+
+/// The value in a row of an array, as one of a column of type `to`.
+pub(super) fn value(shape: &Shape, array: &dyn Array, row: usize, to: DataType, eval: &EvalContext) -> Result<Datum> {
+    match shape {
+        _ if is_null(shape, array, row) => Ok(Datum::Null),
+        Shape::Leaf(Leaf::Bytes) if is(to, BaseType::Bytea) => primitive(Leaf::Bytes, array, row, DataType::BYTEA),
+        Shape::Leaf(Leaf::Bytes) if is(to, BaseType::Uuid) && bytes(array, row).len() == 16 => {
+            primitive(Leaf::Uuid, array, row, DataType::UUID)
+        }
+        Shape::Leaf(Leaf::Text | Leaf::Json | Leaf::Bytes) => text::parse(utf8(bytes(array, row))?, to, eval),
+        Shape::Leaf(leaf) if !is_json(to) => {
+            let from = counterpart(*leaf, to);
+            let value = primitive(*leaf, array, row, from)?;
+            if from == to { Ok(value) } else { cast(&value, from, to, false, eval) }
+        }
+        _ if let Some((element, item, levels)) = elements_of(shape, to) => {
+            let (mut lengths, mut elements) = (Vec::with_capacity(levels), Vec::new());
+            flatten((array, row), 0, levels, &mut lengths, &mut |array, row| {
+                value(item, array, row, element, eval).map(|value| elements.push(value))
+            })?;
+            let dimensions = lengths.into_iter().filter(|_| !elements.is_empty()).map(|length| (length, 1)).collect();
+            Ok(Datum::Array(Arc::new(sql::types::Array { element, dimensions, elements })))
+        }
+        _ if is(to, BaseType::Jsonb) => Ok(Datum::Jsonb(Arc::new(document(shape, array, row, eval)?))),
+        _ => text::parse(&json_text(&document(shape, array, row, eval)?), to, eval),
+    }
+}
+
+/// Visits the items of nested lists in order, and notes the length of each level. 2202E unless the lists of a level are equally long.
+fn flatten(
+    (array, row): (&dyn Array, usize),
+    level: usize,
+    levels: usize,
+    lengths: &mut Vec<u32>,
+    visit: &mut dyn FnMut(&dyn Array, usize) -> Result<()>,
+) -> Result<()> {
+    if level == levels {
+        return visit(array, row);
+    }
+    let list = array.as_list::<i32>();
+    let mut items = span(list.value_offsets(), row);
+    if lengths.len() == level {
+        lengths.push(items.len() as u32);
+    }
+    if list.is_null(row) || lengths[level] as usize != items.len() {
+        let message = "multidimensional arrays must have sub-arrays with matching dimensions";
+        return Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message).with_hint("Use a column of type jsonb."));
+    }
+    items.try_for_each(|item| flatten((list.values().as_ref(), item), level + 1, levels, lengths, visit))
+}
+
+fn span(offsets: &[i32], row: usize) -> Range<usize> {
+    offsets[row] as usize..offsets[row + 1] as usize
+}
+
+fn json_text(document: &Value) -> String {
+    let mut text = String::new();
+    json::format(document, &mut text);
+    text
+}
+
+/// A value as `to_jsonb` would give it. The keys of a map become strings.
+fn document(shape: &Shape, array: &dyn Array, row: usize, eval: &EvalContext) -> Result<Value> {
+    Ok(match shape {
+        _ if is_null(shape, array, row) => Value::Null,
+        Shape::Leaf(leaf) => {
+            let of = counterpart(*leaf, DataType::JSONB);
+            to_jsonb(eval, &value(shape, array, row, of, eval)?, of)?
+        }
+        Shape::List(item) => {
+            let list = array.as_list::<i32>();
+            let items = span(list.value_offsets(), row).map(|at| document(item, list.values(), at, eval));
+            Value::Array(items.collect::<Result<_>>()?)
+        }
+        Shape::Struct(fields) => {
+            let fields = fields.iter().zip(array.as_struct().columns());
+            let pairs = fields.map(|((name, field), column)| Ok((name.clone(), document(field, column, row, eval)?)));
+            json::object(pairs.collect::<Result<_>>()?)
+        }
+        Shape::Map(entry) => {
+            let map = array.as_map();
+            let pairs = span(map.value_offsets(), row).map(|at| {
+                let key = match document(&entry[0], map.keys(), at, eval)? {
+                    Value::String(key) => key,
+                    other => json_text(&other),
+                };
+                Ok((key, document(&entry[1], map.values(), at, eval)?))
+            });
+            json::object(pairs.collect::<Result<_>>()?)
+        }
+    })
+}
+
+fn bytes(array: &dyn Array, row: usize) -> &[u8] {
+    match array.as_binary_opt::<i32>() {
+        Some(binary) => binary.value(row),
+        None => array.as_fixed_size_binary().value(row),
+    }
+}
+
+/// `N` bytes from a position of a value of fixed length.
+fn part<const N: usize>(array: &dyn Array, row: usize, at: usize) -> [u8; N] {
+    *bytes(array, row)[at..].first_chunk().expect("the schema has given the length")
+}
+
+fn microseconds(value: i64, unit: TimeUnit) -> Option<i64> {
+    match unit {
+        TimeUnit::Second => value.checked_mul(1_000_000),
+        TimeUnit::Millisecond => value.checked_mul(1_000),
+        TimeUnit::Microsecond => Some(value),
+        TimeUnit::Nanosecond => Some(value.div_euclid(1_000) + i64::from(value.rem_euclid(1_000) >= 500)),
+    }
+}
+
+fn out_of_range(name: &str) -> SqlError {
+    SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, format!("{name} out of range"))
+}
+
+/// A value that is neither null nor a string. `of` is its [`counterpart`].
+fn primitive(leaf: Leaf, array: &dyn Array, row: usize, of: DataType) -> Result<Datum> {
+    macro_rules! get {
+        ($type:ty) => {
+            array.as_primitive::<$type>().value(row)
+        };
+    }
+    let timestamp = |us: i64| if of == DataType::TIMESTAMPTZ { Datum::Timestamptz(us) } else { Datum::Timestamp(us) };
+    // DuckDB writes the infinities as the greatest value and its negation.
+    let since_1970 = |value: i64, unit: TimeUnit| match value {
+        i64::MAX => Ok(timestamp(i64::MAX)),
+        _ if value == -i64::MAX => Ok(timestamp(i64::MIN)),
+        _ => {
+            check_timestamp(microseconds(value, unit).and_then(|us| us.checked_sub(EPOCH_DAYS * DAY_US))).map(timestamp)
+        }
+    };
+    let time = |value: i64, unit: TimeUnit| {
+        let us = microseconds(value, unit).filter(|us| (0..=DAY_US).contains(us));
+        us.map(Datum::Time).ok_or_else(|| out_of_range("time"))
+    };
+    let interval = |months, days, microseconds| Datum::Interval(Arc::new(Interval { months, days, microseconds }));
+    Ok(match (leaf, array.data_type()) {
+        (Leaf::Bytes, _) => Datum::Bytea(bytes::Bytes::copy_from_slice(bytes(array, row))),
+        (Leaf::Uuid, _) => Datum::Uuid(Arc::new(part(array, row, 0))),
+        (Leaf::Interval, _) => {
+            let [months, days] = [0, 4].map(|at| i32::from_le_bytes(part(array, row, at)));
+            interval(months, days, i64::from(u32::from_le_bytes(part(array, row, 8))) * 1_000)
+        }
+        (Leaf::Int96, _) => {
+            let days = i64::from(i32::from_le_bytes(part(array, row, 8))) - EPOCH_JULIAN_DAY;
+            let of_day = microseconds(i64::from_le_bytes(part(array, row, 0)), TimeUnit::Nanosecond);
+            timestamp(check_timestamp(days.checked_mul(DAY_US).and_then(|us| us.checked_add(of_day?)))?)
+        }
+        (Leaf::Duration(unit), _) => {
+            interval(0, 0, microseconds(get!(Int64Type), unit).ok_or_else(|| out_of_range("interval"))?)
+        }
+        (_, Arrow::Boolean) => Datum::Bool(array.as_boolean().value(row)),
+        (_, Arrow::Int8) => Datum::Int2(get!(Int8Type).into()),
+        (_, Arrow::UInt8) => Datum::Int2(get!(UInt8Type).into()),
+        (_, Arrow::Int16) => Datum::Int2(get!(Int16Type)),
+        (_, Arrow::UInt16) => Datum::Int4(get!(UInt16Type).into()),
+        (_, Arrow::Int32) => Datum::Int4(get!(Int32Type)),
+        (_, Arrow::UInt32) => Datum::Int8(get!(UInt32Type).into()),
+        (_, Arrow::Int64) => Datum::Int8(get!(Int64Type)),
+        (_, Arrow::UInt64) => Datum::Numeric(Numeric::new(get!(UInt64Type).into(), 0)),
+        (_, Arrow::Float16) => Datum::Float4(get!(Float16Type).to_f32()),
+        (_, Arrow::Float32) => Datum::Float4(get!(Float32Type)),
+        (_, Arrow::Float64) => Datum::Float8(get!(Float64Type)),
+        (_, Arrow::Decimal128(_, scale)) => {
+            Datum::Numeric(Numeric::new(get!(Decimal128Type), scale.unsigned_abs().into()))
+        }
+        (_, Arrow::Decimal256(_, scale)) => {
+            Datum::Numeric(Numeric::parse(&format!("{}e-{scale}", get!(Decimal256Type)))?)
+        }
+        (_, Arrow::Date32) => Datum::Date(match get!(Date32Type) {
+            i32::MAX => i32::MAX,
+            days if days == -i32::MAX => i32::MIN,
+            days => check_date(i64::from(days) - EPOCH_DAYS)?,
+        }),
+        (_, Arrow::Time32(unit)) => time(get!(Time32MillisecondType).into(), *unit)?,
+        (_, Arrow::Time64(unit @ TimeUnit::Microsecond)) => time(get!(Time64MicrosecondType), *unit)?,
+        (_, Arrow::Time64(unit)) => time(get!(Time64NanosecondType), *unit)?,
+        (_, Arrow::Timestamp(unit @ TimeUnit::Millisecond, _)) => since_1970(get!(TimestampMillisecondType), *unit)?,
+        (_, Arrow::Timestamp(unit @ TimeUnit::Microsecond, _)) => since_1970(get!(TimestampMicrosecondType), *unit)?,
+        (_, Arrow::Timestamp(unit, _)) => since_1970(get!(TimestampNanosecondType), *unit)?,
+        (_, other) => return Err(SqlError::internal(format!("a Parquet column was read as {other}"))),
+    })
+}

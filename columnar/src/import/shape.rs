@@ -1,0 +1,137 @@
+//! The types of the columns of a Parquet file.
+//!
+//! Arrow's reader drops the months of an INTERVAL, overflows on an INT96 before 1677 or after 2262, and refuses a whole batch for one
+//! string that is not UTF-8. It is therefore given a schema in which these are plain bytes, and a [`Shape`] keeps their meaning.
+
+use std::sync::Arc;
+
+use arrow::datatypes::{DataType, TimeUnit};
+use parquet::basic::{ConvertedType, LogicalType, Type as Physical};
+use parquet::errors::ParquetError;
+use parquet::schema::types::{ColumnDescriptor, Type, TypePtr};
+use sql::error::{Result, SqlError};
+
+/// Deepest nesting of the groups of a schema. Values are converted recursively.
+const MOST_DEPTH: usize = 64;
+
+/// The type of a column, or of a part of one.
+pub(super) enum Shape {
+    Leaf(Leaf),
+    List(Box<Shape>),
+    Struct(Vec<(String, Shape)>),
+    /// Keys and values.
+    Map(Box<[Shape; 2]>),
+}
+
+/// The meaning of a primitive column.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Leaf {
+    /// Only nulls.
+    Null,
+    Text,
+    Json,
+    Bytes,
+    Uuid,
+    Interval,
+    /// A timestamp of Spark, Hive or Impala.
+    Int96,
+    /// An integer that Arrow's metadata declares a duration.
+    Duration(TimeUnit),
+    /// Arrow's type says all. This is its counterpart in SQL.
+    Plain(sql::types::DataType),
+}
+
+/// A schema in which strings, intervals and INT96 are plain bytes.
+pub(super) fn as_bytes(of: &TypePtr, depth: usize) -> parquet::errors::Result<TypePtr> {
+    let info = of.get_basic_info();
+    if of.is_group() {
+        if depth > MOST_DEPTH {
+            return Err(ParquetError::General(format!("the schema has more than {MOST_DEPTH} levels")));
+        }
+        let fields = of.get_fields().iter().map(|field| as_bytes(field, depth + 1)).collect::<Result<_, _>>()?;
+        return Ok(Arc::new(Type::GroupType { basic_info: info.clone(), fields }));
+    }
+    let bytes = match (of.get_physical_type(), info.converted_type()) {
+        (Physical::INT96, _) | (_, ConvertedType::INTERVAL) => {
+            Type::primitive_type_builder(of.name(), Physical::FIXED_LEN_BYTE_ARRAY).with_length(12)
+        }
+        (_, ConvertedType::UTF8 | ConvertedType::JSON) => Type::primitive_type_builder(of.name(), Physical::BYTE_ARRAY),
+        _ => return Ok(of.clone()),
+    };
+    bytes.with_repetition(info.repetition()).build().map(Arc::new)
+}
+
+/// Appends the types of the primitive columns within a type, in the order of the file.
+pub(super) fn leaf_types(of: &DataType, leaves: &mut Vec<DataType>) {
+    match of {
+        DataType::Struct(fields) => fields.iter().for_each(|field| leaf_types(field.data_type(), leaves)),
+        DataType::List(item)
+        | DataType::LargeList(item)
+        | DataType::ListView(item)
+        | DataType::LargeListView(item)
+        | DataType::FixedSizeList(item, _)
+        | DataType::Map(item, _) => leaf_types(item.data_type(), leaves),
+        DataType::Dictionary(_, value) => leaf_types(value, leaves),
+        other => leaves.push(other.clone()),
+    }
+}
+
+impl Shape {
+    /// `read` is the type that the reader gives. `leaves` has the primitive columns of the original schema, each with the type that
+    /// Arrow's metadata declares. 0A000 for a type without a counterpart.
+    pub(super) fn of<'a>(
+        read: &DataType,
+        leaves: &mut dyn Iterator<Item = (&'a ColumnDescriptor, &'a DataType)>,
+    ) -> Result<Shape> {
+        let unsupported = || SqlError::unsupported(format!("the Parquet type {read}"));
+        Ok(match read {
+            DataType::List(item) => Shape::List(Box::new(Shape::of(item.data_type(), leaves)?)),
+            DataType::Struct(fields) => {
+                let fields =
+                    fields.iter().map(|field| Ok((field.name().clone(), Shape::of(field.data_type(), leaves)?)));
+                Shape::Struct(fields.collect::<Result<_>>()?)
+            }
+            DataType::Map(entry, _) => match entry.data_type() {
+                DataType::Struct(pair) if pair.len() == 2 => Shape::Map(Box::new([
+                    Shape::of(pair[0].data_type(), leaves)?,
+                    Shape::of(pair[1].data_type(), leaves)?,
+                ])),
+                _ => return Err(unsupported()),
+            },
+            _ => {
+                let leaf = leaves.next().and_then(|(column, declared)| Leaf::of(read, column, declared));
+                Shape::Leaf(leaf.ok_or_else(unsupported)?)
+            }
+        })
+    }
+}
+
+impl Leaf {
+    fn of(read: &DataType, column: &ColumnDescriptor, declared: &DataType) -> Option<Leaf> {
+        use sql::types::DataType as Sql;
+        Some(match (read, column.converted_type()) {
+            (DataType::Null, _) => Leaf::Null,
+            _ if column.physical_type() == Physical::INT96 => Leaf::Int96,
+            (_, ConvertedType::INTERVAL) => Leaf::Interval,
+            (_, ConvertedType::UTF8 | ConvertedType::ENUM) => Leaf::Text,
+            (_, ConvertedType::JSON) => Leaf::Json,
+            (DataType::FixedSizeBinary(16), _) if column.logical_type_ref() == Some(&LogicalType::Uuid) => Leaf::Uuid,
+            (DataType::Binary | DataType::FixedSizeBinary(_), _) => Leaf::Bytes,
+            (DataType::Int64, _) if let DataType::Duration(unit) = declared => Leaf::Duration(*unit),
+            _ => Leaf::Plain(match read {
+                DataType::Boolean => Sql::BOOL,
+                DataType::Int8 | DataType::UInt8 | DataType::Int16 => Sql::INT2,
+                DataType::UInt16 | DataType::Int32 => Sql::INT4,
+                DataType::UInt32 | DataType::Int64 => Sql::INT8,
+                DataType::UInt64 | DataType::Decimal128(_, 0..) | DataType::Decimal256(_, 0..) => Sql::NUMERIC,
+                DataType::Float16 | DataType::Float32 => Sql::FLOAT4,
+                DataType::Float64 => Sql::FLOAT8,
+                DataType::Date32 => Sql::DATE,
+                DataType::Time32(_) | DataType::Time64(_) => Sql::TIME,
+                DataType::Timestamp(_, None) => Sql::TIMESTAMP,
+                DataType::Timestamp(_, Some(_)) => Sql::TIMESTAMPTZ,
+                _ => return None,
+            }),
+        })
+    }
+}

@@ -1,0 +1,237 @@
+//! COPY FROM the object store, under sessions.
+
+use arrow::array::{ArrayRef, Int64Array, ListArray, RecordBatch, StringArray};
+use arrow::datatypes::Int32Type;
+use parquet::arrow::ArrowWriter;
+use parquet::file::properties::WriterProperties;
+use sql::session::{Server, Session};
+use sql::testing::MemoryStore;
+use storage::object::RetryPolicy;
+use tempfile::TempDir;
+
+use super::*;
+use crate::tests::{MUCH, connect, run, try_run};
+use crate::{Columnar, Limits};
+
+struct Bed {
+    session: Session,
+    objects: ObjectStore,
+    _directory: TempDir,
+}
+
+impl Bed {
+    fn new(statements: &str) -> Bed {
+        let (directory, objects) = (tempfile::tempdir().unwrap(), ObjectStore::memory(RetryPolicy::none()));
+        let path = directory.path().to_owned();
+        let server = Server::open(Arc::new(MemoryStore::default()), path.clone(), Arc::new(|| 0)).unwrap();
+        let hash_memory = server.hash_memory.clone();
+        let limits = Limits { memory_bytes: MUCH, disk_bytes: MUCH, directory: path, hash_memory };
+        let engine = Columnar::new(limits, Some((objects.clone(), "columns".to_owned())), None).unwrap();
+        let mut session = connect(&Arc::new(server.with_engine(Arc::new(engine))));
+        run(&mut session, statements);
+        Bed { session, objects, _directory: directory }
+    }
+
+    fn put(&self, name: &str, bytes: impl AsRef<[u8]>) {
+        block_on(self.objects.put(&format!("exports/{name}"), Bytes::copy_from_slice(bytes.as_ref()))).unwrap();
+    }
+
+    fn run(&mut self, statements: &str) -> Vec<String> {
+        run(&mut self.session, statements)
+    }
+
+    /// Asserts the SQLSTATE and the context of `COPY t …`, and that `t` stays empty.
+    fn fails(&mut self, rest: &str, state: &str, context: &str) {
+        let error = try_run(&mut self.session, &format!("COPY t {rest}")).expect_err(rest);
+        let found = error.fields().context.as_deref().unwrap_or_default();
+        assert_eq!((error.state().0, found), (state, context), "{rest}: {error:?}");
+        assert_eq!(self.run("SELECT count(*) FROM t"), ["0"]);
+    }
+}
+
+fn block_on<T>(future: impl Future<Output = T>) -> T {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(future)
+}
+
+/// A file with row groups of two rows.
+fn parquet_of(columns: Vec<(&str, ArrayRef)>) -> Vec<u8> {
+    let batch = RecordBatch::try_from_iter(columns).unwrap();
+    let properties = WriterProperties::builder().set_max_row_group_row_count(Some(2)).build();
+    let mut writer = ArrowWriter::try_new(Vec::new(), batch.schema(), Some(properties)).unwrap();
+    writer.write(&batch).unwrap();
+    writer.into_inner().unwrap()
+}
+
+fn integers(values: &[i64]) -> ArrayRef {
+    Arc::new(Int64Array::from(values.to_vec()))
+}
+
+#[test]
+fn files_of_other_programs_keep_their_values() {
+    let mut bed = Bed::new("CREATE TYPE mood AS ENUM ('sad', 'glad'); SET timezone = 'Europe/London'");
+    bed.put("pyarrow", include_bytes!("fixtures/pyarrow.parquet"));
+    bed.put("int96", include_bytes!("fixtures/int96.parquet"));
+    bed.put("duckdb", include_bytes!("fixtures/duckdb.parquet"));
+    let huge = format!("1{}.010", "0".repeat(50));
+    for (file, column, of, expected) in [
+        ("pyarrow", "tiny", "bigint", "-8"),
+        ("pyarrow", "unsigned", "numeric", "18446744073709551615"),
+        ("pyarrow", "half", "float8", "1.5"),
+        ("pyarrow", "price", "numeric", "-12.50"),
+        ("pyarrow", "price", "numeric(3, 0)", "-13"),
+        ("pyarrow", "huge", "numeric", huge.as_str()),
+        ("pyarrow", "mood", "mood", "glad"),
+        ("pyarrow", "raw", "bytea", "\\x00ff"),
+        ("pyarrow", "key", "uuid", "00000000-0000-0000-0000-0000000000ff"),
+        ("pyarrow", "day", "date", "0001-02-03"),
+        ("pyarrow", "time_ms", "time", "01:02:03.004"),
+        ("pyarrow", "time_ns", "time", "01:00:00.000001"),
+        ("pyarrow", "at_s", "timestamptz", "1969-07-20 20:17:40+01"),
+        ("pyarrow", "at_us", "timestamptz(3)", "1969-07-20 21:17:40.123+01"),
+        ("pyarrow", "at_ns", "timestamp", "1969-12-31 23:59:59.999999"),
+        ("pyarrow", "took", "interval", "00:01:30"),
+        ("pyarrow", "grid", "bigint[]", "{{1,NULL},{3,4}}"),
+        ("pyarrow", "grid", "json", "[[1, null], [3, 4]]"),
+        ("pyarrow", "moods", "mood[]", "{sad,NULL}"),
+        ("pyarrow", "empty", "float8[]", "{}"),
+        ("pyarrow", "nested", "jsonb", r#"{"a": null, "b": [1.5], "at": "1969-07-20T20:17:40.123456"}"#),
+        ("pyarrow", "pairs", "jsonb", r#"{"1": "x", "2": null}"#),
+        ("pyarrow", "nothing", "int", ""),
+        ("int96", "at", "timestamp", "0001-01-01 00:00:00;9999-12-31 23:59:59.999999"),
+        ("duckdb", "key", "text", "00000000-0000-0000-0000-0000000000ff"),
+        ("duckdb", "span", "interval", "1 year 2 mons 3 days 00:00:04.005"),
+        ("duckdb", "small", "float8", "1.5"),
+        ("duckdb", "day", "date", "infinity"),
+        ("duckdb", "until", "timestamptz", "-infinity"),
+        ("duckdb", "document", "jsonb", r#"{"a": [true], "b": 1}"#),
+        ("duckdb", "items", "jsonb", r#"[{"id": "00000000-0000-0000-0000-000000000001", "more": [1]}]"#),
+    ] {
+        let found = bed.run(&format!(
+            "CREATE TABLE t (\"{column}\" {of}); COPY t (\"{column}\") FROM 'store://{file}' (FORMAT parquet);
+            SELECT * FROM t WHERE \"{column}\" IS NOT NULL; DROP TABLE t"
+        ));
+        assert_eq!(found.join(";"), expected, "{column} as {of}");
+    }
+}
+
+#[test]
+fn exports_come_back_in_every_format() {
+    let mut bed = Bed::new(
+        "CREATE TYPE mood AS ENUM ('sad', 'glad');
+        CREATE TABLE a (id int, note text, feeling mood, amount numeric, tags char(3)[], document jsonb);
+        INSERT INTO a SELECT g, repeat(E'a \"line\",\\n', g % 20), 'glad', g / 8.0, '{a,NULL}', '{\"a\": 1}' FROM generate_series(1, 3000) g;
+        CREATE TABLE b (LIKE a, number int GENERATED ALWAYS AS IDENTITY (START 1))",
+    );
+    // A file spans several pieces, and there are more files than are open at once.
+    for options in ["FORMAT csv, HEADER", "FORMAT text", "FORMAT binary", "FORMAT parquet"] {
+        for (part, range) in ["1 AND 9", "10 AND 0", "10 AND 2900", "2901 AND 2901", "2902 AND 3000"].iter().enumerate()
+        {
+            bed.run(&format!(
+                "COPY (SELECT * FROM a WHERE id BETWEEN {range} ORDER BY id) TO 'store://n={part}/a' ({options})"
+            ));
+        }
+        let found = bed.run(&format!(
+            "TRUNCATE b RESTART IDENTITY; COPY b (id, note, feeling, amount, tags, document) FROM 'store://n=*/a' ({options});
+            SELECT count(*) FROM a JOIN b ON b.number = a.id AND ROW(a.*, a.id)::text = b::text"
+        ));
+        assert_eq!(found, ["3000"], "{options}");
+    }
+}
+
+#[test]
+fn bad_files_are_named_with_row_and_column() {
+    let mut bed =
+        Bed::new("CREATE DOMAIN small AS int CHECK (VALUE < 100); CREATE TABLE t (id int PRIMARY KEY, n small)");
+    bed.put("1.csv", "id,n\n1,1\n2,2\n\\.\n\"ignored");
+    let good = parquet_of(vec![("n", integers(&[1, 2])), ("id", integers(&[1, 2]))]);
+    bed.put("1.parquet", &good);
+    for (content, state, place) in [
+        ("id,n\n3,3\n4,x\n", "22P02", "line 3, column n: \"x\""),
+        ("id,n\n3,3\n2,4\n5,5", "23505", "line 3"),
+        ("id,n\n3,100\n", "23514", "line 2: \"3,100\""),
+        ("id,n\n3,3\n4,\"4\n", "22P04", "line 3"),
+        ("n,id\n", "22P04", "line 1: \"n,id\""),
+    ] {
+        bed.put("2.csv", content);
+        bed.fails(
+            "FROM 'store://*.csv' (FORMAT csv, HEADER match)",
+            state,
+            &format!("COPY t, file \"2.csv\", {place}"),
+        );
+    }
+    bed.put("3.txt", "1\t1\r\n2\t2\r3\t3");
+    bed.fails("FROM 'store://3.txt'", "22P04", "COPY t, file \"3.txt\", line 2");
+    let with_n = |n: ArrayRef| parquet_of(vec![("id", integers(&[3, 4, 5])), ("n", n)]);
+    let mut damaged = good.clone();
+    damaged[4..12].fill(0xff);
+    for (content, state, place) in [
+        (with_n(integers(&[3, 4, 1 << 40])), "22003", "row 3, column n"),
+        (with_n(Arc::new(StringArray::from(vec!["3", "x", "5"]))), "22P02", "row 2, column n"),
+        (
+            with_n(Arc::new(ListArray::from_iter_primitive::<Int32Type, _, _>([Some([Some(1)]); 3]))),
+            "42804",
+            "row 1, column n",
+        ),
+        (parquet_of(vec![("id", integers(&[3, 4, 1])), ("n", integers(&[0; 3]))]), "23505", "row 3"),
+        (parquet_of(vec![("id", integers(&[3]))]), "42703", "row 1, column n"),
+        (parquet_of(["id", "n", "more"].map(|name| (name, integers(&[3]))).to_vec()), "22P04", "row 1"),
+        (damaged, "22P04", "row 1, column n"),
+        (good[..good.len() - 1].to_vec(), "22P04", "row 1"),
+        (Vec::new(), "22P04", "row 1"),
+    ] {
+        bed.put("2.parquet", content);
+        bed.fails("FROM 'store://?.parquet' (FORMAT parquet)", state, &format!("COPY t, file \"2.parquet\", {place}"));
+    }
+    for (name, state) in [("none", "58P01"), ("*/1.csv", "58P01"), ("../1.csv", "42602"), ("", "42602"), ("[", "42602")]
+    {
+        bed.fails(&format!("FROM 'store://{name}'"), state, "");
+    }
+    bed.run("CREATE ROLE clerk; GRANT ALL ON t TO clerk; SET ROLE clerk");
+    bed.fails("FROM 'store://1.csv'", "42501", "");
+    let granted = "RESET ROLE; GRANT pg_read_server_files TO clerk; SET ROLE clerk";
+    assert_eq!(bed.run(&format!("{granted}; COPY t FROM 'store://1.csv' CSV HEADER; SELECT count(*) FROM t")), ["2"]);
+}
+
+#[test]
+fn progress_is_shown_until_the_statement_ends() {
+    let mut bed = Bed::new(
+        "CREATE TABLE t (id int); CREATE TABLE seen (progress text);
+        CREATE FUNCTION look() RETURNS text LANGUAGE sql AS $$
+            SELECT concat_ws(' ', relid::regclass, command, type, bytes_processed, bytes_total, tuples_processed, tuples_excluded)
+            FROM pg_stat_progress_copy $$;
+        CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN INSERT INTO seen VALUES (look()); RETURN NULL; END $$;
+        CREATE TRIGGER note AFTER INSERT ON t EXECUTE FUNCTION note()",
+    );
+    bed.put("a/1", "1\n2\n");
+    bed.put("a/b/2", "3\n");
+    assert_eq!(bed.run("COPY t FROM 'store://a/**/*' WHERE id <> 2; TABLE seen"), ["t COPY FROM FILE 6 6 2 1"]);
+    bed.run("COPY (SELECT look() FROM t) TO 'store://out'");
+    let written = block_on(bed.objects.get("exports/out")).unwrap();
+    assert_eq!(written, "- COPY TO FILE 0 0 0 0\n- COPY TO FILE 23 0 1 0\n");
+    assert_eq!(bed.run("SELECT count(*) FROM pg_stat_progress_copy"), ["0"]);
+}
+
+#[test]
+fn an_object_that_is_replaced_is_not_read_further() {
+    let bed = Bed::new("SELECT");
+    bed.put("a", "1111");
+    let object = block_on(bed.objects.find("exports/a")).unwrap();
+    assert_eq!(block_on(bed.objects.read(&object, 0..2)).unwrap(), "11");
+    bed.put("a", "2222");
+    assert!(matches!(block_on(bed.objects.read(&object, 2..4)), Err(ObjectError::Permanent { .. })));
+}
+
+#[test]
+fn reads_cross_windows_and_stay_within_their_range() {
+    let (bed, runtime) = (Bed::new("SELECT"), tokio::runtime::Runtime::new().unwrap());
+    let content: Vec<u8> = (0..100).collect();
+    bed.put("a", &content);
+    let found = block_on(bed.objects.find("exports/a")).unwrap();
+    let object = Object::new(bed.objects.clone(), found, runtime.handle().clone(), Arc::new(Semaphore::new(1)));
+    assert_eq!(object.tail(20).unwrap(), content[80..]);
+    let mut download = Download::start(&object, 10..95, 7);
+    for range in [10..12, 12..40, 41..42, 60..95, 11..30] {
+        assert_eq!(download.exactly(range.start as u64, range.len()).unwrap().unwrap(), content[range]);
+    }
+    assert_eq!((download.exactly(9, 2).unwrap(), download.exactly(90, 6).unwrap()), (None, None));
+}

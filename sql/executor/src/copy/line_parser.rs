@@ -1,0 +1,235 @@
+//! Parsing of lines in the text and csv formats into values, on the session's thread or ahead of it on others.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::input::{invalid_utf8, shown};
+use super::split::{Field, Lines, bad_format, split_csv, split_text};
+use super::{CopyFormat, CopyOptions, Header};
+use crate::error::{Result, SqlError};
+use crate::functions::EvalContext;
+use crate::types::{BaseType, DataType, Datum, Row, text};
+
+/// A column that COPY FROM reads.
+#[derive(Clone)]
+pub struct FieldColumn {
+    /// Its name in the table.
+    pub name: String,
+    /// Its type, with the modifier.
+    pub data_type: DataType,
+    pub(super) force_not_null: bool,
+    pub(super) force_null: bool,
+}
+
+impl FieldColumn {
+    /// Whether its values must be made on the session's thread. Input of other types than these may read the catalog, or run
+    /// the checks of a domain.
+    pub fn needs_session(&self) -> bool {
+        use BaseType::*;
+        let of = self.data_type;
+        let is_number = matches!(of.base, Bool | Int2 | Int4 | Int8 | Float4 | Float8 | Numeric);
+        let is_time = matches!(of.base, Date | Time | Timetz | Timestamp | Timestamptz | Interval);
+        let is_other = matches!(of.base, Text | Varchar | Bpchar | Citext | Bytea | Uuid | Json | Jsonb | Inet | Cidr);
+        !(is_number || is_time || is_other) || of.array && of.custom != 0
+    }
+}
+
+/// An error in the input for one row.
+pub struct BadRow {
+    pub(super) error: SqlError,
+    /// The column, as the error's context shows it.
+    pub(super) column: Option<String>,
+}
+
+impl BadRow {
+    /// An error in the value of a column.
+    pub fn in_column(error: SqlError, name: &str) -> Self {
+        Self { error, column: Some(name.to_owned()) }
+    }
+}
+
+impl From<SqlError> for BadRow {
+    fn from(error: SqlError) -> Self {
+        Self { error, column: None }
+    }
+}
+
+/// The columns, options and settings by which one COPY reads its lines.
+pub struct LineParser {
+    pub(super) columns: Vec<FieldColumn>,
+    pub(super) options: CopyOptions,
+    pub(super) eval: Arc<EvalContext>,
+}
+
+/// Cuts one file into blocks of whole lines.
+pub struct LineSplitter {
+    lines: Lines,
+    expects_header: bool,
+}
+
+/// Consecutive lines of a file, and the values of those that have been parsed.
+pub struct LineBlock {
+    pub(super) bytes: Vec<u8>,
+    pub(super) lines: Vec<Range<usize>>,
+    /// The positions in `lines` that `values` covers.
+    pub(super) parsed: Range<usize>,
+    /// Row after row. A column that needs the session has its text.
+    pub(super) values: Vec<Datum>,
+    /// The error that follows the last line.
+    pub(super) error: Option<SqlError>,
+}
+
+impl LineSplitter {
+    /// The lines that end in the next bytes of the file. `is_last`: the file ends with these.
+    pub fn split(&mut self, bytes: &[u8], is_last: bool) -> LineBlock {
+        let mut lines = Vec::new();
+        let mut find = || -> Result<()> {
+            self.lines.push(bytes)?;
+            // Only what remains after all whole lines may be read as the end of the file.
+            for last in [false, is_last] {
+                while let Some(line) = self.lines.next(last)? {
+                    lines.push(line);
+                }
+            }
+            Ok(())
+        };
+        let error = find().err();
+        let bytes = self.lines.bytes()[..lines.last().map_or(0, |line| line.end)].to_vec();
+        let first = usize::from(!lines.is_empty() && std::mem::take(&mut self.expects_header));
+        LineBlock { bytes, lines, parsed: first..first, values: Vec::new(), error }
+    }
+}
+
+impl LineParser {
+    /// The columns, in the order of their fields.
+    pub fn columns(&self) -> &[FieldColumn] {
+        &self.columns
+    }
+
+    /// The statement's settings.
+    pub fn eval(&self) -> &Arc<EvalContext> {
+        &self.eval
+    }
+
+    /// COPY's FORMAT.
+    pub fn format(&self) -> CopyFormat {
+        self.options.format
+    }
+
+    /// A splitter for a new file.
+    pub fn splitter(&self) -> LineSplitter {
+        LineSplitter { lines: Lines::new(&self.options), expects_header: self.options.header != Header::None }
+    }
+
+    /// Parses a block on any thread. It stops before the first bad line, which the session's thread parses again and reports.
+    pub fn parse_ahead(&self, block: &mut LineBlock) {
+        let as_text = |column: &FieldColumn| FieldColumn {
+            data_type: if column.needs_session() { DataType::TEXT } else { column.data_type },
+            ..column.clone()
+        };
+        let columns: Vec<_> = self.columns.iter().map(as_text).collect();
+        let (mut row, mut was_quoted) = (Row::new(), Vec::new());
+        // A good line has a byte for each field but one.
+        block.values.reserve((block.lines.len() * columns.len()).min(block.lines.len() + block.bytes.len()));
+        for line in &block.lines[block.parsed.start..] {
+            if self.parse(&block.bytes[line.clone()], &columns, &mut row, &mut was_quoted).is_err() {
+                break;
+            }
+            block.values.append(&mut row);
+            block.parsed.end += 1;
+        }
+    }
+
+    /// Completes a row of [`LineParser::parse_ahead`]. `positions` are the columns that need the session.
+    pub(super) fn parse_rest(&self, positions: &[usize], row: &mut Row) -> Result<(), BadRow> {
+        for &position in positions {
+            if let Datum::Text(value) = &row[position] {
+                let column = &self.columns[position];
+                row[position] = text::parse(value, column.data_type, &self.eval)
+                    .map_err(|error| bad_field(error, column, value.as_bytes()))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn split<'a>(&self, line: &'a [u8], fields: &mut Vec<Field<'a>>, was_quoted: &mut Vec<bool>) -> Result<()> {
+        if self.options.format == CopyFormat::Csv {
+            return split_csv(line, &self.options, fields, was_quoted);
+        }
+        split_text(line, &self.options, fields);
+        Ok(())
+    }
+
+    /// HEADER match: the line names the columns, in order.
+    pub(super) fn match_header(&self, line: &[u8]) -> Result<()> {
+        let (mut fields, mut was_quoted) = (Vec::new(), Vec::new());
+        self.split(line, &mut fields, &mut was_quoted)?;
+        let (found, expected) = (fields.len(), self.columns.len());
+        if found != expected {
+            return Err(bad_format(format!(
+                "wrong number of fields in header line: field count is {found}, expected {expected}"
+            )));
+        }
+        for (position, (field, column)) in fields.iter().zip(&self.columns).enumerate() {
+            let (name, null, number) = (&column.name, &self.options.null, position + 1);
+            // In csv, NULL is told from a string by its quotes.
+            let is_null = |field: &&[u8]| was_quoted.get(position) == Some(&false) && *field == null.as_bytes();
+            let got = match field.as_deref().filter(|field| !is_null(field)) {
+                Some(field) if field == name.as_bytes() => continue,
+                Some(field) => format!("\"{}\"", shown(field)),
+                None => format!("null value (\"{null}\")"),
+            };
+            return Err(bad_format(format!(
+                "column name mismatch in header line field {number}: got {got}, expected \"{name}\""
+            )));
+        }
+        Ok(())
+    }
+
+    /// Replaces `row` by the values of a line. `was_quoted` is scratch space.
+    pub(super) fn parse(
+        &self,
+        line: &[u8],
+        columns: &[FieldColumn],
+        row: &mut Row,
+        was_quoted: &mut Vec<bool>,
+    ) -> Result<(), BadRow> {
+        let mut fields: Vec<Field<'_>> = Vec::with_capacity(columns.len());
+        let csv = self.options.format == CopyFormat::Csv;
+        self.split(line, &mut fields, was_quoted)?;
+        if fields.len() > columns.len() && !(columns.is_empty() && line.is_empty()) {
+            return Err(bad_format("extra data after last expected column").into());
+        }
+        row.clear();
+        for (position, column) in columns.iter().enumerate() {
+            let Some(field) = fields.get(position) else {
+                return Err(bad_format(format!("missing data for column \"{}\"", column.name)).into());
+            };
+            let may_be_null = csv && if was_quoted[position] { column.force_null } else { !column.force_not_null };
+            row.push(match field.as_deref() {
+                None => Datum::Null,
+                Some(bytes) if may_be_null && bytes == self.options.null.as_bytes() => Datum::Null,
+                Some(bytes) => self.parse_field(column, bytes).map_err(|error| bad_field(error, column, bytes))?,
+            });
+        }
+        Ok(())
+    }
+
+    fn parse_field(&self, column: &FieldColumn, bytes: &[u8]) -> Result<Datum> {
+        match self.options.encoding.unwrap_or(self.eval.encoding).decode(bytes)? {
+            Some(value) => text::parse(&value, column.data_type, &self.eval),
+            None => text::parse(utf8(bytes)?, column.data_type, &self.eval),
+        }
+    }
+}
+
+#[cold]
+fn bad_field(error: SqlError, column: &FieldColumn, bytes: &[u8]) -> BadRow {
+    BadRow { error, column: Some(format!("{}: \"{}\"", column.name, shown(bytes))) }
+}
+
+/// Input as text; 22021 unless it is UTF-8.
+#[inline]
+pub fn utf8(bytes: &[u8]) -> Result<&str> {
+    std::str::from_utf8(bytes).map_err(|error| invalid_utf8(bytes, error))
+}

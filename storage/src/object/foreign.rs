@@ -1,0 +1,83 @@
+//! Reads of objects that other programs write, and may replace at any time.
+
+use std::ops::Range;
+use std::sync::OnceLock;
+
+use bytes::Bytes;
+use futures::StreamExt;
+use object_store::path::Path;
+use object_store::{GetOptions, GetRange, ObjectStoreExt};
+
+use super::{ObjectError, ObjectStore};
+
+/// One version of an object. All ranges that are read through it belong to that version.
+#[derive(Debug)]
+pub struct ForeignObject {
+    key: String,
+    bytes: u64,
+    /// From the first read. Listings of some stores spell it differently.
+    e_tag: OnceLock<Option<String>>,
+}
+
+impl ForeignObject {
+    /// Its key in the store.
+    pub fn key(&self) -> &str {
+        &self.key
+    }
+
+    /// Its size.
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+}
+
+impl ObjectStore {
+    /// The object with this key.
+    pub async fn find(&self, key: &str) -> Result<ForeignObject, ObjectError> {
+        let path = self.path(key)?;
+        let found =
+            self.retry.run(|| async { self.inner.head(&path).await.map_err(|e| ObjectError::from_get(key, e)) });
+        Ok(ForeignObject { key: key.to_owned(), bytes: found.await?.size, e_tag: OnceLock::new() })
+    }
+
+    /// Up to `limit` objects below a prefix whose keys pass a test, ordered by key.
+    pub async fn find_all(
+        &self,
+        below: &str,
+        test: &(dyn Fn(&str) -> bool + Sync),
+        limit: usize,
+    ) -> Result<Vec<ForeignObject>, ObjectError> {
+        let (path, skip) = (self.path(below)?, self.prefix.parts().count());
+        let list = || async {
+            let (mut listed, mut found) = (self.inner.list(Some(&path)), Vec::new());
+            while found.len() < limit
+                && let Some(object) = listed.next().await
+            {
+                let object = object.map_err(|e| ObjectError::from_get(below, e))?;
+                let key = object.location.parts().skip(skip).collect::<Path>().to_string();
+                if test(&key) {
+                    found.push(ForeignObject { key, bytes: object.size, e_tag: OnceLock::new() });
+                }
+            }
+            found.sort_unstable_by(|a, b| a.key.cmp(&b.key));
+            Ok(found)
+        };
+        self.retry.run(list).await
+    }
+
+    /// Reads exactly `range`, which is not empty. [`ObjectError::Permanent`] if the object has been replaced.
+    pub async fn read(&self, object: &ForeignObject, range: Range<u64>) -> Result<Bytes, ObjectError> {
+        let (key, path) = (&object.key, self.path(&object.key)?);
+        let get = || async {
+            let options = GetOptions { range: Some(GetRange::Bounded(range.clone())), ..Default::default() };
+            let found = self.inner.get_opts(&path, options).await.map_err(|e| ObjectError::from_get(key, e))?;
+            let e_tag = object.e_tag.get_or_init(|| found.meta.e_tag.clone());
+            if found.meta.size != object.bytes || found.meta.e_tag != *e_tag || found.range != range {
+                let reason = "it was replaced while it was being read".to_owned();
+                return Err(ObjectError::Permanent { key: key.clone(), reason });
+            }
+            found.bytes().await.map_err(|e| ObjectError::from_get(key, e))
+        };
+        self.retry.run(get).await
+    }
+}
