@@ -21,11 +21,27 @@ use crate::stream_filter::filter_of;
 /// After so long without log it is asked whether there is any, and after as long again it is looked for elsewhere.
 const SILENCE: Duration = Duration::from_secs(2);
 
+/// Streams that were given up for their silence. A stream that comes from a slow archive is silent on every node, and each new one
+/// repeats the download. So the wait grows until the log that was owed has been read.
+#[derive(Default)]
+struct Stalls {
+    count: u32,
+    owed: Lsn,
+}
+
+impl Stalls {
+    /// The wait for log that is known to exist: [`SILENCE`] for the first two streams, then doubled up to 32 s.
+    fn patience(&self) -> Duration {
+        SILENCE * (1 << self.count.saturating_sub(1).min(4))
+    }
+}
+
 /// Reads the log into the open buffer.
 pub(crate) async fn ingest(shard: Arc<Shard>, log: Arc<dyn LogClient>) {
+    let mut stalls = Stalls::default();
     while !shard.stopping() {
         let outcome = tokio::select! {
-            outcome = ingest_stream(&shard, log.as_ref()) => outcome,
+            outcome = ingest_stream(&shard, log.as_ref(), &mut stalls) => outcome,
             () = shard.stopped() => return,
         };
         match outcome {
@@ -36,7 +52,7 @@ pub(crate) async fn ingest(shard: Arc<Shard>, log: Arc<dyn LogClient>) {
 }
 
 /// Reads one stream to its end: for ever, or up to where a descendant leaves it.
-async fn ingest_stream(shard: &Shard, log: &dyn LogClient) -> Result<(), String> {
+async fn ingest_stream(shard: &Shard, log: &dyn LogClient, stalls: &mut Stalls) -> Result<(), String> {
     // What an earlier stream left in the buffer before it broke counts.
     shard.announce_log();
     let from_lsn = shard.ingested();
@@ -67,6 +83,9 @@ async fn ingest_stream(shard: &Shard, log: &dyn LogClient) -> Result<(), String>
                 let piece_end = piece.end_lsn();
                 metrics::counter!(names::LOG_RECEIVED_BYTES).increment(piece.sent_bytes() as u64);
                 (read_until, heard, owed) = (read_until.max(piece_end), Instant::now(), None);
+                if read_until >= stalls.owed {
+                    stalls.count = 0;
+                }
                 decoder.feed(piece).map_err(|error| error.to_string())?;
                 loop {
                     let (more, held_bytes) =
@@ -89,8 +108,9 @@ async fn ingest_stream(shard: &Shard, log: &dyn LogClient) -> Result<(), String>
                 metrics::gauge!(names::INGESTED_LSN, shard.labels()).set(shard.ingested().0 as f64);
             }
             _ = age_check.tick() => {
-                if heard.elapsed() >= SILENCE {
+                if heard.elapsed() >= owed.map_or(SILENCE, |_| stalls.patience()) {
                     if let Some(end) = owed {
+                        *stalls = Stalls { count: stalls.count.saturating_add(1), owed: end };
                         return Err(format!("the stream of log stands at {read_until}, and the log ends at {end}"));
                     }
                     let end = log.status(stream).await.map_or(Lsn::ZERO, |status| status.durable_lsn);

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -31,6 +32,8 @@ pub struct FakeLog {
     streams: Mutex<HashMap<BranchId, Arc<Stream>>>,
     /// So many of the next subscriptions hear nothing, as those of a node that is cut off from the others.
     pub deaf: AtomicUsize,
+    /// The time before the first chunk of each subscription, as when it comes from a slow archive.
+    pub delay: Mutex<Duration>,
     /// Sent to subscribers that wanted only some of it.
     pub filtered_bytes: Arc<AtomicUsize>,
 }
@@ -112,7 +115,14 @@ impl LogClient for FakeLog {
             let _ = end.wait_for(|end| *end > seen).await;
             Err(LogError::Unavailable { reason: "cut on purpose".to_owned() })
         });
-        Ok(futures::stream::iter(ready).chain(wait).boxed())
+        let delay = *self.delay.lock();
+        let ready = futures::stream::once(async move {
+            if !delay.is_zero() {
+                tokio::time::sleep(delay).await;
+            }
+            futures::stream::iter(ready)
+        });
+        Ok(ready.flatten().chain(wait).boxed())
     }
 
     /// As over the network: only what is wanted.

@@ -308,6 +308,16 @@ async fn a_stream_in_which_nothing_comes_is_left() {
     fixture.check(server.client().as_ref(), 50).await;
 }
 
+/// After a restore the log comes from the archive. A page server that gave up every stream before its first piece never caught up.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stream_that_begins_slowly_is_read_in_the_end() {
+    let mut fixture = Fixture::new(13, 30);
+    fixture.workload.run(&fixture.log, 50);
+    *fixture.log.delay.lock() = Duration::from_millis(5500);
+    let server = fixture.start(PageServerConfig { wait_timeout: Duration::from_secs(60), ..config() }).await;
+    fixture.check(server.client().as_ref(), 50).await;
+}
+
 /// Story (simulator, seed 101): a server that has lost its shard without knowing, and whose log the new owner has let go,
 /// told clients that pages were damaged. They are served elsewhere.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
