@@ -16,6 +16,8 @@ use crate::node::Read;
 
 /// Listing is worth it when this share of the retention could go.
 const SLACK: u64 = 8;
+/// Pieces of a branch that drop out in one round. The next recovery point waits for their deletion, and a bulk load leaves hundreds.
+const PIECES_PER_ROUND: usize = 16;
 
 /// The consumers' progress, seen with [`ArchiveConfig::retention_delay`].
 #[derive(Default)]
@@ -58,9 +60,13 @@ impl Retention {
         if until <= range.begin.max(passed.listed) {
             return Ok(None);
         }
-        let starts = listed(&config.store, branch, &range).await?;
-        passed.listed = until;
-        Ok(starts.into_iter().map(|(start, _)| start).filter(|start| *start > range.begin && *start <= until).max())
+        let starts = listed(&config.store, branch, &range).await?.into_iter().map(|(start, _)| start);
+        let mut starts: Vec<Lsn> = starts.filter(|start| *start > range.begin && *start <= until).collect();
+        starts.sort_unstable();
+        if starts.len() <= PIECES_PER_ROUND {
+            passed.listed = until;
+        }
+        Ok(starts.into_iter().take(PIECES_PER_ROUND).next_back())
     }
 }
 
