@@ -48,23 +48,27 @@ class Cluster:
             self.remove()
             self.write_override(log_disk_mib)
             self.compose("up", "--detach", "--no-build")
-            self.read_secrets()
+            os.environ["PGPASSWORD"] = re.search(r"role postgres +(\S+)", self.read_token())[1]
             self.is_reusable = not log_disk_mib
         wait_for("a primary and its standby", lambda: self.api("clusters/main/instances/primary")["state"] == "READY")
         for service in LOG_NODES:
             wait_for(f"{service} to be ready", lambda: self.health(service, "/readyz"))
         wait_for("the write address", lambda: self.sql("SELECT pg_is_in_recovery()") == "f")
 
-    def read_secrets(self):
+    def read_token(self):
+        """Takes the API's present token, and returns all secrets as they are printed."""
         printed = self.compose("run", "--rm", "-T", "secrets")
-        os.environ["PGPASSWORD"] = re.search(r"role postgres +(\S+)", printed)[1]
         self.token = re.search(r"to operate +(\S+)", printed)[1]
+        return printed
 
     def write_override(self, log_disk_mib):
         # A relative parent keeps podman's containers within the resource limits of this process.
         services = {name: {"cgroup_parent": "."} if self.engine.name == "podman" else {} for name in [*self.services, "secrets"]}
         for name in ("store", "balancer"):
             services[name]["image"] = self.images[name]
+        # With the default, two caches would take more room than the bucket.
+        for name in ("pages1", "pages2"):
+            services[name]["environment"] = {"ALLUVIUM_PAGESERVER_CACHE": "512MiB"}
         for name in self.old_services:
             services[name]["image"] = self.images["old"]
         volumes = {}
@@ -78,6 +82,11 @@ class Cluster:
     def remove(self):
         self.is_reusable = False
         self.compose("down", "--volumes", "--timeout", "0")
+
+    def remove_volumes(self):
+        """Deletes every volume of a cluster that is down, but the store's."""
+        volumes, project = self.engine.call("volume", "ls", "--quiet").split(), self.engine.project
+        self.engine.call("volume", "rm", *(name for name in volumes if name.startswith(f"{project}_") and name != f"{project}_store"))
 
     @contextlib.contextmanager
     def balancer_with(self, old, new):
@@ -96,6 +105,10 @@ class Cluster:
 
     def ctl(self, *arguments):
         return self.engine.call("exec", self.container("control"), "/alluvium", "ctl", *arguments)
+
+    def ctl_alone(self, *arguments, options=()):
+        """`alluvium ctl` in a container of its own, as docs/operations.md runs it for backups and restores."""
+        return self.compose("run", "--rm", "-T", "--no-deps", *options, "control", "ctl", *arguments)
 
     def health(self, service, path):
         """The body of an admin port's answer to a request without a token. Any status but 200 is a failure."""
@@ -150,9 +163,9 @@ class Cluster:
     def psql(self, port="write"):
         return [program("psql"), "-XAtq", "--set=ON_ERROR_STOP=1", f"--port={self.ports[port]}"]
 
-    def sql(self, statement, port="write"):
+    def sql(self, statement, port="write", timeout=120):
         """The result of a statement on a new connection through the balancer."""
-        return run(*self.psql(port), "--command", statement, timeout=120)
+        return run(*self.psql(port), "--command", statement, timeout=timeout)
 
 
 class Writer:

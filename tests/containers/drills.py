@@ -7,10 +7,11 @@ import subprocess
 import tarfile
 import time
 
+from .backups import backup
 from .cluster import LOG_NODES, Writer
 from .engine import Failure, program, run, succeeds, wait_for
 from .operations import drop_table, expect, rotation, upgrade
-from .restores import backup, restore, survivor
+from .restores import from_dev, restore, second_store, survivor
 
 COMPUTES = ["compute1", "compute2", "compute3", "compute4"]
 PAGE_SERVERS = ["pages1", "pages2"]
@@ -186,4 +187,5 @@ def full_disk(cluster, options):
 
 
 # Those that spoil the cluster come last, so that the others share one.
-DRILLS = {drill.__name__.replace("_", "-"): drill for drill in (image, admin_ports, branch, kill_primary, kill_leader, load, upgrade, rotation, drop_table, lost_log, restore, survivor, backup, full_disk)}
+ORDER = [image, admin_ports, branch, kill_primary, kill_leader, load, upgrade, rotation, drop_table, lost_log, restore, second_store, from_dev, survivor, backup, full_disk]
+DRILLS = {drill.__name__.replace("_", "-"): drill for drill in ORDER}

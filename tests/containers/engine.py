@@ -13,7 +13,7 @@ from pathlib import Path
 REPOSITORY = Path(__file__).resolve().parents[2]
 DOCKERFILE = REPOSITORY / "deploy/Dockerfile"
 COMPOSE_FILE = REPOSITORY / "deploy/compose/compose.yaml"
-CLONE_NEWNET = 0x4000_0000
+CLONE_NEWNS, CLONE_NEWNET = 0x2_0000, 0x4000_0000
 
 # For each third-party service: the program of its stand-in, and the settings of the real image that matter here.
 STAND_INS = {
@@ -21,7 +21,7 @@ STAND_INS = {
     "balancer": ("haproxy", ['CMD ["haproxy", "-W", "-db", "-f", "/usr/local/etc/haproxy/haproxy.cfg"]', "USER 99"]),
 }
 # The programs that the Dockerfile and the drills call in the build image.
-BUILD_TOOLS = ["sh", "bash", "cat", "chmod", "cp", "grep", "ldd", "mkdir", "rm", "xargs"]
+BUILD_TOOLS = ["sh", "bash", "cat", "chmod", "cp", "dd", "find", "grep", "ldd", "mkdir", "od", "rm", "sleep", "xargs"]
 
 
 class Skipped(Exception):
@@ -74,6 +74,11 @@ def wait_for(what, probe, seconds=120):
         time.sleep(0.3)
 
 
+def unshare(namespace):
+    if ctypes.CDLL(None, use_errno=True).unshare(namespace) != 0:
+        raise Skipped(f"cannot create a namespace: {os.strerror(ctypes.get_errno())}")
+
+
 def install(source, target):
     target.parent.mkdir(parents=True, exist_ok=True)
     shutil.copy(source, target)
@@ -106,6 +111,10 @@ class Engine:
         return run(self.name, *arguments, **options)
 
     def configure_podman(self):
+        # Root's podman keeps the state of its name server here, whatever its storage is. Two runs at once must not share it.
+        unshare(CLONE_NEWNS)
+        run("mount", "--make-rprivate", "/")
+        run("mount", "--mkdir", "--types", "tmpfs", "tmpfs", "/run/containers")
         # Podman's default limits can exceed the hard limits of a machine that is a container itself.
         hard = {"nofile": resource.getrlimit(resource.RLIMIT_NOFILE)[1], "nproc": resource.getrlimit(resource.RLIMIT_NPROC)[1]}
         self.limits = ["{0}={1}:{1}".format(name, limit if 0 < limit < 16384 else 16384) for name, limit in hard.items()]
@@ -135,14 +144,13 @@ class Engine:
         """Makes the engine available to Compose. With podman, this process has no route to other machines afterwards."""
         if self.name == "docker":
             return
-        if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNET) != 0:
-            raise Skipped(f"cannot create a network namespace: {os.strerror(ctypes.get_errno())}")
+        unshare(CLONE_NEWNET)
         run(program("ip"), "link", "set", "lo", "up")
         socket = self.directory / "podman.sock"
         os.environ["DOCKER_HOST"] = f"unix://{socket}"
-        # In its own session, so that it outlives Ctrl-C and the cluster can still be removed.
+        # In its own process group, so that it outlives Ctrl-C and the cluster can still be removed.
         command = ["podman", "system", "service", "--time", "0", os.environ["DOCKER_HOST"]]
-        service = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, start_new_session=True)
+        service = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, process_group=0)
         self.cleanup.enter_context(service)
         self.cleanup.callback(service.terminate)
         wait_for("podman's socket", socket.exists)

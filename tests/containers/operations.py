@@ -65,7 +65,7 @@ def rotation(cluster, options):
         expect("UNAUTHENTICATED" in str(error), str(error))
     else:
         raise Failure("the old API token still works")
-    cluster.read_secrets()
+    cluster.read_token()
     tokens = {tuple(process["tokens"]) for process in cluster.api("clusters/main/processes")["processes"]}
     expect(len(tokens) == 1 and len(tokens.pop()) == 1, "the processes accept more than one token")
     expect(not succeeds(cluster.engine.name, "cp", f"{cluster.container('pages1')}:/secrets/api/tokens", "-"), "pages1 has the API's tokens")

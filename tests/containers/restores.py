@@ -1,129 +1,134 @@
 """Drills that lose a cluster's volumes under load, and restore it from the bucket or from a second store."""
 
 import os
+import random
 import re
-import subprocess
+import secrets
 import time
 
-from .cluster import Writer
-from .engine import Failure, wait_for
-from .operations import expect
+from . import ballast
+from .cluster import LOG_NODES, Writer
+from .engine import Failure, succeeds, wait_for
+from .operations import expect, psql
 
 # The archive's default limit, and the limit from the command to the first answer.
 MAX_LOSS_SECONDS = 10
 MAX_RESTORE_SECONDS = 30
-# About 1 MiB that does not compress well.
-GROW = "INSERT INTO ballast SELECT n, (SELECT string_agg(md5((n * 32 + m + random())::text), '') FROM generate_series(1, 32) m) FROM generate_series(1, {}) n"
 
 
-def fill(cluster, mebibytes):
-    cluster.sql("DROP TABLE IF EXISTS ballast; CREATE TABLE ballast (n int, filler text)")
-    for done in range(0, mebibytes, 32):
-        cluster.sql(GROW.format(1000 * min(32, mebibytes - done)))
-    return cluster.sql("SELECT count(*) FROM ballast")
-
-
-def command(cluster, *arguments):
-    """`alluvium ctl` in a container of its own, as docs/operations.md runs it."""
-    return cluster.compose("run", "--rm", "-T", "--no-deps", "control", "ctl", *arguments)
-
-
-def kill_half_way(cluster, seconds, *arguments):
-    """Starts such a command and kills it. Returns whether it still ran."""
-    name = f"{cluster.engine.project}-interrupted"
-    cluster.compose("run", "--detach", "--name", name, "--no-deps", "control", "ctl", *arguments)
-    time.sleep(seconds)
-    ran = subprocess.run([cluster.engine.name, "kill", name], capture_output=True).returncode == 0
-    cluster.engine.call("rm", "--force", name)
-    return ran
-
-
-def lose_volumes(cluster, writer):
-    """Kills everything but the store under load, and deletes every other volume. Returns the time of the last acknowledgement."""
-    victims = [name for name, service in cluster.services.items() if name != "store" and service.get("restart") == "unless-stopped"]
-    cluster.engine.call("kill", *map(cluster.container, victims))
-    writer.stopped.set()
+def lose_volumes(cluster, options, branch):
+    """Makes a branch, kills everything but the store under load, and deletes every other volume. Returns the writer."""
+    others = [name for name, service in cluster.services.items() if service.get("restart") == "unless-stopped"]
+    # The log first: it must not archive what was written while the others are killed.
+    victims = [*LOG_NODES, *(name for name in others if name not in ("store", *LOG_NODES))]
+    with Writer(cluster) as writer, ballast.churn(cluster, options.size, rate=1) as load:
+        cluster.api(f"clusters/main/branches?branchId={branch}", "POST", {})
+        writer.wait_for_progress()
+        # The loss falls anywhere between two recovery points.
+        time.sleep(MAX_LOSS_SECONDS + random.uniform(0, MAX_LOSS_SECONDS / 3))
+        expect(load.poll() is None and not writer.errors, f"the load has failed before the loss: {writer.errors[:3]}")
+        cluster.engine.call("kill", *map(cluster.container, victims))
     cluster.compose("down", "--timeout", "0")
-    volumes = cluster.engine.call("volume", "ls", "--quiet").split()
-    project = cluster.engine.project
-    cluster.engine.call("volume", "rm", *(name for name in volumes if name.startswith(f"{project}_") and name != f"{project}_store"))
-    return max(writer.acknowledged.values())
+    cluster.remove_volumes()
+    return writer
 
 
-def restore_and_check(cluster, writer, lost_at, ballast, branch, *arguments):
+def restore_and_check(cluster, options, writer, branch):
     """Returns the seconds from the command to the first answer, and those of commits that were lost."""
     cluster.compose("up", "--detach", "--no-build")
     # The tokens are new. The password is that of the database.
-    cluster.token = re.search(r"to operate +(\S+)", cluster.compose("run", "--rm", "-T", "secrets"))[1]
+    cluster.read_token()
     begun = time.monotonic()
-    said = command(cluster, "restore", "--yes", *arguments)
-    wait_for("the restored database", lambda: cluster.sql("SELECT pg_is_in_recovery()") == "f")
+    said = cluster.ctl_alone("restore", "--yes")
+    command = time.monotonic() - begun
+    wait_for("the restored database", lambda: cluster.sql("SELECT pg_is_in_recovery(), max(n) IS NULL FROM ballast") == "f|f", seconds=600)
     took = time.monotonic() - begun
     stored = {int(key) for key in cluster.sql("SELECT key FROM written").split()}
     lost = sorted(set(writer.acknowledged) - stored)
     expect(not lost or lost[0] > max(stored, default=-1), f"there is a gap at key {lost[:1]}: {said}")
-    loss = lost_at - writer.acknowledged[lost[0]] if lost else 0.0
+    loss = max(writer.acknowledged.values()) - writer.acknowledged[lost[0]] if lost else 0.0
+    print(f"        first answer after {took:.1f} s, {command:.1f} s of them in the command; the last {len(lost)} of {len(writer.acknowledged)} inserts lost, {loss:.1f} s")
     expect(loss <= MAX_LOSS_SECONDS, f"{loss:.1f} s of commits are lost: {said}")
-    expect(took <= MAX_RESTORE_SECONDS, f"the first answer came after {took:.1f} s")
-    expect(cluster.sql("SELECT count(*) FROM ballast") == ballast, "rows of the ballast are lost")
-    expect(not (damage := cluster.sql("SELECT * FROM alluvium_check()")), damage)
-    url = f"dbname=postgres options='-c alluvium.branch={branch}'"
-    wait_for("the branch", lambda: subprocess.run([*cluster.psql(), url, "-c", "SELECT count(*) FROM ballast"], capture_output=True, text=True).stdout.strip() == ballast)
+    expect((found := cluster.sql(ballast.MEASURE, timeout=3600)) == ballast.measured(options.size), f"the ballast has {found} rows and bytes")
+    expect(not (damage := cluster.sql("SELECT * FROM alluvium_check()", timeout=3600)), damage)
+    uri = cluster.api(f"clusters/main/branches/{branch}")["connectionString"]
+    found = psql(uri, "SELECT current_setting('alluvium.branch'), max(n) + 1 FROM ballast")
+    expect(found == f"{branch}|{options.size * ballast.ROWS_PER_MIB}", f"the branch answers {found}")
     cluster.api(f"clusters/main/branches/{branch}", "DELETE")
+    wait_for("a healthy cluster", lambda: cluster.api("clusters/main/health")["state"] == "OK")
     return took, loss
 
 
-def write_for_a_while(cluster, writer, branch):
-    cluster.api(f"clusters/main/branches?branchId={branch}", "POST", {})
-    writer.wait_for_progress()
-    time.sleep(MAX_LOSS_SECONDS + 2)
+def summary(cluster, outcomes, options):
+    took, loss = zip(*outcomes)
+    size = cluster.sql("SELECT pg_size_pretty(pg_total_relation_size('ballast'))")
+    said = (
+        f"{len(outcomes)} restores of {options.size} MiB of rows ({size} of pages): first answer after {min(took):.1f} to {max(took):.1f} s, "
+        f"at most {max(loss):.1f} s of commits lost"
+    )
+    # Only now: a busy machine must not keep the data from being checked.
+    expect(max(took) <= MAX_RESTORE_SECONDS, f"too slow, with the data intact: {said}")
+    return said
 
 
-def summary(outcomes, options):
-    took, loss = (max(column) for column in zip(*outcomes))
-    return f"{len(outcomes)} restores of {options.size} MiB: first answer after at most {took:.1f} s, at most {loss:.1f} s of commits lost"
+def from_dev(cluster, options):
+    """The directory of `alluvium dev` becomes a cluster. For the drills that follow, this is the quickest way to a large database."""
+    cluster.remove()
+    cluster.write_override(None)
+    engine, name = cluster.engine, f"{cluster.engine.project}-dev"
+    os.environ["PGPASSWORD"] = secrets.token_hex()
+    container = [f"--name={name}", f"--volume={name}:/data", "--network=host", f"--env=ALLUVIUM_INITIAL_PASSWORD={os.environ['PGPASSWORD']}"]
+    container += ["--no-healthcheck", *(["--cgroup-parent=."] if engine.name == "podman" else [])]
+    addresses = [f"--listen=127.0.0.1:{cluster.ports['write']}", "--admin-listen=127.0.0.1:0", "--read-listen=127.0.0.1:0"]
+    try:
+        engine.call("run", "--detach", *container, cluster.images["alluvium"], "dev", "--data-dir=/data", *addresses)
+        wait_for("dev", lambda: cluster.sql("SELECT 1"))
+        ballast.fill(cluster, options.size)
+        engine.call("stop", "--time=120", name)
+        cluster.compose("up", "--detach", "--no-build", "store", "bucket")
+        said = cluster.ctl_alone("restore", "--yes", "--from-dev", "/data", options=[f"--volume={name}:/data"])
+    finally:
+        succeeds(engine.name, "rm", "--force", name)
+        succeeds(engine.name, "volume", "rm", name)
+    cluster.compose("up", "--detach", "--no-build")
+    cluster.read_token()
+    cluster.is_reusable = True
+    cluster.start()
+    rows = cluster.sql("SELECT max(n) + 1 FROM ballast")
+    expect(rows == str(options.size * ballast.ROWS_PER_MIB), f"the ballast ends at row {rows}")
+    return f"{rows} rows; {re.search(r'.* are copied', said)[0]}"
 
 
 def restore(cluster, options):
     """With every volume but the bucket deleted, `ctl restore` brings back a gapless prefix and the branches."""
     cluster.start()
-    cluster.is_reusable = False
-    ballast, outcomes = fill(cluster, options.size), []
+    ballast.fill(cluster, options.size)
+    outcomes = []
     for number in range(options.restores):
-        with Writer(cluster) as writer:
-            write_for_a_while(cluster, writer, f"kept{number}")
-            lost_at = lose_volumes(cluster, writer)
-        outcomes.append(restore_and_check(cluster, writer, lost_at, ballast, f"kept{number}"))
-    return summary(outcomes, options)
+        writer = lose_volumes(cluster, options, f"kept{number}")
+        outcomes.append(restore_and_check(cluster, options, writer, f"kept{number}"))
+    return summary(cluster, outcomes, options)
 
 
-def backup(cluster, options):
-    """The same from a continuous backup in a second bucket; a backup and a restore that are killed complete when repeated."""
-    cluster.remove()
-    stores = [f"s3://second-{number}/database" for number in range(options.restores + 1)]
+def second_store(cluster, options):
+    """The same from a continuous backup, with the first bucket deleted too."""
+    cluster.start()
+    cluster.is_reusable = False
+    ballast.fill(cluster, options.size)
+    buckets, outcomes = ["alluvium", *(f"second-{number}" for number in range(options.restores))], []
     try:
-        os.environ.update(ALLUVIUM_BACKUP_TO=stores[0], ALLUVIUM_BACKUP_CONTINUOUS="true")
-        cluster.start()
-        cluster.is_reusable = False
-        ballast, outcomes = fill(cluster, options.size), []
-        once = ["--backup-to", "s3://once/database"]
-        killed = kill_half_way(cluster, options.kill_after, "backup", "create", *once)
-        command(cluster, "backup", "create", *once)
-        expect("is sound" in (said := command(cluster, "backup", "verify", *once)), said)
-        copy = ["restore", "--yes", "--from", "s3://once/database", "--store", "s3://copy/database"]
-        killed += kill_half_way(cluster, options.kill_after, *copy)
-        command(cluster, *copy)
-        for number in range(options.restores):
+        for number, (first, second) in enumerate(zip(buckets, buckets[1:])):
+            os.environ.update(ALLUVIUM_BACKUP_TO=f"s3://{second}/database", ALLUVIUM_BACKUP_CONTINUOUS="true")
+            cluster.compose("up", "--detach", "--no-build", "--no-deps", "--timeout", "0", "control")
             wait_for("the first backup", lambda: cluster.api("clusters/main/backups")["backups"], seconds=3600)
-            with Writer(cluster) as writer:
-                write_for_a_while(cluster, writer, f"kept{number}")
-                lost_at = lose_volumes(cluster, writer)
-            os.environ.update(ALLUVIUM_STORE=stores[number], ALLUVIUM_BACKUP_TO=stores[number + 1])
-            outcomes.append(restore_and_check(cluster, writer, lost_at, ballast, f"kept{number}"))
+            writer = lose_volumes(cluster, options, f"kept{number}")
+            cluster.on_volume("store", f"rm -r /volume/{first}")
+            os.environ.update(ALLUVIUM_STORE=os.environ.pop("ALLUVIUM_BACKUP_TO"), ALLUVIUM_BACKUP_CONTINUOUS="false")
+            outcomes.append(restore_and_check(cluster, options, writer, f"kept{number}"))
     finally:
         for name in ("ALLUVIUM_STORE", "ALLUVIUM_BACKUP_TO", "ALLUVIUM_BACKUP_CONTINUOUS"):
             os.environ.pop(name, None)
-    return f"{summary(outcomes, options)}; {killed} of 2 commands were killed before their end"
+    return summary(cluster, outcomes, options)
 
 
 def survivor(cluster, _):
@@ -133,7 +138,7 @@ def survivor(cluster, _):
     with Writer(cluster) as writer:
         writer.wait_for_progress()
     kept = "log1" if cluster.log_leader() != "log1" else "log2"
-    lost = [name for name in ("log1", "log2", "log3") if name != kept]
+    lost = [name for name in LOG_NODES if name != kept]
     cluster.engine.call("kill", *map(cluster.container, lost))
     cluster.compose("rm", "--force", *lost)
     cluster.engine.call("volume", "rm", *(f"{cluster.engine.project}_{name}" for name in lost))
