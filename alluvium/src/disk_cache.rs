@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use pagecache::disk::{CacheDisk, CacheFile};
-use storage::page::PAGE_SIZE_BYTES;
 
 /// The file counts as cold until so many reads in a row have not waited for the device.
 const COLD_READS: u32 = 4096;
@@ -88,9 +87,9 @@ impl CacheFile for LocalFile {
     }
 
     #[cfg(target_os = "linux")]
-    fn read_ahead(&self, offset: u64) {
+    fn read_ahead(&self, bytes: std::ops::Range<u64>) {
         use std::os::fd::AsRawFd;
-        let (offset, length) = (offset.cast_signed(), PAGE_SIZE_BYTES as i64);
+        let (offset, length) = (bytes.start.cast_signed(), (bytes.end - bytes.start).cast_signed());
         // SAFETY: the descriptor is open. The advice changes no content, and failing costs only speed.
         unsafe { libc::posix_fadvise(self.file.as_raw_fd(), offset, length, libc::POSIX_FADV_WILLNEED) };
     }

@@ -7,16 +7,17 @@
 use std::collections::VecDeque;
 use std::fmt::Debug;
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use hashbrown::HashMap;
-use pageserver::client::{GetPage, PageImage};
+use pageserver::client::GetPage;
 use parking_lot::Mutex;
-use storage::PageNo;
 use storage::page::PAGE_SIZE_BYTES;
+use storage::{Lsn, PageNo};
 use tokio::time::Instant;
 
 use crate::entry::Validity;
@@ -24,6 +25,8 @@ use crate::policy::Replacement;
 
 /// Time after a failed write for which the cache stays smaller than configured.
 const GROW_AGAIN_AFTER: Duration = Duration::from_secs(600);
+/// Slots that lie no further apart are read ahead by one request, with those between them.
+const NEAR_SLOTS: usize = 2;
 
 /// The file of a disk cache.
 pub trait CacheFile: Send + Sync {
@@ -35,8 +38,8 @@ pub trait CacheFile: Send + Sync {
     fn is_cold(&self) -> bool {
         false
     }
-    /// Starts to read a page that [`CacheFile::read_at`] will be asked for.
-    fn read_ahead(&self, _offset: u64) {}
+    /// Starts to read bytes that [`CacheFile::read_at`] will be asked for.
+    fn read_ahead(&self, _bytes: Range<u64>) {}
     /// Cuts the file to a length.
     fn truncate(&self, length: u64) -> io::Result<()>;
 }
@@ -62,6 +65,17 @@ struct Location {
     checksum: u32,
     /// `None`: the slot could not be read or written.
     validity: Option<Validity>,
+}
+
+/// A page that the index has, to be passed to [`DiskCache::read`].
+pub struct Found {
+    /// Its number.
+    pub page: PageNo,
+    /// LSN of the page's last record.
+    pub page_lsn: Lsn,
+    slot: u32,
+    checksum: u32,
+    unwritten: Option<Bytes>,
 }
 
 /// The pages occupy exactly the slots `0..pages.len()`.
@@ -147,38 +161,45 @@ impl DiskCache {
         })
     }
 
-    /// The page that a request asks for; `None` is a miss. Blocks for one read of the file.
-    pub fn read(&self, request: &GetPage) -> Option<PageImage> {
-        let (Location { slot, checksum, .. }, page_lsn) = {
-            let mut index = self.index.lock();
-            let location = *index.pages.read(request.page)?;
-            let page_lsn = location.validity.filter(|validity| validity.answers(request))?.page_lsn;
-            if let Some((_, bytes)) = index.unwritten.get(&location.slot) {
-                return Some(PageImage { bytes: bytes.clone(), page_lsn });
-            }
-            (location, page_lsn)
-        };
-        let mut bytes = vec![0; PAGE_SIZE_BYTES];
-        let read = self.file.read_at(&mut bytes, offset(slot as usize));
-        if read.is_ok() && crc32fast::hash(&bytes) == checksum {
-            return Some(PageImage { bytes: bytes.into(), page_lsn });
+    /// The entry that answers a request; `None` is a miss. Counts a use.
+    pub fn find(&self, request: &GetPage) -> Option<Found> {
+        let mut index = self.index.lock();
+        let Location { slot, checksum, validity } = *index.pages.read(request.page)?;
+        let page_lsn = validity.filter(|validity| validity.answers(request))?.page_lsn;
+        let unwritten = index.unwritten.get(&slot).map(|(_, bytes)| bytes.clone());
+        Some(Found { page: request.page, page_lsn, slot, checksum, unwritten })
+    }
+
+    /// Fills `bytes` with those that were offered. False is a miss, and leaves them unspecified. Blocks for one read of the file.
+    pub fn read(&self, found: &Found, bytes: &mut [u8; PAGE_SIZE_BYTES]) -> bool {
+        if let Some(unwritten) = &found.unwritten {
+            bytes.copy_from_slice(unwritten);
+            return true;
         }
-        if self.index.lock().discard(request.page, slot, checksum) {
+        let read = self.file.read_at(bytes, offset(found.slot as usize));
+        if read.is_ok() && crc32fast::hash(bytes) == found.checksum {
+            return true;
+        }
+        if self.index.lock().discard(found.page, found.slot, found.checksum) {
             let reason = read.err().map_or_else(|| "wrong checksum".to_owned(), |error| error.to_string());
             self.note_error("a page of the disk cache cannot be read and is fetched again", &reason);
         }
-        None
+        false
     }
 
-    /// Lets the device read these pages in parallel, before [`DiskCache::read`] takes them one at a time.
-    pub fn read_ahead(&self, pages: &[PageNo]) {
-        if pages.len() < 2 || !self.file.is_cold() {
-            return;
+    /// Lets the device read these entries in parallel, neighbours by one request, before [`DiskCache::read`] takes them one at a
+    /// time. False, and does nothing, while reads do not wait for the device.
+    pub fn read_ahead(&self, entries: &[Found]) -> bool {
+        if entries.len() < 2 || !self.file.is_cold() {
+            return false;
         }
-        let mut index = self.index.lock();
-        let slots: Vec<u32> = pages.iter().filter_map(|page| Some(index.pages.peek(*page)?.slot)).collect();
-        drop(index);
-        slots.into_iter().for_each(|slot| self.file.read_ahead(offset(slot as usize)));
+        let written = entries.iter().filter(|found| found.unwritten.is_none());
+        let mut slots: Vec<usize> = written.map(|found| found.slot as usize).collect();
+        slots.sort_unstable();
+        for run in slots.chunk_by(|slot, next| next - slot <= NEAR_SLOTS) {
+            self.file.read_ahead(offset(run[0])..offset(run[run.len() - 1] + 1));
+        }
+        true
     }
 
     /// Whether the index has an entry that answers a request. Counts no use.
@@ -187,8 +208,8 @@ impl DiskCache {
         validity.is_some_and(|validity| validity.answers(request))
     }
 
-    /// Offers a version of a page, without waiting for the disk. `seal` is called only if its bytes are needed.
-    pub fn offer(&self, page: PageNo, validity: Validity, seal: impl FnOnce() -> Bytes) {
+    /// Offers a version of a page, without waiting for the disk. `copy` is called only if its bytes are needed.
+    pub fn offer(&self, page: PageNo, validity: Validity, copy: impl FnOnce() -> Bytes) {
         {
             let mut index = self.index.lock();
             if !index.wants(page, validity) {
@@ -199,7 +220,7 @@ impl DiskCache {
                 return;
             }
         }
-        let bytes = seal();
+        let bytes = copy();
         assert_eq!(bytes.len(), PAGE_SIZE_BYTES, "page {page} would not fit its slot");
         let checksum = crc32fast::hash(&bytes);
         let mut index = self.index.lock();

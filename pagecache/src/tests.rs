@@ -48,9 +48,10 @@ fn write(cache: &DiskCache, CachedPage { page, validity, bytes }: CachedPage) {
 
 /// The LSN of the version that answers, after a check of its bytes.
 fn read(cache: &DiskCache, request: GetPage) -> Option<u64> {
-    let image = cache.read(&request)?;
-    assert_eq!(image.bytes, version(request.page.0, image.page_lsn.0, 0).bytes);
-    Some(image.page_lsn.0)
+    let mut bytes = [0; PAGE_SIZE_BYTES];
+    let found = cache.find(&request).filter(|found| cache.read(found, &mut bytes))?;
+    assert_eq!(bytes[..], version(request.page.0, found.page_lsn.0, 0).bytes[..]);
+    Some(found.page_lsn.0)
 }
 
 #[test]

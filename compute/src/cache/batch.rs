@@ -1,7 +1,7 @@
 //! Batched reads: many missing pages for one round trip.
 //!
 //! A *load* fetches pages that a statement needs now. It waits for them, at the priority of any other miss. A *prefetch* fetches
-//! pages that a scan will probably need. It does not wait, has a lower priority, and is dropped if there is no free frame.
+//! pages that a scan will probably need. It does not wait, has a lower priority, and is dropped if no frame can be freed at once.
 //! Neither keeps pages in memory, nor reports a damaged one: the read that needs the page does both.
 
 use std::sync::Arc;
@@ -71,7 +71,7 @@ impl PageCache {
             while let Some((answers, claim)) = requests.next().await {
                 for (page, (answer, tier)) in claim.pages.iter().zip(answers) {
                     match answer {
-                        Ok(image) => match self.pool.take().or_else(|| self.evict_for_frame()) {
+                        Ok(image) => match self.frame_at_hand() {
                             Some(frame) => self.publish(*page, at, frame, (&image, tier), Priority::Foreground),
                             None => without_frame.push((*page, image, tier)),
                         },
@@ -104,7 +104,7 @@ impl PageCache {
                 let answers = cache.ask(&claim.pages, at, Priority::Prefetch, Route::AnyTier).await;
                 for (page, (answer, tier)) in claim.pages.iter().zip(answers) {
                     if let Ok(image) = answer
-                        && let Some(frame) = cache.pool.take()
+                        && let Some(frame) = cache.frame_at_hand()
                     {
                         cache.publish(*page, at, frame, (&image, tier), Priority::Prefetch);
                     }
@@ -121,24 +121,35 @@ impl PageCache {
 
     /// Installs the pages that the local disk has, and removes them from `pages`.
     fn read_from_disk(&self, pages: &mut Vec<PageNo>, at: Lsn, priority: Priority) {
+        let Some(disk) = &self.lower.disk else { return };
+        let mut entries = Vec::new();
+        pages.retain(|page| self.find_on_disk(*page, at).map(|found| entries.push(found)).is_none());
+        if entries.is_empty() {
+            return;
+        }
         let _wait = crate::blocking::waiting(base::interrupt::Wait::PageRead);
-        let (began, wanted) = (Instant::now(), pages.len());
-        self.lower.disk.iter().for_each(|disk| disk.read_ahead(pages));
-        pages.retain(|page| {
-            let Some(image) = self.lower.read_local(&self.request_for(*page, at, priority)) else { return true };
-            if let Some(frame) = self.pool.take().or_else(|| self.evict_for_frame()) {
-                self.publish(*page, at, frame, (&image, Tier::Disk), priority);
+        let (began, mut is_read_ahead) = (Instant::now(), false);
+        for (number, found) in entries.iter().enumerate() {
+            // Any read may be the first that waits for the device.
+            is_read_ahead = is_read_ahead || disk.read_ahead(&entries[number..]);
+            let Some(frame) = self.frame_at_hand() else { continue };
+            match self.restore(found, at, frame) {
+                Some(frame) => self.count_and_unpin(frame, Tier::Disk, priority),
+                None => pages.push(found.page),
             }
-            false
-        });
-        if pages.len() < wanted {
-            self.counters.reads.waited(0, began.elapsed());
+        }
+        self.counters.reads.waited(0, began.elapsed());
+    }
+
+    /// Installs a fetched page unless it is damaged.
+    fn publish(&self, page: PageNo, at: Lsn, frame: Frame, (image, tier): (&PageImage, Tier), priority: Priority) {
+        if let Ok(frame) = self.accept(page, at, frame, image) {
+            self.count_and_unpin(frame, tier, priority);
         }
     }
 
-    /// Installs a fetched page unless it is damaged, and counts it. A prefetched page is charged to the statement that uses it.
-    fn publish(&self, page: PageNo, at: Lsn, frame: Frame, (image, tier): (&PageImage, Tier), priority: Priority) {
-        let Ok(frame) = self.accept(page, at, frame, image) else { return };
+    /// Counts a page that has been installed. A prefetched page is charged to the statement that uses it.
+    fn count_and_unpin(&self, frame: Frame, tier: Tier, priority: Priority) {
         self.counters.reads.fetched(tier, 1);
         match priority {
             Priority::Foreground => statistics::charge(tier, 1),

@@ -24,6 +24,8 @@ const PAUSE: Duration = Duration::from_millis(10);
 const WRITER_PAUSE: Duration = Duration::from_millis(100);
 /// Old versions may take this part of the memory (1/n).
 const OLD_VERSIONS_SHARE: u32 = 4;
+/// A fetched page is spared until this part (1/n) of the frames has been fetched or evicted.
+const SPARED_SHARE: u32 = 2;
 /// Frames evicted at a time.
 const EVICT_BATCH: usize = 64;
 /// Frames by which the limit falls at a time.
@@ -181,13 +183,25 @@ impl PageCache {
         self.retire(unlinked);
     }
 
+    /// Keeps a fetched page from eviction for a while. When all pages have been used, the clock's hand clears every mark in one
+    /// round and then takes the next frames, which may hold a batch that has not been read yet.
+    pub(super) fn spare(&self, frame: Frame) {
+        let until = self.turnover.fetch_add(1, Ordering::Relaxed) + u64::from(self.pool.limit() / SPARED_SHARE);
+        self.pool.header(frame).spared_until.store(until, Ordering::Relaxed);
+    }
+
     /// Evicts some versions that were not used for long; answers how many.
     pub(super) fn make_room(&self) -> usize {
         let touched = self.pool.touched_frames();
         let durable = self.positions.durable();
         let mut chosen = Vec::new();
-        // Twice around: the first may only find that everything was used.
-        for _ in 0..2 * touched {
+        let turnover = self.turnover.load(Ordering::Relaxed);
+        // Twice around: the first may only find that everything was used. A third round takes spared pages, if there are no others.
+        let (two_rounds, mut has_spared) = (2 * u64::from(touched), false);
+        for step in 0..3 * u64::from(touched) {
+            if step == two_rounds && !(has_spared && chosen.is_empty()) {
+                break;
+            }
             let frame = Frame(1 + self.hand.fetch_add(1, Ordering::Relaxed) % (touched - 1).max(1));
             let header = self.pool.header(frame);
             if !header.linked.load(Ordering::Acquire) || header.is_pinned() {
@@ -195,6 +209,10 @@ impl PageCache {
             }
             let lsn = header.lsn();
             if lsn > durable || header.referenced.swap(false, Ordering::Relaxed) {
+                continue;
+            }
+            if step < two_rounds && header.spared_until.load(Ordering::Relaxed) > turnover {
+                has_spared = true;
                 continue;
             }
             chosen.push((header.page(), frame, lsn));
@@ -217,6 +235,7 @@ impl PageCache {
             self.wake_disk_writer();
         }
         let count = evicted.len();
+        self.turnover.fetch_add(count as u64, Ordering::Relaxed);
         self.counters.evictions.fetch_add(count as u64, Ordering::Relaxed);
         self.retire(evicted);
         count

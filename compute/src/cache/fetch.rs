@@ -85,6 +85,9 @@ impl PageCache {
             if let Some(found) = self.pin_version(page, at) {
                 return Ok(found);
             }
+            if let Some(found) = self.load_from_disk(page, at, &take)? {
+                return Ok(found);
+            }
             let Some(_guard) = self.claim(&[page]) else {
                 self.wait_for_fetch(page)?;
                 continue;
@@ -93,7 +96,7 @@ impl PageCache {
             if let Some(found) = self.pin_version(page, at) {
                 return Ok(found);
             }
-            let (frame, tier) = self.fetch(page, at, take)?;
+            let (frame, tier) = self.fetch(page, at, &take)?;
             self.counters.reads.fetched(tier, 1);
             statistics::charge(tier, 1);
             return Ok(PinnedPage::new(self.pool.clone(), frame));
@@ -144,21 +147,13 @@ impl PageCache {
         outcome
     }
 
-    /// Fetches a claimed page from the nearest tier that has it, and returns its frame, pinned. A damaged copy in a cache is a miss.
+    /// Fetches a claimed page over the network, and returns its frame, pinned. A damaged copy in a cache is a miss.
     fn fetch(
         &self,
         page: PageNo,
         at: Lsn,
         take: impl Fn(&Self) -> Result<Frame, CacheError>,
     ) -> Result<(Frame, Tier), CacheError> {
-        let _wait = crate::blocking::waiting(base::interrupt::Wait::PageRead);
-        let began = Instant::now();
-        if let Some(image) = self.lower.read_local(&self.request_for(page, at, Priority::Foreground))
-            && let Ok(frame) = self.accept(page, at, take(self)?, &image)
-        {
-            self.counters.reads.waited(0, began.elapsed());
-            return Ok((frame, Tier::Disk));
-        }
         let from = |route| {
             let answer = self.round_trip(self.request_one(page, at, Priority::Foreground, route))?;
             Ok::<_, CacheError>((answer.0?, answer.1))
@@ -310,7 +305,8 @@ impl PageCache {
 
     /// A frame, made free if need be.
     pub(crate) fn take_frame(&self) -> Result<Frame, CacheError> {
-        if let Some(frame) = self.pool.take() {
+        // Evicting costs less than handing a runtime's worker to another thread.
+        if let Some(frame) = self.frame_at_hand() {
             return Ok(frame);
         }
         blocking(|| {
@@ -328,8 +324,13 @@ impl PageCache {
         })
     }
 
+    /// A frame, if one is free or can be made free without waiting.
+    pub(super) fn frame_at_hand(&self) -> Option<Frame> {
+        self.pool.take().or_else(|| self.evict_for_frame())
+    }
+
     /// Evicts some versions, and takes a frame if one becomes free without waiting.
-    pub(super) fn evict_for_frame(&self) -> Option<Frame> {
+    fn evict_for_frame(&self) -> Option<Frame> {
         self.wake_upkeep();
         self.make_room();
         // Frames come back an epoch or two after they were unlinked.

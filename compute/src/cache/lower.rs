@@ -5,6 +5,7 @@
 use std::sync::{Arc, OnceLock};
 
 use base::page_reads::Tier;
+use bytes::Bytes;
 use pagecache::disk::DiskCache;
 use pagecache::shared::{Answer, SharedCache};
 use pagecache::{CachedPage, Validity};
@@ -37,11 +38,6 @@ impl LowerTiers {
     /// The cache nodes, if there are any.
     fn nodes(&self) -> Option<&SharedCache> {
         self.shared.get().filter(|shared| !shared.is_unused())
-    }
-
-    /// A page from the disk cache, on the calling thread; `None` is a miss.
-    pub(super) fn read_local(&self, request: &GetPage) -> Option<PageImage> {
-        self.disk.as_ref()?.read(request)
     }
 
     /// Pages from cache nodes and page servers: one answer for each request, in order, without retries.
@@ -77,13 +73,11 @@ impl LowerTiers {
     /// Offers a version that leaves memory, and that was the current one at the durable LSN `valid_through`.
     pub(super) fn offer_evicted(&self, page: PageNo, content: &Page, valid_through: Lsn) {
         let validity = Validity { page_lsn: content.lsn(), valid_through };
-        let sealed = std::cell::OnceCell::new();
-        let seal = || sealed.get_or_init(|| content.seal(self.branch, page)).clone();
         if let Some(disk) = &self.disk {
-            disk.offer(page, validity, seal);
+            disk.offer(page, validity, || Bytes::copy_from_slice(content.bytes()));
         }
         if let Some(nodes) = self.nodes() {
-            nodes.offer_evicted(page, validity, seal);
+            nodes.offer_evicted(page, validity, || content.seal(self.branch, page));
         }
     }
 }

@@ -18,6 +18,7 @@
 
 mod batch;
 mod directory;
+mod disk;
 mod error;
 mod eviction;
 mod fetch;
@@ -81,6 +82,8 @@ pub(crate) struct PageCache {
     residency: Mutex<()>,
     /// Where the eviction clock's hand is.
     hand: AtomicU32,
+    /// Pages fetched and pages evicted so far: the measure of a fetched page's age.
+    turnover: AtomicU64,
     /// Wakes the eviction thread.
     eviction: Mutex<Option<std::thread::Thread>>,
     /// Wakes the disk cache's writer.
@@ -154,6 +157,7 @@ impl PageCache {
             replaced: Mutex::new(Vec::new()),
             residency: Mutex::new(()),
             hand: AtomicU32::new(0),
+            turnover: AtomicU64::new(0),
             eviction: Mutex::new(None),
             disk_writer: Mutex::new(None),
             configured_bytes: config.memory_bytes,
@@ -301,6 +305,7 @@ impl PageCache {
         let header = self.pool.header(frame);
         header.lsn.store(lsn.0, Ordering::Relaxed);
         header.end.store(end, Ordering::Relaxed);
+        self.spare(frame);
         self.pool.pin(frame);
         self.link(slot, page, frame, newer, next);
         Ok(frame)

@@ -45,6 +45,8 @@ pub(super) struct FrameHeader {
     pub(super) end: AtomicU64,
     /// The page that it is a version of.
     pub(super) page: AtomicU64,
+    /// The cache's turnover up to which a fetched page is spared by eviction.
+    pub(super) spared_until: AtomicU64,
     /// The next older version's frame, or zero.
     pub(super) older: AtomicU32,
     pins: AtomicU32,

@@ -134,6 +134,19 @@ fn eviction_remembers_the_last_change_and_spares_the_undurable() {
 }
 
 #[test]
+fn a_batch_that_lies_before_the_clock_hand_is_not_evicted_first() {
+    let runtime = runtime();
+    let cache = cache(&runtime, 64);
+    for page in 0..60 {
+        let installed = cache.install(PageNo(page), cache.take_frame().expect("room"), Lsn(40), Lsn(100));
+        cache.pool.unpin(installed.expect("sound"));
+    }
+    cache.hand.store(52, Ordering::Relaxed);
+    assert!(cache.make_room() > 0);
+    assert!((52..60).all(|page| cache.unchanged_since(PageNo(page), Lsn(100))));
+}
+
+#[test]
 fn within_a_group_a_page_is_copied_once() {
     let runtime = runtime();
     let cache = cache(&runtime, 64);

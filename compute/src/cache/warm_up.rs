@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use bytes::Bytes;
 use pagecache::page_list::{MAX_LISTED_PAGES, PageList};
 use pageserver::client::{GetPage, PageImage, Priority};
 use storage::page::{PAGE_SIZE_BYTES, Page};
@@ -117,7 +118,7 @@ impl PageCache {
         let request = self.request_for(page, at, Priority::Background);
         let is_done = match &self.lower.disk {
             Some(disk) if target == Target::Disk => disk.holds(&request),
-            Some(disk) => disk.holds(&request) && (!self.has_room(target) || self.load_from_disk(&request)),
+            Some(disk) => disk.holds(&request) && (!self.has_room(target) || self.warm_from_disk(page, at)),
             None => !self.has_room(target),
         };
         (!is_done).then_some(request)
@@ -149,9 +150,10 @@ impl PageCache {
         }
         if let Some(disk) = &self.lower.disk
             && let Some(validity) = self.lower.validity_of(request, image)
-            && Page::open(&image.bytes, self.branch, request.page).is_ok_and(|page| page.lsn() == image.page_lsn)
+            && let Ok(content) = Page::open(&image.bytes, self.branch, request.page)
+            && content.lsn() == image.page_lsn
         {
-            disk.offer(request.page, validity, || image.bytes.clone());
+            disk.offer(request.page, validity, || Bytes::copy_from_slice(content.bytes()));
         }
     }
 
@@ -161,15 +163,17 @@ impl PageCache {
         self.accept(request.page, request.at, frame, image).map(|frame| self.pool.unpin(frame)).is_ok()
     }
 
-    fn load_from_disk(&self, request: &GetPage) -> bool {
-        self.lower.read_local(request).is_some_and(|image| self.install_unpinned(request, &image))
+    /// Moves a page of the disk cache into a free frame.
+    fn warm_from_disk(&self, page: PageNo, at: Lsn) -> bool {
+        let restored = self.find_on_disk(page, at).and_then(|found| self.restore(&found, at, self.pool.take()?));
+        restored.map(|frame| self.pool.unpin(frame)).is_some()
     }
 
     /// Loads a page from the disk cache before a standby applies a record to it. The entry there would be out of date otherwise,
     /// and the pages that are written most would be missing after a failover.
     pub(crate) fn load_for_redo(&self, page: PageNo) {
         if self.lower.disk.is_some() && self.current(page, &reclamation::pin()).is_none() {
-            self.load_from_disk(&self.request_for(page, self.positions.durable(), Priority::Background));
+            self.warm_from_disk(page, self.positions.durable());
         }
     }
 

@@ -22,6 +22,7 @@
 //! **Trust.** Bytes become a [`Page`] through [`Page::load`] only, which verifies the checksum *and* the
 //! structure; every later change goes through [`crate::redo`], which keeps the structure valid whatever
 //! the record says. So accessors may index freely: a bad index is a broken invariant and panics.
+//! [`Page::restore`] only takes back bytes that were a page in this process before.
 
 mod check;
 mod edit;
@@ -177,6 +178,17 @@ impl Page {
         self.bytes.copy_from_slice(bytes);
         self.bytes[CRC..CRC + 4].fill(0);
         self.check().inspect_err(|_| self.clear())
+    }
+
+    /// Takes back the [`Page::bytes`] of a page that this process has set aside, without a second copy or check of the structure.
+    /// `fill` returns true only if it has verified them by a checksum that never left memory. The page is unused otherwise.
+    pub fn restore(&mut self, fill: impl FnOnce(&mut [u8; PAGE_SIZE_BYTES]) -> bool) -> bool {
+        let is_restored = fill(&mut self.bytes);
+        if !is_restored {
+            self.clear();
+        }
+        debug_assert_eq!(self.check(), Ok(()));
+        is_restored
     }
 
     /// [`Page::load`] into a new page.

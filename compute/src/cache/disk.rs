@@ -1,0 +1,51 @@
+//! Reads of the disk cache: one read into the page's frame and one checksum, on the calling thread.
+//!
+//! The disk cache holds pages as they are in memory, unsealed. Its reads are not single-flight: two threads that read the same page
+//! at once cost less than the bookkeeping would, and only one copy is installed.
+
+use base::interrupt::Wait;
+use base::page_reads::Tier;
+use pagecache::disk::Found;
+use pageserver::client::Priority;
+use storage::{Lsn, PageNo};
+use tokio::time::Instant;
+
+use super::{CacheError, Frame, PageCache, PinnedPage, statistics};
+
+impl PageCache {
+    /// The version of a page that holds `at`, pinned, if the disk cache has it. `take` supplies its frame.
+    pub(super) fn load_from_disk(
+        &self,
+        page: PageNo,
+        at: Lsn,
+        take: impl Fn(&Self) -> Result<Frame, CacheError>,
+    ) -> Result<Option<PinnedPage>, CacheError> {
+        let Some(found) = self.find_on_disk(page, at) else { return Ok(None) };
+        let _wait = crate::blocking::waiting(Wait::PageRead);
+        let began = Instant::now();
+        let Some(frame) = self.restore(&found, at, take(self)?) else { return Ok(None) };
+        self.counters.reads.waited(0, began.elapsed());
+        self.counters.reads.fetched(Tier::Disk, 1);
+        statistics::charge(Tier::Disk, 1);
+        Ok(Some(PinnedPage::new(self.pool.clone(), frame)))
+    }
+
+    /// The disk cache's entry for the version of a page that holds `at`.
+    pub(super) fn find_on_disk(&self, page: PageNo, at: Lsn) -> Option<Found> {
+        self.lower.disk.as_ref()?.find(&self.request_for(page, at, Priority::Foreground))
+    }
+
+    /// Reads an entry into `frame` and publishes it. Returns the frame that now holds it, pinned; `None` is a miss. The frame is
+    /// used or given back.
+    pub(super) fn restore(&self, found: &Found, at: Lsn, frame: Frame) -> Option<Frame> {
+        // SAFETY: taken by the caller and not published yet.
+        let content = unsafe { self.pool.page_mut(frame) };
+        let is_read = content.restore(|bytes| self.lower.disk.as_ref().is_some_and(|disk| disk.read(found, bytes)));
+        if !is_read || content.lsn() != found.page_lsn {
+            self.pool.give_back(frame);
+            return None;
+        }
+        self.working_set.add(found.page);
+        self.install(found.page, frame, found.page_lsn, at).ok()
+    }
+}
