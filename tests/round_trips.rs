@@ -19,14 +19,50 @@ const SCHEMA: &str = "
     CREATE TABLE documents AS
         SELECT i AS id, (SELECT string_agg(md5((i * 1000 + j)::text), '') FROM generate_series(1, 90) j) || repeat('d', 3000) AS body
         FROM generate_series(1, 200) i;
+    CREATE EXTENSION btree_gist;
+    CREATE TABLE bookings (room int, during int4range, note text, EXCLUDE USING gist (room WITH =, during WITH &&));
+    INSERT INTO bookings SELECT i, int4range(i * 10, i * 10 + 3), repeat('b', 1500) FROM generate_series(1, 300) i;
+    CREATE TABLE codes (code text, EXCLUDE (code WITH =));
+    INSERT INTO codes SELECT repeat(md5(i::text), 12) FROM generate_series(1, 2000) i;
     ANALYZE;";
 
 /// Statements, what psql prints for them, and the pages that they must fetch at least: without batches, as many round trips.
-const CASES: [(&str, &str, u64); 11] = [
+const CASES: [(&str, &str, u64); 19] = [
     ("SELECT sum(total) FROM orders WHERE shop = 1", "1000", 900),
     ("SELECT sum(total) FROM orders WHERE id = ANY (ARRAY(SELECT i * 19 FROM generate_series(1::bigint, 1000) i))", "1000", 900),
     ("SELECT sum(p.total) FROM orders o JOIN orders p ON p.id = o.parent WHERE o.id BETWEEN 5000 AND 5999", "1000", 500),
     ("SELECT sum(total) FROM orders WHERE ARRAY[shop] @> ARRAY[2]", "1000", 900),
+    ("SELECT sum((SELECT total FROM orders WHERE id = i * 19)) FROM generate_series(1, 1000) i", "1000", 900),
+    (
+        "SELECT count(*) FROM orders o
+         WHERE id BETWEEN 5000 AND 5999 AND total > 0 AND (SELECT total FROM orders WHERE id = o.parent) = 1",
+        "1000",
+        500,
+    ),
+    (
+        "SELECT count(*) FROM generate_series(1, 1000) i
+         WHERE i % 2 = 1 OR EXISTS (SELECT FROM orders WHERE token = md5((i * 19)::text)::uuid AND total < i)",
+        "1000",
+        450,
+    ),
+    (
+        "SELECT sum(total) FROM generate_series(1, 1000) i,
+         LATERAL (SELECT total FROM orders WHERE token <= md5((i * 19)::text)::uuid ORDER BY token DESC LIMIT 1) o",
+        "1000",
+        900,
+    ),
+    (
+        "UPDATE orders o SET total = (SELECT total FROM orders WHERE id = o.parent) WHERE id BETWEEN 5000 AND 5999",
+        "UPDATE 1000",
+        500,
+    ),
+    (
+        "INSERT INTO bookings SELECT i, int4range(i * 10, i * 10 + 2), 'x' FROM generate_series(1, 300) i ON CONFLICT DO NOTHING",
+        "INSERT 0 0",
+        50,
+    ),
+    ("INSERT INTO bookings SELECT i, int4range(i * 10 + 4, i * 10 + 6), 'x' FROM generate_series(1, 300) i", "INSERT 0 300", 50),
+    ("INSERT INTO codes SELECT repeat(md5(i::text), 12) FROM generate_series(2001, 2300) i", "INSERT 0 300", 60),
     ("SELECT sum(length(body)) FROM documents", "1176000", 60),
     ("UPDATE orders SET total = total + 1 WHERE shop = 3", "UPDATE 1000", 900),
     (
@@ -96,6 +132,22 @@ async fn a_thousand_scattered_rows_take_few_round_trips() {
              WHERE i <= current_setting('app.most')::int;",
     );
     assert_eq!(lines[4..], ["INSERT 0 5"]);
+
+    // A key that fails is not an error for a row that never runs the subquery, and a volatile one is computed once.
+    let lines = cold(
+        "SELECT count(CASE WHEN i <> 7 THEN (SELECT total FROM orders WHERE id = 1000 + 600 / (7 - i)) END) > 0
+            FROM generate_series(1, 100) i;
+         CREATE SEQUENCE s;
+         SELECT count((SELECT note FROM orders WHERE id = i * 200 + 3 AND nextval('s') > 0)) = currval('s') FROM generate_series(1, 90) i;",
+    );
+    assert_eq!(lines, ["t", "CREATE SEQUENCE", "t"]);
+
+    // A subquery that few rows run is not read ahead.
+    let lines = cold(
+        "SELECT count(CASE WHEN i % 100 = 99 THEN (SELECT total FROM orders WHERE id = i * 19) END) > 0 FROM generate_series(1, 1000) i;
+         SELECT sum(page_server_blks_read) < 40 FROM pg_stat_statements;",
+    );
+    assert_eq!(lines, ["t", "t"]);
 
     // LIMIT keeps the window small.
     let plan =

@@ -172,7 +172,7 @@ impl<'a> Work<'a> {
         let tree = self.rebuilt[number].tree;
         let mut writes = self.sources[number].cursor(lower, upper, true)?;
         let mut leaves = LeafFinder::default();
-        let (mut round_trips, mut loaded_until) = (thread_reads().round_trips, Box::<[u8]>::default());
+        let (mut waits, mut loaded_until) = (thread_reads().waits(), Box::<[u8]>::default());
         while writes.peek().is_some() {
             let at = self.engine.positions.durable();
             let _protected = self.engine.cache.protect(at);
@@ -180,8 +180,8 @@ impl<'a> Work<'a> {
             for _ in 0..LEAVES_PER_SNAPSHOT {
                 let Some((key, _)) = writes.peek() else { break };
                 self.interrupt.check()?;
-                if key > &*loaded_until && thread_reads().round_trips > round_trips {
-                    round_trips = thread_reads().round_trips;
+                if key > &*loaded_until && thread_reads().waits() > waits {
+                    waits = thread_reads().waits();
                     loaded_until = self.load_ahead(number, key, upper)?;
                 }
                 let leaf = leaves.find(&reader, tree, key)?;

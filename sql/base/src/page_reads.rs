@@ -51,6 +51,11 @@ impl PageReads {
     pub fn misses(&self) -> u64 {
         self.pages[1..].iter().sum()
     }
+
+    /// Round trips and reads of the disk cache. Read-ahead begins when this number grows.
+    pub fn waits(&self) -> u64 {
+        self.round_trips + self.of(Tier::Disk)
+    }
 }
 
 impl AddAssign for PageReads {

@@ -2,6 +2,7 @@
 
 mod cte;
 mod expression;
+mod lookups;
 mod wanted;
 mod window;
 mod write;
@@ -108,7 +109,7 @@ struct Compiler {
     scopes: Vec<Scope>,
     ctes: HashMap<usize, CteBinding>,
     accesses: HashMap<*const Table, Arc<TableAccess>>,
-    /// Where the answers of subqueries that are run once lie.
+    /// The slot of each subquery's latest copy. Copies of a subquery that is run once share it.
     run_once: HashMap<*const Plan, usize>,
     /// The consumer of the node being compiled may stop early.
     is_limited: bool,
@@ -252,7 +253,10 @@ impl Compiler {
             plan::Node::Sort { .. } | plan::Node::Aggregate { .. } => false,
             _ => self.is_limited,
         };
-        let factory = self.limited(is_limited, |inner| inner.factory(plan, main))?;
+        let factory = self.limited(is_limited, |inner| match inner.staged_filter(plan)? {
+            Some(staged) => Ok(staged),
+            None => inner.factory(plan, main),
+        })?;
         Ok(Node::new(factory, identity(plan)))
     }
 
@@ -308,7 +312,8 @@ impl Compiler {
             plan::Node::Project { input, exprs } => {
                 let passes = |(at, expr): (usize, &Expr)| matches!(expr, Expr::Column { index, .. } if *index == at);
                 let identity = exprs.len() == input.columns.len() && exprs.iter().enumerate().all(passes);
-                Arc::new(ProjectCode { input: self.boxed(input)?, exprs: self.exprs(exprs)?, identity })
+                let (input, exprs) = self.input_of(plan, input, |inner| inner.exprs(exprs))?;
+                Arc::new(ProjectCode { input, exprs, identity })
             }
             plan::Node::ProjectSet { input, exprs } => {
                 let input = self.boxed(input)?;
@@ -328,10 +333,13 @@ impl Compiler {
                 if *lateral && matches!(kind, JoinKind::Right | JoinKind::Full) {
                     return Err(SqlError::internal("a lateral join keeps its left side only"));
                 }
+                let (left_code, right_code) = self.input_of(plan, left, |inner| {
+                    if *lateral { inner.nested(|inner| inner.boxed(right)) } else { inner.boxed(right) }
+                })?;
                 Arc::new(NestedLoopCode {
                     kind: *kind,
-                    left: self.boxed(left)?,
-                    right: if *lateral { self.nested(|inner| inner.boxed(right))? } else { self.boxed(right)? },
+                    left: left_code,
+                    right: right_code,
                     on: self.optional(on.as_ref())?,
                     lateral: *lateral,
                     left_width: left.columns.len(),
@@ -369,11 +377,12 @@ impl Compiler {
                     right_width: right.columns.len(),
                 })
             }
-            plan::Node::Sort { input, keys, limit } => Arc::new(SortCode {
-                order: Arc::new(self.order(keys, input.columns.len())?),
-                input: self.boxed(input)?,
-                limit: self.optional(limit.as_ref())?,
-            }),
+            plan::Node::Sort { input, keys, limit } => {
+                let (input, (order, limit)) = self.input_of(plan, input, |inner| {
+                    Ok((inner.order(keys, input.columns.len())?, inner.optional(limit.as_ref())?))
+                })?;
+                Arc::new(SortCode { order: Arc::new(order), input, limit })
+            }
             plan::Node::Limit { input, limit, offset, ties } => Arc::new(LimitCode {
                 ties: if ties.is_empty() { None } else { Some(self.order(ties, input.columns.len())?) },
                 input: self.boxed(input)?,
@@ -384,12 +393,13 @@ impl Compiler {
                 let all: Vec<usize> = (0..keys.len()).collect();
                 let sets = sets.as_ref().map_or_else(|| std::slice::from_ref(&all), Vec::as_slice);
                 let sets = sets.iter().map(|set| (0..keys.len()).map(|key| set.contains(&key)).collect());
-                Arc::new(AggregateCode {
-                    input: self.boxed(input)?,
-                    keys: self.exprs(keys)?,
-                    calls: aggregates.iter().map(|call| self.aggregate(call)).collect::<Result<_>>()?,
-                    sets: sets.collect(),
-                })
+                let (input, (keys, calls)) = self.input_of(plan, input, |inner| {
+                    Ok((
+                        inner.exprs(keys)?,
+                        aggregates.iter().map(|call| inner.aggregate(call)).collect::<Result<_>>()?,
+                    ))
+                })?;
+                Arc::new(AggregateCode { input, keys, calls, sets: sets.collect() })
             }
             plan::Node::Window { input, calls } => self.windows(input, calls)?,
             plan::Node::Distinct { input, on: None } => Arc::new(DistinctCode { input: self.boxed(input)? }),

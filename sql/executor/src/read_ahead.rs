@@ -1,26 +1,26 @@
 //! Read-ahead of operators: the keys that rows will need are loaded together ([`Statement::load`]).
 //!
-//! An operator works row by row while its pages are in memory. Once it has waited for the network, it looks at a [`Window`] of
-//! the coming rows, loads their pages, and goes on row by row. No result depends on this.
+//! An operator works row by row while its pages are in memory. Once it has read from the disk cache or the network, it
+//! looks at a [`Window`] of the coming rows, loads their pages, and goes on row by row. No result depends on this.
 
 use std::collections::VecDeque;
 
 use crate::error::{Result, SqlError};
 use crate::executor::{Context, row_bytes};
-use crate::store::{KeyBatch, KeyRange, Statement, Store};
+use crate::store::{Direction, KeyBatch, KeyRange, Statement, Store};
 use crate::table::{IndexAccess, TableAccess};
 use crate::types::Row;
 
 /// The first window of an operator that is read to its end.
 const FIRST_ROWS: u32 = 128;
 /// The first window below LIMIT or EXISTS, where later rows may never be asked for.
-const FIRST_ROWS_IF_LIMITED: u32 = 4;
+pub(crate) const FIRST_ROWS_IF_LIMITED: u32 = 4;
 const GROWTH: u32 = 8;
 
 /// Decides when to read ahead, and how far.
 pub struct Window {
-    /// The thread's round trips at the last check. If the statement changes its thread, one window is missed or needless.
-    round_trips: u64,
+    /// The thread's round trips and disk reads at the last check. If the statement changes its thread, one window is missed or needless.
+    waits: u64,
     next_rows: u32,
     /// Rows until the next check.
     covered: u32,
@@ -30,14 +30,10 @@ impl Window {
     /// `is_limited`: the consumer may stop early.
     #[inline]
     pub fn new(is_limited: bool) -> Self {
-        Self {
-            round_trips: u64::MAX,
-            next_rows: if is_limited { FIRST_ROWS_IF_LIMITED } else { FIRST_ROWS },
-            covered: 0,
-        }
+        Self { waits: u64::MAX, next_rows: if is_limited { FIRST_ROWS_IF_LIMITED } else { FIRST_ROWS }, covered: 0 }
     }
 
-    /// To be called before each row. Returns the number of rows to load now, if the last ones have waited for the network.
+    /// To be called before each row. Returns the number of rows to load now, if the last ones have missed pages.
     #[inline]
     pub fn advance(&mut self, store: &dyn Store) -> Option<usize> {
         if self.is_due() { self.check(store) } else { None }
@@ -53,8 +49,8 @@ impl Window {
 
     /// The second half of [`Window::advance`].
     pub(crate) fn check(&mut self, store: &dyn Store) -> Option<usize> {
-        let now = store.page_reads().round_trips;
-        if std::mem::replace(&mut self.round_trips, now) >= now {
+        let now = store.page_reads().waits();
+        if std::mem::replace(&mut self.waits, now) >= now {
             return None;
         }
         let rows = (self.next_rows as usize).min(store.batch_pages());
@@ -132,14 +128,20 @@ pub(crate) struct RowLoader<'a> {
 }
 
 impl RowLoader<'_> {
-    /// Loads the rows that searches of an index will find; of the primary key without one. `None` finds nothing. Returns the
-    /// number of searches, from the first on, whose rows fit into one batch.
-    pub(crate) fn load_searches(&self, index: Option<&IndexAccess>, ranges: &[Option<KeyRange>]) -> Result<usize> {
+    /// Loads the rows that searches of an index will find; of the primary key without one. `None` finds nothing. Each
+    /// search stops after `most_rows`. Returns the number of searches, from the first on, whose rows fit into one batch.
+    pub(crate) fn load_searches(
+        &self,
+        index: Option<&IndexAccess>,
+        ranges: &[Option<KeyRange>],
+        direction: Direction,
+        most_rows: usize,
+    ) -> Result<usize> {
         let tree = index.map_or(self.access.tree(), IndexAccess::tree);
         let mut ends = KeyBatch::default();
         ranges.iter().flatten().for_each(|range| ends.push_ends(tree, range));
         self.statement.load(&ends)?;
-        if index.is_none() && self.long_columns.is_empty() {
+        if most_rows == 0 || index.is_none() && self.long_columns.is_empty() {
             return Ok(ranges.len());
         }
         let (mut rows, mut covered) = (KeyBatch::default(), 0);
@@ -148,9 +150,10 @@ impl RowLoader<'_> {
                 break;
             }
             if let Some(range) = range {
-                self.statement.peek(tree, range, &mut |key, value| {
+                let full = rows.len().saturating_add(most_rows).min(self.batch_pages);
+                self.statement.peek_in(tree, range, direction, &mut |key, value| {
                     let row_key = index.map_or(Ok(key), |index| index.row_key(key, value));
-                    row_key.map(|key| rows.push(self.access.tree(), key)).is_ok() && rows.len() < self.batch_pages
+                    row_key.map(|key| rows.push(self.access.tree(), key)).is_ok() && rows.len() < full
                 })?;
             }
             covered += 1;

@@ -5,7 +5,7 @@
 //! recorded, and the rows that refer to it are left to the [`StatementRunner`](super::StatementRunner). So is the key
 //! that a reference of a deferrable constraint did not find: it may still come before the commit.
 //!
-//! A statement that only inserts cannot remove a referenced key. Once it has waited for the network, it gathers its references
+//! A statement that only inserts cannot remove a referenced key. Once it has missed a page, it gathers its references
 //! and looks them up together.
 
 use std::cell::{RefCell, RefMut};
@@ -21,7 +21,7 @@ use super::{AfterTriggers, Context, ExecContext};
 use crate::catalog::{ForeignKeyAction, Oid};
 use crate::error::{Result, SqlError};
 use crate::functions::EvalContext;
-use crate::store::{KeyBatch, RowLockMode, Store, TableLockMode, Transaction, WaitPolicy};
+use crate::store::{Direction, KeyBatch, RowLockMode, Store, TableLockMode, Transaction, WaitPolicy};
 use crate::table::{ForeignKeyAccess, KeyPlace, TableAccess, Wanted};
 use crate::types::{Datum, Row};
 
@@ -150,8 +150,18 @@ impl DeletedKeys {
 
     /// The next key of a unique constraint, with the OID of its index.
     pub fn next_unique(&mut self) -> Result<Option<(Oid, Bytes)>> {
+        Self::unique_at(&self.unique, &mut self.unique_position)
+    }
+
+    /// The next `count` results of [`DeletedKeys::next_unique`], which stay in place.
+    pub fn coming_unique(&self, count: usize) -> Result<Vec<(Oid, Bytes)>> {
+        let mut position = self.unique_position.fork();
+        std::iter::from_fn(|| Self::unique_at(&self.unique, &mut position).transpose()).take(count).collect()
+    }
+
+    fn unique_at(keys: &RowBuffer, position: &mut RowPosition) -> Result<Option<(Oid, Bytes)>> {
         let mut row = Row::new();
-        if !self.unique_position.next(&self.unique, &mut row)? {
+        if !position.next(keys, &mut row)? {
             return Ok(None);
         }
         match row.as_slice() {
@@ -221,7 +231,7 @@ impl DeletedKeys {
                 long_columns: &[],
                 batch_pages: store.batch_pages(),
             };
-            let loaded = loader.load_searches(index, &ranges)?;
+            let loaded = loader.load_searches(index, &ranges, Direction::Forward, usize::MAX)?;
             covered = keys().nth(loaded).map_or(covered, |(number, _)| covered.min(number));
         }
         window.cover(covered);

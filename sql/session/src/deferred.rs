@@ -4,6 +4,8 @@
 //! made. So nothing has to be taken back on ROLLBACK TO SAVEPOINT: a check whose reason is gone holds. Deferred triggers are
 //! different, see [`DeferredTriggers`].
 
+use std::collections::BTreeSet;
+
 use syntax::ast::QualifiedName;
 
 use super::runner::Runner;
@@ -11,7 +13,7 @@ use super::triggers::{DeferredTriggers, TriggerMark};
 use crate::catalog::{Deferral, ForeignKeyAction, Oid};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::{DeletedKeys, TakenKey, Window};
-use crate::store::KeyRange;
+use crate::store::{KeyBatch, KeyRange, OpenStatement, Statement};
 use crate::table::{Exclusion, IndexAccess, RunContext};
 use crate::types::DataType;
 
@@ -103,10 +105,19 @@ impl Runner {
 
     /// 23505 or 23P01 for the first key that two rows conflict on. Answers with the keys of other constraints than `only`.
     fn check_unique(&self, keys: &mut DeletedKeys, only: Option<&[Oid]>) -> Result<DeletedKeys> {
-        let (mut others, mut open, mut statement) = (self.no_keys(), None, None);
+        let (mut others, mut open, mut statement) = (self.no_keys(), None, None::<OpenStatement>);
         let mut exclusion = None;
         let transaction = &self.transaction;
-        while let Some((index, key)) = keys.next_unique()? {
+        let mut window = Window::new(false);
+        loop {
+            if let Some(wanted) = window.advance(&*self.context.server.store)
+                && let Some(statement) = &statement
+            {
+                let coming = keys.coming_unique(wanted)?;
+                self.load_unique(statement, &coming, only)?;
+                window.cover(coming.len());
+            }
+            let Some((index, key)) = keys.next_unique()? else { break };
             let catalog = self.context.catalog()?;
             let Some(found) = catalog.index_by_oid(index) else { continue };
             let Some(definition) = &found.index else { continue };
@@ -149,6 +160,36 @@ impl Runner {
             }
         }
         Ok(others)
+    }
+
+    /// Loads the pages that [`Runner::check_unique`] will read for some keys.
+    fn load_unique(&self, statement: &Statement, keys: &[(Oid, impl AsRef<[u8]>)], only: Option<&[Oid]>) -> Result<()> {
+        let (catalog, eval) = (self.context.catalog()?, self.context.eval_context());
+        let work_mem_bytes = self.context.settings.lock().typed().work_mem_bytes;
+        let mut ends = KeyBatch::default();
+        for index in keys.iter().map(|(index, _)| *index).collect::<BTreeSet<_>>() {
+            let Some(found) = catalog.index_by_oid(index) else { continue };
+            let Some(definition) = &found.index else { continue };
+            if only.is_some_and(|only| !only.contains(&definition.constraint_oid)) {
+                continue;
+            }
+            let keys = keys.iter().filter(|(of, _)| *of == index).map(|(_, key)| key.as_ref());
+            if !definition.is_exclusion() {
+                keys.for_each(|key| ends.push(definition.tree(), key));
+                continue;
+            }
+            let context = RunContext {
+                statement,
+                table: &found.table,
+                eval: &eval,
+                work_mem_bytes,
+                temporary_directory: &self.context.server.temporary_directory,
+                on_entry: &|| Ok(()),
+            };
+            let batch_pages = self.context.server.store.batch_pages();
+            Exclusion::new(&found.table, definition, &eval)?.load_written(&context, keys, batch_pages)?;
+        }
+        statement.load(&ends)
     }
 
     /// Fires and checks what was deferred, of some constraints or of all: 23503 for the first key that does not hold.

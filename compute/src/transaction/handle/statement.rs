@@ -306,9 +306,16 @@ impl Statements for EngineTransaction {
         Ok(groups.iter().try_for_each(|(at, trees)| self.engine.cache.load_paths(trees, *at, Depth::Values))?)
     }
 
-    fn peek(&self, id: StatementId, tree: TreeId, range: &KeyRange, visit: &mut PeekVisitor<'_>) -> Result<()> {
+    fn peek(
+        &self,
+        id: StatementId,
+        tree: TreeId,
+        range: &KeyRange,
+        direction: Direction,
+        visit: &mut PeekVisitor<'_>,
+    ) -> Result<()> {
         let at = self.base_of(&self.shared.state.lock(), id, tree)?;
-        at.map_or(Ok(()), |at| cursor::peek(&self.engine.cache, (tree, at), range, Direction::Forward, visit))
+        at.map_or(Ok(()), |at| cursor::peek(&self.engine.cache, (tree, at), range, direction, visit))
     }
 
     fn sample_leaves(&self, id: StatementId, tree: TreeId, share: f64) -> Result<Option<LeafSample>> {

@@ -94,8 +94,15 @@ pub trait Statements {
         let _ = (id, keys);
         Ok(())
     }
-    fn peek(&self, id: StatementId, tree: TreeId, range: &KeyRange, visit: &mut PeekVisitor<'_>) -> Result<()> {
-        let _ = (id, tree, range, visit);
+    fn peek(
+        &self,
+        id: StatementId,
+        tree: TreeId,
+        range: &KeyRange,
+        direction: Direction,
+        visit: &mut PeekVisitor<'_>,
+    ) -> Result<()> {
+        let _ = (id, tree, range, direction, visit);
         Ok(())
     }
     fn sample_leaves(&self, id: StatementId, tree: TreeId, share: f64) -> Result<Option<LeafSample>> {
@@ -290,7 +297,18 @@ impl Statement {
     /// Visits the committed rows of a range, to find keys for [`Statement::load`]. The rows must not decide a result: the
     /// transaction's writes are left out, SERIALIZABLE records no read, and a store without pages visits nothing.
     pub fn peek(&self, tree: TreeId, range: &KeyRange, visit: &mut PeekVisitor<'_>) -> Result<()> {
-        self.transaction.peek(self.id, tree, range, visit)
+        self.peek_in(tree, range, Direction::Forward, visit)
+    }
+
+    /// [`Statement::peek`] in either direction.
+    pub fn peek_in(
+        &self,
+        tree: TreeId,
+        range: &KeyRange,
+        direction: Direction,
+        visit: &mut PeekVisitor<'_>,
+    ) -> Result<()> {
+        self.transaction.peek(self.id, tree, range, direction, visit)
     }
 
     /// About `share` (0 to 1) of a tree's leaves, the same ones for the same tree. Reads only inner pages. `None` if the store has no

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::Compiler;
+use super::lookups::is_single;
 use crate::catalog::stored::Definition;
 use crate::error::{Result, SqlError};
 use crate::executor::RowWriter;
@@ -15,7 +16,7 @@ use crate::executor::row_writer::{Assignments, EarlyValues, WriteForecast};
 use crate::functions::Volatility;
 use crate::plan::{self, Expr, Plan, ResultRelation};
 use crate::store::TableLockMode;
-use crate::table::{TableAccess, UniqueKey};
+use crate::table::{Exclusion, TableAccess, UniqueKey};
 
 /// A longer list of VALUES is inserted like the rows of a query, in the order of its keys.
 const MOST_VALUES_ONE_BY_ONE: usize = 16;
@@ -26,6 +27,7 @@ struct NewRows<'a> {
     update: Option<&'a [(usize, Expr)]>,
     insert: Option<&'a [Expr]>,
     arbiters: Vec<UniqueKey>,
+    exclusions: Option<Arc<[Exclusion]>>,
 }
 
 impl Compiler {
@@ -68,7 +70,8 @@ impl Compiler {
         };
         let updating = command.conflict.as_ref().filter(|conflict| conflict.update.is_some());
         let arbiters = updating.map(|conflict| conflict.arbiters.clone()).unwrap_or_default();
-        let rows = NewRows { update: None, insert: Some(&insert.values), arbiters };
+        let exclusions = command.conflict.as_ref().map(|conflict| Arc::clone(&conflict.exclusions));
+        let rows = NewRows { update: None, insert: Some(&insert.values), arbiters, exclusions };
         self.modify((command, rows), &insert.target, &insert.input, insert.returning.as_deref(), main)
     }
 
@@ -123,11 +126,14 @@ impl Compiler {
         let returning = returning.map(|exprs| self.exprs(exprs)).transpose()?;
         let (writer, returned_locator) = (self.writer(target)?, target.returned_locator);
         self.shape.returns_locators |= returned_locator.is_some();
-        let (code, is_pure) = self.pure(|inner| inner.boxed(input))?;
-        let is_single = input.rows <= 1.0 && input.is_point();
+        let (mut code, is_pure) = self.pure(|inner| inner.boxed(input))?;
+        if is_pure {
+            let assigned = rows.update.into_iter().flatten().map(|(_, value)| value);
+            code = self.look_ahead_for_values(code, input, assigned.chain(rows.insert.into_iter().flatten()))?;
+        }
         let assigned = |column| rows.update.is_some_and(|list| list.iter().any(|(assigned, _)| *assigned == column));
         let reads_keys = || rows.insert.is_some() || rows.update.is_some() && writer.update_reads_keys(assigned);
-        let forecast = match is_pure && !is_single && !target.table.is_view() && reads_keys() {
+        let forecast = match is_pure && !is_single(input) && !target.table.is_view() && reads_keys() {
             true => Some(self.forecast(rows)?),
             false => None,
         };
@@ -137,7 +143,12 @@ impl Compiler {
     fn forecast(&mut self, rows: NewRows<'_>) -> Result<WriteForecast> {
         let update = rows.update.map(|list| self.early_values(list.iter().map(|(column, value)| (*column, value))));
         let insert = rows.insert.map(|values| self.early_values(values.iter().enumerate()));
-        Ok(WriteForecast { update: update.transpose()?, insert: insert.transpose()?, arbiters: rows.arbiters })
+        Ok(WriteForecast {
+            update: update.transpose()?,
+            insert: insert.transpose()?,
+            arbiters: rows.arbiters,
+            exclusions: rows.exclusions,
+        })
     }
 
     fn early_values<'e>(&mut self, values: impl Iterator<Item = (usize, &'e Expr)>) -> Result<EarlyValues> {
@@ -193,7 +204,7 @@ impl Compiler {
         let is_arbiter =
             |oid| action.arbiter.as_ref().is_none_or(|named| named.as_ref().is_some_and(|index| index.oid == oid));
         let exclusions = access.table().indexes.iter().filter(|index| index.is_exclusion() && is_arbiter(index.oid));
-        let exclusions = exclusions.map(|index| crate::table::Exclusion::new(access.table(), index, &self.eval));
+        let exclusions = exclusions.map(|index| Exclusion::new(access.table(), index, &self.eval));
         let primary = access.table().primary_key.as_ref().map(|key| key.oid);
         let index = action.arbiter.as_ref().and_then(|index| index.as_ref().map_or(primary, |index| Some(index.oid)));
         Ok(ConflictAction { arbiters, exclusions: exclusions.collect::<Result<_>>()?, index, update })

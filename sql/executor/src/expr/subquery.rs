@@ -65,7 +65,7 @@ pub(crate) struct SubqueryState {
     remembered: RowSet,
     answers: Vec<Datum>,
     /// How often it has been run.
-    runs: usize,
+    pub(crate) runs: usize,
 }
 
 fn boolean(value: Option<bool>) -> Datum {
@@ -136,6 +136,7 @@ impl SubqueryCode {
 
     /// Runs the subquery; `each` gets its rows until it gives false.
     fn run(&self, row: &[Datum], cx: &Context, mut each: impl FnMut(&mut Row) -> Result<bool>) -> Result<()> {
+        cx.subquery(self.slot).borrow_mut().runs += 1;
         cx.push_outer(if self.constant { Row::new() } else { row.to_vec() });
         let mut operator = self.node.open(cx);
         let mut out = Row::new();
@@ -155,7 +156,6 @@ impl SubqueryCode {
     fn ask(&self, row: &[Datum], cx: &Context) -> Result<Datum> {
         match &self.question {
             SubqueryQuestion::Exists { negated } => {
-                cx.subquery(self.slot).borrow_mut().runs += 1;
                 let mut exists = false;
                 self.run(row, cx, |_| {
                     exists = true;

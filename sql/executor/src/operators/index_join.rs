@@ -6,7 +6,7 @@ use super::index_scan::{Search, Searched};
 use super::scan::RowOutput;
 use super::{Factory, Node, Operator, passes};
 use crate::error::{Result, SqlError};
-use crate::executor::read_ahead::RowsAhead;
+use crate::executor::read_ahead::{FIRST_ROWS_IF_LIMITED, RowsAhead};
 use crate::executor::{CompiledExpr, Context};
 use crate::plan::JoinKind;
 use crate::types::{Datum, Row};
@@ -57,8 +57,12 @@ impl Operator for IndexJoin {
         loop {
             if !self.searching {
                 let mut left = |row: &mut Row| self.left.next(cx, row);
+                let load = |rows: &[Row]| {
+                    let stops = matches!(kind, JoinKind::Semi | JoinKind::Anti);
+                    searched.load(output, rows, if stops { FIRST_ROWS_IF_LIMITED as usize } else { usize::MAX }, cx)
+                };
                 let has_row = match *may_read_ahead && cx.allows_read_ahead {
-                    true => self.ahead.next(cx, &mut self.row, left, |rows| searched.load(output, rows, cx))?,
+                    true => self.ahead.next(cx, &mut self.row, left, load)?,
                     false => left(&mut self.row)?,
                 };
                 if !has_row {

@@ -165,14 +165,20 @@ impl Searched {
         key_range(columns, &ValueRange { equal: &equal, lower: lower.known(), upper: upper.known() }).map(Some)
     }
 
-    /// Loads the pages of the searches over some rows, and returns for how many. An error of a key is left to its search.
-    pub(crate) fn load(&self, output: &RowOutput, rows: &[Row], cx: &Context) -> Result<usize> {
+    /// Loads the pages of the searches over some rows, and returns for how many. Each search is expected to read at most
+    /// `most_rows` from the table. An error of a key is left to its search.
+    pub(crate) fn load(&self, output: &RowOutput, rows: &[Row], most_rows: usize, cx: &Context) -> Result<usize> {
         let mut key = Vec::new();
         let range = |row: &Row| match self.point {
             true => self.point_key(&output.access, row, cx, &mut key).ok()?.then(|| KeyRange::point(&stored_key(&key))),
             false => self.key_range(&output.access, row, cx).ok()?,
         };
-        output.loader(cx).load_searches(self.index.as_ref(), &rows.iter().map(range).collect::<Vec<_>>())
+        let ranges: Vec<_> = rows.iter().map(range).collect();
+        output.loader(cx).load_searches(self.index.as_ref(), &ranges, self.direction(), most_rows)
+    }
+
+    fn direction(&self) -> Direction {
+        if self.backward { Direction::Backward } else { Direction::Forward }
     }
 
     /// Starts a search over `row`.
@@ -183,7 +189,7 @@ impl Searched {
             *search = if found { Search::Point(key) } else { Search::Ended };
             return Ok(());
         }
-        let direction = if self.backward { Direction::Backward } else { Direction::Forward };
+        let direction = self.direction();
         let window = Window::new(self.is_limited);
         *search = match (self.key_range(access, row, cx)?, &self.index) {
             (None, _) => Search::Ended,

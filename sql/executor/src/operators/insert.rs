@@ -27,7 +27,7 @@ pub(crate) struct InsertCode {
 pub(crate) struct ConflictAction {
     pub(crate) arbiters: Vec<UniqueKey>,
     /// Further arbiters of DO NOTHING.
-    pub(crate) exclusions: Vec<Exclusion>,
+    pub(crate) exclusions: Arc<[Exclusion]>,
     /// The OID of the index that the statement names, by which a partition finds its own.
     pub(crate) index: Option<Oid>,
     /// `None` is DO NOTHING.
@@ -127,7 +127,7 @@ impl ConflictAction {
         let Some(update) = &self.update else {
             // DO NOTHING leaves the existing row unlocked.
             let of_partition = routed.map(|(member, _)| self.exclusions_in(member, cx)).transpose()?;
-            let exclusions = of_partition.as_ref().unwrap_or(&self.exclusions);
+            let exclusions = of_partition.as_deref().unwrap_or(&self.exclusions);
             return Ok(!cx.statement().keep_locks_if(&mut || {
                 Ok(conflict()?.is_none() && !Self::is_excluded(exclusions, access, stored, cx)?)
             })?);

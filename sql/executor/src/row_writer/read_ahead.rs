@@ -1,11 +1,13 @@
 //! Read-ahead of writes: the unique keys that coming rows will claim, and the keys that they will refer to.
 
+use std::sync::Arc;
+
 use super::RowWriter;
 use crate::catalog::stored::Definition;
 use crate::error::Result;
 use crate::executor::{CompiledExpr, Context};
 use crate::store::{KeyBatch, KeyRange};
-use crate::table::{Entry, UniqueKey};
+use crate::table::{Entry, Exclusion, RunContext, UniqueKey};
 use crate::types::{Datum, Row};
 
 /// Values of new rows by column position, as far as they can be computed early and a second time: `None` where they cannot.
@@ -18,6 +20,8 @@ pub(crate) struct WriteForecast {
     pub(crate) insert: Option<EarlyValues>,
     /// The unique keys of ON CONFLICT DO UPDATE, whose rows are read too.
     pub(crate) arbiters: Vec<UniqueKey>,
+    /// The exclusion constraints of ON CONFLICT DO NOTHING, which are searched before each row is written.
+    pub(crate) exclusions: Option<Arc<[Exclusion]>>,
 }
 
 impl RowWriter {
@@ -34,6 +38,8 @@ impl RowWriter {
     pub(in crate::executor) fn load_keys(&self, forecast: &WriteForecast, inputs: &[Row], cx: &Context) -> Result<()> {
         let (mut keys, mut new) = (KeyBatch::default(), Row::new());
         let width = self.access.table().columns.len();
+        let exclusions = forecast.exclusions.as_deref().unwrap_or_default();
+        let mut proposed = Vec::new();
         for input in inputs {
             let (old, values) = match (&forecast.update, &forecast.insert) {
                 (Some(update), _) if !input[width].is_null() => (Some(&input[..width]), update),
@@ -57,8 +63,22 @@ impl RowWriter {
             if added.is_err() {
                 break;
             }
+            if !exclusions.is_empty() {
+                proposed.push(new.clone());
+            }
         }
         cx.statement().load(&keys)?;
+        let context = RunContext {
+            statement: cx.statement(),
+            table: self.access.table(),
+            work_mem_bytes: cx.exec().work_mem_bytes,
+            temporary_directory: cx.temporary_directory(),
+            eval: cx.eval(),
+            on_entry: &|| cx.poll(),
+        };
+        for exclusion in exclusions {
+            exclusion.load_proposed(&context, &proposed, cx.exec().store.batch_pages())?;
+        }
         let is_arbiter = |tree| {
             let mut indexes = forecast.arbiters.iter().filter(|key| **key != UniqueKey::Primary);
             indexes.any(|key| self.access.unique_tree(*key) == tree)

@@ -5,6 +5,8 @@
 //! searched at the newest snapshot. A writer that takes values away marks them with another lock, so that a check which finds them
 //! can wait for the outcome. Waiting for the row's own lock would deadlock with an UPDATE that is waiting for the first lock.
 
+mod read_ahead;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -12,6 +14,7 @@ use sha2::{Digest, Sha256};
 use storage::key::KeyReader;
 
 use super::constraint::may_read_key;
+use super::terms::TermSearch;
 use super::{
     ColumnDecoder, IndexAccess, IndexCursor, RowCodec, RowKeys, RunContext, TermClass, TermReader, format_row_values,
 };
@@ -151,23 +154,13 @@ impl Exclusion {
             self.values_of(&stored, context)?.map_or(Ok(false), |values| visit(key, values))
         };
         let Some(classes) = &self.classes else {
-            let range = match index.is_hashed() {
-                true => index.hash_range(values)?,
-                false => KeyRange::prefix(index.excluded_key(values)?.into()),
-            };
-            let mut cursor = IndexCursor::open(statement, index, range, Direction::Forward)?;
+            let mut cursor = IndexCursor::open(statement, index, self.range_of(values)?, Direction::Forward)?;
             while let Some((key, value)) = cursor.next(index, context)?
                 && !fetch(index.row_key(key, value)?)?
             {}
             return Ok(());
         };
-        let mut searches = Vec::new();
-        for (at, (class, column)) in classes.iter().zip(index.columns()).enumerate() {
-            let answered = |operator: &_| class.answers(*operator, column.data_type, column.data_type);
-            if let Some(operator) = self.operators[at].intrinsic().filter(answered) {
-                searches.push((at, class.search(operator, &values[at], column.data_type, eval)?));
-            }
-        }
+        let searches = self.term_searches(classes, values, eval)?;
         let reader = TermReader { statement, tree: index.tree(), poll: &poll };
         let Some(mut keys) = RowKeys::open(reader, &searches, context.work_mem_bytes)? else {
             return self.scan(context, visit);
@@ -176,6 +169,38 @@ impl Exclusion {
             && !fetch(key)?
         {}
         Ok(())
+    }
+
+    /// The entries of an index by value that have these values.
+    fn range_of(&self, values: &[Datum]) -> Result<KeyRange> {
+        match self.index.is_hashed() {
+            true => self.index.hash_range(values),
+            false => Ok(KeyRange::prefix(self.index.excluded_key(values)?.into())),
+        }
+    }
+
+    /// The searches of an inverted index for these values, by column.
+    fn term_searches(
+        &self,
+        classes: &[TermClass],
+        values: &[Datum],
+        eval: &EvalContext,
+    ) -> Result<Vec<(usize, TermSearch)>> {
+        let mut searches = Vec::new();
+        for (at, (class, column)) in classes.iter().zip(self.index.columns()).enumerate() {
+            let answered = |operator: &_| class.answers(*operator, column.data_type, column.data_type);
+            if let Some(operator) = self.operators[at].intrinsic().filter(answered) {
+                searches.push((at, class.search(operator, &values[at], column.data_type, eval)?));
+            }
+        }
+        Ok(searches)
+    }
+
+    /// The values of an [`IndexAccess::excluded_key`]. `None` if the key is of other types: ALTER TABLE has then rewritten the table
+    /// since, and that has validated the constraint.
+    fn decode(&self, key: &[u8]) -> Option<Row> {
+        let mut reader = KeyReader::new(key);
+        self.index.columns().iter().map(|column| decode_key(&mut reader, column.data_type, column.order).ok()).collect()
     }
 
     /// A row that conflicts with some values, other than the one of the key `except`.
@@ -198,10 +223,7 @@ impl Exclusion {
 
     /// A row that has the values of an [`IndexAccess::excluded_key`], and another that conflicts with it.
     fn find_pair(&self, context: &RunContext<'_>, key: &[u8], eval: &EvalContext) -> Result<Option<(Found, Found)>> {
-        let mut reader = KeyReader::new(key);
-        let values = self.index.columns().iter().map(|column| decode_key(&mut reader, column.data_type, column.order));
-        // The key is of other types if ALTER TABLE has rewritten the table since, and that has validated the constraint.
-        let Ok(values) = values.collect::<Result<Row>>() else { return Ok(None) };
+        let Some(values) = self.decode(key) else { return Ok(None) };
         let (mut own, mut other) = (None, None);
         self.search(context, &values, eval, &mut |row_key, found| {
             if own.is_none() && self.index.excluded_key(&found)? == key {

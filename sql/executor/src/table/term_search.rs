@@ -172,6 +172,23 @@ impl RowKeys {
     }
 }
 
+/// Adds the ranges of entries that a search reads.
+pub(super) fn add_entry_ranges(column: usize, search: &TermSearch, ranges: &mut Vec<KeyRange>) -> Result<()> {
+    base::stack::check()?;
+    match search {
+        TermSearch::All(parts) | TermSearch::Any(parts) => {
+            parts.iter().try_for_each(|part| add_entry_ranges(column, part, ranges))?;
+        }
+        TermSearch::Term(term) => {
+            let mut prefix = Vec::new();
+            put_term(column, term, &mut prefix);
+            ranges.push(KeyRange::prefix(prefix.into()));
+        }
+        TermSearch::Range(from, to) => ranges.push(terms::entries_between(column, from, to)),
+    }
+    Ok(())
+}
+
 /// Adds the beginning of the entries of each term that a search names.
 fn add_terms(tree: TreeId, column: usize, search: &TermSearch, keys: &mut KeyBatch) -> Result<()> {
     base::stack::check()?;

@@ -1,0 +1,235 @@
+//! Compilation of read-ahead for correlated subqueries and lateral joins: finds their index searches by outer columns.
+
+use std::sync::Arc;
+
+use super::Compiler;
+use crate::error::Result;
+use crate::executor::CompiledExpr;
+use crate::executor::operators::{Factory, FilterCode, LookAheadCode, Lookup, Node};
+use crate::executor::read_ahead::FIRST_ROWS_IF_LIMITED;
+use crate::functions::operand;
+use crate::plan::{self, Expr, IndexRange, Plan, Subquery, SubqueryKind};
+use crate::types::Datum;
+
+/// Filters that one condition is split into, at most.
+const MOST_STAGES: usize = 8;
+
+/// An index scan whose keys read the outer row.
+struct Candidate<'p> {
+    scan: &'p Plan,
+    /// Its range, over the outer row as the input row.
+    range: IndexRange,
+    /// See [`Lookup::most_rows`].
+    most_rows: usize,
+    /// `None` in a lateral join.
+    subquery: Option<&'p Subquery>,
+}
+
+impl Compiler {
+    /// Compiles the input of a node, and with `compile` the node's expressions, which are evaluated for each row of that input.
+    pub(super) fn input_of<T>(
+        &mut self,
+        plan: &Plan,
+        input: &Plan,
+        compile: impl FnOnce(&mut Self) -> Result<T>,
+    ) -> Result<(Node, T)> {
+        let (node, is_pure) = self.pure(|inner| inner.boxed(input))?;
+        let compiled = compile(self)?;
+        let mut found = Vec::new();
+        match &plan.node {
+            _ if !is_pure => {}
+            plan::Node::NestedLoopJoin { lateral: false, .. } => {}
+            plan::Node::NestedLoopJoin { kind, right, .. } => {
+                let stops = matches!(kind, plan::JoinKind::Semi | plan::JoinKind::Anti);
+                find_in_plan(right, if stops { 1 } else { usize::MAX }, None, &mut found);
+            }
+            _ => plan.for_each_expr(&mut |expr| find_in_expr(expr, &mut found)),
+        }
+        Ok((self.look_ahead(node, input, found)?, compiled))
+    }
+
+    /// Adds read-ahead to the pure input of a write, for the subqueries in the values that have been compiled for it.
+    pub(super) fn look_ahead_for_values<'p>(
+        &mut self,
+        node: Node,
+        input: &Plan,
+        values: impl Iterator<Item = &'p Expr>,
+    ) -> Result<Node> {
+        let mut found = Vec::new();
+        values.for_each(|value| find_in_expr(value, &mut found));
+        self.look_ahead(node, input, found)
+    }
+
+    /// Compiles a scan or a filter whose condition has subqueries to read ahead for; `None` for other nodes. Each term with such a
+    /// subquery begins a filter of its own, so only the rows that have passed the terms before it are read ahead for.
+    pub(super) fn staged_filter(&mut self, plan: &Plan) -> Result<Option<Arc<dyn Factory>>> {
+        let (plan::Node::SeqScan { filter: Some(condition), .. }
+        | plan::Node::IndexScan { filter: Some(condition), .. }
+        | plan::Node::InvertedScan { filter: Some(condition), .. }
+        | plan::Node::Filter { predicate: condition, .. }) = &plan.node
+        else {
+            return Ok(None);
+        };
+        let terms = match condition {
+            Expr::And(terms) => terms,
+            other => std::slice::from_ref(other),
+        };
+        let starts: Vec<usize> = (0..terms.len()).filter(|at| has_candidates(&terms[*at])).take(MOST_STAGES).collect();
+        let Some(&first) = starts.first().filter(|_| !is_single(plan)) else { return Ok(None) };
+        let early = (first > 0).then(|| Expr::And(terms[..first].to_vec()));
+        let (mut factory, mut is_pure) = self.pure(|inner| inner.with_condition(plan, early))?;
+        for (start, end) in starts.iter().zip(starts[1..].iter().chain([&terms.len()])) {
+            let (codes, is_stage_pure) = self.pure(|inner| inner.exprs(&terms[*start..*end]))?;
+            let (mut input, predicate) = (Node::hidden(factory), CompiledExpr::And(codes.into()));
+            if is_pure {
+                input = self.look_ahead_for_values(input, plan, terms[*start..*end].iter())?;
+            }
+            factory = Arc::new(FilterCode { input, predicate });
+            is_pure &= is_stage_pure;
+        }
+        Ok(Some(factory))
+    }
+
+    /// Compiles a scan or a filter with another condition.
+    fn with_condition(&mut self, plan: &Plan, condition: Option<Expr>) -> Result<Arc<dyn Factory>> {
+        if let plan::Node::Filter { input, .. } = &plan.node {
+            let (input, predicate) = (self.boxed(input)?, self.expr(&condition.unwrap_or(Expr::And(Vec::new())))?);
+            return Ok(Arc::new(FilterCode { input, predicate }));
+        }
+        // EXPLAIN ANALYZE knows nodes by their addresses. A scan has no inputs, and its copy shares the plans of its subqueries.
+        let mut scan = plan.clone();
+        if let plan::Node::SeqScan { filter, .. }
+        | plan::Node::IndexScan { filter, .. }
+        | plan::Node::InvertedScan { filter, .. } = &mut scan.node
+        {
+            *filter = condition;
+        }
+        self.factory(&scan, false)
+    }
+
+    /// Wraps `node`, the compiled `input`, if there is anything to load for its rows.
+    fn look_ahead(&mut self, node: Node, input: &Plan, found: Vec<Candidate<'_>>) -> Result<Node> {
+        if found.is_empty() || is_single(input) {
+            return Ok(node);
+        }
+        let mut lookups = Vec::new();
+        for Candidate { scan, range, most_rows, subquery } in found {
+            let plan::Node::IndexScan { table, index, backward, covered, output, filter, .. } = &scan.node else {
+                continue;
+            };
+            let (searched, is_repeatable) =
+                self.repeatable(|inner| inner.searched(table, index.as_ref(), &range, *backward))?;
+            if !is_repeatable {
+                continue;
+            }
+            let mut output = output.clone();
+            if filter.is_some() {
+                // Long values are read only of the rows that pass.
+                output.columns.clear();
+                output.unread.clear();
+            }
+            lookups.push(Lookup {
+                searched,
+                output: self.output(table, &output, None)?,
+                most_rows: match (covered, filter) {
+                    (true, _) => 0,
+                    (false, Some(_)) => most_rows.max(FIRST_ROWS_IF_LIMITED as usize),
+                    (false, None) => most_rows,
+                },
+                subquery: subquery.and_then(|subquery| self.run_once.get(&Arc::as_ptr(&subquery.plan)).copied()),
+            });
+        }
+        if lookups.is_empty() {
+            return Ok(node);
+        }
+        Ok(Node::hidden(Arc::new(LookAheadCode { input: node, lookups, is_limited: self.is_limited })))
+    }
+}
+
+/// Whether a plan is a point read of one row.
+pub(super) fn is_single(plan: &Plan) -> bool {
+    plan.rows <= 1.0 && plan.is_point()
+}
+
+fn has_candidates(expr: &Expr) -> bool {
+    let mut found = Vec::new();
+    find_in_expr(expr, &mut found);
+    !found.is_empty()
+}
+
+fn find_in_expr<'p>(expr: &'p Expr, found: &mut Vec<Candidate<'p>>) {
+    if crate::stack::check().is_err() {
+        return;
+    }
+    expr.for_each_child(&mut |child| find_in_expr(child, found));
+    if let Expr::Subquery(subquery) = expr
+        && subquery.correlated
+    {
+        let most_rows = if matches!(subquery.kind, SubqueryKind::Exists { .. }) { 1 } else { usize::MAX };
+        find_in_plan(&subquery.plan, most_rows, Some(&**subquery), found);
+    }
+}
+
+/// Adds the scans that run whenever `plan` does. Its consumer takes at most `most_rows`.
+fn find_in_plan<'p>(plan: &'p Plan, most_rows: usize, subquery: Option<&'p Subquery>, found: &mut Vec<Candidate<'p>>) {
+    if crate::stack::check().is_err() {
+        return;
+    }
+    match &plan.node {
+        plan::Node::IndexScan { range, .. } => {
+            found.extend(over_outer_row(range).map(|range| Candidate { scan: plan, range, most_rows, subquery }));
+        }
+        plan::Node::Limit { input, limit: Some(limit), offset, .. } => {
+            let rows = row_count(limit).saturating_add(offset.as_ref().map_or(0, row_count));
+            find_in_plan(input, rows, subquery, found);
+        }
+        plan::Node::Sort { input, .. } | plan::Node::Aggregate { input, .. } | plan::Node::Window { input, .. } => {
+            find_in_plan(input, usize::MAX, subquery, found);
+        }
+        // The right side has another outer row, and a CTE may never be read.
+        plan::Node::NestedLoopJoin { left: input, lateral: true, .. } | plan::Node::With { input, .. } => {
+            find_in_plan(input, most_rows, subquery, found);
+        }
+        // Each outer row has partitions of its own.
+        plan::Node::Append { pruning: Some(_), .. } | plan::Node::Columnar { .. } => {}
+        _ => plan.for_each_input(&mut |input| find_in_plan(input, most_rows, subquery, found)),
+    }
+}
+
+/// The value of a LIMIT or OFFSET, or a guess.
+fn row_count(expr: &Expr) -> usize {
+    match expr {
+        Expr::Literal { value: Datum::Int8(count), .. } => usize::try_from(*count).unwrap_or(0),
+        _ => FIRST_ROWS_IF_LIMITED as usize,
+    }
+}
+
+/// A range as the enclosing query would compute it. `None` if it cannot, or if the range is the same for all its rows.
+fn over_outer_row(range: &IndexRange) -> Option<IndexRange> {
+    let (mut range, mut reads_row) = (range.clone(), false);
+    let ends = range.lower.iter_mut().chain(&mut range.upper).flat_map(|end| &mut end.values);
+    let is_lifted = range.equal.iter_mut().chain(ends).all(|key| lift(key, &mut reads_row));
+    (is_lifted && reads_row).then_some(range)
+}
+
+/// Moves an expression one query level out. False if it needs state that exists only while its query runs.
+fn lift(expr: &mut Expr, reads_row: &mut bool) -> bool {
+    match expr {
+        Expr::Subquery(_) | Expr::Column { .. } => false,
+        Expr::Call { function, .. } if operand::takes_slot(function) => false,
+        Expr::Outer { depth: 1, index, data_type } => {
+            *reads_row = true;
+            *expr = Expr::Column { index: *index, data_type: *data_type };
+            true
+        }
+        Expr::Outer { depth, .. } => {
+            *depth -= 1;
+            true
+        }
+        _ => {
+            let mut is_lifted = crate::stack::check().is_ok();
+            expr.for_each_child_mut(&mut |child| is_lifted = is_lifted && lift(child, reads_row));
+            is_lifted
+        }
+    }
+}

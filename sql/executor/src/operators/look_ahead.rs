@@ -1,0 +1,94 @@
+//! Read-ahead for correlated subqueries and lateral joins: loads what their index searches will find for the coming outer rows.
+//!
+//! The operator passes its input on unchanged, and has no node in the plan.
+
+use std::sync::Arc;
+
+use super::index_scan::Searched;
+use super::scan::RowOutput;
+use super::{Factory, Node, Operator};
+use crate::error::Result;
+use crate::executor::Context;
+use crate::executor::read_ahead::RowsAhead;
+use crate::types::Row;
+
+/// A subquery is read ahead if it runs for this part (1/n) of the rows. CASE, OR and remembered answers can make it rarer.
+const LEAST_SHARE: usize = 8;
+/// Rows after which the share is measured anew.
+const MEASURED_ROWS: usize = 64;
+
+/// An index search of a subquery or a lateral join, with its keys as expressions over the outer row.
+pub(crate) struct Lookup {
+    pub(crate) searched: Searched,
+    pub(crate) output: RowOutput,
+    /// The number of rows that one search is expected to read from the table, at most.
+    pub(crate) most_rows: usize,
+    /// The slot of the subquery. `None` for a lateral join, which runs for every row.
+    pub(crate) subquery: Option<usize>,
+}
+
+/// The compiled operator. Its input has no side effects.
+pub(crate) struct LookAheadCode {
+    pub(crate) input: Node,
+    pub(crate) lookups: Vec<Lookup>,
+    /// The consumer may stop early.
+    pub(crate) is_limited: bool,
+}
+
+/// The start of a measurement: the rows passed on so far, and the runs of the subquery.
+#[derive(Clone, Copy)]
+struct Mark {
+    rows: usize,
+    runs: usize,
+}
+
+struct LookAhead {
+    code: Arc<LookAheadCode>,
+    input: Box<dyn Operator>,
+    ahead: RowsAhead,
+    rows: usize,
+    /// One for each lookup, from the first load on.
+    marks: Vec<Mark>,
+}
+
+impl Factory for LookAheadCode {
+    fn open(self: Arc<Self>, cx: &Context) -> Box<dyn Operator> {
+        let input = self.input.open(cx);
+        if !cx.allows_read_ahead {
+            return input;
+        }
+        Box::new(LookAhead { input, ahead: RowsAhead::new(self.is_limited), code: self, rows: 0, marks: Vec::new() })
+    }
+}
+
+impl Lookup {
+    /// Whether it has run often enough since `mark`, which then moves on.
+    fn is_frequent(&self, mark: &mut Mark, rows: usize, cx: &Context) -> bool {
+        let Some(slot) = self.subquery else { return true };
+        let runs = cx.subquery(slot).borrow().runs;
+        let is_frequent = (runs - mark.runs) * LEAST_SHARE >= rows - mark.rows;
+        if is_frequent || rows - mark.rows >= MEASURED_ROWS {
+            *mark = Mark { rows, runs };
+        }
+        is_frequent
+    }
+}
+
+impl Operator for LookAhead {
+    fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
+        let load = |coming: &[Row]| {
+            self.marks.resize(self.code.lookups.len(), Mark { rows: 0, runs: 0 });
+            let mut covered = None;
+            for (lookup, mark) in self.code.lookups.iter().zip(&mut self.marks) {
+                if lookup.is_frequent(mark, self.rows, cx) {
+                    let coming = &coming[..covered.unwrap_or(coming.len())];
+                    covered = Some(lookup.searched.load(&lookup.output, coming, lookup.most_rows, cx)?);
+                }
+            }
+            Ok(covered.unwrap_or(1))
+        };
+        let has_row = self.ahead.next(cx, out, |row| self.input.next(cx, row), load)?;
+        self.rows += 1;
+        Ok(has_row)
+    }
+}

@@ -1,0 +1,89 @@
+//! Read-ahead of EXCLUDE checks: the index entries of many searches are loaded together, and then the rows that they name.
+
+use std::collections::BTreeSet;
+
+use super::Exclusion;
+use crate::catalog::stored::Definition;
+use crate::error::Result;
+use crate::store::{KeyBatch, KeyRange};
+use crate::table::term_search::add_entry_ranges;
+use crate::table::{RunContext, terms};
+use crate::types::Row;
+
+/// Entries that are visited for one column of one search. A longer list is not used to find rows.
+const MOST_ENTRIES: usize = 256;
+
+/// The ranges of entries that a search reads, for each column. A row that it finds has an entry in each of these lists.
+type Search = Vec<Vec<KeyRange>>;
+
+impl Exclusion {
+    /// Loads the pages that [`Exclusion::check_written`] will read for some keys, with at most `batch_pages` rows.
+    pub fn load_written<'k>(
+        &self,
+        context: &RunContext<'_>,
+        keys: impl Iterator<Item = &'k [u8]>,
+        batch_pages: usize,
+    ) -> Result<()> {
+        self.load(context, keys.filter_map(|key| self.decode(key)), batch_pages)
+    }
+
+    /// The same for [`Exclusion::arbitrate`] and rows of the table. No user-defined function is run.
+    pub(crate) fn load_proposed(&self, context: &RunContext<'_>, rows: &[Row], batch_pages: usize) -> Result<()> {
+        if self.index.index().definitions().any(Definition::calls_routines) {
+            return Ok(());
+        }
+        let values = rows.iter().filter_map(|row| self.index.excluded_values(context.eval, row).ok()?);
+        self.load(context, values, batch_pages)
+    }
+
+    /// An error in some values is left to their check.
+    fn load(&self, context: &RunContext<'_>, values: impl Iterator<Item = Row>, batch_pages: usize) -> Result<()> {
+        let searches: Vec<Search> = values.filter_map(|values| self.ranges(context, &values).ok()).collect();
+        let mut ends = KeyBatch::default();
+        searches.iter().flatten().flatten().for_each(|range| ends.push_ends(self.index.tree(), range));
+        context.statement.load(&ends)?;
+        let mut rows = KeyBatch::default();
+        for search in &searches {
+            context.statement.interrupt().check()?;
+            let mut common: Option<BTreeSet<Vec<u8>>> = None;
+            for ranges in search {
+                if let Some(keys) = self.row_keys(context, ranges)? {
+                    common = Some(common.map(|common| &common & &keys).unwrap_or(keys));
+                }
+            }
+            common.iter().flatten().for_each(|key| rows.push(context.table.tree, key));
+            if rows.len() >= batch_pages {
+                break;
+            }
+        }
+        context.statement.load(&rows)
+    }
+
+    fn ranges(&self, context: &RunContext<'_>, values: &Row) -> Result<Search> {
+        let Some(classes) = &self.classes else { return Ok(vec![vec![self.range_of(values)?]]) };
+        let mut search = Search::new();
+        for (column, terms) in self.term_searches(classes, values, context.eval)? {
+            let mut ranges = Vec::new();
+            add_entry_ranges(column, &terms, &mut ranges)?;
+            search.extend((!ranges.is_empty()).then_some(ranges));
+        }
+        Ok(search)
+    }
+
+    /// The committed rows with an entry in any of the ranges; `None` if there are too many.
+    fn row_keys(&self, context: &RunContext<'_>, ranges: &[KeyRange]) -> Result<Option<BTreeSet<Vec<u8>>>> {
+        let (mut keys, mut entries) = (BTreeSet::new(), 0);
+        for range in ranges {
+            context.statement.peek(self.index.tree(), range, &mut |key, value| {
+                let row_key = if self.classes.is_some() { terms::row_key(key) } else { self.index.row_key(key, value) };
+                keys.extend(row_key.map(<[u8]>::to_vec));
+                entries += 1;
+                entries <= MOST_ENTRIES
+            })?;
+            if entries > MOST_ENTRIES {
+                return Ok(None);
+            }
+        }
+        Ok(Some(keys))
+    }
+}
