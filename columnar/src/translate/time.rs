@@ -150,7 +150,7 @@ impl Translator<'_> {
         match (function.intrinsic()?, args) {
             (Intrinsic::DateTruncate, [_, _]) => truncated(function, unit, value.expr.clone(), self.zone_of(&value)),
             (Intrinsic::DateTruncate, [_, _, zone]) => {
-                // An abbreviation would have to keep the meaning that it has before the truncation.
+                // Abbreviations do not mean here what they mean to AT TIME ZONE: the row engine computes them.
                 let name = self.known_text(zone)?;
                 parse_zone(&name, When::Utc(0)).ok()?.iana_name()?;
                 truncated(function, unit, value.expr, Zone::named(&name))

@@ -25,6 +25,6 @@ pub use interval::parse_interval;
 pub use interval_format::{IntervalStyle, format_interval};
 pub use parse::{parse_date, parse_time, parse_timestamp, parse_timestamptz, parse_timetz};
 pub use zone::{
-    When, is_always_utc, local_from_utc, offset_at, parse_zone, setting_zone, utc_from_local, zone_abbreviation,
-    zone_east,
+    When, calendar_zone, is_always_utc, local_from_utc, offset_at, parse_zone, setting_zone, utc_from_local,
+    zone_abbreviation, zone_east,
 };

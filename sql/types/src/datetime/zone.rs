@@ -137,6 +137,15 @@ pub fn parse_zone(name: &str, when: When) -> Result<TimeZone> {
     zone.or_else(|| posix().and_then(|seconds| fixed(-seconds))).ok_or_else(|| unknown_zone(name))
 }
 
+/// A zone for arithmetic on calendar fields: as [`parse_zone`], but an abbreviation whose offset has changed stands for
+/// its whole zone, with daylight saving.
+pub fn calendar_zone(name: &str) -> Result<TimeZone> {
+    match Abbreviation::find(&name.trim().to_ascii_lowercase()) {
+        Some(Abbreviation::Dated(_, zone)) => Ok(zone),
+        _ => parse_zone(name, When::Utc(0)),
+    }
+}
+
 /// A zone as `make_timestamptz` takes it: an offset counts east of Greenwich.
 pub fn zone_east(name: &str, when: When) -> Result<TimeZone> {
     match parse_offset(name.trim()).and_then(|seconds| Offset::from_seconds(seconds).ok()) {

@@ -89,7 +89,7 @@ floats! {
 
 fn special(text: &str) -> Option<f64> {
     match text.to_ascii_lowercase().as_str() {
-        "nan" => Some(f64::NAN),
+        "nan" | "+nan" | "-nan" => Some(f64::NAN),
         "infinity" | "inf" | "+infinity" | "+inf" => Some(f64::INFINITY),
         "-infinity" | "-inf" => Some(f64::NEG_INFINITY),
         _ => None,

@@ -6,7 +6,7 @@ use crate::functions::define::{interval, scalar, string, unexpected};
 use crate::functions::{EvalContext, ScalarFunction};
 use crate::types::cast::cast;
 use crate::types::datetime::{
-    DAY_US, When, add_interval, add_interval_in_zone, check_timestamp, parse_zone, timestamp_from_parts,
+    DAY_US, add_interval, add_interval_in_zone, calendar_zone, check_timestamp, timestamp_from_parts,
 };
 use crate::types::{DataType as T, Datum, Interval};
 
@@ -67,7 +67,7 @@ fn with_lengths(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
 /// Adds an interval in the zone that the third argument names, or else in the session's.
 fn shift(context: &EvalContext, args: &[Datum], by: &Interval) -> Result<Datum> {
     let utc = moment(&args[0])?;
-    let named = args.get(2).map(|name| parse_zone(string(name)?, When::Utc(utc))).transpose()?;
+    let named = args.get(2).map(|name| calendar_zone(string(name)?)).transpose()?;
     add_interval_in_zone(utc, by, named.as_ref().unwrap_or(&context.time_zone)).map(Datum::Timestamptz)
 }
 

@@ -10,8 +10,8 @@ use super::extract::unit_name;
 use super::moment;
 use crate::error::{Result, SqlError, SqlState};
 use crate::types::datetime::{
-    DAY_US, HOUR_US, MINUTE_US, SECOND_US, When, check_timestamp, civil_from_days, day_of_week, days_from_civil,
-    is_infinite, local_from_utc, parse_zone, utc_from_local,
+    DAY_US, HOUR_US, MINUTE_US, SECOND_US, calendar_zone, check_timestamp, civil_from_days, day_of_week,
+    days_from_civil, is_infinite, local_from_utc, utc_from_local,
 };
 use crate::types::{DataType as T, Datum, Interval};
 
@@ -27,7 +27,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     .stable(),
     scalar("date_trunc", &[T::TEXT, T::TIMESTAMPTZ, T::TEXT], T::TIMESTAMPTZ, |_, args| {
         let us = moment(&args[1])?;
-        let zone = parse_zone(string(&args[2])?, When::Utc(us))?;
+        let zone = calendar_zone(string(&args[2])?)?;
         in_zone(string(&args[0])?, us, &zone).map(Datum::Timestamptz)
     })
     .stable(),
