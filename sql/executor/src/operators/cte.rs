@@ -34,6 +34,8 @@ pub(crate) struct CteState {
     working: Option<Arc<RowBuffer>>,
     /// Enclosing rows where the WITH stands; readers may be deeper in.
     depth: usize,
+    /// The error that ended the producer. A reader that runs ahead defers it, so the others must not take the rows for complete.
+    error: Option<SqlError>,
 }
 
 /// Computes the rows of a query, one at a time.
@@ -96,6 +98,7 @@ impl Operator for With {
                     rows: Some(RowBuffer::of(cx)),
                     working: None,
                     depth,
+                    error: None,
                 };
             }
             for cte in self.code.ctes.iter().filter(|cte| cte.modifies) {
@@ -107,8 +110,16 @@ impl Operator for With {
     }
 }
 
-/// Computes one more row of a query; false at its end.
+/// Computes one more row of a query; false at its end. An error is repeated for every later call.
 fn produce(slot: usize, cx: &Context) -> Result<bool> {
+    let earlier = cx.cte(slot).borrow().error.clone();
+    if let Some(error) = earlier {
+        return Err(error);
+    }
+    run_producer(slot, cx).inspect_err(|error| cx.cte(slot).borrow_mut().error = Some(error.clone()))
+}
+
+fn run_producer(slot: usize, cx: &Context) -> Result<bool> {
     let (producer, depth) = {
         let mut state = cx.cte(slot).borrow_mut();
         (state.producer.take(), state.depth)
