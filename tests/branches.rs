@@ -159,13 +159,14 @@ async fn a_branch_is_opened_only_with_the_present_passwords_of_main() {
     let options = ["--require-password", "--initial-password-file", &password_file];
     let program = Program::start_with(&directory.path().join("data"), &options);
     let (ctl, main) = (Ctl::of_dev(&program), program.address);
-    for role in ["rotated", "dropped", "locked", "demoted SUPERUSER"] {
+    for role in ["rotated", "dropped", "locked", "demoted SUPERUSER", "revoked IN ROLE postgres"] {
         query(main, &format!("CREATE ROLE {role} LOGIN PASSWORD 'old'"));
     }
     let (trial, unused) = (ctl.run("branch create trial"), "/v1/clusters/dev/branches/unused/tables");
     ctl.run("branch create unused");
     query(main, "ALTER ROLE rotated PASSWORD 'new'; DROP ROLE dropped; ALTER ROLE locked NOLOGIN");
     query(main, "ALTER ROLE demoted NOSUPERUSER; CREATE ROLE later LOGIN PASSWORD 'new'");
+    query(main, "REVOKE postgres FROM revoked");
     let login = async |uri: &str, role: &str, password: &str| {
         config(&uri.replace("postgres@", &format!("{role}@"))).password(password).connect(NoTls).await.map(drop)
     };
@@ -177,6 +178,7 @@ async fn a_branch_is_opened_only_with_the_present_passwords_of_main() {
     assert!(program.admin_get("/metrics").contains("\nalluvium_branch_computes 0"));
     login(&trial, "rotated", "new").await.expect("the present password opens the branch");
     assert_eq!(state(login(&trial, "demoted", "old").await), "28000");
+    assert_eq!(state(login(&trial, "revoked", "old").await), "28000");
     assert_eq!(state(login(&trial, "later", "new").await), "28000");
     // The console needs no password for the names of tables.
     assert_eq!(Api { address: program.address_of("watch"), token: "" }.get(unused)["tableCount"], 0);

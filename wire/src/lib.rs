@@ -372,9 +372,9 @@ impl Front {
         };
         let target = hosted.as_ref().map_or(&self.server, |hosted| &hosted.server);
         // The role may have been demoted since, or be a new one with the name of a dropped superuser.
-        if hosted.is_some() && !trusted && !is_superuser && target.is_superuser(&user)? {
+        if hosted.is_some() && !trusted && target.reaches_superuser(&user)? && !self.server.reaches_superuser(&user)? {
             let own = &self.config.branch;
-            let message = format!("role \"{user}\" is a superuser in branch {branch:?}, but not in {own:?}");
+            let message = format!("role \"{user}\" can act as a superuser in branch {branch:?}, but not in {own:?}");
             return Err(SqlError::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message).into());
         }
         #[expect(clippy::disallowed_methods, reason = "a secret must not repeat, also not in tests")]

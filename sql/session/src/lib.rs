@@ -217,6 +217,13 @@ impl Server {
         let catalog = self.catalogs.committed(POSTGRES_DATABASE_OID)?;
         Ok(catalog.role_by_name(role).is_some_and(|role| role.superuser))
     }
+
+    /// Whether a role is a superuser, or can become one by SET ROLE; false for an unknown one.
+    pub fn reaches_superuser(&self, role: &str) -> Result<bool> {
+        let catalog = self.catalogs.committed(POSTGRES_DATABASE_OID)?;
+        let Some(role) = catalog.role_by_name(role) else { return Ok(false) };
+        Ok(catalog.roles().any(|other| other.superuser && catalog.is_member(role.oid, other.oid)))
+    }
 }
 
 /// A notice for the client.
