@@ -174,8 +174,8 @@ impl Binder<'_> {
                 args.insert(1, self.coerce(offset, DataType::INT4, Context::Implicit)?);
             }
         }
-        // The default of lag and lead need not obey the rules of a domain.
-        let of_value = || if args.len() == 3 { args[0].data_type().beneath() } else { args[0].data_type() };
+        // The default of lag and lead need not obey the rules of a domain, nor a length or a precision.
+        let of_value = || if args.len() == 3 { args[0].data_type().bare() } else { args[0].data_type() };
         let data_type = result.unwrap_or_else(of_value);
         Ok((args, data_type))
     }
