@@ -8,6 +8,7 @@ use crate::error::{Result, SqlError, SqlState};
 use crate::executor::spill::{RowBuffer, RowCursor};
 use crate::executor::{CompiledExpr, Context, compare};
 use crate::plan::{FrameBound, FrameExclusion, FrameUnits};
+use crate::types::datetime::DAY_US;
 use crate::types::{Datum, Interval, Numeric};
 
 /// Rows of a partition: the first, and the one behind the last.
@@ -59,7 +60,7 @@ impl Seeker {
 /// One end of the frames of a call.
 #[derive(Default)]
 struct Edge {
-    /// ROWS and GROUPS: so many behind the current one.
+    /// ROWS and GROUPS: so many behind the current one. RANGE over times of day: so many microseconds.
     offset: i64,
     seeker: Seeker,
 }
@@ -75,6 +76,11 @@ impl Edge {
             return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
         }
         if edge.is_some() {
+            if let Datum::Interval(interval) = &offset {
+                // A week reaches beyond all times of day in all zones.
+                let us = interval.microseconds.clamp(-7 * DAY_US, 7 * DAY_US);
+                self.offset = if *preceding { -us } else { us };
+            }
             return match is_negative(&offset) {
                 false => Ok(()),
                 true => Err(SqlError::new(invalid, "invalid preceding or following size in window function")),
@@ -107,6 +113,16 @@ impl Edge {
                     return Err(SqlError::internal("a RANGE frame with an offset has no key"));
                 };
                 let mut edge = edge.eval(row, cx)?;
+                // The edge of a time of day does not wrap around at midnight, as its sum with an interval does.
+                if matches!(edge, Datum::Time(_) | Datum::Timetz(..)) {
+                    let rises = order.compare(&[Datum::Time(0)], &[Datum::Time(1)]).is_lt();
+                    let by = if rises { self.offset } else { -self.offset };
+                    edge = match key.eval(row, cx)? {
+                        Datum::Time(us) => Datum::Time(us + by),
+                        Datum::Timetz(us, west) => Datum::Timetz(us + by, west),
+                        other => other,
+                    };
+                }
                 // Infinitely far from an infinity: the frame reaches over all numbers. NaN is none.
                 if let Some([low, high]) = infinities(&edge)
                     && !is_nan(&key.eval(row, cx)?)
