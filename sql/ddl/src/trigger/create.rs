@@ -86,6 +86,12 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTrigger) -
     if let Some(written) = &statement.constraint {
         trigger.constraint = Some(constraint(work, written, &table, &trigger.name)?);
     }
+    if trigger.for_each_row && table.is_partitioned() {
+        // Each partition gets a copy, which also fires for statements that name the partition.
+        for partition in work.catalog.descendants(table.oid) {
+            work.catalog.require_privilege(work.context.role, partition.oid, Privilege::Trigger)?;
+        }
+    }
     work.put_with_parts(&relation, trigger)
 }
 
