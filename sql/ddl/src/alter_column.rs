@@ -284,6 +284,7 @@ impl DdlTransaction<'_> {
         } else {
             table.columns[at].missing = Datum::Null;
             self.rewrite_computed(old, table, vec![(at, computed)])?;
+            super::analyze::forget_values(self, old.oid, at)?;
         }
         let table = table_of(self, old.oid)?;
         for check in table.checks.iter().filter(|check| !check.not_valid) {

@@ -51,6 +51,20 @@ pub(super) fn analyze(work: &mut DdlTransaction<'_>, table: &Table, wait: WaitPo
     work.put(Object::Statistics(table.oid, statistics))
 }
 
+/// Removes the old values of a rewritten column from the statistics of its locked table. The rewrite may have been meant to hide them.
+pub(super) fn forget_values(work: &mut DdlTransaction<'_>, table: Oid, column: usize) -> Result<()> {
+    let Some(table) = work.catalog.table(table).cloned() else { return Ok(()) };
+    let Some(mut statistics) = table.statistics.as_deref().cloned() else { return Ok(()) };
+    if let Some(found) = statistics.columns.get_mut(column) {
+        found.common.clear();
+        found.histogram.clear();
+    }
+    for object in table.statistics_objects.iter().filter(|object| object.reads(column)) {
+        statistics.extended.retain(|found| found.object != object.oid);
+    }
+    work.put(Object::Statistics(table.oid, statistics))
+}
+
 /// Rows of a table, and the number of the chosen leaf that each came from.
 pub(super) struct Sample {
     pub rows: Vec<(u64, Row)>,

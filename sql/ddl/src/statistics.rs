@@ -11,6 +11,7 @@ use crate::catalog::{Oid, Relation, Table, class};
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::TableLockMode;
 use crate::table::require_immutable;
+use crate::types::DataType;
 
 const NOUN: &str = "statistics object";
 const MAX_TARGET: i32 = 10_000;
@@ -115,14 +116,22 @@ fn add_keys(
                 (data_type, "expression cannot be used in multivariate statistics".to_owned())
             }
         };
-        if keys.len() > 1 && require_indexable(data_type, work.context.eval).is_err() {
-            let name = data_type.name(work.context.eval);
-            let message = format!("{refusal} because its type {name} has no default btree operator class");
-            return error(SqlState::FEATURE_NOT_SUPPORTED, message);
+        if keys.len() > 1 {
+            require_order(work, data_type, &refusal)?;
         }
     }
     object.columns.sort_unstable();
     Ok(())
+}
+
+/// 0A000 for a key whose values cannot be sorted.
+fn require_order(work: &DdlTransaction<'_>, data_type: DataType, refusal: &str) -> Result<()> {
+    if require_indexable(data_type, work.context.eval).is_ok() {
+        return Ok(());
+    }
+    let name = data_type.name(work.context.eval);
+    let message = format!("{refusal} because its type {name} has no default btree operator class");
+    error(SqlState::FEATURE_NOT_SUPPORTED, message)
 }
 
 /// The kinds that a statement asks for: all, if it names none.
@@ -265,8 +274,12 @@ impl DdlTransaction<'_> {
         gone.try_for_each(|object| self.delete_comments(class::STATISTICS, object.oid))
     }
 
-    /// Binds the expressions again that read a column whose type has changed.
+    /// Binds the expressions again that read a column whose type has changed. A column that is a key must still have an order.
     pub(super) fn retype_statistics_objects(&mut self, table: &mut Table, column: usize) -> Result<()> {
+        if table.statistics_objects.iter().any(|object| object.columns.contains(&column)) {
+            let refusal = format!("column \"{}\" cannot be used in statistics", table.columns[column].name);
+            require_order(self, table.columns[column].data_type, &refusal)?;
+        }
         let mut objects = table.statistics_objects.clone();
         for definition in objects.iter_mut().flat_map(|object| &mut object.expressions).filter(|own| own.reads(column))
         {
