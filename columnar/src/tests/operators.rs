@@ -28,6 +28,7 @@ fn operators_span_segments_and_batches() {
         "sum(amount) OVER (PARTITION BY kind ORDER BY day) - lag(amount, 7, 0) OVER (PARTITION BY kind ORDER BY id)",
         "max(amount) OVER (ORDER BY id ROWS BETWEEN 100 PRECEDING AND 50 FOLLOWING)",
         "avg(amount) OVER (PARTITION BY id % 2 ORDER BY day RANGE '1 day' PRECEDING)",
+        "count(*) OVER (ORDER BY day + id % 24 * interval '1 hour' RANGE '1 month' PRECEDING)",
     ] {
         check_whole(session, &checksum(&format!("SELECT id, {window} AS v FROM t")));
     }

@@ -50,14 +50,11 @@ impl Bound {
                 let both = arrays_of(both, batch)?;
                 let compare = make_comparator(&both[0], &both[1], *order)?;
                 let mut found = 0;
-                // Edges nearly always ascend, so each is sought from the one before.
+                // An end never moves back, as in PostgreSQL, although an edge can: a month before 31 March is also 29 February.
                 layout.map(|Place { row, partition, .. }| {
                     let is_before =
                         |other| if is_end { compare(other, *row).is_le() } else { compare(other, *row).is_lt() };
                     found = partition.start.max(found);
-                    while found > partition.start && !is_before(found - 1) {
-                        found -= 1;
-                    }
                     while found < partition.end && is_before(found) {
                         found += 1;
                     }
