@@ -86,8 +86,11 @@ fn operators_spill_or_leave_their_part_to_the_row_engine() {
     let wide = "(SELECT id * 3 + ascii(right(o.kind, 1)) AS id, repeat(id::text, 90) AS pad FROM t, of_kind o WHERE o.kind < 'kind 3')";
     let sorted = checksum(&format!("SELECT id, row_number() OVER (ORDER BY pad, id) AS v FROM {wide} AS w"));
     check_with_little_memory(&sorted, false, "bytes spilled");
-    let join =
-        format!("SELECT count(*), max(r.pad) FROM {wide} l FULL JOIN {wide} r ON l.id = r.id + 900 AND l.pad < r.pad");
+    // 35 MB. With less, the join fits if one thread frees its hash table before the other builds its own.
+    let wider = wide.replace("90", "220");
+    let join = format!(
+        "SELECT count(*), max(r.pad) FROM {wider} l FULL JOIN {wider} r ON l.id = r.id + 900 AND l.pad < r.pad"
+    );
     check_with_little_memory(&join, false, "run again with operators that spill");
     check_with_little_memory("SELECT kind, count(*) FROM t GROUP BY 1 ORDER BY 1", true, "3 segments");
     check_with_little_memory(&format!("SELECT bit_xor(id) FROM {wide} AS w, of_kind"), true, "need more memory");
