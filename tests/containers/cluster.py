@@ -108,7 +108,17 @@ class Cluster:
 
     def ctl_alone(self, *arguments, options=()):
         """`alluvium ctl` in a container of its own, as docs/operations.md runs it for backups and restores."""
-        return self.compose("run", "--rm", "-T", "--no-deps", *options, "control", "ctl", *arguments)
+        name = f"{self.engine.project}-ctl"
+        # Compose over podman can report success for `run --rm` of a command that failed, so the engine is asked for the status.
+        self.compose("run", "--detach", "--name", name, "-T", "--no-deps", *options, "control", "ctl", *arguments)
+        try:
+            status = self.engine.call("wait", name)
+            said = subprocess.run([self.engine.name, "logs", name], capture_output=True, text=True, check=True)
+        finally:
+            self.engine.call("rm", "--force", name)
+        if status != "0":
+            raise Failure(f"ctl {' '.join(arguments)}: status {status}: {said.stderr.strip()[-2000:]}")
+        return said.stdout.strip()
 
     def health(self, service, path):
         """The body of an admin port's answer to a request without a token. Any status but 200 is a failure."""
