@@ -25,7 +25,7 @@ impl OperatorMemory {
         OperatorMemory { server, is_frugal, spilling_operators: AtomicUsize::new(0) }
     }
 
-    /// What an operator is granted beyond the limit, up to an eighth of that for all of them.
+    /// Bytes guaranteed to each operator. All operators together may exceed the limit by an eighth.
     pub(crate) fn floor_bytes(&self) -> usize {
         (self.server.spill_threshold_bytes() / 16).min(8 << 20)
     }

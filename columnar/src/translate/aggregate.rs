@@ -27,7 +27,7 @@ use crate::streaming::StreamingExec;
 /// With groups of fewer rows, each thread making its own would hash and hold most groups twice.
 const SMALL_GROUP_ROWS: f64 = 16.0;
 
-/// What an operator groups by, and what it computes.
+/// Grouping keys and aggregates of an operator.
 pub(super) struct Grouping<'p> {
     pub(super) keys: &'p [Expr],
     pub(super) aggregates: &'p [AggregateCall],

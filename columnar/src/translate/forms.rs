@@ -23,7 +23,7 @@ pub(super) struct Operand {
     pub(super) of: sql::types::DataType,
 }
 
-/// What a conversion has to preserve of a number.
+/// Properties of a number that a conversion must preserve.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Keep {
     Value,

@@ -68,7 +68,7 @@ fn take_u32(rest: &mut &[u8]) -> Result<u32> {
     take(rest).map(u32::from_le_bytes)
 }
 
-/// What each tag of a scalar stands for; arrays and records have tags of their own.
+/// Scalar types by tag. Arrays and records have tags of their own.
 const SCALARS: [DataType; 26] = [
     DataType::BOOL,
     DataType::INT2,
