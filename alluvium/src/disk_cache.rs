@@ -94,6 +94,13 @@ impl CacheFile for LocalFile {
         unsafe { libc::posix_fadvise(self.file.as_raw_fd(), offset, length, libc::POSIX_FADV_WILLNEED) };
     }
 
+    #[cfg(target_os = "linux")]
+    fn start_writeback(&self) {
+        use std::os::fd::AsRawFd;
+        // SAFETY: the descriptor is open. The call changes no content, and failing leaves the writeback to the kernel.
+        unsafe { libc::sync_file_range(self.file.as_raw_fd(), 0, 0, libc::SYNC_FILE_RANGE_WRITE) };
+    }
+
     fn truncate(&self, length: u64) -> io::Result<()> {
         self.file.set_len(length)
     }

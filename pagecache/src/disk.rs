@@ -27,6 +27,9 @@ use crate::policy::Replacement;
 const GROW_AGAIN_AFTER: Duration = Duration::from_secs(600);
 /// Slots that lie no further apart are read ahead by one request, with those between them.
 const NEAR_SLOTS: usize = 2;
+/// Pages written before their writeback is started: 512 KiB, like PostgreSQL's `bgwriter_flush_after`. Left to itself, the kernel
+/// writes the pages of many seconds at once, and reads and syncs on the same device wait behind them.
+const WRITEBACK_PAGES: usize = 64;
 
 /// The file of a disk cache.
 pub trait CacheFile: Send + Sync {
@@ -40,6 +43,8 @@ pub trait CacheFile: Send + Sync {
     }
     /// Starts to read bytes that [`CacheFile::read_at`] will be asked for.
     fn read_ahead(&self, _bytes: Range<u64>) {}
+    /// Starts to pass the written bytes on to the device, without waiting for it.
+    fn start_writeback(&self) {}
     /// Cuts the file to a length.
     fn truncate(&self, length: u64) -> io::Result<()>;
 }
@@ -86,6 +91,8 @@ struct Index {
     unwritten: HashMap<u32, (PageNo, Bytes)>,
     /// The slots of `unwritten` in order of arrival, except the one that is being written.
     queue: VecDeque<u32>,
+    /// Pages written since writeback was last started.
+    dirty_pages: usize,
     /// Time of the last failed write, while the capacity is reduced.
     failed_at: Option<Instant>,
 }
@@ -152,7 +159,7 @@ impl DiskCache {
         let (pages, unwritten, queue) = Default::default();
         Ok(DiskCache {
             file: config.disk.create()?,
-            index: Mutex::new(Index { pages, capacity, unwritten, queue, failed_at: None }),
+            index: Mutex::new(Index { pages, capacity, unwritten, queue, dirty_pages: 0, failed_at: None }),
             configured_pages: capacity,
             queue_pages,
             writes: AtomicU64::new(0),
@@ -246,7 +253,16 @@ impl DiskCache {
             if index.failed_at.take_if(|failed_at| now >= *failed_at + GROW_AGAIN_AFTER).is_some() {
                 index.capacity = self.configured_pages;
             }
-            let Some(slot) = index.queue.pop_front() else { return false };
+            let Some(slot) = index.queue.pop_front() else {
+                // Only when the queue is empty: a busy device can block this call, and a full queue drops pages.
+                if index.dirty_pages >= WRITEBACK_PAGES {
+                    index.dirty_pages = 0;
+                    drop(index);
+                    self.file.start_writeback();
+                }
+                return false;
+            };
+            index.dirty_pages += 1;
             let (page, bytes) = index.unwritten.get(&slot).expect("a queued slot has content").clone();
             (slot, page, bytes)
         };

@@ -20,6 +20,8 @@ pub struct DiskState {
     pub fails_reads: bool,
     /// Reads that succeeded.
     pub reads: u64,
+    /// Bytes written since writeback was last started.
+    pub dirty_bytes: usize,
 }
 
 /// See the module. All its files share their content, as a real disk's never do, and `create` does not empty it: a cache must
@@ -47,12 +49,17 @@ impl CacheFile for MemoryDisk {
         if state.full_at.is_some_and(|full_at| end as u64 > full_at) {
             return Err(io::ErrorKind::StorageFull.into());
         }
+        state.dirty_bytes += bytes.len();
         if !state.loses_writes {
             let length = state.bytes.len().max(end);
             state.bytes.resize(length, 0);
             state.bytes[offset as usize..end].copy_from_slice(bytes);
         }
         Ok(())
+    }
+
+    fn start_writeback(&self) {
+        self.0.lock().dirty_bytes = 0;
     }
 
     fn truncate(&self, length: u64) -> io::Result<()> {

@@ -55,6 +55,17 @@ fn read(cache: &DiskCache, request: GetPage) -> Option<u64> {
 }
 
 #[test]
+fn written_pages_reach_the_device_in_small_batches() {
+    let (cache, disk) = disk_cache(16);
+    let dirty_after = |page| {
+        write(&cache, version(page, 10, 20));
+        disk.0.lock().dirty_bytes
+    };
+    let most = (0..300).map(dirty_after).max().unwrap();
+    assert!((256 << 10..=512 << 10).contains(&most), "{most}");
+}
+
+#[test]
 fn an_entry_answers_only_where_its_interval_meets_the_request() {
     let (cache, _) = disk_cache(4);
     write(&cache, version(1, 10, 20));
