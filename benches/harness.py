@@ -173,15 +173,16 @@ class Cluster:
     """Three log nodes, a page server and two computes with --standby, each a process.
 
     `page_options` replace those of the page server. With `round_trip_us`, computes reach it through a proxy that adds that delay.
+    `log_options` are added to those of each log node.
     """
 
-    def __init__(self, directory, binary, page_options=(), round_trip_us=0):
+    def __init__(self, directory, binary, page_options=(), round_trip_us=0, log_options=()):
         # A compute asks for a password; libpq and the first start of a database take it from here.
         os.environ |= {"PGPASSWORD": "bench", "ALLUVIUM_INITIAL_PASSWORD": "bench"}
         self.directory, self.binary, self.running = directory, binary, {}
         ports = {node: free_port() for node in (1, 2, 3)}
         peers = ",".join(f"{node}=127.0.0.1:{port}" for node, port in ports.items())
-        self.peers = peers
+        self.peers, self.log_options = peers, log_options
         for node in ports:
             self.start_log(node)
         self.log = ",".join(f"127.0.0.1:{port}" for port in ports.values())
@@ -208,7 +209,7 @@ class Cluster:
 
     def start_log(self, node):
         options = ["--cluster-id", "bench", "--node-id", str(node), "--peers", self.peers, "--admin-listen", "127.0.0.1:0"]
-        self.start(f"log-{node}", "logstore", *options, "--data-dir", self.path(f"log-{node}"))
+        self.start(f"log-{node}", "logstore", *options, *self.log_options, "--data-dir", self.path(f"log-{node}"))
 
     def log_nodes(self):
         """Roles of the log nodes by number, once all are there."""
