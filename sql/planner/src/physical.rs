@@ -123,10 +123,8 @@ impl Planner<'_> {
                 Ok(self.physical(node, columns.clone(), cost::UNKNOWN_ROWS, 0.0, cost::UNKNOWN_ROWS * cost::ROW))
             }
             Rel::Function { function, args, ordinality, columns, .. } => {
-                let args = self.lower_all(args, &[])?;
+                let (rows, args) = (self.function_rows(function, args), self.lower_all(args, &[])?);
                 let node = Node::FunctionScan { function: function.clone(), args, ordinality: *ordinality };
-                let defined = function.as_routine().and_then(|call| self.context.catalog.function(call.oid));
-                let rows = defined.map_or(cost::FUNCTION_ROWS, |defined| f64::from(defined.rows).max(1.0));
                 Ok(self.physical(node, columns.clone(), rows, 0.0, rows * cost::ROW))
             }
             Rel::Cte { id, columns, .. } => {
@@ -394,7 +392,8 @@ impl Planner<'_> {
             exprs.push(ProjectSetItem::Set { function: set.function.clone(), args, row_type: set.row_type.clone() });
             layout.push(set.column);
         }
-        let rows = input.plan.rows * cost::FUNCTION_ROWS;
+        let longest = sets.iter().map(|set| self.function_rows(&set.function, &set.args)).fold(1.0, f64::max);
+        let rows = input.plan.rows * longest;
         let (startup, total) = (input.plan.startup_cost, input.plan.total_cost + rows * cost::ROW);
         Ok(self.physical(Node::ProjectSet { input: Box::new(input.plan), exprs }, layout, rows, startup, total))
     }

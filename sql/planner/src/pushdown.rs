@@ -3,6 +3,7 @@
 
 use super::Planner;
 use super::column_set::ColumnSet;
+use super::lateral::{PulledUp, pull_up_lateral};
 use super::leakproof::{is_leakproof, leaky_columns};
 use super::simplify::{conjuncts, implied_by_or, rejects_null, substitute};
 use crate::binder::logical::Rel;
@@ -47,7 +48,12 @@ impl Planner<'_> {
             Rel::Join { kind: JoinKind::Right, left, right, on } => {
                 self.push(Rel::Join { kind: JoinKind::Left, left: right, right: left, on }, predicates)
             }
-            Rel::Join { kind, left, right, on } => self.push_join(kind, *left, *right, on, predicates),
+            Rel::Join { kind, left, right, on } => match pull_up_lateral(kind, &left, &right, &on) {
+                Some(PulledUp { right, on, exprs }) => {
+                    self.push(Rel::Join { kind, left, right: Box::new(right), on }.mapped(exprs), predicates)
+                }
+                None => self.push_join(kind, *left, *right, on, predicates),
+            },
             Rel::Aggregate { input, keys, aggregates, sets } => {
                 let grouped: ColumnSet = keys.iter().map(|(id, _)| *id).collect();
                 let volatile = keys.iter().filter(|(_, key)| key.is_volatile()).map(|(id, _)| *id);

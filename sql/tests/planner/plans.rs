@@ -31,3 +31,35 @@ fn plans_are_as_recorded() {
         assert_eq!(found.trim_end(), recorded.trim_end(), "for {}", found.lines().next().unwrap_or_default());
     }
 }
+
+#[test]
+fn the_length_of_a_series_is_computed() {
+    let database = database();
+    for (query, rows) in [
+        ("select * from generate_series(1, 2 * 25000)", 50_000.0),
+        ("select * from generate_series(10, 1, -4)", 3.0),
+        ("select * from generate_series(10, 1)", 1.0),
+        ("select * from generate_series(0, 1, 0.25)", 5.0),
+        ("select * from generate_series(timestamp '2024-01-01', '2024-12-31', '1 day')", 366.0),
+        ("select generate_series(1, 7), generate_series(1, 20)", 20.0),
+        ("select * from generate_series(1, 9, 0)", 100.0),
+        ("select * from generate_series(timestamp '2024-01-01', 'infinity', '1 day')", 100.0),
+        ("select * from generate_series(1, (select max(id) from t))", 100.0),
+    ] {
+        assert_eq!(database.plan(query).unwrap().plan.rows, rows, "{query}");
+    }
+}
+
+#[test]
+fn equalities_in_lateral_subqueries_and_short_lists_are_hashed() {
+    let database = database();
+    for query in [
+        "select * from t join lateral (select * from u where u.x = t.b) s on true",
+        "select * from t left join lateral (select u.id + t.a as n from u where u.x = t.b) s on n > 0",
+        "select * from t, lateral (select v.x from u join u v on v.id = u.id and v.x = t.b) s",
+        "select * from t join u on t.b in (u.x)",
+    ] {
+        let plan = database.explain(query);
+        assert!(plan.contains("Hash Cond") && !plan.contains("Nested Loop"), "{query}\n{plan}");
+    }
+}

@@ -11,6 +11,7 @@ use super::row::{is_constructor, settled_row};
 use super::scalar::Scalar;
 use super::{Binder, constant};
 use crate::catalog::stored::identity;
+use crate::column_set::ColumnSet;
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::Intrinsic;
 use crate::types::{BaseType, DataType, Datum};
@@ -375,7 +376,9 @@ impl Binder<'_> {
         }
         let row = is_constructor(&left);
         let symbol = if negated { "<>" } else { "=" };
-        if !row && self.compares_by_builtins(symbol, &left, &items) {
+        // As a plain comparison it can be the key of a join.
+        let is_one_column = matches!(&items[..], [item] if !ColumnSet::of(item).is_empty());
+        if !row && !is_one_column && self.compares_by_builtins(symbol, &left, &items) {
             let mut all = vec![left.clone()];
             all.extend(items.iter().cloned());
             // All of one type: one list. Else each is compared on its own, as Postgres does.
