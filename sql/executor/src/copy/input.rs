@@ -80,7 +80,21 @@ impl Source {
 enum Value {
     /// The field at this position, which no other column takes.
     Field(usize),
-    Computed(CompiledExpr),
+    /// With the position of the field that it converts or checks; none for a default.
+    Computed(CompiledExpr, Option<usize>),
+}
+
+/// An error in inserting a row.
+struct Rejection {
+    error: SqlError,
+    /// The position of the field that its column's type or domain has refused.
+    field: Option<usize>,
+}
+
+impl From<SqlError> for Rejection {
+    fn from(error: SqlError) -> Self {
+        Self { error, field: None }
+    }
 }
 
 /// Everything behind the splitting into lines.
@@ -122,9 +136,9 @@ impl CopyIn {
         let exprs: Vec<Expr> = target.values.iter().chain(&target.filter).cloned().collect();
         let (writer, mut codes, context) = compile_writer(&target.relation, &exprs, context)?;
         let filter = target.filter.as_ref().and_then(|_| codes.pop());
-        let values = target.values.iter().zip(codes).map(|(expr, code)| match expr {
+        let values = target.values.iter().zip(codes).enumerate().map(|(column, (expr, code))| match expr {
             Expr::Column { index, .. } => Value::Field(*index),
-            _ => Value::Computed(code),
+            _ => Value::Computed(code, target.columns.iter().position(|read| *read == column)),
         });
         let values: Vec<Value> = values.collect();
         let source = Source::new(&options);
@@ -202,7 +216,7 @@ impl CopyIn {
         sink.fields.clear();
         decode(&mut sink.fields).map_err(|bad| sink.at_next_line(bad))?;
         sink.line_number += 1;
-        sink.insert().map_err(|error| with_context(error, sink.place()))
+        sink.insert().map_err(|rejection| sink.rejected_row(rejection))
     }
 
     /// An error in reading the next row of a file, with that place as its context.
@@ -262,7 +276,7 @@ impl Sink {
             self.fields.clear();
             self.fields.extend(values.by_ref().take(width));
             parser.parse_rest(&rest, &mut self.fields).map_err(|bad| self.in_line(bad, line))?;
-            self.insert().map_err(|error| self.in_line(error.into(), line))?;
+            self.insert().map_err(|rejection| self.rejected_line(rejection, line))?;
         }
         block.error.filter(|_| !self.ended).map_or(Ok(()), |error| Err(self.at_next_line(error.into())))
     }
@@ -286,7 +300,7 @@ impl Sink {
     fn take_line(&mut self, line: &[u8]) -> Result<()> {
         let parsed = self.parser.parse(line, &self.parser.columns, &mut self.fields, &mut self.was_quoted);
         parsed.map_err(|bad| self.in_line(bad, line))?;
-        self.insert().map_err(|error| self.in_line(error.into(), line))
+        self.insert().map_err(|rejection| self.rejected_line(rejection, line))
     }
 
     fn take_tuples(&mut self, reader: &mut BinaryReader) -> Result<()> {
@@ -301,19 +315,21 @@ impl Sink {
                 let place = || format!("{}, column {}", self.place(), column.name);
                 self.fields.push(value.map_err(|error| with_context(error, place()))?);
             }
-            self.insert().map_err(|error| with_context(error, self.place()))?;
+            self.insert().map_err(|rejection| self.rejected_row(rejection))?;
         }
         self.ended = reader.ended();
         Ok(())
     }
 
     /// Makes a row of the fields and inserts it.
-    fn insert(&mut self) -> Result<()> {
+    fn insert(&mut self) -> Result<(), Rejection> {
         self.row.clear();
         for value in &self.values {
             let value = match value {
                 Value::Field(position) => std::mem::replace(&mut self.fields[*position], Datum::Null),
-                Value::Computed(code) => code.eval(&self.fields, &self.context)?,
+                Value::Computed(code, field) => {
+                    code.eval(&self.fields, &self.context).map_err(|error| Rejection { error, field: *field })?
+                }
             };
             self.row.push(value);
         }
@@ -359,6 +375,23 @@ impl Sink {
     #[cold]
     fn at_end(&self, failure: LoadFailure) -> SqlError {
         with_context(self.in_row(failure), format!("COPY {}", self.table_name()))
+    }
+
+    /// An error in inserting the current row of a binary or Parquet file.
+    #[cold]
+    fn rejected_row(&self, Rejection { error, field }: Rejection) -> SqlError {
+        let column = field.map_or_else(String::new, |field| format!(", column {}", self.parser.columns[field].name));
+        with_context(error, self.place() + &column)
+    }
+
+    /// An error in inserting the current line.
+    #[cold]
+    fn rejected_line(&self, Rejection { error, field }: Rejection, line: &[u8]) -> SqlError {
+        let bad = match field {
+            Some(field) => self.parser.bad_value(error, field, Some(line).filter(|_| !self.fields[field].is_null())),
+            None => error.into(),
+        };
+        self.in_line(bad, line)
     }
 
     /// An error of the line under way.

@@ -160,6 +160,16 @@ impl LineParser {
         Ok(())
     }
 
+    /// An error in the value of a field of a line that has been parsed. No line for NULL.
+    pub(super) fn bad_value(&self, error: SqlError, position: usize, line: Option<&[u8]>) -> BadRow {
+        let (column, mut fields) = (&self.columns[position], Vec::new());
+        let split = line.and_then(|line| self.split(line, &mut fields, &mut Vec::new()).ok());
+        match split.and_then(|()| fields.get(position)?.as_deref()) {
+            Some(bytes) => bad_field(error, column, bytes),
+            None => BadRow { error, column: Some(format!("{}: null input", column.name)) },
+        }
+    }
+
     /// HEADER match: the line names the columns, in order.
     pub(super) fn match_header(&self, line: &[u8]) -> Result<()> {
         let (mut fields, mut was_quoted) = (Vec::new(), Vec::new());

@@ -62,15 +62,17 @@ impl Seeker {
 struct Edge {
     /// ROWS and GROUPS: so many behind the current one. RANGE over times of day: so many microseconds.
     offset: i64,
+    /// RANGE over floats: so far behind the current one.
+    distance: Option<f64>,
+    /// RANGE: the offset is negative, which is an error only once a frame is needed.
+    is_invalid: bool,
     seeker: Seeker,
 }
 
 impl Edge {
-    fn begin(&mut self, bound: &FrameBound<CompiledExpr>, which: &str, cx: &Context) -> Result<()> {
-        self.seeker.rewind();
+    fn open(&mut self, bound: &FrameBound<CompiledExpr>, which: &str, cx: &Context) -> Result<()> {
         let FrameBound::Offset { offset, preceding, edge } = bound else { return Ok(()) };
         let offset = offset.eval(&[], cx)?;
-        let invalid = SqlState::INVALID_PRECEDING_OR_FOLLOWING_SIZE;
         if offset.is_null() {
             let message = format!("frame {which} offset must not be null");
             return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
@@ -81,14 +83,15 @@ impl Edge {
                 let us = interval.microseconds.clamp(-7 * DAY_US, 7 * DAY_US);
                 self.offset = if *preceding { -us } else { us };
             }
-            return match is_negative(&offset) {
-                false => Ok(()),
-                true => Err(SqlError::new(invalid, "invalid preceding or following size in window function")),
-            };
+            if let Datum::Float8(distance) = offset {
+                self.distance = Some(if *preceding { -distance } else { distance });
+            }
+            self.is_invalid = is_negative(&offset);
+            return Ok(());
         }
         let rows = offset.as_i64().ok_or_else(|| SqlError::internal(format!("a frame offset of {offset:?}")))?;
         if rows < 0 {
-            return Err(SqlError::new(invalid, format!("frame {which} offset must not be negative")));
+            return Err(invalid_offset(format!("frame {which} offset must not be negative")));
         }
         self.offset = if *preceding { -rows } else { rows };
         Ok(())
@@ -112,7 +115,18 @@ impl Edge {
                 let (Some(key), Some(order)) = (&call.frame.key, &call.edges) else {
                     return Err(SqlError::internal("a RANGE frame with an offset has no key"));
                 };
-                let mut edge = edge.eval(row, cx)?;
+                if self.is_invalid {
+                    return Err(invalid_offset("invalid preceding or following size in window function".to_owned()));
+                }
+                let mut edge = match self.distance {
+                    None => edge.eval(row, cx)?,
+                    // The edge of a float overflows to an infinity, where the operator raises an error.
+                    Some(distance) => {
+                        let rises = order.compare(&[Datum::Float8(0.0)], &[Datum::Float8(1.0)]).is_lt();
+                        let by = if rises { distance } else { -distance };
+                        key.eval(row, cx)?.as_f64().map_or(Datum::Null, |key| Datum::Float8(key + by))
+                    }
+                };
                 // The edge of a time of day does not wrap around at midnight, as its sum with an interval does.
                 if matches!(edge, Datum::Time(_) | Datum::Timetz(..)) {
                     let rises = order.compare(&[Datum::Time(0)], &[Datum::Time(1)]).is_lt();
@@ -147,12 +161,18 @@ pub(super) struct Frames {
 }
 
 impl Frames {
+    /// Evaluates and checks the offsets. Must be called once, whether or not there are rows.
+    pub(super) fn open(&mut self, call: &WindowCallCode, cx: &Context) -> Result<()> {
+        self.start.open(&call.frame.start, "starting", cx)?;
+        self.end.open(&call.frame.end, "ending", cx)
+    }
+
     /// The frame of the current row, in up to three pieces. Without EXCLUDE it is the first. Must be called for each row in turn.
     pub(super) fn of(&mut self, call: &WindowCallCode, current: Current<'_>, cx: &Context) -> Result<[Span; 3]> {
         let number = current.number;
         if number == 0 {
-            self.start.begin(&call.frame.start, "starting", cx)?;
-            self.end.begin(&call.frame.end, "ending", cx)?;
+            self.start.seeker.rewind();
+            self.end.seeker.rewind();
         }
         let first = self.start.find(call, false, current, cx)?;
         let end = self.end.find(call, true, current, cx)?.max(first);
@@ -168,6 +188,10 @@ impl Frames {
         };
         Ok([within((first, without.0)), within(but), within((without.1, end))])
     }
+}
+
+fn invalid_offset(message: String) -> SqlError {
+    SqlError::new(SqlState::INVALID_PRECEDING_OR_FOLLOWING_SIZE, message)
 }
 
 fn is_nan(value: &Datum) -> bool {

@@ -55,6 +55,13 @@ fn nth(frame: [Span; 3], mut place: usize) -> Option<usize> {
 }
 
 impl CallState {
+    /// The state before the first row. An error for a bad offset of the frame.
+    pub(super) fn open(call: &WindowCallCode, cx: &Context) -> Result<CallState> {
+        let mut state = CallState::default();
+        state.frames.open(call, cx)?;
+        Ok(state)
+    }
+
     /// The value for the current row. Must be called for each row of a partition in turn.
     pub(super) fn value(&mut self, call: &WindowCallCode, current: Current<'_>, cx: &Context) -> Result<Datum> {
         let Current { partition, number, row, peers } = current;

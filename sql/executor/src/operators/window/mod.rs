@@ -66,6 +66,7 @@ struct Window {
     cursor: RowCursor,
     peers: Span,
     peers_end: Seeker,
+    /// Empty before the first call of `next`.
     calls: Vec<CallState>,
 }
 
@@ -79,7 +80,7 @@ impl Factory for WindowCode {
             cursor: RowCursor::default(),
             peers: (0, 0),
             peers_end: Seeker::default(),
-            calls: self.calls.iter().map(|_| CallState::default()).collect(),
+            calls: Vec::new(),
             code: self,
         })
     }
@@ -140,6 +141,9 @@ impl Window {
 
 impl Operator for Window {
     fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
+        if self.calls.is_empty() {
+            self.calls = self.code.calls.iter().map(|call| CallState::open(call, cx)).collect::<Result<_>>()?;
+        }
         if self.next == self.partition.len() && !self.load_partition(cx)? {
             return Ok(false);
         }
