@@ -7,7 +7,7 @@ use arrow::array::{Array, ArrayRef, AsArray, Float64Array, Int64Array, UInt32Arr
 use arrow::compute::{SortOptions, take};
 use arrow::datatypes::{DataType, Float64Type, Int64Type};
 use datafusion_common::Result;
-use sql::functions::{AggregateRef, EvalContext, scale_interval};
+use sql::functions::{AggregateRef, EvalContext, divide_interval};
 use sql::types::{Datum, compare_floats};
 
 use super::semigroups::sums_at;
@@ -42,7 +42,7 @@ pub(crate) fn mean_interval(both: [Physical; 2]) -> Physical {
         for (row, count) in arrays[1].as_primitive::<Int64Type>().values().iter().enumerate() {
             let mean = match datum(&arrays[0], row, sql::types::DataType::INTERVAL).ok_or_else(no_result)? {
                 Datum::Interval(sum) => {
-                    Datum::Interval(scale_interval(&sum, 1.0 / *count as f64).map_err(|_| no_result())?.into())
+                    Datum::Interval(divide_interval(&sum, *count as f64).map_err(|_| no_result())?.into())
                 }
                 null => null,
             };

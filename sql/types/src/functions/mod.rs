@@ -86,7 +86,7 @@ pub use json_member::member_function;
 pub use jsonpath::path_pattern;
 pub use misc::{defined_field_function, domain_function, field_assignment, field_function, row_null_test};
 pub use operators::comparison::comparisons;
-pub use operators::datetime::{add_intervals, date_to_timestamp, scale_interval};
+pub use operators::datetime::{add_intervals, date_to_timestamp, divide_interval, scale_interval};
 pub use operators::other::{concatenate_arrays, with_element};
 pub use operators::text::like;
 pub use overloads::Overloads;

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use super::super::money::out_of_range;
-use super::super::operators::datetime::{add_intervals, scale_interval};
+use super::super::operators::datetime::{add_intervals, divide_interval};
 use super::super::operators::mistyped;
 use super::super::{AggregateFunction, AggregateState, EvalContext};
 use super::aggregate;
@@ -136,6 +136,10 @@ struct Floats {
 
 impl AggregateState for Floats {
     fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
+        if self.count == 0 && !self.average {
+            // The identity of addition: a sum of negative zeros keeps its sign, and an average does not.
+            (self.sum, self.single_sum) = (-0.0, -0.0);
+        }
         match &args[0] {
             Datum::Null => return Ok(()),
             Datum::Float4(value) if self.single => {
@@ -202,7 +206,7 @@ impl AggregateState for Intervals {
         match self.sum {
             None => Ok(Datum::Null),
             Some(sum) if self.average => {
-                scale_interval(&sum, 1.0 / self.count as f64).map(|value| Datum::Interval(Arc::new(value)))
+                divide_interval(&sum, self.count as f64).map(|value| Datum::Interval(Arc::new(value)))
             }
             Some(sum) => Ok(Datum::Interval(Arc::new(sum))),
         }

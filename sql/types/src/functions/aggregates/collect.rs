@@ -4,16 +4,9 @@ use std::sync::Arc;
 
 use super::super::operators::mistyped;
 use super::super::{AggregateFunction, AggregateState, EvalContext};
-use super::aggregate;
+use super::{MAX_RESULT_BYTES, aggregate, check_size};
 use crate::error::{Result, SqlError, SqlState};
 use crate::types::{Array, BaseType, DataType, Datum};
-
-/// Longest result, bytes; as for any value.
-const MAX_RESULT_BYTES: usize = 256 << 20;
-
-fn too_long() -> SqlError {
-    SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, format!("aggregate result exceeds {MAX_RESULT_BYTES} bytes"))
-}
 
 /// string_agg of text or bytea: a value's own delimiter stands before it, except the first's.
 #[derive(Default)]
@@ -37,11 +30,10 @@ impl AggregateState for Concatenation {
         match &mut self.bytes {
             None => self.bytes = Some(value.to_vec()),
             Some(so_far) => {
-                so_far.extend_from_slice(bytes(&args[1]).unwrap_or_default());
+                let delimiter = bytes(&args[1]).unwrap_or_default();
+                check_size(so_far.len() + delimiter.len() + value.len(), MAX_RESULT_BYTES)?;
+                so_far.extend_from_slice(delimiter);
                 so_far.extend_from_slice(value);
-                if so_far.len() > MAX_RESULT_BYTES {
-                    return Err(too_long());
-                }
             }
         }
         Ok(())
@@ -74,9 +66,7 @@ impl AggregateState for Elements {
 
     fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
         self.bytes += std::mem::size_of::<Datum>() + args[0].heap_bytes();
-        if self.bytes > MAX_RESULT_BYTES {
-            return Err(too_long());
-        }
+        check_size(self.bytes, MAX_RESULT_BYTES)?;
         self.elements.push(args[0].clone());
         Ok(())
     }
@@ -86,8 +76,7 @@ impl AggregateState for Elements {
             return Ok(Datum::Null);
         }
         let elements = std::mem::take(&mut self.elements);
-        let length = u32::try_from(elements.len()).map_err(|_| too_long())?;
-        Ok(Datum::Array(Arc::new(Array { element: self.element, dimensions: vec![(length, 1)], elements })))
+        Ok(Datum::Array(Arc::new(Array::one_dimensional(self.element, elements))))
     }
 
     fn memory_bytes(&self) -> usize {
@@ -113,6 +102,7 @@ impl AggregateState for Arrays {
                     return invalid("cannot accumulate arrays of different dimensionality");
                 }
                 self.bytes += args[0].heap_bytes();
+                check_size(self.bytes, MAX_RESULT_BYTES)?;
                 self.arrays.push(array.clone());
                 Ok(())
             }
@@ -122,7 +112,7 @@ impl AggregateState for Arrays {
 
     fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
         let Some(first) = self.arrays.first().cloned() else { return Ok(Datum::Null) };
-        let length = u32::try_from(self.arrays.len()).map_err(|_| too_long())?;
+        let length = self.arrays.len() as u32;
         let dimensions = [(length, 1)].into_iter().chain(first.dimensions.iter().copied()).collect();
         let elements = self.arrays.drain(..).flat_map(|array| array.elements.clone()).collect();
         Ok(Datum::Array(Arc::new(Array { element: first.element, dimensions, elements })))

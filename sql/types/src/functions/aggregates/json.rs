@@ -10,11 +10,13 @@ use serde_json::Value;
 
 use super::super::json_build::{key, to_jsonb, write_json};
 use super::super::{AggregateFunction, AggregateState, EvalContext};
-use super::aggregate;
+use super::{MAX_RESULT_BYTES, aggregate, check_size};
 use crate::error::{Result, SqlError, SqlState};
 use crate::types::{BaseType, DataType, Datum, json};
 
 const ANY: DataType = DataType::new(BaseType::Any);
+/// A `jsonb` document takes many times its stored size in memory, and PostgreSQL stores up to 256 MiB.
+const MAX_DOCUMENT_BYTES: usize = 4 * MAX_RESULT_BYTES;
 
 /// json_agg: text grows as rows come; nothing seen is NULL.
 struct List(String, DataType);
@@ -35,7 +37,7 @@ impl AggregateState for List {
             }
         }
         write_json(context, &args[0], self.1, &mut self.0)?;
-        Ok(())
+        check_size(self.0.len(), MAX_RESULT_BYTES)
     }
 
     fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
@@ -65,7 +67,7 @@ impl AggregateState for Object {
         json::quote(&name, &mut self.0);
         self.0.push_str(" : ");
         write_json(context, &args[1], self.1[1], &mut self.0)?;
-        Ok(())
+        check_size(self.0.len(), MAX_RESULT_BYTES)
     }
 
     fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
@@ -104,7 +106,7 @@ impl AggregateState for Elements {
         let item = to_jsonb(context, &args[0], self.data_type)?;
         self.bytes += json::heap_bytes(&item);
         self.items.get_or_insert_default().push(item);
-        Ok(())
+        check_size(self.bytes, MAX_DOCUMENT_BYTES)
     }
 
     fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
@@ -133,7 +135,7 @@ impl AggregateState for Members {
         let pair = (name, to_jsonb(context, &args[1], self.types[1])?);
         self.bytes += pair.0.len() + 24 + json::heap_bytes(&pair.1);
         self.pairs.get_or_insert_default().push(pair);
-        Ok(())
+        check_size(self.bytes, MAX_DOCUMENT_BYTES)
     }
 
     fn finish(&mut self, _: &EvalContext) -> Result<Datum> {

@@ -6,9 +6,23 @@ pub(super) mod json;
 pub mod ordered_set;
 pub(super) mod ranges;
 pub(super) mod statistics;
+#[cfg(test)]
+mod tests;
 
 use super::{AggregateFunction, AggregateState};
+use crate::error::{Result, SqlError, SqlState};
 use crate::types::DataType;
+
+/// The most memory of a result. It is one value and cannot spill. PostgreSQL has the same limit for the stored size of a value.
+const MAX_RESULT_BYTES: usize = if cfg!(test) { 1 << 20 } else { 1 << 30 };
+
+/// 54000 for a result of more than `most_bytes`.
+fn check_size(bytes: usize, most_bytes: usize) -> Result<()> {
+    if bytes <= most_bytes {
+        return Ok(());
+    }
+    Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, format!("aggregate result exceeds {most_bytes} bytes")))
+}
 
 pub(super) const fn aggregate(
     name: &'static str,

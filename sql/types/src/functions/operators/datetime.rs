@@ -204,12 +204,21 @@ fn negate_interval(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     }
 }
 
-/// An interval times a factor. What is left over of months goes into days (of 30 to a month), what is left
-/// over of days into the time, as in Postgres.
+/// An interval times a factor.
 pub fn scale_interval(value: &Interval, factor: f64) -> Result<Interval> {
+    map_interval(value, |field| field * factor)
+}
+
+/// An interval divided by a number other than zero. A product with the reciprocal would round: 49 months by 49 would be 30 days.
+pub fn divide_interval(value: &Interval, divisor: f64) -> Result<Interval> {
+    map_interval(value, |field| field / divisor)
+}
+
+/// Scales each field. Fractions of months go into days (30 to a month), and fractions of days into the time, as in Postgres.
+fn map_interval(value: &Interval, scale: impl Fn(f64) -> f64) -> Result<Interval> {
     let in_range = |number: f64, limit: f64| number.is_finite() && number.abs() < limit;
-    let months = f64::from(value.months) * factor;
-    let days = f64::from(value.days) * factor;
+    let months = scale(value.months.into());
+    let days = scale(value.days.into());
     if !in_range(months, 2_147_483_648.0) || !in_range(days, 2_147_483_648.0) {
         return Err(interval_out_of_range());
     }
@@ -222,7 +231,7 @@ pub fn scale_interval(value: &Interval, factor: f64) -> Result<Interval> {
         total_days += (seconds / 86_400.0).trunc();
         seconds -= (seconds / 86_400.0).trunc() * 86_400.0;
     }
-    let microseconds = (value.microseconds as f64 * factor + seconds * 1e6).round_ties_even();
+    let microseconds = (scale(value.microseconds as f64) + seconds * 1e6).round_ties_even();
     if !in_range(total_days, 2_147_483_648.0) || !in_range(microseconds, 9.223_372_036_854_775e18) {
         return Err(interval_out_of_range());
     }
@@ -243,7 +252,7 @@ fn interval_divided(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
         [Datum::Interval(_), Datum::Float8(divisor)] if *divisor == 0.0 => {
             Err(SqlError::new(SqlState::DIVISION_BY_ZERO, "division by zero"))
         }
-        [Datum::Interval(value), Datum::Float8(divisor)] => scale_interval(value, 1.0 / divisor).map(interval),
+        [Datum::Interval(value), Datum::Float8(divisor)] => divide_interval(value, *divisor).map(interval),
         _ => Err(mistyped("/", args)),
     }
 }
