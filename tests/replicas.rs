@@ -41,10 +41,12 @@ async fn replicas_follow_data_and_schema() {
         .batch_execute("CREATE TABLE t (a int PRIMARY KEY, b text); INSERT INTO t VALUES (1, 'x')")
         .await
         .expect("DDL");
+    primary.batch_execute("COPY (VALUES (2, 'y')) TO 'store://rows'").await.expect("an export");
     catch_up(&primary, &replica).await;
     assert_eq!(number(&replica, "SELECT count(*) FROM t WHERE b = 'x'").await, 1);
     for (statement, expected) in [
         ("INSERT INTO t VALUES (2, 'y')", "25006"),
+        ("COPY t FROM 'store://rows'", "25006"),
         ("CREATE TABLE u (a int)", "25006"),
         ("SELECT * FROM t FOR UPDATE", "25006"),
         ("BEGIN READ WRITE", "0A000"),

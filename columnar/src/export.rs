@@ -36,8 +36,14 @@ impl ExportedObject {
     }
 }
 
+/// 58030. The store's own message names its directory or address, so it goes to the log only.
+pub(crate) fn store_failed(message: &str, error: &ObjectError) -> SqlError {
+    tracing::warn!(%error, "COPY {message}");
+    SqlError::new(SqlState::IO_ERROR, message).with_hint("The server's log has the reason.")
+}
+
 fn failed(error: ObjectError) -> SqlError {
-    SqlError::new(SqlState::IO_ERROR, format!("could not write to the object store: {error}"))
+    store_failed("could not write to the object store", &error)
 }
 
 impl ExportFile for ExportedObject {

@@ -1,7 +1,8 @@
 //! The form of a column: the type of the array that holds it. Each segment has its own.
 //!
 //! A segment has the narrowest form that holds its values, so one NaN or one more fractional digit makes [`BYTES`] of that segment alone.
-//! A scan or a merge converts the segments that it reads to one form. Nothing of that is kept.
+//! A scan or a merge converts the segments that it reads to one form. Nothing of that is kept. An aggregate reads the odd segments
+//! with a scan of their own (`translate/split`).
 
 #[cfg(test)]
 mod tests;

@@ -37,6 +37,7 @@ use crate::fragments::Peers;
 use crate::join_filters::push_down;
 use crate::operator_memory::OperatorMemory;
 use crate::result::{PartResult, ResultLimits};
+use crate::scan::ScanExec;
 use crate::streaming::FRUGAL_BATCH_ROWS;
 use crate::tables::{Tables, UPKEEP_EVERY};
 use crate::translate::{Source, Translator};
@@ -249,9 +250,13 @@ impl ColumnarPart {
         if translator.is_frugal {
             translator.seen.push("run again with operators that spill".to_owned());
         }
-        if spilled > 0 {
-            translator.seen.push(format!("{spilled} bytes spilled"));
-        }
+        let counts = [
+            (widened_rows(&operators), "rows converted to bytes"),
+            (translator.computed_by_rows.load(Ordering::Relaxed), "values computed row by row"),
+            (spilled, "bytes spilled"),
+        ];
+        let counts = counts.into_iter().filter(|(count, _)| *count > 0);
+        translator.seen.extend(counts.map(|(count, unit)| format!("{count} {unit}")));
         *self.outcome.lock() = translator.seen.join("; ");
         Ok(result)
     }
@@ -261,6 +266,12 @@ impl ColumnarPart {
 fn spilled_bytes(operator: &Arc<dyn ExecutionPlan>) -> usize {
     let own = operator.metrics().and_then(|metrics| metrics.spilled_bytes());
     own.unwrap_or(0) + operator.children().into_iter().map(spilled_bytes).sum::<usize>()
+}
+
+/// The rows that scans convert because other segments have odd values.
+fn widened_rows(operator: &Arc<dyn ExecutionPlan>) -> usize {
+    let own = operator.downcast_ref::<ScanExec>().map_or(0, ScanExec::widened_rows);
+    own + operator.children().into_iter().map(widened_rows).sum::<usize>()
 }
 
 impl Part for ColumnarPart {

@@ -4,6 +4,7 @@
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use arrow::array::{ArrayRef, RecordBatch};
 use arrow::datatypes::{DataType, Schema};
@@ -26,6 +27,8 @@ pub(crate) struct RowFunction {
     types: Arc<[sql::types::DataType]>,
     result: DataType,
     memo: Arc<Memo>,
+    /// Counts the runs of the program.
+    computed: Arc<AtomicUsize>,
 }
 
 impl RowFunction {
@@ -33,12 +36,21 @@ impl RowFunction {
         program: RowExpr,
         arguments: Vec<(Physical, sql::types::DataType)>,
         result: DataType,
+        computed: Arc<AtomicUsize>,
     ) -> RowFunction {
         let (arguments, types): (Vec<_>, Vec<_>) = arguments.into_iter().unzip();
-        RowFunction { program: Arc::new(program), arguments, types: types.into(), result, memo: Arc::default() }
+        RowFunction {
+            program: Arc::new(program),
+            arguments,
+            types: types.into(),
+            result,
+            memo: Arc::default(),
+            computed,
+        }
     }
 
     fn results(&self, arrays: &[ArrayRef], rows: usize) -> Result<ArrayRef> {
+        self.computed.fetch_add(rows, Ordering::Relaxed);
         let (mut results, mut values) = (Builder::new(&self.result), Row::with_capacity(arrays.len()));
         self.program.run(|compute| {
             (0..rows).try_for_each(|row| {

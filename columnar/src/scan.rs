@@ -1,5 +1,7 @@
 //! Reads the live rows of a copy's segments and patches, as far as they pass filters.
 
+mod odd;
+
 use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::RangeInclusive;

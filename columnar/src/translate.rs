@@ -13,13 +13,14 @@ mod join;
 mod paths;
 mod scan;
 mod sort;
+mod split;
 mod time;
 mod window;
 
 use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use arrow::datatypes::SchemaRef;
 use datafusion_common::DataFusionError;
@@ -85,8 +86,11 @@ pub(crate) struct Translator<'s> {
     pub(crate) is_frugal: bool,
     /// The plan has such a faster one, or a large sort, which needs less memory then.
     pub(crate) can_be_frugal: bool,
+    /// Counts the values that the row engine computes for the operators.
+    pub(crate) computed_by_rows: Arc<AtomicUsize>,
     /// A column that is read has an infinite date or timestamp, whose fields only the row engine can compute.
     reads_odd_times: bool,
+    split: Option<split::Split>,
     /// The CTEs in scope, by their ids.
     ctes: HashMap<usize, cte::Reference>,
     inlines_ctes: bool,
@@ -225,7 +229,9 @@ impl<'s> Translator<'s> {
             has_ended: Arc::default(),
             is_frugal: false,
             can_be_frugal: false,
+            computed_by_rows: Arc::default(),
             reads_odd_times: false,
+            split: None,
             ctes: HashMap::new(),
             inlines_ctes: false,
             rank_limit: None,

@@ -59,3 +59,30 @@ fn statements_that_write_read_by_columns() {
         assert_eq!(plan.contains("Custom Scan (Columnar)"), is_columnar, "{plan}");
     }
 }
+
+#[test]
+fn statements_that_write_choose_their_engine_by_cost() {
+    let directory = tempfile::tempdir().unwrap();
+    let server = server_with(&Arc::default(), directory.path(), (MUCH, MUCH), None);
+    let session = &mut connect(&server);
+    run(session, &TABLES.replace("12000", "1400"));
+    for (query, expected, is_columnar) in [
+        ("SELECT count(*) FROM s a JOIN s b USING (kind)", "280000", true),
+        ("SELECT count(*) FROM s WHERE id < 9", "8", false),
+    ] {
+        for statements in [
+            format!("CREATE TABLE r (pairs bigint); INSERT INTO r {query}"),
+            format!("CREATE TABLE r AS {query}"),
+            format!("CREATE MATERIALIZED VIEW r AS {query} WITH NO DATA; REFRESH MATERIALIZED VIEW r"),
+        ] {
+            // A new table has no copy until a statement reads it by columns.
+            run(session, "DROP TABLE IF EXISTS s; CREATE TABLE s AS TABLE t; ANALYZE s");
+            let oid: u32 = run(session, "SELECT 's'::regclass::oid")[0].parse().unwrap();
+            run(session, "BEGIN");
+            assert_eq!(run(session, &format!("{statements}; TABLE r")), [expected], "{statements}");
+            run(session, "ROLLBACK");
+            let has_copy = server.columnar_tables().iter().any(|table| table.oid == oid && table.rows > 0);
+            assert_eq!(has_copy, is_columnar, "{statements}");
+        }
+    }
+}

@@ -6,7 +6,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use arrow::array::{ArrayRef, ArrowPrimitiveType, AsArray};
+use arrow::array::{ArrayRef, ArrowPrimitiveType, AsArray, BooleanArray};
 use arrow::compute::try_binary;
 use arrow::datatypes::{DataType, Date32Type, Decimal128Type, Int32Type, TimeUnit, TimestampMicrosecondType};
 use datafusion_common::Result;
@@ -166,6 +166,19 @@ pub(crate) fn date_of(timestamp: Physical) -> Physical {
 #[inline]
 fn midnight_of(days: i64) -> Option<i64> {
     days.checked_mul(DAY_US).filter(|us| from_arrow(*us).is_some())
+}
+
+/// Whether dates or timestamps are infinite, or otherwise out of the kernels' range.
+pub(crate) fn is_odd(time: Physical) -> Physical {
+    Function::total("is an odd time", vec![time], DataType::Boolean, |arrays| {
+        Ok(Arc::new(match arrays[0].as_primitive_opt::<Date32Type>() {
+            Some(dates) => BooleanArray::from_unary(dates, |days| midnight_of(days.into()).is_none()),
+            None => {
+                let times = arrays[0].as_primitive::<TimestampMicrosecondType>();
+                BooleanArray::from_unary(times, |us| from_arrow(us).is_none())
+            }
+        }))
+    })
 }
 
 /// The cast of a date to a timestamp.

@@ -10,6 +10,8 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 
+use crate::export::store_failed;
+
 /// An object that is being imported.
 pub(super) struct Object {
     store: ObjectStore,
@@ -22,7 +24,7 @@ pub(super) struct Object {
 }
 
 pub(super) fn failed(error: ObjectError) -> SqlError {
-    SqlError::new(SqlState::IO_ERROR, format!("could not read from the object store: {error}"))
+    store_failed("could not read from the object store", &error)
 }
 
 impl Object {
@@ -59,7 +61,8 @@ impl Object {
                 return Ok(tail.slice(start as usize..(start + range.end - range.start) as usize));
             }
             let _permit = this.requests.acquire().await;
-            this.store.read(&this.object, range).await.map_err(failed)
+            let replaced = || SqlError::new(SqlState::IO_ERROR, "the object was replaced while it was being read");
+            this.store.read(&this.object, range).await.map_err(failed)?.ok_or_else(replaced)
         }))
     }
 }

@@ -21,7 +21,11 @@ struct Bed {
 
 impl Bed {
     fn new(statements: &str) -> Bed {
-        let (directory, objects) = (tempfile::tempdir().unwrap(), ObjectStore::memory(RetryPolicy::none()));
+        Bed::over(ObjectStore::memory(RetryPolicy::none()), statements)
+    }
+
+    fn over(objects: ObjectStore, statements: &str) -> Bed {
+        let directory = tempfile::tempdir().unwrap();
         let path = directory.path().to_owned();
         let server = Server::open(Arc::new(MemoryStore::default()), path.clone(), Arc::new(|| 0)).unwrap();
         let hash_memory = server.hash_memory.clone();
@@ -140,15 +144,17 @@ fn exports_come_back_in_every_format() {
 
 #[test]
 fn bad_files_are_named_with_row_and_column() {
-    let mut bed =
-        Bed::new("CREATE DOMAIN small AS int CHECK (VALUE < 100); CREATE TABLE t (id int PRIMARY KEY, n small)");
+    let mut bed = Bed::new(
+        "CREATE DOMAIN small AS int NOT NULL CHECK (VALUE < 100); CREATE TABLE t (id int PRIMARY KEY, n small)",
+    );
     bed.put("1.csv", "id,n\n1,1\n2,2\n\\.\n\"ignored");
     let good = parquet_of(vec![("n", integers(&[1, 2])), ("id", integers(&[1, 2]))]);
     bed.put("1.parquet", &good);
     for (content, state, place) in [
         ("id,n\n3,3\n4,x\n", "22P02", "line 3, column n: \"x\""),
         ("id,n\n3,3\n2,4\n5,5", "23505", "line 3"),
-        ("id,n\n3,100\n", "23514", "line 2: \"3,100\""),
+        ("id,n\n3,100\n", "23514", "line 2, column n: \"100\""),
+        ("id,n\n3,\n", "23502", "line 2, column n: null input"),
         ("id,n\n3,3\n4,\"4\n", "22P04", "line 3"),
         ("n,id\n", "22P04", "line 1: \"n,id\""),
     ] {
@@ -166,6 +172,7 @@ fn bad_files_are_named_with_row_and_column() {
     damaged[4..12].fill(0xff);
     for (content, state, place) in [
         (with_n(integers(&[3, 4, 1 << 40])), "22003", "row 3, column n"),
+        (with_n(integers(&[3, 100, 5])), "23514", "row 2, column n"),
         (with_n(Arc::new(StringArray::from(vec!["3", "x", "5"]))), "22P02", "row 2, column n"),
         (
             with_n(Arc::new(ListArray::from_iter_primitive::<Int32Type, _, _>([Some([Some(1)]); 3]))),
@@ -193,6 +200,38 @@ fn bad_files_are_named_with_row_and_column() {
 }
 
 #[test]
+fn a_page_that_does_not_match_its_checksum_is_refused() {
+    let mut bed = Bed::new("CREATE TABLE t (note text)");
+    let mut file = include_bytes!("fixtures/checksums.parquet").to_vec();
+    bed.put("good", &file);
+    let at = file.windows(6).position(|bytes| bytes == b"intact").unwrap();
+    file[at] = b'I';
+    bed.put("bad", &file);
+    bed.fails("FROM 'store://bad' (FORMAT parquet)", "22P04", "COPY t, file \"bad\", row 1, column note");
+    assert_eq!(bed.run("COPY t FROM 'store://good' (FORMAT parquet); TABLE t"), ["intact"]);
+}
+
+#[test]
+fn errors_do_not_show_the_directory_of_the_store() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().to_str().unwrap();
+    let objects = ObjectStore::open(&format!("file://{path}"), RetryPolicy::none()).unwrap();
+    let mut bed = Bed::over(objects, "CREATE TABLE t (id int)");
+    bed.put("file", "1\n");
+    std::os::unix::fs::symlink("loop", directory.path().join("exports/loop")).unwrap();
+    for (rest, state) in [
+        ("FROM 'store://file/below'", "58P01"),
+        ("FROM 'store://file/below/*'", "58P01"),
+        (&format!("FROM 'store://{}'", "long".repeat(100)), "58P01"),
+        ("FROM 'store://loop'", "58030"),
+        ("TO 'store://file/below'", "58030"),
+    ] {
+        let error = try_run(&mut bed.session, &format!("COPY t {rest}")).expect_err(rest);
+        assert!(error.state().0 == state && !format!("{error:?}").contains(path), "{rest}: {error:?}");
+    }
+}
+
+#[test]
 fn progress_is_shown_until_the_statement_ends() {
     let mut bed = Bed::new(
         "CREATE TABLE t (id int); CREATE TABLE seen (progress text);
@@ -216,9 +255,9 @@ fn an_object_that_is_replaced_is_not_read_further() {
     let bed = Bed::new("SELECT");
     bed.put("a", "1111");
     let object = block_on(bed.objects.find("exports/a")).unwrap();
-    assert_eq!(block_on(bed.objects.read(&object, 0..2)).unwrap(), "11");
+    assert_eq!(block_on(bed.objects.read(&object, 0..2)).unwrap().unwrap(), "11");
     bed.put("a", "2222");
-    assert!(matches!(block_on(bed.objects.read(&object, 2..4)), Err(ObjectError::Permanent { .. })));
+    assert_eq!(block_on(bed.objects.read(&object, 2..4)), Ok(None));
 }
 
 #[test]

@@ -3,6 +3,7 @@
 //! Grouping sets are made of the groups of all keys together: the state of each of these counts for one group of each set.
 
 use std::collections::BTreeSet;
+use std::mem::take;
 use std::sync::Arc;
 
 use arrow::array::{ArrayRef, Int32Array, RecordBatch, new_null_array};
@@ -18,7 +19,7 @@ use sql::plan::{AggregateCall, Expr, Plan};
 
 use super::calls::Calls;
 use super::expression::{is_not_null, only_if};
-use super::forms::type_of;
+use super::forms::{Operand, type_of};
 use super::{FEW_ROWS, Output, Physical, Piece, Translator, column, columns_of, gathered, projected, untranslated};
 use crate::aggregates::Primitive;
 use crate::fragments::GatherExec;
@@ -28,6 +29,7 @@ use crate::streaming::StreamingExec;
 const SMALL_GROUP_ROWS: f64 = 16.0;
 
 /// Grouping keys and aggregates of an operator.
+#[derive(Clone, Copy)]
 pub(super) struct Grouping<'p> {
     pub(super) keys: &'p [Expr],
     pub(super) aggregates: &'p [AggregateCall],
@@ -37,15 +39,54 @@ pub(super) struct Grouping<'p> {
 
 type Functions = Vec<Arc<AggregateFunctionExpr>>;
 
+/// The translated input, keys and calls of an operator.
+pub(super) struct Groups {
+    input: Arc<dyn ExecutionPlan>,
+    /// The values that it groups by, and their keys.
+    pub(super) values: Vec<Operand>,
+    by: PhysicalGroupBy,
+    pub(super) calls: Calls,
+    /// The wanted columns of the plan, as expressions over the keys and calls.
+    results: Vec<(usize, Physical)>,
+    /// For each of these, the calls that it has added.
+    pub(super) uses: Vec<(usize, Vec<usize>)>,
+}
+
+impl Groups {
+    /// The groups of each thread: the keys, then a state for each call.
+    pub(super) fn partial(&self) -> Result<Arc<dyn ExecutionPlan>> {
+        let (input, schema) = (self.input.clone(), self.input.schema());
+        let (functions, filters) = functions(&self.calls, &schema)?;
+        let partial =
+            AggregateExec::try_new(AggregateMode::Partial, self.by.clone(), functions, filters, input, schema);
+        Ok(Arc::new(partial.map_err(untranslated)?))
+    }
+}
+
 impl Translator<'_> {
     pub(super) fn aggregate(
         &mut self,
         plan: &Plan,
         input: &Plan,
-        Grouping { keys, aggregates, sets }: Grouping<'_>,
+        grouping: Grouping<'_>,
         wanted: &BTreeSet<usize>,
     ) -> Result<Piece> {
         self.divide(plan, wanted)?;
+        let (groups, ordinary) = self.split_groups((plan, input), |this| this.groups(input, grouping, wanted))?;
+        let is_fragment = self.divided_at(plan).is_some_and(|divided| divided.others.is_none());
+        let operator = self.grouped(&groups, ordinary, grouping.sets, (plan, input.rows))?;
+        match is_fragment {
+            true => Ok(Piece { operator, outputs: vec![Output::Left; plan.columns.len()] }),
+            false => projected(operator, groups.results, plan.columns.len()),
+        }
+    }
+
+    fn groups(
+        &mut self,
+        input: &Plan,
+        Grouping { keys, aggregates, sets }: Grouping<'_>,
+        wanted: &BTreeSet<usize>,
+    ) -> Result<Groups> {
         let mut needed = BTreeSet::new();
         keys.iter().for_each(|key| columns_of(key, &mut needed));
         for call in wanted.range(keys.len()..).map(|index| &aggregates[index - keys.len()]) {
@@ -62,7 +103,7 @@ impl Translator<'_> {
         }
         fields.extend(sets.map(|_| set_field()));
         let mut calls = Calls::new(schema, fields);
-        let mut results = Vec::new();
+        let (mut results, mut uses) = (Vec::new(), Vec::new());
         for index in wanted.iter().copied() {
             let result = match values.get(index) {
                 None => self.aggregate_call(&aggregates[index - keys.len()], &piece.outputs, &mut calls)?,
@@ -74,43 +115,41 @@ impl Translator<'_> {
                 }
             };
             results.push((index, result));
+            uses.push((index, take(&mut calls.added)));
         }
         if keys.is_empty() && calls.calls.is_empty() {
             calls.count(None, &None)?;
+            uses.push((aggregates.len(), take(&mut calls.added)));
         }
-        let is_fragment = self.divided_at(plan).is_some_and(|divided| divided.others.is_none());
-        let operator = self.grouped(piece.operator, groups, (&calls, sets), (plan, input.rows))?;
-        match is_fragment {
-            true => Ok(Piece { operator, outputs: vec![Output::Left; plan.columns.len()] }),
-            false => projected(operator, results, plan.columns.len()),
-        }
+        Ok(Groups { input: piece.operator, values, by: PhysicalGroupBy::new_single(groups), calls, results, uses })
     }
 
+    /// `ordinary`: more partial groups, if `groups` has only the segments with odd values.
     fn grouped(
         &mut self,
-        input: Arc<dyn ExecutionPlan>,
-        groups: Vec<(Physical, String)>,
-        (calls, sets): (&Calls, Option<&[Vec<usize>]>),
+        groups: &Groups,
+        ordinary: Option<Arc<dyn ExecutionPlan>>,
+        sets: Option<&[Vec<usize>]>,
         (plan, input_rows): (&Plan, f64),
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        let schema = input.schema();
-        let (functions, filters) = functions(calls, &schema)?;
-        let by = PhysicalGroupBy::new_single(groups);
+        let (input, by, schema) = (groups.input.clone(), groups.by.clone(), groups.input.schema());
+        let (functions, filters) = functions(&groups.calls, &schema)?;
         let keys = by.expr().len();
         let are_few = keys == 0 || plan.rows <= FEW_ROWS || self.partitions == 1;
         let divided = self.divided_at(plan).map(|divided| divided.finish());
         // Keys that are expressions would be computed twice.
         let are_columns = by.expr().iter().all(|(key, _)| key.children().is_empty());
-        if !are_few && are_columns && divided.is_none() && sets.is_none() && input_rows < plan.rows * SMALL_GROUP_ROWS {
+        let has_all_rows = divided.is_none() && ordinary.is_none();
+        if !are_few && are_columns && has_all_rows && sets.is_none() && input_rows < plan.rows * SMALL_GROUP_ROWS {
             let by_key = Partitioning::Hash(by.input_exprs(), self.partitions);
             let spread = Arc::new(RepartitionExec::try_new(input, by_key).map_err(untranslated)?);
             let all = AggregateExec::try_new(AggregateMode::SinglePartitioned, by, functions, filters, spread, schema);
             return Ok(Arc::new(all.map_err(untranslated)?));
         }
-        let partial = AggregateMode::Partial;
-        let first =
-            AggregateExec::try_new(partial, by.clone(), functions.clone(), filters.clone(), input, schema.clone());
-        let first: Arc<dyn ExecutionPlan> = Arc::new(first.map_err(untranslated)?);
+        let first = match ordinary {
+            Some(ordinary) => self.reunited(ordinary, groups.partial()?),
+            None => groups.partial()?,
+        };
         let first = match divided {
             Some(Some(others)) => Arc::new(GatherExec::new(first, others)),
             // The compute that asks joins them.

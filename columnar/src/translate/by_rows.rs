@@ -49,7 +49,8 @@ impl Translator<'_> {
     pub(super) fn by_rows(&self, expr: &Expr, outputs: &[Output], schema: &SchemaRef) -> Result<Physical> {
         let (result, mut expr, mut arguments) = (result_form(expr.data_type())?, expr.clone(), Arguments::new());
         self.over_arguments(&mut expr, false, outputs, schema, &mut arguments)?;
-        Ok(Arc::new(RowFunction::new(RowExpr::new(&expr, self.eval())?, arguments, result)))
+        let program = RowExpr::new(&expr, self.eval())?;
+        Ok(Arc::new(RowFunction::new(program, arguments, result, self.computed_by_rows.clone())))
     }
 
     /// Numbers the columns that an expression reads anew, and puts in what is the same for all rows. `is_operand`: of a call or cast.

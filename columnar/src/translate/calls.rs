@@ -40,11 +40,13 @@ pub(super) struct Calls {
     /// The operator's columns: some that are given, then one for each call.
     fields: Vec<Field>,
     pub(super) calls: Vec<Call>,
+    /// The position in `calls` that each addition has got.
+    pub(super) added: Vec<usize>,
 }
 
 impl Calls {
     pub(super) fn new(input: SchemaRef, fields: Vec<Field>) -> Calls {
-        Calls { input, fields, calls: Vec::new() }
+        Calls { input, fields, calls: Vec::new(), added: Vec::new() }
     }
 
     /// The operator's columns so far.
@@ -78,6 +80,7 @@ impl Calls {
             self.calls.push(call);
             self.calls.len() - 1
         });
+        self.added.push(at);
         Ok(column(&self.schema(), given + at))
     }
 
@@ -203,7 +206,9 @@ impl Translator<'_> {
             (Intrinsic::Average, Some(float), _) => {
                 let sum = calls.add(Primitive::Sum(sql::types::DataType::FLOAT8), &[&float], filter)?;
                 let count = cast_to(calls.count(Some(&value.expr), filter)?, &DataType::Int64, &DataType::Float64);
-                return Ok(float::arithmetic(Intrinsic::Divide, vec![sum, count]));
+                // The average of negative zeros is positive.
+                let sum = float::arithmetic(Intrinsic::Add, vec![sum, literal(ScalarValue::Float64(Some(0.0)))]);
+                return Ok(sum.and_then(|sum| float::arithmetic(Intrinsic::Divide, vec![sum, count])));
             }
             (Intrinsic::Average, ..) if is_interval => {
                 finish::mean_interval([calls.sum(value, filter)?, calls.count(Some(&value.expr), filter)?])

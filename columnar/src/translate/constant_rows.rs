@@ -25,6 +25,7 @@ use crate::values::{BYTES, Builder};
 /// With more rows, or larger ones, the part runs in the row engine.
 const MOST_ROWS: usize = 1 << 16;
 const MOST_BYTES: usize = 16 << 20;
+const TOO_MANY: &str = "VALUES or a function has too many rows";
 
 fn rows_of(plan: &Plan, context: &ExecContext) -> Result<Vec<Row>> {
     let prepared = Arc::new(Prepared::new(Arc::new(plan.clone()), &context.eval)?);
@@ -33,7 +34,7 @@ fn rows_of(plan: &Plan, context: &ExecContext) -> Result<Vec<Row>> {
     while execution.next(&mut row).map_err(|error| withheld(error.state()))? {
         bytes += row_bytes(&row);
         if rows.len() == MOST_ROWS || bytes > MOST_BYTES {
-            return Err(refused("VALUES or a function has too many rows"));
+            return Err(refused(TOO_MANY));
         }
         rows.push(std::mem::take(&mut row));
     }
@@ -44,6 +45,7 @@ impl Translator<'_> {
     pub(super) fn constant_rows(&self, plan: &Plan, wanted: &BTreeSet<usize>) -> Result<Piece> {
         let rows = match &self.source {
             _ if reads_outer_cte(plan) => return Err(refused("a subquery that reads a CTE")),
+            _ if plan.rows > MOST_ROWS as f64 => return Err(refused(TOO_MANY)),
             Source::Nothing => Vec::new(),
             Source::Tables { context, .. } => rows_of(plan, context)?,
         };

@@ -12,6 +12,7 @@ use sql::error::{Result, SqlError};
 use sql::plan::{Expr, Node, Plan, ScanOutput};
 
 use super::paths::{document, path_field, path_of};
+use super::split::Split;
 use super::{Output, Physical, Piece, Source, Translator, column, conjuncts, untranslated};
 use crate::bounds::are_of_nulls;
 use crate::column_id::ColumnId;
@@ -92,8 +93,16 @@ impl Translator<'_> {
         let mut filter = filter.clone();
         filter.iter_mut().try_for_each(|filter| columns.add_filter(filter))?;
         self.reads.push((table.clone(), columns.ids.clone()));
-        let mut operator: Arc<dyn ExecutionPlan> = match &self.source {
-            Source::Nothing => {
+        let is_split = |split: &&mut Split| std::ptr::eq(split.scan, plan);
+        let ordinary = self.split.as_mut().filter(is_split).and_then(|split| split.ordinary.take());
+        let mut operator: Arc<dyn ExecutionPlan> = match (&self.source, ordinary) {
+            (_, Some(input)) => {
+                self.reads_odd_times |= input.has_odd_times();
+                let schema = columns.schema(|at, of| input.narrowest_form(at, of))?;
+                let input = input.in_forms(&schema, self.filters(filter.as_ref(), &schema)?).map_err(untranslated)?;
+                Arc::new(ScanExec::new(input, self.partitions))
+            }
+            (Source::Nothing, None) => {
                 let schema = columns.schema(|_, of| usual_form(of))?;
                 let filters = self.filters(filter.as_ref(), &schema)?;
                 // Without a cheaper filter before them, about half of the row engine's work in this scan remains.
@@ -103,18 +112,22 @@ impl Translator<'_> {
                 let kept = Schema::new(&schema.fields()[..columns.kept]);
                 Arc::new(EmptyExec::new(Arc::new(kept)).with_partitions(self.partitions))
             }
-            Source::Tables { tables, context, waits, .. } => {
+            (Source::Tables { tables, context, waits, .. }, None) => {
                 let copy = tables.get(table, &columns.ids, (context, *waits))?;
                 let places: Vec<usize> = columns.ids.iter().map(|id| copy.layout.place(id)).collect();
                 self.reads_odd_times |=
                     copy.all().any(|masked| places.iter().any(|place| has_odd_times(&masked.segment.bounds[*place])));
                 let divided = self.divided.as_ref().filter(|divided| std::ptr::eq(divided.scan, plan));
-                let input = self.input(&copy, &columns, filter.as_ref(), divided.map(|divided| &divided.ranges[..]))?;
+                let mut input =
+                    self.input(&copy, &columns, filter.as_ref(), divided.map(|divided| &divided.ranges[..]))?;
                 let (segments, changed) = (copy.segments.len(), copy.changed_rows());
                 let (name, skipped, bytes) = (&table.name, input.skipped, input.bytes());
                 self.seen.push(format!(
                     "{name}: {segments} segments, {skipped} skipped, {changed} changed rows, {bytes} bytes"
                 ));
+                if let Some(split) = self.split.as_mut().filter(is_split) {
+                    split.ordinary = input.take_ordinary();
+                }
                 Arc::new(ScanExec::new(input, self.partitions))
             }
         };

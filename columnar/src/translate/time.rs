@@ -1,6 +1,10 @@
 //! Functions, arithmetic and casts of dates and timestamps.
 
+use std::sync::Arc;
+
 use arrow::datatypes::{DataType, SchemaRef};
+use datafusion_expr::Operator;
+use datafusion_physical_expr::expressions::CaseExpr;
 use sql::error::Result;
 use sql::functions::{EvalContext, FunctionRef, Intrinsic, unit_name};
 use sql::plan::Expr;
@@ -9,9 +13,9 @@ use sql::types::datetime::{
 };
 use sql::types::{BaseType, Datum, Interval};
 
-use super::expression::exprs_of;
+use super::expression::{exprs_of, joined};
 use super::forms::Operand;
-use super::{Output, Physical, Translator};
+use super::{Output, Physical, Translator, untranslated};
 use crate::function::number;
 use crate::function::time::{self, DayCache, EPOCH_US, Shift, TIMESTAMP, in_range};
 
@@ -128,8 +132,7 @@ impl Translator<'_> {
             let value = self.operand(value, outputs, schema)?;
             return Ok((value.form == TIMESTAMP).then(|| self.mapped_time(function, &unit, value, args)).flatten());
         }
-        let field = match value {
-            _ if self.reads_odd_times => None,
+        let (times, field) = match value {
             Expr::Call { function: inner, args: both, .. }
                 if unit == "epoch"
                     && inner.intrinsic() == Some(Intrinsic::Subtract)
@@ -138,11 +141,28 @@ impl Translator<'_> {
                         .all(|arg| matches!(arg.data_type().base, BaseType::Timestamp | BaseType::Timestamptz)) =>
             {
                 let both = self.operands(both, outputs, schema)?;
-                both.iter().all(|time| time.form == TIMESTAMP).then(|| time::seconds_between(exprs_of(&both)))
+                let times = exprs_of(&both);
+                (times.clone(), both.iter().all(|time| time.form == TIMESTAMP).then(|| time::seconds_between(times)))
             }
-            _ => self.field(function, &unit, self.operand(value, outputs, schema)?),
+            _ => {
+                let value = self.operand(value, outputs, schema)?;
+                (vec![value.expr.clone()], self.field(function, &unit, value))
+            }
         };
-        Ok(if intrinsic == Intrinsic::DatePart { field.map(number::to_float) } else { field })
+        let Some(field) = field else { return Ok(None) };
+        let (field, data_type) = match intrinsic {
+            Intrinsic::DatePart => (number::to_float(field), sql::types::DataType::FLOAT8),
+            _ if self.reads_odd_times => (number::to_bytes(field), sql::types::DataType::NUMERIC),
+            _ => return Ok(Some(field)),
+        };
+        if !self.reads_odd_times {
+            return Ok(Some(field));
+        }
+        // The row engine computes the odd rows only. Their fields may be infinite.
+        let call = Expr::Call { function: function.clone(), args: args.to_vec(), data_type };
+        let is_odd = joined(times.into_iter().map(time::is_odd).collect(), Operator::Or)?;
+        let branches = vec![(is_odd, self.by_rows(&call, outputs, schema)?)];
+        Ok(Some(Arc::new(CaseExpr::try_new(None, branches, Some(field)).map_err(untranslated)?)))
     }
 
     /// `date_trunc`, `date_bin` or AT TIME ZONE.

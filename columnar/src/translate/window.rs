@@ -178,6 +178,10 @@ impl Translator<'_> {
             let value = self.operand(&call.args[0], outputs, schema)?;
             Ok((Call::Nth(value.expr, self.frame(call, outputs, schema)?, nth), value.form))
         };
+        // The row engine checks the offsets also for functions that use no frame.
+        if [&call.frame.start, &call.frame.end].iter().any(|bound| matches!(bound, FrameBound::Offset { .. })) {
+            self.frame(call, outputs, schema)?;
+        }
         let (computed, result) = match &call.function {
             WindowFunction::RowNumber => (Call::Rank(Rank::RowNumber), DataType::Int64),
             WindowFunction::Rank => (Call::Rank(Rank::WithGaps), DataType::Int64),

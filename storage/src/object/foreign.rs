@@ -1,5 +1,7 @@
 //! Reads of objects that other programs write, and may replace at any time.
 
+use std::error::Error;
+use std::io::ErrorKind;
 use std::ops::Range;
 use std::sync::OnceLock;
 
@@ -31,12 +33,20 @@ impl ForeignObject {
     }
 }
 
+/// The error of a lookup. In a local directory, a name below a file or one that is too long is no object either.
+fn lookup_failed(key: &str, error: object_store::Error) -> ObjectError {
+    let mut causes = std::iter::successors(error.source(), |cause| (*cause).source());
+    match causes.find_map(|cause| Some(cause.downcast_ref::<std::io::Error>()?.kind())) {
+        Some(ErrorKind::NotADirectory | ErrorKind::InvalidFilename) => ObjectError::NotFound { key: key.to_owned() },
+        _ => ObjectError::from_get(key, error),
+    }
+}
+
 impl ObjectStore {
     /// The object with this key.
     pub async fn find(&self, key: &str) -> Result<ForeignObject, ObjectError> {
         let path = self.path(key)?;
-        let found =
-            self.retry.run(|| async { self.inner.head(&path).await.map_err(|e| ObjectError::from_get(key, e)) });
+        let found = self.retry.run(|| async { self.inner.head(&path).await.map_err(|e| lookup_failed(key, e)) });
         Ok(ForeignObject { key: key.to_owned(), bytes: found.await?.size, e_tag: OnceLock::new() })
     }
 
@@ -53,7 +63,7 @@ impl ObjectStore {
             while found.len() < limit
                 && let Some(object) = listed.next().await
             {
-                let object = object.map_err(|e| ObjectError::from_get(below, e))?;
+                let object = object.map_err(|e| lookup_failed(below, e))?;
                 let key = object.location.parts().skip(skip).collect::<Path>().to_string();
                 if test(&key) {
                     found.push(ForeignObject { key, bytes: object.size, e_tag: OnceLock::new() });
@@ -65,18 +75,17 @@ impl ObjectStore {
         self.retry.run(list).await
     }
 
-    /// Reads exactly `range`, which is not empty. [`ObjectError::Permanent`] if the object has been replaced.
-    pub async fn read(&self, object: &ForeignObject, range: Range<u64>) -> Result<Bytes, ObjectError> {
+    /// Reads exactly `range`, which is not empty. None if the object has been replaced.
+    pub async fn read(&self, object: &ForeignObject, range: Range<u64>) -> Result<Option<Bytes>, ObjectError> {
         let (key, path) = (&object.key, self.path(&object.key)?);
         let get = || async {
             let options = GetOptions { range: Some(GetRange::Bounded(range.clone())), ..Default::default() };
             let found = self.inner.get_opts(&path, options).await.map_err(|e| ObjectError::from_get(key, e))?;
             let e_tag = object.e_tag.get_or_init(|| found.meta.e_tag.clone());
             if found.meta.size != object.bytes || found.meta.e_tag != *e_tag || found.range != range {
-                let reason = "it was replaced while it was being read".to_owned();
-                return Err(ObjectError::Permanent { key: key.clone(), reason });
+                return Ok(None);
             }
-            found.bytes().await.map_err(|e| ObjectError::from_get(key, e))
+            found.bytes().await.map(Some).map_err(|e| ObjectError::from_get(key, e))
         };
         self.retry.run(get).await
     }
