@@ -299,7 +299,7 @@ impl Node {
         if !self.core.is_leader() {
             return Err(Box::new((self.not_leader(), reply)));
         }
-        if let Some(told) = self.leaves_first(command) {
+        if let Some(told) = self.refuses_removal(command).or_else(|| self.leaves_first(command)) {
             return Err(Box::new((told, reply)));
         }
         let (context, data) = command.encode();

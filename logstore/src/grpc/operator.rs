@@ -13,6 +13,8 @@ use crate::stream::Credentials;
 /// How often, and after which pause, a removal is repeated whose node has to let another one lead first.
 const HAND_OVER_ATTEMPTS: usize = 100;
 const HAND_OVER_PAUSE: Duration = Duration::from_millis(50);
+/// A live node is taken for silent for an instant now and then, so a refused removal is tried so many times more.
+const REFUSALS_REPEATED: u32 = 8;
 
 /// A node as its cluster's leader sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,14 +96,15 @@ impl Operator {
         finished(peer_client(&leader, &self.credentials.token)?.add_member(request).await)
     }
 
-    /// Removes a node. It loses its vote first, and before that its leadership.
+    /// Removes a node. It loses its vote first, and before that its leadership. Refused unless the others are a live majority.
     pub async fn remove(&self, node_id: u64) -> Result<(), LogError> {
-        let mut hands_over = false;
+        let (mut hands_over, mut refusals) = (false, 0);
         for _ in 0..HAND_OVER_ATTEMPTS {
             match self.remove_at_leader(node_id).await {
                 // Nothing was done: another node is about to lead.
                 Err(LogError::NotLeader { .. }) => hands_over = true,
                 Err(LogError::Unavailable { .. }) if hands_over => {}
+                Err(LogError::Invalid { .. }) if refusals < REFUSALS_REPEATED => refusals += 1,
                 outcome => return outcome,
             }
             tokio::time::sleep(HAND_OVER_PAUSE).await;

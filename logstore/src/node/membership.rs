@@ -271,6 +271,21 @@ impl Node {
         Some(successor)
     }
 
+    /// The refusal of a removal that would stop the log. A removed node is not spoken to any more, so the others must be a majority
+    /// of the present voters to commit the loss of its vote.
+    pub(super) fn refuses_removal(&self, command: &Command) -> Option<LogError> {
+        let Command::RemoveMember { node_id: going } = command else { return None };
+        let (members, peers) = (self.machine.members().nodes(), self.core.peers());
+        let voters = self.core.index().conf_state().get_voters();
+        let removed = members.get(going)?.raft_id;
+        let is_active = |id: u64| id == self.raft_id() || peers.iter().any(|peer| peer.raft_id == id && peer.is_active);
+        let staying = members.values().map(|member| member.raft_id).filter(|id| *id != removed && voters.contains(id));
+        let (live, all) = (staying.filter(|id| is_active(*id)).count(), voters.len());
+        let reason =
+            format!("without log node {going}, only {live} of {all} voters would answer, which is no majority");
+        (voters.contains(&removed) && live * 2 <= all).then_some(LogError::Invalid { reason })
+    }
+
     /// The leader itself is to be removed: it hands over first, and the next leader notes it. Its followers do not answer a leader that
     /// is no member any more, so that nothing would be committed until they elect another. What the caller is told.
     pub(super) fn leaves_first(&mut self, command: &Command) -> Option<LogError> {

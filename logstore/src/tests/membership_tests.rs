@@ -3,6 +3,7 @@
 use raft::eraftpb::{EntryType, Message};
 
 use super::node_tests::Cluster;
+use crate::client::LogError;
 use crate::command::Command;
 use crate::transport::NoPeers;
 
@@ -91,4 +92,27 @@ fn a_cluster_at_rest_remembers_its_members() {
         let view = cluster.nodes[id].view();
         assert_eq!((&view.voters, view.learners.len()), (&left, 0), "node {id}");
     }
+}
+
+/// With one of three nodes dead, the removal of a live one stopped the log until the dead one came back.
+#[test]
+fn a_removal_that_would_leave_no_live_majority_is_refused() {
+    let mut cluster = Cluster::with_members();
+    let leader = cluster.leader();
+    let (dead, live) = (1 + leader % 3, 1 + (leader + 1) % 3);
+    cluster.nodes.remove(&dead);
+    cluster.cut_off.push(dead);
+    let remove = |cluster: &mut Cluster, node_id| {
+        cluster.tick(60);
+        // Followers answer, so they count as active whenever Raft last checked its quorum.
+        cluster.acquire(leader);
+        let mut answer = cluster.propose(leader, &Command::RemoveMember { node_id });
+        cluster.tick(4);
+        answer.try_recv().expect("an answer")
+    };
+    for node_id in [live, leader] {
+        assert!(matches!(remove(&mut cluster, node_id), Err(LogError::Invalid { .. })), "node {node_id}");
+    }
+    remove(&mut cluster, dead).expect("two of three answer");
+    assert!(matches!(remove(&mut cluster, live), Err(LogError::Invalid { .. })), "one of two is no majority");
 }
