@@ -63,6 +63,17 @@ async fn a_cluster_encrypts_what_its_processes_say() {
     };
     assert!(succeeded("with certificates", status(&tiers)).contains("leader"));
     assert!(!status(&[]).status.success(), "without certificates");
+    // The nodes close the connection while `ctl` still writes to it.
+    let foreign = path.join("foreign").display().to_string();
+    succeeded(
+        "ctl certificates",
+        Command::new(binary()).args(["ctl", "certificates", &foreign]).output().expect("it starts"),
+    );
+    let (shown, shown_key) = (format!("{foreign}/certificate.pem"), format!("{foreign}/key.pem"));
+    let mut refused = Command::new(binary());
+    refused.args(["ctl", "status", "--log", &nodes, "--cluster-tls-authority", &authority]);
+    refused.args(["--cluster-tls-certificate", &shown, "--cluster-tls-key", &shown_key]);
+    assert_eq!(refused.output().expect("it starts").status.code(), Some(1), "a certificate of another authority");
 
     let tokens = path.join("tokens").display().to_string();
     std::fs::write(&tokens, format!("read {} test\n", "0".repeat(64))).expect("the directory can be written");

@@ -1,12 +1,14 @@
-//! A server whose log and banner cannot be written works as usual.
+//! The server log and the banner: a server works as usual without them, and routine events are no errors.
 
 use std::io::{BufRead, BufReader};
+use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use crate::harness::api::Api;
 use crate::harness::cluster::{query, wait_for_answer};
 use crate::harness::ports::{free_port, wait_for_listener};
 use crate::harness::tier::Tier;
@@ -67,4 +69,47 @@ async fn a_log_that_is_not_read_blocks_neither_statements_nor_the_stop() {
     // The pipe is full again.
     log_statements(20).await;
     server.stop();
+}
+
+#[tokio::test]
+async fn deleting_a_branch_logs_no_error() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let log = tempfile::NamedTempFile::new().expect("a temporary file");
+    let mut command = Command::new(crate::harness::binary());
+    command
+        .args(["dev", "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--data-dir"])
+        .arg(directory.path());
+    command.env("ALLUVIUM_LOG", "info").stdout(Stdio::piped()).stderr(log.reopen().expect("a descriptor"));
+    let server = Tier::of(command.spawn().expect("the program starts"), "dev");
+    let api = Api { address: server.address("watch"), token: "" };
+    assert_eq!(api.call("POST", "/v1/clusters/dev/branches?branchId=trial", "").0, 200);
+    let client = connect(config(server.address("psql")).options("-c alluvium.branch=trial")).await;
+    assert_eq!(api.call("DELETE", "/v1/clusters/dev/branches/trial", "").0, 200);
+    assert!(client.batch_execute("CREATE TABLE t ()").await.is_err());
+    server.stop();
+    let logged = std::fs::read_to_string(log.path()).expect("the log is text");
+    assert!(logged.contains("the compute for the branch has stopped") && !logged.contains("ERROR"), "{logged}");
+}
+
+#[tokio::test]
+async fn a_signal_before_the_banner_stops_dev_in_good_order() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let [listen, admin] = [free_port(), free_port()].map(|port| format!("127.0.0.1:{port}"));
+    let mut command = Command::new(crate::harness::binary());
+    command.args(["dev", "--listen", &listen, "--admin-listen", &admin, "--data-dir"]).arg(directory.path());
+    // Replicas start between the first answer and the banner.
+    command.args(["--replicas", "2", "--read-listen", "127.0.0.1:0"]).env("ALLUVIUM_LOG", "warn").stdout(Stdio::null());
+    let server = Tier::watched_at(command.spawn().expect("the program starts"), &admin);
+    wait_for_listener(&listen).await;
+    let _client = connect(&config(listen.parse().expect("an address"))).await;
+    server.stop();
+}
+
+#[test]
+fn ctl_ends_silently_when_its_reader_has() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let mut command = Command::new(crate::harness::binary());
+    let output =
+        command.args(["ctl", "secrets"]).arg(directory.path()).stdout(closed_pipe()).output().expect("it starts");
+    assert_eq!((output.status.signal(), &*String::from_utf8_lossy(&output.stderr)), (Some(libc::SIGPIPE), ""));
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use backup::{Stores, VOLATILE_PREFIXES};
 use clap::Args;
+use futures::future::BoxFuture;
 use logstore::LogStore;
 use logstore::archive::{ARCHIVE_KEY, ArchiveConfig, Archiver, starting_state};
 use logstore::members::Members;
@@ -134,7 +135,7 @@ impl Archive {
         &self.config.store
     }
 
-    /// Archives the last commits of a log's only node, after [`run`] has been dropped.
+    /// Archives the last commits of a log's only node, after the result of [`start`] has been dropped.
     pub async fn finish(self, log: &LogStore) {
         let finished = tokio::time::timeout(FINISH_WITHIN, Archiver::catch_up(log, self.config)).await;
         if let Err(reason) = finished.unwrap_or_else(|_| Err("the store does not answer".to_owned())) {
@@ -163,11 +164,11 @@ pub fn read_from(store: &LogStore, archive: Option<&Archive>) {
     }
 }
 
-/// Archives while the node runs; resolves only when the archive cannot be used, with the reason.
-pub async fn run(store: &LogStore, archive: Option<Archive>) -> String {
-    let Some(Archive { url, config }) = archive else { return watch_for_an_archive(store).await };
-    let reason = Archiver::start(store, config).ended().await;
-    format!("archiving to {url}: {reason}")
+/// Starts archiving at once, until the result is dropped. That resolves only when the archive cannot be used, with the reason.
+pub fn start(store: &LogStore, archive: Option<Archive>) -> BoxFuture<'_, String> {
+    let Some(Archive { url, config }) = archive else { return Box::pin(watch_for_an_archive(store)) };
+    let mut archiver = Archiver::start(store, config);
+    Box::pin(async move { format!("archiving to {url}: {}", archiver.ended().await) })
 }
 
 /// Without an archiver on the leader the log of a cluster that has an archive grows until it reaches its budget.

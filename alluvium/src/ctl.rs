@@ -109,8 +109,7 @@ enum LogCommand {
 
 /// Does one thing and ends. Ends silently when the reader of its output does: `alluvium ctl … | head -1`.
 pub fn run(arguments: CtlArguments) -> Result<(), String> {
-    // SAFETY: there are no other threads yet, and no handler of ours is replaced.
-    unsafe { libc::signal(libc::SIGPIPE, libc::SIG_DFL) };
+    end_with_the_reader();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -136,6 +135,24 @@ pub fn run(arguments: CtlArguments) -> Result<(), String> {
         CtlCommand::Node(arguments) => runtime.block_on(crate::ctl_memory::node(arguments)),
         CtlCommand::Compactors(arguments) => runtime.block_on(crate::ctl_compactors::run(arguments)),
     }
+}
+
+/// Turns the panic of `println!` on a closed pipe into the usual end by SIGPIPE. Leaving that signal at its default would also end the
+/// process, without a message, whenever a server closes a connection that is being written to.
+fn end_with_the_reader() {
+    let report = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        let is_printing = |message: &&str| message.starts_with("failed printing to");
+        let broken_pipe = std::io::Error::from_raw_os_error(libc::EPIPE).to_string();
+        if panic.payload_as_str().filter(is_printing).is_some_and(|message| message.ends_with(&broken_pipe)) {
+            // SAFETY: both calls are thread-safe, and no handler of ours is replaced.
+            unsafe {
+                libc::signal(libc::SIGPIPE, libc::SIG_DFL);
+                libc::raise(libc::SIGPIPE);
+            }
+        }
+        report(panic);
+    }));
 }
 
 async fn log(arguments: LogArguments) -> Result<(), String> {

@@ -217,7 +217,18 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
     let listener = listener.into_std().map_err(|error| format!("cannot use {address}: {error}"))?;
     let served = watch::Sender::new(Served::new(shell::MAIN_BRANCH, log.client()));
     let primary = Primary { host, config: compute_config, listener, served };
-    let mut serving = primary.open().await?;
+    // Both before the first client is answered: its commits must be archived, and a signal must end its session in good order.
+    let mut archiving = archive::start(&log, archive.clone());
+    let mut signals = shell::Signals::listen()?;
+    let mut serving = tokio::select! {
+        biased;
+        reason = &mut archiving => return Err(reason),
+        signal = signals.next() => {
+            tracing::info!("{signal}: stopping");
+            return Ok(());
+        }
+        serving = primary.open() => serving?,
+    };
     step("compute open for writes");
     let (listen, memory_bytes) = (arguments.read_listen, arguments.memory / 16);
     let settings = ReplicaSettings { front, authentication, listen, memory_bytes, clients, objects, secret };
@@ -251,12 +262,11 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
     let started =
         Event::info("primary.started", "dev", format!("alluvium dev {} has started", env!("CARGO_PKG_VERSION")));
     events::record(&*log.metadata(), shell::clock_since_1970(), started).await;
-    let mut signals = shell::Signals::listen()?;
     banner(&arguments.data_dir, address, replicas.address, admin_address);
 
     {
-        let (archiving, log_stopped) = (archive::run(&log, archive.clone()), log.stopped());
-        tokio::pin!(archiving, log_stopped);
+        let log_stopped = log.stopped();
+        tokio::pin!(log_stopped);
         loop {
             tokio::select! {
                 signal = signals.next() => break tracing::info!("{signal}: stopping"),
@@ -269,6 +279,7 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
             serving = primary.reopen(serving).await?;
         }
     }
+    drop(archiving);
     registered.abort();
     expiring.abort();
     replicas.pool.stop().await;

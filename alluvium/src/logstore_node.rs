@@ -165,7 +165,7 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
             member.store().resign().await;
             Ok(())
         }
-        reason = archive::run(member.store(), archive) => Err(reason),
+        reason = archive::start(member.store(), archive) => Err(reason),
         reason = member.ended() => Err(format!("the log node stops: {reason}")),
         served = serving => Err(match served {
             Ok(Ok(())) => "the log node has stopped serving".to_owned(),

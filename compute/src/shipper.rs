@@ -67,6 +67,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// What later commits are told when writing has ended for a reason that only an operator can look into.
 pub(crate) const CANNOT_WRITE: &str = "this compute cannot write any more and must be restarted";
 const FENCED: &str = "this compute is no longer the primary: another one has taken over";
+const EPOCH_ENDED: &str = "this compute stops writing: its branch was deleted or restored, or has another primary";
 
 /// Sealed batches: a contiguous piece of the log.
 #[derive(Debug)]
@@ -230,10 +231,10 @@ impl Shipper {
         self.failure().expect("set before the notice")
     }
 
-    /// The log has granted a higher epoch to another.
+    /// The log has granted a higher epoch. That is no fault in itself: deleting or restoring a branch does it, too.
     pub(crate) fn fenced(&self) {
         if !self.failed.load(Ordering::Acquire) {
-            tracing::error!("the log has granted the branch to another compute");
+            tracing::info!("{EPOCH_ENDED}");
             self.fail(SqlError::new(SqlState::ADMIN_SHUTDOWN, FENCED));
         }
     }
@@ -414,10 +415,12 @@ impl Shipper {
 
 /// What later commits are told once the log has refused for good.
 fn ended(error: &LogError) -> SqlError {
-    tracing::error!(%error, "the log refuses this compute's writes");
-    let text = match error {
-        LogError::Fenced { .. } => FENCED,
-        _ => CANNOT_WRITE,
+    let text = if let LogError::Fenced { .. } = error {
+        tracing::info!(%error, "{EPOCH_ENDED}");
+        FENCED
+    } else {
+        tracing::error!(%error, "the log refuses this compute's writes");
+        CANNOT_WRITE
     };
     SqlError::new(SqlState::ADMIN_SHUTDOWN, text)
 }
