@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -13,7 +13,7 @@ use crate::harness::api::Api;
 use crate::harness::ports::free_port;
 use crate::harness::tier::Tier;
 use crate::harness::tools::{repository, succeeded};
-use crate::harness::{PASSWORD, Program, binary, config, connect, state};
+use crate::harness::{PASSWORD, Program, binary, config, connect, state, wait_for};
 
 const MARKUP: &str = "<img src=x onerror=alert(1)>";
 
@@ -24,6 +24,14 @@ fn tokens(directory: &Path) -> [String; 2] {
         Command::new(binary()).args(["ctl", "secrets"]).arg(directory).output().expect("it starts"),
     );
     ["operator-token", "reader-token"].map(|name| std::fs::read_to_string(directory.join(name)).expect("a token"))
+}
+
+/// The size and path of the largest file below a path.
+fn largest_file(path: &Path) -> (u64, PathBuf) {
+    match std::fs::read_dir(path) {
+        Ok(entries) => entries.flatten().map(|entry| largest_file(&entry.path())).max().unwrap_or_default(),
+        Err(_) => (path.metadata().map_or(0, |found| found.len()), path.to_owned()),
+    }
 }
 
 /// Asks until the answer, as text, holds `text`.
@@ -116,7 +124,9 @@ async fn a_cluster_reports_failovers_and_missing_processes() {
     let log = format!("127.0.0.1:{}", free_port());
     let common = format!("--log {log} --listen 127.0.0.1:0 --memory 64MiB --admin-listen 127.0.0.1:0");
     let _log = start(format!("logstore --node-id 1 --cluster-id test --peers 1={log} --data-dir {root}/log"));
-    let _pages = start(format!("pageserver --store file://{root}/objects --data-dir {root}/pages {common}"));
+    let start_pages =
+        || start(format!("pageserver --id pages --store file://{root}/objects --data-dir {root}/pages {common}"));
+    let pages = start_pages();
     let compute = |name: &str| {
         start(format!("compute --pool --takeover-after 3s --node-name {name} --temp-dir {root}/{name} {common}"))
     };
@@ -155,6 +165,26 @@ async fn a_cluster_reports_failovers_and_missing_processes() {
     answer_with(looking, &format!("{main}/insights"), "pg_sleep");
     assert_eq!(api.call("POST", &cancel, &target).0, 200);
     assert_eq!(state(sleeping.await.unwrap()), "57014");
+
+    // Damage is a problem until a check finds none, also after the page server that found it has gone.
+    let ctl = |command: &str, rest: &str| {
+        let line = format!("ctl {command} --log {log} --cluster-token-file {root}/cluster-token {rest}");
+        Command::new(binary()).args(line.split_whitespace()).output().expect("it starts")
+    };
+    let scrub = || ctl("shard", "scrub").status.success();
+    pages.stop();
+    let pages = start_pages();
+    wait_for("a check of all shards", scrub);
+    let (layer, hidden) = (largest_file(&directory.path().join("objects")).1, directory.path().join("hidden"));
+    std::fs::rename(&layer, &hidden).expect("the store is ours");
+    assert!(!scrub(), "{}", layer.display());
+    answer_with(api, &health, "of branch main is damaged");
+    std::fs::rename(&hidden, &layer).expect("the store is ours");
+    pages.stop();
+    let _pages = start_pages();
+    assert!(succeeded("ctl status", ctl("status", "")).contains("of branch main is damaged"));
+    wait_for("a check without damage", scrub);
+    answer_with(api, &health, r#""state":"OK""#);
 
     // The spare takes the place of the primary, so every instance is complete, and a process is missing all the same.
     first.kill();

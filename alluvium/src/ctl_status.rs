@@ -40,9 +40,11 @@ pub async fn run(arguments: StatusArguments) -> Result<(), String> {
     let main = failover::Branch::find(MAIN_NAME, &clients).await.map_err(|error| error.to_string())?;
     let written = log_status(&*main.log, main.id).await.map_err(|error| error.to_string())?;
     let caches = computes.memory().cache_nodes().await.map_err(text)?;
+    let damage: Vec<_> = storage.damage().await.map_err(text)?.into_iter().map(|problem| problem.message).collect();
     if arguments.json {
         let mut all = as_json(&instances, &idle, &branches, &servers);
         all["cacheNodes"] = json!(caches.into_iter().map(|node| CacheNode::of(CLUSTER, node)).collect::<Vec<_>>());
+        all["damage"] = json!(damage);
         println!("{all:#}");
         return Ok(());
     }
@@ -74,6 +76,9 @@ pub async fn run(arguments: StatusArguments) -> Result<(), String> {
         let secondaries =
             if *secondary_shards > 0 { format!(", {secondary_shards} secondaries") } else { String::new() };
         println!("         {id:<24} {address:<24} {shards} shards{secondaries}{}", crate::zone::suffix(zone));
+    }
+    for message in &damage {
+        println!("         {message}");
     }
     if !caches.is_empty() {
         println!("cache  {} nodes", caches.len());

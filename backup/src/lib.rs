@@ -50,6 +50,7 @@ pub const VOLATILE_PREFIXES: &[&str] = &[
     "pages/servers/",
     "pages/zones/",
     "pages/horizons/",
+    "pages/damage/",
     "pages/refusal",
     "compute/nodes/",
     "compute/places/",

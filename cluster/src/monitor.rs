@@ -96,10 +96,12 @@ impl Monitor {
     /// that are missing. Changes nothing. A directory that cannot be read is a problem, too.
     pub async fn inspect(&self, mut health: Health) -> Health {
         let loaded = async {
-            tokio::try_join!(self.computes.instances(), self.storage.load(), self.storage.processes(), self.state())
+            let (computes, storage) = (&self.computes, &self.storage);
+            tokio::try_join!(computes.instances(), storage.load(), storage.processes(), storage.damage(), self.state())
         };
         match in_time(loaded).await {
-            Ok(((instances, mut unassigned), (_, servers), reports, (state, _))) => {
+            Ok(((instances, mut unassigned), (_, servers), reports, damage, (state, _))) => {
+                health.problems.extend(damage);
                 unassigned.retain(|node| !self.is_one_process || node.node.state != NodeState::Idle);
                 health.add_computes(&instances, &unassigned);
                 if !self.is_one_process {

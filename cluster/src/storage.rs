@@ -16,7 +16,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 pub use pageserver::cluster::branches::BranchPoint;
 
-use crate::events::{self, Event};
+use crate::events::{self, Event, Severity};
+use crate::health::Problem;
 use crate::metadata::{INSTANCES, decode};
 use crate::operation::{Refusal, RefusalKind};
 use crate::record::Instance;
@@ -167,6 +168,17 @@ impl Storage {
             is_present: self.is_one_process || self.is_present(id, server.beat),
         });
         Ok((found.branches.values().map(|record| shown(&found, &expiries, record)).collect(), servers.collect()))
+    }
+
+    /// One problem for each shard whose last check has found damage.
+    pub async fn damage(&self) -> Result<Vec<Problem>, Refusal> {
+        let found = self.directory.load().await?;
+        let problems = found.damage.iter().filter_map(|((branch, shard), damage)| {
+            let name = &found.branches.get(branch).filter(|record| !record.deleting)?.name;
+            let message = format!("shard {shard} of branch {name} is damaged: {damage}");
+            Some(Problem::new(Severity::Error, "storage.damaged", &format!("{name}/{shard}"), message))
+        });
+        Ok(problems.collect())
     }
 
     fn is_present(&self, id: &str, beat: u64) -> bool {

@@ -268,6 +268,11 @@ impl PageHost {
         self.shards.read().get(&(branch, shard)).map(|served| served.server.ingested())
     }
 
+    /// The result of the last check of a shard; `None` when it is not served here, or has not been checked here yet.
+    pub fn scrub_report(&self, branch: BranchId, shard: ShardId) -> Option<ScrubReport> {
+        self.served(branch, shard)?.server.scrub_report()
+    }
+
     /// Stops serving all shards, as [`PageHost::detach`] does.
     pub async fn shutdown(&self) {
         self.secondaries.clear();

@@ -48,6 +48,12 @@ impl ScrubReport {
         }
     }
 
+    /// The first damage and the number of others, for people; none if nothing is damaged.
+    pub fn summary(&self) -> Option<String> {
+        let first = self.damaged.first()?;
+        Some(if self.damages > 1 { format!("{first} (and {} more)", self.damages - 1) } else { first.clone() })
+    }
+
     /// Of this shard and another's together.
     pub fn add(&mut self, other: ScrubReport) {
         self.layers += other.layers;
@@ -60,9 +66,19 @@ impl ScrubReport {
 }
 
 /// Checks the shard. At most so many bytes a second are read from the object store. An error means that the check could not
-/// be finished, not that anything is damaged.
+/// be finished, and had found no damage until then.
 pub(crate) async fn scrub(shard: &Shard, bytes_per_second: u64) -> Result<ScrubReport, PageError> {
     let mut report = ScrubReport::default();
+    match check_shard(shard, bytes_per_second, &mut report).await {
+        Ok(()) => {}
+        Err(error) if report.damages == 0 => return Err(error),
+        // A missing layer, for example, also keeps its pages from being made.
+        Err(error) => tracing::warn!(%error, "scrubbing was not finished: there may be more damage"),
+    }
+    Ok(report)
+}
+
+async fn check_shard(shard: &Shard, bytes_per_second: u64, report: &mut ScrubReport) -> Result<(), PageError> {
     for layer in shard.manifest().await.layers {
         let in_use = shard.use_layers([layer.id()].into_iter(), false);
         match check_layer(shard, &layer).await {
@@ -80,9 +96,9 @@ pub(crate) async fn scrub(shard: &Shard, bytes_per_second: u64) -> Result<ScrubR
     }
     let mut next_page = Some(PageNo(0));
     while let Some(first_page) = next_page {
-        next_page = check_tile(shard, first_page, bytes_per_second, &mut report).await?;
+        next_page = check_tile(shard, first_page, bytes_per_second, report).await?;
     }
-    Ok(report)
+    Ok(())
 }
 
 async fn is_named(shard: &Shard, layer: LayerId) -> bool {

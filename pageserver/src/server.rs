@@ -147,8 +147,14 @@ impl PageServer {
             (_, true) => vec![format!("{shard}: the log from {} on has been trimmed", self.ingested())],
             _ => Vec::new(),
         };
-        problems.extend(self.shard.report().damaged.iter().map(|damage| format!("{shard}: {damage}")));
+        let damaged = self.scrub_report().into_iter().flat_map(|report| report.damaged);
+        problems.extend(damaged.map(|damage| format!("{shard}: {damage}")));
         problems
+    }
+
+    /// The result of the last check of the whole shard by this server; none before the first.
+    pub fn scrub_report(&self) -> Option<ScrubReport> {
+        self.shard.report()
     }
 
     /// How often damage of the cache on local disk was mended, by all shards that share it.

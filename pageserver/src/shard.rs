@@ -79,7 +79,7 @@ pub(crate) struct Shard {
     /// Names that were given away for jobs whose results are not wanted any more.
     strays: Mutex<Strays>,
     /// Of the last check of the whole shard.
-    report: Mutex<ScrubReport>,
+    report: Mutex<Option<ScrubReport>>,
 }
 
 /// The source of a shard's manifest.
@@ -240,11 +240,11 @@ impl Shard {
 
     /// Keeps what a check of the whole shard has found, in place of the last one.
     pub fn keep_report(&self, report: ScrubReport) {
-        *self.report.lock() = report;
+        *self.report.lock() = Some(report);
     }
 
-    /// What the last check found.
-    pub fn report(&self) -> ScrubReport {
+    /// The result of the last check; none before the first.
+    pub fn report(&self) -> Option<ScrubReport> {
         self.report.lock().clone()
     }
 

@@ -293,6 +293,20 @@ impl Agent {
             self.sweep(&snapshot).await?;
         }
         metrics::gauge!(names::SHARDS).set(self.host.attached().len() as f64);
+        self.publish_damage(&snapshot).await
+    }
+
+    /// Records the results of the checks of this server's shards, where the directory has others.
+    async fn publish_damage(&self, snapshot: &Snapshot) -> Result<(), DirectoryError> {
+        for (branch, shard) in self.host.attached().into_keys() {
+            let placement = snapshot.branches.get(&branch).and_then(|record| record.placement(shard));
+            if placement.is_some_and(|placement| placement.owner == self.identity.id)
+                && let Some(damage) = self.host.scrub_report(branch, shard).map(|report| report.summary())
+                && damage.as_ref() != snapshot.damage.get(&(branch, shard))
+            {
+                self.directory.set_damage(branch, shard, damage).await?;
+            }
+        }
         Ok(())
     }
 

@@ -23,6 +23,7 @@ pub(super) const BRANCHES: &str = "pages/branches/";
 const ZONES: &str = "pages/zones/";
 const LEASES: &str = "pages/leases/";
 const HORIZONS: &str = "pages/horizons/";
+const DAMAGE: &str = "pages/damage/";
 pub(super) const NEXT_BRANCH: &str = "pages/next-branch";
 /// Trials of a change that others make impossible meanwhile.
 const TRIALS: usize = 16;
@@ -65,6 +66,8 @@ pub struct Snapshot {
     pub leases: BTreeMap<(BranchId, String), LeaseRecord>,
     /// By branch and shard.
     pub horizons: BTreeMap<(BranchId, ShardId), HorizonRecord>,
+    /// The damage that the last check of a shard has found, by branch and shard. It outlasts restarts and moves.
+    pub damage: BTreeMap<(BranchId, ShardId), String>,
     /// Branches with smaller numbers were made once; zero while none was made by [`Directory::new_number`].
     pub next_branch: BranchId,
     /// The identity that the log shares with its object store.
@@ -139,6 +142,12 @@ impl Snapshot {
     }
 }
 
+/// Reads `<branch>/<shard>`, the end of a key.
+fn parse_shard(name: &str) -> Option<(BranchId, ShardId)> {
+    let (branch, shard) = name.split_once('/')?;
+    Some((BranchId(branch.parse().ok()?), ShardId(shard.parse().ok()?)))
+}
+
 /// The directory.
 #[derive(Clone)]
 pub struct Directory {
@@ -170,11 +179,10 @@ impl Directory {
                 && let Ok(branch) = branch.parse()
             {
                 snapshot.leases.insert((BranchId(branch), name.to_owned()), LeaseRecord::decode(&value.bytes)?);
-            } else if let Some((branch, shard)) = key.strip_prefix(HORIZONS).and_then(|rest| rest.split_once('/'))
-                && let (Ok(branch), Ok(shard)) = (branch.parse(), shard.parse())
-            {
-                let told = HorizonRecord::decode(&value.bytes)?;
-                snapshot.horizons.insert((BranchId(branch), ShardId(shard)), told);
+            } else if let Some(shard) = key.strip_prefix(HORIZONS).and_then(parse_shard) {
+                snapshot.horizons.insert(shard, HorizonRecord::decode(&value.bytes)?);
+            } else if let Some(shard) = key.strip_prefix(DAMAGE).and_then(parse_shard) {
+                snapshot.damage.insert(shard, text(&value.bytes));
             } else if key == STORE {
                 snapshot.store = Some(text(&value.bytes));
             } else if key == REFUSAL {
@@ -227,6 +235,9 @@ impl Directory {
         for (of, shard) in snapshot.horizons.keys().filter(|(of, _)| *of == branch) {
             self.change_horizon(*of, *shard, &|_| Ok(None)).await?;
         }
+        for (of, shard) in snapshot.damage.keys().filter(|(of, _)| *of == branch) {
+            self.set_damage(*of, *shard, None).await?;
+        }
         for (of, name) in snapshot.leases.keys().filter(|(of, _)| *of == branch) {
             self.change_lease(*of, name, &|_| Ok(None)).await?;
         }
@@ -271,6 +282,17 @@ impl Directory {
     ) -> Result<(), DirectoryError> {
         let decode = |bytes: &Bytes| HorizonRecord::decode(bytes);
         self.change(&format!("{HORIZONS}{branch}/{shard}"), &decode, &|record| record.encode(), change).await
+    }
+
+    /// Records the result of a shard's check: its damage, or none.
+    pub(super) async fn set_damage(
+        &self,
+        branch: BranchId,
+        shard: ShardId,
+        damage: Option<String>,
+    ) -> Result<(), DirectoryError> {
+        let (decode, encode) = (|bytes: &Bytes| Ok(text(bytes)), |damage: &String| Bytes::from(damage.clone()));
+        self.change(&format!("{DAMAGE}{branch}/{shard}"), &decode, &encode, &|_| Ok(damage.clone())).await
     }
 
     /// A number that no branch had before and none will have.
