@@ -200,8 +200,13 @@ async fn backups_are_incremental_verified_and_restored() {
     let mut flipped = sound.clone();
     flipped[sound.len() / 2] ^= 4;
     std::fs::write(layer, flipped).expect("it is ours");
+    let damaged = format!("{key:?} is damaged");
+    assert!(ctl(&["restore", "--store", &backups, "--dry-run"]).contains("Add --verify"));
+    assert_refused(&["restore", "--store", &backups, "--verify", "--yes"], &damaged);
+    assert_refused(&["restore", "--from", &backups, "--store", &copy, "--yes"], "choose another backup");
     assert_refused(&["backup", "verify", "--backup-to", &backups], &format!("{key:?} is damaged"));
     assert_refused(&["restore", "--from", &backups, "--store", &copy, "--yes"], &format!("{key:?} is damaged"));
+    assert_refused(&["restore", "--store", &backups, "--yes"], &damaged);
     std::fs::remove_file(layer).expect("it is ours");
     assert_refused(&["backup", "verify", "--backup-to", &backups], &format!("{key:?} is missing"));
     assert_refused(&["restore", "--store", &backups, "--yes"], &format!("{key:?} is missing"));
@@ -212,12 +217,17 @@ async fn backups_are_incremental_verified_and_restored() {
 
     // The interrupted restore is repeated, with the older backup.
     ctl(&["restore", "--from", &backups, "--backup", &bytes(1, "id").to_string(), "--store", &copy, "--yes"]);
-    let restored = Program::start_with(&path("second"), &["--store", &copy, "--archive-within", "1s"]);
+    let restored =
+        Program::start_with(&path("second"), &["--store", &copy, "--archive-within", "1s", "--backup-to", &backups]);
     assert_eq!(gapless_rows(restored.address), 3000);
+    let foreign = format!("http://{}", restored.address_of("watch"));
+    assert_refused(&["backup", "list", "--api", &foreign, "--cluster-token-file", "unused"], "of another one");
+    assert_refused(&["backup", "delete", "1", "--api", &foreign], "confirm with --yes");
+    assert_refused(&["backup", "delete", "1", "--yes", "--api", &foreign], "of another one");
     restored.stop();
     assert_refused(&["backup", "create", "--store", &copy, "--backup-to", &backups], "the backups of another one");
     assert_refused(&["backup", "create", "--store", &live, "--backup-to", &copy], "holds a database");
-    ctl(&["restore", "--store", &backups, "--yes"]);
+    ctl(&["restore", "--store", &backups, "--verify", "--yes"]);
     assert_eq!(gapless_rows(Program::start_with(&path("third"), &["--store", &backups]).address), 3001);
     assert_refused(&["backup", "create", "--store", &live, "--backup-to", &backups], "holds no backups any more");
 }

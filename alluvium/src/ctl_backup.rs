@@ -12,7 +12,7 @@ use serde_json::Value;
 use crate::archive::StoreOptions;
 use crate::backup_options::{BackupTarget, open_backups, renewal};
 use crate::ctl_api::{Api, ApiArguments, short_time, text};
-use crate::ctl_restore::{mebibytes, show_progress, time, with_progress};
+use crate::ctl_restore::{confirm, mebibytes, show_progress, time, with_progress};
 use crate::{backup_inspect, shell};
 
 /// Between two looks at the source's recovery point, and at a job of the admin API.
@@ -60,6 +60,9 @@ enum BackupCommand {
     Delete {
         /// Number of the backup.
         id: u64,
+        /// Do not ask.
+        #[arg(long, short)]
+        yes: bool,
     },
 }
 
@@ -69,6 +72,9 @@ fn told(error: impl std::fmt::Display) -> String {
 
 /// Does one thing and ends; a continuous backup runs until it is stopped.
 pub async fn run(arguments: BackupCommandArguments) -> Result<(), String> {
+    if let BackupCommand::Delete { id, yes } = arguments.command {
+        confirm(&format!("Delete backup {id}?"), yes)?;
+    }
     let Some(url) = arguments.backups.url() else { return through_api(&arguments).await };
     let s3 = arguments.backups.s3.or(&arguments.stores.s3);
     let writable = async || Ok::<_, String>(BackupStore::new(s3.open_checked(url).await?, renewal().archive));
@@ -97,7 +103,7 @@ pub async fn run(arguments: BackupCommandArguments) -> Result<(), String> {
                 "backup {id} is sound: opened {branches} branch(es), checked {pages} stored pages, all tables and indexes"
             );
         }
-        BackupCommand::Delete { id } => {
+        BackupCommand::Delete { id, .. } => {
             writable().await?.delete(*id).await.map_err(told)?;
             println!("backup {id} is deleted");
         }
@@ -165,7 +171,7 @@ async fn through_api(arguments: &BackupCommandArguments) -> Result<(), String> {
             let started = api.call(Method::POST, &format!("backups/{id}:verify"), Value::Null).await?;
             println!("backup {} is sound", wait_for(&api, &started, "read").await?);
         }
-        BackupCommand::Delete { id } => {
+        BackupCommand::Delete { id, .. } => {
             api.call(Method::DELETE, &format!("backups/{id}"), Value::Null).await?;
             println!("backup {id} is deleted");
         }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use backup::{BackupError, Progress, Restore, Source, Summary};
+use backup::{BackupError, BackupStore, Progress, Restore, Source, Summary, verify_for_restore};
 use clap::Args;
 use logstore::survivor::Survivor;
 use storage::object::ObjectStore;
@@ -42,7 +42,11 @@ pub struct RestoreArguments {
     #[arg(long, value_name = "DIRECTORY")]
     from_dev: Option<PathBuf>,
 
-    /// Check everything and say what would be lost, but change nothing.
+    /// Compare every object of the backup with its checksum before anything is changed. This reads the whole backup.
+    #[arg(long, conflicts_with_all = ["survivor", "from_dev"])]
+    verify: bool,
+
+    /// Say what would be lost, but change nothing. The log is read and the layers are looked for; their content needs --verify.
     #[arg(long, conflicts_with = "yes")]
     dry_run: bool,
 
@@ -115,8 +119,19 @@ pub async fn run(arguments: RestoreArguments) -> Result<(), String> {
     };
     let is_in_place = matches!(source, Source::Own | Source::Survivor(_));
     let target = arguments.stores.open_checked().await?;
+    let backups = match &source {
+        Source::Backup(backups, _) => backups.clone(),
+        _ => BackupStore::new(target.objects.clone(), 0),
+    };
     let restore = Restore::plan(target, source).await.map_err(|error| format!("{error}. Nothing was changed."))?;
     let planned = restore.summary.clone();
+    if arguments.verify && !planned.is_complete {
+        let id = planned.backup.ok_or("--verify is for backups, and the store holds none. Nothing was changed.")?;
+        let progress = Progress::default();
+        let verified = with_progress("read", &progress, verify_for_restore(&backups, id, &progress)).await;
+        verified.map_err(|error| format!("{error}. Nothing was changed."))?;
+        println!("All objects of backup {id} match their checksums.");
+    }
     describe(&planned);
     if planned.is_complete {
         println!("This restore was completed before.");
@@ -125,10 +140,19 @@ pub async fn run(arguments: RestoreArguments) -> Result<(), String> {
         if arguments.dry_run {
             return Ok(());
         }
-        confirm(arguments.yes)?;
+        confirm("Restore?", arguments.yes)?;
         let progress = Progress::default();
-        let done = with_progress("copied", &progress, restore.run(renewal(), &progress)).await;
-        let done = done.map_err(|error| format!("{error}. The restore is not complete: run the command again."))?;
+        let outcome = with_progress("copied", &progress, async { Ok(restore.run(renewal(), &progress).await) }).await?;
+        let done = outcome.map_err(|error| {
+            let advice = match error {
+                BackupError::Damaged(_) if arguments.from.is_some() => {
+                    "repair the object, or choose another backup with --backup"
+                }
+                BackupError::Damaged(_) if arguments.from_dev.is_some() => "repair the object first",
+                _ => "run the command again",
+            };
+            format!("{error}. The restore is not complete: {advice}.")
+        })?;
         if done != planned {
             println!("The old cluster was still writing. In the end:");
             describe(&done);
@@ -175,6 +199,11 @@ fn warn(summary: &Summary, arguments: &RestoreArguments, is_in_place: bool) {
     }
     if summary.consumes_backups {
         println!("The store becomes the cluster's: its other backups cannot be restored any more. --from keeps them.");
+        if !arguments.verify {
+            println!(
+                "The content of the layers was NOT read. Add --verify to find damage while the other backups exist."
+            );
+        }
     } else if is_in_place {
         println!("The old cluster is fenced: it stops if it still runs, and its log's disks cannot be used again.");
     } else {
@@ -182,14 +211,15 @@ fn warn(summary: &Summary, arguments: &RestoreArguments, is_in_place: bool) {
     }
 }
 
-fn confirm(yes: bool) -> Result<(), String> {
+/// Asks at the terminal, unless `yes`. Without a terminal it refuses.
+pub fn confirm(question: &str, yes: bool) -> Result<(), String> {
     if yes {
         return Ok(());
     }
     if !std::io::stdin().is_terminal() {
         return Err("nothing was changed: confirm with --yes".to_owned());
     }
-    eprint!("Restore? [y/N] ");
+    eprint!("{question} [y/N] ");
     let mut answer = String::new();
     std::io::stdin().read_line(&mut answer).map_err(text)?;
     if matches!(answer.trim(), "y" | "yes") { Ok(()) } else { Err("nothing was changed".to_owned()) }

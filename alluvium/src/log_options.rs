@@ -28,20 +28,20 @@ pub struct ClusterOptions {
 pub struct SecretOptions {
     /// File with the secret that all processes of the cluster share, of 16 characters at least. Without it only loopback
     /// addresses are accepted. In a rotation one token is shown and all are accepted; changes take effect within a second.
-    #[arg(long, env = "ALLUVIUM_CLUSTER_TOKEN_FILE")]
+    #[arg(long, env = "ALLUVIUM_CLUSTER_TOKEN_FILE", global = true)]
     cluster_token_file: Option<PathBuf>,
 
     /// Encrypt what the cluster's processes say to each other: file with the certificate of the authority that vouches for theirs, as
     /// PEM. All processes need the three files; SIGHUP lets them be read again. `alluvium ctl certificates` makes some for trials.
-    #[arg(long, env = "ALLUVIUM_CLUSTER_TLS_AUTHORITY", requires = "cluster_tls_certificate")]
+    #[arg(long, env = "ALLUVIUM_CLUSTER_TLS_AUTHORITY", global = true, requires = "cluster_tls_certificate")]
     cluster_tls_authority: Option<PathBuf>,
 
     /// File with this process's certificate, which names the host by which others reach it, as PEM.
-    #[arg(long, env = "ALLUVIUM_CLUSTER_TLS_CERTIFICATE", requires = "cluster_tls_key")]
+    #[arg(long, env = "ALLUVIUM_CLUSTER_TLS_CERTIFICATE", global = true, requires = "cluster_tls_key")]
     cluster_tls_certificate: Option<PathBuf>,
 
     /// File with the certificate's private key, as PEM.
-    #[arg(long, env = "ALLUVIUM_CLUSTER_TLS_KEY", requires = "cluster_tls_authority")]
+    #[arg(long, env = "ALLUVIUM_CLUSTER_TLS_KEY", global = true, requires = "cluster_tls_authority")]
     cluster_tls_key: Option<PathBuf>,
 }
 

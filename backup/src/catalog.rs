@@ -28,6 +28,8 @@ const SWAPS: usize = 16;
 const CONTINUOUS_SPACING_US: u64 = 3_600_000_000;
 /// Backups in one store. Beyond this the oldest go, whatever the retention.
 const MAX_BACKUPS: usize = 10_000;
+/// Keys in [`Catalog::suspects`]. A restore reads these objects, so they must be few.
+const MAX_SUSPECTS: usize = 20;
 /// A garbage collection begins no deletion later than this after it has entered [`Catalog::deleters`]. The next one does the rest.
 const DELETE_FOR: Duration = Duration::from_secs(60);
 /// It gives up the requests that are still unanswered after this time.
@@ -81,6 +83,9 @@ pub(crate) struct Catalog {
     /// The processes that are deleting objects. No backup begins meanwhile: it could adopt an object that is about to go.
     #[serde(default)]
     pub(crate) deleters: BTreeSet<u64>,
+    /// Objects that a verification found damaged, latest first. They may have been repaired since.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    suspects: Vec<String>,
     /// The store has become that of a cluster.
     is_closed: bool,
     /// By [`BackupRecord::recovery_us`], oldest first.
@@ -176,11 +181,6 @@ impl BackupStore {
 
     /// Makes an empty store that of the backups of `lineage`. Refuses one that holds anything else.
     pub(crate) async fn prepare(&self, lineage: Lineage) -> Result<(), BackupError> {
-        let foreign = |key: &str| {
-            BackupError::Refused(format!(
-                "the store for backups holds a database, or the backups of another one (object {key:?}): choose an empty place"
-            ))
-        };
         if let Some((catalog, _)) = self.read().await? {
             catalog.refuse_closed()?;
             return if catalog.log == lineage.log { Ok(()) } else { Err(foreign(CATALOG)) };
@@ -207,6 +207,29 @@ impl BackupStore {
         self.objects.put(IDENTITY_OBJECT, Bytes::from_static(b"backups")).await?;
         self.swap(&Catalog { log: lineage.log, ..Catalog::default() }, None).await?;
         Ok(())
+    }
+
+    /// Refuses a store that holds the backups of another database than that of `lineage`.
+    pub(crate) async fn refuse_foreign(&self, lineage: Lineage) -> Result<(), BackupError> {
+        match self.read().await? {
+            Some((catalog, _)) if !catalog.is_closed && catalog.log != lineage.log => Err(foreign(CATALOG)),
+            _ => Ok(()),
+        }
+    }
+
+    /// The keys of the objects that verifications found damaged.
+    pub(crate) async fn suspects(&self) -> Result<Vec<String>, BackupError> {
+        Ok(self.require().await?.0.suspects)
+    }
+
+    /// Records the keys of damaged objects. The earliest records give way.
+    pub(crate) async fn add_suspects(&self, keys: &[String]) -> Result<(), BackupError> {
+        let add = |catalog: &mut Catalog| {
+            catalog.suspects.retain(|key| !keys.contains(key));
+            catalog.suspects = keys.iter().chain(&catalog.suspects).take(MAX_SUSPECTS).cloned().collect();
+            Ok(())
+        };
+        self.change(add).await.map(drop)
     }
 
     /// Ends the store's use for backups. No backup is added or deleted afterwards.
@@ -354,6 +377,12 @@ impl BackupStore {
         }
         Ok(())
     }
+}
+
+fn foreign(key: &str) -> BackupError {
+    BackupError::Refused(format!(
+        "the store for backups holds a database, or the backups of another one (object {key:?}): choose an empty place"
+    ))
 }
 
 fn no_such_backup(id: Option<u64>) -> BackupError {

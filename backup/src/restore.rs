@@ -19,6 +19,7 @@ use crate::image::{Image, begin_of, key_of};
 use crate::install::{Renewal, install, superseded};
 use crate::log_source::LogSource;
 use crate::memory_metadata::MemoryMetadata;
+use crate::verify::verify_suspects;
 
 /// Attempts to read a consistent image, or to fence, beside a cluster that still runs.
 const ATTEMPTS: usize = 5;
@@ -110,7 +111,7 @@ fn refused<T>(reason: &str) -> Result<T, BackupError> {
 }
 
 impl Restore {
-    /// Reads and checks what a restore of `target` needs. Changes nothing.
+    /// Reads and checks what a restore of `target` needs; of layers, only those that are known as damaged. Changes nothing.
     pub async fn plan(target: Stores, source: Source) -> Result<Restore, BackupError> {
         let found = RecoveryObject::read(&target.archive).await?;
         let stage = found.as_ref().map(|(found, _)| found.stage);
@@ -173,6 +174,7 @@ impl Restore {
         copies: Option<bool>,
     ) -> Result<Restore, BackupError> {
         let (record, descriptor) = backups.open(id, copies.is_none()).await?;
+        verify_suspects(backups, &record, &descriptor).await?;
         let log = LogSource::archived(backups.objects(), descriptor.image.point.clone());
         let summary = summarize(&descriptor.image, &log, &BTreeMap::new()).await?;
         let summary = Summary { backup: Some(record.id), consumes_backups: copies.is_none(), ..summary };

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use cluster::events::{self, Event};
-use logstore::archive::PointNote;
+use logstore::archive::{PointNote, RecoveryObject};
 use logstore::client::{LogClient, MetadataClient};
 use metrics::{counter, gauge};
 use parking_lot::Mutex;
@@ -27,6 +27,8 @@ const FOLLOW_EVERY: Duration = Duration::from_millis(250);
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 /// A log that does not answer within this time is taken to be down.
 const LOG_ANSWERS_WITHIN: Duration = Duration::from_secs(3);
+/// A listing of backups waits this long for the cluster's own store.
+const STORE_ANSWERS_WITHIN: Duration = Duration::from_secs(3);
 
 /// The parts of a job that need the whole program.
 #[async_trait]
@@ -208,10 +210,22 @@ impl Service {
         Ok(started)
     }
 
-    /// Deletes a backup, once this process is not making one.
+    /// The backups, oldest first. Those of another database are refused, unless the cluster's own store is lost or away.
+    pub async fn list(&self) -> Result<Vec<BackupRecord>, BackupError> {
+        let store = &self.require()?.0.store;
+        if let Some(stores) = &self.stores
+            && let Ok(Ok(Some((own, _)))) = timeout(STORE_ANSWERS_WITHIN, RecoveryObject::read(&stores.archive)).await
+        {
+            store.refuse_foreign(own.point.lineage).await?;
+        }
+        store.list().await
+    }
+
+    /// Deletes a backup of this database, once this process is not making one.
     pub async fn delete(&self, id: u64) -> Result<(), BackupError> {
         let (backups, writer) = self.require()?;
         let held = writer.lock().await;
+        backups.store.refuse_foreign(held.source_point().await?.lineage).await?;
         backups.store.delete(id).await?;
         drop(held);
         self.record(Event::info("backup.deleted", &id.to_string(), format!("backup {id} was deleted"))).await;

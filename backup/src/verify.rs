@@ -2,12 +2,14 @@
 
 use crate::catalog::{BackupRecord, BackupStore};
 use crate::copy::{COPIES, Progress, concurrently};
+use crate::descriptor::Descriptor;
 use crate::error::BackupError;
 
 /// Damaged objects that an error names.
 const MAX_NAMED: usize = 20;
 
-/// Reads all objects of a backup, by default the newest. The error names those that are missing or damaged.
+/// Reads all objects of a backup, by default the newest. The error names those that are missing or damaged, and the
+/// catalog records them for later restores.
 pub async fn verify_objects(
     backups: &BackupStore,
     id: Option<u64>,
@@ -15,8 +17,45 @@ pub async fn verify_objects(
 ) -> Result<BackupRecord, BackupError> {
     let (record, descriptor) = backups.open(id, false).await?;
     progress.expect(record.size_bytes);
+    let (keys, mut reasons) = find_damage(backups, &descriptor, |_| true, progress).await?;
+    if !keys.is_empty()
+        && let Err(error) = backups.add_suspects(&keys).await
+    {
+        reasons[0] += &format!(" (not recorded, so a restore without --verify will not notice: {error})");
+    }
+    refuse_damage(&record, &reasons).map(|()| record)
+}
+
+/// Reads all objects of a backup that is about to be restored. Writes nothing.
+pub async fn verify_for_restore(backups: &BackupStore, id: u64, progress: &Progress) -> Result<(), BackupError> {
+    let (record, descriptor) = backups.open(Some(id), true).await?;
+    progress.expect(record.size_bytes);
+    refuse_damage(&record, &find_damage(backups, &descriptor, |_| true, progress).await?.1)
+}
+
+/// Reads those objects of a backup that a verification found damaged, and fails unless they have been repaired.
+pub(crate) async fn verify_suspects(
+    backups: &BackupStore,
+    record: &BackupRecord,
+    descriptor: &Descriptor,
+) -> Result<(), BackupError> {
+    let suspects = backups.suspects().await?;
+    let is_suspect = |key: &String| suspects.contains(key);
+    refuse_damage(record, &find_damage(backups, descriptor, is_suspect, &Progress::default()).await?.1)
+}
+
+/// The keys of the chosen objects that are missing or damaged, and the reasons.
+async fn find_damage(
+    backups: &BackupStore,
+    descriptor: &Descriptor,
+    is_chosen: impl Fn(&String) -> bool,
+    progress: &Progress,
+) -> Result<(Vec<String>, Vec<String>), BackupError> {
     let mut checks = Vec::new();
     for object in &descriptor.objects {
+        if !is_chosen(&object.key) {
+            continue;
+        }
         checks.push(async move {
             let (expected, store) = (object.expected(), backups.objects());
             let read = match expected.copy(store, None, progress).await {
@@ -27,14 +66,17 @@ pub async fn verify_objects(
             };
             match read {
                 Ok(_) => Ok(None),
-                Err(BackupError::Damaged(reason)) => Ok(Some(reason)),
+                Err(BackupError::Damaged(reason)) => Ok(Some((object.key.clone(), reason))),
                 Err(error) => Err(error),
             }
         });
     }
-    let damaged: Vec<String> = concurrently(COPIES, checks).await?.into_iter().flatten().collect();
+    Ok(concurrently(COPIES, checks).await?.into_iter().flatten().unzip())
+}
+
+fn refuse_damage(record: &BackupRecord, damaged: &[String]) -> Result<(), BackupError> {
     if damaged.is_empty() {
-        return Ok(record);
+        return Ok(());
     }
     let named = damaged[..damaged.len().min(MAX_NAMED)].join("; ");
     let (id, count, objects) = (record.id, damaged.len(), record.objects);

@@ -266,7 +266,7 @@ async fn list_backups(State(admin): Shared, Path(cluster): Path<String>, headers
     let Some(settings) = admin.backups.settings() else { return Ok(json(&Backups::default())) };
     // The jobs first: one that has succeeded is then among the backups.
     let jobs = admin.backups.jobs().iter().map(BackupJob::of).collect();
-    let records = settings.store.list().await?;
+    let records = admin.backups.list().await?;
     Ok(json(&Backups {
         store: Some(settings.url.clone()),
         continuous: settings.is_continuous,
