@@ -114,6 +114,9 @@ async fn the_past_has_the_rights_of_today() {
     let mut config = program.config();
     let visitor = connect(config.user("visitor")).await;
     expect(&visitor, &[(&set, "42501"), ("SELECT pg_create_restore_point('mine')", "42501")]).await;
+    let stored = ["ALTER ROLE visitor", "ALTER DATABASE postgres"].map(|target| format!("{target} {set}"));
+    expect(&visitor, &[(&stored[0], "0A000")]).await;
+    expect(&root, &[(&stored[1], "0A000")]).await;
     let mut at_start = config.clone();
     at_start.options("-c alluvium.as_of=now");
     expect(&connect(&at_start).await, &[("SELECT * FROM guarded", "42501")]).await;

@@ -1,10 +1,10 @@
 //! The SET and RESET clauses of ALTER ROLE and ALTER DATABASE: defaults of new sessions.
 
-use settings::{Definition, Scope, Settings, assignment};
+use settings::{AS_OF, Definition, Scope, Settings, assignment};
 use syntax::ast::{OptionValue, SettingClause, SettingValue};
 
 use super::transaction::DdlTransaction;
-use crate::error::Result;
+use crate::error::{Result, SqlError};
 
 /// Applies the clause to a stored list. Names, values and privileges are checked as SET checks them.
 pub(super) fn change(
@@ -34,6 +34,10 @@ pub(super) fn change(
         stored.retain(|(known, _)| !known.eq_ignore_ascii_case(&name));
         return Ok(());
     };
+    // It would make the sessions of other roles, and their dumps, read the past without having asked for it.
+    if name.eq_ignore_ascii_case(AS_OF) {
+        return Err(SqlError::unsupported(format!("storing {AS_OF} with a database, role or function")));
+    }
     Settings::default().set(&name, &value, Scope::Startup)?;
     let name = Definition::find(&name).map_or(name, |definition| definition.name.to_owned());
     match stored.iter_mut().find(|(known, _)| known.eq_ignore_ascii_case(&name)) {

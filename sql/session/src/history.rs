@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use settings::AS_OF;
 use storage::Lsn;
 use syntax::ast::TransactionModes;
 
@@ -15,9 +16,6 @@ use crate::error::{Result, SqlError, SqlState};
 use crate::store::{IsolationLevel, Transaction, snapshot_reader};
 use crate::types::datetime::{DateStyle, format_timestamp};
 use crate::types::{DataType, Datum};
-
-/// The name of the setting.
-pub(super) const AS_OF: &str = "alluvium.as_of";
 
 /// The history of the branch that a server serves. Calls may block, and end when the thread's statement is interrupted.
 pub trait History: Send + Sync {

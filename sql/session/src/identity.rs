@@ -3,7 +3,7 @@
 
 use syntax::ast::{OptionValue, SettingValue};
 
-use super::settings::{Definition, SettingRole, assignment};
+use super::settings::{AS_OF, Definition, SettingRole, assignment};
 use super::{Scope, SessionContext, SettingContext, Settings};
 use crate::catalog::{Catalog, Oid, Privilege};
 use crate::error::{Result, SqlError, SqlState};
@@ -73,7 +73,7 @@ impl SessionContext {
                 let catalog = self.catalog()?;
                 set_role(&mut self.settings.lock(), &catalog, self.login_role, name, value, scope)
             }
-            Some(value) if name.eq_ignore_ascii_case(super::history::AS_OF) && !value.is_empty() => {
+            Some(value) if name.eq_ignore_ascii_case(AS_OF) && !value.is_empty() => {
                 let time = self.check_as_of(value)?;
                 self.settings.lock().set(name, &time, scope)
             }

@@ -208,10 +208,13 @@ const fn is_before(left: &str, right: &str) -> bool {
     left.len() < right.len()
 }
 
+/// The name of the setting by which a session reads the past.
+pub const AS_OF: &str = "alluvium.as_of";
+
 /// Settings with their full effect, sorted by name.
 const OWN: &[Definition] = &[
     user(
-        "alluvium.as_of",
+        AS_OF,
         Kind::Text,
         "",
         "A time in the past: transactions are read-only, and read the database as it was then. For members of pg_read_history.",

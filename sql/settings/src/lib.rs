@@ -27,7 +27,7 @@ mod tests;
 use hashbrown::HashMap;
 use std::sync::Arc;
 
-pub use definitions::{Context, DEFINITIONS, Definition, Effect, Kind, Unit};
+pub use definitions::{AS_OF, Context, DEFINITIONS, Definition, Effect, Kind, Unit};
 pub use logging::{LogSettings, StatementClass};
 pub use saved::SavedSetting;
 pub use values::isolation;
