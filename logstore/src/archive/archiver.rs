@@ -1,6 +1,6 @@
 //! Writing the archive: a task beside the node, which works while the node leads.
 //!
-//! Bounded: one piece is in memory at a time. While the object store does not answer, the archiver waits longer and longer
+//! Bounded: one piece of each of a few branches is in memory at a time. While the object store does not answer, the archiver waits longer and longer
 //! (up to [`ArchiveConfig::longest_pause`]); commits go on until the log has reached its budget, and when the store is
 //! back everything catches up by itself.
 
@@ -9,14 +9,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use metrics::{Counter, Gauge, counter, gauge};
+use parking_lot::Mutex;
 use storage::object::{ObjectError, ProbeError, SwapError};
 use storage::{BranchId, Lsn};
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 
+use super::hedge::hedged;
 use super::reader::{ReadError, read_piece};
 use super::recorder::{Recorder, Sample, check_fence, measure_lag};
-use super::retention::Retention;
+use super::retention::delete_old_pieces;
 use super::{
     ARCHIVE_CONSUMER, ARCHIVE_KEY, ArchiveConfig, ArchiveId, ArchivedRange, Piece, RANGE_PREFIX, archived_ranges,
     identity_key, piece_key, range_key,
@@ -28,6 +32,8 @@ use crate::node::Read;
 
 /// Charged for a group beside its bytes, so that tiny ones do not make a piece with millions of them.
 const GROUP_OVERHEAD_BYTES: usize = 64;
+/// Branches that are archived concurrently. A recovery point waits for all of them.
+const BRANCHES_AT_ONCE: usize = 4;
 
 /// The task that archives. Dropping it stops it; what is under way is repeated by the next leader.
 pub struct Archiver {
@@ -45,12 +51,14 @@ impl Archiver {
     pub(crate) fn start_with(log: LocalClient, config: ArchiveConfig) -> Archiver {
         log.set_archive(config.store.clone());
         let work = Work::new(log.clone(), config.clone());
+        let deleting = delete_old_pieces(log.clone(), config.clone(), work.metrics.failures.clone());
         let measuring = measure_lag(log, config, work.recorder.progress.clone());
         let task = tokio::spawn(async move {
             tokio::select! {
                 biased;
                 reason = work.run() => reason,
                 () = measuring => unreachable!("the lag is measured without end"),
+                () = deleting => unreachable!("old pieces are deleted without end"),
             }
         });
         Archiver { task }
@@ -110,6 +118,10 @@ impl From<crate::wire::Malformed> for Trouble {
     }
 }
 
+fn taken_over() -> Trouble {
+    Trouble::Log(LogError::Unavailable { reason: "another node archives this branch".to_owned() })
+}
+
 struct Metrics {
     lag_bytes: Gauge,
     written_bytes: Counter,
@@ -136,17 +148,16 @@ struct Work {
     /// Probes begun.
     probes: u64,
     /// What was reported as consumer, by this process.
-    reported: BTreeMap<BranchId, Lsn>,
+    reported: Mutex<BTreeMap<BranchId, Lsn>>,
     recorder: Recorder,
-    retention: Retention,
     metrics: Metrics,
 }
 
 /// A range as it stands in the map.
 #[derive(Clone, Copy)]
-pub(super) struct Known {
-    pub(super) range: ArchivedRange,
-    pub(super) version: u64,
+struct Known {
+    range: ArchivedRange,
+    version: u64,
 }
 
 impl Work {
@@ -158,9 +169,8 @@ impl Work {
             probed: false,
             is_fence_checked: false,
             probes: 0,
-            reported: BTreeMap::new(),
+            reported: Mutex::default(),
             recorder: Recorder::new(),
-            retention: Retention::default(),
             metrics: Metrics::new(),
         }
     }
@@ -173,11 +183,12 @@ impl Work {
             if stopped.borrow().is_some() {
                 return "the log node has stopped".to_owned();
             }
+            let begun = Instant::now();
             let pause = match self.round().await {
                 Ok(()) => {
                     failures = 0;
                     self.recorder.progress.lock().failure = None;
-                    self.config.pause
+                    self.config.pause.saturating_sub(begun.elapsed())
                 }
                 // Changes of the leader are no failure.
                 Err(Trouble::Log(error)) => {
@@ -205,7 +216,7 @@ impl Work {
     async fn round(&mut self) -> Result<(), Trouble> {
         self.probe().await?;
         if !self.log.read(Read::View).await?.is_leader {
-            self.reported.clear();
+            self.reported.lock().clear();
             self.recorder.step_down();
             self.metrics.lag_bytes.set(0.0);
             if !self.is_fence_checked {
@@ -233,11 +244,16 @@ impl Work {
         let mut lag_bytes: u64 = targets.iter().map(|(branch, end)| end.0.saturating_sub(held(branch).0)).sum();
         self.metrics.lag_bytes.set(lag_bytes as f64);
         let (mut last, mut archived) = (Ok(()), BTreeMap::new());
-        for (branch, target) in targets {
-            let before = held(&branch);
-            match self.archive_branch(archive, branch, ranges.get(&branch).copied(), target).await {
+        let (mut targets, mut under_way, work) = (targets.into_iter(), FuturesUnordered::new(), &*self);
+        loop {
+            for (branch, target) in targets.by_ref().take(BRANCHES_AT_ONCE - under_way.len()) {
+                let archiving = work.archive_branch(archive, branch, ranges.get(&branch).copied(), target);
+                under_way.push(async move { (branch, target, archiving.await) });
+            }
+            let Some((branch, target, outcome)) = under_way.next().await else { break };
+            match outcome {
                 Ok(range) => {
-                    lag_bytes = lag_bytes.saturating_sub(target.0.saturating_sub(before.0));
+                    lag_bytes = lag_bytes.saturating_sub(target.0.saturating_sub(held(&branch).0));
                     archived.insert(branch, range);
                 }
                 // What is wrong with one branch does not keep the others in the log.
@@ -246,6 +262,7 @@ impl Work {
             }
             self.metrics.lag_bytes.set(lag_bytes as f64);
         }
+        drop(under_way);
         let due = (is_due && last.is_ok()).then_some((sample, archived));
         self.recorder.record((&self.log, &self.config), archive, due).await.and(last)
     }
@@ -300,13 +317,13 @@ impl Work {
             Err(error) => return Err(error.into()),
         }
         self.archive = Some(noted);
-        self.reported.clear();
+        self.reported.lock().clear();
         Ok(noted)
     }
 
     /// Archives a branch up to `target`, the end of a group. Returns what is archived.
     async fn archive_branch(
-        &mut self,
+        &self,
         archive: ArchiveId,
         branch: BranchId,
         known: Option<Known>,
@@ -347,21 +364,14 @@ impl Work {
                 let ours = Piece { branch, chunks };
                 assert_eq!(ours.start_lsn(), from, "pieces begin where the one before ends");
                 let end = self.create(archive, &ours).await?;
-                let range = ArchivedRange { end, ..known.range };
-                known = self.note(branch, range, Some(known.version)).await?;
+                known = self.extend(branch, known, end).await?;
                 self.report(branch, end).await?;
                 if end != ours.end_lsn() {
                     break;
                 }
             }
         }
-        let Some(begin) = self.retention.next_begin((&self.log, &self.config), branch, known.range).await? else {
-            return Ok(known.range);
-        };
-        let range = ArchivedRange { begin, ..known.range };
-        self.note(branch, range, Some(known.version)).await?;
-        super::retention::delete_before(&self.config.store, branch, &range).await?;
-        Ok(range)
+        Ok(known.range)
     }
 
     /// Makes a piece, or finds that one that starts there exists: returns where it ends.
@@ -370,7 +380,7 @@ impl Work {
         let key = piece_key(archive, branch, start);
         let bytes: Bytes = piece.encode(archive);
         let length = bytes.len() as u64;
-        match self.config.store.swap(&key, None, bytes).await {
+        match hedged(&self.config, || self.config.store.swap(&key, None, bytes.clone())).await {
             Ok(_) => {
                 self.metrics.written_bytes.increment(length);
                 Ok(piece.end_lsn())
@@ -395,19 +405,36 @@ impl Work {
     async fn note(&self, branch: BranchId, range: ArchivedRange, expected: Option<u64>) -> Result<Known, Trouble> {
         match self.log.compare_and_swap(&range_key(branch), expected, Some(range.encode())).await? {
             SwapOutcome::Swapped { version: Some(version) } => Ok(Known { range, version }),
-            // Another node archives: it has taken over.
-            _ => Err(Trouble::Log(LogError::Unavailable { reason: "another node archives this branch".to_owned() })),
+            _ => Err(taken_over()),
+        }
+    }
+
+    /// Moves the end of a range, whose beginning the deletion of old pieces may have moved meanwhile.
+    async fn extend(&self, branch: BranchId, mut known: Known, end: Lsn) -> Result<Known, Trouble> {
+        loop {
+            let range = ArchivedRange { end, ..known.range };
+            match self.log.compare_and_swap(&range_key(branch), Some(known.version), Some(range.encode())).await? {
+                SwapOutcome::Swapped { version: Some(version) } => return Ok(Known { range, version }),
+                SwapOutcome::Conflict { current: Some(current) } => {
+                    let found = ArchivedRange::decode(current.bytes)?;
+                    if found != (ArchivedRange { begin: found.begin, ..known.range }) {
+                        return Err(taken_over());
+                    }
+                    known = Known { range: found, version: current.version };
+                }
+                _ => return Err(taken_over()),
+            }
         }
     }
 
     /// Lets the log be trimmed.
-    async fn report(&mut self, branch: BranchId, end: Lsn) -> Result<(), Trouble> {
-        if self.reported.get(&branch) == Some(&end) {
+    async fn report(&self, branch: BranchId, end: Lsn) -> Result<(), Trouble> {
+        if self.reported.lock().get(&branch) == Some(&end) {
             return Ok(());
         }
         self.log.report_consumer(branch, ARCHIVE_CONSUMER, end).await?;
         gauge!("alluvium_log_archived_lsn", "branch" => branch.to_string()).set(end.0 as f64);
-        self.reported.insert(branch, end);
+        self.reported.lock().insert(branch, end);
         Ok(())
     }
 }

@@ -14,6 +14,7 @@ use storage::{BranchId, Lsn};
 use tokio::time::Instant;
 
 use super::archiver::Trouble;
+use super::hedge::hedged;
 use super::notes::{LATE_KEY, POINT_KEY, decode_end, encode_end, end_key};
 use super::{
     ArchiveConfig, ArchiveId, ArchivedRange, LINEAGE_KEY, LateNote, Lineage, LogState, PointNote, RECOVERY_OBJECT,
@@ -104,7 +105,9 @@ impl Recorder {
         if let Some((Sample { state, time_us, at }, ranges)) = due.filter(|(sample, _)| sample.state.index > index) {
             let point = RecoveryPoint { lineage, time_us, state, ranges };
             let object = RecoveryObject { stage: Stage::Live, fence: lineage.timeline, point };
-            let version = match object.swap(&config.store, stored.as_ref().map(|(_, version)| version)).await {
+            let expected = stored.as_ref().map(|(_, version)| version);
+            let swapped = hedged(config, || object.swap(&config.store, expected)).await;
+            let version = match swapped {
                 Ok(version) => version,
                 Err(SwapError::Conflict { .. }) => {
                     load(log, config, archive).await?;

@@ -1,30 +1,52 @@
-//! What drops out of the archive: pieces behind the retention that no consumer of the branch needs.
+//! Deletion of old pieces: those behind the retention that no consumer of the branch needs.
 //!
-//! The range is shortened before anything is deleted. So a reader that meets a gap finds that the archive begins later
-//! now, and what a crash leaves behind is deleted with the next pieces.
+//! It runs beside the archiver's rounds, so no recovery point waits for it. The range is shortened before anything is deleted. So a
+//! reader that meets a gap finds that the archive begins later now, and what a crash leaves behind is deleted with the next pieces.
 
 use std::collections::BTreeMap;
 
-use storage::object::ObjectStore;
+use metrics::Counter;
 use storage::{BranchId, Lsn};
 use tokio::time::Instant;
 
 use super::archiver::Trouble;
-use super::{ARCHIVE_CONSUMER, ArchiveConfig, ArchivedRange, branch_folder, parse_piece_key};
+use super::{
+    ARCHIVE_CONSUMER, ArchiveConfig, ArchivedRange, RANGE_PREFIX, archived_ranges, branch_folder, parse_piece_key,
+    range_key,
+};
+use crate::client::{MetadataClient, SwapOutcome};
 use crate::local::LocalClient;
 use crate::node::Read;
 
 /// Listing is worth it when this share of the retention could go.
 const SLACK: u64 = 8;
-/// Pieces of a branch that drop out in one round. The next recovery point waits for their deletion, and a bulk load leaves hundreds.
-const PIECES_PER_ROUND: usize = 16;
 
-/// The consumers' progress, seen with [`ArchiveConfig::retention_delay`].
-#[derive(Default)]
-pub(super) struct Retention {
+/// Deletes old pieces while the node leads, without end.
+pub(super) async fn delete_old_pieces(log: LocalClient, config: ArchiveConfig, failures: Counter) {
+    let Some(retention_bytes) = config.retention_bytes else { return std::future::pending().await };
+    let mut retention = Retention { log, config, retention_bytes, branches: BTreeMap::new() };
+    loop {
+        let pause = match retention.round().await {
+            // Changes of the leader are no failure.
+            Ok(()) | Err(Trouble::Log(_)) => retention.config.pause,
+            Err(Trouble::Store(reason) | Trouble::Fatal(reason)) => {
+                failures.increment(1);
+                tracing::warn!(reason, "old log is not being deleted from the archive");
+                retention.config.longest_pause
+            }
+        };
+        tokio::time::sleep(pause).await;
+    }
+}
+
+struct Retention {
+    log: LocalClient,
+    config: ArchiveConfig,
+    retention_bytes: u64,
     branches: BTreeMap<BranchId, Passed>,
 }
 
+/// The progress of a branch's consumers, seen with [`ArchiveConfig::retention_delay`].
 struct Passed {
     /// The position that all consumers had passed at some time.
     seen: (Lsn, Instant),
@@ -35,52 +57,74 @@ struct Passed {
 }
 
 impl Retention {
-    /// Where the archive of a branch may begin; `None` if nothing, or too little to be worth it, may go.
-    pub(super) async fn next_begin(
-        &mut self,
-        (log, config): (&LocalClient, &ArchiveConfig),
-        branch: BranchId,
-        range: ArchivedRange,
-    ) -> Result<Option<Lsn>, Trouble> {
-        let Some(retention_bytes) = config.retention_bytes else { return Ok(None) };
-        let horizon = range.end.0.saturating_sub(retention_bytes);
-        if horizon.saturating_sub(range.begin.0) <= retention_bytes / SLACK {
+    async fn round(&mut self) -> Result<(), Trouble> {
+        if !self.log.read(Read::View).await?.is_leader {
+            return Ok(());
+        }
+        let ranges: Vec<_> = archived_ranges(&self.log.list(RANGE_PREFIX).await?).collect::<Result<_, _>>()?;
+        let mut last = Ok(());
+        for (branch, range, _) in ranges {
+            match self.delete_of(branch, range).await {
+                // A failure with one branch does not keep the pieces of the others.
+                Err(trouble @ Trouble::Store(_)) => last = Err(trouble),
+                outcome => outcome?,
+            }
+        }
+        last
+    }
+
+    async fn delete_of(&mut self, branch: BranchId, range: ArchivedRange) -> Result<(), Trouble> {
+        let Some(until) = self.unneeded_until(branch, range).await? else { return Ok(()) };
+        let keys = self.config.store.list(&branch_folder(range.archive, branch)).await?;
+        let pieces: BTreeMap<_, _> = keys.into_iter().filter_map(|key| Some((parse_piece_key(&key)?, key))).collect();
+        let begin = pieces.range(..=until).next_back().map_or(Lsn::ZERO, |(start, _)| *start);
+        if begin > range.begin {
+            if !self.shorten(branch, ArchivedRange { begin, ..range }).await? {
+                return Ok(());
+            }
+            for (_, key) in pieces.range(..begin) {
+                self.config.store.delete(key).await?;
+            }
+        }
+        self.branches.entry(branch).and_modify(|passed| passed.listed = until);
+        Ok(())
+    }
+
+    /// The position before which pieces may go; `None` if nothing may, or too little to be worth it.
+    async fn unneeded_until(&mut self, branch: BranchId, range: ArchivedRange) -> Result<Option<Lsn>, Trouble> {
+        let horizon = range.end.0.saturating_sub(self.retention_bytes);
+        if horizon.saturating_sub(range.begin.0) <= self.retention_bytes / SLACK {
             return Ok(None);
         }
-        let consumers = log.read(|reply| Read::Consumers(branch, reply)).await?;
+        let consumers = self.log.read(|reply| Read::Consumers(branch, reply)).await?;
         let needed = consumers.iter().filter(|(name, _)| name.as_str() != ARCHIVE_CONSUMER);
         // Without a consumer it is unknown what is not needed.
         let Some(needed) = needed.map(|(_, position)| *position).min() else { return Ok(None) };
         let seen = (needed, Instant::now());
         let passed = self.branches.entry(branch).or_insert(Passed { seen, settled: Lsn::ZERO, listed: Lsn::ZERO });
-        if passed.seen.1.elapsed() >= config.retention_delay {
+        if passed.seen.1.elapsed() >= self.config.retention_delay {
             (passed.settled, passed.seen) = (passed.seen.0, seen);
         }
         let until = Lsn(horizon).min(needed).min(passed.settled);
-        if until <= range.begin.max(passed.listed) {
-            return Ok(None);
-        }
-        let starts = listed(&config.store, branch, &range).await?.into_iter().map(|(start, _)| start);
-        let mut starts: Vec<Lsn> = starts.filter(|start| *start > range.begin && *start <= until).collect();
-        starts.sort_unstable();
-        if starts.len() <= PIECES_PER_ROUND {
-            passed.listed = until;
-        }
-        Ok(starts.into_iter().take(PIECES_PER_ROUND).next_back())
+        Ok((until > range.begin.max(passed.listed)).then_some(until))
     }
-}
 
-/// Deletes the pieces that lie before the range.
-pub(super) async fn delete_before(store: &ObjectStore, branch: BranchId, range: &ArchivedRange) -> Result<(), Trouble> {
-    for (start, key) in listed(store, branch, range).await? {
-        if start < range.begin {
-            store.delete(&key).await?;
+    /// Moves the beginning of a branch's range to that of `wanted`, while the archiver moves its end. False if the range has changed
+    /// in another way.
+    async fn shorten(&self, branch: BranchId, wanted: ArchivedRange) -> Result<bool, Trouble> {
+        let key = range_key(branch);
+        let mut found = self.log.get(&key).await?;
+        while let Some(value) = found {
+            let range = ArchivedRange::decode(value.bytes)?;
+            if range.archive != wanted.archive || range.begin >= wanted.begin || range.end < wanted.end {
+                break;
+            }
+            let shorter = ArchivedRange { begin: wanted.begin, ..range };
+            match self.log.compare_and_swap(&key, Some(value.version), Some(shorter.encode())).await? {
+                SwapOutcome::Swapped { .. } => return Ok(true),
+                SwapOutcome::Conflict { current } => found = current,
+            }
         }
+        Ok(false)
     }
-    Ok(())
-}
-
-async fn listed(store: &ObjectStore, branch: BranchId, range: &ArchivedRange) -> Result<Vec<(Lsn, String)>, Trouble> {
-    let keys = store.list(&branch_folder(range.archive, branch)).await?;
-    Ok(keys.into_iter().filter_map(|key| Some((parse_piece_key(&key)?, key))).collect())
 }

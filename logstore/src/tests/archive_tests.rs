@@ -20,7 +20,7 @@ use crate::disk::simulated::SeededChoice;
 use crate::step_driver::StepDriver;
 use crate::{LogStore, LogStoreConfig};
 
-fn config(store: &ObjectStore) -> ArchiveConfig {
+pub(super) fn config(store: &ObjectStore) -> ArchiveConfig {
     ArchiveConfig {
         pause: Duration::from_millis(5),
         longest_pause: Duration::from_millis(20),
@@ -39,7 +39,7 @@ fn faulty(inner: &Arc<InMemory>, decide: impl Fn(u64) -> Fate + Send + Sync + 's
     ObjectStore::new(Arc::new(store), Path::default(), RetryPolicy::immediate(2))
 }
 
-async fn range(log: &LogStore) -> Option<ArchivedRange> {
+pub(super) async fn range(log: &LogStore) -> Option<ArchivedRange> {
     let listed = log.metadata().list(RANGE_PREFIX).await.expect("list");
     archived_ranges(&listed)
         .map(|found| found.expect("well-formed"))
@@ -47,7 +47,7 @@ async fn range(log: &LogStore) -> Option<ArchivedRange> {
         .map(|found| found.1)
 }
 
-async fn wait_for<T>(what: &str, check: impl AsyncFn() -> Option<T>) -> T {
+pub(super) async fn wait_for<T>(what: &str, check: impl AsyncFn() -> Option<T>) -> T {
     let begun = Instant::now();
     loop {
         if let Some(found) = check().await {

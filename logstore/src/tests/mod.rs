@@ -1,5 +1,6 @@
 //! Tests of the log service as a whole.
 
+mod archive_lag_tests;
 mod archive_tests;
 mod branch_offset_tests;
 mod fault_tests;
