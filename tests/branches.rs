@@ -102,6 +102,10 @@ async fn dev_has_branches_at_its_one_address() {
     let ctl = Ctl::of_dev(&program);
     let rescue = bring_back_a_table(&ctl, program.address);
     cancels(&rescue).await;
+    // All branches share the objects of COPY.
+    query(program.address, "COPY orders TO 'store://orders'");
+    at(&rescue, "CREATE TABLE loaded (id int); COPY loaded FROM 'store://orders'");
+    assert_eq!(at(&rescue, "SELECT count(*) FROM loaded"), "1000");
     ctl.refuses("branch create rescue", "already");
     ctl.refuses("branch create old --time 2001-01-01T00:00:00Z", "not kept");
     ctl.refuses("branch delete main", "cannot be deleted");
