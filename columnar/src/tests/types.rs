@@ -97,10 +97,12 @@ fn an_odd_value_slows_only_its_segment() {
         let [widened, computed] = slow_work(session, query);
         assert!(widened == 0 && computed <= by_rows, "{query}: {widened} converted, {computed} by rows");
     }
-    // Patches: a number with another scale, and a time that only bytes hold.
-    run(session, "UPDATE e SET n = 1e-3, at = '294276-01-01' WHERE id = 1");
-    let [widened, computed] = slow_work(session, "SELECT date_trunc('year', at), sum(n), min(at) FROM e GROUP BY 1");
+    // In the same segment: a number with another scale, and a time that only bytes hold.
+    run(session, "UPDATE e SET n = 1e-3, at = '294276-01-01' WHERE id = 8700");
+    let [widened, computed] = slow_work(session, "SELECT extract(year FROM at), sum(n), min(at) FROM e GROUP BY 1");
     assert!(widened <= 809 && computed <= 2 * 809, "{widened} converted, {computed} by rows");
+    // A computed time beyond Arrow's calendar has no column, so the row engine answers.
+    assert!(check(session, "SELECT date_trunc('year', at), sum(n) FROM e GROUP BY 1").contains("not used"));
     // The distinct values of the two kinds of segments have different keys, so all are read as bytes.
     assert!(slow_work(session, "SELECT count(DISTINCT n) FROM e")[0] >= 8192);
 }
