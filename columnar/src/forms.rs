@@ -1,19 +1,19 @@
 //! The form of a column: the type of the array that holds it. Each segment has its own.
 //!
 //! A segment has the narrowest form that holds its values, so one NaN or one more fractional digit makes [`BYTES`] of that segment alone.
-//! A scan or a merge converts the segments that it reads to one form. Nothing of that is kept. An aggregate reads the odd segments
-//! with a scan of their own (`translate/split`).
+//! A merge converts the segments that it reads to one form. A query reads the rows with odd values by a scan of their own, and all
+//! others in the narrow form (`translate/branches`).
 
 #[cfg(test)]
 mod tests;
 
-use arrow::array::{Array, ArrayRef, AsArray, Decimal128Array};
+use arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray, Decimal128Array};
 use arrow::datatypes::DataType;
 use sql::error::{Result, SqlError};
 use sql::types::{BaseType, Datum, Numeric};
 
 use crate::bounds::are_of_nulls;
-use crate::numeric_bytes::number_at;
+use crate::numeric_bytes::{number_at, short_number};
 use crate::values::{BYTES, Builder, MAX_PRECISION, Unfit, arrow_type, convert};
 
 /// Fractional digits that are assumed of a `numeric` column whose values are not known.
@@ -28,7 +28,8 @@ fn declared_form(of: sql::types::DataType) -> DataType {
     }
 }
 
-fn is_number(of: sql::types::DataType) -> bool {
+/// Whether a type is `numeric`.
+pub(crate) fn is_number(of: sql::types::DataType) -> bool {
     of.base == BaseType::Numeric && !of.array
 }
 
@@ -51,6 +52,23 @@ pub(crate) fn common_form<'b>(of: sql::types::DataType, bounds: impl Iterator<It
         Some(first) if forms.all(|form| form == first) => first.clone(),
         Some(_) => BYTES,
     }
+}
+
+/// The decimal type that holds at least seven in eight of these numbers.
+pub(crate) fn form_of_most(numbers: &BinaryViewArray, of: sql::types::DataType) -> Option<DataType> {
+    let mut counts = [0; MAX_PRECISION as usize + 1];
+    let valid = (0..numbers.len()).filter(|row| numbers.is_valid(*row));
+    for (mantissa, scale) in valid.filter_map(|row| short_number(numbers.views()[row])) {
+        if scale <= MAX_PRECISION && mantissa.unsigned_abs() < 10u128.pow(MAX_PRECISION.into()) {
+            counts[usize::from(scale)] += 1;
+        }
+    }
+    let values = numbers.len() - numbers.null_count();
+    let scale = counts.iter().position(|count| *count > 0 && 8 * count >= 7 * values)?;
+    Some(match declared_form(of) {
+        BYTES => DataType::Decimal128(MAX_PRECISION, scale as i8),
+        declared => declared,
+    })
 }
 
 /// The values of a segment in the [`common_form`] of it and others.

@@ -1,7 +1,9 @@
 //! Keys: columns whose equality, hash and order in Arrow are those of other columns in SQL.
 //!
 //! Most arrays are their own keys. Floating-point numbers are not (-0 = 0, NaN = NaN), nor are [`BYTES`] (1.0 = 1.00, '1 day' = '24 hours',
-//! `citext`). The key of these is the one that an index has. A key cannot be turned back into its value.
+//! `citext`). The key of these is the one that an index has, but numerics have a faster one. A key cannot be turned back into its value.
+
+mod number;
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -17,7 +19,9 @@ use sql::types::{BaseType, Datum, Interval};
 use storage::key::KeyOrder;
 
 use crate::copy::refused;
+use crate::forms::is_number;
 use crate::values::{BYTES, datum};
+pub(crate) use number::number_keys;
 
 type Physical = Arc<dyn PhysicalExpr>;
 
@@ -74,6 +78,7 @@ impl Key {
                 let spans = values.as_binary_view().iter().map(|bytes| bytes.map(|bytes| interval(bytes).span_us()));
                 Arc::new(spans.collect::<Decimal128Array>().with_data_type(SPAN))
             }
+            _ if is_number(self.of) => number_keys(values)?,
             _ => self.index_keys(values)?,
         })
     }

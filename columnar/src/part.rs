@@ -37,7 +37,6 @@ use crate::fragments::Peers;
 use crate::join_filters::push_down;
 use crate::operator_memory::OperatorMemory;
 use crate::result::{PartResult, ResultLimits};
-use crate::scan::ScanExec;
 use crate::streaming::FRUGAL_BATCH_ROWS;
 use crate::tables::{Tables, UPKEEP_EVERY};
 use crate::translate::{Source, Translator};
@@ -251,7 +250,7 @@ impl ColumnarPart {
             translator.seen.push("run again with operators that spill".to_owned());
         }
         let counts = [
-            (widened_rows(&operators), "rows converted to bytes"),
+            (translator.widened.load(Ordering::Relaxed), "values converted to bytes"),
             (translator.computed_by_rows.load(Ordering::Relaxed), "values computed row by row"),
             (spilled, "bytes spilled"),
         ];
@@ -266,12 +265,6 @@ impl ColumnarPart {
 fn spilled_bytes(operator: &Arc<dyn ExecutionPlan>) -> usize {
     let own = operator.metrics().and_then(|metrics| metrics.spilled_bytes());
     own.unwrap_or(0) + operator.children().into_iter().map(spilled_bytes).sum::<usize>()
-}
-
-/// The rows that scans convert because other segments have odd values.
-fn widened_rows(operator: &Arc<dyn ExecutionPlan>) -> usize {
-    let own = operator.downcast_ref::<ScanExec>().map_or(0, ScanExec::widened_rows);
-    own + operator.children().into_iter().map(widened_rows).sum::<usize>()
 }
 
 impl Part for ColumnarPart {

@@ -32,10 +32,13 @@ use crate::copy::TableCopy;
 use crate::forms::{common_form, converted};
 use crate::key_set::ScanFilter;
 use crate::masked::Masked;
+use crate::numeric_bytes::decimals_or_zeros;
 use crate::packed::{Column, Rows, bits};
 use crate::row_function::RowFunction;
 use crate::segment::Range;
+use crate::values::BYTES;
 use crate::yielding::TimeSlice;
+use odd::Share;
 
 /// Rows that operators are given at a time.
 const BATCH_ROWS: usize = 8192;
@@ -54,6 +57,10 @@ struct Piece {
     rows: usize,
     /// The rows that count; none: all.
     live: Option<BooleanBuffer>,
+    /// Some of these rows may belong to another scan.
+    share: Option<Share>,
+    /// Counts the values that are converted to bytes.
+    widened: Arc<AtomicUsize>,
 }
 
 fn external(error: sql::error::SqlError) -> DataFusionError {
@@ -61,21 +68,41 @@ fn external(error: sql::error::SqlError) -> DataFusionError {
 }
 
 impl Piece {
+    /// A column in the segment's own form.
     fn column(&self, at: usize) -> Result<&Arc<Column>> {
         let (cached, pinned) = &self.columns[at];
         if let Some(column) = pinned.get() {
             return Ok(column);
         }
-        let mut column = cached.get().map_err(external)?;
-        if let Some((of, form)) = &self.conversions[at] {
-            let all = column.read(Rows { from: 0, length: self.rows, passing: None })?;
-            column = Arc::new(Column::Plain(converted(&all, *of, form).map_err(external)?));
-        }
+        let column = cached.get().map_err(external)?;
         Ok(pinned.get_or_init(|| column))
     }
 
+    /// A column, if the segment holds it in the scan's form.
+    fn unconverted(&self, at: usize) -> Result<Option<&Arc<Column>>> {
+        self.conversions[at].is_none().then(|| self.column(at)).transpose()
+    }
+
+    /// Values of a column in the scan's form.
+    fn in_form(&self, at: usize, values: ArrayRef) -> Result<ArrayRef> {
+        match (&self.conversions[at], values.as_binary_view_opt()) {
+            (None, _) => Ok(values),
+            // The share leaves out the rows that decimals do not hold.
+            (Some((_, DataType::Decimal128(precision, scale))), Some(numbers)) if self.share.is_some() => {
+                Ok(decimals_or_zeros(numbers, *precision, *scale))
+            }
+            (Some((of, form)), _) => {
+                if *form == BYTES {
+                    self.widened.fetch_add(values.len() - values.null_count(), Ordering::Relaxed);
+                }
+                converted(&values, *of, form).map_err(external)
+            }
+        }
+    }
+
     fn read(&self, columns: &[usize], schema: &SchemaRef, rows: Rows<'_>) -> Result<RecordBatch> {
-        let arrays = columns.iter().map(|column| self.column(*column)?.read(rows)).collect::<Result<_>>()?;
+        let arrays =
+            columns.iter().map(|at| self.in_form(*at, self.column(*at)?.read(rows)?)).collect::<Result<_>>()?;
         let options = RecordBatchOptions::new().with_row_count(Some(rows.count()));
         Ok(RecordBatch::try_new_with_options(schema.clone(), arrays, &options)?)
     }
@@ -141,7 +168,8 @@ impl Filter {
     ) -> Result<BooleanBuffer> {
         // Comparing all packed numbers costs less than picking some.
         if let Some(range) = &self.numbers
-            && let Some(found) = piece.column(self.columns[0])?.within(Rows { from, length, passing: None }, range)
+            && let Some(column) = piece.unconverted(self.columns[0])?
+            && let Some(found) = column.within(Rows { from, length, passing: None }, range)
         {
             return Ok(both(passing, found));
         }
@@ -162,7 +190,8 @@ impl Filter {
             && let Some((codes, values)) = piece.column(*column)?.codes()
             && values.len() <= rows.count() / 2
         {
-            let passing = self.evaluate(&RecordBatch::try_new(self.schema.clone(), vec![values.clone()])?)?;
+            let values = piece.in_form(*column, values.clone())?;
+            let passing = self.evaluate(&RecordBatch::try_new(self.schema.clone(), vec![values])?)?;
             return Ok(codes.passing(rows, &passing));
         }
         self.evaluate(&piece.read(&self.columns, &self.schema, rows)?)
@@ -171,13 +200,14 @@ impl Filter {
 
 impl Input {
     /// `columns`: in the order of `schema`. The first `kept` of them come out, the others are for `filters` only.
-    /// `ranges`: the keys that are read; none: all.
+    /// `ranges`: the keys that are read; none: all. `widened` counts the values that are converted to bytes.
     pub(crate) fn new(
         copy: &TableCopy,
         (columns, kept): (&[ColumnId], usize),
         schema: &SchemaRef,
         filters: Vec<Arc<dyn PhysicalExpr>>,
         ranges: Option<&[Range]>,
+        widened: &Arc<AtomicUsize>,
     ) -> Result<Input> {
         let places: Vec<usize> = columns.iter().map(|column| copy.layout.place(column)).collect();
         let (tests, mut pieces, mut skipped) = (bounds::tests(&filters), Vec::new(), 0);
@@ -188,7 +218,8 @@ impl Input {
             // What cannot be told from the bounds, the filters tell.
             if bounds::may_pass(&tests, schema, &bounds).unwrap_or(true) {
                 let columns = places.iter().map(|place| (segment.columns[*place].clone(), OnceLock::new())).collect();
-                pieces.push(Piece { columns, bounds, conversions: Vec::new(), rows: segment.rows, live });
+                let (rows, widened) = (segment.rows, widened.clone());
+                pieces.push(Piece { columns, bounds, conversions: Vec::new(), rows, live, share: None, widened });
             } else if at < copy.segments.len() {
                 skipped += 1;
             }
@@ -235,8 +266,12 @@ impl Input {
     /// The rows of a part of a piece that pass the filters.
     fn read(&self, piece: &Piece, from: usize, of_joins: &[Arc<ScanFilter>]) -> Result<RecordBatch> {
         let length = BATCH_ROWS.min(piece.rows - from);
-        let mut passing = piece.live.as_ref().map(|rows| rows.slice(from, length));
+        let live = piece.live.as_ref().map(|rows| rows.slice(from, length));
+        let mut passing = live.filter(|live| live.count_set_bits() < length);
         let count = |passing: &Option<BooleanBuffer>| passing.as_ref().map_or(length, BooleanBuffer::count_set_bits);
+        if count(&passing) == 0 {
+            return Ok(RecordBatch::new_empty(self.schema.clone()));
+        }
         let (cheap, costly) = self.filters.split_at(self.cheap_filters);
         for filter in cheap {
             passing = Some(filter.narrow(piece, passing, (from, length))?);
@@ -245,7 +280,8 @@ impl Input {
             let Some(keys) = filter.keys() else { continue };
             let before = count(&passing);
             let test = |rows: Rows<'_>| {
-                let found = piece.column(filter.column)?.numbers_passing(rows, &|key| keys.may_have(key));
+                let column = piece.unconverted(filter.column)?;
+                let found = column.and_then(|column| column.numbers_passing(rows, &|key| keys.may_have(key)));
                 Ok(found.unwrap_or_else(|| BooleanBuffer::new_set(rows.count())))
             };
             passing = Some(narrowed(passing, (from, length), test)?);
@@ -391,7 +427,7 @@ impl ExecutionPlan for ScanExec {
                 let (piece, from) = match at.piece.take() {
                     Some(begun) => begun,
                     None => match at.input.pieces.get(at.input.next.fetch_add(1, Ordering::Relaxed)) {
-                        Some(piece) => (piece.clone(), 0),
+                        Some(piece) => (piece.clone().with_own_rows()?, 0),
                         None => return Ok(None),
                     },
                 };

@@ -3,6 +3,7 @@
 mod aggregate;
 mod append;
 mod arithmetic;
+mod branches;
 mod by_rows;
 mod calls;
 mod constant_rows;
@@ -10,10 +11,10 @@ mod cte;
 mod expression;
 mod forms;
 mod join;
+mod partial_groups;
 mod paths;
 mod scan;
 mod sort;
-mod split;
 mod time;
 mod window;
 
@@ -46,6 +47,7 @@ use crate::tables::Tables;
 use crate::values::{BYTES, comes_back};
 use crate::window::ranks::Rank;
 use aggregate::Grouping;
+use branches::Branches;
 
 /// Deeper plans are refused: DataFusion recurses without checking the stack, and derives types anew at each level.
 const MOST_DEPTH: usize = 128;
@@ -88,9 +90,12 @@ pub(crate) struct Translator<'s> {
     pub(crate) can_be_frugal: bool,
     /// Counts the values that the row engine computes for the operators.
     pub(crate) computed_by_rows: Arc<AtomicUsize>,
-    /// A column that is read has an infinite date or timestamp, whose fields only the row engine can compute.
+    /// Counts the values that are converted to bytes because other rows have odd values.
+    pub(crate) widened: Arc<AtomicUsize>,
+    /// The rows at hand may have an infinite date or timestamp, whose fields only the row engine can compute.
     reads_odd_times: bool,
-    split: Option<split::Split>,
+    /// The plan computes such fields. Otherwise infinite times cost nothing.
+    has_time_fields: bool,
     /// The CTEs in scope, by their ids.
     ctes: HashMap<usize, cte::Reference>,
     inlines_ctes: bool,
@@ -138,6 +143,7 @@ impl Output {
 }
 
 /// An operator, and where the columns of our plan are in its output.
+#[derive(Clone)]
 struct Piece {
     operator: Arc<dyn ExecutionPlan>,
     outputs: Vec<Output>,
@@ -230,8 +236,9 @@ impl<'s> Translator<'s> {
             is_frugal: false,
             can_be_frugal: false,
             computed_by_rows: Arc::default(),
+            widened: Arc::default(),
             reads_odd_times: false,
-            split: None,
+            has_time_fields: false,
             ctes: HashMap::new(),
             inlines_ctes: false,
             rank_limit: None,
@@ -248,6 +255,7 @@ impl<'s> Translator<'s> {
             return Err(refused("operators or expressions are nested too deeply"));
         }
         self.documents = paths::Documents::of(plan);
+        plan.for_each_node(&mut |plan| plan.for_each_expr(&mut |expr| self.has_time_fields |= time::has_field(expr)));
         let piece = self.node(plan, &(0..plan.columns.len()).collect())?;
         if !reads_table(plan) {
             return Err(refused("operators that read no table"));
@@ -275,31 +283,41 @@ impl<'s> Translator<'s> {
         Ok(gathered(self.node(plan, wanted)?.operator))
     }
 
+    /// All rows of an operator.
     fn node(&mut self, plan: &Plan, wanted: &BTreeSet<usize>) -> Result<Piece> {
+        let branches = self.branches(plan, wanted)?;
+        self.reunited(branches, plan, wanted)
+    }
+
+    /// The rows of an operator, with the odd ones apart where that saves work.
+    fn branches(&mut self, plan: &Plan, wanted: &BTreeSet<usize>) -> Result<Branches> {
         sql::stack::check()?;
         (self.operators, self.depth) = (self.operators + 1, self.depth + 1);
-        let piece = match self.operators > MOST_OPERATORS || self.depth > MOST_DEPTH {
+        let branches = match self.operators > MOST_OPERATORS || self.depth > MOST_DEPTH {
             true => Err(refused("the plan has too many operators")),
             false => self.operator(plan, wanted),
         };
         self.depth -= 1;
-        piece
+        self.apart_if_unlike(branches?, plan, wanted)
     }
 
-    fn operator(&mut self, plan: &Plan, wanted: &BTreeSet<usize>) -> Result<Piece> {
+    fn operator(&mut self, plan: &Plan, wanted: &BTreeSet<usize>) -> Result<Branches> {
         match &plan.node {
             Node::SeqScan { .. } => self.scan(plan, wanted),
-            Node::Filter { input, predicate } => {
-                let mut needed = wanted.clone();
-                columns_of(predicate, &mut needed);
-                self.note_rank_limit(input, predicate);
-                let piece = self.node(input, &needed)?;
-                let predicate = self.expr(predicate, &piece.outputs, &piece.operator.schema())?;
-                let filter = FilterExec::try_new(predicate, piece.operator).map_err(untranslated)?;
-                Ok(Piece { operator: Arc::new(filter), outputs: piece.outputs })
-            }
+            Node::Filter { input, predicate } => self.filter(input, predicate, wanted),
             Node::Project { input, exprs } => self.project(input, exprs, wanted),
             Node::HashJoin { .. } => self.hash_join(plan, wanted),
+            Node::Append { inputs, pruning, order } if order.is_empty() => {
+                self.append(plan, inputs, pruning.as_deref(), wanted)
+            }
+            Node::CteScan { id } => self.cte_scan(*id, wanted),
+            _ => self.unbranched(plan, wanted).map(Branches::from),
+        }
+    }
+
+    /// The operators whose result has all rows in one form.
+    fn unbranched(&mut self, plan: &Plan, wanted: &BTreeSet<usize>) -> Result<Piece> {
+        match &plan.node {
             Node::NestedLoopJoin { kind: JoinKind::Inner, left, right, on, lateral: false } => {
                 self.nested_loop(left, right, on.as_ref(), wanted)
             }
@@ -322,28 +340,38 @@ impl<'s> Translator<'s> {
                 self.limit(input, [limit.as_ref(), offset.as_ref()], wanted)
             }
             Node::Window { input, calls } => self.window(plan, input, calls, wanted),
-            Node::Append { inputs, pruning, order } if order.is_empty() => {
-                self.append(plan, inputs, pruning.as_deref(), wanted)
-            }
             Node::SetOp { operation, all: false, left, right } => {
                 self.set_operation(plan, *operation, [left, right], wanted)
             }
             Node::With { ctes, input } => self.with(plan, ctes, input, wanted),
             Node::Values { .. } => self.constant_rows(plan, wanted),
             Node::FunctionScan { function, .. } if function.is_builtin() => self.constant_rows(plan, wanted),
-            Node::CteScan { id } => self.cte_scan(*id, wanted),
             _ => Err(refused("an operator that only the row engine has")),
         }
     }
 
-    fn project(&mut self, input: &Plan, exprs: &[Expr], wanted: &BTreeSet<usize>) -> Result<Piece> {
+    fn filter(&mut self, input: &Plan, predicate: &Expr, wanted: &BTreeSet<usize>) -> Result<Branches> {
+        let mut needed = wanted.clone();
+        columns_of(predicate, &mut needed);
+        self.note_rank_limit(input, predicate);
+        let branches = self.branches(input, &needed)?;
+        self.in_each(branches, |this, piece| {
+            let predicate = this.expr(predicate, &piece.outputs, &piece.operator.schema())?;
+            let filter = FilterExec::try_new(predicate, piece.operator).map_err(untranslated)?;
+            Ok(Piece { operator: Arc::new(filter), outputs: piece.outputs })
+        })
+    }
+
+    fn project(&mut self, input: &Plan, exprs: &[Expr], wanted: &BTreeSet<usize>) -> Result<Branches> {
         let mut needed = BTreeSet::new();
         wanted.iter().for_each(|index| columns_of(&exprs[*index], &mut needed));
-        let piece = self.node(input, &needed)?;
-        let schema = piece.operator.schema();
-        let results = wanted.iter().map(|index| Ok((*index, self.expr(&exprs[*index], &piece.outputs, &schema)?)));
-        let results = results.collect::<Result<_>>()?;
-        projected(piece.operator, results, exprs.len())
+        let branches = self.branches(input, &needed)?;
+        self.in_each(branches, |this, piece| {
+            let schema = piece.operator.schema();
+            let results = wanted.iter().map(|index| Ok((*index, this.expr(&exprs[*index], &piece.outputs, &schema)?)));
+            let results = results.collect::<Result<_>>()?;
+            projected(piece.operator, results, exprs.len())
+        })
     }
 
     /// The aggregate whose rows are divided, if it is this one.

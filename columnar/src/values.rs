@@ -18,6 +18,7 @@ use arrow::array::{
     Float64Builder, Int16Builder, Int32Builder, Int64Builder, StringViewBuilder, TimestampMicrosecondBuilder,
     UInt64Array, new_null_array,
 };
+use arrow::buffer::BooleanBuffer;
 use arrow::compute::take;
 use arrow::datatypes::{
     DataType, Date32Type, Decimal128Type, Float32Type, Float64Type, Int16Type, Int32Type, Int64Type, TimeUnit,
@@ -30,7 +31,7 @@ use sql::types::codec::{decode_value, encode_value};
 use sql::types::collation::Rule;
 use sql::types::{BaseType, Category, Datum, Numeric};
 
-use crate::numeric_bytes::{NumberBuilder, number_at};
+use crate::numeric_bytes::{ViewBuilder, number_at};
 
 /// Values with the bytes that they have in a row. Types whose bytes need a catalog to be read carry their type along.
 pub(crate) const BYTES: DataType = DataType::BinaryView;
@@ -71,19 +72,24 @@ pub(crate) fn arrow_type(of: sql::types::DataType) -> Option<DataType> {
     })
 }
 
-/// Whether an array of dates or timestamps has an infinity or a value beyond Arrow's calendar.
-pub(crate) fn has_odd_times(array: &dyn Array) -> bool {
+/// The rows of an array that have an infinite date or timestamp, or one beyond Arrow's calendar. The answer for NULL is arbitrary.
+pub(crate) fn odd_times(array: &dyn Array) -> BooleanBuffer {
     match array.data_type() {
         DataType::Date32 => {
-            let days = array.as_primitive::<Date32Type>().values().iter();
-            days.fold(false, |is_odd, days| is_odd | (days.unsigned_abs() > MOST_DAYS))
+            let days = array.as_primitive::<Date32Type>().values();
+            BooleanBuffer::collect_bool(days.len(), |row| days[row].unsigned_abs() > MOST_DAYS)
         }
         DataType::Timestamp(..) => {
-            let times = array.as_primitive::<TimestampMicrosecondType>().values().iter();
-            times.fold(false, |is_odd, us| is_odd | (us.unsigned_abs() > MOST_US))
+            let times = array.as_primitive::<TimestampMicrosecondType>().values();
+            BooleanBuffer::collect_bool(times.len(), |row| times[row].unsigned_abs() > MOST_US)
         }
-        _ => false,
+        _ => BooleanBuffer::new_unset(array.len()),
     }
+}
+
+/// Whether an array has any [`odd_times`].
+pub(crate) fn has_odd_times(array: &dyn Array) -> bool {
+    array.data_type().is_temporal() && odd_times(array).count_set_bits() > 0
 }
 
 /// Whether a value is an infinite date or timestamp, or one beyond Arrow's calendar.
@@ -249,10 +255,10 @@ pub(crate) fn convert(array: &ArrayRef, of: sql::types::DataType, to: &DataType)
         return Ok(new_null_array(to, array.len()));
     }
     if let (DataType::Decimal128(_, scale), &BYTES, BaseType::Numeric) = (array.data_type(), to, of.base) {
-        let (mut numbers, scale) = (NumberBuilder::with_capacity(array.len()), scale.unsigned_abs().into());
+        let (mut numbers, scale) = (ViewBuilder::with_capacity(array.len()), scale.unsigned_abs().into());
         for mantissa in array.as_primitive::<Decimal128Type>() {
             match mantissa {
-                Some(mantissa) => numbers.push(&Numeric::new(mantissa, scale)),
+                Some(mantissa) => numbers.push_number(&Numeric::new(mantissa, scale)),
                 None => numbers.push_null(),
             }
         }

@@ -14,7 +14,7 @@ use datafusion_physical_plan::aggregates::order::GroupClustering;
 use super::custom::States;
 use crate::values::{compacted, copied};
 
-fn element(of: &DataType) -> FieldRef {
+pub(super) fn element(of: &DataType) -> FieldRef {
     Arc::new(Field::new_list_field(of.clone(), true))
 }
 

@@ -3,15 +3,18 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, Float64Array, Int64Array, UInt32Array, make_comparator};
+use arrow::array::{Array, ArrayRef, AsArray, Float64Array, Int64Array, ListArray, UInt32Array, make_comparator};
+use arrow::buffer::OffsetBuffer;
 use arrow::compute::{SortOptions, take};
 use arrow::datatypes::{DataType, Float64Type, Int64Type};
 use datafusion_common::Result;
 use sql::functions::{AggregateRef, EvalContext, divide_interval};
 use sql::types::{Datum, compare_floats};
 
+use super::collect::{element, list_of};
 use super::semigroups::sums_at;
 use crate::function::{Function, Physical, no_result};
+use crate::keys::number_keys;
 use crate::values::{BYTES, Builder, datum};
 
 /// The rows of each list of an array, in the array of their elements.
@@ -32,6 +35,15 @@ fn first_element(array: &ArrayRef) -> usize {
 pub(crate) fn length(list: Physical) -> Physical {
     Function::total("length", vec![list], DataType::Int64, |arrays| {
         Ok(Arc::new(Int64Array::from_iter_values(lists(&arrays[0]).map(|rows| rows.len() as i64))))
+    })
+}
+
+/// Lists of numerics in any form as lists of the keys that they have as [`BYTES`].
+pub(crate) fn listed_number_keys(list: Physical) -> Physical {
+    Function::total("keys of listed numbers", vec![list], list_of(&BYTES), |arrays| {
+        let offsets = OffsetBuffer::<i32>::from_lengths(lists(&arrays[0]).map(|rows| rows.len()));
+        let numbers = elements(&arrays[0]).slice(first_element(&arrays[0]), offsets[offsets.len() - 1] as usize);
+        Ok(Arc::new(ListArray::try_new(element(&BYTES), offsets, number_keys(&numbers)?, arrays[0].nulls().cloned())?))
     })
 }
 
@@ -124,6 +136,8 @@ pub(crate) struct Replay {
     /// The type of each argument, and its value if that is constant.
     pub(crate) arguments: Vec<(sql::types::DataType, Option<Datum>)>,
     pub(crate) order: Vec<SortOptions>,
+    /// Of rows with equal sort keys only one counts.
+    pub(crate) is_distinct: bool,
     pub(crate) eval: Arc<EvalContext>,
     pub(crate) result: DataType,
 }
@@ -131,7 +145,7 @@ pub(crate) struct Replay {
 impl Replay {
     /// `lists`: those of the sort keys, then those of the arguments that are not constant.
     pub(crate) fn over(self, lists: Vec<Physical>) -> Physical {
-        let name = format!("{} {:?} {:?}", self.function.name(), self.arguments, self.order);
+        let name = format!("{} {:?} {:?} {}", self.function.name(), self.arguments, self.order, self.is_distinct);
         Function::nullable(name, lists, self.result.clone(), move |arrays| self.results(arrays))
     }
 
@@ -152,6 +166,9 @@ impl Replay {
             rows.clear();
             rows.extend(list.start - start..list.end - start);
             rows.sort_by(order);
+            if self.is_distinct {
+                rows.dedup_by(|a, b| order(a, b).is_eq());
+            }
             let mut state = self.function.state();
             state.declare(&types);
             for row in &rows {

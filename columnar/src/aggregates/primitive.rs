@@ -5,13 +5,14 @@ use std::sync::Arc;
 
 use arrow::datatypes::DataType;
 use datafusion_expr::AggregateUDF;
-use sql::types::BaseType;
 
 use super::collect::{Collect, First, list_of};
 use super::custom::custom;
 use super::fold::Fold;
-use super::semigroups::{Count, Datums, DecimalSum, Floats, Moments, NumericSum, SUMS};
+use super::semigroups::{Count, Datums, DecimalSum, Floats, Moments, Numerics, SUMS};
 use crate::exact_sum::exact_sum;
+use crate::forms::is_number;
+use crate::values::BYTES;
 
 /// See the module. The methods take the Arrow type of the first argument.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,6 +32,8 @@ pub(crate) enum Primitive {
     Collect {
         is_distinct: bool,
     },
+    /// Collects the distinct keys of numerics.
+    NumberKeys,
 }
 
 impl Primitive {
@@ -41,7 +44,7 @@ impl Primitive {
             (Primitive::Sum(_), of) if of.is_integer() => DataType::Decimal128(38, 0),
             (Primitive::Sum(_) | Primitive::Extreme(..) | Primitive::First, of) => of.clone(),
             (Primitive::Moments { .. }, _) => SUMS,
-            (Primitive::Collect { .. }, of) => list_of(of),
+            (Primitive::Collect { .. } | Primitive::NumberKeys, of) => list_of(of),
         }
     }
 
@@ -52,12 +55,14 @@ impl Primitive {
             Primitive::Moments { has_pairs } => return Some(Arc::new(Moments { has_pairs })),
             Primitive::Sum(of) => (None, of),
             Primitive::Extreme(wanted, of) => (Some(wanted), of),
-            Primitive::CountDistinct | Primitive::First | Primitive::Collect { .. } => return None,
+            Primitive::CountDistinct | Primitive::First | Primitive::Collect { .. } | Primitive::NumberKeys => {
+                return None;
+            }
         };
         let fold: Arc<dyn Fold> = match (extreme, self.result(form)) {
             (_, of) if of.is_floating() => Arc::new(Floats { extreme, of }),
             (None, sum @ DataType::Decimal128(..)) => Arc::new(DecimalSum(sum)),
-            (None, _) if of.base == BaseType::Numeric => Arc::new(NumericSum),
+            (_, BYTES) if is_number(of) => Arc::new(Numerics { extreme }),
             (_, form) => Arc::new(Datums { extreme, of, form }),
         };
         Some(fold)
@@ -75,6 +80,7 @@ impl Primitive {
             (Primitive::Collect { is_distinct }, _) => {
                 custom(result, move || Ok(Box::new(Collect::new(&of, is_distinct)?)))
             }
+            (Primitive::NumberKeys, _) => custom(result, move || Ok(Box::new(Collect::new(&of, true)?))),
             (_, Some(fold)) => custom(result, move || Ok(fold.clone().states())),
             (_, None) => custom(result, move || Ok(Box::new(First::new(&of)))),
         }

@@ -13,7 +13,7 @@ use sql::types::{Datum, Numeric, compare_floats};
 use super::fold::Semigroup;
 use crate::function::no_result;
 use crate::function::number::Numbers;
-use crate::numeric_bytes::NumberBuilder;
+use crate::numeric_bytes::ViewBuilder;
 use crate::values::{Builder, datum};
 
 /// Calls `each` for the rows that are not NULL.
@@ -67,10 +67,12 @@ impl Semigroup for DecimalSum {
     }
 }
 
-/// The sum of numerics with scales of their own.
-pub(super) struct NumericSum;
+/// The least or the greatest value, or else the sum, of numerics with scales of their own.
+pub(super) struct Numerics {
+    pub(super) extreme: Option<Ordering>,
+}
 
-impl Semigroup for NumericSum {
+impl Semigroup for Numerics {
     type Value = Numeric;
 
     fn read(&self, arrays: &[ArrayRef], mut each: impl FnMut(usize, Numeric) -> Result<()>) -> Result<()> {
@@ -80,15 +82,19 @@ impl Semigroup for NumericSum {
 
     #[inline]
     fn combine(&self, earlier: &mut Numeric, later: &Numeric) -> Result<()> {
-        *earlier = earlier.add(later).map_err(|_| no_result())?;
+        match self.extreme {
+            Some(wanted) if Numeric::cmp(earlier, later) == wanted => {}
+            Some(_) => *earlier = later.clone(),
+            None => *earlier = earlier.add(later).map_err(|_| no_result())?,
+        }
         Ok(())
     }
 
     fn write(&self, values: Vec<Option<Numeric>>) -> Result<ArrayRef> {
-        let mut array = NumberBuilder::with_capacity(values.len());
+        let mut array = ViewBuilder::with_capacity(values.len());
         for value in values {
             match value {
-                Some(value) => array.push(&value),
+                Some(value) => array.push_number(&value),
                 None => array.push_null(),
             }
         }

@@ -12,7 +12,7 @@ use sql::functions::{Comparison, Intrinsic};
 use sql::types::Numeric;
 
 use super::{Function, Physical, no_result};
-use crate::numeric_bytes::{NumberBuilder, number_at};
+use crate::numeric_bytes::{ViewBuilder, number_at};
 use crate::values::BYTES;
 
 /// A quotient has at least 16 significant digits. With a smaller dividend, in units of the divisor's last digit, rounding to them cannot
@@ -62,11 +62,11 @@ fn nulls_of(arrays: &[ArrayRef]) -> Option<NullBuffer> {
 /// An array of `result` for each row in which no operand is NULL.
 fn each_number(arrays: &[ArrayRef], result: impl Fn(usize) -> Option<Numeric>) -> Result<ArrayRef> {
     let (rows, nulls) = (arrays[0].len(), nulls_of(arrays));
-    let mut results = NumberBuilder::with_capacity(rows);
+    let mut results = ViewBuilder::with_capacity(rows);
     for row in 0..rows {
         match nulls.as_ref().is_some_and(|nulls| nulls.is_null(row)) {
             true => results.push_null(),
-            false => results.push(&result(row).ok_or_else(no_result)?),
+            false => results.push_number(&result(row).ok_or_else(no_result)?),
         }
     }
     Ok(results.finish())

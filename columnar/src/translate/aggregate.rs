@@ -17,9 +17,11 @@ use futures::{StreamExt, TryStreamExt, stream};
 use sql::error::Result;
 use sql::plan::{AggregateCall, Expr, Plan};
 
+use super::branches::Branches;
 use super::calls::Calls;
 use super::expression::{is_not_null, only_if};
 use super::forms::{Operand, type_of};
+use super::partial_groups::partial_groups;
 use super::{FEW_ROWS, Output, Physical, Piece, Translator, column, columns_of, gathered, projected, untranslated};
 use crate::aggregates::Primitive;
 use crate::fragments::GatherExec;
@@ -72,27 +74,51 @@ impl Translator<'_> {
         wanted: &BTreeSet<usize>,
     ) -> Result<Piece> {
         self.divide(plan, wanted)?;
-        let (groups, ordinary) = self.split_groups((plan, input), |this| this.groups(input, grouping, wanted))?;
+        let mut needed = BTreeSet::new();
+        grouping.keys.iter().for_each(|key| columns_of(key, &mut needed));
+        for index in wanted.range(grouping.keys.len()..) {
+            grouping.aggregates[index - grouping.keys.len()].for_each_expr(&mut |expr| columns_of(expr, &mut needed));
+        }
+        let branches = self.branches(input, &needed)?;
+        let apart = (!has_small_groups(plan, input.rows)).then(|| self.groups_apart(&branches, grouping, wanted));
+        let (groups, partial) = match apart.flatten() {
+            Some((groups, partial)) => {
+                self.reads_odd_times |= branches.has_odd_times;
+                (groups, Some(partial))
+            }
+            None => {
+                let piece = self.reunited(branches, input, &needed)?;
+                (self.groups(piece, grouping, wanted)?, None)
+            }
+        };
         let is_fragment = self.divided_at(plan).is_some_and(|divided| divided.others.is_none());
-        let operator = self.grouped(&groups, ordinary, grouping.sets, (plan, input.rows))?;
+        let operator = self.grouped(&groups, partial, grouping.sets, (plan, input.rows))?;
         match is_fragment {
             true => Ok(Piece { operator, outputs: vec![Output::Left; plan.columns.len()] }),
             false => projected(operator, groups.results, plan.columns.len()),
         }
     }
 
-    fn groups(
+    /// The groups of the odd branch, and the partial groups of both. None if there is one branch, or its groups cannot be converted.
+    fn groups_apart(
         &mut self,
-        input: &Plan,
+        branches: &Branches,
+        grouping: Grouping<'_>,
+        wanted: &BTreeSet<usize>,
+    ) -> Option<(Groups, Arc<dyn ExecutionPlan>)> {
+        let odd = branches.odd.clone()?;
+        let odd = self.with_odd_times(branches.has_odd_times, |this| this.groups(odd, grouping, wanted)).ok()?;
+        let ordinary = self.groups(branches.ordinary.clone(), grouping, wanted).ok()?;
+        let partial = partial_groups(&ordinary, &odd, self.partitions).ok()?;
+        Some((odd, partial))
+    }
+
+    fn groups(
+        &self,
+        piece: Piece,
         Grouping { keys, aggregates, sets }: Grouping<'_>,
         wanted: &BTreeSet<usize>,
     ) -> Result<Groups> {
-        let mut needed = BTreeSet::new();
-        keys.iter().for_each(|key| columns_of(key, &mut needed));
-        for call in wanted.range(keys.len()..).map(|index| &aggregates[index - keys.len()]) {
-            call.for_each_expr(&mut |expr| columns_of(expr, &mut needed));
-        }
-        let piece = self.node(input, &needed)?;
         let schema = piece.operator.schema();
         let values = self.operands(keys, &piece.outputs, &schema)?;
         let (mut groups, mut fields) = (Vec::new(), Vec::new());
@@ -124,11 +150,11 @@ impl Translator<'_> {
         Ok(Groups { input: piece.operator, values, by: PhysicalGroupBy::new_single(groups), calls, results, uses })
     }
 
-    /// `ordinary`: more partial groups, if `groups` has only the segments with odd values.
+    /// `partial`: the partial groups of both branches, if `groups` has only the odd one.
     fn grouped(
         &mut self,
         groups: &Groups,
-        ordinary: Option<Arc<dyn ExecutionPlan>>,
+        partial: Option<Arc<dyn ExecutionPlan>>,
         sets: Option<&[Vec<usize>]>,
         (plan, input_rows): (&Plan, f64),
     ) -> Result<Arc<dyn ExecutionPlan>> {
@@ -139,17 +165,14 @@ impl Translator<'_> {
         let divided = self.divided_at(plan).map(|divided| divided.finish());
         // Keys that are expressions would be computed twice.
         let are_columns = by.expr().iter().all(|(key, _)| key.children().is_empty());
-        let has_all_rows = divided.is_none() && ordinary.is_none();
-        if !are_few && are_columns && has_all_rows && sets.is_none() && input_rows < plan.rows * SMALL_GROUP_ROWS {
+        let has_all_rows = divided.is_none() && partial.is_none();
+        if !are_few && are_columns && has_all_rows && sets.is_none() && has_small_groups(plan, input_rows) {
             let by_key = Partitioning::Hash(by.input_exprs(), self.partitions);
             let spread = Arc::new(RepartitionExec::try_new(input, by_key).map_err(untranslated)?);
             let all = AggregateExec::try_new(AggregateMode::SinglePartitioned, by, functions, filters, spread, schema);
             return Ok(Arc::new(all.map_err(untranslated)?));
         }
-        let first = match ordinary {
-            Some(ordinary) => self.reunited(ordinary, groups.partial()?),
-            None => groups.partial()?,
-        };
+        let first = partial.map_or_else(|| groups.partial(), Ok)?;
         let first = match divided {
             Some(Some(others)) => Arc::new(GatherExec::new(first, others)),
             // The compute that asks joins them.
@@ -174,6 +197,11 @@ impl Translator<'_> {
         let last = AggregateExec::try_new(mode, by, functions, filters, first, schema);
         Ok(Arc::new(last.map_err(untranslated)?))
     }
+}
+
+/// Whether there are so many groups that partial ones save little.
+fn has_small_groups(aggregate: &Plan, input_rows: f64) -> bool {
+    aggregate.rows > FEW_ROWS && input_rows < aggregate.rows * SMALL_GROUP_ROWS
 }
 
 /// DataFusion's aggregates for the calls, and their filters.

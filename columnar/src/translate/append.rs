@@ -1,58 +1,63 @@
 //! UNION ALL and partitioned tables, and the other set operations.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
-use arrow::datatypes::{Field, Schema};
-use datafusion_physical_plan::empty::EmptyExec;
+use arrow::datatypes::DataType;
 use sql::error::Result;
 use sql::plan::{Expr, JoinKind, Node, Plan, Pruning, SetOperation};
 
-use super::by_rows::result_form;
-use super::forms::{Keep, Operand, alike};
-use super::{Output, Piece, Source, Translator, column, has_one_value, projected};
-use crate::append::AppendExec;
+use super::branches::{Branches, common_forms};
+use super::{Piece, Source, Translator, has_one_value};
 use crate::copy::refused;
-use crate::streaming::unordered;
+use crate::values::BYTES;
+
+/// The forms that the most rows have. Each input is given with its rows.
+fn prevailing(inputs: &[(Vec<DataType>, f64)]) -> Option<Vec<DataType>> {
+    let mut totals: Vec<(&Vec<DataType>, f64)> = Vec::new();
+    for (forms, rows) in inputs {
+        match totals.iter_mut().find(|(known, _)| *known == forms) {
+            Some((_, total)) => *total += rows,
+            None => totals.push((forms, *rows)),
+        }
+    }
+    totals.into_iter().max_by(|one, other| one.1.total_cmp(&other.1)).map(|(forms, _)| forms.clone())
+}
 
 impl Translator<'_> {
+    /// The ordinary branch has the inputs with the usual forms of those columns that all inputs together would have as bytes.
     pub(super) fn append(
         &mut self,
         plan: &Plan,
         inputs: &[Plan],
         pruning: Option<&Pruning>,
         wanted: &BTreeSet<usize>,
-    ) -> Result<Piece> {
+    ) -> Result<Branches> {
         let chosen = self.chosen_inputs(inputs.len(), pruning)?;
         let known_reads = self.reads.len();
         // All are tried, so that the columns of all are built if some are missing. Those of partitions that are never chosen are not.
-        let pieces: Vec<_> = chosen.into_iter().map(|at| self.node(&inputs[at], wanted)).collect();
+        let all: Vec<_> = chosen.iter().map(|at| self.branches(&inputs[*at], wanted)).collect();
         if pruning.is_some() {
             self.reads.truncate(known_reads);
         }
-        let pieces = pieces.into_iter().collect::<Result<Vec<_>>>()?;
-        let (mut fields, mut outputs) = (Vec::new(), vec![Output::Left; plan.columns.len()]);
-        let mut results = vec![Vec::new(); pieces.len()];
-        for (at, index) in wanted.iter().copied().enumerate() {
-            let of = plan.columns[index].data_type;
-            let operand = |piece: &Piece| {
-                let schema = piece.operator.schema();
-                Operand::new(column(&schema, piece.outputs[index].column()?), of, &schema)
-            };
-            let values = alike(&pieces.iter().map(operand).collect::<Result<Vec<_>>>()?, Keep::Scale)?;
-            let form = values.first().map_or_else(|| result_form(of), |value| Ok(value.form.clone()))?;
-            results.iter_mut().zip(values).for_each(|(results, value)| results.push((index, value.expr)));
-            fields.push(Field::new(format!("p{at}"), form, true));
-            outputs[index] = Output::Column(at);
+        let all = all.into_iter().collect::<Result<Vec<_>>>()?;
+        let has_odd_times = all.iter().any(|branches| branches.has_odd_times);
+        let pieces = all.iter().flat_map(|branches| std::iter::once(&branches.ordinary).chain(&branches.odd));
+        let common = common_forms(pieces, plan, wanted)?;
+        let mut narrow = Vec::new();
+        for (branches, at) in all.iter().zip(chosen) {
+            let own = branches.ordinary.forms(plan, wanted)?.into_iter().zip(&common);
+            let forms = own.map(|(own, common)| if *common == BYTES { own } else { common.clone() });
+            narrow.push((forms.collect(), inputs[at].rows));
         }
-        let schema = Arc::new(Schema::new(fields));
-        if pieces.is_empty() {
-            return Ok(Piece { operator: Arc::new(EmptyExec::new(schema)), outputs });
+        let usual = prevailing(&narrow).unwrap_or_else(|| common.clone());
+        let (mut ordinary, mut odd) = (Vec::new(), Vec::new());
+        for (branches, (forms, _)) in all.into_iter().zip(narrow) {
+            let side = if forms == usual { &mut ordinary } else { &mut odd };
+            side.push(branches.ordinary);
+            odd.extend(branches.odd);
         }
-        let inputs =
-            pieces.into_iter().zip(results).map(|(piece, results)| projected(piece.operator, results, outputs.len()));
-        let inputs = inputs.map(|piece| piece.map(|piece| piece.operator)).collect::<Result<_>>()?;
-        Ok(Piece { operator: Arc::new(AppendExec { inputs, properties: unordered(schema, self.partitions) }), outputs })
+        let odd = (!odd.is_empty()).then(|| self.appended(odd, &common, plan, wanted)).transpose()?;
+        Ok(Branches { ordinary: self.appended(ordinary, &usual, plan, wanted)?, odd, has_odd_times })
     }
 
     /// The inputs that may have rows. The partitions of the others may not be locked.

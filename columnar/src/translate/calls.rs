@@ -113,15 +113,18 @@ impl Calls {
         }
     }
 
-    fn count_distinct(&mut self, key: Physical, filter: &Option<Physical>) -> Result<Physical> {
+    fn count_distinct(&mut self, value: &Operand, filter: &Option<Physical>) -> Result<Physical> {
+        let key = value.key(&self.input)?;
         let form = type_of(&key, &self.input)?;
         let integers = match form {
             DataType::Int16 | DataType::Int32 | DataType::Int64 => key,
             DataType::Date32 => cast_to(key, &form, &DataType::Int32),
             DataType::Timestamp(..) => cast_to(key, &form, &DataType::Int64),
             _ => {
-                let filter = self.with_value(&key, filter)?;
-                return self.collect(&key, true, &filter).map(finish::length);
+                let filter = self.with_value(&value.expr, filter)?;
+                let keys =
+                    if value.is_numeric() { Primitive::NumberKeys } else { Primitive::Collect { is_distinct: true } };
+                return self.add(keys, &[&key], &filter).map(finish::length);
             }
         };
         self.add(Primitive::CountDistinct, &[&integers], filter)
@@ -148,7 +151,7 @@ impl Translator<'_> {
         let filter = &call.filter.as_ref().map(|filter| self.expr(filter, outputs, schema)).transpose()?;
         let found = match (call.function.intrinsic(), &call.args[..]) {
             (Some(Intrinsic::Count), [value]) if call.distinct => {
-                Some(calls.count_distinct(self.key(value, outputs, schema)?, filter)?)
+                Some(calls.count_distinct(&self.operand(value, outputs, schema)?, filter)?)
             }
             (Some(Intrinsic::OrderedSet), _) => self.percentile(call, outputs, filter, calls)?,
             (Some(function), _) if call.order_by.is_empty() && !call.distinct => {
@@ -292,14 +295,23 @@ impl Translator<'_> {
                 call.order_by.iter().map(|key| self.key(&key.expr, outputs, schema)).collect::<Result<_>>()?
             }
             // DISTINCT sorts by the argument.
-            [value] if value.is_own_key() && call.order_by.iter().all(|key| is_same(&key.expr, variables[0])) => {
+            [value]
+                if (value.is_own_key() || value.is_numeric())
+                    && call.order_by.iter().all(|key| is_same(&key.expr, variables[0])) =>
+            {
                 order = vec![order.first().copied().unwrap_or(SortOptions { descending: false, nulls_first: false })];
                 vec![value.expr.clone()]
             }
             _ => return Ok(None),
         };
         let collected = keys.iter().chain(values.iter().map(|value| &value.expr));
-        let lists = collected.map(|value| calls.collect(value, call.distinct, filter)).collect::<Result<_>>()?;
+        let mut lists =
+            collected.map(|value| calls.collect(value, call.distinct, filter)).collect::<Result<Vec<_>>>()?;
+        // Numbers that differ only in their scale have been collected apart.
+        let is_distinct = call.distinct && !values[0].is_own_key();
+        if is_distinct {
+            lists[0] = finish::listed_number_keys(lists[0].clone());
+        }
         let argument = |arg: &Expr| {
             let constant = has_one_value(arg).then(|| self.value_of(arg)).transpose()?;
             Ok((arg.data_type(), constant.map(|value| value.unwrap_or(Datum::Null))))
@@ -309,6 +321,6 @@ impl Translator<'_> {
         let eval = self.eval();
         // Fetches the catalog with the labels of enums on this thread, so that the others find it.
         eval.types();
-        Ok(Some(Replay { function, arguments, order, eval, result }.over(lists)))
+        Ok(Some(Replay { function, arguments, order, is_distinct, eval, result }.over(lists)))
     }
 }

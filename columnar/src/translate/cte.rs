@@ -10,6 +10,7 @@ use datafusion_physical_plan::materialized_cte::{MaterializedCteBuffer, Material
 use sql::error::Result;
 use sql::plan::{Cte, Node, Plan};
 
+use super::branches::Branches;
 use super::{Output, Piece, Source, Translator};
 use crate::copy::refused;
 
@@ -80,16 +81,16 @@ impl Translator<'_> {
         survey.node(plan, wanted).is_ok().then_some(survey)
     }
 
-    pub(super) fn cte_scan(&mut self, id: usize, wanted: &BTreeSet<usize>) -> Result<Piece> {
+    pub(super) fn cte_scan(&mut self, id: usize, wanted: &BTreeSet<usize>) -> Result<Branches> {
         match self.ctes.get_mut(&id) {
             Some(Reference::Inlined(plan, read)) => {
                 read.extend(wanted);
                 let plan = plan.clone();
-                self.node(&plan, wanted)
+                self.branches(&plan, wanted)
             }
             Some(Reference::Kept(_, kept)) => {
                 let operator = Arc::new(kept.scan.bind(kept.buffer.clone()));
-                Piece { operator, outputs: kept.outputs.clone() }.narrowed(wanted)
+                Piece { operator, outputs: kept.outputs.clone() }.narrowed(wanted).map(Branches::from)
             }
             None => Err(refused("a CTE that the row engine computes")),
         }

@@ -15,12 +15,32 @@ use datafusion_physical_plan::joins::{HashJoinExec, NestedLoopJoinExec, Partitio
 use sql::error::{Result, SqlError};
 use sql::plan::{Expr, JoinKind, Node, Plan};
 
+use super::branches::Branches;
 use super::expression::comparable;
 use super::sort::sorted;
 use super::{FEW_ROWS, Output, Physical, Piece, Translator, columns_of, extended, gathered, untranslated};
 use crate::copy::refused;
 use crate::stoppable::Stoppable;
 use crate::streaming::in_small_batches;
+
+/// The build side is read once for each branch of the probe side, if it costs at most this share of that side.
+const MOST_REPEATED_SHARE: f64 = 0.25;
+
+/// The cost of the scans below an operator. None if there are other operators than filters, projections, appends and hash joins.
+fn cost_of_scans(plan: &Plan) -> Option<f64> {
+    match &plan.node {
+        Node::SeqScan { .. } => Some(plan.total_cost),
+        Node::Filter { input, .. } | Node::Project { input, .. } => cost_of_scans(input),
+        Node::Append { inputs, .. } => inputs.iter().map(cost_of_scans).sum(),
+        Node::HashJoin { left, right, .. } => Some(cost_of_scans(left)? + cost_of_scans(right)?),
+        _ => None,
+    }
+}
+
+/// Whether the hash table of a join is built from our left side.
+fn builds_left(kind: JoinKind, left: &Plan, right: &Plan) -> bool {
+    matches!(kind, JoinKind::Semi | JoinKind::Anti) && left.rows < right.rows
+}
 
 /// Whether a plan is estimated at few rows, and has no join that could make this far wrong.
 fn is_small(plan: &Plan) -> bool {
@@ -40,12 +60,35 @@ fn sort_by(side: &mut Piece, keys: &[Physical]) -> Result<Vec<Physical>> {
 }
 
 impl Translator<'_> {
-    pub(super) fn hash_join(&mut self, plan: &Plan, wanted: &BTreeSet<usize>) -> Result<Piece> {
+    pub(super) fn hash_join(&mut self, plan: &Plan, wanted: &BTreeSet<usize>) -> Result<Branches> {
+        let Node::HashJoin { kind, left, right, left_keys, right_keys, filter, .. } = &plan.node else {
+            return Err(SqlError::internal("not a hash join"));
+        };
+        let width = left.columns.len();
+        let mut both = wanted.clone();
+        filter.iter().for_each(|filter| columns_of(filter, &mut both));
+        let mut of_left: BTreeSet<usize> = both.range(..width).copied().collect();
+        let mut of_right: BTreeSet<usize> = both.range(width..).map(|index| index - width).collect();
+        left_keys.iter().for_each(|key| columns_of(key, &mut of_left));
+        right_keys.iter().for_each(|key| columns_of(key, &mut of_right));
+        let mut branches = self.branches(left, &of_left)?;
+        // A join that gives rows of its build side without a match, or at most once, has to see all rows of the other side.
+        let is_row_wise = !matches!(kind, JoinKind::Right | JoinKind::Full) && !builds_left(*kind, left, right);
+        if !is_row_wise || cost_of_scans(right).is_none_or(|cost| cost > left.total_cost * MOST_REPEATED_SHARE) {
+            branches = self.reunited(branches, left, &of_left)?.into();
+        }
+        self.in_each(branches, |this, left| {
+            let right = this.node(right, &of_right)?;
+            this.joined(plan, [left, right], wanted)
+        })
+    }
+
+    fn joined(&mut self, plan: &Plan, [left_rows, right_rows]: [Piece; 2], wanted: &BTreeSet<usize>) -> Result<Piece> {
         let Node::HashJoin { kind, left, right, left_keys, right_keys, null_safe, filter } = &plan.node else {
             return Err(SqlError::internal("not a hash join"));
         };
         let only_left = matches!(kind, JoinKind::Semi | JoinKind::Anti);
-        let builds_left = only_left && left.rows < right.rows;
+        let builds_left = builds_left(*kind, left, right);
         let is_small = is_small(if builds_left { left } else { right });
         self.can_be_frugal |= !is_small;
         let theirs = match kind {
@@ -59,13 +102,7 @@ impl Translator<'_> {
             JoinKind::Full => JoinType::Full,
         };
         let width = left.columns.len();
-        let mut both = wanted.clone();
-        filter.iter().for_each(|filter| columns_of(filter, &mut both));
-        let mut of_left: BTreeSet<usize> = both.range(..width).copied().collect();
-        let mut of_right: BTreeSet<usize> = both.range(width..).map(|index| index - width).collect();
-        left_keys.iter().for_each(|key| columns_of(key, &mut of_left));
-        right_keys.iter().for_each(|key| columns_of(key, &mut of_right));
-        let (mut left, mut right) = (self.node(left, &of_left)?, self.node(right, &of_right)?);
+        let (mut left, mut right) = (left_rows, right_rows);
         let (left_schema, right_schema) = (left.operator.schema(), right.operator.schema());
         let mut on = Vec::new();
         for (left_key, right_key) in left_keys.iter().zip(right_keys) {

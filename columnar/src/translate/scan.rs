@@ -11,8 +11,8 @@ use sql::catalog::Table;
 use sql::error::{Result, SqlError};
 use sql::plan::{Expr, Node, Plan, ScanOutput};
 
+use super::branches::Branches;
 use super::paths::{document, path_field, path_of};
-use super::split::Split;
 use super::{Output, Physical, Piece, Source, Translator, column, conjuncts, untranslated};
 use crate::bounds::are_of_nulls;
 use crate::column_id::ColumnId;
@@ -72,7 +72,7 @@ impl Columns<'_> {
 }
 
 impl Translator<'_> {
-    pub(super) fn scan(&mut self, plan: &Plan, wanted: &BTreeSet<usize>) -> Result<Piece> {
+    pub(super) fn scan(&mut self, plan: &Plan, wanted: &BTreeSet<usize>) -> Result<Branches> {
         let Node::SeqScan { table, output, filter } = &plan.node else { return Err(SqlError::internal("not a scan")) };
         let mut columns = Columns { table, output, ids: Vec::new(), kept: 0 };
         let mut outputs = vec![Output::Left; output.columns.len() + usize::from(output.with_key)];
@@ -93,16 +93,9 @@ impl Translator<'_> {
         let mut filter = filter.clone();
         filter.iter_mut().try_for_each(|filter| columns.add_filter(filter))?;
         self.reads.push((table.clone(), columns.ids.clone()));
-        let is_split = |split: &&mut Split| std::ptr::eq(split.scan, plan);
-        let ordinary = self.split.as_mut().filter(is_split).and_then(|split| split.ordinary.take());
-        let mut operator: Arc<dyn ExecutionPlan> = match (&self.source, ordinary) {
-            (_, Some(input)) => {
-                self.reads_odd_times |= input.has_odd_times();
-                let schema = columns.schema(|at, of| input.narrowest_form(at, of))?;
-                let input = input.in_forms(&schema, self.filters(filter.as_ref(), &schema)?).map_err(untranslated)?;
-                Arc::new(ScanExec::new(input, self.partitions))
-            }
-            (Source::Nothing, None) => {
+        let piece = |operator: Arc<dyn ExecutionPlan>| Piece { operator, outputs: outputs.clone() };
+        let branches = match &self.source {
+            Source::Nothing => {
                 let schema = columns.schema(|_, of| usual_form(of))?;
                 let filters = self.filters(filter.as_ref(), &schema)?;
                 // Without a cheaper filter before them, about half of the row engine's work in this scan remains.
@@ -110,37 +103,63 @@ impl Translator<'_> {
                     self.cost_by_rows += plan.total_cost / 2.0;
                 }
                 let kept = Schema::new(&schema.fields()[..columns.kept]);
-                Arc::new(EmptyExec::new(Arc::new(kept)).with_partitions(self.partitions))
+                piece(Arc::new(EmptyExec::new(Arc::new(kept)).with_partitions(self.partitions))).into()
             }
-            (Source::Tables { tables, context, waits, .. }, None) => {
+            Source::Tables { tables, context, waits, .. } => {
                 let copy = tables.get(table, &columns.ids, (context, *waits))?;
-                let places: Vec<usize> = columns.ids.iter().map(|id| copy.layout.place(id)).collect();
-                self.reads_odd_times |=
-                    copy.all().any(|masked| places.iter().any(|place| has_odd_times(&masked.segment.bounds[*place])));
-                let divided = self.divided.as_ref().filter(|divided| std::ptr::eq(divided.scan, plan));
-                let mut input =
-                    self.input(&copy, &columns, filter.as_ref(), divided.map(|divided| &divided.ranges[..]))?;
-                let (segments, changed) = (copy.segments.len(), copy.changed_rows());
-                let (name, skipped, bytes) = (&table.name, input.skipped, input.bytes());
-                self.seen.push(format!(
-                    "{name}: {segments} segments, {skipped} skipped, {changed} changed rows, {bytes} bytes"
-                ));
-                if let Some(split) = self.split.as_mut().filter(is_split) {
-                    split.ordinary = input.take_ordinary();
-                }
-                Arc::new(ScanExec::new(input, self.partitions))
+                self.scan_copy(plan, &copy, &columns, filter.as_ref(), piece)?
             }
         };
-        if columns.ids[..columns.kept].iter().any(|id| id.path.is_some()) {
+        if columns.ids[..columns.kept].iter().all(|id| id.path.is_none()) {
+            return Ok(branches);
+        }
+        self.in_each(branches, |_, Piece { operator, outputs }| {
             let schema = operator.schema();
-            let projected = parts.into_iter().enumerate().map(|(at, part)| {
+            let projected = parts.iter().cloned().enumerate().map(|(at, part)| {
                 let is_whole = columns.ids[part.start].path.is_none();
                 let expr = if is_whole { column(&schema, part.start) } else { document(part, &schema) };
                 ProjectionExpr { expr, alias: format!("s{at}") }
             });
-            operator = Arc::new(ProjectionExec::try_new(projected, operator).map_err(untranslated)?);
-        }
-        Ok(Piece { operator, outputs })
+            Ok(Piece {
+                operator: Arc::new(ProjectionExec::try_new(projected, operator).map_err(untranslated)?),
+                outputs,
+            })
+        })
+    }
+
+    fn scan_copy(
+        &mut self,
+        plan: &Plan,
+        copy: &TableCopy,
+        columns: &Columns<'_>,
+        filter: Option<&Expr>,
+        piece: impl Fn(Arc<dyn ExecutionPlan>) -> Piece,
+    ) -> Result<Branches> {
+        let places: Vec<usize> = columns.ids.iter().map(|id| copy.layout.place(id)).collect();
+        let has_odd_times =
+            copy.all().any(|masked| places.iter().any(|place| has_odd_times(&masked.segment.bounds[*place])));
+        let mut input = self.with_odd_times(has_odd_times, |this| {
+            let divided = this.divided.as_ref().filter(|divided| std::ptr::eq(divided.scan, plan));
+            this.input(copy, columns, filter, divided.map(|divided| &divided.ranges[..]))
+        })?;
+        let (segments, changed) = (copy.segments.len(), copy.changed_rows());
+        let (name, skipped, bytes) = (&columns.table.name, input.skipped, input.bytes());
+        self.seen
+            .push(format!("{name}: {segments} segments, {skipped} skipped, {changed} changed rows, {bytes} bytes"));
+        let partitions = self.partitions;
+        let scan = |input| piece(Arc::new(ScanExec::new(input, partitions)));
+        let ordinary = self.may_branch().then(|| input.take_ordinary(self.has_time_fields));
+        let ordinary = ordinary.transpose().map_err(untranslated)?.flatten();
+        let are_times_apart = ordinary.is_some() && self.has_time_fields;
+        self.reads_odd_times |= has_odd_times && !are_times_apart;
+        let Some((ordinary, forms)) = ordinary else { return Ok(scan(input).into()) };
+        let schema = columns.schema(|at, _| forms[at].clone())?;
+        let ordinary = ordinary.in_forms(&schema, self.filters(filter, &schema)?).map_err(untranslated)?;
+        Ok(Branches {
+            ordinary: scan(ordinary),
+            odd: Some(scan(input)),
+            has_odd_times: has_odd_times && are_times_apart,
+        })
     }
 
     /// The terms of a filter whose columns are numbered as in `schema`.
@@ -167,7 +186,8 @@ impl Translator<'_> {
                 None => common_form(of, bounds(at)),
             })?;
         let filters = self.filters(filter, &narrow)?;
-        let input = Input::new(copy, (&columns.ids, columns.kept), &narrow, filters, ranges).map_err(untranslated)?;
+        let input = Input::new(copy, (&columns.ids, columns.kept), &narrow, filters, ranges, &self.widened);
+        let input = input.map_err(untranslated)?;
         let read = columns.schema(|at, of| match common_form(of, bounds(at)) {
             // Computes that share a scan must agree on the forms, whichever segments each of them reads.
             BYTES if ranges.is_none() => input.narrowest_form(at, of),

@@ -122,12 +122,37 @@ impl Translator<'_> {
         Ok(())
     }
 
-    /// The input of a sort with its keys.
-    fn sort_input(&mut self, input: &Plan, keys: &[SortKey], prefix: usize, wanted: &BTreeSet<usize>) -> Result<Keyed> {
+    /// The rows of a plan. If only the ranks up to a limit are wanted, each branch drops others before they are converted.
+    pub(super) fn candidates(
+        &mut self,
+        input: &Plan,
+        needed: &BTreeSet<usize>,
+        (keys, prefix): (&[SortKey], usize),
+        limit: Option<(Rank, usize)>,
+    ) -> Result<Piece> {
+        self.can_be_frugal |= input.rows > FEW_ROWS;
+        let mut branches = self.branches(input, needed)?;
+        if let Some((rank, most)) = limit.filter(|_| branches.odd.is_some()) {
+            branches = self.in_each(branches, |this, piece| {
+                let mut keyed = this.keyed(piece, keys, prefix)?;
+                this.best_ranked(&mut keyed, rank, most)?;
+                Ok(keyed.piece)
+            })?;
+        }
+        self.reunited(branches, input, needed)
+    }
+
+    /// The input of a sort with its keys. `first`: no more rows of a partition are wanted.
+    fn sort_input(
+        &mut self,
+        input: &Plan,
+        (keys, prefix): (&[SortKey], usize),
+        first: Option<usize>,
+        wanted: &BTreeSet<usize>,
+    ) -> Result<Keyed> {
         let mut needed = wanted.clone();
         keys.iter().for_each(|key| columns_of(&key.expr, &mut needed));
-        self.can_be_frugal |= input.rows > FEW_ROWS;
-        let piece = self.node(input, &needed)?;
+        let piece = self.candidates(input, &needed, (keys, prefix), first.map(|most| (Rank::RowNumber, most)))?;
         self.keyed(piece, keys, prefix)
     }
 
@@ -139,8 +164,8 @@ impl Translator<'_> {
         limit: Option<&Expr>,
         wanted: &BTreeSet<usize>,
     ) -> Result<Piece> {
-        let Keyed { piece, keys, .. } = self.sort_input(input, keys, 0, wanted)?;
         let limit = limit.and_then(|limit| usize::try_from(self.known(limit)?.as_i64()?).ok());
+        let Keyed { piece, keys, .. } = self.sort_input(input, (keys, 0), limit, wanted)?;
         let first = limit.and_then(|limit| self.in_heap(limit));
         Piece { operator: sorted(piece.operator, &keys, first), outputs: piece.outputs }.narrowed(wanted)
     }
@@ -178,7 +203,7 @@ impl Translator<'_> {
         if !on.iter().all(|expr| keys[..prefix].iter().any(|key| is_same(expr, &key.expr))) {
             return Err(unsorted());
         }
-        let mut keyed = self.sort_input(input, keys, prefix, wanted)?;
+        let mut keyed = self.sort_input(input, (keys, prefix), Some(1), wanted)?;
         self.best_ranked(&mut keyed, Rank::RowNumber, 1)?;
         let mut fields = keyed.piece.operator.schema().fields().to_vec();
         fields.push(Arc::new(Field::new("row number", DataType::Int64, false)));

@@ -108,6 +108,14 @@ fn length(interval: &Interval) -> Option<i64> {
     days.checked_add(interval.microseconds)
 }
 
+/// Whether an expression calls `extract` or `date_part`.
+pub(super) fn has_field(expr: &Expr) -> bool {
+    let mut found = matches!(expr, Expr::Call { function, .. }
+        if matches!(function.intrinsic(), Some(Intrinsic::Extract | Intrinsic::DatePart)));
+    expr.for_each_child(&mut |child| found = found || has_field(child));
+    found
+}
+
 impl Translator<'_> {
     /// The zone in which the fields of a value are meant.
     fn zone_of(&self, value: &Operand) -> Zone {

@@ -55,6 +55,12 @@ fn has_same_window(call: &WindowCall, other: &WindowCall) -> bool {
     is_same(&(&call.partition_by, &call.order_by), &(&other.partition_by, &other.order_by))
 }
 
+/// The keys of a call's partitions, then those of its order.
+fn sort_keys(call: &WindowCall) -> Vec<SortKey> {
+    let ascending = |expr: &Expr| SortKey { expr: expr.clone(), descending: false, nulls_first: false };
+    call.partition_by.iter().map(ascending).chain(call.order_by.iter().cloned()).collect()
+}
+
 /// Whether a call's results depend on the order of peers.
 fn tells_peers_apart(call: &WindowCall) -> bool {
     match call.function {
@@ -123,8 +129,9 @@ impl Translator<'_> {
         let width = input.columns.len();
         let mut needed: BTreeSet<usize> = wanted.range(..width).copied().collect();
         plan.for_each_expr(&mut |expr| columns_of(expr, &mut needed));
-        self.can_be_frugal |= input.rows > FEW_ROWS;
-        let mut piece = self.node(input, &needed)?;
+        // With a limit, all calls have one window.
+        let (keys, prefix) = calls.first().map(|call| (sort_keys(call), call.partition_by.len())).unwrap_or_default();
+        let mut piece = self.candidates(input, &needed, (&keys, prefix), limit.map(|(_, rank, most)| (rank, most)))?;
         piece.outputs.resize(plan.columns.len(), Output::Left);
         let mut waiting: Vec<(usize, &WindowCall)> =
             wanted.range(width..).map(|index| (*index, &calls[index - width])).collect();
@@ -133,10 +140,7 @@ impl Translator<'_> {
             if first.order_by.is_empty() && same.iter().any(|(_, call)| tells_peers_apart(call)) {
                 return Err(refused("a window without ORDER BY whose results depend on the order of rows"));
             }
-            let ascending = |expr: &Expr| SortKey { expr: expr.clone(), descending: false, nulls_first: false };
-            let keys: Vec<SortKey> =
-                first.partition_by.iter().map(ascending).chain(first.order_by.iter().cloned()).collect();
-            let mut keyed = self.keyed(piece, &keys, first.partition_by.len())?;
+            let mut keyed = self.keyed(piece, &sort_keys(first), first.partition_by.len())?;
             if let Some((_, rank, most)) = limit {
                 self.best_ranked(&mut keyed, rank, most)?;
             }

@@ -1,0 +1,82 @@
+//! The partial groups of both branches (`branches`). Those of the ordinary rows are converted to the forms that the odd ones have.
+
+use std::sync::Arc;
+
+use arrow::datatypes::{DataType, Schema};
+use datafusion_physical_plan::ExecutionPlan;
+use datafusion_physical_plan::projection::{ProjectionExec, ProjectionExpr};
+use sql::error::{Result, SqlError};
+
+use super::aggregate::Groups;
+use super::forms::Operand;
+use super::{column, untranslated};
+use crate::aggregates::Primitive;
+use crate::aggregates::finish::listed_number_keys;
+use crate::append::AppendExec;
+use crate::copy::refused;
+use crate::streaming::unordered;
+use crate::values::{BYTES, comes_back};
+
+/// The partial groups of both, with the columns of `odd`. Fails if a state cannot be converted.
+pub(super) fn partial_groups(ordinary: &Groups, odd: &Groups, partitions: usize) -> Result<Arc<dyn ExecutionPlan>> {
+    let (ordinary, odd) = (partial_like(ordinary, odd)?, odd.partial()?);
+    let fields: Vec<_> = odd.schema().fields().iter().map(|field| (**field).clone().with_nullable(true)).collect();
+    let properties = unordered(Arc::new(Schema::new(fields)), partitions);
+    Ok(Arc::new(AppendExec { inputs: vec![ordinary, odd], properties }))
+}
+
+fn unlike() -> SqlError {
+    refused("partial groups that cannot be converted")
+}
+
+/// The partial groups of `ordinary`, with the columns that those of `odd` have: the keys, then a state for each call.
+fn partial_like(ordinary: &Groups, odd: &Groups) -> Result<Arc<dyn ExecutionPlan>> {
+    let partial = ordinary.partial()?;
+    let (schema, wanted, keys) = (partial.schema(), odd.partial()?.schema(), odd.values.len());
+    let as_bytes = |at: usize, of: Option<sql::types::DataType>, to: &DataType| match of {
+        Some(of) if *to == BYTES && comes_back(of) => Ok(Operand::new(column(&schema, at), of, &schema)?.converted(to)),
+        _ => Err(unlike()),
+    };
+    let mut columns = vec![None; wanted.fields().len()];
+    for (at, (own, other)) in ordinary.values.iter().zip(&odd.values).enumerate() {
+        columns[at] = Some(match own.form == other.form {
+            true => column(&schema, at),
+            false => as_bytes(at, own.is_own_key().then_some(own.of), &other.form)?.key(&schema)?,
+        });
+    }
+    let state = |call: usize, at: usize, of: Option<sql::types::DataType>| -> Result<_> {
+        let to = wanted.field(keys + call).data_type();
+        Ok(Some(match odd.calls.calls[call].primitive {
+            _ if schema.field(at).data_type() == to => column(&schema, at),
+            Primitive::NumberKeys => listed_number_keys(column(&schema, at)),
+            _ => as_bytes(at, of, to)?.expr,
+        }))
+    };
+    for ((index, own), (_, others)) in ordinary.uses.iter().zip(&odd.uses) {
+        match (ordinary.values.get(*index), &others[..]) {
+            // The value that a group shows, where it is not its own key.
+            (Some(value), [first]) => {
+                columns[keys + first] = state(*first, own.first().map_or(*index, |own| keys + own), Some(value.of))?;
+            }
+            _ if own.len() != others.len() => return Err(unlike()),
+            _ => {
+                for (own, other) in own.iter().zip(others) {
+                    let (call, odd_call) = (&ordinary.calls.calls[*own], &odd.calls.calls[*other]);
+                    let of = match call.primitive {
+                        primitive if primitive != odd_call.primitive => return Err(unlike()),
+                        Primitive::NumberKeys if call.form != odd_call.form && odd_call.form != BYTES => {
+                            return Err(unlike());
+                        }
+                        Primitive::Sum(of) | Primitive::Extreme(_, of) => Some(of),
+                        _ => None,
+                    };
+                    columns[keys + other] = state(*other, keys + own, of)?;
+                }
+            }
+        }
+    }
+    let named = columns.into_iter().zip(wanted.fields());
+    let named = named.map(|(expr, field)| Some(ProjectionExpr { expr: expr?, alias: field.name().clone() }));
+    let named: Vec<_> = named.collect::<Option<_>>().ok_or_else(unlike)?;
+    Ok(Arc::new(ProjectionExec::try_new(named, partial).map_err(untranslated)?))
+}
