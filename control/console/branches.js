@@ -107,8 +107,8 @@ export function branches() {
     }],
   ];
   const pointColumns = [
-    ["Name", point => h("b", shortName(point))],
-    ["Branch", point => point.branch],
+    ["Name", point => h("b.name", shortName(point))],
+    ["Branch", point => h("span.name", point.branch)],
     ["Data as of", point => h("time", dateTime(point.time))],
     ["Expires", point => h("time", dateTime(point.expireTime) || "never")],
     [">", point => h("div.actions",

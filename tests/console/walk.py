@@ -80,6 +80,21 @@ def branches(browser):
     browser.until("the end of the branch", lambda: "trial" not in browser.text("main table a").split())
 
 
+def long_names(browser):
+    name = "w" * 63
+    browser.click("New branch")
+    browser.type("dialog [name=name]", name)
+    browser.click("Create branch", DIALOG)
+    browser.wait_for("dialog .copyable", name)
+    browser.click("Close", DIALOG)
+    browser.click("New restore point")
+    browser.type("dialog [name=name]", "m" * 63)
+    browser.act("xpath", f"//dialog//option[.='{name}']", "click", {})
+    browser.click("Create restore point", DIALOG)
+    browser.wait_for("main", "m" * 63)
+    assert browser.evaluate("[...document.querySelectorAll('main .scroll')].every(e => e.scrollWidth <= e.clientWidth)")
+
+
 def other_pages(browser):
     for page, text in [("Events", "branch.created"), ("Nodes", "Durable up to"), ("Backups", "Archive lag"), ("Monitoring", "Hit rate by cache tier")]:
         browser.click(page)
@@ -87,7 +102,7 @@ def other_pages(browser):
 
 
 with Browser() as browser:
-    for step in [sign_in, editor, tables_and_insights, sessions, branches, other_pages]:
+    for step in [sign_in, editor, tables_and_insights, sessions, branches, long_names, other_pages]:
         step(browser)
         assert browser.evaluate("document.querySelectorAll('img[onerror]').length") == 0, step.__name__
         assert not (errors := browser.errors()), (step.__name__, errors)
