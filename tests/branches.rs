@@ -108,7 +108,7 @@ async fn dev_has_branches_at_its_one_address() {
     assert_eq!(at(&rescue, "SELECT count(*) FROM loaded"), "1000");
     ctl.refuses("branch create rescue", "already");
     ctl.refuses("branch create old --time 2001-01-01T00:00:00Z", "not kept");
-    ctl.refuses("branch delete main", "cannot be deleted");
+    ctl.refuses("branch delete main --yes", "cannot be deleted");
     ctl.refuses("branch expire-in main 1h", "cannot expire");
     let missing = try_at(&rescue.replace("rescue", "nothing"), "SELECT 1").expect_err("no such branch");
     assert!(missing.contains("branch \"nothing\" does not exist"), "{missing}");
@@ -217,7 +217,7 @@ async fn a_restore_in_place_keeps_the_address_and_the_former_state() {
     query(main, "INSERT INTO t VALUES (-1)");
     let replica = format!("postgresql://postgres@{reads}/postgres");
     wait_for("the replica", || try_at(&replica, "SELECT sum(id) FROM t").as_deref() == Ok("-1"));
-    ctl.refuses("branch delete main", "cannot be deleted");
+    ctl.refuses("branch delete main --yes", "cannot be deleted");
     assert!(ctl.run("restore-point list").contains("damaged"));
 
     // Another branch is reset to main, and then the first restore is undone.
@@ -231,7 +231,9 @@ async fn a_restore_in_place_keeps_the_address_and_the_former_state() {
     assert_eq!(query(program.address, "SELECT sum(id) FROM t"), "-1");
     ctl.run("branch restore main --from damaged --yes");
     assert_eq!(query(program.address, &all_there), "t");
-    ctl.run("restore-point delete clean");
+    ctl.refuses("branch delete other", "confirm with --yes");
+    ctl.refuses("restore-point delete clean", "confirm with --yes");
+    ctl.run("restore-point delete clean --yes");
     ctl.refuses("branch create late --restore-point clean", "no restore point");
     assert_eq!(program.check(), "");
     program.stop();

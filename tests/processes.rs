@@ -329,7 +329,7 @@ async fn branches_go_their_own_way() {
         assert_eq!(digest(compute.address("psql")), expected, "{branch}");
         compute.stop();
     }
-    places.ctl(&["branch", "delete", "now"]);
+    places.ctl(&["branch", "delete", "now", "--yes"]);
     let listed = places.ctl(&["branch", "list"]);
     assert!(listed.contains("before") && listed.contains("main"), "{listed}");
     two.stop();

@@ -1,6 +1,5 @@
 //! `alluvium ctl branch`: creates, lists, restores and deletes branches.
 
-use std::io::IsTerminal;
 use std::time::Duration;
 
 use axum::http::Method;
@@ -11,6 +10,7 @@ use serde_json::{Value, json};
 use storage::Lsn;
 
 use crate::ctl_api::{ApiArguments, short_name, short_time, text};
+use crate::ctl_restore::confirm;
 use crate::size;
 
 /// Settings of `alluvium ctl branch`.
@@ -146,6 +146,9 @@ enum BranchCommand {
     Delete {
         /// Its name or number.
         name: String,
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
     },
 }
 
@@ -194,9 +197,8 @@ pub async fn run(arguments: BranchArguments) -> Result<(), String> {
             body["source"] = from.into();
             body["restorePoint"] = restore_point.into();
             body["saveAs"] = save_as.into();
-            if !yes {
-                confirm(&name)?;
-            }
+            let effect = "Its sessions end, and its later commits remain only in the saved branch.";
+            confirm(&format!("Restore branch {name}? {effect}"), yes)?;
             let done = call(Method::POST, &format!("{}:restore", path(&name)), body).await?;
             let saved = short_name(&done["saved"]);
             eprintln!(
@@ -238,23 +240,13 @@ pub async fn run(arguments: BranchArguments) -> Result<(), String> {
             call(Method::DELETE, &lease_path(&branch, &name), Value::Null).await?;
             eprintln!("lease {name} is given up");
         }
-        BranchCommand::Delete { name } => {
+        BranchCommand::Delete { name, yes } => {
+            confirm(&format!("Delete branch {name}? Its data cannot be brought back."), yes)?;
             call(Method::DELETE, &path(&name), Value::Null).await?;
             eprintln!("branch {name} is deleted");
         }
     }
     Ok(())
-}
-
-fn confirm(name: &str) -> Result<(), String> {
-    let effect = format!("the sessions of branch {name} end, and its later commits remain only in the saved branch");
-    if !std::io::stdin().is_terminal() {
-        return Err(format!("{effect}: confirm with --yes"));
-    }
-    eprint!("With a restore, {effect}. Go on? [y/N] ");
-    let mut answer = String::new();
-    std::io::stdin().read_line(&mut answer).map_err(told)?;
-    if matches!(answer.trim(), "y" | "yes") { Ok(()) } else { Err("nothing was restored".to_owned()) }
 }
 
 fn list(found: &Value) {

@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use crate::ctl_api::{ApiArguments, short_name, short_time, text};
 use crate::ctl_branch::{PointArguments, ttl};
+use crate::ctl_restore::confirm;
 use crate::size;
 
 /// Settings of `alluvium ctl restore-point`.
@@ -42,6 +43,9 @@ enum RestorePointCommand {
     Delete {
         /// Its name.
         name: String,
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
     },
 }
 
@@ -66,7 +70,8 @@ pub async fn run(arguments: RestorePointArguments) -> Result<(), String> {
                 println!("{}", format!("{name:<24} {branch:<20} {at:<12} {time:<21} {expires}").trim_end());
             }
         }
-        RestorePointCommand::Delete { name } => {
+        RestorePointCommand::Delete { name, yes } => {
+            confirm(&format!("Delete restore point {name}? The history that only it keeps may be removed."), yes)?;
             api.call(Method::DELETE, &format!("restorePoints/{}", percent_encoded(&name)), Value::Null).await?;
             eprintln!("restore point {name} is deleted");
         }

@@ -31,7 +31,7 @@ def drop_table(cluster, _):
     expect(copied < 60, f"the table took {copied:.0f} s")
     psql(rescue, "DELETE FROM orders")
     expect(cluster.sql(count) == "1000", "a write to the branch has reached main")
-    cluster.ctl("branch", "delete", "rescue")
+    cluster.ctl("branch", "delete", "rescue", "--yes")
 
     cluster.sql("DELETE FROM orders WHERE id > 10")
     begun = time.monotonic()
