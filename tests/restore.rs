@@ -294,7 +294,20 @@ async fn the_directory_of_dev_becomes_a_cluster() {
     ctl(&["restore", "--from-dev", &data.display().to_string(), "--store", &store, "--yes"]);
     let mut cluster = archiving(directory.path(), 1).await;
     cluster.start_pages("a");
+    // A standby becomes the first primary of the new timeline, which is no failover.
+    cluster.compute_options = ["--standby", "--node-name", "first"].map(str::to_owned).to_vec();
     cluster.start_compute();
+    let secrets = directory.path().display().to_string();
+    ctl(&["secrets", &secrets]);
+    let (log, tokens) = (cluster.log.addresses().join(","), format!("{secrets}/tokens"));
+    let control = Tier::start(&["control", "--log", &log, "--listen", "127.0.0.1:0", "--tokens", &tokens]);
+    let token = std::fs::read_to_string(directory.path().join("reader-token")).expect("a token");
+    let (api, mut events) = (Api { address: control.address("watch"), token: token.trim() }, String::new());
+    wait_for("an event of the compute", || {
+        events = api.get("/v1/clusters/main/events").to_string();
+        events.contains(r#""subject":"first""#)
+    });
+    assert!(events.contains("first has started as the primary") && !events.contains("primary.failover"), "{events}");
     assert_eq!(gapless_rows(cluster.address()), 501);
     assert_eq!(gapless_rows(Program::start(&data).address), 501);
 }
@@ -324,4 +337,10 @@ async fn dev_keeps_its_data_in_a_bucket_and_asks_nothing_while_idle() {
     program.kill();
     ctl(&[&["restore", "--yes"], &store[..]].concat());
     assert_eq!(gapless_rows(Program::start_with(&directory.path().join("second"), &store).address), 500);
+
+    let mut fenced = Command::new(binary());
+    fenced.args(["dev", "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"]).args(&store);
+    let output = fenced.arg("--data-dir").arg(directory.path().join("first")).output().expect("it starts");
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(said.contains("is fenced") && said.contains("restored elsewhere as timeline 1"), "{said}");
 }

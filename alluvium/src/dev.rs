@@ -151,10 +151,17 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
     crate::timeline::join(&*log.metadata()).await;
     #[expect(clippy::disallowed_methods, reason = "the shell is where randomness comes from")]
     let identity = Uuid::new_v4();
-    Directory::new(log.metadata()).join_store(&objects, &log.client(), identity).await.map_err(|error| {
-        let store = stores.store.as_deref().unwrap_or("objects/");
-        format!("cannot use log/ with {store} in {}: {error}", arguments.data_dir.display())
-    })?;
+    if let Err(error) = Directory::new(log.metadata()).join_store(&objects, &log.client(), identity).await {
+        let (store, shown) = (stores.store.as_deref().unwrap_or("objects/"), arguments.data_dir.display());
+        let recovery_store = archive.as_ref().map_or(&objects, Archive::store);
+        return Err(match crate::timeline::successor(&*log.metadata(), recovery_store).await {
+            Some(timeline) => format!(
+                "{shown} is fenced: the database in {store} was restored elsewhere as timeline {timeline}, and this log cannot be \
+                 used again; connect to the restored database, or if that has not been started yet, start it with an empty --data-dir"
+            ),
+            None => format!("cannot use log/ with {store} in {shown}: {error}"),
+        });
+    }
     archive::read_from(&log, archive.as_ref());
     if archive.is_none() {
         // There is no other process to say so, and without it the log would never be trimmed.

@@ -27,9 +27,9 @@ pub async fn record(
         let state = node.borrow_and_update().state;
         if state == NodeState::Primary && !matches!(before, NodeState::Primary | NodeState::Suspended) {
             let now_us = shell::clock_since_1970();
-            let (branch, instance) = {
+            let (branch, instance, log, id) = {
                 let served = served.borrow();
-                (served.branch_name.clone(), served.instance.clone())
+                (served.branch_name.clone(), served.instance.clone(), served.log.clone(), served.branch)
             };
             let operations = computes.operations().await.unwrap_or_default();
             let is_ordered = operations.iter().any(|(operation, _)| {
@@ -37,7 +37,8 @@ pub async fn record(
                     && matches!(operation.verb, Verb::Switchover | Verb::Failover)
                     && operation.ended_us.is_none_or(|ended_us| ended_us + CAUSE_WITHIN_US > now_us)
             });
-            let event = if before != NodeState::Standby {
+            let is_first = log.status(id).await.is_ok_and(|status| backup::is_first_epoch(status.epoch));
+            let event = if before != NodeState::Standby || is_first {
                 Event::info("primary.started", &name, format!("{name} has started as the primary of {branch}"))
             } else if is_ordered {
                 Event::info(

@@ -3,8 +3,9 @@
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use logstore::archive::Lineage;
+use logstore::archive::{Lineage, RecoveryObject};
 use logstore::client::MetadataClient;
+use storage::object::ObjectStore;
 
 /// Between two looks at the log.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -46,4 +47,11 @@ pub async fn left(metadata: &dyn MetadataClient) -> String {
             return format!("the database was restored as timeline {timeline}: start this compute again to join it");
         }
     }
+}
+
+/// The timeline of a restore that has fenced this log; `None` if `store` shows none.
+pub async fn successor(metadata: &dyn MetadataClient, store: &ObjectStore) -> Option<u32> {
+    let own = Lineage::read(metadata).await.ok()?;
+    let (found, _) = RecoveryObject::read(store).await.ok()??;
+    (found.point.lineage.log == own.log && found.fence > own.timeline).then_some(found.fence)
 }

@@ -42,6 +42,12 @@ pub struct Renewal {
     pub now_us: u64,
 }
 
+/// Whether the holder of `epoch` is the first primary of its branch, or the first one since a restore: it has replaced no other.
+/// A restore leaves each branch at a multiple of the epochs that it skips.
+pub fn is_first_epoch(epoch: Epoch) -> bool {
+    epoch.0 % SKIPPED_EPOCHS == 1
+}
+
 pub(crate) fn superseded() -> BackupError {
     BackupError::Refused(format!("object {RECOVERY_OBJECT:?} has changed: another restore has begun"))
 }
@@ -109,7 +115,7 @@ async fn renewed_state(image: &Image, point: &RecoveryPoint, renewal: Renewal) -
     for (stream, mut consumers) in image.consumers().await? {
         let BranchState { epoch, end_lsn, .. } = before.streams.get(&stream).cloned().unwrap_or_default();
         consumers.insert(ARCHIVE_CONSUMER.to_owned(), end_lsn);
-        let epoch = Epoch(epoch.0 + timelines * SKIPPED_EPOCHS);
+        let epoch = Epoch((epoch.0 + timelines * SKIPPED_EPOCHS).next_multiple_of(SKIPPED_EPOCHS));
         state.streams.insert(stream, BranchState { epoch, end_lsn, consumers });
     }
     let (metadata, directory) = MemoryMetadata::of(state);

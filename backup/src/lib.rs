@@ -36,7 +36,7 @@ use storage::object::ObjectStore;
 pub use catalog::{BackupKind, BackupRecord, BackupStore};
 pub use copy::Progress;
 pub use error::BackupError;
-pub use install::Renewal;
+pub use install::{Renewal, is_first_epoch};
 pub use restore::{BranchSummary, Restore, Source, Summary};
 pub use service::{Backups, Inspector, Job, JobKind, Service};
 pub use status::{ArchiveStatus, archive_status, wait_until_archived};
