@@ -2,7 +2,7 @@
 
 use super::{Planner, cost};
 use crate::binder::scalar::Scalar;
-use crate::functions::TableFunctionRef;
+use crate::functions::{Intrinsic, TableFunctionRef};
 use crate::types::Datum;
 
 /// Larger estimates change no plan, and their products could overflow.
@@ -13,7 +13,7 @@ impl Planner<'_> {
     pub(super) fn function_rows(&self, function: &TableFunctionRef, args: &[Scalar]) -> f64 {
         let rows = match function.as_routine() {
             Some(call) => self.context.catalog.function(call.oid).map(|defined| f64::from(defined.rows)),
-            None if function.name() == "generate_series" => self.series_rows(args),
+            None if function.intrinsic() == Some(Intrinsic::Series) => self.series_rows(args),
             None => None,
         };
         rows.map_or(cost::FUNCTION_ROWS, |rows| rows.clamp(1.0, MOST_ROWS))

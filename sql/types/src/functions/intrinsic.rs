@@ -123,6 +123,8 @@ pub enum Intrinsic {
     TypeOf,
     /// `pg_current_snapshot`, which needs the statement that calls it.
     Snapshot,
+    /// `generate_series`
+    Series,
 
     Average,
     Count,
@@ -238,6 +240,7 @@ impl Intrinsic {
             "substr" | "substring" => Self::Substring,
             "pg_current_snapshot" | "txid_current_snapshot" => Self::Snapshot,
             "pg_typeof" | "pg_collation_for" => Self::TypeOf,
+            "generate_series" => Self::Series,
             "sort key" => Self::SortKey,
             "avg" => Self::Average,
             "count" => Self::Count,
