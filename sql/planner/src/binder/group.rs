@@ -9,7 +9,7 @@ use super::select::Item;
 use super::{Binder, order};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::Intrinsic;
-use crate::plan::SetOperation;
+use crate::plan::{FrameBound, SetOperation, WindowFrame};
 use crate::types::{DataType, Datum};
 
 /// What GROUP BY says.
@@ -222,12 +222,16 @@ impl Binder<'_> {
         }
         for (_, call) in windows {
             // The offsets of a frame are evaluated without a row, also if they equal a key of the groups.
-            let (frame, mut failed) = (call.frame.clone(), None);
+            let (mut frame, mut failed) = (call.frame.clone(), None);
+            let ungrouped = call.order_by.first().map(|order| order.expr.clone());
             call.for_each_scalar_mut(&mut |scalar| {
                 if failed.is_none() {
                     failed = check(self, scalar).err();
                 }
             });
+            if let (Some(ungrouped), Some(grouped)) = (&ungrouped, call.order_by.first()) {
+                replace_range_key(&mut frame, ungrouped, &grouped.expr);
+            }
             call.frame = frame;
             if let Some(error) = failed {
                 return Err(error);
@@ -386,7 +390,7 @@ fn direct_args(call: &Aggregate) -> &[Scalar] {
 }
 
 /// The columns that an expression reads, each with whether a subquery in it does.
-fn columns_read(scalar: &Scalar, in_subquery: bool, columns: &mut Vec<(ColumnId, bool)>) {
+pub(super) fn columns_read(scalar: &Scalar, in_subquery: bool, columns: &mut Vec<(ColumnId, bool)>) {
     if let Scalar::Column { id, .. } = scalar {
         columns.push((*id, in_subquery));
     }
@@ -406,6 +410,28 @@ fn replace_keys(scalar: &mut Scalar, keys: &[(ColumnId, Scalar)]) {
     if let Scalar::Subquery(subquery) = scalar {
         subquery.query.for_each_scalar_deep_mut(&mut |inner| replace_keys(inner, keys));
     }
+}
+
+/// Replaces the ORDER BY expression in the key and the edges of a RANGE frame.
+fn replace_range_key(frame: &mut WindowFrame<Scalar>, from: &Scalar, to: &Scalar) {
+    /// The expression is the first operand, below casts and the operator of an edge.
+    fn replace_first(scalar: &mut Scalar, from: &Scalar, to: &Scalar) {
+        if scalar.same_key(from) {
+            *scalar = to.clone();
+            return;
+        }
+        let mut is_first = true;
+        scalar.for_each_child_mut(&mut |child| {
+            if std::mem::take(&mut is_first) {
+                replace_first(child, from, to);
+            }
+        });
+    }
+    let edges = [&mut frame.start, &mut frame.end].into_iter().filter_map(|bound| match bound {
+        FrameBound::Offset { edge, .. } => edge.as_mut(),
+        _ => None,
+    });
+    edges.chain(&mut frame.key).for_each(|scalar| replace_first(scalar, from, to));
 }
 
 /// Whether a table's primary key is among the keys: then all its columns are determined.

@@ -199,6 +199,18 @@ pub(super) fn plain_function(name: &str) -> Option<(Plain, Option<DataType>)> {
     })
 }
 
+/// Whether an expression reads a column or a computed value of the query level of `scope`. Those of outer queries are constant for it.
+fn reads_own_level(scalar: &Scalar, scope: &Scope<'_>) -> bool {
+    let (mut columns, level) = (Vec::new(), scope.level);
+    super::group::columns_read(scalar, false, &mut columns);
+    columns.iter().any(|(id, _)| {
+        scope.namespace.owns(*id)
+            || level.aggregates.borrow().iter().any(|(own, _)| own == id)
+            || level.groupings.borrow().iter().any(|(own, _)| own == id)
+            || level.sets.borrow().iter().any(|set| set.column == *id)
+    })
+}
+
 /// A window by its name.
 fn find_window(level: &Level, Ident { name, .. }: &Ident) -> Result<Window> {
     let definitions = level.window_definitions.borrow();
@@ -290,7 +302,7 @@ impl Binder<'_> {
                 Following(offset) => (offset, false),
             };
             let given = binder.expr(offset, scope)?;
-            if given.any(&|part| matches!(part, Scalar::Column { .. })) {
+            if reads_own_level(&given, scope) {
                 let message = format!("argument of {word} must not contain variables");
                 let error = SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message);
                 return Err(binder.place(error, offset.start()));
