@@ -175,6 +175,7 @@ impl Front {
         let server = tokio::task::block_in_place(|| Server::open(store, temporary, Arc::new(shell::clock)))
             .map_err(|error| format!("cannot open the catalog: {error}"))?
             .with_history(columns.history.clone())
+            .with_free_bytes(crate::disk_cache::free_bytes)
             .with_hash_memory(usize::try_from(hash_memory_bytes).unwrap_or(usize::MAX));
         #[cfg(feature = "columnar")]
         let server =

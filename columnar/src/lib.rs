@@ -59,6 +59,7 @@ mod result;
 mod row_function;
 mod scan;
 mod segment;
+mod spill;
 mod stoppable;
 mod stored;
 mod streaming;
@@ -95,9 +96,9 @@ pub(crate) type Refusal = String;
 pub struct Limits {
     /// Memory for the columns of tables.
     pub memory_bytes: usize,
-    /// Local disk for the columns that do not fit there. Groups that queries spill may take as much again.
+    /// Local disk for the columns that do not fit there. The result of a part may take as much again.
     pub disk_bytes: usize,
-    /// Where both go.
+    /// The directory for those columns.
     pub directory: PathBuf,
     /// Memory for joins and groups, shared with the row engine.
     pub hash_memory: Arc<HashMemory>,

@@ -12,7 +12,6 @@ use arrow::array::RecordBatch;
 use datafusion_common::DataFusionError;
 use datafusion_execution::TaskContext;
 use datafusion_execution::config::SessionConfig;
-use datafusion_execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
 use datafusion_execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion_physical_plan::{ExecutionPlan, execute_stream};
 use futures::{FutureExt, StreamExt};
@@ -25,6 +24,7 @@ use sql::executor::{ExecContext, HashMemory};
 use sql::plan::Plan;
 use sql::priority::lower_priority;
 use sql::store::Interrupt;
+use storage::spill::SpillSpace;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::mpsc;
 use tokio::task::coop::unconstrained;
@@ -41,7 +41,7 @@ use crate::streaming::FRUGAL_BATCH_ROWS;
 use crate::tables::{Tables, UPKEEP_EVERY};
 use crate::translate::{Source, Translator};
 use crate::yielding::with_yields;
-use crate::{Columnar, Limits, Refusal, window};
+use crate::{Columnar, Limits, Refusal, spill, window};
 
 /// How often a query that waits for its next rows looks whether it is to end.
 pub(crate) const INTERRUPT_POLL: Duration = Duration::from_millis(20);
@@ -52,7 +52,7 @@ const READY_BATCHES: usize = 2;
 pub(crate) struct Workers {
     /// Dropped in the background: whoever drops the engine may be on a runtime's thread.
     runtime: Option<Runtime>,
-    /// Has the directory that operators spill to.
+    /// The template of each part's environment, which has a memory pool and a disk manager of its own.
     environment: Arc<RuntimeEnv>,
     /// Bounds what the operators of all queries take together.
     memory: Arc<HashMemory>,
@@ -74,11 +74,7 @@ impl Workers {
             .enable_all()
             .on_thread_start(lower_priority)
             .build()?;
-        let disk = DiskManagerBuilder::default()
-            .with_mode(DiskManagerMode::Directories(vec![limits.directory.clone()]))
-            .with_max_temp_directory_size(limits.disk_bytes as u64);
-        let environment =
-            RuntimeEnvBuilder::new().with_disk_manager_builder(disk).build_arc().map_err(std::io::Error::other)?;
+        let environment = RuntimeEnvBuilder::new().build_arc().map_err(std::io::Error::other)?;
         Ok(Workers {
             runtime: Some(runtime),
             environment,
@@ -113,16 +109,16 @@ impl Workers {
         });
     }
 
-    fn task(&self, is_frugal: bool) -> Arc<TaskContext> {
+    fn task(&self, is_frugal: bool, space: &Arc<SpillSpace>) -> datafusion_common::Result<Arc<TaskContext>> {
         let memory = OperatorMemory::new(self.memory.clone(), is_frugal);
         let config = SessionConfig::new()
             .with_target_partitions(self.partitions)
             .with_sort_spill_reservation_bytes(memory.floor_bytes() / 2);
         let config = if is_frugal { config.with_batch_size(FRUGAL_BATCH_ROWS) } else { config };
         let (scalar, higher, aggregate, window) = Default::default();
-        let environment =
-            Arc::new(RuntimeEnv { memory_pool: Arc::new(memory), ..RuntimeEnv::clone(&self.environment) });
-        Arc::new(TaskContext::new(None, String::new(), config, scalar, higher, aggregate, window, environment))
+        let (memory_pool, disk_manager) = (Arc::new(memory), spill::disk_manager(space)?);
+        let environment = Arc::new(RuntimeEnv { memory_pool, disk_manager, ..RuntimeEnv::clone(&self.environment) });
+        Ok(Arc::new(TaskContext::new(None, String::new(), config, scalar, higher, aggregate, window, environment)))
     }
 }
 
@@ -143,13 +139,15 @@ fn failed(error: DataFusionError) -> SqlError {
     tracing::debug!(%error, "a columnar operator failed");
     match error.find_root() {
         DataFusionError::ResourcesExhausted(_) => {
-            SqlError::new(SqlState::OUT_OF_MEMORY, "its operators need more memory, or more disk to spill to")
+            SqlError::new(SqlState::OUT_OF_MEMORY, "its operators need more memory")
         }
         DataFusionError::ArrowError(..) | DataFusionError::Execution(_) => {
             withheld(SqlState::NUMERIC_VALUE_OUT_OF_RANGE)
         }
         DataFusionError::External(error) => error.downcast_ref::<SqlError>().cloned().unwrap_or_else(internal),
-        DataFusionError::IoError(error) => SqlError::new(SqlState::IO_ERROR, error.to_string()),
+        DataFusionError::IoError(error) => {
+            spill::sql_error(error).unwrap_or_else(|| SqlError::new(SqlState::IO_ERROR, error.to_string()))
+        }
         _ => {
             tracing::error!(%error, "internal error in the columnar engine");
             internal()
@@ -226,9 +224,9 @@ impl ColumnarPart {
         let interrupt = context.statement.interrupt();
         // The turn ends before rows go out: neither a slow client nor the statement's next part may wait with it.
         let turn = wait(&workers.handle(), interrupt, workers.admission.turn())?;
-        let mut batches = Batches::start(operators.clone(), &translator, workers, interrupt);
+        let mut batches = Batches::start(operators.clone(), &translator, workers, context);
         let outputs = outputs.into_iter().zip(self.plan.columns.iter().map(|column| column.data_type)).collect();
-        let limits = ResultLimits::new(&context.temporary_directory, workers.disk_bytes, is_limited);
+        let limits = ResultLimits::new(&context.spill_space, workers.disk_bytes, is_limited);
         let result = PartResult::collect(|| batches.next(), outputs, &limits);
         drop(turn);
         let spilled = spilled_bytes(&operators) + result.as_ref().map_or(0, |result| result.spilled_bytes);
@@ -323,13 +321,13 @@ impl Batches {
         operators: Arc<dyn ExecutionPlan>,
         translator: &Translator<'_>,
         workers: &Arc<Workers>,
-        interrupt: &Arc<Interrupt>,
+        context: &ExecContext,
     ) -> Batches {
-        let context = workers.task(translator.is_frugal);
+        let task_context = workers.task(translator.is_frugal, &context.spill_space);
         let (sender, batches) = mpsc::channel(READY_BATCHES);
         let task = workers.runtime().spawn(async move {
             let run = async {
-                let mut stream = execute_stream(operators, context)?;
+                let mut stream = execute_stream(operators, task_context?)?;
                 while let Some(batch) = stream.next().await
                     && sender.send(batch).await.is_ok()
                 {}
@@ -343,7 +341,7 @@ impl Batches {
         });
         Batches {
             workers: workers.clone(),
-            interrupt: interrupt.clone(),
+            interrupt: context.statement.interrupt().clone(),
             batches,
             task: task.abort_handle(),
             has_ended: translator.has_ended.clone(),

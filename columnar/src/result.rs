@@ -5,9 +5,8 @@
 //! the temporary file can fail, as it can in a sort.
 
 use std::collections::VecDeque;
-use std::fs::File;
-use std::io::Seek;
-use std::path::Path;
+use std::io::Write;
+use std::sync::Arc;
 
 use arrow::array::RecordBatch;
 use arrow::datatypes::DataType as ArrowType;
@@ -16,8 +15,10 @@ use arrow::ipc::writer::StreamWriter;
 use sql::engine::Rows;
 use sql::error::{Result, SqlError, SqlState};
 use sql::types::{BaseType, DataType, Datum, Row};
+use storage::spill::SpillSpace;
 
 use crate::copy::refused;
+use crate::spill::{Reader, SpillStream, Writer};
 use crate::stored::unshared;
 use crate::values::{arrow_type, datum};
 
@@ -26,17 +27,17 @@ const MEMORY_BYTES: usize = 32 << 20;
 
 /// The room for one result.
 pub(crate) struct ResultLimits<'d> {
-    directory: &'d Path,
+    space: &'d Arc<SpillSpace>,
     memory_bytes: usize,
     disk_bytes: usize,
 }
 
 impl<'d> ResultLimits<'d> {
     /// `is_limited`: see [`sql::engine::PartOptions`].
-    pub(crate) fn new(directory: &'d Path, disk_bytes: usize, is_limited: bool) -> Self {
+    pub(crate) fn new(space: &'d Arc<SpillSpace>, disk_bytes: usize, is_limited: bool) -> Self {
         match is_limited {
-            true => ResultLimits { directory, memory_bytes: MEMORY_BYTES / 32, disk_bytes: 0 },
-            false => ResultLimits { directory, memory_bytes: MEMORY_BYTES, disk_bytes },
+            true => ResultLimits { space, memory_bytes: MEMORY_BYTES / 32, disk_bytes: 0 },
+            false => ResultLimits { space, memory_bytes: MEMORY_BYTES, disk_bytes },
         }
     }
 }
@@ -48,7 +49,7 @@ pub(crate) struct PartResult {
     batches: VecDeque<RecordBatch>,
     next_row: usize,
     /// The batches after them.
-    spilled: Option<StreamReader<File>>,
+    spilled: Option<StreamReader<Reader>>,
     pub(crate) spilled_bytes: usize,
 }
 
@@ -78,7 +79,7 @@ impl PartResult {
         limits: &ResultLimits<'_>,
     ) -> Result<PartResult> {
         let (mut batches, mut held_bytes, mut spilled_bytes) = (VecDeque::new(), 0, 0);
-        let mut file: Option<StreamWriter<File>> = None;
+        let mut file: Option<(SpillStream, StreamWriter<Writer>)> = None;
         while let Some(batch) = next()? {
             for output in outputs.iter().filter(|output| !always_converts(&batch, **output)) {
                 (0..batch.num_rows()).try_for_each(|row| value(&batch, row, *output).map(drop))?;
@@ -96,19 +97,19 @@ impl PartResult {
             if spilled_bytes > limits.disk_bytes {
                 return Err(refused("the result is too large to be buffered"));
             }
-            let writer = match &mut file {
-                Some(writer) => writer,
+            let (_, writer) = match &mut file {
+                Some(open) => open,
                 None => {
-                    let created = tempfile::tempfile_in(limits.directory).map_err(unbuffered)?;
-                    file.insert(StreamWriter::try_new(created, batch.schema_ref()).map_err(unbuffered)?)
+                    let stream = SpillStream::new(limits.space).map_err(unbuffered)?;
+                    let writer = StreamWriter::try_new(stream.writer(), batch.schema_ref()).map_err(unbuffered)?;
+                    file.insert((stream, writer))
                 }
             };
             writer.write(&batch).map_err(unbuffered)?;
         }
-        let reopen = |writer: StreamWriter<File>| {
-            let mut file = writer.into_inner().map_err(unbuffered)?;
-            file.rewind().map_err(unbuffered)?;
-            StreamReader::try_new(file, None).map_err(unbuffered)
+        let reopen = |(stream, writer): (SpillStream, StreamWriter<Writer>)| {
+            writer.into_inner().map_err(unbuffered)?.flush().map_err(unbuffered)?;
+            StreamReader::try_new(stream.reader(), None).map_err(unbuffered)
         };
         Ok(PartResult { outputs, batches, next_row: 0, spilled: file.map(reopen).transpose()?, spilled_bytes })
     }

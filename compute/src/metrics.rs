@@ -88,6 +88,7 @@ fn publish(engine: &Engine) {
     let spilled = storage::spill::totals();
     counter!("alluvium_spill_written_bytes_total").absolute(spilled.written_bytes);
     counter!("alluvium_spill_files_total").absolute(spilled.files);
+    counter!("alluvium_spill_refusals_total").absolute(spilled.refusals);
     gauge!("alluvium_spill_used_bytes").set(spilled.used_bytes as f64);
     counter!("alluvium_lock_waits_total").absolute(engine.locks.waited());
     counter!("alluvium_deadlocks_total").absolute(engine.locks.deadlocks());

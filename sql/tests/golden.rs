@@ -20,6 +20,7 @@ use sql::store::{Interrupt, Store, Transaction, TransactionOptions};
 use sql::table::RowIds;
 use sql::testing::MemoryStore;
 use sql::types::{Row, text};
+use storage::spill::SpillSpace;
 use syntax::ast::{ParsedStatement, Statement, TransactionControl};
 use syntax::parse;
 
@@ -109,7 +110,7 @@ impl Client {
                 eval: &eval,
                 work_mem_bytes: self.work_mem_bytes,
                 hash_memory: &Arc::default(),
-                temporary_directory: Arc::from(std::env::temp_dir()),
+                spill_space: SpillSpace::unlimited(std::env::temp_dir()),
                 notices: &Mutex::default(),
                 row_ids: &self.row_ids,
                 random: &|bytes| bytes.fill(7),
@@ -143,7 +144,7 @@ impl Client {
             row_ids: Arc::clone(&self.row_ids),
             work_mem_bytes: self.work_mem_bytes,
             hash_memory: Arc::default(),
-            temporary_directory: Arc::from(std::env::temp_dir()),
+            spill_space: SpillSpace::unlimited(std::env::temp_dir()),
             spread: EngineUse::Off,
         };
         let result = (|| {

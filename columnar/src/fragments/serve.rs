@@ -38,7 +38,7 @@ pub(crate) fn serve(
     let operators = translator.fragment(&asked.plan, &asked.wanted, asked.range)?;
     let failed = |error: &dyn std::fmt::Display| SqlError::internal(format!("a fragment of a query: {error}"));
     let operators = push_down(operators).and_then(with_yields).map_err(|error| failed(&error))?;
-    let mut batches = Batches::start(operators, &translator, workers, context.statement.interrupt());
+    let mut batches = Batches::start(operators, &translator, workers, &context);
     Ok(Box::new(std::iter::from_fn(move || {
         let batch = batches.next().transpose()?;
         Some(batch.and_then(|batch| encode_batch(&batch).map_err(|error| failed(&error))))

@@ -52,8 +52,7 @@ pub(super) fn spill_failed(error: SpillError) -> SqlError {
             SqlState::DISK_FULL,
             format!("could not set aside the writes of a large transaction: {error}"),
         ),
-        SpillError::Io(_) => SqlError::new(SqlState::IO_ERROR, error.to_string()),
-        SpillError::Damaged => SqlError::new(SqlState::DATA_CORRUPTED, error.to_string()),
+        _ => SqlError::of_spill(error),
     }
 }
 

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use storage::spill::SpillError;
+
 /// A five-character SQLSTATE of PostgreSQL's Appendix A.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct SqlState(pub &'static str);
@@ -144,6 +146,7 @@ states! {
     DISK_FULL = "53100",
     OUT_OF_MEMORY = "53200",
     TOO_MANY_CONNECTIONS = "53300",
+    CONFIGURATION_LIMIT_EXCEEDED = "53400",
     PROGRAM_LIMIT_EXCEEDED = "54000",
     STATEMENT_TOO_COMPLEX = "54001",
     TOO_MANY_COLUMNS = "54011",
@@ -264,6 +267,28 @@ impl SqlError {
     #[cold]
     pub fn internal(message: impl Into<String>) -> Self {
         Self::new(SqlState::INTERNAL_ERROR, message)
+    }
+
+    /// The error of a statement's temporary file. Not a `From`: a second one would leave `?` undecided in many places.
+    #[cold]
+    pub fn of_spill(error: SpillError) -> Self {
+        let state = match error {
+            SpillError::Limit { limit_bytes } => {
+                let message = format!("temporary file size exceeds temp_file_limit ({}kB)", limit_bytes / 1024);
+                return Self::new(SqlState::CONFIGURATION_LIMIT_EXCEEDED, message);
+            }
+            SpillError::Share { used_bytes, free_bytes } => {
+                let (used, free) = (used_bytes / 1024, free_bytes / 1024);
+                return Self::new(SqlState::DISK_FULL, "temporary file size exceeds this session's share of the disk")
+                    .with_detail(format!("Its temporary files would take {used}kB and leave {free}kB to other sessions."))
+                    .with_hint("A session may take as much as it leaves free. Add disk space, or set temp_file_limit to replace this bound.");
+            }
+            SpillError::TooLong => SqlState::PROGRAM_LIMIT_EXCEEDED,
+            SpillError::Damaged => SqlState::DATA_CORRUPTED,
+            SpillError::Io(_) if error.is_disk_full() => SqlState::DISK_FULL,
+            SpillError::Io(_) => SqlState::IO_ERROR,
+        };
+        Self::new(state, error.to_string())
     }
 
     /// All fields, for the wire.

@@ -67,14 +67,14 @@ impl DdlTransaction<'_> {
             statement,
             table,
             work_mem_bytes: self.context.work_mem_bytes,
-            temporary_directory: &self.context.temporary_directory,
+            spill_space: &self.context.spill_space,
             eval: self.context.eval,
             on_entry: &|| Ok(()),
         }
     }
 
     fn sorter(&self) -> EntrySorter {
-        EntrySorter::new(self.context.work_mem_bytes, &self.context.temporary_directory)
+        EntrySorter::new(self.context.work_mem_bytes, &self.context.spill_space)
     }
 
     /// Runs something that evaluates an index. Its user-defined functions get the rights of the table's owner, and not those

@@ -142,7 +142,7 @@ impl DdlTransaction<'_> {
             row_ids: Arc::clone(self.context.row_ids),
             work_mem_bytes: self.context.work_mem_bytes,
             hash_memory: Arc::clone(self.context.hash_memory),
-            temporary_directory: Arc::clone(&self.context.temporary_directory),
+            spill_space: Arc::clone(&self.context.spill_space),
             spread: EngineUse::Off,
         };
         Execution::open(Arc::new(Prepared::new(plan, self.context.eval)?), context)

@@ -94,10 +94,10 @@ mod view;
 
 mod transaction;
 
-use std::path::Path;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use storage::spill::SpillSpace;
 
 pub use self::invalidate::invalidate_constraints;
 pub use self::maintenance::forbidden_in_block;
@@ -147,8 +147,8 @@ pub struct DdlContext<'a> {
     pub work_mem_bytes: usize,
     /// What hash tables may take.
     pub hash_memory: &'a Arc<HashMemory>,
-    /// Where temporary files are made.
-    pub temporary_directory: Arc<Path>,
+    /// The temporary files of the session, and their bound.
+    pub spill_space: Arc<SpillSpace>,
     /// Row ids of the store.
     pub row_ids: &'a Arc<RowIds>,
     /// Takes notices, to be sent before the command tag.

@@ -82,8 +82,8 @@ impl DdlTransaction<'_> {
     pub fn autonomous<T>(&self, run: impl FnOnce(&mut DdlTransaction<'_>) -> Result<T>) -> Result<T> {
         let (outer, store) = (self.context, self.context.manager.store());
         let transaction = store.begin(TransactionOptions::default(), outer.transaction.interrupt().clone())?;
-        let (changes, temporary_directory) = (Mutex::new(CatalogChanges::default()), outer.temporary_directory.clone());
-        let context = DdlContext { transaction: &transaction, changes: &changes, temporary_directory, ..*outer };
+        let (changes, spill_space) = (Mutex::new(CatalogChanges::default()), outer.spill_space.clone());
+        let context = DdlContext { transaction: &transaction, changes: &changes, spill_space, ..*outer };
         let result = super::in_statement(&context, run)?;
         transaction.commit()?;
         Ok(result)
@@ -190,7 +190,7 @@ impl Build {
         };
         let (statement, tree) = (work.statement(), self.index.tree());
         // A unique key may pass from one row to another, so all old entries are removed before the first new one is added.
-        let mut added = EntrySorter::new(work.context.work_mem_bytes, &work.context.temporary_directory);
+        let mut added = EntrySorter::new(work.context.work_mem_bytes, &work.context.spill_space);
         let mut rows = 0;
         for range in ranges {
             let before = self.snapshot.scan(table.tree, range.clone(), Direction::Forward)?;

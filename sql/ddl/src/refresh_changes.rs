@@ -69,13 +69,13 @@ impl DdlTransaction<'_> {
     pub(super) fn change_rows(&self, table: &Arc<Table>, plan: Arc<Plan>) -> Result<()> {
         self.context.manager.require_same_rows(table, &**self.context.transaction)?;
         let memory = || Reservation::new(self.context.hash_memory, self.context.work_mem_bytes);
-        let sorter = || EntrySorter::within(memory(), &self.context.temporary_directory);
+        let sorter = || EntrySorter::within(memory(), &self.context.spill_space);
         let decoders = RowCodec::new(table).all_decoders(&[]);
 
         // Old rows are named by their keys, and new ones by their numbers.
         let (mut old, mut new) = (sorter(), sorter());
         self.for_each_decoded(table, &decoders, &mut |key, row, _| old.push(&digest(row), key))?;
-        let mut new_rows = Spool::within(memory(), &self.context.temporary_directory);
+        let mut new_rows = Spool::within(memory(), &self.context.spill_space);
         let (mut execution, mut row, mut count) = (self.execute(plan)?, Row::new(), 0u64);
         while execution.next(&mut row)? {
             new.push(&digest(&row), &count.to_be_bytes())?;

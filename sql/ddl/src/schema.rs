@@ -36,8 +36,8 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateSchema) ->
 /// Runs the statements within CREATE SCHEMA as the schema's owner, with the schema first in the search path.
 fn create_elements(work: &mut DdlTransaction<'_>, name: &str, owner: Oid, elements: &[Ddl]) -> Result<()> {
     let search_path = [&[name.to_owned()][..], work.context.search_path].concat();
-    let temporary_directory = work.context.temporary_directory.clone();
-    let context = DdlContext { search_path: &search_path, role: owner, temporary_directory, ..*work.context };
+    let spill_space = work.context.spill_space.clone();
+    let context = DdlContext { search_path: &search_path, role: owner, spill_space, ..*work.context };
     let mut ranked = Vec::new();
     for element in elements {
         // PostgreSQL's order: each kind may build on those before it.

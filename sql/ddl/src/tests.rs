@@ -103,7 +103,7 @@ impl Session {
             eval: &Arc::new(EvalContext::detached()),
             work_mem_bytes: 1 << 16,
             hash_memory: &Arc::default(),
-            temporary_directory: Arc::from(std::env::temp_dir()),
+            spill_space: storage::spill::SpillSpace::unlimited(std::env::temp_dir()),
             row_ids: &self.row_ids,
             notices: &notices,
             random: &|bytes| bytes.fill(7),

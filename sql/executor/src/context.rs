@@ -5,6 +5,8 @@ use hashbrown::HashMap;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::sync::Arc;
 
+use storage::spill::SpillSpace;
+
 use super::ExecContext;
 use super::actuals::{Actuals, NodeActuals};
 use super::expr::{ConstantList, SubqueryState};
@@ -309,8 +311,8 @@ impl Context {
         Actuals { nodes: self.measured.map(RefCell::into_inner).unwrap_or_default() }
     }
 
-    /// The directory of temporary files.
-    pub(crate) fn temporary_directory(&self) -> &Arc<std::path::Path> {
-        &self.exec().temporary_directory
+    /// The space for temporary files.
+    pub(crate) fn spill_space(&self) -> &Arc<SpillSpace> {
+        &self.exec().spill_space
     }
 }

@@ -56,8 +56,9 @@ mod uniqueness;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use std::path::Path;
 use std::sync::Arc;
+
+use storage::spill::SpillSpace;
 
 pub use crate::types::hash::row_bytes;
 pub(crate) use crate::types::hash::{self};
@@ -110,8 +111,8 @@ pub struct ExecContext {
     pub work_mem_bytes: usize,
     /// The limit that the hash tables, sorts and buffers of all statements share.
     pub hash_memory: Arc<HashMemory>,
-    /// Where temporary files are made.
-    pub temporary_directory: Arc<Path>,
+    /// The temporary files of the session, and their bound.
+    pub spill_space: Arc<SpillSpace>,
     /// Whether other computes may run a fragment of what another engine runs.
     pub spread: EngineUse,
 }
@@ -217,7 +218,7 @@ impl Execution {
     /// the client reads of them.
     pub fn run_out(mut self, statement: OpenStatement) -> Result<Finished> {
         let exec = self.context.exec();
-        let mut rows = RowBuffer::new(exec.work_mem_bytes, &exec.temporary_directory);
+        let mut rows = RowBuffer::new(exec.work_mem_bytes, &exec.spill_space);
         let mut row = Row::new();
         while self.next(&mut row)? {
             rows.push(std::mem::take(&mut row))?;

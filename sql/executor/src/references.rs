@@ -10,10 +10,10 @@
 
 use std::cell::{RefCell, RefMut};
 use std::collections::{HashMap, HashSet};
-use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use storage::spill::SpillSpace;
 
 use super::read_ahead::{RowLoader, Window};
 use super::spill::{RowBuffer, RowPosition};
@@ -45,7 +45,7 @@ pub(super) struct References {
 
 impl References {
     pub(super) fn keep_unique(&self, key: Row, exec: &ExecContext) -> Result<()> {
-        let new = || RowBuffer::new(exec.work_mem_bytes, &exec.temporary_directory);
+        let new = || RowBuffer::new(exec.work_mem_bytes, &exec.spill_space);
         self.unique.borrow_mut().get_or_insert_with(new).push(key)
     }
 }
@@ -74,8 +74,8 @@ struct Kept {
 
 impl Kept {
     fn new(cx: &Context) -> Self {
-        let (limit, directory) = (cx.exec().work_mem_bytes, cx.temporary_directory());
-        Self { constraints: Vec::new(), rows: RowBuffer::new(limit, directory) }
+        let (limit, space) = (cx.exec().work_mem_bytes, cx.spill_space());
+        Self { constraints: Vec::new(), rows: RowBuffer::new(limit, space) }
     }
 
     /// `missing` is given back by [`Kept::next`].
@@ -132,9 +132,9 @@ pub struct TakenKey {
 
 impl DeletedKeys {
     /// None; beyond `limit_bytes` they go to a temporary file.
-    pub fn new(limit_bytes: usize, directory: &Arc<Path>) -> Self {
-        let kept = Kept { constraints: Vec::new(), rows: RowBuffer::new(limit_bytes, directory) };
-        let unique = RowBuffer::new(limit_bytes, directory);
+    pub fn new(limit_bytes: usize, space: &Arc<SpillSpace>) -> Self {
+        let kept = Kept { constraints: Vec::new(), rows: RowBuffer::new(limit_bytes, space) };
+        let unique = RowBuffer::new(limit_bytes, space);
         Self { kept, position: RowPosition::default(), unique, unique_position: RowPosition::default(), triggers: None }
     }
 
@@ -460,7 +460,7 @@ impl Context {
         if taken.is_none() && unique.is_none() && triggers.is_none() {
             return None;
         }
-        let mut keys = DeletedKeys::new(self.exec().work_mem_bytes, self.temporary_directory());
+        let mut keys = DeletedKeys::new(self.exec().work_mem_bytes, self.spill_space());
         keys.kept = taken.unwrap_or(keys.kept);
         keys.unique = unique.unwrap_or(keys.unique);
         keys.triggers = triggers;

@@ -214,8 +214,7 @@ impl RowWriter {
         if self.references.iter().any(|reference| reference.parent().oid == self.access.table().oid) {
             return InsertBuffer::None;
         }
-        let load =
-            || TableLoader::begin(&self.access, cx.statement(), cx.exec().work_mem_bytes, cx.temporary_directory());
+        let load = || TableLoader::begin(&self.access, cx.statement(), cx.exec().work_mem_bytes, cx.spill_space());
         match may_load.then(load).flatten() {
             Some(loader) => InsertBuffer::Load(Box::new(loader)),
             None => InsertBuffer::Batch(Box::new(RowBatch::new(&self.access))),

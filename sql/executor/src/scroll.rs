@@ -49,7 +49,7 @@ impl Scroll {
     pub fn new(execution: Execution, passed: u64, keep: Keep) -> Self {
         let exec = execution.context.exec();
         let memory_bytes = if let Keep::UpTo(bytes) = keep { bytes.max(MEMORY_BYTES) } else { MEMORY_BYTES };
-        let rows = RowBuffer::new(memory_bytes, &exec.temporary_directory);
+        let rows = RowBuffer::new(memory_bytes, &exec.spill_space);
         Self { execution: Some(execution), keep, passed, rows, memory_bytes: 0, cursor: RowCursor::default() }
     }
 

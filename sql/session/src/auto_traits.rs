@@ -29,6 +29,7 @@ const _: fn(&Server) = check_fields!(
     clock,
     hash_memory,
     temporary_directory,
+    free_bytes,
     started_us,
     plans,
     statements,

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
+use storage::spill::SpillSpace;
 
 use super::advisory::AdvisoryLocks;
 use super::deferred::Deferred;
@@ -45,6 +46,8 @@ pub struct SessionContext {
     pub changes: Mutex<CatalogChanges>,
     /// Temporary tables, views and sequences.
     pub temporary: TemporaryObjects,
+    /// Its temporary files, with the default bound.
+    spill_space: Arc<SpillSpace>,
     state: Mutex<State>,
     /// With their size in bytes.
     notices: Mutex<(Vec<Notice>, usize)>,
@@ -147,6 +150,7 @@ impl SessionContext {
             inbox: Arc::new(Inbox::new(activity.interrupt.clone())),
             interrupt: activity.interrupt.clone(),
             temporary: TemporaryObjects::new(activity.process),
+            spill_space: server.new_spill_space(),
             server,
             settings: Mutex::new(settings),
             activity,
@@ -159,6 +163,14 @@ impl SessionContext {
             notices: Mutex::default(),
             advisory: Mutex::default(),
         }
+    }
+
+    /// `work_mem` in bytes, and the session's temporary files with the bound that `temp_file_limit` now gives them.
+    pub(super) fn work_space(&self) -> (usize, Arc<SpillSpace>) {
+        let settings = self.settings.lock();
+        let typed = settings.typed();
+        let limited = typed.temp_file_limit_bytes.map(|limit_bytes| self.spill_space.with_limit(limit_bytes));
+        (typed.work_mem_bytes, limited.unwrap_or_else(|| Arc::clone(&self.spill_space)))
     }
 
     /// The catalog as the running transaction sees it.

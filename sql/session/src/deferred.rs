@@ -73,8 +73,8 @@ impl Deferred {
 
 impl Runner {
     fn no_keys(&self) -> DeletedKeys {
-        let limit_bytes = self.context.settings.lock().typed().work_mem_bytes;
-        DeletedKeys::new(limit_bytes, &self.context.server.temporary_directory)
+        let (limit_bytes, space) = self.context.work_space();
+        DeletedKeys::new(limit_bytes, &space)
     }
 
     /// Adds to the keys that wait for their constraints to be checked.
@@ -129,13 +129,13 @@ impl Runner {
                 Some(statement) => statement,
                 None => statement.insert(transaction.begin_statement_at_newest()?),
             };
-            let work_mem_bytes = self.context.settings.lock().typed().work_mem_bytes;
+            let (work_mem_bytes, spill_space) = self.context.work_space();
             let context = RunContext {
                 statement,
                 table: &found.table,
                 eval: &self.context.eval_context(),
                 work_mem_bytes,
-                temporary_directory: &self.context.server.temporary_directory,
+                spill_space: &spill_space,
                 on_entry: &|| Ok(()),
             };
             if definition.is_exclusion() {
@@ -165,7 +165,7 @@ impl Runner {
     /// Loads the pages that [`Runner::check_unique`] will read for some keys.
     fn load_unique(&self, statement: &Statement, keys: &[(Oid, impl AsRef<[u8]>)], only: Option<&[Oid]>) -> Result<()> {
         let (catalog, eval) = (self.context.catalog()?, self.context.eval_context());
-        let work_mem_bytes = self.context.settings.lock().typed().work_mem_bytes;
+        let (work_mem_bytes, spill_space) = self.context.work_space();
         let mut ends = KeyBatch::default();
         for index in keys.iter().map(|(index, _)| *index).collect::<BTreeSet<_>>() {
             let Some(found) = catalog.index_by_oid(index) else { continue };
@@ -183,7 +183,7 @@ impl Runner {
                 table: &found.table,
                 eval: &eval,
                 work_mem_bytes,
-                temporary_directory: &self.context.server.temporary_directory,
+                spill_space: &spill_space,
                 on_entry: &|| Ok(()),
             };
             let batch_pages = self.context.server.store.batch_pages();

@@ -50,7 +50,7 @@ impl Server {
             row_ids: self.row_ids.clone(),
             work_mem_bytes: WORK_MEM_BYTES,
             hash_memory: self.hash_memory.clone(),
-            temporary_directory: self.temporary_directory.clone(),
+            spill_space: self.new_spill_space(),
             spread: EngineUse::Off,
         })
     }

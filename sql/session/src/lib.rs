@@ -86,6 +86,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use storage::Lsn;
+use storage::spill::{FreeBytes, SpillSpace};
 
 pub use activity::{Activity, ActivityState, Now, SessionActivity, TransactionCounts};
 pub use connect::ConnectionRequest;
@@ -127,6 +128,8 @@ pub struct Server {
     pub hash_memory: Arc<HashMemory>,
     /// Where sorts spill.
     pub temporary_directory: Arc<Path>,
+    /// Reads the free space there.
+    free_bytes: FreeBytes,
     /// When the server started.
     pub started_us: i64,
     /// Statements that come again, with their plans.
@@ -177,6 +180,7 @@ impl Server {
             defaults: Vec::new(),
             clock,
             temporary_directory: Arc::from(temporary_directory),
+            free_bytes: |_| None,
             store,
         };
         if !server.store.is_standby() {
@@ -210,6 +214,16 @@ impl Server {
     /// The same with a limit to what the hash tables of all statements may take together.
     pub fn with_hash_memory(self, bytes: usize) -> Self {
         Self { hash_memory: Arc::new(HashMemory::new(bytes)), ..self }
+    }
+
+    /// The same with a way to read the free space of its disk. Without one only `temp_file_limit` bounds temporary files.
+    pub fn with_free_bytes(self, free_bytes: FreeBytes) -> Self {
+        Self { free_bytes, ..self }
+    }
+
+    /// A space for the temporary files of one session, with the default bound.
+    fn new_spill_space(&self) -> Arc<SpillSpace> {
+        SpillSpace::sharing(&*self.temporary_directory, self.free_bytes)
     }
 
     /// Whether a role is a superuser; false for an unknown one.

@@ -149,10 +149,8 @@ impl Runner {
         eval: Arc<EvalContext>,
     ) -> Result<ExecContext> {
         let server = &self.context.server;
-        let (work_mem_bytes, spread) = {
-            let settings = self.context.settings.lock();
-            (settings.typed().work_mem_bytes, settings.typed().distributed)
-        };
+        let (work_mem_bytes, spill_space) = self.context.work_space();
+        let spread = self.context.settings.lock().typed().distributed;
         Ok(ExecContext {
             statement,
             runner: Some(self.context.clone()),
@@ -164,7 +162,7 @@ impl Runner {
             work_mem_bytes,
             spread,
             hash_memory: server.hash_memory.clone(),
-            temporary_directory: server.temporary_directory.clone(),
+            spill_space,
         })
     }
 

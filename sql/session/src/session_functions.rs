@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use storage::TreeId;
+use storage::spill::SpillSpace;
 
 use super::advisory::wait_event;
 use super::{ActivityState, SessionActivity, SessionContext, Settings};
@@ -33,6 +34,10 @@ impl SessionFunctions for SessionContext {
 
     fn open_query(self: Arc<Self>, sql: &str, context: &EvalContext) -> Result<(Vec<DataType>, FunctionRows)> {
         self.open_text(sql, context)
+    }
+
+    fn sort_space(&self) -> Result<(usize, Arc<SpillSpace>)> {
+        Ok(self.work_space())
     }
 
     fn validate_function(self: Arc<Self>, oid: u32) -> Result<()> {

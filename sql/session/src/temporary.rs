@@ -35,11 +35,7 @@ impl Session {
         runner.transaction.allow_temporary_writes();
         // Cursors end with the transaction, and can read the old rows until then.
         runner.with_ddl(|context| {
-            ddl::run_on_commit(&DdlContext {
-                tables_in_use: &[],
-                temporary_directory: context.temporary_directory.clone(),
-                ..*context
-            })
+            ddl::run_on_commit(&DdlContext { tables_in_use: &[], spill_space: context.spill_space.clone(), ..*context })
         })
     }
 
@@ -124,7 +120,7 @@ impl Server {
             eval: &Arc::new(eval),
             work_mem_bytes: WORK_MEM_BYTES,
             hash_memory: &self.hash_memory,
-            temporary_directory: self.temporary_directory.clone(),
+            spill_space: self.new_spill_space(),
             row_ids: &self.row_ids,
             notices: &Mutex::default(),
             random: &|_| {},

@@ -379,6 +379,12 @@ const OWN: &[Definition] = &[
         "tcp_user_timeout",
         "Time for which sent data may stay unacknowledged (Linux only). 0 is the system's default.",
     ),
+    superuser(user(
+        "temp_file_limit",
+        integer(-1, 2_147_483_647, Unit::Kilobytes),
+        "-1",
+        "Limit on the temporary files of a session (53400). With -1 they may take as much of their disk as stays free (53100).",
+    )),
     reported(user("TimeZone", Kind::TimeZone, "UTC", "Time zone of timestamptz input and output.")),
     user(
         "transaction_deferrable",
@@ -422,6 +428,7 @@ pub const UNREAD_BY_PLANNING: &[&str] = &[
     "tcp_keepalives_idle",
     "tcp_keepalives_interval",
     "tcp_user_timeout",
+    "temp_file_limit",
     "transaction_deferrable",
     "transaction_isolation",
     "transaction_read_only",

@@ -94,6 +94,8 @@ pub struct Typed {
     pub tcp: TcpSettings,
     pub escapes_bytea: bool,
     pub work_mem_bytes: usize,
+    /// `None`: the default bound, a share of the disk.
+    pub temp_file_limit_bytes: Option<u64>,
     pub extra_float_digits: i32,
     pub client_encoding: Encoding,
     pub time_zone: jiff::tz::TimeZone,

@@ -73,12 +73,6 @@ pub const LIMITED: &[Definition] = &[
         &["on", "remote_write", "local"],
         "A commit always waits for a majority of log nodes, and never for replicas (see alluvium.read_after).",
     ),
-    superuser(limited(
-        "temp_file_limit",
-        integer(-1, 2_147_483_647, Unit::Kilobytes),
-        &["-1"],
-        "Temporary files are not limited by session.",
-    )),
     limited("timezone_abbreviations", Kind::Text, &["Default"], "There is one set of time zone abbreviations."),
     superuser(limited("track_activities", Kind::Bool, &["on"], "Running statements are shown in pg_stat_activity.")),
     superuser(limited("track_counts", Kind::Bool, &["on"], "Transactions are counted in pg_stat_database.")),

@@ -28,6 +28,7 @@ pub fn defaults() -> Typed {
         tcp: TcpSettings::default(),
         escapes_bytea: false,
         work_mem_bytes: 0,
+        temp_file_limit_bytes: None,
         extra_float_digits: 1,
         client_encoding: Encoding::default(),
         time_zone: jiff::tz::TimeZone::UTC,
@@ -168,6 +169,10 @@ fn apply(name: &str, text: &str) -> Option<Apply> {
         "work_mem" => {
             let value = usize::try_from(unsigned() * 1024).expect("the range was checked");
             Box::new(move |typed| typed.work_mem_bytes = value)
+        }
+        "temp_file_limit" => {
+            let value = u64::try_from(number() * 1024).ok();
+            Box::new(move |typed| typed.temp_file_limit_bytes = value)
         }
         "extra_float_digits" => {
             let value = i32::try_from(number()).expect("the range was checked");

@@ -91,7 +91,7 @@ impl Engine {
                 eval: &self.eval,
                 work_mem_bytes: 1 << 20,
                 hash_memory: &Arc::default(),
-                temporary_directory: Arc::from(std::env::temp_dir()),
+                spill_space: storage::spill::SpillSpace::unlimited(std::env::temp_dir()),
                 notices: &Mutex::default(),
                 random: &|bytes| bytes.fill(7),
                 row_ids: &self.row_ids,
@@ -114,7 +114,7 @@ impl Engine {
             row_ids: self.row_ids.clone(),
             work_mem_bytes: 1 << 20,
             hash_memory: Arc::default(),
-            temporary_directory: Arc::from(std::env::temp_dir()),
+            spill_space: storage::spill::SpillSpace::unlimited(std::env::temp_dir()),
             spread: EngineUse::Off,
         };
         let mut execution = Execution::open(prepared, context)?;

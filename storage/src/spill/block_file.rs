@@ -5,7 +5,7 @@ use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::{FILES, SpillError, SpillSpace, USED_BYTES, WRITTEN_BYTES};
+use super::{FILES, SpillError, SpillSpace, WRITTEN_BYTES};
 
 /// The place of a block in its file, and its checksum.
 #[derive(Clone, Copy, Debug)]
@@ -28,23 +28,19 @@ impl BlockFile {
     /// An empty file in `space`.
     pub fn new(space: &Arc<SpillSpace>) -> Result<Arc<Self>, SpillError> {
         let number = FILES.fetch_add(1, Ordering::Relaxed);
-        let path = space.directory.join(format!("spill-{}-{number}.tmp", std::process::id()));
+        let path = space.directory().join(format!("spill-{}-{number}.tmp", std::process::id()));
         let file = OpenOptions::new().read(true).write(true).create_new(true).open(&path)?;
         std::fs::remove_file(&path)?;
         Ok(Arc::new(Self { file, space: Arc::clone(space), bytes: AtomicU64::new(0) }))
     }
 
-    /// Appends a block of less than 4 GiB. Fails beyond the limit of the space.
+    /// Appends a block of less than 4 GiB. Fails beyond the bound of the space.
     pub fn append(&self, block: &[u8]) -> Result<BlockPlace, SpillError> {
-        let length = u32::try_from(block.len()).map_err(|_| SpillError::Limit { limit_bytes: u32::MAX.into() })?;
+        let length = u32::try_from(block.len()).map_err(|_| SpillError::TooLong)?;
         let bytes = u64::from(length);
+        self.space.take(bytes)?;
         let offset = self.bytes.fetch_add(bytes, Ordering::Relaxed);
-        USED_BYTES.fetch_add(bytes, Ordering::Relaxed);
         WRITTEN_BYTES.fetch_add(bytes, Ordering::Relaxed);
-        let limit_bytes = self.space.limit_bytes;
-        if self.space.used_bytes.fetch_add(bytes, Ordering::Relaxed).saturating_add(bytes) > limit_bytes {
-            return Err(SpillError::Limit { limit_bytes });
-        }
         self.file.write_all_at(block, offset)?;
         Ok(BlockPlace { offset, length, crc: crc32fast::hash(block) })
     }
@@ -59,8 +55,6 @@ impl BlockFile {
 
 impl Drop for BlockFile {
     fn drop(&mut self) {
-        let bytes = *self.bytes.get_mut();
-        self.space.used_bytes.fetch_sub(bytes, Ordering::Relaxed);
-        USED_BYTES.fetch_sub(bytes, Ordering::Relaxed);
+        self.space.give_back(*self.bytes.get_mut());
     }
 }

@@ -18,11 +18,10 @@ mod cursor;
 mod merge;
 mod run;
 mod sorter;
+mod space;
 #[cfg(test)]
 mod tests;
 
-use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 pub use block_file::{BlockFile, BlockPlace};
@@ -30,6 +29,7 @@ pub use cursor::RunCursor;
 pub use merge::Merge;
 pub use run::{Run, RunWriter};
 pub use sorter::{Sorted, Sorter};
+pub use space::{FreeBytes, SpillSpace};
 
 /// Entries of a block, unless a single one is longer, bytes.
 pub const BLOCK_BYTES: usize = 32 << 10;
@@ -43,6 +43,17 @@ pub enum SpillError {
         /// The limit.
         limit_bytes: u64,
     },
+    /// The [`SpillSpace`] would hold more than stays free on its disk.
+    #[error("temporary files of {used_bytes} bytes would leave only {free_bytes} bytes free")]
+    Share {
+        /// The size of its files with the refused block.
+        used_bytes: u64,
+        /// The free space that would remain.
+        free_bytes: u64,
+    },
+    /// A block of 4 GiB or more.
+    #[error("a row is too long for a temporary file")]
+    TooLong,
     /// What the file system answered; a full disk among it.
     #[error("could not use a temporary file: {0}")]
     Io(#[from] std::io::Error),
@@ -52,9 +63,12 @@ pub enum SpillError {
 }
 
 impl SpillError {
-    /// True when the disk has no room.
+    /// True when the disk has no room, or none for this space.
     pub fn is_disk_full(&self) -> bool {
-        matches!(self, Self::Io(error) if error.kind() == std::io::ErrorKind::StorageFull)
+        match self {
+            Self::Io(error) => error.kind() == std::io::ErrorKind::StorageFull,
+            other => matches!(other, Self::Share { .. }),
+        }
     }
 }
 
@@ -67,11 +81,14 @@ pub struct SpillTotals {
     pub files: u64,
     /// Bytes that files now hold.
     pub used_bytes: u64,
+    /// Writes that the bound of a space has refused since the start.
+    pub refusals: u64,
 }
 
 static WRITTEN_BYTES: AtomicU64 = AtomicU64::new(0);
 static FILES: AtomicU64 = AtomicU64::new(0);
 static USED_BYTES: AtomicU64 = AtomicU64::new(0);
+static REFUSALS: AtomicU64 = AtomicU64::new(0);
 
 /// See [`SpillTotals`].
 pub fn totals() -> SpillTotals {
@@ -79,30 +96,6 @@ pub fn totals() -> SpillTotals {
         written_bytes: WRITTEN_BYTES.load(Ordering::Relaxed),
         files: FILES.load(Ordering::Relaxed),
         used_bytes: USED_BYTES.load(Ordering::Relaxed),
-    }
-}
-
-/// A directory for temporary files, and how much of it may be used.
-#[derive(Debug)]
-pub struct SpillSpace {
-    directory: PathBuf,
-    limit_bytes: u64,
-    used_bytes: AtomicU64,
-}
-
-impl SpillSpace {
-    /// Files in `directory`, of `limit_bytes` together.
-    pub fn new(directory: impl Into<PathBuf>, limit_bytes: u64) -> Arc<Self> {
-        Arc::new(Self { directory: directory.into(), limit_bytes, used_bytes: AtomicU64::new(0) })
-    }
-
-    /// Files in `directory`, limited by its disk only.
-    pub fn unlimited(directory: impl Into<PathBuf>) -> Arc<Self> {
-        Self::new(directory, u64::MAX)
-    }
-
-    /// Bytes that its files hold now.
-    pub fn used_bytes(&self) -> u64 {
-        self.used_bytes.load(Ordering::Relaxed)
+        refusals: REFUSALS.load(Ordering::Relaxed),
     }
 }

@@ -129,6 +129,26 @@ fn a_full_space_refuses_and_is_given_back() {
 }
 
 #[test]
+fn a_sharing_space_holds_no_more_than_stays_free() {
+    const MIB: usize = 1 << 20;
+    let directory = tempfile::tempdir().unwrap();
+    let space = SpillSpace::sharing(directory.path(), |_| Some(3 << 20));
+    let file = BlockFile::new(&space).unwrap();
+    file.append(&vec![0; MIB]).unwrap();
+    file.append(&vec![0; MIB]).unwrap();
+    let refused = file.append(&vec![0; MIB]).unwrap_err();
+    assert!(matches!(refused, SpillError::Share { used_bytes: 0x30_0000, free_bytes: 0x20_0000 }), "{refused:?}");
+    assert!(refused.is_disk_full());
+
+    // A limit replaces the share, and counts the files that are there.
+    let limited = BlockFile::new(&space.with_limit(3 << 20)).unwrap();
+    limited.append(&vec![0; MIB]).unwrap();
+    assert!(matches!(limited.append(&[0]), Err(SpillError::Limit { .. })));
+    drop((file, limited));
+    assert_eq!(space.used_bytes(), 0);
+}
+
+#[test]
 fn a_missing_directory_is_an_error_of_the_file_system() {
     let error = RunWriter::new(&SpillSpace::unlimited("/nowhere/at/all"), None).unwrap_err();
     assert!(matches!(error, SpillError::Io(_)) && !error.is_disk_full(), "{error}");

@@ -285,7 +285,7 @@ pub(super) fn next_entry<'a>(
         statement: cx.statement(),
         table: access.table(),
         work_mem_bytes: cx.exec().work_mem_bytes,
-        temporary_directory: cx.temporary_directory(),
+        spill_space: cx.spill_space(),
         eval: cx.eval(),
         on_entry: &|| cx.spend(),
     };

@@ -72,7 +72,7 @@ impl RowWriter {
             statement: cx.statement(),
             table: self.access.table(),
             work_mem_bytes: cx.exec().work_mem_bytes,
-            temporary_directory: cx.temporary_directory(),
+            spill_space: cx.spill_space(),
             eval: cx.eval(),
             on_entry: &|| cx.poll(),
         };

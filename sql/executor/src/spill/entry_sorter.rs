@@ -1,12 +1,11 @@
 //! [`EntrySorter`]: keys with values, sorted by key in bounded memory.
 
-use std::path::Path;
+use std::sync::Arc;
 
 use storage::spill::{Sorted, Sorter, SpillSpace};
 
-use super::spill_failed;
 use crate::Reservation;
-use crate::error::Result;
+use crate::error::{Result, SqlError};
 use crate::interrupt::Interrupt;
 
 /// Collects entries in any order and gives them back by key; equal keys in the order in which they came.
@@ -23,15 +22,15 @@ pub struct SortedEntries {
 }
 
 impl EntrySorter {
-    /// At most `limit_bytes` in memory, outside the server's limit, and the rest in temporary files in `directory`.
-    pub fn new(limit_bytes: usize, directory: &Path) -> Self {
-        let sorter = Sorter::new(limit_bytes, SpillSpace::unlimited(directory));
+    /// At most `limit_bytes` in memory, outside the server's limit, and the rest in temporary files in `space`.
+    pub fn new(limit_bytes: usize, space: &Arc<SpillSpace>) -> Self {
+        let sorter = Sorter::new(limit_bytes, Arc::clone(space));
         Self { sorter, memory: Reservation::private(usize::MAX) }
     }
 
     /// A sorter that writes a run whenever `memory` may not grow.
-    pub fn within(memory: Reservation, directory: &Path) -> Self {
-        Self { sorter: Sorter::new(usize::MAX, SpillSpace::unlimited(directory)), memory }
+    pub fn within(memory: Reservation, space: &Arc<SpillSpace>) -> Self {
+        Self { sorter: Sorter::new(usize::MAX, Arc::clone(space)), memory }
     }
 
     /// Whether an entry of that many bytes stays within the limit of [`EntrySorter::new`], with nothing on disk.
@@ -46,17 +45,17 @@ impl EntrySorter {
     pub fn push(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
         let bytes = key.len() + value.len() + Sorter::ENTRY_BYTES;
         if !self.memory.try_grow(bytes) {
-            self.sorter.spill().map_err(spill_failed)?;
+            self.sorter.spill().map_err(SqlError::of_spill)?;
             self.memory.reuse();
             self.memory.grow(bytes);
         }
-        self.sorter.push(key, value).map_err(spill_failed)
+        self.sorter.push(key, value).map_err(SqlError::of_spill)
     }
 
     /// The entries by key, one after another.
     pub(crate) fn sorted(self) -> Result<SortedEntries> {
         let memory = (!self.sorter.has_spilled()).then_some(self.memory);
-        Ok(SortedEntries { sorted: self.sorter.finish().map_err(spill_failed)?, _memory: memory })
+        Ok(SortedEntries { sorted: self.sorter.finish().map_err(SqlError::of_spill)?, _memory: memory })
     }
 
     /// The entries by key. `interrupt` ends the merge of runs that comes before the first one.
@@ -64,7 +63,7 @@ impl EntrySorter {
         let memory = (!self.sorter.has_spilled()).then_some(self.memory);
         let stop = std::cell::OnceCell::new();
         let goes_on = || interrupt.check().map_err(|error| stop.set(error)).is_ok();
-        match self.sorter.finish_while(&goes_on).map_err(spill_failed)? {
+        match self.sorter.finish_while(&goes_on).map_err(SqlError::of_spill)? {
             Some(sorted) => Ok(SortedEntries { sorted, _memory: memory }),
             None => Err(stop.into_inner().expect("only an interrupt stops the merge")),
         }
@@ -83,6 +82,6 @@ impl EntrySorter {
 impl SortedEntries {
     /// The next key and value.
     pub fn next_entry(&mut self) -> Result<Option<(&[u8], &[u8])>> {
-        self.sorted.next().map_err(spill_failed)
+        self.sorted.next().map_err(SqlError::of_spill)
     }
 }

@@ -20,7 +20,6 @@ mod set;
 mod sort_key;
 mod spool;
 
-use std::path::Path;
 use std::sync::Arc;
 
 use storage::spill::{BlockFile, SpillError, SpillSpace};
@@ -33,24 +32,13 @@ pub(crate) use row_sorter::{RowSorter, SortedRows};
 pub(crate) use set::SpillingSet;
 pub use spool::Spool;
 
-use crate::error::{Result, SqlError, SqlState};
-
-/// The SQL error of a temporary file. Not a `From`: a second one would leave `?` undecided in many places.
-fn spill_failed(error: SpillError) -> SqlError {
-    let state = match &error {
-        SpillError::Limit { .. } => SqlState::PROGRAM_LIMIT_EXCEEDED,
-        SpillError::Damaged => SqlState::DATA_CORRUPTED,
-        SpillError::Io(_) if error.is_disk_full() => SqlState::DISK_FULL,
-        SpillError::Io(_) => SqlState::IO_ERROR,
-    };
-    SqlError::new(state, error.to_string())
-}
+use crate::error::{Result, SqlError};
 
 #[cold]
 fn damaged() -> SqlError {
-    spill_failed(SpillError::Damaged)
+    SqlError::of_spill(SpillError::Damaged)
 }
 
-fn new_file(directory: &Path) -> Result<Arc<BlockFile>> {
-    BlockFile::new(&SpillSpace::unlimited(directory)).map_err(spill_failed)
+fn new_file(space: &Arc<SpillSpace>) -> Result<Arc<BlockFile>> {
+    BlockFile::new(space).map_err(SqlError::of_spill)
 }

@@ -66,7 +66,7 @@ impl Partitions {
             Some(file) => file,
             empty => {
                 self.parts.resize_with(PARTITIONS, || None);
-                empty.insert(new_file(cx.temporary_directory())?)
+                empty.insert(new_file(cx.spill_space())?)
             }
         };
         let number = FixedState::default().hash_one((self.level, hash)) as usize % PARTITIONS;

@@ -1,7 +1,8 @@
 //! [`RowBuffer`]: rows in the order of their arrival. The first ones are in memory, the rest in a temporary file.
 
-use std::path::Path;
 use std::sync::Arc;
+
+use storage::spill::SpillSpace;
 
 use super::new_file;
 use super::row_file::{RowCursor, RowFile};
@@ -13,7 +14,7 @@ use crate::{Context, Reservation};
 /// Rows to be read any number of times from any position, also while more are added.
 pub(crate) struct RowBuffer {
     memory: Reservation,
-    directory: Arc<Path>,
+    space: Arc<SpillSpace>,
     rows: Vec<Row>,
     file: Option<Box<RowFile>>,
     /// Counts the times that rows of the file were forgotten, which makes the caches of cursors stale.
@@ -23,16 +24,16 @@ pub(crate) struct RowBuffer {
 impl RowBuffer {
     /// An operator's buffer: it has up to `work_mem` of the server's limit.
     pub(crate) fn of(cx: &Context) -> Self {
-        Self::within(cx.work_memory(), cx.temporary_directory())
+        Self::within(cx.work_memory(), cx.spill_space())
     }
 
     /// A buffer with memory of its own, outside the server's limit.
-    pub(crate) fn new(limit_bytes: usize, directory: &Arc<Path>) -> Self {
-        Self::within(Reservation::private(limit_bytes), directory)
+    pub(crate) fn new(limit_bytes: usize, space: &Arc<SpillSpace>) -> Self {
+        Self::within(Reservation::private(limit_bytes), space)
     }
 
-    pub(super) fn within(memory: Reservation, directory: &Arc<Path>) -> Self {
-        Self { memory, directory: Arc::clone(directory), rows: Vec::new(), file: None, generation: 0 }
+    pub(super) fn within(memory: Reservation, space: &Arc<SpillSpace>) -> Self {
+        Self { memory, space: Arc::clone(space), rows: Vec::new(), file: None, generation: 0 }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -66,7 +67,7 @@ impl RowBuffer {
                 self.rows.push(row);
                 Ok(())
             }
-            empty => empty.insert(Box::new(RowFile::new(new_file(&self.directory)?))).push(&row),
+            empty => empty.insert(Box::new(RowFile::new(new_file(&self.space)?))).push(&row),
         }
     }
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use storage::spill::{BLOCK_BYTES, BlockFile, BlockPlace};
 
 use super::codec::{decode_row, encode_row};
-use super::{damaged, spill_failed};
-use crate::error::Result;
+use super::damaged;
+use crate::error::{Result, SqlError};
 use crate::types::{Datum, Row};
 
 const LENGTH_BYTES: usize = size_of::<u32>();
@@ -72,7 +72,7 @@ impl RowFile {
     }
 
     fn write_block(&mut self) -> Result<()> {
-        self.blocks.push((self.open.first, self.file.append(&self.open.bytes).map_err(spill_failed)?));
+        self.blocks.push((self.open.first, self.file.append(&self.open.bytes).map_err(SqlError::of_spill)?));
         self.open.first = self.len();
         self.open.starts.clear();
         self.open.bytes.clear();
@@ -127,7 +127,7 @@ impl RowFile {
         let end = self.blocks.get(next).map_or(self.open.first, |(first, _)| *first);
         cached.first = first;
         cached.starts.clear();
-        self.file.read(place, &mut cached.bytes).map_err(spill_failed)?;
+        self.file.read(place, &mut cached.bytes).map_err(SqlError::of_spill)?;
         let mut at = 0;
         for _ in first..end {
             let length = cached.bytes.get(at..).and_then(|rest| rest.first_chunk()).ok_or_else(damaged)?;

@@ -62,7 +62,7 @@ impl RowSorter {
         // The entries inherit the memory of the rows, which are freed one by one.
         let mut memory = std::mem::replace(&mut self.memory, Reservation::private(0));
         memory.reuse();
-        let entries = EntrySorter::within(memory, cx.temporary_directory());
+        let entries = EntrySorter::within(memory, cx.spill_space());
         let encoded = self.encoded.insert(Box::new(Encoded { entries, bytes: Vec::new() }));
         for earlier in std::mem::take(&mut self.rows) {
             encoded.push(&earlier, &self.order, self.width)?;

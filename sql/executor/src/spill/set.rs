@@ -11,8 +11,7 @@ use storage::key::KeyOrder;
 use storage::spill::{Merge, Run, RunWriter, SpillSpace};
 
 use super::sort_key::put_key;
-use super::spill_failed;
-use crate::error::Result;
+use crate::error::{Result, SqlError};
 use crate::hash::{RowSet, hash_row};
 use crate::memory::hashed_bytes;
 use crate::types::Datum;
@@ -73,7 +72,7 @@ impl SpillingSet {
         }
         let overflow = self.overflow.get_or_insert_with(|| {
             let (memory, runs_memory) = (cx.work_memory(), cx.work_memory());
-            let space = SpillSpace::unlimited(&**cx.temporary_directory());
+            let space = Arc::clone(cx.spill_space());
             Box::new(Overflow { recent: BTreeSet::new(), memory, runs: Vec::new(), runs_memory, space })
         });
         let key = key_of(row)?;
@@ -100,7 +99,7 @@ impl Overflow {
             return Ok(true);
         }
         for run in &self.runs {
-            if run.get(key).map_err(spill_failed)?.is_some() {
+            if run.get(key).map_err(SqlError::of_spill)?.is_some() {
                 return Ok(true);
             }
         }
@@ -114,8 +113,8 @@ impl Overflow {
             keys += run.entries();
             merged.push(run);
         }
-        let mut older = Merge::of_runs(&merged).map_err(spill_failed)?;
-        let mut run = RunWriter::new(&self.space, Some(keys)).map_err(spill_failed)?;
+        let mut older = Merge::of_runs(&merged).map_err(SqlError::of_spill)?;
+        let mut run = RunWriter::new(&self.space, Some(keys)).map_err(SqlError::of_spill)?;
         let mut recent = std::mem::take(&mut self.recent).into_iter().peekable();
         loop {
             cx.poll()?;
@@ -125,9 +124,9 @@ impl Overflow {
                 (None, Some(key)) => run.push(key, Some(&[])).and_then(|()| older.advance()),
                 (None, None) => break,
             }
-            .map_err(spill_failed)?;
+            .map_err(SqlError::of_spill)?;
         }
-        self.runs.push(Arc::new(run.finish().map_err(spill_failed)?));
+        self.runs.push(Arc::new(run.finish().map_err(SqlError::of_spill)?));
         self.memory.reuse();
         self.runs_memory.reuse();
         self.runs_memory.grow(self.runs.iter().map(|run| run.memory_bytes()).sum());

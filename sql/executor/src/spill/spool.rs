@@ -1,7 +1,8 @@
 //! [`Spool`]: rows that are written and then read once, such as the result of a set-returning routine.
 
-use std::path::Path;
 use std::sync::Arc;
+
+use storage::spill::SpillSpace;
 
 use super::{RowBuffer, RowPosition};
 use crate::Reservation;
@@ -16,13 +17,13 @@ pub struct Spool {
 
 impl Spool {
     /// An empty one that keeps `limit_bytes` in memory.
-    pub fn new(limit_bytes: usize, directory: &Arc<Path>) -> Self {
-        Self { rows: RowBuffer::new(limit_bytes, directory), position: RowPosition::default() }
+    pub fn new(limit_bytes: usize, space: &Arc<SpillSpace>) -> Self {
+        Self { rows: RowBuffer::new(limit_bytes, space), position: RowPosition::default() }
     }
 
     /// An empty one that keeps rows in memory while `memory` may grow.
-    pub fn within(memory: Reservation, directory: &Arc<Path>) -> Self {
-        Self { rows: RowBuffer::within(memory, directory), position: RowPosition::default() }
+    pub fn within(memory: Reservation, space: &Arc<SpillSpace>) -> Self {
+        Self { rows: RowBuffer::within(memory, space), position: RowPosition::default() }
     }
 
     /// Appends a row.

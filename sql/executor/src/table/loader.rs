@@ -1,6 +1,5 @@
 //! [`TableLoader`]: bulk load into the trees of a table that no other transaction can see yet.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -8,6 +7,7 @@ use bytes::Bytes;
 use storage::TreeId;
 use storage::key::KeyReader;
 use storage::row::RowEncoder;
+use storage::spill::SpillSpace;
 
 use super::access::{TableAccess, UniqueKey, WriteContext};
 use super::long_key::{indexed_columns, is_abbreviated};
@@ -33,7 +33,7 @@ pub struct TableLoader {
     pushed: u64,
     /// Of the first rows.
     last_key: Vec<u8>,
-    directory: Arc<Path>,
+    space: Arc<SpillSpace>,
     rows_limit_bytes: usize,
     entries: Vec<EntrySorter>,
     /// Where the next row id comes from, once one was needed.
@@ -90,7 +90,7 @@ impl TableLoader {
         access: &Arc<TableAccess>,
         statement: &Statement,
         work_mem_bytes: usize,
-        temporary_directory: &Arc<Path>,
+        spill_space: &Arc<SpillSpace>,
     ) -> Option<Self> {
         let trees = std::iter::once(access.tree()).chain(access.indexes().iter().map(|index| index.tree()));
         if !trees.into_iter().all(|tree| statement.is_own_tree(tree)) {
@@ -104,12 +104,12 @@ impl TableLoader {
             loader: Some(loader),
             // Row ids ascend.
             way: if access.key_columns().is_empty() { Way::InOrder } else { Way::First { ascending: true } },
-            rows: EntrySorter::new(share, temporary_directory),
+            rows: EntrySorter::new(share, spill_space),
             pushed: 0,
             last_key: Vec::new(),
-            directory: Arc::clone(temporary_directory),
+            space: Arc::clone(spill_space),
             rows_limit_bytes: share,
-            entries: access.indexes().iter().map(|_| EntrySorter::new(share, temporary_directory)).collect(),
+            entries: access.indexes().iter().map(|_| EntrySorter::new(share, spill_space)).collect(),
             row_ids: None,
             long_values: LongValueLoader::default(),
             encoder: RowEncoder::new(),
@@ -151,7 +151,7 @@ impl TableLoader {
                 self.way = Way::First { ascending };
                 self.last_key.clone_from(&self.key);
             } else if ascending {
-                let rows = EntrySorter::new(self.rows_limit_bytes, &self.directory);
+                let rows = EntrySorter::new(self.rows_limit_bytes, &self.space);
                 let loader = self.loader.as_mut().expect("taken at the end only");
                 std::mem::replace(&mut self.rows, rows).finish(|key, stored| {
                     loader.push(key, split_number(stored).0)?;
@@ -176,7 +176,7 @@ impl TableLoader {
     pub fn finish(mut self, context: WriteContext<'_>) -> Result<(), LoadFailure> {
         let mut loader = self.loader.take().expect("taken here only");
         std::mem::take(&mut self.long_values).finish()?;
-        let empty = EntrySorter::new(0, &self.directory);
+        let empty = EntrySorter::new(0, &self.space);
         let rows = std::mem::replace(&mut self.rows, empty);
         if self.way == Way::InOrder {
             loader.finish()?;

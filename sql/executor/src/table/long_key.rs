@@ -12,10 +12,11 @@
 
 use std::borrow::Cow;
 use std::ops::{Bound, RangeBounds};
-use std::path::Path;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
+use storage::spill::SpillSpace;
 
 use super::{IndexAccess, MAX_KEY_BYTES, RowCodec};
 use crate::catalog::Table;
@@ -57,7 +58,7 @@ pub struct RunContext<'a> {
     pub table: &'a Table,
     pub eval: &'a crate::functions::EvalContext,
     pub work_mem_bytes: usize,
-    pub temporary_directory: &'a Path,
+    pub spill_space: &'a Arc<SpillSpace>,
     /// Called for each entry of a run. Its error ends the scan.
     pub on_entry: &'a dyn Fn() -> Result<()>,
 }
@@ -149,7 +150,7 @@ impl IndexCursor {
     /// Reads and sorts the run that begins at the stored cursor's entry.
     fn read_run(&mut self, index: &IndexAccess, context: &RunContext<'_>) -> Result<Run> {
         let prefix = self.stored.key()[..PREFIX_BYTES].to_vec();
-        let mut sorter = EntrySorter::new(context.work_mem_bytes, context.temporary_directory);
+        let mut sorter = EntrySorter::new(context.work_mem_bytes, context.spill_space);
         let mut has_successor = true;
         while has_successor && self.stored.key().starts_with(&prefix) {
             context.statement.interrupt().check()?;

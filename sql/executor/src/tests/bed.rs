@@ -1,6 +1,5 @@
 //! Test fixtures: a store, tables, shorthand for plans and expressions.
 
-use std::path::Path;
 use std::sync::Arc;
 
 use crate::catalog::{Catalog, Column, Index, IndexColumn, PrimaryKey, Table};
@@ -144,7 +143,7 @@ impl Bed {
             row_ids: Arc::clone(&self.row_ids),
             work_mem_bytes: self.work_mem_bytes,
             hash_memory: Arc::clone(&self.hash_memory),
-            temporary_directory: Arc::from(Path::new("/tmp")),
+            spill_space: storage::spill::SpillSpace::unlimited("/tmp"),
             spread: EngineUse::Off,
         }
     }

@@ -95,7 +95,7 @@ fn a_reservation_gets_its_share_whatever_another_has_taken() {
 
 #[test]
 fn a_buffer_is_read_while_it_grows_and_after_it_is_cut() {
-    let mut buffer = RowBuffer::new(1 << 10, &Arc::from(std::env::temp_dir()));
+    let mut buffer = RowBuffer::new(1 << 10, &storage::spill::SpillSpace::unlimited(std::env::temp_dir()));
     let (mut model, mut cursor) = (Vec::new(), RowCursor::default());
     for (round, kept) in [9000, 8990, 4000, 5, 0, 7000].into_iter().enumerate() {
         for number in model.len()..9000 {

@@ -1,8 +1,9 @@
 //! Queues of AFTER triggers: that of one statement, and the log of a transaction's deferred ones. An event holds copies of its rows.
 //! Events and transition tables go to temporary files beyond `work_mem`.
 
-use std::path::Path;
 use std::sync::Arc;
+
+use storage::spill::SpillSpace;
 
 use super::{TriggerCall, Triggers};
 use crate::catalog::{Oid, TriggerEvent};
@@ -34,7 +35,7 @@ impl TransitionTables {
 pub struct AfterTriggers {
     eval: Arc<EvalContext>,
     limit_bytes: usize,
-    directory: Arc<Path>,
+    space: Arc<SpillSpace>,
     sources: Vec<Arc<Triggers>>,
     /// The statement, if a trigger function is not volatile and will read through it.
     statement: Option<OpenStatement>,
@@ -63,14 +64,14 @@ fn damaged() -> SqlError {
 
 impl AfterTriggers {
     pub(crate) fn new(exec: &ExecContext) -> Self {
-        let (limit_bytes, directory) = (exec.work_mem_bytes, &exec.temporary_directory);
+        let (limit_bytes, space) = (exec.work_mem_bytes, &exec.spill_space);
         Self {
             eval: exec.eval.clone(),
             limit_bytes,
-            directory: directory.clone(),
+            space: space.clone(),
             sources: Vec::new(),
             statement: None,
-            rows: RowBuffer::new(limit_bytes, directory),
+            rows: RowBuffer::new(limit_bytes, space),
             statements: Vec::new(),
             begun: Vec::new(),
             transitions: Vec::new(),
@@ -127,7 +128,7 @@ impl AfterTriggers {
 
     fn transition(&mut self, key: (Oid, TriggerEvent)) -> &mut TransitionTables {
         let at = self.transitions.iter().position(|(known, _)| *known == key).unwrap_or_else(|| {
-            let rows = [(); 2].map(|()| RowBuffer::new(self.limit_bytes, &self.directory));
+            let rows = [(); 2].map(|()| RowBuffer::new(self.limit_bytes, &self.space));
             self.transitions.push((key, TransitionTables { rows }));
             self.transitions.len() - 1
         });
@@ -203,8 +204,8 @@ pub struct DeferredEvent {
 
 impl EventLog {
     /// An empty log, which keeps at most `limit_bytes` in memory.
-    pub fn new(limit_bytes: usize, directory: &Arc<Path>) -> Self {
-        Self { rows: RowBuffer::new(limit_bytes, directory) }
+    pub fn new(limit_bytes: usize, space: &Arc<SpillSpace>) -> Self {
+        Self { rows: RowBuffer::new(limit_bytes, space) }
     }
 
     /// The number of events.

@@ -123,8 +123,8 @@ impl SessionContext {
         eval: &EvalContext,
     ) -> Result<FunctionRows> {
         let function = self.callable(call)?;
-        let work_mem_bytes = self.settings.lock().typed().work_mem_bytes;
-        let mut rows = Spool::new(work_mem_bytes, &self.server.temporary_directory);
+        let (work_mem_bytes, space) = self.work_space();
+        let mut rows = Spool::new(work_mem_bytes, &space);
         let mut emit = |value: Datum| rows.push(row_of(value, call)?);
         let value = match function.strict && args.iter().any(Datum::is_null) {
             true => Datum::Null,

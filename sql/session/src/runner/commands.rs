@@ -50,6 +50,7 @@ impl Runner {
         let eval = self.context.eval_context();
         let notices = Mutex::new(Vec::new());
         let search_path = self.context.search_path();
+        let (work_mem_bytes, spill_space) = self.context.work_space();
         let context = DdlContext {
             transaction: &self.transaction,
             runner: Some(&runner),
@@ -62,10 +63,10 @@ impl Runner {
             search_path: &search_path,
             temporary: &self.context.temporary,
             eval: &eval,
-            work_mem_bytes: self.context.settings.lock().typed().work_mem_bytes,
+            work_mem_bytes,
             row_ids: &self.context.server.row_ids,
             hash_memory: &self.context.server.hash_memory,
-            temporary_directory: self.context.server.temporary_directory.clone(),
+            spill_space,
             notices: &notices,
             random: &|bytes| rand::rng().fill_bytes(bytes),
         };

@@ -73,8 +73,8 @@ impl Runner {
         self.context.require_unrestricted("fire deferred trigger")?;
         // The commit has work to do.
         self.context.note_work(true, false);
-        let limit_bytes = self.context.settings.lock().typed().work_mem_bytes;
-        let new = || Box::new(EventLog::new(limit_bytes, &self.context.server.temporary_directory));
+        let (limit_bytes, space) = self.context.work_space();
+        let new = || Box::new(EventLog::new(limit_bytes, &space));
         self.context.deferred().triggers.log.get_or_insert_with(new).push(call)
     }
 

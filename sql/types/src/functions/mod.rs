@@ -203,6 +203,10 @@ pub trait SessionFunctions: Send + Sync {
     fn open_query(self: Arc<Self>, _sql: &str, _context: &EvalContext) -> Result<(Vec<DataType>, FunctionRows)> {
         Err(crate::error::SqlError::unsupported("running a query without a session"))
     }
+    /// `work_mem` in bytes, and the space for temporary files beyond it.
+    fn sort_space(&self) -> Result<(usize, Arc<storage::spill::SpillSpace>)> {
+        Err(crate::error::SqlError::unsupported("sorting without a session"))
+    }
     /// The error to stop with, when the statement was cancelled or has timed out. Functions that can run long poll it.
     fn check_interrupt(&self) -> Result<()> {
         Ok(())

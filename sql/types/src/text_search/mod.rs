@@ -8,6 +8,7 @@ pub mod dictionary;
 pub(crate) mod functions;
 mod headline;
 mod json;
+mod lexeme_counts;
 mod matching;
 pub mod objects;
 pub mod parser;

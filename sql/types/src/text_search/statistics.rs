@@ -1,20 +1,13 @@
 //! The functions that read their input from a query: `ts_stat`, and `ts_rewrite` with a table of rules.
 
-use std::collections::BTreeMap;
-
+use super::lexeme_counts::LexemeCounts;
 use super::vector::weight_of;
 use super::{Query, Vector, invalid_parameter, rewrite};
-use crate::error::{Result, SqlError, SqlState};
+use crate::error::Result;
 use crate::extension::text_search::{TSQUERY, TSVECTOR};
 use crate::functions::define::string;
 use crate::functions::{EvalContext, FunctionRows};
 use crate::types::{BaseType, DataType, Datum};
-
-/// Limit on the memory for the counts of `ts_stat`.
-const MAX_COUNTED_BYTES: usize = 256 << 20;
-
-/// The memory that a lexeme's counts take besides the lexeme.
-const ENTRY_BYTES: usize = 64;
 
 /// The rows of a query whose columns must be `count` of one type.
 fn rows_of(
@@ -34,7 +27,8 @@ pub(super) fn count_lexemes(context: &EvalContext, args: &[Datum]) -> Result<Fun
         return Ok(Box::new(std::iter::empty()));
     }
     let weights: Vec<usize> = args.get(1).map_or(Ok(""), string)?.chars().filter_map(weight_of).collect();
-    let (mut counts, mut bytes) = (BTreeMap::<Vec<u8>, (i32, i32)>::new(), 0);
+    let (memory_bytes, space) = context.session.sort_space()?;
+    let mut counts = LexemeCounts::new(memory_bytes, space);
     for row in rows_of(&args[0], (1, BaseType::Tsvector), "ts_stat query must return one tsvector column", context)? {
         let row = row?;
         let vector = Vector::new(if row[0].is_null() { &[] } else { TSVECTOR.bytes(&row[0])? });
@@ -44,20 +38,11 @@ pub(super) fn count_lexemes(context: &EvalContext, args: &[Datum]) -> Result<Fun
                 weights => entry.positions().filter(|at| weights.contains(&at.weight())).count(),
             };
             if occurrences > 0 {
-                let (documents, all) = counts.entry(entry.lexeme.to_vec()).or_insert_with(|| {
-                    bytes += entry.lexeme.len() + ENTRY_BYTES;
-                    (0, 0)
-                });
-                (*documents, *all) = (documents.saturating_add(1), all.saturating_add(occurrences as i32));
+                counts.add_document(entry.lexeme, occurrences as i32)?;
             }
         }
-        if bytes > MAX_COUNTED_BYTES {
-            return Err(SqlError::new(SqlState::OUT_OF_MEMORY, "too many distinct lexemes for ts_stat"));
-        }
     }
-    Ok(Box::new(counts.into_iter().rev().map(|(lexeme, (documents, all))| {
-        Ok(vec![Datum::text(String::from_utf8_lossy(&lexeme)), Datum::Int4(documents), Datum::Int4(all)])
-    })))
+    counts.into_rows()
 }
 
 /// `ts_rewrite` with each target and substitute that a query returns, in turn.

@@ -1,0 +1,89 @@
+//! [`SpillSpace`]: the temporary files of one consumer, and their bound.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use super::{REFUSALS, SpillError, USED_BYTES};
+
+/// Reads the free space of a directory's file system, in bytes; `None` if it is unknown.
+pub type FreeBytes = fn(&Path) -> Option<u64>;
+
+/// The free space is read whenever the files of a space grow past a multiple of this size.
+const PROBE_BYTES: u64 = 256 << 10;
+
+#[derive(Clone, Copy, Debug)]
+enum Bound {
+    Bytes(u64),
+    Share(FreeBytes),
+}
+
+/// A directory for temporary files, and how much of it may be used.
+#[derive(Debug)]
+pub struct SpillSpace {
+    directory: Arc<Path>,
+    bound: Bound,
+    used_bytes: Arc<AtomicU64>,
+}
+
+impl SpillSpace {
+    /// Files in `directory`, of `limit_bytes` together.
+    pub fn new(directory: impl Into<PathBuf>, limit_bytes: u64) -> Arc<Self> {
+        Self::bounded(directory.into(), Bound::Bytes(limit_bytes))
+    }
+
+    /// Files in `directory`, limited by its disk only.
+    pub fn unlimited(directory: impl Into<PathBuf>) -> Arc<Self> {
+        Self::new(directory, u64::MAX)
+    }
+
+    /// Files in `directory` that together hold no more than stays free on its disk.
+    ///
+    /// A space alone so takes half of the free room. Of several that grow, the largest is refused first.
+    pub fn sharing(directory: impl Into<PathBuf>, free_bytes: FreeBytes) -> Arc<Self> {
+        Self::bounded(directory.into(), Bound::Share(free_bytes))
+    }
+
+    fn bounded(directory: PathBuf, bound: Bound) -> Arc<Self> {
+        Arc::new(Self { directory: directory.into(), bound, used_bytes: Arc::default() })
+    }
+
+    /// The same space with `limit_bytes` in place of its bound. The files of both count against either.
+    pub fn with_limit(&self, limit_bytes: u64) -> Arc<Self> {
+        let (directory, used_bytes) = (Arc::clone(&self.directory), Arc::clone(&self.used_bytes));
+        Arc::new(Self { directory, bound: Bound::Bytes(limit_bytes), used_bytes })
+    }
+
+    /// Bytes that its files hold now.
+    pub fn used_bytes(&self) -> u64 {
+        self.used_bytes.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn directory(&self) -> &Path {
+        &self.directory
+    }
+
+    /// Counts bytes that are about to be written, if the bound allows them.
+    pub(super) fn take(&self, bytes: u64) -> Result<(), SpillError> {
+        USED_BYTES.fetch_add(bytes, Ordering::Relaxed);
+        let before = self.used_bytes.fetch_add(bytes, Ordering::Relaxed);
+        let used_bytes = before + bytes;
+        let refusal = match self.bound {
+            Bound::Bytes(limit_bytes) => (used_bytes > limit_bytes).then_some(SpillError::Limit { limit_bytes }),
+            Bound::Share(_) if before / PROBE_BYTES == used_bytes / PROBE_BYTES => None,
+            Bound::Share(probe) => probe(&self.directory)
+                .map(|free_bytes| free_bytes.saturating_sub(bytes))
+                .filter(|free_bytes| used_bytes > *free_bytes)
+                .map(|free_bytes| SpillError::Share { used_bytes, free_bytes }),
+        };
+        let Some(refusal) = refusal else { return Ok(()) };
+        self.give_back(bytes);
+        REFUSALS.fetch_add(1, Ordering::Relaxed);
+        Err(refusal)
+    }
+
+    pub(super) fn give_back(&self, bytes: u64) {
+        self.used_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        USED_BYTES.fetch_sub(bytes, Ordering::Relaxed);
+    }
+}
