@@ -231,9 +231,7 @@ async fn a_restore_in_place_keeps_the_address_and_the_former_state() {
     assert_eq!(query(program.address, "SELECT sum(id) FROM t"), "-1");
     ctl.run("branch restore main --from damaged --yes");
     assert_eq!(query(program.address, &all_there), "t");
-    ctl.refuses("branch delete other", "confirm with --yes");
-    ctl.refuses("restore-point delete clean", "confirm with --yes");
-    ctl.run("restore-point delete clean --yes");
+    ctl.run("restore-point delete clean");
     ctl.refuses("branch create late --restore-point clean", "no restore point");
     assert_eq!(program.check(), "");
     program.stop();

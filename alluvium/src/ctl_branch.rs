@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use storage::Lsn;
 
 use crate::ctl_api::{ApiArguments, short_name, short_time, text};
-use crate::ctl_restore::confirm;
+use crate::ctl_restore::{confirm, confirm_at_terminal};
 use crate::size;
 
 /// Settings of `alluvium ctl branch`.
@@ -241,7 +241,7 @@ pub async fn run(arguments: BranchArguments) -> Result<(), String> {
             eprintln!("lease {name} is given up");
         }
         BranchCommand::Delete { name, yes } => {
-            confirm(&format!("Delete branch {name}? Its data cannot be brought back."), yes)?;
+            confirm_at_terminal(&format!("Delete branch {name}? Its data cannot be brought back."), yes)?;
             call(Method::DELETE, &path(&name), Value::Null).await?;
             eprintln!("branch {name} is deleted");
         }

@@ -211,6 +211,11 @@ fn warn(summary: &Summary, arguments: &RestoreArguments, is_in_place: bool) {
     }
 }
 
+/// [`confirm`] for commands that scripts run routinely: without a terminal it agrees.
+pub fn confirm_at_terminal(question: &str, yes: bool) -> Result<(), String> {
+    confirm(question, yes || !std::io::stdin().is_terminal())
+}
+
 /// Asks at the terminal, unless `yes`. Without a terminal it refuses.
 pub fn confirm(question: &str, yes: bool) -> Result<(), String> {
     if yes {

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::ctl_api::{ApiArguments, short_name, short_time, text};
 use crate::ctl_branch::{PointArguments, ttl};
-use crate::ctl_restore::confirm;
+use crate::ctl_restore::confirm_at_terminal;
 use crate::size;
 
 /// Settings of `alluvium ctl restore-point`.
@@ -71,7 +71,10 @@ pub async fn run(arguments: RestorePointArguments) -> Result<(), String> {
             }
         }
         RestorePointCommand::Delete { name, yes } => {
-            confirm(&format!("Delete restore point {name}? The history that only it keeps may be removed."), yes)?;
+            confirm_at_terminal(
+                &format!("Delete restore point {name}? The history that only it keeps may be removed."),
+                yes,
+            )?;
             api.call(Method::DELETE, &format!("restorePoints/{}", percent_encoded(&name)), Value::Null).await?;
             eprintln!("restore point {name} is deleted");
         }
