@@ -169,3 +169,33 @@ async fn a_thousand_scattered_rows_take_few_round_trips() {
     ));
     assert_eq!(lines[2..], ["t|t", "t"]);
 }
+
+/// New pages come with the log, whether a commit splits leaves or writes them anew. Those of a table that it never read are not kept.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replica_reads_loaded_rows_without_the_page_server() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let mut cluster = Cluster::of_log(directory.path(), LogNodes::start(directory.path(), 1)).await;
+    cluster.start_pages("one");
+    cluster.start_compute();
+    cluster.query("CREATE TABLE read (id int PRIMARY KEY, note text); CREATE TABLE unread (LIKE read INCLUDING ALL)");
+    cluster.query("INSERT INTO read VALUES (0, ''); INSERT INTO unread VALUES (0, '')");
+    cluster.compute_options = ["--replica", "--memory", "128MiB", "--no-warm-up"].map(str::to_owned).into();
+    let replica = cluster.another_compute("127.0.0.1:0", "replica");
+    // The sum of the keys, and the pages that were fetched for it.
+    let scan = |table: &str| {
+        let script = format!(
+            "SET alluvium.read_after = '{}'; SET alluvium.columnar = off; SELECT FROM pg_stat_statements_reset();
+             SELECT sum(id) FROM {table}; SELECT sum(page_server_blks_read) FROM pg_stat_statements;",
+            cluster.query("SELECT pg_current_wal_lsn()").trim()
+        );
+        let text = psql_text(replica.address("psql"), &["-At", "-v", "ON_ERROR_STOP=1"], &script);
+        text.lines().filter_map(|line| line.parse().ok()).collect::<Vec<u64>>()
+    };
+    assert_eq!(scan("read")[0], 0);
+    for (table, keys) in [("read", "1, 1000"), ("read", "1001, 10000"), ("unread", "1, 1000")] {
+        cluster.query(&format!("INSERT INTO {table} SELECT i, repeat('n', 600) FROM generate_series({keys}) i"));
+    }
+    let (read, unread) = (scan("read"), scan("unread"));
+    assert!(read[0] == 50_005_000 && read[1] < 10, "{read:?}");
+    assert!(unread[0] == 500_500 && unread[1] > 50, "{unread:?}");
+}

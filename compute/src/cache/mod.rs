@@ -40,7 +40,7 @@ use pagecache::disk::DiskCache;
 use pageserver::client::PageClient;
 use parking_lot::{Mutex, MutexGuard};
 use storage::page::Page;
-use storage::{BranchId, Lsn, PageNo};
+use storage::{BranchId, Lsn, PageNo, TreeId};
 use tokio::runtime::Handle;
 
 pub(crate) use directory::MAX_PAGES;
@@ -479,6 +479,11 @@ impl PageCache {
             }
             self.pool.header(change.frame).lsn.store(lsn.0, Ordering::Release);
         }
+    }
+
+    /// Whether a replica keeps a new page of a tree: its root is in memory, and half of the frames kept free are left for misses.
+    pub(crate) fn admits(&self, tree: TreeId, guard: &Guard) -> bool {
+        tree.0.0 < MAX_PAGES && self.pool.available() > self.free_target() / 2 && self.current(tree.0, guard).is_some()
     }
 
     /// Notes that a page changes at `lsn` without applying the change: the version in memory, if there is one, is the current

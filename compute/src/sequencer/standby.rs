@@ -13,6 +13,9 @@ use crate::reclamation;
 impl Sequencer {
     /// Applies a batch to the pages that are in memory, and notes of the others that they have changed. Readers see
     /// nothing of it before [`Sequencer::publish`].
+    ///
+    /// New pages of trees that this replica reads are kept, too. The log has their whole content, and during a load a page server
+    /// has them later than the replica does.
     pub(crate) fn redo_batch(&self, batch: &Batch) -> Result<()> {
         let mut replaced = Vec::new();
         {
@@ -22,8 +25,9 @@ impl Sequencer {
             let _residency = self.cache.hold_residency();
             for record in batch.records() {
                 let record = record.map_err(|error| damaged(batch.start_lsn, error.0))?;
+                let is_kept = record.op.initializes_page_of().is_some_and(|tree| self.cache.admits(tree, &guard));
                 // SAFETY: this holds the sequencer, under the guard; no other reference to a page outlives its round.
-                let page = unsafe { self.cache.change(record.page, false, |_, _| None, changes, &guard) };
+                let page = unsafe { self.cache.change(record.page, is_kept, |_, _| None, changes, &guard) };
                 match page {
                     Some(page) => redo(page, &record.op).map_err(|error| damaged(batch.start_lsn, error.0))?,
                     None => made.extend(self.cache.outdate(record.page, batch.end_lsn)),

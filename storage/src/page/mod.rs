@@ -249,6 +249,11 @@ impl Page {
         TreeId(PageNo(self.u64_at(TREE)))
     }
 
+    /// [`Page::tree`] of a page that begins with these bytes.
+    pub(crate) fn tree_in_header(start: &[u8]) -> Option<TreeId> {
+        Some(TreeId(PageNo(u64::from_le_bytes(*start.get(TREE..)?.first_chunk()?))))
+    }
+
     pub(crate) fn u16_at(&self, offset: usize) -> usize {
         usize::from(u16::from_le_bytes([self.bytes[offset], self.bytes[offset + 1]]))
     }

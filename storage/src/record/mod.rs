@@ -104,6 +104,15 @@ impl<'a> RedoOp<'a> {
         )
     }
 
+    /// The tree of the page, if the operation initializes a page of a tree.
+    pub fn initializes_page_of(&self) -> Option<TreeId> {
+        match *self {
+            RedoOp::Format { tree, .. } | RedoOp::Overflow { tree, .. } => Some(tree),
+            RedoOp::Image { start, .. } => Page::tree_in_header(start),
+            _ => None,
+        }
+    }
+
     fn encode(&self, out: &mut Vec<u8>) {
         match *self {
             RedoOp::Format { level, flags, tree, prefix } => {
