@@ -29,7 +29,7 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::mpsc;
 use tokio::task::coop::unconstrained;
 use tokio::task::{AbortHandle, spawn_blocking};
-use tokio::time::sleep;
+use tokio::time::sleep_until;
 
 use crate::admission::Admission;
 use crate::column_id::ColumnId;
@@ -38,7 +38,7 @@ use crate::join_filters::push_down;
 use crate::operator_memory::OperatorMemory;
 use crate::result::{PartResult, ResultLimits};
 use crate::streaming::FRUGAL_BATCH_ROWS;
-use crate::tables::{Tables, UPKEEP_EVERY};
+use crate::tables::{Schedule, Tables};
 use crate::translate::{Source, Translator};
 use crate::yielding::with_yields;
 use crate::{Columnar, Limits, Refusal, spill, window};
@@ -98,13 +98,15 @@ impl Workers {
     /// Brings the tables' copies up to date, for as long as there are any.
     pub(crate) fn keep_up(&self, tables: Weak<Tables>) {
         self.runtime().spawn(async move {
+            let mut schedule = Schedule::new();
             loop {
-                sleep(UPKEEP_EVERY).await;
+                sleep_until(schedule.next()).await;
                 let Some(tables) = tables.upgrade() else { return };
-                if spawn_blocking(move || tables.upkeep()).await.is_err() {
+                let Ok(next) = spawn_blocking(move || schedule.run(&tables)).await else {
                     tracing::error!("the upkeep of the columnar engine's copies has ended");
                     return;
-                }
+                };
+                schedule = next;
             }
         });
     }

@@ -26,7 +26,7 @@ use crate::copy::{Layout, TableCopy, refused};
 use crate::stored::StoredAs;
 use crate::values::{BYTES, arrow_type};
 pub(crate) use storing::Storing;
-pub(crate) use upkeep::UPKEEP_EVERY;
+pub(crate) use upkeep::Schedule;
 
 /// Columns that could not be read are tried again after this time: the rows or the room may have changed.
 const RETRY_AFTER: Duration = Duration::from_secs(300);

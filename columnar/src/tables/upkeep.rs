@@ -10,7 +10,11 @@ use super::{Busy, TableSource, Tables};
 use crate::changed::Version;
 
 /// How often copies are brought up to date while no query asks for them.
-pub(crate) const UPKEEP_EVERY: Duration = Duration::from_secs(1);
+const UPKEEP_EVERY: Duration = Duration::from_secs(1);
+/// The same for replicas, which only patch in between. A query would else convert a second of a load before it begins.
+const FOLLOW_EVERY: Duration = Duration::from_millis(100);
+/// A replica follows a table as long as its pause is no longer: for about 15 rounds after a query.
+const FOLLOWED_PAUSE_ROUNDS: u32 = 8;
 /// A copy that no query reads is brought up to date less and less often, and after a pause of so many rounds no more.
 const LONGEST_PAUSE_ROUNDS: u32 = 128;
 /// Bringing copies up to date takes one part of the time of one thread in so many.
@@ -18,10 +22,40 @@ const REST: u32 = 10;
 /// Rounds of rest at most: storing a large table once must not stop the upkeep for minutes.
 const LONGEST_REST_ROUNDS: u64 = 30;
 
+/// The times at which the background work is due.
+pub(crate) struct Schedule {
+    upkeep: Instant,
+    follow: Instant,
+}
+
+impl Schedule {
+    pub(crate) fn new() -> Schedule {
+        let first = Instant::now() + UPKEEP_EVERY;
+        Schedule { upkeep: first, follow: first }
+    }
+
+    pub(crate) fn next(&self) -> Instant {
+        self.upkeep.min(self.follow)
+    }
+
+    /// Does the work that is due. Blocks.
+    pub(crate) fn run(mut self, tables: &Tables) -> Schedule {
+        if self.upkeep <= Instant::now() {
+            tables.upkeep();
+            self.upkeep = Instant::now() + UPKEEP_EVERY;
+        }
+        if self.follow <= Instant::now() {
+            let pause = tables.follow();
+            self.follow = Instant::now() + pause;
+        }
+        self
+    }
+}
+
 impl Tables {
     /// Brings the copies up to date that queries have used of late. The keys of changed rows would else fill the memory that is meant
     /// for them, and the next query would have to look all of them up.
-    pub(crate) fn upkeep(&self) {
+    fn upkeep(&self) {
         if self.cache.take_loss() {
             tracing::warn!("columns on local disk are unreadable: all copies of tables will be built again");
             self.known.lock().tables.values_mut().for_each(|known| (known.newest, known.older) = (None, None));
@@ -47,6 +81,32 @@ impl Tables {
             }
         }
         self.known.lock().rest_rounds = (began.elapsed() * REST).as_secs().min(LONGEST_REST_ROUNDS) as u32;
+    }
+
+    /// Patches the copies that a replica's queries have just used. Returns the pause until the next call.
+    fn follow(&self) -> Duration {
+        let followed: Vec<(TableSource, Version)> = {
+            let known = self.known.lock();
+            let tables = known.tables.values().filter(|known| known.pause_rounds <= FOLLOWED_PAUSE_ROUNDS);
+            tables.filter_map(|known| known.source.clone().zip(known.newest.clone())).collect()
+        };
+        let mut pause = None;
+        for (source, before) in followed {
+            let (table, began) = (&source.table, Instant::now());
+            let is_replica = source.store.upgrade().is_some_and(|store| store.changed_keys().is_none());
+            if !is_replica || !before.copy.layout.has(table, &[]) {
+                continue;
+            }
+            let moved = source.at_newest(Arc::default(), |statement, store| before.moved((statement, table), store));
+            // A failure is dealt with by the next upkeep.
+            let Ok(moved) = moved else { continue };
+            self.keep(table.tree, &before, &moved);
+            // The comparison of leaves saves a query nothing, unlike the conversion of rows.
+            let rows = moved.copy.changed_rows().saturating_sub(before.copy.changed_rows());
+            let is_loaded = moved.leaves.is_some_and(|leaves| rows > leaves.len() / 8);
+            *pause.get_or_insert(Duration::ZERO) += began.elapsed() * if is_loaded { 1 } else { REST };
+        }
+        pause.map_or(UPKEEP_EVERY, |pause| pause.max(FOLLOW_EVERY))
     }
 
     /// The tables of this round; none in a round of rest.
