@@ -3,7 +3,7 @@
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -14,6 +14,8 @@ use super::{Disk, DiskFile};
 
 const LOCK_FILE: &str = "LOCK";
 const FILL_BLOCK_BYTES: usize = 1 << 20;
+/// A file system that discards freed blocks holds up other writes meanwhile: for tens of milliseconds, if they are a whole segment.
+const RELEASE_STEP_BYTES: u64 = 2 << 20;
 
 /// A local directory. Holds an exclusive lock on it until it is closed.
 pub struct LocalDisk {
@@ -202,6 +204,13 @@ impl DiskFile for LocalFile {
             self.write_at(offset, bytes)?;
         }
         self.sync()
+    }
+
+    fn release(&self) {
+        // A hard link that an operator has made keeps the content.
+        let Some(metadata) = self.file.metadata().ok().filter(|metadata| metadata.nlink() == 0) else { return };
+        let mut steps = (0..metadata.len().div_ceil(RELEASE_STEP_BYTES)).rev();
+        let _ = steps.try_for_each(|step| self.file.set_len(step * RELEASE_STEP_BYTES));
     }
 }
 

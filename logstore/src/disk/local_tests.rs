@@ -45,3 +45,16 @@ fn writes_through_and_others_mix() {
         assert!(found == expected, "seed {seed}: the whole file");
     }
 }
+
+#[test]
+fn only_a_file_without_a_name_is_released() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let disk = LocalDisk::open(directory.path()).expect("opens");
+    let file = disk.create("file", RELEASE_STEP_BYTES + 4096).expect("there is room");
+    std::fs::hard_link(directory.path().join("file"), directory.path().join("link")).expect("a link");
+    for (name, left_bytes) in [("file", RELEASE_STEP_BYTES + 4096), ("link", 0)] {
+        disk.remove(name).expect("it is there");
+        file.release();
+        assert_eq!(file.length_bytes().expect("it is open"), left_bytes);
+    }
+}

@@ -52,4 +52,7 @@ pub trait DiskFile: Send + Sync {
         self.write_at(offset, bytes)?;
         self.sync()
     }
+    /// Frees the space of a file in small steps, so that syncs of other files do not wait for all of it. Its removal must be durable,
+    /// and nobody may read it any more. Dropping the file frees whatever is left.
+    fn release(&self) {}
 }

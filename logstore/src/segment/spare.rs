@@ -3,14 +3,16 @@
 //!
 //! It is durable, and so is its name, before it is written to: a change of segments needs no sync of the directory.
 //! A segment of zeros is one that was never begun.
+//!
+//! The same thread frees the space of removed segments, which can take as long.
 
 use std::io;
 use std::sync::Arc;
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::{SEGMENT_ALIGNMENT_BYTES, StoreError, end_marks, file_name};
-use crate::disk::Disk;
+use crate::disk::{Disk, DiskFile};
 
 /// Name of the file while it is made.
 pub(super) const SPARE_NAME: &str = "spare";
@@ -39,6 +41,10 @@ struct Shared {
     failed: Option<String>,
     /// The last attempt found no space. A quota shows in no other way.
     was_refused: bool,
+    /// Removed segments whose space is not free yet, oldest first. No file is made while there are any, so the log's size bounds them.
+    retired: Vec<Arc<dyn DiskFile>>,
+    /// The space of segments taken from `retired` is being freed.
+    is_releasing: bool,
 }
 
 fn is_full(error: &io::Error) -> bool {
@@ -57,7 +63,14 @@ impl Spare {
     /// Files of `length_bytes`, or longer ones where what is to be written needs it. With `background`, a thread is expected
     /// to run [`Spare::serve`]; else the writer makes them itself.
     pub fn new(disk: Arc<dyn Disk>, length_bytes: u64, background: bool) -> Arc<Spare> {
-        let shared = Mutex::new(Shared { state: State::Absent, closed: !background, failed: None, was_refused: false });
+        let shared = Mutex::new(Shared {
+            state: State::Absent,
+            closed: !background,
+            failed: None,
+            was_refused: false,
+            retired: Vec::new(),
+            is_releasing: false,
+        });
         Arc::new(Spare { disk, length_bytes, shared, changed: Condvar::new() })
     }
 
@@ -73,10 +86,38 @@ impl Spare {
         self.disk.sync_directory()
     }
 
-    /// Makes files when they are asked for, until [`Spare::close`].
+    fn release(&self, files: Vec<Arc<dyn DiskFile>>) -> io::Result<()> {
+        // A segment that came back after a crash, cut short, would count as damaged.
+        self.disk.sync_directory()?;
+        // One that is still being read is freed by its last reader.
+        files.into_iter().filter(|file| Arc::strong_count(file) == 1).for_each(|file| file.release());
+        Ok(())
+    }
+
+    /// Takes the file of a removed segment, to free its space in the background.
+    pub(super) fn retire(&self, file: Arc<dyn DiskFile>) {
+        let mut shared = self.shared.lock();
+        if !shared.closed {
+            shared.retired.push(file);
+            self.changed.notify_all();
+        }
+    }
+
+    /// Makes files when they are asked for and frees retired ones, until [`Spare::close`].
     pub fn serve(&self) {
         let mut shared = self.shared.lock();
         while !shared.closed {
+            if !shared.retired.is_empty() {
+                let files = std::mem::take(&mut shared.retired);
+                shared.is_releasing = true;
+                let released = MutexGuard::unlocked(&mut shared, || self.release(files));
+                shared.is_releasing = false;
+                if let Some(error) = released.err().filter(|error| !is_full(error)) {
+                    shared.failed = Some(error.to_string());
+                }
+                self.changed.notify_all();
+                continue;
+            }
             let State::Wanted(next) = shared.state else {
                 self.changed.wait(&mut shared);
                 continue;
@@ -88,7 +129,9 @@ impl Spare {
             shared.state = if made.is_ok() { State::Ready(next) } else { State::Absent };
             shared.was_refused = made.as_ref().is_err_and(is_full);
             // A full disk is met again, and reported, by the write that needs the room.
-            shared.failed = made.err().filter(|error| !is_full(error)).map(|error| error.to_string());
+            if let Some(error) = made.err().filter(|error| !is_full(error)) {
+                shared.failed = Some(error.to_string());
+            }
             self.changed.notify_all();
         }
     }
@@ -113,10 +156,16 @@ impl Spare {
     pub fn close(&self) {
         let mut shared = self.shared.lock();
         shared.closed = true;
+        shared.retired.clear();
         if matches!(shared.state, State::Wanted(_)) {
             shared.state = State::Absent;
         }
         self.changed.notify_all();
+    }
+
+    fn check(&self, shared: &Shared) -> Result<(), StoreError> {
+        let Some(reason) = &shared.failed else { return Ok(()) };
+        Err(StoreError::io(&*self.disk, "preparing a segment")(io::Error::other(reason.clone())))
     }
 
     /// Returns the length of this segment's file, with room for `needed_bytes`, when it is there; makes it now unless that is under way.
@@ -126,15 +175,18 @@ impl Spare {
         while matches!(shared.state, State::Wanted(_) | State::Making) {
             self.changed.wait(&mut shared);
         }
-        if let Some(reason) = &shared.failed {
-            return Err(StoreError::io(&*self.disk, "preparing a segment")(io::Error::other(reason.clone())));
-        }
+        self.check(&shared)?;
         if let State::Ready(ready) = shared.state
             && ready.sequence == sequence
             && end_marks::room(ready.length_bytes) >= needed_bytes
         {
             return Ok(ready.length_bytes);
         }
+        // The new file may need their space.
+        while shared.is_releasing || !shared.retired.is_empty() {
+            self.changed.wait(&mut shared);
+        }
+        self.check(&shared)?;
         let length_bytes =
             self.length_bytes.max(end_marks::length_with_room(needed_bytes)).next_multiple_of(SEGMENT_ALIGNMENT_BYTES);
         let next = Next { sequence, length_bytes };
@@ -153,5 +205,34 @@ impl Spare {
         let length_bytes = self.ensure(sequence, needed_bytes)?;
         self.shared.lock().state = State::Absent;
         Ok(length_bytes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::local::LocalDisk;
+
+    #[test]
+    fn retired_segments_are_freed_before_a_new_one_is_made_unless_they_are_read() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let disk: Arc<dyn Disk> = Arc::new(LocalDisk::open(directory.path()).expect("opens"));
+        let spare = Spare::new(disk.clone(), 64 << 10, true);
+        let [(unread, observer), (read, _)] = ["unread", "read"].map(|name| {
+            let files = (disk.create(name, 4096).expect("there is room"), disk.open(name).expect("it is there"));
+            disk.remove(name).expect("it is there");
+            files
+        });
+        spare.retire(unread);
+        spare.retire(read.clone());
+        let lengths = || [&observer, &read].map(|file| file.length_bytes().expect("it is open"));
+        assert_eq!(lengths(), [4096, 4096], "the writer's thread frees nothing");
+        let after = std::thread::scope(|scope| {
+            scope.spawn(|| spare.serve());
+            let after = spare.ensure(1, 0).map(|_| lengths());
+            spare.close();
+            after
+        });
+        assert_eq!(after.expect("there is room"), [0, 4096]);
     }
 }

@@ -293,8 +293,11 @@ impl SegmentLog {
     }
 
     fn remove_segment(&self, sequence: u64) -> Result<(), StoreError> {
-        self.set.remove(sequence);
-        self.disk.remove(&file_name(sequence)).map_err(StoreError::io(&*self.disk, "removing a segment"))
+        // While the file is open, removing it frees no blocks and is quick.
+        let file = self.set.remove(sequence).map(|segment| segment.file().clone());
+        self.disk.remove(&file_name(sequence)).map_err(StoreError::io(&*self.disk, "removing a segment"))?;
+        file.into_iter().for_each(|file| self.spare.retire(file));
+        Ok(())
     }
 
     /// Entries up to `index` are applied; returns the place of the last one.
