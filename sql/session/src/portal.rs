@@ -307,7 +307,11 @@ impl Session {
             return plan.point;
         }
         let Some(catalog) = self.context.catalog_at_hand() else { return false };
-        portal.prepared.generic_plan(&self.context.environment(), &catalog).is_some_and(|plan| plan.point)
+        let Some(plan) = portal.prepared.generic_plan(&self.context.environment(), &catalog) else { return false };
+        plan.point || {
+            let mode = self.context.settings.lock().typed().plan_cache_mode;
+            portal.prepared.expects_short_ranges(&plan, mode)
+        }
     }
 
     /// Whether ending the statement group takes microseconds.
@@ -328,6 +332,7 @@ impl Session {
             Err(error) if error.is_beyond_allowance() => {
                 if let Some(portal) = self.portals.get_mut(name) {
                     (portal.state, portal.rows, portal.is_long) = (State::New, 0, true);
+                    portal.prepared.note_long_execution();
                 }
                 *limit = before;
                 Ok(None)
@@ -408,8 +413,11 @@ impl Session {
                     None => self.runner()?.locked_plan(&prepared, &parameters)?,
                 };
                 // The plan for an older snapshot may lack the index that makes the cached one quick.
-                if !plan.point && self.allowance != u32::MAX {
+                if !plan.point && !plan.reads_ranges && self.allowance != u32::MAX {
                     return Err(SqlError::beyond_allowance());
+                }
+                if plan.reads_ranges {
+                    prepared.note_range_read();
                 }
                 if let Some(runs) = runs {
                     runs.note(&plan);

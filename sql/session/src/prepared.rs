@@ -36,6 +36,8 @@ const PLANNING_COST: f64 = 2.5;
 const MAX_GENERIC_PLANS: usize = 4;
 /// After so many uses a plan is asked whether its tables still have the size that it was made for.
 const USES_BETWEEN_SIZES: u32 = 16;
+/// Executions that begin in a blocking section after a range had too many rows for point work.
+const EXECUTIONS_AFTER_LONG: u32 = 32;
 
 /// A prepared statement, or one that is about to run once. Sessions share it through the server's plan cache.
 pub struct Prepared {
@@ -63,6 +65,8 @@ struct Plans {
     generic: Vec<Arc<CachedPlan>>,
     custom_plans: u32,
     custom_cost: f64,
+    /// Executions to come that do not begin as point work, because an earlier one read too many rows.
+    long_executions: u32,
 }
 
 /// A compiled plan and what it was made from.
@@ -75,6 +79,8 @@ pub(super) struct CachedPlan {
     pub point: bool,
     /// Whether it is point work itself. The statements of its triggers are judged as they run.
     pub small: bool,
+    /// Whether it is not point work, but may begin as such: see `Plan::is_range_read`.
+    pub reads_ranges: bool,
     /// Whether it only reads, and that much.
     pub bulk: bool,
     /// Whether it writes rows or locks them.
@@ -98,6 +104,7 @@ impl CachedPlan {
         Ok(Self {
             point: small && !planned.plan.fires_triggers(),
             small,
+            reads_ranges: !small && planned.plan.is_range_read() && !compiled.calls_routines(),
             compiled,
             partitions: planned
                 .partitions
@@ -323,6 +330,22 @@ impl Prepared {
                         || plans.custom_cost / f64::from(plans.custom_plans) < generic.cost()
                 }
             }
+    }
+
+    /// Whether the next execution begins as point work although `generic` reads ranges: it needs no planning, and recent ranges were short.
+    pub(super) fn expects_short_ranges(&self, generic: &CachedPlan, mode: PlanCacheMode) -> bool {
+        generic.reads_ranges && !self.wants_custom_plan(generic, mode) && self.plans.lock().long_executions == 0
+    }
+
+    /// Notes that an execution has read more rows than point work may.
+    pub(super) fn note_long_execution(&self) {
+        self.plans.lock().long_executions = EXECUTIONS_AFTER_LONG;
+    }
+
+    /// Notes an execution of a plan that reads ranges.
+    pub(super) fn note_range_read(&self) {
+        let mut plans = self.plans.lock();
+        plans.long_executions = plans.long_executions.saturating_sub(1);
     }
 
     fn note_custom_plan(&self, planned: &PlannedStatement) {

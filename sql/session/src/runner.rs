@@ -119,7 +119,7 @@ impl Runner {
         eval: Arc<EvalContext>,
         allowance: u32,
     ) -> Result<Source> {
-        self.context.note_work(!plan.small, plan.locks_rows);
+        self.context.note_work(!plan.small && allowance == u32::MAX, plan.locks_rows);
         let writes = plan.compiled.writes_rows();
         let statement = self.transaction.begin(if writes { StatementMode::Write } else { StatementMode::Query })?;
         let execution =

@@ -647,6 +647,36 @@ fn a_quick_statement_that_reads_much_begins_anew() {
     assert_eq!(query(&mut session, "SELECT count(*), min(a), max(a) FROM t WHERE b = 0"), "3000|11001|14000 SELECT 1");
 }
 
+/// A range between parameters begins as point work for as long as it is short, and leaves the commit quick.
+#[test]
+fn short_ranges_are_point_work() {
+    let server = server();
+    let mut session = connect(&server);
+    query(&mut session, "CREATE TABLE t (a int PRIMARY KEY, b int)");
+    query(&mut session, "INSERT INTO t SELECT n, n / 2 FROM generate_series(1, 1000) n; ANALYZE t");
+    query(&mut session, "SET plan_cache_mode = force_generic_plan");
+    session.prepare("range", "SELECT DISTINCT b FROM t WHERE a BETWEEN 2 AND $1 ORDER BY b", &[]).expect("it is sound");
+    // Whether it began as point work, whether it ended so, and its rows.
+    let mut run = |end: &[u8]| {
+        session.bind("", "range", &[], &[Some(end)], &[]).expect("a number");
+        let (mut lines, mut limit) = (Lines::default(), u64::MAX);
+        let began = session.scheduling_class("") == SchedulingClass::Point;
+        let ended = began && session.fetch_quickly("", &mut limit, &mut lines).expect("it runs").is_some();
+        if !ended {
+            lines = Lines::default();
+            session.fetch("", &mut limit, &mut lines).expect("it runs");
+        }
+        assert_eq!(session.commit_is_quick(), ended);
+        session.end_statement_group().expect("it commits");
+        (began, ended, lines.0.len())
+    };
+    run(b"101");
+    assert_eq!(run(b"101"), (true, true, 50));
+    assert_eq!(run(b"901"), (true, false, 450));
+    assert_eq!(run(b"101"), (false, false, 50));
+    assert!((0..40).any(|_| run(b"101") == (true, true, 50)));
+}
+
 /// Takes no rows, and wants to know what reads much.
 struct Elsewhere;
 

@@ -33,6 +33,18 @@ impl Plan {
         point
     }
 
+    /// Whether it only reads, and would be point work if its index scans found few rows. The estimate for a range between two
+    /// parameters is a share of the table, so only an execution can tell.
+    pub fn is_range_read(&self) -> bool {
+        let mut is_range_read = !self.locks_rows() && !self.is_bulk();
+        self.for_each_node(&mut |plan| {
+            is_range_read &=
+                plan.node_is_point() || matches!(plan.node, Node::IndexScan { .. } | Node::Distinct { .. });
+            plan.for_each_expr(&mut |expr| is_range_read &= !waits(expr));
+        });
+        is_range_read
+    }
+
     /// Whether it finds its rows by an index.
     fn searches(&self) -> bool {
         matches!(&self.node, Node::IndexScan { range, .. } if !range.equal.is_empty())
