@@ -11,6 +11,8 @@ const HEAD_BYTES: usize = size_of::<u64>();
 /// Keys that share so many bytes, and groups of fewer than [`LEAST_GROUP`] entries, are compared whole.
 const MOST_HEAD_DEPTH_BYTES: usize = 64;
 const LEAST_GROUP: usize = 8;
+/// Sorted entries whose cache misses overlap.
+const TOUCHED_TOGETHER: usize = 32;
 
 /// An entry in the sorter's memory.
 #[derive(Clone, Copy, Debug)]
@@ -92,7 +94,8 @@ impl Sorter {
         }
         self.sort();
         let mut run = self.writer()?;
-        for place in &self.places {
+        for (number, place) in self.places.iter().enumerate() {
+            touch_ahead(&self.bytes, &self.places, number);
             run.push(key(&self.bytes, place), Some(value(&self.bytes, place)))?;
         }
         self.runs.push(Arc::new(run.finish()?));
@@ -162,6 +165,17 @@ fn sort_from(depth: usize, places: &mut [Place], bytes: &[u8]) {
     }
 }
 
+/// Loads the next entries into the processor's cache, once for each group. Sorted entries lie all over `bytes`, and loads that do not
+/// depend on each other wait for memory at the same time.
+#[inline]
+fn touch_ahead(bytes: &[u8], places: &[Place], next: usize) {
+    if next.is_multiple_of(TOUCHED_TOGETHER) {
+        let ends = |place: &Place| [place.start, place.start + place.key_len as usize];
+        let touched = places[next..].iter().take(TOUCHED_TOGETHER).flat_map(ends);
+        std::hint::black_box(touched.fold(0, |all, at| all ^ bytes.get(at).copied().unwrap_or(0)));
+    }
+}
+
 fn head(key: &[u8]) -> u64 {
     if let Some(head) = key.first_chunk() {
         return u64::from_be_bytes(*head);
@@ -199,6 +213,7 @@ impl Sorted {
         match &mut self.0 {
             Inner::Memory { bytes, places, next } => {
                 let Some(place) = places.get(*next) else { return Ok(None) };
+                touch_ahead(bytes, places, *next);
                 *next += 1;
                 Ok(Some((key(bytes, place), value(bytes, place))))
             }
