@@ -31,6 +31,8 @@ pub struct Portal {
     pub(super) state: State,
     /// Rows put out so far, for the command tag.
     pub(super) rows: u64,
+    /// Those of them that earlier Execute messages have given.
+    pub(super) suspended_rows: u64,
     /// How long it has run so far, in microseconds.
     pub(super) spent_us: i64,
     /// The page reads of its earlier fetches.
@@ -353,26 +355,36 @@ impl Session {
     /// On an error the caller must call [`Session::statement_failed`].
     pub fn fetch(&mut self, name: &str, limit: &mut u64, sink: &mut dyn RowSink) -> Result<Fetched> {
         // COMMIT takes its portal with it.
-        let prepared =
-            self.portals.get_mut(name).map(|portal| (portal.prepared.clone(), portal.spent_us, portal.reads.take()));
+        let prepared = self
+            .portals
+            .get_mut(name)
+            .map(|portal| (portal.prepared.clone(), portal.spent_us, portal.reads.take(), portal.suspended_rows));
         let reads_before = self.context.server.store.page_reads();
         let begun_us = (self.context.server.clock)();
         let fetched = self.advance(name, limit, sink).map_err(|error| self.with_schema_name(error))?;
-        let Some((prepared, before_us, earlier_reads)) = prepared else { return Ok(fetched) };
+        let Some((prepared, before_us, earlier_reads, suspended_rows)) = prepared else { return Ok(fetched) };
         let mut reads = self.context.server.store.page_reads() - reads_before;
         if let Some(earlier) = earlier_reads {
             reads += *earlier;
         }
         let spent_us = before_us + (self.context.server.clock)().saturating_sub(begun_us).max(0);
         if let Fetched::Complete(tag) = &fetched {
+            let counted = tag.rsplit_once(' ').and_then(|(command, rows)| Some((command, rows.parse::<u64>().ok()?)));
             if !prepared.unchecked {
-                let rows = tag.rsplit(' ').next().and_then(|rows| rows.parse().ok()).unwrap_or(0);
+                let rows = counted.map_or(0, |(_, rows)| rows);
                 let (role, database) = (self.context.role(), self.context.activity.database_oid);
                 let statements = &self.context.server.statements;
                 statements.add(role, database, prepared.shaped(), spent_us as f64 / 1e3, rows, reads);
             }
+            // As in PostgreSQL, the tag counts the rows of the last Execute message only.
+            if let Some((command, rows)) = counted.filter(|_| suspended_rows > 0) {
+                return Ok(Fetched::Complete(format!("{command} {}", rows.saturating_sub(suspended_rows))));
+            }
         } else if let Some(portal) = self.portals.get_mut(name) {
             (portal.spent_us, portal.reads) = (spent_us, Some(Box::new(reads)));
+            if matches!(fetched, Fetched::Suspended) {
+                portal.suspended_rows = portal.rows;
+            }
         }
         Ok(fetched)
     }
@@ -642,6 +654,7 @@ impl Portal {
             rows: 0,
             spent_us: 0,
             reads: None,
+            suspended_rows: 0,
             is_long: false,
             is_bulk: false,
             plan: None,

@@ -217,7 +217,7 @@ fn a_suspended_portal_keeps_its_snapshot() {
     session.bind("", "d", &[], &[], &[]).expect("it is bound");
     limit = u64::MAX;
     assert!(matches!(session.fetch("", &mut limit, &mut lines), Ok(Fetched::Complete(tag)) if tag == "DELETE 3"));
-    assert!(matches!(session.fetch("p", &mut limit, &mut lines), Ok(Fetched::Complete(_))));
+    assert!(matches!(session.fetch("p", &mut limit, &mut lines), Ok(Fetched::Complete(tag)) if tag == "SELECT 2"));
     assert_eq!(lines.0, ["1", "2", "3"]);
     // Running the finished DELETE again must not repeat it.
     assert_eq!(session.fetch("", &mut limit, &mut lines).err().map(|error| error.state().0), Some("55000"));
