@@ -44,7 +44,16 @@ impl PageCache {
 
     /// Loads the versions of pages that hold `at`. Must not be called under an epoch guard.
     pub(crate) fn load_batch(self: &Arc<Self>, pages: &[PageNo], at: Lsn) -> Result<(), CacheError> {
-        let mut missing = self.missing(&mut pages.iter().copied(), at);
+        let mut missing = Vec::new();
+        let guard = reclamation::pin();
+        for page in pages {
+            match self.find(*page, at, &guard) {
+                // It would else make room for the others, and then take a round trip of its own.
+                Some(frame) => self.spare(frame, 0),
+                None => missing.push(*page),
+            }
+        }
+        drop(guard);
         // Neighbours share a shard, and blocks of its layers.
         missing.sort_unstable();
         missing.chunks(self.batch_pages()).try_for_each(|pages| self.load_missing(pages.to_vec(), at))

@@ -183,10 +183,10 @@ impl PageCache {
         self.retire(unlinked);
     }
 
-    /// Keeps a fetched page from eviction for a while. When all pages have been used, the clock's hand clears every mark in one
-    /// round and then takes the next frames, which may hold a batch that has not been read yet.
-    pub(super) fn spare(&self, frame: Frame) {
-        let until = self.turnover.fetch_add(1, Ordering::Relaxed) + u64::from(self.pool.limit() / SPARED_SHARE);
+    /// Keeps a page of a batch, or a fetched one, from eviction for a while. When all pages have been used, the clock's hand clears every mark in one
+    /// round and then takes the next frames, which may hold a batch that has not been read yet. `fetched`: the pages that this adds to the cache.
+    pub(super) fn spare(&self, frame: Frame, fetched: u64) {
+        let until = self.turnover.fetch_add(fetched, Ordering::Relaxed) + u64::from(self.pool.limit() / SPARED_SHARE);
         self.pool.header(frame).spared_until.store(until, Ordering::Relaxed);
     }
 

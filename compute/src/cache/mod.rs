@@ -305,7 +305,7 @@ impl PageCache {
         let header = self.pool.header(frame);
         header.lsn.store(lsn.0, Ordering::Relaxed);
         header.end.store(end, Ordering::Relaxed);
-        self.spare(frame);
+        self.spare(frame, 1);
         self.pool.pin(frame);
         self.link(slot, page, frame, newer, next);
         Ok(frame)
