@@ -18,9 +18,9 @@ use client::{Answer, Client};
 const FORMS: [&str; 6] = ["view", "cte", "prepared", "unindexed", "columns", "replica"];
 /// Scripts that run at once. Each spends much of its time waiting: for its server to start, for the log and for the replica.
 const WORKERS: usize = 3;
-/// Settings that the replica's session takes from the script's.
-const SETTINGS: &str = "'search_path', 'TimeZone', 'DateStyle', 'IntervalStyle', 'extra_float_digits', 'bytea_output', 'session_authorization', 'role', \
-    'default_text_search_config', 'pg_trgm.similarity_threshold'";
+/// Settings that the replica's session takes from the script's. Those for superusers come before the role.
+const SETTINGS: &str = "'search_path', 'TimeZone', 'DateStyle', 'IntervalStyle', 'extra_float_digits', 'bytea_output', 'work_mem', 'temp_file_limit', \
+    'session_authorization', 'role', 'default_text_search_config', 'pg_trgm.similarity_threshold'";
 
 #[derive(Default)]
 struct Report {
