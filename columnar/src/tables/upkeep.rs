@@ -11,9 +11,9 @@ use crate::changed::Version;
 
 /// How often copies are brought up to date while no query asks for them.
 const UPKEEP_EVERY: Duration = Duration::from_secs(1);
-/// The same for replicas, which only patch in between. A query would else convert a second of a load before it begins.
+/// Interval of patching on a replica. With a longer one, each query would first convert the rows loaded since.
 const FOLLOW_EVERY: Duration = Duration::from_millis(100);
-/// A replica follows a table as long as its pause is no longer: for about 15 rounds after a query.
+/// Longest pause of upkeep at which a replica still patches a copy: it is reached about 15 rounds after a query.
 const FOLLOWED_PAUSE_ROUNDS: u32 = 8;
 /// A copy that no query reads is brought up to date less and less often, and after a pause of so many rounds no more.
 const LONGEST_PAUSE_ROUNDS: u32 = 128;

@@ -48,7 +48,7 @@ impl PageCache {
         let guard = reclamation::pin();
         for page in pages {
             match self.find(*page, at, &guard) {
-                // It would else make room for the others, and then take a round trip of its own.
+                // A cached page that is evicted for the missing ones would take a round trip of its own.
                 Some(frame) => self.spare(frame, 0),
                 None => missing.push(*page),
             }

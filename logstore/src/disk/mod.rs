@@ -53,6 +53,6 @@ pub trait DiskFile: Send + Sync {
         self.sync()
     }
     /// Frees the space of a file in small steps, so that syncs of other files do not wait for all of it. Its removal must be durable,
-    /// and nobody may read it any more. Dropping the file frees whatever is left.
+    /// and the file must have no readers. Closing it frees the remaining blocks.
     fn release(&self) {}
 }
