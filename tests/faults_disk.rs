@@ -168,24 +168,31 @@ async fn a_runaway_statement_leaves_room_for_the_temporary_files_of_others() {
     cluster.start_compute();
     let (runaway, neighbour) = (connect(cluster.address()).await, connect(cluster.address()).await);
     let kilobytes = |count: u32| format!("SELECT repeat(md5(i::text), 32) FROM generate_series(1, {count}) AS i");
-    let cursor = format!("SET work_mem = '64kB'; BEGIN; DECLARE kept SCROLL CURSOR FOR {}", kilobytes(100_000));
-    runaway.batch_execute(&cursor).await.expect("it is declared");
     neighbour.batch_execute("SET work_mem = '64kB'; CREATE TABLE notes (note text)").await.expect("it is made");
-    // Each needs more room than the cursor takes in a step. The transaction is too large for its 4 MiB of memory.
+    // Each needs more room than the runaway takes in a step. The transaction is too large for its 4 MiB of memory.
     let sort = format!("{} ORDER BY 1 OFFSET 2500", kilobytes(2_500));
     let write = format!("BEGIN; INSERT INTO notes {}; ROLLBACK; INSERT INTO notes VALUES ('kept')", kilobytes(6_000));
-    let refused = loop {
-        if let Err(error) = runaway.batch_execute("MOVE 2000 IN kept").await {
-            break error;
-        }
-        neighbour.batch_execute(&sort).await.expect("there is room for a sort");
-        neighbour.batch_execute(&write).await.expect("there is room for a transaction");
-    };
-    let refused = refused.as_db_error().expect("an error of the server");
-    assert_eq!(refused.code().code(), "53100", "{refused}");
-    assert!(refused.hint().is_some_and(|hint| hint.contains("temp_file_limit")), "{refused}");
+    let cursor = format!("SET work_mem = '64kB'; BEGIN; DECLARE kept SCROLL CURSOR FOR {}", kilobytes(100_000));
+    let insert = format!("INSERT INTO notes {}", kilobytes(2_000));
+    for (begin, step, message) in [
+        (cursor.as_str(), "MOVE 2000 IN kept", "this session's share"),
+        ("BEGIN", insert.as_str(), "this transaction's share"),
+    ] {
+        runaway.batch_execute(begin).await.expect("it begins");
+        let refused = loop {
+            if let Err(error) = runaway.batch_execute(step).await {
+                break error;
+            }
+            neighbour.batch_execute(&sort).await.expect("there is room for a sort");
+            neighbour.batch_execute(&write).await.expect("there is room for a transaction");
+        };
+        let refused = refused.as_db_error().expect("an error of the server");
+        assert_eq!(refused.code().code(), "53100", "{refused}");
+        assert!(refused.message().contains(message), "{refused}");
+        runaway.batch_execute("ROLLBACK").await.expect("it ends");
+    }
     assert_ne!(cluster.query("SELECT count(*) FROM notes"), "0");
-    wait_for_answer(cluster.compute.as_ref().expect("it runs"), "/metrics", "alluvium_spill_refusals_total 1").await;
+    wait_for_answer(cluster.compute.as_ref().expect("it runs"), "/metrics", "alluvium_spill_refusals_total 2").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -249,7 +249,7 @@ impl Shared {
         std::fs::create_dir_all(&temporary).map_err(|error| format!("{}: {error}", temporary.display()))?;
         let config = ComputeConfig {
             spill_directory: Some(temporary.clone()),
-            spill_limit_bytes: own.spill_limit_bytes,
+            spill_bound: own.spill_bound,
             backpressure: own.backpressure,
             silence_limit: own.silence_limit,
             publishes_metrics: false,

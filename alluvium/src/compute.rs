@@ -174,7 +174,7 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
         name,
         tiers: arguments.tiers.start(arguments.memory, &arguments.temp_dir, &remote, sizes.clone())?,
         spill_directory: Some(temporary.clone()),
-        spill_limit_bytes: arguments.front.spill_limit,
+        spill_bound: arguments.front.spill_bound(),
         backpressure: arguments.backpressure.config(),
         silence_limit: Some(arguments.log_silence.max(LEAST_SILENCE)),
         ..ComputeConfig::new(shell::MAIN_BRANCH, memory)

@@ -187,7 +187,7 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
     let temporary = directory.sub("tmp")?;
     let compute_config = ComputeConfig {
         spill_directory: Some(temporary.clone()),
-        spill_limit_bytes: arguments.front.spill_limit,
+        spill_bound: arguments.front.spill_bound(),
         backpressure: arguments.backpressure.config(),
         name: "dev".to_owned(),
         ..ComputeConfig::new(shell::MAIN_BRANCH, compute_memory)

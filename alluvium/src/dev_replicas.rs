@@ -91,7 +91,7 @@ impl ReplicaSettings {
             compute: ComputeConfig {
                 name,
                 spill_directory: Some(temporary.clone()),
-                spill_limit_bytes: self.front.spill_limit,
+                spill_bound: self.front.spill_bound(),
                 ..ComputeConfig::new(shell::MAIN_BRANCH, memory)
             },
             roles: RoleSource::Pool { takes: vec![InstanceType::ReadPool], primary_nodes: 1 },

@@ -8,7 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use clap::Args;
 use cluster::Computes;
-use compute::Compute;
+use compute::{Compute, SpillBound};
 use failover::{FrontEnd, Sessions};
 use logstore::secret::Secret;
 use sql::session::{History, Server};
@@ -55,9 +55,10 @@ pub struct FrontArguments {
     #[arg(long, env = "ALLUVIUM_LOG_SLOW_STATEMENTS", value_parser = size::parse_duration)]
     pub log_slow_statements: Option<Duration>,
 
-    /// Disk that uncommitted writes of all transactions together may take beside the memory, such as 100GiB.
-    #[arg(long, env = "ALLUVIUM_SPILL_LIMIT", default_value = "256GiB", value_parser = size::parse)]
-    pub spill_limit: u64,
+    /// Disk that uncommitted writes of all transactions together may take beside the memory, such as 100GiB. Without it, each
+    /// transaction may take as much as it leaves free.
+    #[arg(long, env = "ALLUVIUM_SPILL_LIMIT", value_parser = size::parse)]
+    pub spill_limit: Option<u64>,
 
     /// Memory for copies of tables by column, which queries that read much run on; 0: none. Without it, an eighth of --memory.
     #[cfg(feature = "columnar")]
@@ -92,6 +93,11 @@ impl FrontArguments {
             return Err("--max-connections must be at least 10".to_owned());
         }
         Ok(())
+    }
+
+    /// The bound on uncommitted writes on disk.
+    pub fn spill_bound(&self) -> SpillBound {
+        self.spill_limit.map_or(SpillBound::Share(crate::disk_cache::free_bytes), SpillBound::Total)
     }
 
     fn trusted_proxies(&self) -> Vec<TrustedProxy> {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use pageserver::config::WallClock;
 use storage::BranchId;
+use storage::spill::FreeBytes;
 
 use crate::backpressure::BackpressureConfig;
 use crate::tiers::TierConfig;
@@ -25,8 +26,8 @@ pub struct ComputeConfig {
     /// A directory for uncommitted writes that exceed their memory. Without one a transaction that does ends with
     /// 54000.
     pub spill_directory: Option<PathBuf>,
-    /// What all transactions together may hold there; 54000 beyond.
-    pub spill_limit_bytes: u64,
+    /// The bound on the writes there.
+    pub spill_bound: SpillBound,
     /// How far consumers of the log may fall behind before writers are slowed.
     pub backpressure: BackpressureConfig,
     /// A primary that has not heard from the log for longer answers no reads until it has. `None`: the log runs in the same
@@ -51,7 +52,7 @@ impl ComputeConfig {
             transaction_limit_bytes: memory_bytes / 8,
             transactions_limit_bytes: memory_bytes / 4,
             spill_directory: None,
-            spill_limit_bytes: DEFAULT_SPILL_LIMIT_BYTES,
+            spill_bound: SpillBound::Total(u64::MAX),
             backpressure: BackpressureConfig::default(),
             silence_limit: None,
             clock: WallClock::default(),
@@ -61,5 +62,11 @@ impl ComputeConfig {
     }
 }
 
-/// More than most disks have to give.
-const DEFAULT_SPILL_LIMIT_BYTES: u64 = 1 << 40;
+/// The disk space that uncommitted writes may take.
+#[derive(Clone, Copy, Debug)]
+pub enum SpillBound {
+    /// So many bytes for all transactions together; 54000 beyond.
+    Total(u64),
+    /// For each transaction as much as stays free, which this function reads; 53100 beyond. The largest one is refused first.
+    Share(FreeBytes),
+}

@@ -44,7 +44,7 @@ mod transaction;
 
 pub use backpressure::BackpressureConfig;
 pub use compute::{Compute, StartError};
-pub use config::ComputeConfig;
+pub use config::{ComputeConfig, SpillBound};
 pub use contact::Doubt;
 pub use log_check::check_log;
 pub use tiers::{MemoryScale, TierConfig};

@@ -29,6 +29,7 @@ use base::store::{LockedRow, SavepointId, StatementId};
 use bytes::Bytes;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
+use storage::spill::SpillSpace;
 use storage::{PageNo, TreeId};
 
 use self::layer::{Layer, entry_bytes};
@@ -56,6 +57,8 @@ pub(crate) struct Overlay {
     savepoints: Vec<Sequence>,
     /// Older than all layers.
     runs: Runs,
+    /// The space of the runs, from the first one on.
+    space: Option<Arc<SpillSpace>>,
     /// Oldest first.
     layers: SmallVec<[Layer; 2]>,
     /// The emptied map of a merged layer, which saves the next statement an allocation.
@@ -74,6 +77,7 @@ impl Overlay {
             statements: SmallVec::new(),
             savepoints: Vec::new(),
             runs: Runs::default(),
+            space: None,
             layers: SmallVec::new(),
             spare: HashMap::new(),
             bytes: 0,
@@ -297,7 +301,8 @@ impl Overlay {
         if self.charge.grow(self.bytes + added) {
             return Ok(());
         }
-        let Some(space) = self.spilling.space() else { return Err(self.spilling.too_large()) };
+        self.space = self.space.take().or_else(|| self.spilling.new_space());
+        let Some(space) = &self.space else { return Err(self.spilling.too_large()) };
         let (statements, savepoints) = (&self.statements, &self.savepoints);
         let separated = |older, newer| separates(statements, older, newer) || separates(savepoints, older, newer);
         self.runs.compact(separated, space)?;

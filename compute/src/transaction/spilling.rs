@@ -1,12 +1,13 @@
 //! [`Spilling`]: how much memory uncommitted writes may take, for each transaction and together, and where the
 //! rest goes.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use storage::spill::SpillSpace;
+use storage::spill::{FreeBytes, SpillSpace};
 
-use crate::config::ComputeConfig;
+use crate::config::{ComputeConfig, SpillBound};
 use crate::tiers::MemoryScale;
 
 /// Memory is claimed in pieces of this at most, so that the common account is not touched with every write.
@@ -15,9 +16,15 @@ const PIECE_BYTES: usize = 64 << 10;
 /// tiny.
 const SMALL_BYTES: usize = 256 << 10;
 
+/// The spaces of transactions on disk.
+enum Spaces {
+    Common(Arc<SpillSpace>),
+    Separate(PathBuf, FreeBytes),
+}
+
 /// See the module. One for each compute.
 pub(crate) struct Spilling {
-    space: Option<Arc<SpillSpace>>,
+    spaces: Option<Spaces>,
     limit_bytes: usize,
     all_limit_bytes: usize,
     scale: MemoryScale,
@@ -27,9 +34,12 @@ pub(crate) struct Spilling {
 
 impl Spilling {
     pub(crate) fn new(config: &ComputeConfig) -> Arc<Self> {
-        let space = config.spill_directory.as_ref().map(|path| SpillSpace::new(path, config.spill_limit_bytes));
+        let spaces = config.spill_directory.clone().map(|directory| match config.spill_bound {
+            SpillBound::Total(limit_bytes) => Spaces::Common(SpillSpace::new(directory, limit_bytes)),
+            SpillBound::Share(free_bytes) => Spaces::Separate(directory, free_bytes),
+        });
         Arc::new(Self {
-            space,
+            spaces,
             scale: config.tiers.memory.clone(),
             limit_bytes: config.transaction_limit_bytes,
             piece_bytes: (config.transaction_limit_bytes / 4).clamp(1, PIECE_BYTES),
@@ -38,9 +48,12 @@ impl Spilling {
         })
     }
 
-    /// Where writes go that exceed their memory; without it they are refused.
-    pub(super) fn space(&self) -> Option<&Arc<SpillSpace>> {
-        self.space.as_ref()
+    /// A space for the writes of one transaction that exceed its memory. Without one they are refused.
+    pub(super) fn new_space(&self) -> Option<Arc<SpillSpace>> {
+        self.spaces.as_ref().map(|spaces| match spaces {
+            Spaces::Common(space) => Arc::clone(space),
+            Spaces::Separate(directory, free_bytes) => SpillSpace::sharing(directory, *free_bytes),
+        })
     }
 
     /// Memory of one transaction.
@@ -72,7 +85,7 @@ impl Charge {
             return false;
         }
         let used = self.spilling.used_bytes.load(Ordering::Relaxed);
-        if self.spilling.space.is_some()
+        if self.spilling.spaces.is_some()
             && bytes > SMALL_BYTES
             && used > self.spilling.scale.of(self.spilling.all_limit_bytes)
         {

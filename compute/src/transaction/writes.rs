@@ -48,6 +48,12 @@ pub(super) fn spill_failed(error: SpillError) -> SqlError {
                 .with_detail(format!("Uncommitted writes on disk would exceed {limit_bytes} bytes."))
                 .with_hint("Split it into several transactions, or load into a new table with COPY.")
         }
+        SpillError::Share { used_bytes, free_bytes } => {
+            let (used, free) = (used_bytes / 1024, free_bytes / 1024);
+            SqlError::new(SqlState::DISK_FULL, "uncommitted writes exceed this transaction's share of the disk")
+                .with_detail(format!("They would take {used}kB and leave {free}kB to other sessions."))
+                .with_hint("A transaction may take as much as it leaves free. Split it, or add disk space.")
+        }
         SpillError::Io(_) if error.is_disk_full() => SqlError::new(
             SqlState::DISK_FULL,
             format!("could not set aside the writes of a large transaction: {error}"),

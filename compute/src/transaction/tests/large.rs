@@ -240,7 +240,7 @@ fn long_values_are_written_outside_the_sequencer() {
 #[test]
 fn a_limit_on_disk_is_told_and_leaves_nothing() {
     let mut world = World::spilling(300, 10_000);
-    world.config.spill_limit_bytes = 300_000;
+    world.config.spill_bound = crate::SpillBound::Total(300_000);
     world.restart(300);
     let tree = world.tree();
     let transaction = world.begin();
