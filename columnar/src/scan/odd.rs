@@ -18,7 +18,7 @@ use crate::numeric_bytes::are_decimals;
 use crate::packed::Rows;
 use crate::values::{BYTES, has_odd_times, odd_times};
 
-/// So many rows of one segment tell the usual form of numerics that are held as bytes.
+/// Rows of one segment that are sampled to find the usual form of numerics held as bytes.
 const SAMPLED_ROWS: usize = 1024;
 
 /// The rows of a segment that one of two scans takes.
@@ -71,7 +71,7 @@ impl Piece {
 
 impl Input {
     /// Moves the ordinary rows to a scan of their own, if there may be odd ones. Infinite times count only `with_times`.
-    /// Answers that scan and its forms. It needs [`Input::in_forms`] before it is read.
+    /// Returns that scan and its forms. The scan needs [`Input::in_forms`] before it is read.
     pub(crate) fn take_ordinary(&mut self, with_times: bool) -> Result<Option<(Input, Vec<DataType>)>> {
         let forms = (0..self.types.len()).map(|column| self.usual_form(column)).collect::<Result<Vec<_>>>()?;
         let odd: Vec<_> = self.pieces.iter().map(|piece| self.odd_columns(piece, &forms, with_times)).collect();

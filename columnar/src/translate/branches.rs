@@ -34,7 +34,7 @@ use crate::values::BYTES;
 pub(super) struct Branches {
     pub(super) ordinary: Piece,
     pub(super) odd: Option<Piece>,
-    /// The odd branch may have infinite times that [`Translator::reads_odd_times`] does not tell of.
+    /// The odd branch may have infinite times. [`Translator::reads_odd_times`] is set for them only when the branches meet.
     pub(super) has_odd_times: bool,
 }
 
