@@ -44,19 +44,29 @@ impl PageCache {
 
     /// Loads the versions of pages that hold `at`. Must not be called under an epoch guard.
     pub(crate) fn load_batch(self: &Arc<Self>, pages: &[PageNo], at: Lsn) -> Result<(), CacheError> {
-        let mut missing = Vec::new();
-        let guard = reclamation::pin();
+        let mut missing = self.spare_cached(pages, at);
+        // Neighbours share a shard, and blocks of its layers.
+        missing.sort_unstable();
+        for (number, part) in missing.chunks(self.batch_pages()).enumerate() {
+            if number > 0 && pages.len() <= self.capacity_pages() as usize / 2 {
+                self.spare_cached(pages, at);
+            }
+            self.load_missing(part.to_vec(), at)?;
+        }
+        Ok(())
+    }
+
+    /// Spares the pages that are in memory, and returns the others. A page that is evicted for the rest of its batch would take a
+    /// round trip of its own.
+    fn spare_cached(&self, pages: &[PageNo], at: Lsn) -> Vec<PageNo> {
+        let (guard, mut missing) = (reclamation::pin(), Vec::new());
         for page in pages {
             match self.find(*page, at, &guard) {
-                // A cached page that is evicted for the missing ones would take a round trip of its own.
                 Some(frame) => self.spare(frame, 0),
                 None => missing.push(*page),
             }
         }
-        drop(guard);
-        // Neighbours share a shard, and blocks of its layers.
-        missing.sort_unstable();
-        missing.chunks(self.batch_pages()).try_for_each(|pages| self.load_missing(pages.to_vec(), at))
+        missing
     }
 
     fn load_missing(self: &Arc<Self>, mut pages: Vec<PageNo>, at: Lsn) -> Result<(), CacheError> {

@@ -135,7 +135,7 @@ impl PageCache {
         let mut rounds = 0;
         while self.pool.available() < wanted && rounds < 64 {
             rounds += 1;
-            if self.make_room() == 0 {
+            if !self.evict_towards(wanted) {
                 break;
             }
             reclamation::pin().flush();
@@ -188,6 +188,14 @@ impl PageCache {
     pub(super) fn spare(&self, frame: Frame, fetched: u64) {
         let until = self.turnover.fetch_add(fetched, Ordering::Relaxed) + u64::from(self.pool.limit() / SPARED_SHARE);
         self.pool.header(frame).spared_until.store(until, Ordering::Relaxed);
+    }
+
+    /// Evicts some versions, unless `wanted` frames are free or about to be. False if none could be evicted.
+    ///
+    /// A reader that is preempted under its guard delays the reuse of all evicted frames. Eviction that went on until frames are
+    /// free would empty the cache meanwhile.
+    pub(super) fn evict_towards(&self, wanted: u32) -> bool {
+        self.pool.available() + self.retiring.load(Ordering::Relaxed) >= wanted || self.make_room() > 0
     }
 
     /// Evicts some versions that were not used for long; answers how many.

@@ -332,7 +332,7 @@ impl PageCache {
     /// Evicts some versions, and takes a frame if one becomes free without waiting.
     fn evict_for_frame(&self) -> Option<Frame> {
         self.wake_upkeep();
-        self.make_room();
+        self.evict_towards(self.free_target());
         // Frames come back an epoch or two after they were unlinked.
         (0..8).find_map(|_| {
             reclamation::pin().flush();
@@ -347,7 +347,7 @@ impl PageCache {
             return Ok(frame);
         }
         self.wake_upkeep();
-        self.make_room();
+        self.evict_towards(self.free_target());
         reclamation::pin().flush();
         self.pool.take().or_else(|| self.pool.take_reserved()).ok_or(CacheError::NoRoom)
     }
@@ -361,7 +361,7 @@ impl PageCache {
                 return Err(CacheError::NoRoom);
             }
             check_interrupt().map_err(CacheError::Interrupted)?;
-            self.make_room();
+            self.evict_towards(wanted);
             reclamation::pin().flush();
             if self.pool.available() < wanted {
                 blocking(|| threads::sleep(Duration::from_micros(200)));

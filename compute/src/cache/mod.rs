@@ -84,6 +84,8 @@ pub(crate) struct PageCache {
     hand: AtomicU32,
     /// Pages fetched and pages evicted so far: the measure of a fetched page's age.
     turnover: AtomicU64,
+    /// Frames that are unlinked, and will be free when the epoch has passed.
+    retiring: Arc<AtomicU32>,
     /// Wakes the eviction thread.
     eviction: Mutex<Option<std::thread::Thread>>,
     /// Wakes the disk cache's writer.
@@ -158,6 +160,7 @@ impl PageCache {
             residency: Mutex::new(()),
             hand: AtomicU32::new(0),
             turnover: AtomicU64::new(0),
+            retiring: Arc::default(),
             eviction: Mutex::new(None),
             disk_writer: Mutex::new(None),
             configured_bytes: config.memory_bytes,
@@ -368,9 +371,13 @@ impl PageCache {
         if frames.is_empty() {
             return;
         }
-        let pool = self.pool.clone();
+        let (pool, retiring, count) = (self.pool.clone(), self.retiring.clone(), frames.len() as u32);
+        retiring.fetch_add(count, Ordering::Relaxed);
         let guard = reclamation::pin();
-        guard.defer(move || pool.release_unlinked(&frames));
+        guard.defer(move || {
+            pool.release_unlinked(&frames);
+            retiring.fetch_sub(count, Ordering::Relaxed);
+        });
         guard.flush();
     }
 }

@@ -147,6 +147,38 @@ fn a_batch_that_lies_before_the_clock_hand_is_not_evicted_first() {
 }
 
 #[test]
+fn the_cached_pages_of_a_batch_are_not_evicted_first() {
+    let runtime = runtime();
+    let cache = cache(&runtime, 64);
+    for page in 0..60 {
+        let installed = cache.install(PageNo(page), cache.take_frame().expect("room"), Lsn(40), Lsn(100));
+        cache.pool.unpin(installed.expect("sound"));
+    }
+    // They were fetched too long ago to be spared for that.
+    let batch: Vec<PageNo> = (4..12).map(PageNo).collect();
+    cache.load_batch(&batch, Lsn(100)).expect("all are cached");
+    cache.hand.store(4, Ordering::Relaxed);
+    assert!(cache.make_room() > 0);
+    assert!(batch.iter().all(|page| cache.unchanged_since(*page, Lsn(100))));
+}
+
+#[test]
+fn a_reader_that_delays_the_reuse_of_frames_does_not_empty_the_cache() {
+    let runtime = runtime();
+    let cache = cache(&runtime, 1024);
+    for page in 0..1024 {
+        let installed = cache.install(PageNo(page), cache.take_frame().expect("room"), Lsn(40), Lsn(100));
+        cache.pool.unpin(installed.expect("sound"));
+    }
+    let guard = reclamation::pin();
+    cache.upkeep_once(&mut Collector::default());
+    assert!((0..100).all(|_| cache.frame_at_hand().is_none()));
+    assert_eq!(cache.counters.evictions.load(Ordering::Relaxed), u64::from(cache.free_target()));
+    drop(guard);
+    cache.take_frame().expect("room");
+}
+
+#[test]
 fn within_a_group_a_page_is_copied_once() {
     let runtime = runtime();
     let cache = cache(&runtime, 64);
