@@ -8,7 +8,7 @@ use parking_lot::MutexGuard;
 use smallvec::SmallVec;
 use storage::btree::{self, Depth, LocatedPages, Prepared};
 use storage::page::PAGE_SIZE_BYTES;
-use storage::{Lsn, TreeId};
+use storage::{Lsn, PageNo, TreeId};
 
 use super::writer::{BatchWriter, NewestReader};
 use super::{Inner, Sequencer, SequencerError};
@@ -145,12 +145,16 @@ impl Sequencer {
     /// Outside: finds the pages to be touched, brings in the missing ones, copies leaves ahead.
     fn gather(&self, commit: &Commit, supplies: &mut Supplies, attempt: u32) -> Result<()> {
         supplies.copies.clear();
-        let mut is_loaded = false;
+        let (mut is_loaded, mut located) = (false, SmallVec::<[PageNo; 64]>::new());
         for (number, tree) in commit.trees.iter().enumerate() {
             let pages = match self.locate_in_memory(tree) {
                 Ok(pages) if attempt == 0 => pages,
                 Ok(_) | Err(CacheError::Missing { .. }) => {
                     if !std::mem::replace(&mut is_loaded, true) {
+                        // The load would evict pages of the earlier trees, and each would take a round trip of its own.
+                        for page in &located {
+                            supplies.pins.push(self.cache.load_current(*page)?);
+                        }
                         self.load_written(&commit.trees[number..], Depth::Leaves)?;
                     }
                     self.gather_slowly(tree, supplies)?
@@ -161,6 +165,7 @@ impl Sequencer {
                     continue;
                 }
             };
+            located.extend_from_slice(&pages);
             let room = COPY_AHEAD_LIMIT.saturating_sub(supplies.copies.len());
             supplies.copies.extend(pages.into_iter().filter_map(|page| self.cache.copy_ahead(page)).take(room));
         }

@@ -18,7 +18,7 @@ use base::error::{Result, SqlError, SqlState};
 use base::store::Interrupt;
 use storage::btree::{self, Depth, LeafFinder, PageReader};
 use storage::bulk::LeafRebuilder;
-use storage::page::{MAX_INLINE_VALUE_BYTES, PAGE_SIZE_BYTES};
+use storage::page::{FLAG_OVERFLOW, MAX_INLINE_VALUE_BYTES, PAGE_SIZE_BYTES};
 use storage::pending_frees::PendingFree;
 use storage::{PageNo, TreeId};
 
@@ -55,6 +55,8 @@ const CONTESTED_LEAF_BYTES: usize = 4 * PAGE_SIZE_BYTES;
 const WRITE_OVERHEAD_BYTES: usize = 100;
 /// Leaves read at one LSN: beyond it versions would be kept for this commit alone.
 const LEAVES_PER_SNAPSHOT: usize = 64;
+/// Keys that are looked at for each leaf that a load may fetch. Writes with so many keys in a leaf are read ahead like a scan.
+const KEYS_PER_LEAF: usize = 4;
 
 /// Whether a commit had better go this way: it is partly on disk, touches more leaves than the memory should
 /// hold at once, writes most of them anew, or would keep the sequencer for long.
@@ -124,6 +126,7 @@ pub(super) fn commit(engine: &Arc<Engine>, interrupt: &Arc<Interrupt>, commit: &
         unused: Vec::new(),
         contested: (0, 0),
         attempts: 0,
+        waits: thread_reads().waits(),
     };
     let outcome = work.run(commit);
     if outcome.is_err() {
@@ -146,6 +149,16 @@ struct Work<'a> {
     contested: (usize, usize),
     /// How often leaves were found changed.
     attempts: u32,
+    /// The thread's waits for pages before the last load. Leaves are loaded ahead when there have been more since.
+    waits: u64,
+}
+
+/// The writes whose leaves have been loaded.
+#[derive(Default)]
+struct Loaded {
+    last_key: Box<[u8]>,
+    /// They lie close together, and probably more follow.
+    is_dense: bool,
 }
 
 impl<'a> Work<'a> {
@@ -172,7 +185,7 @@ impl<'a> Work<'a> {
         let tree = self.rebuilt[number].tree;
         let mut writes = self.sources[number].cursor(lower, upper, true)?;
         let mut leaves = LeafFinder::default();
-        let (mut waits, mut loaded_until) = (thread_reads().waits(), Box::<[u8]>::default());
+        let mut loaded = Loaded::default();
         while writes.peek().is_some() {
             let at = self.engine.positions.durable();
             let _protected = self.engine.cache.protect(at);
@@ -180,9 +193,13 @@ impl<'a> Work<'a> {
             for _ in 0..LEAVES_PER_SNAPSHOT {
                 let Some((key, _)) = writes.peek() else { break };
                 self.interrupt.check()?;
-                if key > &*loaded_until && thread_reads().waits() > waits {
-                    waits = thread_reads().waits();
-                    loaded_until = self.load_ahead(number, key, upper)?;
+                if key > &*loaded.last_key && thread_reads().waits() > self.waits {
+                    self.waits = thread_reads().waits();
+                    loaded = self.load_ahead(&reader, number, key, upper)?;
+                }
+                if !loaded.is_dense {
+                    // A new finder prefetches nothing. The leaves between scattered writes would evict those that are needed.
+                    leaves = LeafFinder::default();
                 }
                 let leaf = leaves.find(&reader, tree, key)?;
                 let end = leaf.upper.clone();
@@ -203,18 +220,31 @@ impl<'a> Work<'a> {
         Ok(())
     }
 
-    /// Loads the leaves of the next writes from `first` on, and returns the last of their keys.
-    fn load_ahead(&self, number: usize, first: &[u8], upper: Bound<&[u8]>) -> Result<Box<[u8]>> {
+    /// Loads the leaves of the next writes from `first` on, as many as fit into one batch.
+    fn load_ahead(&self, reader: &SnapshotReader, number: usize, first: &[u8], upper: Bound<&[u8]>) -> Result<Loaded> {
+        let (tree, most_leaves) = (self.rebuilt[number].tree, self.engine.cache.batch_pages());
+        // A value out of line adds a page for its key.
+        let has_overflow = reader.page(tree.0)?.flags() & FLAG_OVERFLOW != 0;
+        let most_keys = if has_overflow { most_leaves } else { KEYS_PER_LEAF * most_leaves };
         let mut writes = self.sources[number].cursor(Bound::Included(first), upper, true)?;
         let mut keys = Vec::new();
-        while keys.len() < self.engine.cache.batch_pages()
+        while keys.len() < most_keys
             && let Some((key, _)) = writes.pop()?
         {
             keys.push(key);
         }
-        let batch = (self.rebuilt[number].tree, keys.iter().map(|key| &**key).collect());
-        self.engine.sequencer.load_paths(&[batch], Depth::Leaves)?;
-        Ok(keys.pop().unwrap_or_default())
+        let load = |keys: &[Box<[u8]>], depth| {
+            self.engine.sequencer.load_paths(&[(tree, keys.iter().map(|key| &**key).collect())], depth)
+        };
+        load(&keys, Depth::InnerPages)?;
+        let mut taken = 0;
+        // Counting takes one key beyond its limit.
+        let leaves =
+            count_leaves(self.engine, tree, keys.iter().map(|key| &**key).inspect(|_| taken += 1), most_leaves - 1);
+        keys.truncate(taken);
+        load(&keys, Depth::Leaves)?;
+        let is_dense = taken == most_keys && KEYS_PER_LEAF * leaves <= taken;
+        Ok(Loaded { last_key: keys.pop().unwrap_or_default(), is_dense })
     }
 
     /// Tries until no leaf has changed since it was built.
@@ -331,8 +361,23 @@ impl<'a> Work<'a> {
         direct.into_iter().map(|(tree, writes)| CommitTree::new(Writes::of_memory(tree, writes))).collect()
     }
 
+    /// Loads the inner pages above all rebuilt leaves together. The new leaves may have evicted them.
+    fn load_inner_pages(&self) -> Result<()> {
+        let first_keys = |tree: &RebuiltLeaves| tree.iter().map(|(_, leaf)| leaf.replacement.first_key).collect();
+        let keys: Vec<Vec<Box<[u8]>>> = self.rebuilt.iter().map(first_keys).collect();
+        let mut trees = Vec::new();
+        for (tree, keys) in self.rebuilt.iter().zip(&keys) {
+            let mut keys: Vec<&[u8]> = keys.iter().map(|key| &**key).collect();
+            // Leaves that were rebuilt again come last.
+            keys.sort_unstable();
+            trees.push((tree.tree, keys));
+        }
+        self.engine.sequencer.load_paths(&trees, Depth::InnerPages)
+    }
+
     /// Brings the inner pages above all rebuilt leaves to memory, and keeps them there.
     fn pin_inner_pages(&self) -> Result<Vec<PinnedPage>> {
+        self.load_inner_pages()?;
         let at = self.engine.positions.durable();
         let _protected = self.engine.cache.protect(at);
         let reader = SnapshotReader::new(self.engine.cache.clone(), at);

@@ -8,6 +8,7 @@ mod interrupts;
 mod large;
 mod model;
 mod record;
+mod round_trips;
 mod serializable;
 
 use std::sync::Arc;
