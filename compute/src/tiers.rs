@@ -115,6 +115,11 @@ impl Compute {
         engine.cache.warm_up(list, engine.standby.is_some() && engine.config.tiers.is_standby).await
     }
 
+    /// Whether memory and the disk cache are full, so that a warm-up would only displace other pages.
+    pub fn caches_are_full(&self) -> bool {
+        !self.engine().cache.has_unused_room()
+    }
+
     /// The counters of its disk cache, if it has one.
     pub fn disk_cache_status(&self) -> Option<DiskStatus> {
         self.engine().cache.lower.disk.as_ref().map(|disk| disk.status())

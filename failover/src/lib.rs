@@ -16,6 +16,7 @@
 mod branch;
 mod election;
 mod error;
+mod follower;
 mod history_lease;
 mod host;
 mod local_pool;

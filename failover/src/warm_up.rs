@@ -17,6 +17,7 @@ use storage::{BranchId, PageNo};
 use tokio::time::{Instant, sleep};
 
 use crate::Clients;
+use crate::follower::Follower;
 
 const LISTS: &str = "volatile/pages-in-use/";
 /// Size of all lists together: a quarter of the metadata map.
@@ -110,16 +111,21 @@ async fn keep_warm(compute: &Compute, metadata: &Arc<dyn MetadataClient>, config
     }
 }
 
-/// Warms up from every new list of the primary.
+/// Warms up from the lists of the primary, as far as a [`Follower`] asks for it.
 async fn follow(compute: &Compute, metadata: &dyn MetadataClient, key: &str) {
-    let mut version = None;
+    let (mut version, mut follower) = (None, Follower::default());
     loop {
         let stored = metadata.get(key).await.ok().flatten();
         if let Some(stored) = stored.as_ref().filter(|stored| version != Some(stored.version))
             && let Some(list) = PageList::decode(&stored.bytes)
-            && compute.warm_up(&list).await
         {
             version = Some(stored.version);
+            follower.receive(list);
+        }
+        if let Some(list) = follower.poll(compute.caches_are_full())
+            && !compute.warm_up(&list).await
+        {
+            follower.failed();
         }
         sleep(pause_after(stored.map_or(0, |stored| stored.bytes.len()))).await;
     }

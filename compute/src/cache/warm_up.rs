@@ -48,6 +48,12 @@ impl PageCache {
         PageList { memory, disk }
     }
 
+    /// Whether memory or the disk cache has unused room. Eviction frees somewhat more than its target, which does not count.
+    pub(crate) fn has_unused_room(&self) -> bool {
+        let disk = self.lower.disk.as_ref().map(|disk| disk.status());
+        self.pool.available() > 2 * self.free_target() || disk.is_some_and(|disk| disk.used_bytes < disk.capacity_bytes)
+    }
+
     /// Fetches the listed pages that are not cached, as far as there is room. With `evicts` they displace other pages. False if
     /// the page servers did not answer.
     pub(crate) async fn warm_up(&self, list: &PageList, evicts: bool) -> bool {

@@ -2,5 +2,6 @@
 
 mod election;
 mod fixture;
+mod follower;
 mod history_lease;
 mod roles;

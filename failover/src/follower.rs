@@ -1,0 +1,55 @@
+//! [`Follower`]: decides which of the primary's pages a standby fetches.
+//!
+//! While its caches have room, a standby fetches every new list. Once they are full, it fetches only pages that the primary has
+//! kept for a whole period. A primary with more data in use than fits its caches replaces pages all the time, and a standby that
+//! copied this would double the load on the page servers without getting any warmer.
+
+use pagecache::page_list::PageList;
+use storage::PageNo;
+
+/// Polls of one period.
+pub(crate) const PERIOD_POLLS: u32 = 10;
+
+/// See the module.
+#[derive(Default)]
+pub(crate) struct Follower {
+    newest: PageList,
+    /// The newest list has not been fetched whole.
+    is_pending: bool,
+    /// The pages of all lists of this period.
+    steady: PageList,
+    /// A list has arrived in this period.
+    has_changed: bool,
+    polls: u32,
+}
+
+impl Follower {
+    /// Takes a new list of the primary.
+    pub(crate) fn receive(&mut self, list: PageList) {
+        let is_listed =
+            |page: &PageNo| list.memory.binary_search(page).is_ok() || list.disk.binary_search(page).is_ok();
+        self.steady.memory.retain(is_listed);
+        self.steady.disk.retain(is_listed);
+        (self.newest, self.is_pending, self.has_changed) = (list, true, true);
+    }
+
+    /// The pages to fetch now. `is_full`: they would displace others.
+    pub(crate) fn poll(&mut self, is_full: bool) -> Option<PageList> {
+        if !self.is_pending {
+            return None;
+        }
+        self.polls += 1;
+        if is_full && self.polls < PERIOD_POLLS {
+            return None;
+        }
+        let steady = std::mem::replace(&mut self.steady, self.newest.clone());
+        self.is_pending = is_full && self.has_changed;
+        (self.polls, self.has_changed) = (0, false);
+        Some(if is_full { steady } else { self.newest.clone() })
+    }
+
+    /// The pages of the last poll could not be fetched.
+    pub(crate) fn failed(&mut self) {
+        self.is_pending = true;
+    }
+}
