@@ -4,6 +4,8 @@
 //! its checksum is fetched anew. A piece is a file of its own: the bytes and their CRC32, bound to the piece's name.
 
 use std::collections::HashSet;
+use std::fs::File;
+use std::io::Write;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -85,12 +87,28 @@ fn write_piece(directory: &Path, name: &str, bytes: &[u8]) -> std::io::Result<()
     let mut content = Vec::with_capacity(bytes.len() + CRC_BYTES);
     content.extend_from_slice(bytes);
     content.extend_from_slice(&crc_of(name, bytes).to_le_bytes());
-    let moved = std::fs::write(&staged, content).and_then(|()| std::fs::rename(&staged, directory.join(name)));
+    let moved = File::create(&staged).and_then(|mut file| {
+        file.write_all(&content)?;
+        start_writeback(&file);
+        std::fs::rename(&staged, directory.join(name))
+    });
     if moved.is_err() {
         let _ = std::fs::remove_file(&staged);
     }
     moved
 }
+
+/// Starts to pass a file on to the device. The kernel would otherwise write the pieces of many seconds at once, and syncs of a log
+/// on the same device would wait behind them.
+#[cfg(target_os = "linux")]
+fn start_writeback(file: &File) {
+    use std::os::fd::AsRawFd;
+    // SAFETY: the descriptor is open. The call changes no content, and failing leaves the writeback to the kernel.
+    unsafe { libc::sync_file_range(file.as_raw_fd(), 0, 0, libc::SYNC_FILE_RANGE_WRITE) };
+}
+
+#[cfg(not(target_os = "linux"))]
+fn start_writeback(_: &File) {}
 
 impl DiskCache {
     /// Uses a directory, and what an earlier run left in it, below a limit of bytes.
@@ -152,11 +170,18 @@ impl DiskCache {
         }
     }
 
-    /// Sees to it that all of an immutable object is here, so that it can be read while the store is away. False: there is no room,
-    /// or the disk does not take it.
-    pub async fn keep(&self, store: &ObjectStore, key: &str, object_bytes: u64) -> Result<bool, ObjectError> {
+    /// Copies the first `prefix_bytes` of an immutable object, so that they can be read while the store is away. False: there is no
+    /// room, or the disk does not take them.
+    pub async fn keep(
+        &self,
+        store: &ObjectStore,
+        key: &str,
+        object_bytes: u64,
+        prefix_bytes: u64,
+    ) -> Result<bool, ObjectError> {
         let is_here = |number: u64| self.pieces.contains_key(piece_name(key, number).as_str());
-        let missing: Vec<u64> = (0..object_bytes.div_ceil(PIECE_BYTES)).filter(|number| !is_here(*number)).collect();
+        let missing: Vec<u64> =
+            (0..prefix_bytes.min(object_bytes).div_ceil(PIECE_BYTES)).filter(|number| !is_here(*number)).collect();
         if missing.is_empty() {
             return Ok(true);
         }

@@ -61,8 +61,13 @@ impl LayerReader {
     /// Sees to it that a layer can be read while the object store is away. False: there is no room on local disk. Without a cache
     /// there, the store is as near as that would be.
     pub async fn keep(&self, layer: &LayerDescriptor) -> Result<bool, ObjectError> {
+        self.keep_prefix(layer, layer.size_bytes).await
+    }
+
+    /// The same for a layer's first bytes.
+    pub async fn keep_prefix(&self, layer: &LayerDescriptor, prefix_bytes: u64) -> Result<bool, ObjectError> {
         match &self.disk {
-            Some(disk) => disk.keep(&self.store, &layer.key(), layer.size_bytes).await,
+            Some(disk) => disk.keep(&self.store, &layer.key(), layer.size_bytes, prefix_bytes).await,
             None => Ok(true),
         }
     }

@@ -383,12 +383,14 @@ async fn disk_cache_is_only_a_cache() {
     let opened = |limit| DiskCache::open(&kept, limit).expect("opens");
     fixture.store.put(&key, object.clone()).await.expect("put");
     let small = opened(object.len() as u64 / 2);
-    assert_eq!(small.keep(&fixture.store, &key, object.len() as u64).await, Ok(false));
+    assert_eq!(small.keep(&fixture.store, &key, object.len() as u64, u64::MAX).await, Ok(false));
     assert_eq!(pieces(&kept).len(), 0);
     let large = opened(1 << 30);
-    assert_eq!(large.keep(&fixture.store, &key, object.len() as u64).await, Ok(true));
+    assert_eq!(large.keep(&fixture.store, &key, object.len() as u64, 1).await, Ok(true));
+    assert_eq!(pieces(&kept).len(), 1);
+    assert_eq!(large.keep(&fixture.store, &key, object.len() as u64, u64::MAX).await, Ok(true));
     fixture.store.delete(&key).await.expect("delete");
-    assert_eq!(large.keep(&fixture.store, &key, object.len() as u64).await, Ok(true));
+    assert_eq!(large.keep(&fixture.store, &key, object.len() as u64, u64::MAX).await, Ok(true));
     check_reads(&fixture.reader().with_disk_cache(large.clone()), &fixture, &entries).await;
     large.forget_objects(["another", key.as_str()].into_iter());
     assert_eq!(pieces(&kept).len(), 0);
