@@ -1,8 +1,9 @@
-//! What the shards of one process share: memory and disk for pages and pieces of layers, and the door for requests.
+//! Resources that the shards of one process share: caches of pages and layers, admission control, and time for compaction.
 
 use storage::layer::{DiskCache, LayerCache};
 
 use crate::admission::Admission;
+use crate::compaction::ThrottleBudget;
 use crate::config::PageServerConfig;
 use crate::page_cache::PageCache;
 use crate::spill::SpillSpace;
@@ -15,6 +16,7 @@ pub struct Caches {
     pub(crate) disk: Option<DiskCache>,
     pub(crate) spill: Option<SpillSpace>,
     pub(crate) admission: Admission,
+    pub(crate) throttle_budget: ThrottleBudget,
 }
 
 impl Caches {
@@ -36,6 +38,7 @@ impl Caches {
             disk,
             spill: SpillSpace::new(config),
             admission: Admission::new(config.admission),
+            throttle_budget: ThrottleBudget::default(),
         }
     }
 }

@@ -36,6 +36,8 @@ pub const SHARDS: &str = "alluvium_pageserver_shards";
 pub const WRITTEN_BYTES: &str = "alluvium_pageserver_written_bytes_total";
 /// Rewrites, by worker and outcome.
 pub const COMPACTION_JOBS: &str = "alluvium_pageserver_compaction_jobs_total";
+/// Pauses of throttled rewrites, in microseconds.
+pub const COMPACTION_THROTTLED: &str = "alluvium_pageserver_compaction_throttled_us_total";
 /// Rewrites on offer to compactors, and those that one of them has.
 pub const COMPACTION_OFFERS: &str = "alluvium_pageserver_compaction_offers";
 /// Compactors that were heard of lately.

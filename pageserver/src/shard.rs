@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 use crate::admission::Admission;
 use crate::caches::Caches;
-use crate::compaction::{Job, JobContext, LayerId};
+use crate::compaction::{Demand, Job, JobContext, LayerId, Throttle, ThrottleBudget};
 use crate::compactors::{Assignment, LeaseId, NAMES_OF_LEASE};
 use crate::config::PageServerConfig;
 use crate::decode::LogDecoder;
@@ -48,6 +48,9 @@ pub(crate) struct Shard {
     spill_is_full: AtomicBool,
     /// Layers that the manifest named and local disk had no copy of, when that was last seen to.
     layers_not_local: AtomicUsize,
+    /// The last flush found merges unfinished.
+    merges_lag: AtomicBool,
+    throttle_budget: ThrottleBudget,
     pub admission: Admission,
     pub meters: ReadMeters,
     prefix: String,
@@ -130,6 +133,8 @@ impl Shard {
             spill_is_full: AtomicBool::new(false),
             // Until it is known better.
             layers_not_local: AtomicUsize::new(manifest.layers.len()),
+            merges_lag: AtomicBool::new(false),
+            throttle_budget: caches.throttle_budget.clone(),
             admission: caches.admission.clone(),
             meters: ReadMeters::new(),
             prefix: shard_prefix(config.branch, config.shard),
@@ -515,7 +520,21 @@ impl Shard {
             layer_target_bytes: self.config.compaction.layer_target_bytes,
             next_name,
             stopped,
+            throttle: None,
         }
+    }
+
+    /// A throttle for one rewrite.
+    pub fn throttle(self: &Arc<Self>) -> Throttle {
+        let shard = self.clone();
+        let demand =
+            move || Demand { ingested: shard.ingested(), merges_lag: shard.merges_lag.load(Ordering::Relaxed) };
+        Throttle::new(self.throttle_budget.clone(), demand)
+    }
+
+    /// Notes the runs that a flush finds. More than their places means that merges lag behind flushes.
+    pub fn note_depth(&self, depth: usize) {
+        self.merges_lag.store(depth > self.config.compaction.run_places, Ordering::Relaxed);
     }
 
     /// A layer's name that was never used before.

@@ -36,6 +36,7 @@ pub async fn run(directory: &Path, manifest: Manifest) {
         layer_target_bytes: settings.layer_target_bytes,
         next_name: &next_name,
         stopped: &|| false,
+        throttle: None,
     };
     let middle = manifest.layers[manifest.layers.len() / 2].end_lsn;
     let mut half = manifest.clone();

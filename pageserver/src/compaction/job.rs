@@ -11,7 +11,7 @@ use storage::layer::{
 use storage::object::ObjectStore;
 use storage::{BranchId, Lsn, PageNo, ShardId};
 
-use super::{Job, JobKind};
+use super::{Job, JobKind, Throttle};
 use crate::replay::{Replay, ReplayError};
 
 /// What a job needs besides its layers.
@@ -30,6 +30,8 @@ pub struct JobContext<'a> {
     pub next_name: &'a (dyn Fn() -> LayerName + Send + Sync),
     /// Asked between pages: give up?
     pub stopped: &'a (dyn Fn() -> bool + Send + Sync),
+    /// `None`: the job runs at full speed.
+    pub throttle: Option<&'a Throttle>,
 }
 
 /// Why a job made nothing.
@@ -67,6 +69,14 @@ impl JobContext<'_> {
     /// An error if the work is to be given up.
     pub(crate) fn check_stopped(&self) -> Result<(), JobError> {
         if (self.stopped)() { Err(JobError::Stopped) } else { Ok(()) }
+    }
+
+    /// The same between two pages of a rewrite, after the throttle's pause.
+    async fn between_pages(&self) -> Result<(), JobError> {
+        if let Some(throttle) = self.throttle {
+            throttle.pace().await;
+        }
+        self.check_stopped()
     }
 }
 
@@ -281,7 +291,7 @@ async fn merge_runs(context: &JobContext<'_>, job: &Job) -> Result<Vec<LayerDesc
     let mut last = None;
     while let Some((page, entries)) = merged.piece() {
         if last.replace(page) != Some(page) {
-            context.check_stopped()?;
+            context.between_pages().await?;
         }
         writer.push_entries(page, entries).await?;
         if !merged.try_advance()? {
@@ -350,7 +360,7 @@ async fn make_images(context: &JobContext<'_>, job: &Job) -> Result<Vec<LayerDes
     let mut writer = context.writer(LayerKind::Image, job.level, lsns, job.pages.clone(), context.layer_target_bytes);
     let mut pages = MadePages::new(context.reader, context.branch, job).await?;
     while let Some((page, lsn, bytes)) = pages.next().await? {
-        context.check_stopped()?;
+        context.between_pages().await?;
         writer.push(page, lsn, &bytes).await?;
     }
     Ok(writer.finish().await?)

@@ -25,6 +25,7 @@ mod job;
 mod loads;
 mod plan;
 mod sample;
+mod throttle;
 mod tiling;
 
 #[cfg(test)]
@@ -38,6 +39,8 @@ pub use plan::{
 };
 pub use sample::compare_samples;
 pub use storage::layer::LayerId;
+pub use throttle::Throttle;
+pub(crate) use throttle::{Demand, ThrottleBudget};
 pub use tiling::{Tile, Tiling};
 
 /// When layers are rewritten, and how much history is kept.

@@ -135,6 +135,7 @@ impl Worker {
                     layer_target_bytes: assignment.layer_target_bytes,
                     next_name: &next_name,
                     stopped: &stopped,
+                    throttle: None,
                 };
                 run_job(&context, &assignment.job).await
             }

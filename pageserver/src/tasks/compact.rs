@@ -9,7 +9,9 @@ use storage::manifest::Manifest;
 use super::after_failure;
 use super::garbage::{discard, drop_due_history};
 use super::local_copies::copy_new;
-use crate::compaction::{Job, JobError, JobKind, apart, compare_samples, plan_images, plan_merge, run_job, tile_loads};
+use crate::compaction::{
+    Job, JobContext, JobError, JobKind, apart, compare_samples, plan_images, plan_merge, run_job, tile_loads,
+};
 use crate::compactors::{Assignment, Handed, check};
 use crate::metrics as names;
 use crate::shard::{LayersInUse, Shard, layer_bytes};
@@ -89,7 +91,7 @@ async fn compact_once(shard: &Arc<Shard>, job: &Job) -> Result<(), JobError> {
         JobKind::Image => "image",
     };
     metrics::counter!(names::WRITTEN_BYTES, "work" => work).increment(layer_bytes(&layers));
-    copy_new(shard, &layers).await;
+    copy_new(shard, &layers, Some(&shard.throttle())).await;
     let replaced = job.replaced();
     let change = |manifest: &mut Manifest| {
         let named = manifest.layers.iter().filter(|layer| replaced.contains(&layer.id())).count();
@@ -111,7 +113,8 @@ async fn rewrite(shard: &Arc<Shard>, job: &Job) -> Result<Vec<LayerDescriptor>, 
     let (owned, rewrite) = (shard.clone(), job.clone());
     let work = move || async move {
         let (next_name, stopped) = (|| owned.next_name(), || owned.stopping() || owned.is_lost());
-        run_job(&owned.job_context((&owned.reader, &owned.store), &next_name, &stopped), &rewrite).await
+        let context = owned.job_context((&owned.reader, &owned.store), &next_name, &stopped);
+        run_job(&JobContext { throttle: Some(&owned.throttle()), ..context }, &rewrite).await
     };
     let outcome = apart(work).await;
     ended("server", if outcome.is_ok() { "done" } else { "failed" });

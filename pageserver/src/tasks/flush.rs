@@ -103,7 +103,9 @@ pub(crate) async fn flush(shard: Arc<Shard>, log: Arc<dyn LogClient>) {
         if shard.is_lost() {
             return;
         }
-        if !shard.stopping() && depth(&shard.manifest().await) >= shard.config.compaction.max_depth {
+        let depth = depth(&shard.manifest().await);
+        shard.note_depth(depth);
+        if !shard.stopping() && depth >= shard.config.compaction.max_depth {
             // Until a compaction makes room.
             tokio::select! {
                 _ = changes.changed() => {}
@@ -126,7 +128,7 @@ pub(crate) async fn flush(shard: Arc<Shard>, log: Arc<dyn LogClient>) {
         let (durable_lsn, marks) = (oldest.end_lsn(), oldest.marks());
         // Not to be held while the manifest cannot be written.
         drop(oldest);
-        copy_new(&shard, &layers).await;
+        copy_new(&shard, &layers, None).await;
         let change = |manifest: &mut Manifest| {
             manifest.layers.extend(layers);
             manifest.durable_lsn = durable_lsn;

@@ -11,18 +11,30 @@ use storage::layer::{LayerDescriptor, LayerKind};
 use storage::object::ObjectError;
 
 use super::after_failure;
+use crate::compaction::Throttle;
 use crate::shard::Shard;
 
 /// Layers whose indexes are loaded ahead of the first read, newest first.
 const PRELOADED_INDEXES: usize = 512;
 /// Indexes that are loaded at a time.
 const INDEXES_AT_ONCE: usize = 32;
+/// Bytes that a throttled rewrite copies between two pauses.
+const THROTTLED_PART_BYTES: u64 = 2 << 20;
 
 /// Copies layers that are about to be named. What fails or finds no room costs only that the store is asked later.
-pub(super) async fn copy_new(shard: &Shard, layers: &[LayerDescriptor]) {
+pub(super) async fn copy_new(shard: &Shard, layers: &[LayerDescriptor], throttle: Option<&Throttle>) {
     for layer in layers {
-        if !matches!(shard.reader.keep(layer).await, Ok(true)) {
-            return;
+        let mut copied = 0;
+        while copied < layer.size_bytes {
+            // The first part is small in any case: a new throttle does not know the log's rate yet.
+            let is_slow = throttle.is_some_and(|throttle| copied == 0 || throttle.is_active());
+            copied = if is_slow { copied + THROTTLED_PART_BYTES } else { layer.size_bytes };
+            if !matches!(shard.reader.keep_prefix(layer, copied).await, Ok(true)) {
+                return;
+            }
+            if let Some(throttle) = throttle {
+                throttle.pace().await;
+            }
         }
     }
 }

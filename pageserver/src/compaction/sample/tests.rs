@@ -87,6 +87,7 @@ impl Workshop {
             layer_target_bytes: 8 << 10,
             next_name: &next_name,
             stopped: &|| false,
+            throttle: None,
         };
         run_job(&context, job).await.expect("done")
     }
