@@ -243,6 +243,14 @@ class Cluster:
         server.wait()
         return server
 
+    def wait_until_warm(self):
+        """Waits until the computes have warmed their caches up and the page server is idle, ten minutes at most."""
+        for _ in range(300):
+            before = sum(cpu_seconds(process.pid, False) for process in self.running.values())
+            time.sleep(2)
+            if sum(cpu_seconds(process.pid, False) for process in self.running.values()) - before < 0.3:
+                return
+
     def find(self, role):
         """The compute that has a role now."""
         for name, (_, admin) in self.computes.items():
