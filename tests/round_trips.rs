@@ -27,7 +27,7 @@ const SCHEMA: &str = "
     ANALYZE;";
 
 /// Statements, what psql prints for them, and the pages that they must fetch at least: without batches, as many round trips.
-const CASES: [(&str, &str, u64); 19] = [
+const CASES: [(&str, &str, u64); 20] = [
     ("SELECT sum(total) FROM orders WHERE shop = 1", "1000", 900),
     ("SELECT sum(total) FROM orders WHERE id = ANY (ARRAY(SELECT i * 19 FROM generate_series(1::bigint, 1000) i))", "1000", 900),
     ("SELECT sum(p.total) FROM orders o JOIN orders p ON p.id = o.parent WHERE o.id BETWEEN 5000 AND 5999", "1000", 500),
@@ -75,6 +75,12 @@ const CASES: [(&str, &str, u64); 19] = [
          ON CONFLICT (token) DO UPDATE SET total = 5",
         "INSERT 0 1000",
         900,
+    ),
+    (
+        "INSERT INTO orders SELECT i, 21, md5('')::uuid, 1, 1, 'x' FROM generate_series(20001, 20100) i
+         ON CONFLICT (id) DO UPDATE SET token = md5(orders.token::text)::uuid",
+        "INSERT 0 100",
+        60,
     ),
     (
         "INSERT INTO lines SELECT i, (i * 20)::bigint + (random() * 0)::int, repeat('l', 600) FROM generate_series(1, 1000) i",

@@ -27,6 +27,7 @@ struct NewRows<'a> {
     update: Option<&'a [(usize, Expr)]>,
     insert: Option<&'a [Expr]>,
     arbiters: Vec<UniqueKey>,
+    on_conflict: Option<&'a [(usize, Expr)]>,
     exclusions: Option<Arc<[Exclusion]>>,
 }
 
@@ -71,7 +72,8 @@ impl Compiler {
         let updating = command.conflict.as_ref().filter(|conflict| conflict.update.is_some());
         let arbiters = updating.map(|conflict| conflict.arbiters.clone()).unwrap_or_default();
         let exclusions = command.conflict.as_ref().map(|conflict| Arc::clone(&conflict.exclusions));
-        let rows = NewRows { update: None, insert: Some(&insert.values), arbiters, exclusions };
+        let on_conflict = insert.on_conflict.as_ref().and_then(|action| Some(&action.update.as_ref()?.assignments[..]));
+        let rows = NewRows { update: None, insert: Some(&insert.values), arbiters, on_conflict, exclusions };
         self.modify((command, rows), &insert.target, &insert.input, insert.returning.as_deref(), main)
     }
 
@@ -131,22 +133,28 @@ impl Compiler {
             let assigned = rows.update.into_iter().flatten().map(|(_, value)| value);
             code = self.look_ahead_for_values(code, input, assigned.chain(rows.insert.into_iter().flatten()))?;
         }
-        let assigned = |column| rows.update.is_some_and(|list| list.iter().any(|(assigned, _)| *assigned == column));
-        let reads_keys = || rows.insert.is_some() || rows.update.is_some() && writer.update_reads_keys(assigned);
+        let sets_key =
+            |list: &[(usize, Expr)]| writer.update_reads_keys(|column| list.iter().any(|(set, _)| *set == column));
+        let reads_keys = || rows.insert.is_some() || rows.update.is_some_and(sets_key);
         let forecast = match is_pure && !is_single(input) && !target.table.is_view() && reads_keys() {
-            true => Some(self.forecast(rows)?),
+            true => {
+                Some(self.forecast(NewRows { on_conflict: rows.on_conflict.filter(|list| sets_key(list)), ..rows })?)
+            }
             false => None,
         };
         Ok(Arc::new(ModifyCode { command, writer, input: code, forecast, returning, returned_locator, main }))
     }
 
     fn forecast(&mut self, rows: NewRows<'_>) -> Result<WriteForecast> {
-        let update = rows.update.map(|list| self.early_values(list.iter().map(|(column, value)| (*column, value))));
+        let mut assigned =
+            |list: &[(usize, Expr)]| self.early_values(list.iter().map(|(column, value)| (*column, value)));
+        let (update, on_conflict) = (rows.update.map(&mut assigned), rows.on_conflict.map(&mut assigned));
         let insert = rows.insert.map(|values| self.early_values(values.iter().enumerate()));
         Ok(WriteForecast {
             update: update.transpose()?,
             insert: insert.transpose()?,
             arbiters: rows.arbiters,
+            on_conflict: on_conflict.transpose()?,
             exclusions: rows.exclusions,
         })
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::RowWriter;
 use crate::catalog::stored::Definition;
 use crate::error::Result;
+use crate::executor::read_ahead::RowLoader;
 use crate::executor::{CompiledExpr, Context};
 use crate::store::{KeyBatch, KeyRange};
 use crate::table::{Entry, Exclusion, RunContext, UniqueKey};
@@ -20,8 +21,17 @@ pub(crate) struct WriteForecast {
     pub(crate) insert: Option<EarlyValues>,
     /// The unique keys of ON CONFLICT DO UPDATE, whose rows are read too.
     pub(crate) arbiters: Vec<UniqueKey>,
+    /// Its assignments, over the existing row and the proposed one, if they may change a key.
+    pub(crate) on_conflict: Option<EarlyValues>,
     /// The exclusion constraints of ON CONFLICT DO NOTHING, which are searched before each row is written.
     pub(crate) exclusions: Option<Arc<[Exclusion]>>,
+}
+
+/// Computes some columns of a new row from an input row. A value that is unknown or fails is NULL.
+fn assign_early(values: &EarlyValues, input: &[Datum], new: &mut [Datum], cx: &Context) {
+    for (column, code) in values {
+        new[*column] = code.as_ref().and_then(|code| code.eval(input, cx).ok()).unwrap_or(Datum::Null);
+    }
 }
 
 impl RowWriter {
@@ -49,9 +59,7 @@ impl RowWriter {
             new.clear();
             new.extend_from_slice(old.unwrap_or_default());
             new.resize(width, Datum::Null);
-            for (column, code) in values {
-                new[*column] = code.as_ref().and_then(|code| code.eval(input, cx).ok()).unwrap_or(Datum::Null);
-            }
+            assign_early(values, input, &mut new, cx);
             let added = match self.members().filter(|_| old.is_none()) {
                 // A row with an unknown partition key must not lock a partition that the statement does not write.
                 Some(_) if self.has_unknown_partition(values) => break,
@@ -63,7 +71,7 @@ impl RowWriter {
             if added.is_err() {
                 break;
             }
-            if !exclusions.is_empty() {
+            if !exclusions.is_empty() || !forecast.arbiters.is_empty() {
                 proposed.push(new.clone());
             }
         }
@@ -79,18 +87,56 @@ impl RowWriter {
         for exclusion in exclusions {
             exclusion.load_proposed(&context, &proposed, cx.exec().store.batch_pages())?;
         }
-        let is_arbiter = |tree| {
-            let mut indexes = forecast.arbiters.iter().filter(|key| **key != UniqueKey::Primary);
-            indexes.any(|key| self.access.unique_tree(*key) == tree)
-        };
-        let mut rows = KeyBatch::default();
-        for (tree, key) in keys.iter().filter(|(tree, _)| is_arbiter(*tree)) {
-            cx.statement().peek(tree, &KeyRange::point(key), &mut |_, row_key| {
-                rows.push(self.access.tree(), row_key);
-                false
-            })?;
+        if forecast.arbiters.is_empty() || self.members().is_some() {
+            return Ok(());
         }
-        cx.statement().load(&rows)
+        self.load_conflicts(forecast, &proposed, cx)
+    }
+
+    /// Loads the rows that ON CONFLICT DO UPDATE will find for the proposed ones, and the keys that their updates will claim.
+    fn load_conflicts(&self, forecast: &WriteForecast, proposed: &[Row], cx: &Context) -> Result<()> {
+        let (statement, tree, codec) = (cx.statement(), self.access.tree(), self.access.codec());
+        let peek = |tree, key: &[u8]| {
+            let mut found = None;
+            let mut keep = |_: &[u8], value: &[u8]| found.replace(value.to_vec()).is_some();
+            statement.peek(tree, &KeyRange::point(key), &mut keep).map(|()| found)
+        };
+        let (mut rows, mut conflicting) = (KeyBatch::default(), Vec::new());
+        for row in proposed {
+            for arbiter in &forecast.arbiters {
+                let Ok(Some(key)) = self.unique_key_of(*arbiter, row, cx) else { continue };
+                let row_key = match arbiter {
+                    UniqueKey::Primary => Some(key),
+                    UniqueKey::Index(_) => peek(self.access.unique_tree(*arbiter), &key)?,
+                };
+                if let Some(row_key) = row_key {
+                    rows.push(tree, &row_key);
+                    conflicting.push(row);
+                }
+            }
+        }
+        let table = self.access.table();
+        let long_columns: Vec<usize> = (0..table.columns.len()).filter(|_| table.long_values.is_some()).collect();
+        let batch_pages = cx.exec().store.batch_pages();
+        RowLoader { statement, access: &self.access, long_columns: &long_columns, batch_pages }.load_rows(&rows)?;
+        let Some(values) = &forecast.on_conflict else { return Ok(()) };
+        let mut keys = KeyBatch::default();
+        for ((_, row_key), proposed) in rows.iter().zip(conflicting) {
+            let Some(stored) = peek(tree, row_key)? else { continue };
+            let mut old = Row::new();
+            // This transaction may have replaced the long values of the committed row.
+            let is_inline = codec.long_values(&stored).is_ok_and(|values| values.is_empty());
+            if !is_inline || codec.decode_all(&stored, statement, &mut old).is_err() {
+                continue;
+            }
+            // The locator is not known yet.
+            let (both, mut new) = ([&old[..], proposed, &[Datum::Null]].concat(), old.clone());
+            assign_early(values, &both, &mut new, cx);
+            if self.add_keys(Some(&old), &new, &mut keys, cx).is_err() {
+                break;
+            }
+        }
+        statement.load(&keys)
     }
 
     fn has_unknown_partition(&self, values: &EarlyValues) -> bool {
