@@ -5,7 +5,7 @@
 //! Neither keeps pages in memory, nor reports a damaged one: the read that needs the page does both.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use base::page_reads::Tier;
 use futures::StreamExt;
@@ -25,10 +25,45 @@ const MAX_BATCH_PAGES: usize = 1024;
 const BATCH_SHARE: usize = 8;
 /// Pages of one request. All requests of a load leave at once, so the page server builds some while others are checked here.
 const REQUEST_PAGES: usize = 64;
+/// The part of the cache (1/n) that all loads together may replace. Fetched pages are spared from eviction for about that long.
+const LOADS_SHARE: usize = 4;
+/// Smaller loads do not count as concurrent ones, and concurrency makes no batch smaller than this.
+const LEAST_BATCH_PAGES: usize = 16;
+
+/// An estimate of the number of statements that read in batches at the same time.
+#[derive(Default)]
+pub(super) struct Loads {
+    running: AtomicUsize,
+    /// The highest number of late. It falls by one with each load, because a statement does not load all the time.
+    recent: AtomicUsize,
+}
+
+/// A load that counts as running until this is dropped.
+pub(super) struct RunningLoad<'a>(&'a Loads);
+
+impl Loads {
+    pub(super) fn begin(&self) -> RunningLoad<'_> {
+        let running = self.running.fetch_add(1, Ordering::Relaxed) + 1;
+        self.recent.store(running.max(self.recent.load(Ordering::Relaxed).saturating_sub(1)), Ordering::Relaxed);
+        RunningLoad(self)
+    }
+}
+
+impl Drop for RunningLoad<'_> {
+    fn drop(&mut self) {
+        self.0.running.fetch_sub(1, Ordering::Relaxed);
+    }
+}
 
 impl PageCache {
-    /// The number of pages that one load may fetch.
+    /// The number of pages that the next load should fetch. Concurrent statements get less, or they would evict each other's batches.
     pub(crate) fn batch_pages(&self) -> usize {
+        let loads = self.loads.recent.load(Ordering::Relaxed).max(1);
+        (self.capacity_pages() as usize / (LOADS_SHARE * loads)).max(LEAST_BATCH_PAGES).min(self.most_batch_pages())
+    }
+
+    /// The same for a statement that is alone.
+    fn most_batch_pages(&self) -> usize {
         (self.capacity_pages() as usize / BATCH_SHARE).clamp(1, MAX_BATCH_PAGES)
     }
 
@@ -45,9 +80,10 @@ impl PageCache {
     /// Loads the versions of pages that hold `at`. Must not be called under an epoch guard.
     pub(crate) fn load_batch(self: &Arc<Self>, pages: &[PageNo], at: Lsn) -> Result<(), CacheError> {
         let mut missing = self.spare_cached(pages, at);
+        let _running = (missing.len() >= LEAST_BATCH_PAGES).then(|| self.loads.begin());
         // Neighbours share a shard, and blocks of its layers.
         missing.sort_unstable();
-        for (number, part) in missing.chunks(self.batch_pages()).enumerate() {
+        for (number, part) in missing.chunks(self.most_batch_pages()).enumerate() {
             if number > 0 && pages.len() <= self.capacity_pages() as usize / 2 {
                 self.spare_cached(pages, at);
             }

@@ -86,6 +86,7 @@ pub(crate) struct PageCache {
     turnover: AtomicU64,
     /// Frames that are unlinked, and will be free when the epoch has passed.
     retiring: Arc<AtomicU32>,
+    loads: batch::Loads,
     /// Wakes the eviction thread.
     eviction: Mutex<Option<std::thread::Thread>>,
     /// Wakes the disk cache's writer.
@@ -161,6 +162,7 @@ impl PageCache {
             hand: AtomicU32::new(0),
             turnover: AtomicU64::new(0),
             retiring: Arc::default(),
+            loads: batch::Loads::default(),
             eviction: Mutex::new(None),
             disk_writer: Mutex::new(None),
             configured_bytes: config.memory_bytes,

@@ -163,6 +163,18 @@ fn the_cached_pages_of_a_batch_are_not_evicted_first() {
 }
 
 #[test]
+fn concurrent_loads_share_a_quarter_of_the_cache() {
+    let runtime = runtime();
+    let cache = cache(&runtime, 1024);
+    let alone = cache.batch_pages();
+    let running: Vec<_> = (0..8).map(|_| cache.loads.begin()).collect();
+    assert_eq!(cache.batch_pages(), alone / 4);
+    drop(running);
+    (0..8).for_each(|_| drop(cache.loads.begin()));
+    assert_eq!(cache.batch_pages(), alone);
+}
+
+#[test]
 fn a_reader_that_delays_the_reuse_of_frames_does_not_empty_the_cache() {
     let runtime = runtime();
     let cache = cache(&runtime, 1024);
