@@ -160,6 +160,14 @@ fn path(name: &str) -> String {
     format!("branches/{}", percent_encoded(name))
 }
 
+/// The state that a branch begins with: its LSN, and the time of that commit.
+fn reached(branch: &Value) -> String {
+    match branch["commitTime"].as_str() {
+        Some(time) => format!("{} (committed at {time})", text(branch, "lsn")),
+        None => text(branch, "lsn").to_string(),
+    }
+}
+
 fn lease_path(branch: &str, name: &str) -> String {
     format!("{}/leases/{}", path(branch), percent_encoded(name))
 }
@@ -179,7 +187,7 @@ pub async fn run(arguments: BranchArguments) -> Result<(), String> {
                 "branch {name} is number {}, from {} at {}",
                 made["number"],
                 text(&made, "parent"),
-                text(&made, "lsn")
+                reached(&made)
             );
             match made["connectionString"].as_str() {
                 Some(uri) => println!("{uri}"),
@@ -203,7 +211,7 @@ pub async fn run(arguments: BranchArguments) -> Result<(), String> {
             let saved = short_name(&done["saved"]);
             eprintln!(
                 "branch {name} is restored to {}; its former state is the branch {saved}",
-                text(&done["branch"], "lsn")
+                reached(&done["branch"])
             );
             eprintln!("to undo this: alluvium ctl branch restore {name} --from {saved}");
         }

@@ -391,7 +391,7 @@ async fn summarize(image: &Image, log: &LogSource, ahead: &BTreeMap<BranchId, Ls
         let record = snapshot.branches.get(&branch).expect("the tails are those of the directory's branches");
         let begin = begin_of(record).0;
         let own = image.manifests.iter().filter(|manifest| manifest.branch == branch);
-        let mut last_commit_us = own.filter_map(|manifest| Some(manifest.marks.last()?.commit_time_us)).max();
+        let mut last_commit_us = own.max_by_key(|manifest| manifest.durable_lsn).and_then(last_commit_us);
         let (mut reader, mut decoder) = (log.read(branch, from, end), BatchDecoder::new(from.advance(begin)));
         while let Some(chunks) = reader.next().await? {
             for chunk in chunks {
@@ -411,6 +411,12 @@ async fn summarize(image: &Image, log: &LogSource, ahead: &BTreeMap<BranchId, Ls
         summary.branches.push(BranchSummary { branch, name, end_lsn, last_commit_us, discarded_bytes });
     }
     Ok(summary)
+}
+
+/// The time of a manifest's last commit; `None` also if the recovery point lies within a time layer.
+fn last_commit_us(manifest: &storage::manifest::Manifest) -> Option<u64> {
+    let stored = || manifest.time_layers().last()?.last_commit();
+    manifest.recent_commits.last().copied().or_else(stored).map(|commit| commit.time_us)
 }
 
 /// Branches in the store that were made after the image.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use logstore::client::{MetadataClient, SwapOutcome};
+use pageserver::cluster::agent::MAIN_NAME;
 use pageserver::config::WallClock;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -100,8 +101,14 @@ impl Monitor {
             tokio::try_join!(computes.instances(), storage.load(), storage.processes(), storage.damage(), self.state())
         };
         match in_time(loaded).await {
-            Ok(((instances, mut unassigned), (_, servers), reports, damage, (state, _))) => {
+            Ok(((instances, mut unassigned), (branches, servers), reports, damage, (state, _))) => {
                 health.problems.extend(damage);
+                // Only branches with an instance are asked, so that idle ones cause no requests.
+                let is_served =
+                    |name: &str| name == MAIN_NAME || instances.iter().any(|found| found.branch_name == name);
+                for branch in branches.iter().filter(|branch| !branch.deleting && is_served(&branch.name)) {
+                    health.problems.extend(self.storage.clock_problem(branch).await);
+                }
                 unassigned.retain(|node| !self.is_one_process || node.node.state != NodeState::Idle);
                 health.add_computes(&instances, &unassigned);
                 if !self.is_one_process {

@@ -100,7 +100,7 @@ impl Storage {
         }
         let (found, now_us) = (self.directory.load().await?, self.now_us());
         let record = live(&found, branch)?;
-        let lsn = self.branches.locate(&found, record, point, now_us).await?;
+        let lsn = self.branches.locate(&found, record, point, now_us).await?.lsn;
         let time_us = match point {
             BranchPoint::Now => Some(now_us),
             BranchPoint::Time(time_us) => Some(time_us),

@@ -10,7 +10,9 @@ use pageserver::cluster::agent::{DEAD_AFTER, MAIN_NAME};
 use pageserver::cluster::branches::{Branches, NewBranch};
 use pageserver::cluster::directory::{Directory, DirectoryError, Snapshot};
 use pageserver::cluster::record::BranchRecord;
+use pageserver::cluster::times::CLOCKS_DIFFER_US;
 use parking_lot::Mutex;
+use storage::commit::Moment;
 use storage::{BranchId, Lsn};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -50,6 +52,8 @@ pub struct BranchStatus {
     pub parent: Option<(String, Lsn)>,
     /// Wall clock when it was made, in microseconds since 1970 UTC; 0 of the first one.
     pub created_us: u64,
+    /// The time of the last commit that it inherits, in microseconds since 1970 UTC; none if it was made of the present state.
+    pub commit_us: Option<u64>,
     /// It is being deleted.
     pub deleting: bool,
     /// Wall clock at which it is deleted, in microseconds since 1970 UTC; none: never.
@@ -114,6 +118,7 @@ fn shown(found: &Snapshot, expiries: &BTreeMap<BranchId, u64>, record: &BranchRe
         name: record.name.clone(),
         parent: record.parent.map(|(parent, at)| (name_of(parent), at)),
         created_us: record.created_us,
+        commit_us: record.commit_us,
         deleting: record.deleting,
         expires_us: expiries.get(&record.branch).copied(),
         retention: record.retention,
@@ -203,13 +208,28 @@ impl Storage {
 
     /// The beginning of a branch's window of restore, in microseconds since 1970 UTC; none while page servers do not tell it.
     pub async fn earliest_time_us(&self, branch: &BranchStatus) -> Option<u64> {
-        timeout(WINDOW_WITHIN, self.pages.lsn_at(BranchId(branch.number), 0)).await.ok()?.ok()?.earliest_us
+        let (pages, branch) = (&self.pages, BranchId(branch.number));
+        let oldest = async { pages.commit_at(branch, Moment::Lsn(pages.status(branch).await?.horizon_lsn)).await };
+        let found = timeout(WINDOW_WITHIN, oldest).await.ok()?.ok()?;
+        found.at.or(found.next).map(|commit| commit.time_us)
+    }
+
+    /// A problem if a branch has commits that are dated ahead of the clock. Page servers that do not answer are another one.
+    pub async fn clock_problem(&self, branch: &BranchStatus) -> Option<Problem> {
+        let last = self.pages.commit_at(BranchId(branch.number), Moment::Lsn(Lsn::MAX));
+        let ahead_us = timeout(WINDOW_WITHIN, last).await.ok()?.ok()?.latest_us.saturating_sub(self.now_us());
+        let (name, minutes) = (&branch.name, ahead_us / 60_000_000);
+        let message = format!(
+            "branch {name} has commits dated {minutes} min ahead of the clock: correct the clocks of the primary and of this \
+             machine; until that time has passed, restore by LSN or restore point, since times after those commits are refused"
+        );
+        (ahead_us > CLOCKS_DIFFER_US).then(|| Problem::new(Severity::Warning, "clock.ahead", name, message))
     }
 
     /// The LSN of the last commit of a branch at or before a time, in microseconds since 1970 UTC.
     pub async fn lsn_at(&self, branch: &str, time_us: u64) -> Result<Lsn, Refusal> {
         let found = self.directory.load().await?;
-        Ok(self.branches.locate(&found, live(&found, branch)?, BranchPoint::Time(time_us), self.now_us()).await?)
+        Ok(self.branches.locate(&found, live(&found, branch)?, BranchPoint::Time(time_us), self.now_us()).await?.lsn)
     }
 
     /// Makes a branch, and waits some seconds at most until page servers serve it. Nothing is copied.

@@ -8,6 +8,7 @@ import { action, ask, badge, card, field, fill, h, refill, select, table } from 
 const LIFETIMES = [["", "Never"], ["3600s", "After an hour"], ["86400s", "After a day"], ["604800s", "After a week"]];
 const path = name => `branches/${encodeURIComponent(name)}`;
 const readyNames = known => known.branches.filter(branch => branch.state === "READY").map(shortName);
+const reached = ({ lsn, commitTime }) => (commitTime ? `${lsn}, committed at ${dateTime(commitTime)}` : lsn);
 const nameInput = () => h("input", { name: "name", required: true, autocomplete: "off", spellcheck: false });
 
 /** The branches in the order of their tree, each with its depth. */
@@ -63,7 +64,10 @@ function create(known, from, chosen) {
 
 function restore(known, name, chosen) {
   const point = pointChoice(known, () => name, { isRestore: true, chosen });
-  const run = async () => `Restored. The former state is the branch ${shortName((await post(`${path(name)}:restore`, point.value())).saved)}`;
+  const run = async () => {
+    const { branch, saved } = await post(`${path(name)}:restore`, point.value());
+    return `Restored to ${reached(branch)}. The former state is the branch ${shortName(saved)}`;
+  };
   const text = `All sessions of ${name} are ended, and its data goes back to that point. Its address stays. Its present state is kept as another branch.`;
   ask({ title: `Restore ${name}?`, text, fields: [point.element], confirm: "Restore", danger: true, typeToConfirm: name, run });
 }
@@ -95,7 +99,7 @@ export function branches() {
     ["Branch", branch => h("div.tree", { style: { paddingLeft: `${Math.min(8, Math.max(0, branch.depth - 1)) * 18}px` } },
       branch.depth > 0 && h("i"), h("a", { href: link("overview", { branch: shortName(branch) }) }, shortName(branch)),
       shortName(branch) === "main" && badge("plain", "default"), branch.state !== "READY" && badge("warn", word(branch.state)))],
-    ["Created", branch => h("time", dateTime(branch.createTime))],
+    ["Created", branch => [h("div", h("time", dateTime(branch.createTime))), branch.lsn && h("small", `from ${reached(branch)}`)]],
     ["Window of restore", restoreWindow],
     ["Expires", branch => h("time", dateTime(branch.expireTime) || "never")],
     [">", branch => {

@@ -10,10 +10,11 @@ use std::hash::{BuildHasherDefault, Hasher};
 
 use bytes::{Bytes, BytesMut};
 use parking_lot::RwLock;
-use storage::manifest::TimeMark;
+use storage::commit::{Commit, Moment};
 use storage::{Lsn, PageNo};
 
 use self::group::{GROUP_PAGES, PageGroup, Position};
+use crate::commit_times::{Probe, probe_commits};
 use crate::decode::PageBatch;
 
 pub use self::scan::BufferScan;
@@ -22,9 +23,6 @@ pub use self::scan::BufferScan;
 pub const MOST_BUFFER_BYTES: usize = 1 << 30;
 /// What a group of pages takes besides its records.
 const GROUP_BYTES: usize = size_of::<PageGroup>() + 32;
-/// Of the commits of so long a time the last one's is noted: a mark tells where the log stood, also when nothing was
-/// committed for long after it.
-const MARK_DISTANCE_US: u64 = 500_000;
 
 /// One page's record: the end of its batch, and its bytes.
 pub type BufferedRecord = (Lsn, Bytes);
@@ -33,14 +31,11 @@ pub type BufferedRecord = (Lsn, Bytes);
 struct Contents {
     /// By page number / [`GROUP_PAGES`].
     groups: HashMap<u64, Box<PageGroup>, BuildHasherDefault<NumberHasher>>,
-    /// Memory held by groups, roughly.
+    /// Memory held by groups and commits, roughly.
     bytes: usize,
     end_lsn: Lsn,
-    marks: Vec<TimeMark>,
-    /// Commit time of the first batch that the last mark stands for.
-    marked_from_us: u64,
-    /// The latest commit time so far, in this buffer or before.
-    latest_us: u64,
+    /// Every batch, also those without a record for this shard.
+    commits: Vec<Commit>,
 }
 
 /// The group of a page, and which of its pages it is.
@@ -52,7 +47,8 @@ impl Contents {
     fn insert(&mut self, start_lsn: Lsn, batch: PageBatch<'_>) {
         let PageBatch { end_lsn, commit_time_us, records } = batch;
         assert!(end_lsn > self.end_lsn, "batch ending at {end_lsn} after {}", self.end_lsn);
-        self.mark(TimeMark { lsn: end_lsn, commit_time_us });
+        self.commits.push(Commit { lsn: end_lsn, time_us: commit_time_us });
+        self.bytes += size_of::<Commit>();
         let distance = end_lsn.since(start_lsn);
         for &(page, bytes) in records {
             let (group, page) = split(page);
@@ -64,21 +60,6 @@ impl Contents {
         }
         self.end_lsn = end_lsn;
     }
-
-    /// Times never go back here: a later commit has a later time, whatever its clock says. So each time has one place in
-    /// the log, and no branch of a time holds what clocks say was made after it.
-    fn mark(&mut self, mark: TimeMark) {
-        self.latest_us = self.latest_us.max(mark.commit_time_us);
-        let mark = TimeMark { commit_time_us: self.latest_us, ..mark };
-        let within = mark.commit_time_us < self.marked_from_us.saturating_add(MARK_DISTANCE_US);
-        match self.marks.last_mut() {
-            Some(last) if within => *last = mark,
-            _ => {
-                self.marks.push(mark);
-                self.marked_from_us = mark.commit_time_us;
-            }
-        }
-    }
 }
 
 /// All records with `start < LSN ≤ end`. Filled by one ingester while many read; once frozen it no longer changes.
@@ -89,9 +70,9 @@ pub struct RecordBuffer {
 }
 
 impl RecordBuffer {
-    /// Empty, for records above `start_lsn`, up to which the latest commit time was `latest_us`.
-    pub fn new(start_lsn: Lsn, latest_us: u64) -> RecordBuffer {
-        let contents = Contents { end_lsn: start_lsn, latest_us, ..Contents::default() };
+    /// Empty, for records above `start_lsn`.
+    pub fn new(start_lsn: Lsn) -> RecordBuffer {
+        let contents = Contents { end_lsn: start_lsn, ..Contents::default() };
         RecordBuffer { start_lsn, contents: RwLock::new(contents) }
     }
 
@@ -122,14 +103,15 @@ impl RecordBuffer {
         contents.end_lsn = contents.end_lsn.max(end_lsn);
     }
 
-    /// When points of the log were committed, oldest first.
-    pub fn marks(&self) -> Vec<TimeMark> {
-        self.contents.read().marks.clone()
+    /// Its commits, in the order of the log.
+    pub fn commits(&self) -> Vec<Commit> {
+        self.contents.read().commits.clone()
     }
 
-    /// The latest commit time so far.
-    pub fn latest_us(&self) -> u64 {
-        self.contents.read().latest_us
+    /// Searches its commits above an LSN for a moment.
+    pub(crate) fn probe(&self, above: Lsn, moment: Moment) -> Vec<Probe> {
+        let commits = &self.contents.read().commits;
+        probe_commits(&commits[commits.partition_point(|commit| commit.lsn <= above)..], moment).collect()
     }
 
     /// A page's records with `above < LSN ≤ up_to`, oldest first. They share one allocation of their own.

@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use storage::commit::{Commit, Moment};
 use storage::{BranchId, Lsn, PageNo, ShardId};
 
 use crate::scrub::ScrubReport;
@@ -132,30 +133,27 @@ impl PageServerStatus {
     }
 }
 
-/// What page servers know of the commits up to a time. A server has read the log from its begin to some place, without a gap,
-/// and commit times never go back: a server that knows a commit made after the time knows all that were made before it.
+/// What a shard knows of the commits around a moment. It has read the log up to some place, without a gap.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CommitAt {
-    /// The last known commit made at or before the time, to within about half a second; `None`: history does not reach back so
-    /// far.
-    pub lsn: Option<Lsn>,
-    /// A commit made after the time is known too.
-    pub knows_later: bool,
+    /// The commit before `next`, or the last of all; `None`: history does not reach back so far.
+    pub at: Option<Commit>,
+    /// The first commit in the log that lies after the moment.
+    pub next: Option<Commit>,
+    /// Other commits contradict the time of one of the two: a clock was set back.
+    pub is_doubtful: bool,
+    /// The latest commit time that is kept, in microseconds since 1970 UTC.
+    pub latest_us: u64,
     /// How far the log had been read.
     pub read_lsn: Lsn,
-    /// Without `lsn`: the earliest commit time that is known, in microseconds since 1970 UTC.
-    pub earliest_us: Option<u64>,
 }
 
 impl CommitAt {
-    /// What two know together.
-    #[must_use]
-    pub fn with(self, other: CommitAt) -> CommitAt {
-        CommitAt {
-            lsn: self.lsn.max(other.lsn),
-            knows_later: self.knows_later || other.knows_later,
-            read_lsn: self.read_lsn.max(other.read_lsn),
-            earliest_us: self.earliest_us.max(other.earliest_us),
+    /// Of two answers, that of the shard which has read further. Every shard has all commit times, so a failure of one is no loss.
+    pub fn better(one: Result<CommitAt, PageError>, other: Result<CommitAt, PageError>) -> Result<CommitAt, PageError> {
+        match (one, other) {
+            (Ok(one), Ok(other)) => Ok(if other.read_lsn > one.read_lsn { other } else { one }),
+            (one, other) => one.or(other),
         }
     }
 }
@@ -173,10 +171,9 @@ pub trait PageClient: Send + Sync {
     async fn scrub(&self, branch: BranchId, shard: ShardId, _pace: u64) -> Result<ScrubReport, PageError> {
         Err(PageError::NotServed { branch, shard })
     }
-    /// What is known of a time (microseconds since 1970 UTC). [`crate::cluster::branches::find_time`] waits until that is
-    /// enough.
-    async fn lsn_at(&self, branch: BranchId, time_us: u64) -> Result<CommitAt, PageError> {
-        let reason = format!("the commit of branch {branch} at {time_us} µs is not known here");
+    /// The commits around a moment. [`crate::cluster::times::find_commit`] waits until the log has been read far enough.
+    async fn commit_at(&self, branch: BranchId, moment: Moment) -> Result<CommitAt, PageError> {
+        let reason = format!("the commit of branch {branch} at {moment:?} is not known here");
         Err(PageError::Unavailable { reason })
     }
 }

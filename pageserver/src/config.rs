@@ -45,6 +45,8 @@ pub struct PageServerConfig {
     pub buffer_log_bytes: u64,
     /// Or until the buffer stops growing, if it covers at least so much log for each shard.
     pub burst_bytes: u64,
+    /// Commit times that the manifest holds itself; more become a time layer.
+    pub recent_commits: usize,
     /// Limit of the cache of materialised pages.
     pub page_cache_bytes: u64,
     /// Limit of the cache of layer blocks.
@@ -92,6 +94,7 @@ impl PageServerConfig {
             buffer_age: Duration::from_secs(60),
             buffer_log_bytes: 256 << 20,
             burst_bytes: 4 << 20,
+            recent_commits: 1024,
             page_cache_bytes: share(4),
             block_cache_bytes: share(4),
             wait_timeout: Duration::from_secs(30),

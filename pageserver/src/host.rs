@@ -8,6 +8,7 @@ use futures::future::{join_all, try_join_all};
 use logstore::branch_offset::ShiftedLog;
 use logstore::client::{LogClient, LogError};
 use parking_lot::RwLock;
+use storage::commit::Moment;
 use storage::layer::shard_prefix;
 use storage::layout::ShardLayout;
 use storage::manifest::{Manifest, manifest_key};
@@ -380,12 +381,17 @@ impl PageClient for PageHost {
         }
     }
 
-    /// What any of the shards that are served here knows.
-    async fn lsn_at(&self, branch: BranchId, time_us: u64) -> Result<CommitAt, PageError> {
-        let mut known = CommitAt::default();
-        for served in self.of_branch(branch) {
-            known = known.with(served.client.lsn_at(branch, time_us).await?);
+    /// From the shard that has read furthest, of those that are served here and can answer.
+    async fn commit_at(&self, branch: BranchId, moment: Moment) -> Result<CommitAt, PageError> {
+        let mut shards = self.of_branch(branch);
+        shards.sort_by_key(|served| std::cmp::Reverse(served.server.ingested()));
+        let mut found = Ok(CommitAt::default());
+        for served in shards {
+            found = served.client.commit_at(branch, moment).await;
+            if found.is_ok() {
+                break;
+            }
         }
-        Ok(known)
+        found
     }
 }

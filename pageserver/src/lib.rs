@@ -33,6 +33,7 @@ pub mod server;
 pub mod stream_filter;
 
 mod buffer;
+mod commit_times;
 mod decode;
 mod layer_map;
 mod page_cache;

@@ -360,6 +360,7 @@ impl Making {
     fn take(&mut self, layer: &LayerDescriptor, entries: Vec<LayerEntry>) {
         match layer.kind {
             LayerKind::Image => self.base = entries.into_iter().next_back().map(|entry| (layer.branch, entry.bytes)),
+            LayerKind::Times => unreachable!("the layer map has no time layers"),
             LayerKind::Delta => {
                 let from = self.from;
                 let newer = entries.into_iter().filter(|entry| from.is_none_or(|from| entry.lsn > from));

@@ -129,12 +129,12 @@ async fn check_layer(shard: &Shard, layer: &LayerDescriptor) -> Result<(), Layer
         let Some((page, lsn, bytes)) = scan.head() else { break };
         entries += 1;
         let in_order = last.is_none_or(|last| match layer.kind {
-            LayerKind::Delta => last <= (page, lsn),
+            LayerKind::Delta | LayerKind::Times => last <= (page, lsn),
             LayerKind::Image => last < (page, Lsn::ZERO),
         });
         last = Some((page, lsn));
         let in_range = layer.covers(page) && lsn <= layer.end_lsn;
-        if !in_order || !in_range || (layer.kind == LayerKind::Delta && lsn <= layer.start_lsn) {
+        if !in_order || !in_range || (layer.kind != LayerKind::Image && lsn <= layer.start_lsn) {
             return Err(damaged(format!("page {page} at {lsn} is out of place")));
         }
         match layer.kind {
@@ -144,6 +144,7 @@ async fn check_layer(shard: &Shard, layer: &LayerDescriptor) -> Result<(), Layer
                     return Err(damaged(format!("page {page} has LSN {}, its entry {lsn}", image.lsn())));
                 }
             }
+            LayerKind::Times => {}
             LayerKind::Delta => {
                 let record = Record::decode_exact(bytes).map_err(|error| damaged(error.to_string()))?;
                 if record.page != page {

@@ -6,6 +6,7 @@ use async_trait::async_trait;
 use futures::future::BoxFuture;
 use logstore::client::LogClient;
 use parking_lot::Mutex;
+use storage::commit::Moment;
 use storage::layer::DiskCache;
 use storage::manifest::Manifest;
 use storage::object::ObjectStore;
@@ -73,6 +74,7 @@ impl PageServer {
             let mut others = vec![
                 tokio::spawn(tasks::flush(shard.clone(), log.clone())),
                 tokio::spawn(tasks::spill(shard.clone())),
+                tokio::spawn(tasks::merge_times(shard.clone())),
                 tokio::spawn(tasks::copy_all(shard.clone())),
                 tokio::spawn(tasks::delete_garbage(shard.clone())),
                 tokio::spawn(tasks::scrub_again_and_again(shard.clone())),
@@ -235,20 +237,10 @@ impl PageClient for LocalPageClient {
         self.shard.get_pages(requests).await
     }
 
-    async fn lsn_at(&self, branch: BranchId, time_us: u64) -> Result<CommitAt, PageError> {
+    async fn commit_at(&self, branch: BranchId, moment: Moment) -> Result<CommitAt, PageError> {
         self.check_branch(branch)?;
-        // In this order: the marks stand for all that was read by then, and a buffer that is flushed meanwhile is in one of the
-        // two, or in both.
-        let read_lsn = self.shard.ingested();
-        let mut marks = self.shard.view().marks();
-        if marks.first().is_none_or(|first| first.commit_time_us > time_us) {
-            // Not before it is needed: while the object store is away, this waits.
-            marks.splice(..0, self.shard.manifest().await.marks);
-        }
-        let lsn = marks.iter().rfind(|mark| mark.commit_time_us <= time_us).map(|mark| mark.lsn);
-        let knows_later = marks.iter().any(|mark| mark.commit_time_us > time_us);
-        let earliest_us = marks.first().filter(|_| lsn.is_none()).map(|mark| mark.commit_time_us);
-        Ok(CommitAt { lsn, knows_later, read_lsn, earliest_us })
+        let found = self.shard.commit_at(moment).await;
+        found.map_err(|error| PageError::Unavailable { reason: format!("commit times cannot be read: {error}") })
     }
 
     async fn status(&self, branch: BranchId) -> Result<PageServerStatus, PageError> {

@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
-use storage::manifest::{Manifest, TimeMark};
+use storage::commit::Moment;
+use storage::manifest::Manifest;
 use storage::{Lsn, PageNo};
 
 use crate::buffer::{BufferedRecord, RecordBuffer};
+use crate::commit_times::{Probe, StoredTimes};
 use crate::layer_map::LayerMap;
 use crate::spill::SpilledBuffer;
 
@@ -19,14 +21,23 @@ pub struct ShardVersion {
     /// Older than these, oldest first.
     spilled: Vec<Arc<SpilledBuffer>>,
     layers: Arc<LayerMap>,
+    /// The commit times up to the layers' durable LSN.
+    times: Arc<StoredTimes>,
+    /// See [`Manifest::dropped_time_us`].
+    dropped_time_us: u64,
 }
 
 impl ShardVersion {
     /// Of a shard just attached.
     pub fn new(manifest: &Manifest) -> ShardVersion {
-        let latest_us = manifest.marks.iter().map(|mark| mark.commit_time_us).max().unwrap_or(0);
-        let open = Arc::new(RecordBuffer::new(manifest.durable_lsn, latest_us));
-        ShardVersion { open, frozen: Vec::new(), spilled: Vec::new(), layers: Arc::new(LayerMap::new(manifest)) }
+        ShardVersion {
+            open: Arc::new(RecordBuffer::new(manifest.durable_lsn)),
+            frozen: Vec::new(),
+            spilled: Vec::new(),
+            layers: Arc::new(LayerMap::new(manifest)),
+            times: Arc::new(StoredTimes::of(manifest)),
+            dropped_time_us: manifest.dropped_time_us,
+        }
     }
 
     /// The buffer being filled.
@@ -59,7 +70,7 @@ impl ShardVersion {
     pub fn frozen_open(&self) -> ShardVersion {
         let mut frozen = self.frozen.clone();
         frozen.push(self.open.clone());
-        let open = RecordBuffer::new(self.open.end_lsn(), self.open.latest_us());
+        let open = RecordBuffer::new(self.open.end_lsn());
         ShardVersion { open: Arc::new(open), frozen, ..self.clone() }
     }
 
@@ -85,7 +96,7 @@ impl ShardVersion {
         let first = frozen.first().unwrap_or(&self.open).start_lsn();
         let first = spilled.first().map_or(first, |buffer| buffer.start_lsn());
         assert_eq!(first, manifest.durable_lsn, "buffers continue where the layers end");
-        ShardVersion { open: self.open.clone(), frozen, spilled, layers: Arc::new(LayerMap::new(manifest)) }
+        ShardVersion { open: self.open.clone(), frozen, spilled, ..ShardVersion::new(manifest) }
     }
 
     /// The same for a secondary, whose buffers do not end where the owner's layers do.
@@ -95,13 +106,23 @@ impl ShardVersion {
         frozen.retain(|buffer| buffer.end_lsn() > durable_lsn);
         let first = frozen.first().unwrap_or(&self.open).start_lsn();
         assert!(first <= durable_lsn && durable_lsn <= self.open.end_lsn(), "the buffers do not cover {durable_lsn}");
-        ShardVersion { frozen, layers: Arc::new(LayerMap::new(manifest)), ..self.clone() }
+        ShardVersion { open: self.open.clone(), frozen, spilled: self.spilled.clone(), ..ShardVersion::new(manifest) }
     }
 
-    /// When points of the log in the buffers were committed, oldest first.
-    pub fn marks(&self) -> Vec<TimeMark> {
-        let spilled = self.spilled.iter().flat_map(|buffer| buffer.marks()).copied();
-        spilled.chain(self.frozen.iter().chain([&self.open]).flat_map(|buffer| buffer.marks())).collect()
+    /// The commit times that the manifest has.
+    pub(crate) fn times(&self) -> &StoredTimes {
+        &self.times
+    }
+
+    /// See [`Manifest::dropped_time_us`].
+    pub fn dropped_time_us(&self) -> u64 {
+        self.dropped_time_us
+    }
+
+    /// Searches the commits of the buffers in memory for a moment.
+    pub(crate) fn probe_buffers(&self, moment: Moment) -> Vec<Probe> {
+        let buffers = self.frozen.iter().chain([&self.open]);
+        buffers.flat_map(|buffer| buffer.probe(self.layers.durable_lsn(), moment)).collect()
     }
 
     /// A page's records in the buffers in memory with `above < LSN ≤ up_to`, oldest first.

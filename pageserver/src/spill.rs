@@ -11,10 +11,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use storage::Lsn;
 use storage::layer::{LayerCache, LayerDescriptor, LayerError, LayerReader};
-use storage::manifest::TimeMark;
 use storage::object::{ObjectError, ObjectStore, Scratch};
 
 use crate::buffer::RecordBuffer;
+use crate::commit_times::StoredTimes;
 use crate::compaction::JobError;
 use crate::config::PageServerConfig;
 
@@ -87,11 +87,21 @@ impl Spill {
         self.scratch.remove(&layer.key());
     }
 
+    /// Removes layers of a buffer that could not be written in full.
+    pub fn remove(&self, layers: &[LayerDescriptor]) {
+        layers.iter().for_each(|layer| self.scratch.remove(&layer.key()));
+    }
+
     /// A buffer that has been written here as these layers.
-    pub fn spilled(&self, buffer: &RecordBuffer, layers: Vec<LayerDescriptor>, mut room: Room) -> SpilledBuffer {
-        room.shrink(layers.iter().map(|layer| layer.size_bytes).sum());
-        let (start_lsn, end_lsn, marks) = (buffer.start_lsn(), buffer.end_lsn(), buffer.marks());
-        SpilledBuffer { start_lsn, end_lsn, marks, layers, room, scratch: self.scratch.clone() }
+    pub fn spilled(
+        &self,
+        buffer: &RecordBuffer,
+        (layers, times): (Vec<LayerDescriptor>, StoredTimes),
+        mut room: Room,
+    ) -> SpilledBuffer {
+        room.shrink(layers.iter().chain(&times.layers).map(|layer| layer.size_bytes).sum());
+        let (start_lsn, end_lsn) = (buffer.start_lsn(), buffer.end_lsn());
+        SpilledBuffer { start_lsn, end_lsn, times, layers, room, scratch: self.scratch.clone() }
     }
 }
 
@@ -100,7 +110,7 @@ impl Spill {
 pub(crate) struct SpilledBuffer {
     start_lsn: Lsn,
     end_lsn: Lsn,
-    marks: Vec<TimeMark>,
+    times: StoredTimes,
     layers: Vec<LayerDescriptor>,
     room: Room,
     scratch: Scratch,
@@ -117,9 +127,9 @@ impl SpilledBuffer {
         self.end_lsn
     }
 
-    /// When points of the log in it were committed, oldest first.
-    pub fn marks(&self) -> &[TimeMark] {
-        &self.marks
+    /// Its commit times.
+    pub fn times(&self) -> &StoredTimes {
+        &self.times
     }
 
     /// One run; none if it holds no record.
@@ -140,7 +150,7 @@ impl SpilledBuffer {
 
 impl Drop for SpilledBuffer {
     fn drop(&mut self) {
-        self.layers.iter().for_each(|layer| self.scratch.remove(&layer.key()));
+        self.layers.iter().chain(&self.times.layers).for_each(|layer| self.scratch.remove(&layer.key()));
     }
 }
 

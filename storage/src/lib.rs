@@ -11,6 +11,7 @@ pub mod batch;
 pub mod blocking;
 pub mod btree;
 pub mod bulk;
+pub mod commit;
 pub mod ids;
 pub mod key;
 pub mod layer;

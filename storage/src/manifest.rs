@@ -1,23 +1,22 @@
 //! The manifest: the one object that says which layers a shard has. Changed by compare-and-swap only.
 //!
-//! Format, version 3, all numbers little-endian:
+//! Format, version 4, all numbers little-endian:
 //!
 //! ```text
 //! magic "ALMF" (4) · version (1) · zero (3) · body length (4) · crc32 of version, length and body (4)
 //! body:  branch (8) · shard (8) · generation (8) · writer id (16) · change number (8) · durable LSN (8) · horizon (8) ·
-//!        shards (4) · stripe pages (4) · layers (4) · garbage (4) · marks (4) · layer* · garbage name* · mark*
+//!        latest dropped commit time (8) · shards (4) · stripe pages (4) · layers (4) · garbage (4) · commits (4) ·
+//!        layer* · garbage name* · commit*
 //! layer: generation (8) · sequence (8) · kind (1) · level (1) · first page (8) · last page (8) · start LSN (8) ·
 //!        end LSN (8) · size (8) · entries (8) · branch (8) · visible LSN (8) · shard (8)
 //! name:  generation (8) · sequence (8)
-//! mark:  LSN (8) · commit time in microseconds since 1970 UTC (8)
+//! commit: LSN (8) · time in microseconds since 1970 UTC (8)
 //! ```
-//!
-//! In version 2, layers end with their visible LSN: all are of the manifest's shard. Version 1 has neither shards, stripe pages
-//! nor marks (there was one shard), and its layers end with their entries.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use uuid::Uuid;
 
+use crate::commit::Commit;
 use crate::layer::{LayerDescriptor, LayerKind, LayerName};
 use crate::layout::ShardLayout;
 use crate::{BranchId, Generation, Lsn, PageNo, ShardId};
@@ -27,31 +26,14 @@ mod tests;
 
 const MAGIC: [u8; 4] = *b"ALMF";
 /// Version written.
-pub const VERSION: u8 = 3;
+pub const VERSION: u8 = 4;
 const HEAD_BYTES: usize = 16;
-const FIXED_BODY_BYTES: usize = 84;
+const FIXED_BODY_BYTES: usize = 92;
 const LAYER_BYTES: usize = 90;
-/// The same in version 2.
-const SECOND_LAYER_BYTES: usize = 82;
-const MARK_BYTES: usize = 16;
-/// The same in version 1.
-const OLD_FIXED_BODY_BYTES: usize = 72;
-const OLD_LAYER_BYTES: usize = 66;
+const COMMIT_BYTES: usize = 16;
 const NAME_BYTES: usize = 16;
 /// Longest manifest that is read: about a million layers.
 pub const MAX_BYTES: usize = 64 << 20;
-
-/// Marks kept; beyond, every other of the older half goes.
-pub const MAX_MARKS: usize = 4096;
-
-/// When a point of the log was committed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TimeMark {
-    /// End of a batch, or where a branch begins.
-    pub lsn: Lsn,
-    /// The wall clock at its commit, in microseconds since 1970 UTC.
-    pub commit_time_us: u64,
-}
 
 /// A shard's state. What it names is durable; what it does not name does not exist.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,8 +58,11 @@ pub struct Manifest {
     pub layers: Vec<LayerDescriptor>,
     /// Of this branch, no longer live, perhaps not yet deleted.
     pub garbage: Vec<LayerName>,
-    /// Which LSN was reached when, oldest first, from the horizon on. Sparse: for finding the LSN of a time.
-    pub marks: Vec<TimeMark>,
+    /// The commits after those of the time layers, in the order of the log: too few for a layer of their own.
+    pub recent_commits: Vec<Commit>,
+    /// The latest time of the commits that were dropped with their history, in microseconds since 1970 UTC. A commit that is kept
+    /// and has an earlier time was made under a clock that went back.
+    pub dropped_time_us: u64,
 }
 
 /// The bytes are not a manifest that this program can use.
@@ -89,6 +74,12 @@ pub enum ManifestError {
     /// Use a newer program.
     #[error("manifest has format version {version}; this program knows {VERSION}")]
     Version { version: u8 },
+    /// Tell the operator: there is no upgrade in place.
+    #[error(
+        "the store was written by an earlier release (manifest format {version}; this program reads {VERSION}): dump the \
+         database with that release and pg_dump, and restore it into an empty store"
+    )]
+    Outdated { version: u8 },
 }
 
 /// Object key of a shard's manifest.
@@ -118,7 +109,8 @@ impl Manifest {
             horizon: Lsn::ZERO,
             layers: Vec::new(),
             garbage: Vec::new(),
-            marks: Vec::new(),
+            recent_commits: Vec::new(),
+            dropped_time_us: 0,
         }
     }
 
@@ -129,35 +121,27 @@ impl Manifest {
             return None;
         }
         let seen = |layer: &&LayerDescriptor| match layer.kind {
-            LayerKind::Delta => layer.start_lsn < branch_lsn,
+            LayerKind::Delta | LayerKind::Times => layer.start_lsn < branch_lsn,
             LayerKind::Image => layer.visible_lsn <= branch_lsn,
         };
         let inherit = |layer: &LayerDescriptor| LayerDescriptor {
             visible_lsn: layer.visible_lsn.min(branch_lsn),
             ..layer.clone()
         };
-        let (mut marks, later): (Vec<TimeMark>, Vec<TimeMark>) =
-            self.marks.iter().partition(|mark| mark.lsn <= branch_lsn);
-        // A mark stands for the commits before it too, up to half a second of them: those that are inherited are known by its
-        // time, which is not before theirs. Without, they would not be found by any time until the branch has commits of its own.
-        if let Some(next) = later.first()
-            && marks.last().is_none_or(|last| last.lsn < branch_lsn)
-        {
-            marks.push(TimeMark { lsn: branch_lsn, ..*next });
-        }
         Some(Manifest {
             durable_lsn: self.durable_lsn.min(branch_lsn),
             horizon: self.horizon,
             layers: self.layers.iter().filter(seen).map(inherit).collect(),
-            marks,
+            recent_commits: self.recent_commits.iter().copied().filter(|commit| commit.lsn <= branch_lsn).collect(),
+            dropped_time_us: self.dropped_time_us,
             ..Manifest::empty(branch, self.shard, self.layout)
         })
     }
 
     /// This shard as it was at `lsn`: later records are hidden, as they are from a branch. `None` if history that old is no longer kept.
     pub fn rewound(&self, lsn: Lsn) -> Option<Manifest> {
-        let Manifest { durable_lsn, layers, marks, .. } = self.branched(self.branch, lsn)?;
-        Some(Manifest { durable_lsn, layers, marks, ..self.clone() })
+        let Manifest { durable_lsn, layers, recent_commits, .. } = self.branched(self.branch, lsn)?;
+        Some(Manifest { durable_lsn, layers, recent_commits, ..self.clone() })
     }
 
     /// The first manifest of a shard that comes from this one by a split: the same layers, of which it uses its own pages'.
@@ -168,26 +152,17 @@ impl Manifest {
             durable_lsn: self.durable_lsn,
             horizon: self.horizon,
             layers: self.layers.clone(),
-            marks: self.marks.clone(),
+            recent_commits: self.recent_commits.clone(),
+            dropped_time_us: self.dropped_time_us,
             ..Manifest::empty(self.branch, shard, layout)
         }
     }
 
-    /// Notes when points of the log were committed, oldest first.
-    pub fn add_marks(&mut self, marks: impl IntoIterator<Item = TimeMark>) {
-        self.marks.extend(marks);
-        while self.marks.len() > MAX_MARKS {
-            let (mut number, thinned) = (0, self.marks.len() / 2);
-            self.marks.retain(|_| {
-                number += 1;
-                number > thinned || number % 2 == 1
-            });
-        }
-    }
-
-    /// The last point of the log known to have been committed at or before a time.
-    pub fn lsn_at(&self, time_us: u64) -> Option<Lsn> {
-        self.marks.iter().rev().find(|mark| mark.commit_time_us <= time_us).map(|mark| mark.lsn)
+    /// The time layers, in the order of the log.
+    pub fn time_layers(&self) -> Vec<LayerDescriptor> {
+        let mut layers: Vec<_> = self.layers.iter().filter(|layer| layer.kind == LayerKind::Times).cloned().collect();
+        layers.sort_by_key(|layer| layer.start_lsn);
+        layers
     }
 
     /// The next manifest of the same owner, to be changed and then swapped in.
@@ -209,8 +184,8 @@ impl Manifest {
 
     /// As it is stored.
     pub fn encode(&self) -> Bytes {
-        let lists = self.layers.len() * LAYER_BYTES + self.garbage.len() * NAME_BYTES + self.marks.len() * MARK_BYTES;
-        let length = FIXED_BODY_BYTES + lists;
+        let lists = self.layers.len() * LAYER_BYTES + self.garbage.len() * NAME_BYTES;
+        let length = FIXED_BODY_BYTES + lists + self.recent_commits.len() * COMMIT_BYTES;
         let mut body = BytesMut::with_capacity(length);
         body.put_u64_le(self.branch.0);
         body.put_u64_le(self.shard.0);
@@ -219,20 +194,21 @@ impl Manifest {
         body.put_u64_le(self.change);
         body.put_u64_le(self.durable_lsn.0);
         body.put_u64_le(self.horizon.0);
+        body.put_u64_le(self.dropped_time_us);
         body.put_u32_le(self.layout.shards());
         body.put_u32_le(self.layout.stripe_pages());
         body.put_u32_le(u32::try_from(self.layers.len()).expect("compaction bounds the layers"));
         body.put_u32_le(u32::try_from(self.garbage.len()).expect("compaction bounds the garbage"));
-        body.put_u32_le(u32::try_from(self.marks.len()).expect("add_marks bounds the marks"));
+        body.put_u32_le(u32::try_from(self.recent_commits.len()).expect("flushes bound the commits"));
         for layer in &self.layers {
             put_layer(&mut body, layer);
         }
         for name in &self.garbage {
             put_name(&mut body, *name);
         }
-        for mark in &self.marks {
-            body.put_u64_le(mark.lsn.0);
-            body.put_u64_le(mark.commit_time_us);
+        for commit in &self.recent_commits {
+            body.put_u64_le(commit.lsn.0);
+            body.put_u64_le(commit.time_us);
         }
         assert_eq!(body.len(), length, "the manifest's length is known beforehand");
         assert!(HEAD_BYTES + length <= MAX_BYTES, "a manifest of {length} bytes could not be read back");
@@ -249,27 +225,28 @@ impl Manifest {
     /// Checks and reads what [`Manifest::encode`] gave.
     pub fn decode(bytes: &[u8]) -> Result<Manifest, ManifestError> {
         let damaged = |reason: String| ManifestError::Damaged(reason);
-        if bytes.len() < HEAD_BYTES + OLD_FIXED_BODY_BYTES || bytes.len() > MAX_BYTES || bytes[..4] != MAGIC {
+        if bytes.len() < HEAD_BYTES || bytes.len() > MAX_BYTES || bytes[..4] != MAGIC {
             return Err(damaged(format!("{} bytes that are not a manifest", bytes.len())));
         }
         let version = bytes[4];
-        let (fixed_bytes, layer_bytes) = match version {
-            1 => (OLD_FIXED_BODY_BYTES, OLD_LAYER_BYTES),
-            2 => (FIXED_BODY_BYTES, SECOND_LAYER_BYTES),
-            VERSION => (FIXED_BODY_BYTES, LAYER_BYTES),
-            _ => return Err(ManifestError::Version { version }),
-        };
         if bytes[5..8] != [0; 3] {
             return Err(damaged("reserved bytes are not zero".to_owned()));
         }
         let (mut head, mut body) = bytes.split_at(HEAD_BYTES);
         head.advance(8);
         let (length, crc) = (head.get_u32_le(), head.get_u32_le());
-        if length as usize != body.len() || body.len() < fixed_bytes {
+        if length as usize != body.len() {
             return Err(damaged(format!("{} bytes of body, not {length}", body.len())));
         }
         if crc_of(version, body) != crc {
             return Err(damaged("it fails its checksum".to_owned()));
+        }
+        // After the checksum: a flipped bit in the version is damage.
+        match version {
+            ..VERSION => return Err(ManifestError::Outdated { version }),
+            VERSION if body.len() >= FIXED_BODY_BYTES => {}
+            VERSION => return Err(damaged(format!("{length} bytes of body are too few"))),
+            _ => return Err(ManifestError::Version { version }),
         }
         let (branch, shard) = (BranchId(body.get_u64_le()), ShardId(body.get_u64_le()));
         let generation = Generation(body.get_u64_le());
@@ -277,26 +254,25 @@ impl Manifest {
         body.copy_to_slice(&mut writer);
         let change = body.get_u64_le();
         let (durable_lsn, horizon) = (Lsn(body.get_u64_le()), Lsn(body.get_u64_le()));
-        let layout = if version == 1 {
-            ShardLayout::SINGLE
-        } else {
-            let (shards, stripe_pages) = (body.get_u32_le(), body.get_u32_le());
-            let refused = || damaged(format!("{shards} shards, {stripe_pages} pages in a stripe"));
-            ShardLayout::new(shards, stripe_pages).ok_or_else(refused)?
-        };
-        let (layers, garbage) = (body.get_u32_le() as usize, body.get_u32_le() as usize);
-        let marks = if version == 1 { 0 } else { body.get_u32_le() as usize };
-        if layers * layer_bytes + garbage * NAME_BYTES + marks * MARK_BYTES != body.len() {
-            return Err(damaged(format!("{layers} layers, {garbage} names, {marks} marks in {} bytes", body.len())));
+        let dropped_time_us = body.get_u64_le();
+        let (shards, stripe_pages) = (body.get_u32_le(), body.get_u32_le());
+        let refused = || damaged(format!("{shards} shards, {stripe_pages} pages in a stripe"));
+        let layout = ShardLayout::new(shards, stripe_pages).ok_or_else(refused)?;
+        let [layers, garbage, commits] = [(); 3].map(|()| body.get_u32_le() as usize);
+        if layers * LAYER_BYTES + garbage * NAME_BYTES + commits * COMMIT_BYTES != body.len() {
+            return Err(damaged(format!(
+                "{layers} layers, {garbage} names, {commits} commits in {} bytes",
+                body.len()
+            )));
         }
-        let layers = (0..layers).map(|_| get_layer(&mut body, (branch, shard), version)).collect::<Result<_, _>>();
+        let layers = (0..layers).map(|_| get_layer(&mut body)).collect::<Result<_, _>>();
         let layers = layers.map_err(damaged)?;
         let garbage = (0..garbage).map(|_| get_name(&mut body)).collect();
-        let mark = |_| TimeMark { lsn: Lsn(body.get_u64_le()), commit_time_us: body.get_u64_le() };
-        let marks = (0..marks).map(mark).collect();
+        let commit = |_| Commit { lsn: Lsn(body.get_u64_le()), time_us: body.get_u64_le() };
+        let recent_commits = (0..commits).map(commit).collect();
         let writer = Uuid::from_bytes(writer);
         let owned = Manifest { generation, writer, change, ..Manifest::empty(branch, shard, layout) };
-        Ok(Manifest { durable_lsn, horizon, layers, garbage, marks, ..owned })
+        Ok(Manifest { durable_lsn, horizon, layers, garbage, recent_commits, dropped_time_us, ..owned })
     }
 }
 
@@ -317,9 +293,7 @@ pub fn decode_layers(bytes: &[u8]) -> Result<Vec<LayerDescriptor>, ManifestError
     if !body.len().is_multiple_of(LAYER_BYTES) {
         return Err(ManifestError::Damaged(format!("{} bytes of layers", body.len())));
     }
-    // Layers of this version say all of themselves.
-    let own = (BranchId::default(), ShardId::default());
-    let layers = (0..body.len() / LAYER_BYTES).map(|_| get_layer(&mut body, own, VERSION));
+    let layers = (0..body.len() / LAYER_BYTES).map(|_| get_layer(&mut body));
     layers.collect::<Result<_, _>>().map_err(ManifestError::Damaged)
 }
 
@@ -328,6 +302,7 @@ fn put_layer(body: &mut BytesMut, layer: &LayerDescriptor) {
     body.put_u8(match layer.kind {
         LayerKind::Delta => 1,
         LayerKind::Image => 2,
+        LayerKind::Times => 3,
     });
     body.put_u8(layer.level);
     body.put_u64_le(layer.first_page.0);
@@ -350,21 +325,20 @@ fn get_name(body: &mut &[u8]) -> LayerName {
     LayerName { generation: Generation(body.get_u64_le()), sequence: body.get_u64_le() }
 }
 
-/// From version 2 on it names the branch and the LSN up to which it may be read, from version 3 on the shard.
-fn get_layer(body: &mut &[u8], own: (BranchId, ShardId), version: u8) -> Result<LayerDescriptor, String> {
+fn get_layer(body: &mut &[u8]) -> Result<LayerDescriptor, String> {
     let name = get_name(body);
     let kind = match body.get_u8() {
         1 => LayerKind::Delta,
         2 => LayerKind::Image,
+        3 => LayerKind::Times,
         other => return Err(format!("layer {name} is of unknown kind {other}")),
     };
     let level = body.get_u8();
     let (first_page, last_page) = (PageNo(body.get_u64_le()), PageNo(body.get_u64_le()));
     let (start_lsn, end_lsn) = (Lsn(body.get_u64_le()), Lsn(body.get_u64_le()));
     let (size_bytes, entries) = (body.get_u64_le(), body.get_u64_le());
-    let (branch, visible_lsn) =
-        if version > 1 { (BranchId(body.get_u64_le()), Lsn(body.get_u64_le())) } else { (own.0, end_lsn) };
-    let shard = if version > 2 { ShardId(body.get_u64_le()) } else { own.1 };
+    let (branch, visible_lsn) = (BranchId(body.get_u64_le()), Lsn(body.get_u64_le()));
+    let shard = ShardId(body.get_u64_le());
     if first_page > last_page || start_lsn > visible_lsn || visible_lsn > end_lsn {
         return Err(format!("layer {name} spans {first_page}..={last_page}, {start_lsn}..{visible_lsn} of {end_lsn}"));
     }

@@ -7,13 +7,14 @@
 
 use bytes::Bytes;
 use storage::batch::{BatchDecoder, BatchEncoder, BatchError, MIN_PART_BYTES};
+use storage::commit::Commit;
 use storage::layer::format::LayerIdentity;
 use storage::layer::{
     DiskCache, LayerCache, LayerDescriptor, LayerEntry, LayerError, LayerKind, LayerName, LayerReader, RunSettings,
     RunWriter, layer_key, shard_prefix,
 };
 use storage::layout::ShardLayout;
-use storage::manifest::{Manifest, ManifestError, TimeMark};
+use storage::manifest::{Manifest, ManifestError};
 use storage::object::{ObjectStore, RetryPolicy};
 use storage::page::{EntryBytes, OverflowRef, Page, PageDamage};
 use storage::pending_frees::PendingFree;
@@ -226,6 +227,9 @@ fn layer(kind: LayerKind) -> (LayerDescriptor, Vec<LayerEntry>) {
         LayerKind::Delta => [(4, 200), (4, 300), (9, 250), (1000, 900)]
             .map(|(page, lsn)| LayerEntry { page: PageNo(page), lsn: Lsn(lsn), bytes: record(PageNo(page)) })
             .to_vec(),
+        LayerKind::Times => [(4, 101), (4, 300), (9, 350), (1000, 900)]
+            .map(|(time, lsn)| LayerEntry { page: PageNo(time), lsn: Lsn(lsn), bytes: Bytes::new() })
+            .to_vec(),
         LayerKind::Image => [4, 9]
             .map(|number| {
                 let mut content = page(&[RedoOp::Format { level: 0, flags: 0, tree: TREE, prefix: b"p" }]);
@@ -236,7 +240,7 @@ fn layer(kind: LayerKind) -> (LayerDescriptor, Vec<LayerEntry>) {
             .to_vec(),
     };
     let (first, last) = match kind {
-        LayerKind::Delta => (PageNo(4), PageNo(1000)),
+        LayerKind::Delta | LayerKind::Times => (PageNo(4), PageNo(1000)),
         LayerKind::Image => (PageNo(0), PageNo(u64::MAX)),
     };
     let count = entries.len() as u64;
@@ -324,31 +328,31 @@ async fn layers_of_all_versions() {
 
 #[test]
 fn manifests_of_all_versions() {
-    let mut first = Manifest::empty(BRANCH, ShardId(1), ShardLayout::SINGLE).taken_over(uuid::Uuid::from_u128(42));
-    (first.durable_lsn, first.horizon) = (Lsn(900), Lsn(100));
-    first.layers = [LayerKind::Delta, LayerKind::Image].map(|kind| layer(kind).0).to_vec();
-    first.layers.iter_mut().for_each(|layer| layer.shard = first.shard);
-    first.garbage = vec![LayerName { generation: Generation(2), sequence: 5 }];
-    let mut second = Manifest { layout: ShardLayout::new(4, 256).expect("a layout"), ..first.clone() };
-    second.layers[0].branch = BranchId(3);
-    second.layers[0].visible_lsn = Lsn(800);
-    second.marks = vec![TimeMark { lsn: Lsn(300), commit_time_us: 1_700_000_000_000_000 }];
-
-    let mut third = second.clone();
-    third.layers[1].shard = ShardId(3);
-
-    // Version 1 had one shard, and neither inherited layers nor marks; version 2 no splits. They are read, and never written
-    // again.
-    let (one, two) = (stored("manifest_1"), stored("manifest_2"));
-    let bytes = golden("manifest_3", &third.encode());
-    let all = [("manifest_1", one, first), ("manifest_2", two, second), ("manifest_3", bytes.clone(), third)];
-    for (name, bytes, manifest) in all {
-        assert_eq!(Manifest::decode(&bytes), Ok(manifest), "{name}");
-        refuses_damage(name, &bytes, |bytes| Manifest::decode(bytes).is_ok());
+    let layout = ShardLayout::new(4, 256).expect("a layout");
+    let mut manifest = Manifest::empty(BRANCH, ShardId(1), layout).taken_over(uuid::Uuid::from_u128(42));
+    (manifest.durable_lsn, manifest.horizon) = (Lsn(900), Lsn(100));
+    manifest.layers = [LayerKind::Delta, LayerKind::Image, LayerKind::Times].map(|kind| layer(kind).0).to_vec();
+    (manifest.layers[0].branch, manifest.layers[0].visible_lsn) = (BranchId(3), Lsn(800));
+    manifest.layers[1].shard = ShardId(3);
+    manifest.garbage = vec![LayerName { generation: Generation(2), sequence: 5 }];
+    manifest.recent_commits = vec![Commit { lsn: Lsn(300), time_us: 1_700_000_000_000_000 }];
+    manifest.dropped_time_us = 1_600_000_000_000_000;
+    let bytes = golden("manifest_4", &manifest.encode());
+    assert_eq!(Manifest::decode(&bytes), Ok(manifest));
+    refuses_damage("manifest_4", &bytes, |bytes| Manifest::decode(bytes).is_ok());
+    // Earlier versions have no exact commit times.
+    for version in 1..=3 {
+        let refused = Manifest::decode(&stored(&format!("manifest_{version}"))).expect_err("it is outdated");
+        assert_eq!(refused, ManifestError::Outdated { version });
+        assert!(refused.to_string().contains("dump the database"), "{refused}");
     }
-    let mut newer = bytes;
-    newer[4] = 4;
-    assert_eq!(Manifest::decode(&newer), Err(ManifestError::Version { version: 4 }));
+}
+
+#[tokio::test]
+async fn time_layers() {
+    let (expected, entries) = layer(LayerKind::Times);
+    let bytes = golden("layer_times_3", &written_layer(&expected, &entries).await);
+    check_layer("layer_times_3", &bytes, expected, &entries).await;
 }
 
 #[test]

@@ -19,6 +19,9 @@ use crate::serializable::Validation;
 use crate::threads;
 use crate::transaction::{TreeWrites, Writes};
 
+/// The largest step back of the wall clock that commit times do not follow, in microseconds.
+const SMOOTHED_STEP_US: u64 = 1_000_000;
+
 /// Leaves copied ahead for one commit. Larger commits copy the rest inside: they are not what the rate of
 /// commits is made of.
 const COPY_AHEAD_LIMIT: usize = 256;
@@ -335,8 +338,11 @@ impl Sequencer {
             inner.applying = false;
             return Ok(self.positions.applied());
         }
-        // For finding a point in time in the log.
-        let commit_time_us = self.clock.now_us().max(inner.last_commit_time_us);
+        // A small step back of the clock is smoothed over. A larger one must show in the log: dating commits by the clock as it was
+        // before would give a restore to a time another state than that of the time.
+        let (now_us, last_us) = (self.clock.now_us(), inner.last_commit_time_us);
+        let commit_time_us =
+            if last_us.saturating_sub(now_us) <= SMOOTHED_STEP_US { now_us.max(last_us) } else { now_us };
         inner.last_commit_time_us = commit_time_us;
         let lsn = inner.encoder.finish(commit_time_us).end_lsn;
         // SAFETY: the caller holds the sequencer; the writer and its references are gone.

@@ -79,6 +79,9 @@ pub struct Branch {
     /// In a request, in place of `lsn`: the time at which it leaves its parent, as in RFC 3339.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub time: Option<String>,
+    /// Output. The time of the commit at `lsn`, the last one that it inherits. Absent if it was made of its parent's present state.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub commit_time: Option<String>,
     /// In a request, in place of `parent`, `lsn` and `time`: the restore point at which it begins.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restore_point: Option<String>,
@@ -113,6 +116,7 @@ impl Branch {
             number: found.number,
             parent: found.parent.as_ref().map(|(parent, _)| parent.clone()),
             lsn: found.parent.as_ref().map(|(_, lsn)| lsn.to_string()),
+            commit_time: found.commit_us.map(time),
             expire_time: found.expires_us.map(time),
             retention: found.retention.map(Retention::of),
             create_time: if found.created_us == 0 { String::new() } else { time(found.created_us) },

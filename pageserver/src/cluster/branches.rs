@@ -5,19 +5,20 @@ use std::time::Duration;
 
 use logstore::branch_offset::ShiftedLog;
 use logstore::client::LogClient;
+use storage::commit::Moment;
 use storage::layout::MAX_SHARDS;
 use storage::{BranchId, Lsn};
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use super::agent::MAIN_NAME;
-use super::commit_times::last_commit;
 use super::directory::{Directory, DirectoryError, Snapshot};
 use super::record::{BranchRecord, LeaseRecord, MAX_TEXT_BYTES, Placement};
-use crate::client::{CommitAt, PageClient, PageError};
+use super::times::{CLOCKS_DIFFER_US, Located, find_commit, state_at};
+use crate::client::{PageClient, PageError};
 use crate::compaction::Retention;
 
-/// How far the clocks of a caller and of a compute may be apart.
-const CLOCKS_DIFFER_US: u64 = 60 * 1_000_000;
+/// How long the commit time of a point that was given as an LSN is waited for. It is only shown.
+const COMMIT_TIME_WITHIN: Duration = Duration::from_secs(1);
 /// Longest lease: a day. It can be renewed.
 const MAX_LEASE_US: u64 = 24 * 60 * 60 * 1_000_000;
 
@@ -28,7 +29,7 @@ pub enum BranchPoint {
     Now,
     /// At an LSN.
     At(Lsn),
-    /// At the last known commit not after a time, in microseconds since 1970 UTC.
+    /// At the last commit at or before a time, in microseconds since 1970 UTC.
     Time(u64),
 }
 
@@ -72,35 +73,6 @@ pub fn log_of(
     }
 }
 
-/// How long page servers may take to read what the log holds when a time is looked up.
-const READ_WITHIN: Duration = Duration::from_secs(20);
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
-
-/// The last commit of a branch at or before a time; `None` when history does not reach back so far. `end` is the end of
-/// its log by now.
-///
-/// What page servers answer is right only as far as they have read the log: a commit that they have not seen may
-/// have been made before the time too. So an answer counts when it comes with the knowledge of a later commit, one made after
-/// the time, or of the log's end.
-pub async fn find_time(
-    pages: &dyn PageClient,
-    branch: BranchId,
-    time_us: u64,
-    end: Lsn,
-) -> Result<Option<Lsn>, DirectoryError> {
-    let deadline = Instant::now() + READ_WITHIN;
-    loop {
-        let CommitAt { lsn, knows_later, read_lsn, .. } = pages.lsn_at(branch, time_us).await.map_err(unanswered)?;
-        if knows_later || read_lsn >= end {
-            return Ok(lsn);
-        }
-        if Instant::now() >= deadline {
-            return refused(format!("page servers have read the log up to {read_lsn} only, and it ends at {end}"));
-        }
-        tokio::time::sleep(LOOK_AGAIN).await;
-    }
-}
-
 impl Branches {
     /// In a directory, of a log and its page servers.
     pub fn new(directory: Directory, log: Arc<dyn LogClient>, pages: Arc<dyn PageClient>) -> Branches {
@@ -123,13 +95,15 @@ impl Branches {
         let Some(parent) = snapshot.branch(wanted.parent) else {
             return refused(format!("there is no branch {:?}", wanted.parent));
         };
-        let branch_lsn = self.locate(&snapshot, parent, wanted.point, wanted.now_us).await?;
+        let Located { lsn: branch_lsn, commit_us } =
+            self.locate(&snapshot, parent, wanted.point, wanted.now_us).await?;
         let branch = self.directory.new_number(&snapshot).await?;
         // The parent's server has its layers at hand.
         let same = |placement: &Placement| Placement { moving_to: String::new(), ..placement.clone() };
         let record = BranchRecord {
             parent: Some((parent.branch, branch_lsn)),
             created_us: wanted.now_us,
+            commit_us,
             placements: parent.placements.iter().map(same).collect(),
             ..BranchRecord::new(branch, name, parent.layout)
         };
@@ -270,14 +244,14 @@ impl Branches {
         self.directory.copy_name(new.branch, &old.name).await
     }
 
-    /// The LSN of a point in a branch's history. Refused if the point lies in the future, or is no longer kept.
+    /// The state at a point in a branch's history. Refused if the point lies in the future, is no longer kept, or is a doubtful time.
     pub async fn locate(
         &self,
         snapshot: &Snapshot,
         parent: &BranchRecord,
         point: BranchPoint,
         now_us: u64,
-    ) -> Result<Lsn, DirectoryError> {
+    ) -> Result<Located, DirectoryError> {
         let log = log_of(snapshot, parent.branch, self.log.clone())?;
         let end = log.status(parent.branch).await?.durable_lsn;
         let horizon = self.pages.status(parent.branch).await.map_err(unanswered)?.horizon_lsn;
@@ -288,16 +262,8 @@ impl Branches {
                 return refused("that time is in the future".to_owned());
             }
             BranchPoint::Time(time_us) => {
-                let not_kept =
-                    || refused(format!("history of branch {} from before that time is not kept", parent.name));
-                let marked = find_time(&*self.pages, parent.branch, time_us, end).await?;
-                let Some(from) = marked.or((horizon == Lsn::ZERO).then_some(Lsn::ZERO)) else { return not_kept() };
-                let history = snapshot.branch_history(parent.branch).expect("its log was found");
-                match timeout(READ_WITHIN, last_commit(&*log, &history, (from, end), time_us)).await {
-                    Ok(Ok(Lsn::ZERO)) => return not_kept(),
-                    Ok(found) => found?,
-                    Err(_) => return refused("the log service does not send the commits around that time".to_owned()),
-                }
+                let found = find_commit(&*self.pages, parent.branch, Moment::Time(time_us), end.max(horizon)).await?;
+                return state_at(found, &parent.name, horizon, now_us);
             }
         };
         if lsn == Lsn::ZERO {
@@ -309,7 +275,12 @@ impl Branches {
         if lsn < horizon {
             return refused(format!("history of branch {} from before {horizon} is not kept", parent.name));
         }
-        Ok(lsn)
+        if point == BranchPoint::Now {
+            return Ok(Located { lsn, commit_us: None });
+        }
+        let found = timeout(COMMIT_TIME_WITHIN, find_commit(&*self.pages, parent.branch, Moment::Lsn(lsn), lsn)).await;
+        let commit = found.ok().and_then(Result::ok).and_then(|found| found.at);
+        Ok(Located { lsn, commit_us: commit.map(|commit| commit.time_us) })
     }
 
     /// Deletes a branch that no other comes from. What it has of its own is removed by the page servers.

@@ -18,7 +18,6 @@
 
 pub mod agent;
 pub mod branches;
-mod commit_times;
 pub mod descendants;
 pub mod directory;
 mod hedging;
@@ -28,6 +27,7 @@ pub mod record;
 pub mod restored;
 pub mod routes;
 pub(crate) mod store_identity;
+pub mod times;
 mod zones;
 
 #[cfg(test)]

@@ -1,11 +1,12 @@
 //! The records of servers and branches in the metadata map.
 //!
-//! Format, version 1 (branches: 2), all numbers little-endian, strings as length (2) and UTF-8:
+//! Format, version 1 (branches: 3), all numbers little-endian, strings as length (2) and UTF-8:
 //!
 //! ```text
 //! server: version (1) · 'S' · incarnation (16) · beat (8) · address · crc32 of everything before (4)
 //! branch: version (1) · 'B' · fate (1) · branch (8) · parent (8, 0: none) · branch LSN (8) · created, µs since 1970 (8) ·
-//!         shards (4) · stripe pages (4) · retention: bytes (8) · µs (8) · name · (owner · moving to)* · crc32 of everything before (4)
+//!         shards (4) · stripe pages (4) · retention: bytes (8) · µs (8) · commit time at the branch LSN, µs (8, 0: unknown) ·
+//!         name · (owner · moving to)* · crc32 of everything before (4)
 //! number: version (1) · 'N' · the next branch's number (8) · crc32 of everything before (4)
 //! lease:  version (1) · 'L' · LSN (8) · end, µs since 1970 (8) · crc32 of everything before (4)
 //! names:  version (1) · 'M' · (branch (8) · name)* · crc32 of everything before (4)
@@ -13,8 +14,8 @@
 //! horizon: version (1) · 'H' · generation (8) · LSN (8) · crc32 of everything before (4)
 //! ```
 //!
-//! A retention of all ones in both numbers is that of the page servers' options. Version 1 of a branch, which is still read,
-//! has no retention. A branch's fate is 0: in use, 1: being deleted, 2: being deleted, and what it had may be gone already.
+//! A retention of all ones in both numbers is that of the page servers' options. Earlier versions of a branch are still read:
+//! 2 has no commit time, and 1 no retention either. A branch's fate is 0: in use, 1: being deleted, 2: being deleted, and what it had may be gone already.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +29,7 @@ use crate::compaction::Retention;
 /// Version written.
 pub const VERSION: u8 = 1;
 /// Version of branches written.
-pub const BRANCH_VERSION: u8 = 2;
+pub const BRANCH_VERSION: u8 = 3;
 /// Longest name of a server or a branch, and longest address.
 pub const MAX_TEXT_BYTES: usize = 255;
 
@@ -79,6 +80,8 @@ pub struct BranchRecord {
     pub parent: Option<(BranchId, Lsn)>,
     /// Wall clock at its creation, in microseconds since 1970 UTC.
     pub created_us: u64,
+    /// The time of the last commit that it inherits, in microseconds since 1970 UTC, if that was looked up.
+    pub commit_us: Option<u64>,
     /// How its pages are distributed.
     pub layout: ShardLayout,
     /// Not to be used any more; its own objects are being deleted.
@@ -313,6 +316,7 @@ impl BranchRecord {
             name: name.to_owned(),
             parent: None,
             created_us: 0,
+            commit_us: None,
             deleting: false,
             swept: false,
             retention: None,
@@ -356,6 +360,7 @@ impl BranchRecord {
         let retention = self.retention.unwrap_or(unset);
         bytes.put_u64_le(retention.bytes);
         bytes.put_u64_le(retention.time_us);
+        bytes.put_u64_le(self.commit_us.unwrap_or(0));
         put_text(&mut bytes, &self.name);
         assert_eq!(self.placements.len(), self.layout.shards() as usize, "one placement for each shard");
         for placement in &self.placements {
@@ -383,8 +388,9 @@ impl BranchRecord {
             _ => Some(Retention { bytes: input.u64()?, time_us: input.u64()? }),
         };
         let retention = retention.filter(|retention| (retention.bytes, retention.time_us) != (u64::MAX, u64::MAX));
+        let commit_us = if version < 3 { None } else { Some(input.u64()?).filter(|time_us| *time_us > 0) };
         let named = BranchRecord::new(branch, &input.text()?, layout);
-        let mut record = BranchRecord { parent, created_us, deleting, swept, retention, ..named };
+        let mut record = BranchRecord { parent, created_us, commit_us, deleting, swept, retention, ..named };
         for placement in &mut record.placements {
             *placement = Placement { owner: input.text()?, moving_to: input.text()? };
         }

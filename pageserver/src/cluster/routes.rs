@@ -7,6 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::future::join_all;
 use parking_lot::RwLock;
+use storage::commit::Moment;
 use storage::layout::ShardLayout;
 use storage::{BranchId, ShardId};
 use tokio::time::Instant;
@@ -239,7 +240,7 @@ impl PageClient for RoutedPages {
         self.client(address).scrub(branch, shard, pace).await
     }
 
-    async fn lsn_at(&self, branch: BranchId, time_us: u64) -> Result<CommitAt, PageError> {
+    async fn commit_at(&self, branch: BranchId, moment: Moment) -> Result<CommitAt, PageError> {
         self.refresh().await?;
         let route = self.route(branch).await?;
         let mut addresses: Vec<_> = route.addresses.iter().filter(|address| !address.is_empty()).collect();
@@ -247,14 +248,9 @@ impl PageClient for RoutedPages {
         addresses.dedup();
         let asked = addresses.into_iter().map(|address| {
             let client = self.client(address);
-            async move { client.lsn_at(branch, time_us).await }
+            async move { client.commit_at(branch, moment).await }
         });
-        let answers = join_all(asked).await;
-        // Each says how much it knows: who does not answer is not needed for what others know.
-        let known = answers.into_iter().reduce(|known, answer| match (known, answer) {
-            (Ok(known), Ok(answer)) => Ok(known.with(answer)),
-            (known, answer) => known.or(answer),
-        });
+        let known = join_all(asked).await.into_iter().reduce(CommitAt::better);
         known.unwrap_or_else(|| Err(unavailable(format!("nobody serves branch {branch}"))))
     }
 

@@ -8,8 +8,8 @@ use storage::layout::ShardLayout;
 use storage::manifest::Manifest;
 use storage::{Lsn, PageNo, ShardId};
 
+use super::CompactionSettings;
 use super::tiling::{Tile, Tiling};
-use super::{CompactionSettings, Retention};
 
 /// All pages.
 pub const ALL_PAGES: RangeInclusive<PageNo> = PageNo(0)..=PageNo(u64::MAX);
@@ -225,13 +225,10 @@ pub fn image_job(manifest: &Manifest, tiles: Vec<Tile>) -> Option<Job> {
 const LEASE_GRACE_US: u64 = 60_000_000;
 
 /// Oldest LSN that must stay readable, of what is durable now. The wall clock decides how much is kept, never what is right.
-pub fn keep_from(manifest: &Manifest, retention: Retention, leases: &[(Lsn, u64)], now_us: u64) -> Lsn {
-    let by_bytes = Lsn(manifest.durable_lsn.0.saturating_sub(retention.bytes));
-    // The state at that time was made by the last commit before it. As long as none is known all is kept.
-    let by_time = match retention.time_us {
-        0 => manifest.durable_lsn,
-        time_us => manifest.lsn_at(now_us.saturating_sub(time_us)).unwrap_or(Lsn::ZERO),
-    };
+///
+/// The retention is given as a distance in the log, and as the LSN that its time keeps according to the commit times.
+pub fn keep_from(manifest: &Manifest, (bytes, by_time): (u64, Lsn), leases: &[(Lsn, u64)], now_us: u64) -> Lsn {
+    let by_bytes = Lsn(manifest.durable_lsn.0.saturating_sub(bytes));
     let held = leases.iter().filter(|(_, until_us)| until_us.saturating_add(LEASE_GRACE_US) > now_us);
     held.map(|(lsn, _)| *lsn).chain([by_bytes, by_time]).min().expect("at least two")
 }
@@ -242,6 +239,8 @@ pub fn plan_garbage(manifest: &Manifest, keep_from: Lsn) -> Option<Garbage> {
     let gone = |layer: &&LayerDescriptor| match layer.kind {
         LayerKind::Image => layer.end_lsn < keep_from && tiling.supersedes(layer),
         LayerKind::Delta => layer.visible_lsn <= keep_from && !tiling.needs(layer),
+        // They follow the horizon: `commit_times::expire`.
+        LayerKind::Times => false,
     };
     let layers: HashSet<_> = manifest.layers.iter().filter(gone).map(LayerDescriptor::id).collect();
     // Merges leave out what lies below the horizon: so it moves even if no layer can go as a whole.

@@ -10,9 +10,10 @@ use logstore::secret::{Secret, ShowSecret};
 use parking_lot::Mutex;
 use proto::pageserver::page_service_client::PageServiceClient;
 use proto::pageserver::{
-    GetPagesRequest, GetPagesResponse, LsnAtRequest, LsnAtResponse, PageAnswer, ScrubRequest, ScrubResponse,
-    StatusRequest,
+    CommitAtRequest, CommitAtResponse, CommitTime, GetPagesRequest, GetPagesResponse, PageAnswer, ScrubRequest,
+    ScrubResponse, StatusRequest, commit_at_request,
 };
+use storage::commit::{Commit, Moment};
 use storage::{BranchId, Lsn, ShardId};
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
@@ -154,14 +155,19 @@ impl PageClient for GrpcPageClient {
         Ok(ScrubReport { layers, bytes, pages, damages, damaged })
     }
 
-    async fn lsn_at(&self, branch: BranchId, time_us: u64) -> Result<CommitAt, PageError> {
-        let call = async { self.client.clone().lsn_at(LsnAtRequest { branch: branch.0, time_us }).await };
+    async fn commit_at(&self, branch: BranchId, moment: Moment) -> Result<CommitAt, PageError> {
+        let moment = Some(match moment {
+            Moment::Time(time_us) => commit_at_request::Moment::TimeUs(time_us),
+            Moment::Lsn(lsn) => commit_at_request::Moment::Lsn(lsn.0),
+        });
+        let call = async { self.client.clone().commit_at(CommitAtRequest { branch: branch.0, moment }).await };
         let answer = match tokio::time::timeout(self.timeout, call).await {
             Ok(answer) => answer.map_err(|status| unavailable(status.message()))?.into_inner(),
             Err(_) => return Err(unavailable(format!("no answer within {} ms", self.timeout.as_millis()))),
         };
-        let LsnAtResponse { lsn, knows_later, read_lsn, earliest_us } = answer;
-        Ok(CommitAt { lsn: lsn.map(Lsn), knows_later, read_lsn: Lsn(read_lsn), earliest_us })
+        let CommitAtResponse { at, next, is_doubtful, latest_us, read_lsn } = answer;
+        let commit = |CommitTime { lsn, time_us }| Commit { lsn: Lsn(lsn), time_us };
+        Ok(CommitAt { at: at.map(commit), next: next.map(commit), is_doubtful, latest_us, read_lsn: Lsn(read_lsn) })
     }
 
     async fn status(&self, branch: BranchId) -> Result<PageServerStatus, PageError> {

@@ -7,9 +7,10 @@ use futures::StreamExt;
 use futures::stream::BoxStream;
 use proto::pageserver::page_service_server::{self, PageServiceServer};
 use proto::pageserver::{
-    GetPagesRequest, GetPagesResponse, LsnAtRequest, LsnAtResponse, ScrubRequest, ScrubResponse, StatusRequest,
-    StatusResponse,
+    CommitAtRequest, CommitAtResponse, CommitTime, GetPagesRequest, GetPagesResponse, ScrubRequest, ScrubResponse,
+    StatusRequest, StatusResponse, commit_at_request,
 };
+use storage::commit::{Commit, Moment};
 use storage::{BranchId, ShardId};
 use tokio::task::JoinSet;
 use tonic::{Request, Response, Status, Streaming};
@@ -140,12 +141,18 @@ impl page_service_server::PageService for PageService {
         Ok(Response::new(ScrubResponse { layers, bytes, pages, damages, damaged }))
     }
 
-    async fn lsn_at(&self, request: Request<LsnAtRequest>) -> Result<Response<LsnAtResponse>, Status> {
-        let LsnAtRequest { branch, time_us } = request.into_inner();
-        let found = self.pages.lsn_at(BranchId(branch), time_us).await;
+    async fn commit_at(&self, request: Request<CommitAtRequest>) -> Result<Response<CommitAtResponse>, Status> {
+        let CommitAtRequest { branch, moment } = request.into_inner();
+        let moment = match moment.ok_or_else(|| Status::invalid_argument("a time or an LSN is needed"))? {
+            commit_at_request::Moment::TimeUs(time_us) => Moment::Time(time_us),
+            commit_at_request::Moment::Lsn(lsn) => Moment::Lsn(storage::Lsn(lsn)),
+        };
+        let found = self.pages.commit_at(BranchId(branch), moment).await;
         let found = found.map_err(|error| Status::unavailable(error.to_string()))?;
-        let CommitAt { lsn, knows_later, read_lsn, earliest_us } = found;
-        Ok(Response::new(LsnAtResponse { lsn: lsn.map(|lsn| lsn.0), knows_later, read_lsn: read_lsn.0, earliest_us }))
+        let commit = |Commit { lsn, time_us }| CommitTime { lsn: lsn.0, time_us };
+        let CommitAt { at, next, is_doubtful, latest_us, read_lsn } = found;
+        let (at, next) = (at.map(commit), next.map(commit));
+        Ok(Response::new(CommitAtResponse { at, next, is_doubtful, latest_us, read_lsn: read_lsn.0 }))
     }
 
     async fn status(&self, request: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {

@@ -5,13 +5,14 @@ use std::sync::atomic::Ordering;
 
 use logstore::client::{LogClient, LogError};
 use storage::layer::LayerDescriptor;
-use storage::manifest::{Manifest, TimeMark};
+use storage::manifest::Manifest;
 use storage::{BranchId, Lsn, ShardId};
 
 use super::after_failure;
 use super::local_copies::copy_new;
 use super::write_buffer::write_buffer;
 use crate::buffer::RecordBuffer;
+use crate::commit_times::StoredTimes;
 use crate::compaction::{ALL_PAGES, Job, JobError, JobKind, depth, run_job};
 use crate::metrics as names;
 use crate::shard::{Shard, layer_bytes};
@@ -61,11 +62,21 @@ impl Oldest {
         }
     }
 
-    fn marks(&self) -> Vec<TimeMark> {
-        match self {
-            Oldest::Frozen(buffer) => buffer.marks(),
-            Oldest::Spilled(buffers) => buffers.iter().flat_map(|buffer| buffer.marks()).copied().collect(),
+    /// Stores its commit times together with the manifest's recent ones, which the result replaces.
+    async fn write_times(&self, shard: &Shard) -> Result<StoredTimes, JobError> {
+        let mut commits = shard.view().times().recent.clone();
+        match (self, &shard.spill) {
+            (Oldest::Frozen(buffer), _) => commits.append(&mut buffer.commits()),
+            (Oldest::Spilled(buffers), Some(spill)) => {
+                for buffer in buffers {
+                    buffer.times().read(&spill.reader, &mut commits).await?;
+                }
+            }
+            (Oldest::Spilled(_), None) => unreachable!("buffers are spilled only where there is a place for them"),
         }
+        let (next_name, stopped) = (|| shard.next_name(), || shard.is_lost());
+        let context = shard.job_context((&shard.reader, &shard.store), &next_name, &stopped);
+        StoredTimes::write(&context, commits, shard.config.recent_commits).await
     }
 }
 
@@ -113,8 +124,9 @@ pub(crate) async fn flush(shard: Arc<Shard>, log: Arc<dyn LogClient>) {
             }
             continue;
         }
-        let layers = match shard.in_time(oldest.write(&shard)).await {
-            Ok(layers) => layers,
+        let write = async { Ok((oldest.write_times(&shard).await?, oldest.write(&shard).await?)) };
+        let (layers, recent_commits) = match shard.in_time(write).await {
+            Ok((times, layers)) => ([layers, times.layers].concat(), times.recent),
             Err(JobError::Stopped) => return,
             Err(error) if matches!(oldest, Oldest::Spilled(_)) && is_gone(&error) => return shard.lose_spill(&error),
             Err(_) if shard.stopping() => return,
@@ -125,14 +137,14 @@ pub(crate) async fn flush(shard: Arc<Shard>, log: Arc<dyn LogClient>) {
             }
         };
         metrics::counter!(names::WRITTEN_BYTES, "work" => "flush").increment(layer_bytes(&layers));
-        let (durable_lsn, marks) = (oldest.end_lsn(), oldest.marks());
+        let durable_lsn = oldest.end_lsn();
         // Not to be held while the manifest cannot be written.
         drop(oldest);
         copy_new(&shard, &layers, None).await;
         let change = |manifest: &mut Manifest| {
             manifest.layers.extend(layers);
             manifest.durable_lsn = durable_lsn;
-            manifest.add_marks(marks);
+            manifest.recent_commits = recent_commits;
         };
         if shard.update_manifest(change).await.is_err() {
             return;

@@ -11,7 +11,8 @@ use tokio::time::Instant;
 
 use super::after_failure;
 use crate::cluster::descendants::Kept;
-use crate::compaction::{Garbage, LayerId, Retention, keep_from, plan_garbage};
+use crate::commit_times::expire;
+use crate::compaction::{Garbage, LayerId, keep_from, plan_garbage};
 use crate::owner::OwnerError;
 use crate::shard::Shard;
 
@@ -71,7 +72,8 @@ pub(super) async fn drop_due_history(shard: &Shard) -> bool {
     let now_us = shard.config.clock.now_us();
     let Some(before) = kept(shard).await else { return false };
     let retention = before.retention.unwrap_or(shard.config.compaction.retention);
-    let intended = keep_from(&manifest, retention, &before.leases, now_us);
+    let by_time = shard.retained_from(retention.time_us, now_us).await;
+    let intended = keep_from(&manifest, (retention.bytes, by_time), &before.leases, now_us);
     if due_garbage(shard, &manifest, intended).is_none() {
         return false;
     }
@@ -102,13 +104,13 @@ async fn drop_history(shard: &Shard, intended: Lsn, now_us: u64) -> Result<bool,
     let Some(Kept { leases, .. }) = kept(shard).await else { return Ok(false) };
     let mut dropped = false;
     let change = |manifest: &mut Manifest| {
-        let everything = Retention { bytes: 0, time_us: 0 };
-        let keep_from = keep_from(manifest, everything, &leases, now_us).min(intended);
+        let keep_from = keep_from(manifest, (0, intended), &leases, now_us);
         // Planned anew: flushes went on meanwhile.
         if let Some(garbage) = due_garbage(shard, manifest, keep_from) {
             discard(manifest, &garbage.layers);
             manifest.horizon = garbage.horizon;
-            manifest.marks.retain(|mark| mark.lsn >= garbage.horizon);
+            let times = expire(manifest, now_us);
+            discard(manifest, &times);
             dropped = true;
         }
     };

@@ -7,6 +7,7 @@ mod flush;
 mod garbage;
 mod ingest;
 mod local_copies;
+mod merge_times;
 mod scrub;
 mod spill;
 mod write_buffer;
@@ -21,6 +22,7 @@ pub(crate) use flush::{consumer_name, flush, report};
 pub(crate) use garbage::delete_garbage;
 pub(crate) use ingest::ingest;
 pub(crate) use local_copies::copy_all;
+pub(crate) use merge_times::merge_times;
 pub(crate) use scrub::scrub_again_and_again;
 pub(crate) use spill::spill;
 

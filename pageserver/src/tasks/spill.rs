@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::after_failure;
 use super::write_buffer::write_buffer;
 use crate::buffer::RecordBuffer;
+use crate::commit_times::StoredTimes;
 use crate::compaction::JobError;
 use crate::shard::Shard;
 use crate::spill::{Room, Spill};
@@ -64,6 +65,8 @@ async fn set_aside(shard: &Shard, spill: &Spill, buffer: &RecordBuffer, room: Ro
     let (next_name, stopped) = (|| shard.next_name(), || shard.stopping() || shard.is_lost());
     let context = shard.job_context((&spill.reader, &spill.store), &next_name, &stopped);
     let layers = write_buffer(shard, &context, buffer, Some(IMAGES_TIME)).await?;
-    shard.show_spilled(spill.spilled(buffer, layers, room));
+    let times = StoredTimes::write(&context, buffer.commits(), shard.config.recent_commits).await;
+    let times = times.inspect_err(|_| spill.remove(&layers))?;
+    shard.show_spilled(spill.spilled(buffer, (layers, times), room));
     Ok(())
 }

@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use storage::ShardId;
+use storage::commit::Moment;
 use storage::layout::ShardLayout;
 
 use super::*;
@@ -27,11 +28,9 @@ async fn a_stream_carries_to_a_shard_only_its_records() {
     assert!((end.0 / 2..end.0 * 12 / 10).contains(&sent), "{sent} bytes to four shards for a log of {}", end.0);
     let (_, last_time) = fixture.workload.last_commit();
     for time in (0..last_time + 200_000).step_by(50_000) {
-        // As precise as marks are, which each shard has where its buffers begin and end.
-        let precise = |time: u64| fixture.workload.committed(time);
         for server in &shards {
-            let found = server.client().lsn_at(BRANCH, time).await.expect("known").lsn;
-            assert!(found <= precise(time) && found >= precise(time.saturating_sub(600_000)), "{found:?} at {time}");
+            let found = server.client().commit_at(BRANCH, Moment::Time(time)).await.expect("known").at;
+            assert_eq!(found.map(|commit| commit.lsn), fixture.workload.committed(time), "at {time}");
         }
     }
     for _ in 0..400 {

@@ -1,6 +1,7 @@
 //! Page equality and its enemies: whatever happened to buffers, layers, disks and servers, the answer for a page at an
 //! LSN is what direct replay of the log gives.
 
+mod commit_times;
 mod damage;
 pub(crate) mod fake_log;
 mod filtered;
@@ -37,6 +38,7 @@ pub(crate) fn config() -> PageServerConfig {
     // Images of a few pages each, of different ages.
     config.compaction.image_job_bytes = 40 << 10;
     config.compaction.hot_page_records = 4;
+    config.recent_commits = 16;
     config
 }
 

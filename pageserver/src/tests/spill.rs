@@ -4,6 +4,8 @@
 use std::path::Path as FsPath;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use storage::commit::Moment;
+
 use super::workload::Random;
 use super::*;
 
@@ -53,11 +55,8 @@ impl Outage {
         for back_us in [0, 1_000_000, 10_000_000] {
             let (_, last_us) = self.fixture.workload.last_commit();
             let (time_us, client) = (last_us - back_us, server.client());
-            let found =
-                client.lsn_at(BRANCH, time_us).await.expect("times are known").lsn.expect("something was written");
-            let exact = self.fixture.workload.committed(time_us).expect("something was written");
-            // A mark stands for half a second of commits.
-            assert!(found <= exact && exact.since(found) < 100 << 10, "{found} for {exact}");
+            let found = client.commit_at(BRANCH, Moment::Time(time_us)).await.expect("times are known").at;
+            assert_eq!(found.map(|commit| commit.lsn), self.fixture.workload.committed(time_us));
         }
     }
 

@@ -151,6 +151,16 @@ impl Workload {
         Some(self.commits[later.checked_sub(1)?].1)
     }
 
+    /// Sets the clock; the next batch is committed a tenth of a second later.
+    pub fn set_clock(&mut self, time_us: u64) {
+        self.commit_time_us = time_us;
+    }
+
+    /// Time and end of each of its own batches.
+    pub fn commits(&self) -> &[(u64, Lsn)] {
+        &self.commits
+    }
+
     /// LSN and commit time of the last batch.
     pub fn last_commit(&self) -> (Lsn, u64) {
         (self.end, self.commit_time_us)

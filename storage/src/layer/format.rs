@@ -116,6 +116,7 @@ fn kind_byte(kind: LayerKind) -> u8 {
     match kind {
         LayerKind::Delta => 1,
         LayerKind::Image => 2,
+        LayerKind::Times => 3,
     }
 }
 

@@ -3,9 +3,10 @@
 //! ```text
 //! delta layer   every record with start < LSN ≤ end of the pages first..=last     sorted by (page, LSN), stable
 //! image layer   every page that exists at LSN `end` among the pages first..=last  sorted by page
+//! time layer    the time of every commit with start < LSN ≤ end                   sorted by time and LSN alike
 //! ```
 //!
-//! Both are files of compressed blocks ([`mod@format`]). A *run* is a set of layers of the same kind and LSN range whose
+//! All are files of compressed blocks ([`mod@format`]). A *run* is a set of layers of the same kind and LSN range whose
 //! page ranges do not overlap; it is what one flush or one compaction writes. An image run covers a range of pages
 //! without a gap, so that a page of the range that it does not hold did not exist.
 
@@ -17,6 +18,7 @@ mod page_entries;
 mod reader;
 mod scan;
 mod single_flight;
+mod times;
 mod writer;
 mod xor;
 
@@ -44,6 +46,8 @@ pub enum LayerKind {
     Delta,
     /// Whole pages at one LSN.
     Image,
+    /// Commit times in an LSN range. An entry has a time in place of a page number, and no bytes. It holds no pages.
+    Times,
 }
 
 /// A layer's name within its shard: unique, because a generation belongs to one owner, which numbers its layers.
@@ -82,7 +86,7 @@ pub struct LayerDescriptor {
     pub shard: ShardId,
     /// Tells its object key, together with branch and shard.
     pub name: LayerName,
-    /// Delta or image.
+    /// What it holds. The pages of [`LayerKind::Times`] are its first and last commit time.
     pub kind: LayerKind,
     /// 0 for what a flush wrote, higher for what compaction wrote.
     pub level: u8,

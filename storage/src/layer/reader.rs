@@ -157,7 +157,7 @@ impl LayerReader {
     }
 
     /// The blocks of these numbers (ascending), decoded. Those that are not in the cache are fetched at the same time.
-    async fn blocks(
+    pub(super) async fn blocks(
         &self,
         layer: &LayerDescriptor,
         index: &LayerIndex,

@@ -117,7 +117,7 @@ impl<N: FnMut() -> LayerName> RunWriter<N> {
             self.store.upload(&layer_key(&shard_prefix(self.settings.identity.branch, self.settings.shard), name));
         upload.write(&format::head(self.settings.identity.kind)).await?;
         self.layer_first = match self.settings.identity.kind {
-            LayerKind::Delta => page,
+            LayerKind::Delta | LayerKind::Times => page,
             LayerKind::Image => self.uncovered,
         };
         self.open = Some(OpenLayer { name, upload, blocks: Vec::new(), entries: 0 });
@@ -185,7 +185,7 @@ impl<N: FnMut() -> LayerName> RunWriter<N> {
         }
         let last_page = self.last.map_or(PageNo(0), |(page, _)| page);
         let range_end = match self.settings.identity.kind {
-            LayerKind::Delta => last_page,
+            LayerKind::Delta | LayerKind::Times => last_page,
             LayerKind::Image => *self.settings.pages.end(),
         };
         self.finish_layer(last_page, range_end).await?;

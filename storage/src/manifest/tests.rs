@@ -32,7 +32,8 @@ fn sample(layers: Vec<LayerDescriptor>, garbage: Vec<u64>) -> Manifest {
     manifest.durable_lsn = Lsn(900);
     manifest.horizon = Lsn(100);
     manifest.layers = layers;
-    manifest.add_marks((0..3).map(|n| TimeMark { lsn: Lsn(n * 10), commit_time_us: n * 1000 }));
+    manifest.recent_commits = (0..3).map(|n| Commit { lsn: Lsn(n * 10), time_us: n * 1000 }).collect();
+    manifest.dropped_time_us = 77;
     manifest.garbage = garbage.into_iter().map(|sequence| LayerName { generation: Generation(2), sequence }).collect();
     manifest
 }
@@ -56,13 +57,14 @@ fn damage_is_found() {
     for bit in 0..bytes.len() * 8 {
         let mut flipped = bytes.to_vec();
         flipped[bit / 8] ^= 1 << (bit % 8);
-        assert!(Manifest::decode(&flipped).is_err(), "bit {bit} flipped unnoticed");
+        assert!(matches!(Manifest::decode(&flipped), Err(ManifestError::Damaged(_))), "bit {bit} flipped unnoticed");
     }
     for length in 0..bytes.len() {
         assert!(Manifest::decode(&bytes[..length]).is_err(), "cut at {length} unnoticed");
     }
     let mut newer = bytes.to_vec();
     newer[4] = VERSION + 1;
+    newer[12..HEAD_BYTES].copy_from_slice(&crc_of(VERSION + 1, &bytes[HEAD_BYTES..]).to_le_bytes());
     assert_eq!(Manifest::decode(&newer), Err(ManifestError::Version { version: VERSION + 1 }));
 }
 
@@ -74,32 +76,6 @@ fn owners_differ() {
     assert!(!first.same_owner(&rival));
     assert!(first.same_owner(&first.successor()));
     assert!(first.successor().change > first.change);
-}
-
-/// What version 1 wrote: no shards, no marks, layers without branch and visible LSN.
-#[test]
-fn version_1_is_read() {
-    let mut layer = layer((1, 2, 3, 4, 6), false, 0);
-    (layer.branch, layer.visible_lsn) = (BranchId(7), layer.end_lsn);
-    let manifest = Manifest {
-        layout: ShardLayout::SINGLE,
-        marks: Vec::new(),
-        ..sample(vec![layer.clone(), LayerDescriptor { level: 1, ..layer }], vec![8])
-    };
-    let new = manifest.encode();
-    let body = &new[HEAD_BYTES..];
-    let mut old = body[..64].to_vec();
-    old.extend_from_slice(&body[72..80]);
-    for number in 0..2 {
-        let at = FIXED_BODY_BYTES + number * LAYER_BYTES;
-        old.extend_from_slice(&body[at..at + OLD_LAYER_BYTES]);
-    }
-    old.extend_from_slice(&body[FIXED_BODY_BYTES + 2 * LAYER_BYTES..]);
-    let mut bytes = b"ALMF\x01\0\0\0".to_vec();
-    bytes.extend_from_slice(&(old.len() as u32).to_le_bytes());
-    bytes.extend_from_slice(&crc_of(1, &old).to_le_bytes());
-    bytes.extend_from_slice(&old);
-    assert_eq!(Manifest::decode(&bytes), Ok(manifest));
 }
 
 #[test]
@@ -118,35 +94,9 @@ fn a_branch_sees_its_parent_up_to_the_branch_point() {
     let seen: Vec<_> = child.layers.iter().map(|l| (l.start_lsn.0, l.end_lsn.0, l.visible_lsn.0, l.branch.0)).collect();
     assert_eq!(seen, [(0, 10, 10, 7), (10, 20, 15, 7), (10, 10, 10, 7)]);
     assert_eq!((child.durable_lsn, child.branch, child.generation), (Lsn(15), BranchId(9), Generation(0)));
-    // The parent's commits up to the branch point are found, at the latest time that they may have.
-    let marks: Vec<_> = child.marks.iter().map(|mark| (mark.lsn.0, mark.commit_time_us)).collect();
-    assert_eq!(marks, [(0, 0), (10, 1000), (15, 2000)]);
-    assert_eq!([1999, 2000, u64::MAX].map(|time_us| child.lsn_at(time_us)), [10, 15, 15].map(|lsn| Some(Lsn(lsn))));
-    for at in [10, 20, 25] {
-        let child = parent.branched(BranchId(9), Lsn(at)).expect("kept");
-        assert_eq!(
-            child.marks,
-            parent.marks[..=at as usize / 10],
-            "at {at} no commit stands behind a mark of later ones"
-        );
-    }
+    assert_eq!((&child.recent_commits[..], child.dropped_time_us), (&parent.recent_commits[..2], 77));
     assert_eq!(parent.branched(BranchId(9), Lsn(40)).expect("kept").durable_lsn, Lsn(30));
     assert_eq!(parent.branched(BranchId(9), Lsn(4)), None);
-}
-
-#[test]
-fn marks_are_few_and_find_times() {
-    let mut manifest = sample(vec![], vec![]);
-    manifest.marks.clear();
-    let last = 3 * MAX_MARKS as u64;
-    for n in 1..=last {
-        manifest.add_marks([TimeMark { lsn: Lsn(n), commit_time_us: n * 10 }]);
-        assert!(manifest.marks.len() <= MAX_MARKS);
-    }
-    assert_eq!(manifest.lsn_at(9), None);
-    assert_eq!(manifest.lsn_at(10), Some(Lsn(1)));
-    assert_eq!(manifest.lsn_at(u64::MAX), Some(Lsn(last)));
-    assert_eq!(manifest.lsn_at((last - 5) * 10 + 3), Some(Lsn(last - 5)));
 }
 
 #[test]
@@ -162,7 +112,7 @@ fn layers_that_cannot_be_are_refused() {
         decode_layers(&bytes)
     };
     assert_eq!(changed(0, VERSION + 1), Err(ManifestError::Version { version: VERSION + 1 }));
-    for (what, place, byte) in [("kind", 17, 3), ("first page", 19, 99), ("start", 35, 99), ("visible", 75, 99)] {
+    for (what, place, byte) in [("kind", 17, 9), ("first page", 19, 99), ("start", 35, 99), ("visible", 75, 99)] {
         assert!(matches!(changed(place, byte), Err(ManifestError::Damaged(_))), "{what}");
     }
 }

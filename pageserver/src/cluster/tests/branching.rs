@@ -146,7 +146,8 @@ async fn a_time_is_exact_to_the_commit() {
         for pair in commits.windows(2) {
             for time_us in [pair[0].1, pair[1].1 - 1] {
                 let found = admin.locate(&snapshot, record, BranchPoint::Time(time_us), time_us).await;
-                assert_eq!(found, Ok(pair[0].0), "branch {} at {time_us}", record.name);
+                let expected = crate::cluster::times::Located { lsn: pair[0].0, commit_us: Some(pair[0].1) };
+                assert_eq!(found, Ok(expected), "branch {} at {time_us}", record.name);
             }
         }
     }

@@ -47,7 +47,7 @@ fn check<T: PartialEq + std::fmt::Debug>(
     }
     // Sound, and of a version that is not known yet.
     let mut newer = bytes;
-    newer[0] = 3;
+    newer[0] = 4;
     let body = newer.len() - 4;
     let crc = crc32fast::hash(&newer[..body]);
     newer[body..].copy_from_slice(&crc.to_le_bytes());
@@ -73,9 +73,11 @@ fn records_of_all_versions() {
         placements: vec![placement("server-1", ""), placement("server-2", "server-3")],
         ..BranchRecord::new(BranchId(9), "main copy", layout)
     };
-    check("branch_2", &second, Some(&second.encode()), BranchRecord::decode);
+    let third = BranchRecord { commit_us: Some(1_699_999_999_000_000), ..second.clone() };
+    check("branch_3", &third, Some(&third.encode()), BranchRecord::decode);
+    check("branch_2", &second, None, BranchRecord::decode);
     let unset = BranchRecord { parent: None, deleting: true, retention: None, ..second.clone() };
-    check("branch_2_unset", &unset, Some(&unset.encode()), BranchRecord::decode);
+    check("branch_2_unset", &unset, None, BranchRecord::decode);
     // Version 1 had no retention. It is read, and never written again.
     check("branch_1", &BranchRecord { retention: None, ..second }, None, BranchRecord::decode);
 

@@ -10,6 +10,7 @@ use futures::StreamExt;
 use futures::stream::BoxStream;
 use logstore::client::{LogError, MetadataClient, MetadataSnapshot, MetadataValue, SwapOutcome};
 use parking_lot::Mutex;
+use storage::commit::Moment;
 use storage::layout::ShardLayout;
 use storage::{BranchId, ShardId};
 use tokio::sync::watch;
@@ -95,8 +96,8 @@ impl PageClient for Reached {
         }
     }
 
-    async fn lsn_at(&self, branch: BranchId, time_us: u64) -> Result<CommitAt, PageError> {
-        self.host()?.lsn_at(branch, time_us).await
+    async fn commit_at(&self, branch: BranchId, moment: Moment) -> Result<CommitAt, PageError> {
+        self.host()?.commit_at(branch, moment).await
     }
 
     async fn status(&self, branch: BranchId) -> Result<PageServerStatus, PageError> {

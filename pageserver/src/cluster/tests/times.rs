@@ -6,16 +6,17 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
+use storage::commit::{Commit, Moment, Neighbours};
 use storage::layout::ShardLayout;
 use storage::{BranchId, Lsn};
 use uuid::Uuid;
 
 use super::servers::Metadata;
 use crate::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus};
-use crate::cluster::branches::find_time;
 use crate::cluster::directory::Directory;
 use crate::cluster::record::{BranchRecord, Placement, ServerRecord};
 use crate::cluster::routes::RoutedPages;
+use crate::cluster::times::find_commit;
 
 const BRANCH: BranchId = BranchId(1);
 
@@ -40,16 +41,21 @@ impl PageClient for Server {
         Vec::new()
     }
 
-    async fn lsn_at(&self, _: BranchId, time_us: u64) -> Result<CommitAt, PageError> {
-        let (reached, time) = (self.reached()?, time_us / 1000);
-        let before = time.min(reached);
-        let lsn = (before >= 10).then_some(Lsn(before / 10 * 10));
-        Ok(CommitAt { lsn, knows_later: reached / 10 * 10 > time, read_lsn: Lsn(reached), earliest_us: None })
+    async fn commit_at(&self, _: BranchId, moment: Moment) -> Result<CommitAt, PageError> {
+        let reached = self.reached()?;
+        let commits: Vec<_> =
+            (10..=reached).step_by(10).map(|lsn| Commit { lsn: Lsn(lsn), time_us: lsn * 1000 }).collect();
+        let Neighbours { at, next } = Neighbours::among(&commits, moment);
+        Ok(CommitAt { at, next, read_lsn: Lsn(reached), ..CommitAt::default() })
     }
 
     async fn status(&self, _: BranchId) -> Result<PageServerStatus, PageError> {
         Ok(PageServerStatus { ingested_lsn: Lsn(self.reached()?), ..PageServerStatus::default() })
     }
+}
+
+async fn find_time(pages: &dyn PageClient, time_us: u64) -> Option<Lsn> {
+    find_commit(pages, BRANCH, Moment::Time(time_us), Lsn(200)).await.expect("known").at.map(|commit| commit.lsn)
 }
 
 async fn routed(reached: &Reached) -> RoutedPages {
@@ -77,7 +83,7 @@ async fn a_time_is_found_by_whoever_has_read_that_far() {
     };
     let check = async |first: u64, second: u64, time_us: u64, expected: Option<u64>| {
         let pages = routed(&reached(Some(first), Some(second))).await;
-        let found = find_time(&pages, BRANCH, time_us, Lsn(200)).await.expect("known");
+        let found = find_time(&pages, time_us).await;
         assert_eq!(found.map(|lsn| lsn.0), expected, "{first} and {second} read, time {time_us}");
     };
     // Whichever of the two lags, and for times before, within and after what it knows.
@@ -93,17 +99,17 @@ async fn a_time_is_found_by_whoever_has_read_that_far() {
     let later = state.clone();
     tokio::spawn(async move {
         tokio::time::sleep(Duration::from_millis(300)).await;
-        later.lock().insert("first:1".to_owned(), Some(160));
+        later.lock().insert("first:1".to_owned(), Some(200));
     });
     let begun = tokio::time::Instant::now();
-    assert_eq!(find_time(&pages, BRANCH, 145_000, Lsn(200)).await.expect("known"), Some(Lsn(140)));
+    assert_eq!(find_time(&pages, 145_000).await, Some(Lsn(140)));
     assert!(begun.elapsed() >= Duration::from_millis(250), "{:?}", begun.elapsed());
     // One that does not answer may be the one that knows: what is left of the knowledge is not enough.
     state.lock().insert("first:1".to_owned(), None);
-    let left = pages.lsn_at(BRANCH, 145_000).await.expect("the second answers");
-    assert_eq!(left, CommitAt { lsn: Some(Lsn(100)), knows_later: false, read_lsn: Lsn(100), earliest_us: None });
+    let left = pages.commit_at(BRANCH, Moment::Time(145_000)).await.expect("the second answers");
+    assert_eq!((left.next, left.read_lsn), (None, Lsn(100)));
     state.lock().insert("second:1".to_owned(), None);
-    assert!(pages.lsn_at(BRANCH, 145_000).await.is_err());
+    assert!(pages.commit_at(BRANCH, Moment::Time(145_000)).await.is_err());
 }
 
 /// Gives what each call in turn has read of the log; the last one's for ever.
@@ -124,8 +130,8 @@ impl PageClient for Changing {
         Vec::new()
     }
 
-    async fn lsn_at(&self, branch: BranchId, time_us: u64) -> Result<CommitAt, PageError> {
-        self.server().lsn_at(branch, time_us).await
+    async fn commit_at(&self, branch: BranchId, moment: Moment) -> Result<CommitAt, PageError> {
+        self.server().commit_at(branch, moment).await
     }
 
     async fn status(&self, branch: BranchId) -> Result<PageServerStatus, PageError> {
@@ -136,10 +142,10 @@ impl PageClient for Changing {
 /// Who takes a shard over begins with what its manifest knows, however often that happens while a time is looked up (seed 400394).
 #[tokio::test]
 async fn a_time_is_not_looked_up_by_a_server_that_knows_less_than_the_one_before() {
-    let counts: [&[u64]; 5] = [&[200], &[40, 200], &[100, 140, 60, 40, 200], &[140, 149, 150], &[140, 40, 199]];
+    let counts: [&[u64]; 5] = [&[200], &[40, 200], &[100, 140, 60, 40, 200], &[140, 149, 200], &[140, 40, 199, 200]];
     for reached in counts {
         let pages = Changing(Mutex::new(reached.to_vec()));
-        let found = find_time(&pages, BRANCH, 145_000, Lsn(200)).await.expect("known");
+        let found = find_time(&pages, 145_000).await;
         assert_eq!(found, Some(Lsn(140)), "{reached:?}");
     }
 }

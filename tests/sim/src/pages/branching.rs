@@ -12,8 +12,6 @@ use crate::world::MAIN;
 
 const MOST_BRANCHES: usize = 4;
 const MOST_SHARDS: u32 = 8;
-/// Commits within half a second may share one mark.
-const TIME_PRECISION_US: u64 = 500_000;
 
 /// Makes and deletes until the faults end.
 pub async fn operate(plane: Arc<Plane>, number: u64) {
@@ -132,14 +130,13 @@ async fn create(plane: &Plane, admin: &Branches, name: &str, parent: BranchId) {
     plane.set_state(record.branch, BranchState::Live);
 }
 
-/// A point of time is the end of a batch: not of one committed later, and of none that lies further back than the precision
-/// with which times are kept.
+/// A point of time is the end of the last batch committed by then, of those that were durable when it was asked for.
 fn check_time(parent: &super::oracle::Oracle, begin: Lsn, time_us: u64, durable: Lsn) {
     // A branch may itself begin inside of a batch that was being written; what it begins with ends before that.
     let begin = if parent.begins().contains(&begin) { parent.last_before(begin) } else { begin };
     assert!(parent.ends().contains(&begin), "{begin} at {time_us} us is no end of a batch");
-    let (least, most) = (parent.end_at(time_us.saturating_sub(TIME_PRECISION_US)), parent.end_at(time_us));
-    let least = least.map(|least| least.min(parent.last_before(durable)));
+    let most = parent.end_at(time_us);
+    let least = most.map(|most| most.min(parent.last_before(durable)));
     let fits = least.is_none_or(|least| least <= begin) && most.is_some_and(|most| begin <= most);
     assert!(fits, "a branch as of {time_us} us begins at {begin}, not between {least:?} and {most:?}");
 }

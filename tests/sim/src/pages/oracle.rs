@@ -80,8 +80,7 @@ impl Oracle {
                 self.versions.entry(page_no).or_default().push((batch.end_lsn, Arc::from(page)));
             }
             self.ends.push(batch.end_lsn);
-            let latest_us = self.times_us.last().copied().unwrap_or(0);
-            self.times_us.push(latest_us.max(batch.commit_time_us));
+            self.times_us.push(batch.commit_time_us);
         }
     }
 
@@ -95,9 +94,9 @@ impl Oracle {
         self.ends.last().copied().unwrap_or(self.begin)
     }
 
-    /// End of the last batch committed at or before a time.
+    /// End of the batch before the first one that was committed after a time.
     pub fn end_at(&self, time_us: u64) -> Option<Lsn> {
-        let after = self.times_us.partition_point(|time| *time <= time_us);
+        let after = self.times_us.iter().take_while(|time| **time <= time_us).count();
         after.checked_sub(1).map(|last| self.ends[last])
     }
 

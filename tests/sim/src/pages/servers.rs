@@ -13,6 +13,7 @@ use pageserver::compaction::{CompactionSettings, Retention};
 use pageserver::compactors::JobQueue;
 use pageserver::{PageHost, PageServerConfig};
 use storage::BranchId;
+use storage::commit::Moment;
 use storage::layout::ShardLayout;
 use tokio::sync::{oneshot, watch};
 use uuid::Uuid;
@@ -63,6 +64,7 @@ impl Plane {
                 cache_disk_bytes: 1 << 30,
                 spill_disk_bytes: SPILL_BYTES,
                 buffer_bytes: options.buffer_bytes,
+                recent_commits: 8,
                 frozen_bytes: options.buffer_bytes * 2,
                 buffer_age: Duration::from_millis(options.buffer_age_ms),
                 page_cache_bytes: cache_bytes,
@@ -240,8 +242,8 @@ impl PageClient for Reached {
         answers.unwrap_or_else(|error| vec![Err(error); requests.len()])
     }
 
-    async fn lsn_at(&self, branch: BranchId, time_us: u64) -> Result<CommitAt, PageError> {
-        self.ask(|host| async move { host.lsn_at(branch, time_us).await }).await?
+    async fn commit_at(&self, branch: BranchId, moment: Moment) -> Result<CommitAt, PageError> {
+        self.ask(|host| async move { host.commit_at(branch, moment).await }).await?
     }
 
     async fn status(&self, branch: BranchId) -> Result<PageServerStatus, PageError> {

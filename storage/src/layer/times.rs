@@ -1,0 +1,64 @@
+//! Searching a time layer.
+//!
+//! A time layer lists commits that ascend in both time and LSN. Its start LSN is one below that of its first commit, so that its
+//! descriptor tells the first commit and the last one.
+
+use super::format::{Entries, LayerIndex};
+use super::{LayerDescriptor, LayerError, LayerReader};
+use crate::commit::{Commit, Moment, Neighbours};
+
+impl LayerDescriptor {
+    /// The first commit of a time layer.
+    pub fn first_commit(&self) -> Commit {
+        Commit { lsn: self.start_lsn.advance(1), time_us: self.first_page.0 }
+    }
+
+    /// The last commit of a time layer; `None` if a branch point hides it.
+    pub fn last_commit(&self) -> Option<Commit> {
+        (self.visible_lsn == self.end_lsn).then_some(Commit { lsn: self.end_lsn, time_us: self.last_page.0 })
+    }
+}
+
+impl LayerReader {
+    /// The visible commits of a time layer on either side of a moment. A time takes one or two blocks; an LSN takes a binary search
+    /// over the blocks.
+    pub async fn find_commit(&self, layer: &LayerDescriptor, moment: Moment) -> Result<Neighbours, LayerError> {
+        let index = self.index(layer).await?;
+        let (mut low, mut high) = (0, index.blocks.len());
+        if let (Moment::Time(time_us), Some(_)) = (moment, layer.last_commit()) {
+            let begun = index.blocks.partition_point(|block| block.first_page.0 <= time_us);
+            (low, high) = (begun.saturating_sub(1), high.min(begun + 1));
+        }
+        let mut found = Neighbours::default();
+        while low < high {
+            let middle = low + (high - low - 1) / 2;
+            let within = Neighbours::among(&self.visible_commits(layer, &index, middle).await?, moment);
+            found = Neighbours { at: within.at.or(found.at), next: within.next.or(found.next) };
+            match (within.at, within.next) {
+                (Some(_), Some(_)) => break,
+                (Some(_), None) => low = middle + 1,
+                (None, _) => high = middle,
+            }
+        }
+        Ok(found)
+    }
+
+    async fn visible_commits(
+        &self,
+        layer: &LayerDescriptor,
+        index: &LayerIndex,
+        block: usize,
+    ) -> Result<Vec<Commit>, LayerError> {
+        let raw = self.blocks(layer, index, &[block]).await?.remove(0);
+        let mut entries = Entries::new(raw, layer.start_lsn, index.blocks[block].first_page);
+        let mut commits = Vec::new();
+        while let Some(entry) = entries.next_span() {
+            let (time, lsn, _) = entry.map_err(|reason| self.damaged(layer, &reason))?;
+            if lsn > layer.visible_lsn {
+                break;
+            }
+            commits.push(Commit { lsn, time_us: time.0 });
+        }
+        Ok(commits)
+    }
+}
