@@ -510,6 +510,7 @@ pub fn decode_footer(layer: &LayerDescriptor, branch: BranchId, bytes: &[u8]) ->
     let kind = match content[5] {
         1 => LayerKind::Delta,
         2 => LayerKind::Image,
+        3 => LayerKind::Times,
         other => return Err(damaged(format!("unknown kind {other}"))),
     };
     let mut rest = &content[HEAD_BYTES..];

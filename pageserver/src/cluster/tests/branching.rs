@@ -93,7 +93,7 @@ async fn what_is_refused_and_what_goes() {
     assert!(refused("x", "nothing", BranchPoint::Now).await.contains("there is no branch"));
     assert!(refused("x", "main", BranchPoint::At(Lsn(end.0 + 1))).await.contains("ends at"));
     assert!(refused("x", "main", BranchPoint::Time(0)).await.contains("not kept"));
-    // Commits are 0.1 s apart, and noted every 0.5 s.
+    // Commits are 0.1 s apart.
     let (_, last_us) = cluster.fixture.workload.last_commit();
     let (child, lsn) = create(&cluster, "timed", "main", BranchPoint::Time(last_us - 3_000_000)).await.expect("made");
     assert!(lsn < end && lsn > Lsn::ZERO, "{lsn} of {end}");

@@ -64,6 +64,8 @@ fn branches_of_the_first_version_are_read() {
     assert_eq!(bytes[0], BRANCH_VERSION);
     let retention_at = 3 + 4 * 8 + 2 * 4;
     assert_eq!(bytes.drain(retention_at..retention_at + 16).collect::<Vec<_>>(), [0xFF; 16]);
+    // The commit time.
+    bytes.drain(retention_at..retention_at + 8);
     bytes[0] = 1;
     let body = bytes.len() - 4;
     let crc = crc32fast::hash(&bytes[..body]);
