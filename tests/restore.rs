@@ -100,7 +100,10 @@ async fn the_bucket_is_enough_and_the_old_log_is_fenced() {
     cluster.query("CREATE TABLE kept AS SELECT generate_series(1, 1000) AS n");
     cluster.ctl(&["branch", "create", "trial"]);
     let acknowledged = insert_on(cluster.address()).await;
+    let log = cluster.log.address(1);
     tokio::time::sleep(Duration::from_secs(3)).await;
+    assert_refused(&["disaster-recovery", "--store", &store, "--log", &log, "--yes"], "the log is running");
+    assert_refused(&["disaster-recovery", "--store", &store, "--yes"], "Name its log nodes with --log");
     // The page server stores what it has read, which is mostly ahead of the archive. The compute runs on.
     cluster.pages.remove("a").expect("it runs").stop();
     cluster.log.kill(1);
@@ -110,11 +113,11 @@ async fn the_bucket_is_enough_and_the_old_log_is_fenced() {
 
     cluster.log.start_node(1);
     let before = files(&directory.path().join("objects"));
-    assert!(ctl(&["restore", "--store", &store, "--dry-run"]).contains("Commits after that time are lost"));
-    assert_refused(&["restore", "--store", &store], "confirm with --yes");
+    assert!(ctl(&["disaster-recovery", "--store", &store, "--dry-run"]).contains("Commits after that time are lost"));
+    assert_refused(&["disaster-recovery", "--store", &store, "--force"], "confirm with --yes");
     assert!(files(&directory.path().join("objects")) == before, "the store was changed without consent");
     assert!(cluster.log.operator().status().await.is_err(), "an empty log has begun beside a database");
-    let said = ctl(&["restore", "--store", &store, "--yes"]);
+    let said = ctl(&["disaster-recovery", "--store", &store, "--log", &log, "--yes"]);
     assert!(said.contains("main") && said.contains("trial"), "{said}");
     // Its cache has rows that are lost.
     cluster.compute.take().expect("it runs").wait_for_failure();
@@ -153,7 +156,7 @@ async fn one_surviving_log_node_has_what_the_archive_lacks() {
     let leader = cluster.log.wait_in_sync(&[1, 2, 3]).await.leader;
     let survivor = leader % 3 + 1;
     let data = cluster.log.data_dir(survivor).display().to_string();
-    assert_refused(&["restore", "--store", &store, "--survivor", &data, "--yes"], "in use");
+    assert_refused(&["disaster-recovery", "--store", &store, "--survivor", &data, "--yes"], "in use");
     cluster.kill_compute();
     cluster.kill_pages("a");
     for node in 1..=3 {
@@ -162,7 +165,10 @@ async fn one_surviving_log_node_has_what_the_archive_lacks() {
             cluster.log.wipe(node);
         }
     }
-    assert!(ctl(&["restore", "--store", &store, "--survivor", &data, "--yes"]).contains("The log on disk has"));
+    assert!(
+        ctl(&["disaster-recovery", "--store", &store, "--survivor", &data, "--force", "--yes"])
+            .contains("The log on disk has")
+    );
     cluster.log.start_all();
     cluster.start_pages("a");
     cluster.start_compute();
@@ -201,22 +207,25 @@ async fn backups_are_incremental_verified_and_restored() {
     flipped[sound.len() / 2] ^= 4;
     std::fs::write(layer, flipped).expect("it is ours");
     let damaged = format!("{key:?} is damaged");
-    assert!(ctl(&["restore", "--store", &backups, "--dry-run"]).contains("Add --verify"));
-    assert_refused(&["restore", "--store", &backups, "--verify", "--yes"], &damaged);
-    assert_refused(&["restore", "--from", &backups, "--store", &copy, "--yes"], "choose another backup");
+    assert!(ctl(&["disaster-recovery", "--store", &backups, "--dry-run"]).contains("Add --verify"));
+    assert_refused(&["disaster-recovery", "--store", &backups, "--verify", "--yes"], &damaged);
+    assert_refused(&["disaster-recovery", "--from", &backups, "--store", &copy, "--yes"], "choose another backup");
     assert_refused(&["backup", "verify", "--backup-to", &backups], &format!("{key:?} is damaged"));
-    assert_refused(&["restore", "--from", &backups, "--store", &copy, "--yes"], &format!("{key:?} is damaged"));
-    assert_refused(&["restore", "--store", &backups, "--yes"], &damaged);
+    assert_refused(
+        &["disaster-recovery", "--from", &backups, "--store", &copy, "--yes"],
+        &format!("{key:?} is damaged"),
+    );
+    assert_refused(&["disaster-recovery", "--store", &backups, "--yes"], &damaged);
     std::fs::remove_file(layer).expect("it is ours");
     assert_refused(&["backup", "verify", "--backup-to", &backups], &format!("{key:?} is missing"));
-    assert_refused(&["restore", "--store", &backups, "--yes"], &format!("{key:?} is missing"));
+    assert_refused(&["disaster-recovery", "--store", &backups, "--yes"], &format!("{key:?} is missing"));
     std::fs::write(layer, sound).expect("it is ours");
     let live = url(&path("dev/objects"));
-    assert_refused(&["restore", "--from", &backups, "--store", &live, "--yes"], "already holds a database");
+    assert_refused(&["disaster-recovery", "--from", &backups, "--store", &live, "--yes"], "already holds a database");
     program.stop();
 
     // The interrupted restore is repeated, with the older backup.
-    ctl(&["restore", "--from", &backups, "--backup", &bytes(1, "id").to_string(), "--store", &copy, "--yes"]);
+    ctl(&["disaster-recovery", "--from", &backups, "--backup", &bytes(1, "id").to_string(), "--store", &copy, "--yes"]);
     let restored =
         Program::start_with(&path("second"), &["--store", &copy, "--archive-within", "1s", "--backup-to", &backups]);
     assert_eq!(gapless_rows(restored.address), 3000);
@@ -227,7 +236,7 @@ async fn backups_are_incremental_verified_and_restored() {
     restored.stop();
     assert_refused(&["backup", "create", "--store", &copy, "--backup-to", &backups], "the backups of another one");
     assert_refused(&["backup", "create", "--store", &live, "--backup-to", &copy], "holds a database");
-    ctl(&["restore", "--store", &backups, "--verify", "--yes"]);
+    ctl(&["disaster-recovery", "--store", &backups, "--verify", "--yes"]);
     assert_eq!(gapless_rows(Program::start_with(&path("third"), &["--store", &backups]).address), 3001);
     assert_refused(&["backup", "create", "--store", &live, "--backup-to", &backups], "holds no backups any more");
 }
@@ -272,7 +281,7 @@ async fn a_cache_node_serves_no_page_from_before_a_restore() {
     cluster.log.kill(1);
     cluster.log.wipe(1);
     std::fs::remove_dir_all(&objects).expect("it is ours");
-    ctl(&["restore", "--from", &url(&backups), "--store", &url(&objects), "--yes"]);
+    ctl(&["disaster-recovery", "--from", &url(&backups), "--store", &url(&objects), "--yes"]);
     cluster.log.start_all();
     cluster.start_pages("b");
     cluster.start_compute();
@@ -291,7 +300,7 @@ async fn the_directory_of_dev_becomes_a_cluster() {
     query(program.address, "INSERT INTO written VALUES (501)");
     program.kill();
     let store = url(&directory.path().join("objects"));
-    ctl(&["restore", "--from-dev", &data.display().to_string(), "--store", &store, "--yes"]);
+    ctl(&["disaster-recovery", "--from-dev", &data.display().to_string(), "--store", &store, "--yes"]);
     let mut cluster = archiving(directory.path(), 1).await;
     cluster.start_pages("a");
     // A standby becomes the first primary of the new timeline, which is no failover.
@@ -335,7 +344,7 @@ async fn dev_keeps_its_data_in_a_bucket_and_asks_nothing_while_idle() {
         assert!(begun.elapsed() < Duration::from_secs(20), "an idle database keeps making requests");
     }
     program.kill();
-    ctl(&[&["restore", "--yes"], &store[..]].concat());
+    ctl(&[&["disaster-recovery", "--force", "--yes"], &store[..]].concat());
     assert_eq!(gapless_rows(Program::start_with(&directory.path().join("second"), &store).address), 500);
 
     let mut fenced = Command::new(binary());

@@ -10,10 +10,10 @@ use crate::ctl_api::ApiArguments;
 use crate::ctl_backup::BackupCommandArguments;
 use crate::ctl_branch::BranchArguments;
 use crate::ctl_compactors::CompactorsArguments;
+use crate::ctl_disaster_recovery::{RecoveryArguments, time};
 use crate::ctl_instance::InstanceArguments;
 use crate::ctl_local::{HealthArguments, health};
 use crate::ctl_pages::ShardArguments;
-use crate::ctl_restore::{RestoreArguments, time};
 use crate::ctl_restore_point::RestorePointArguments;
 use crate::ctl_secrets::{RotateArguments, SecretsArguments, rotate, secrets};
 use crate::ctl_status::StatusArguments;
@@ -55,9 +55,9 @@ enum CtlCommand {
     RestorePoint(RestorePointArguments),
     /// Backups in a second object store.
     Backup(Box<BackupCommandArguments>),
-    /// Restores the database after the log's disks were lost: from its object store, a surviving log node, a backup, or the directory
-    /// of `alluvium dev`. Says first what may be lost, and asks.
-    Restore(Box<RestoreArguments>),
+    /// Rebuilds a cluster after the log's disks were lost: from its object store, a surviving log node, a backup, or the directory
+    /// of `alluvium dev`. Says first what may be lost, and asks. To go back in time, use `ctl branch restore`.
+    DisasterRecovery(Box<RecoveryArguments>),
     /// Shards and the page servers that serve them.
     Shard(ShardArguments),
     /// Cache nodes: the memory that all computes share.
@@ -129,7 +129,7 @@ pub fn run(arguments: CtlArguments) -> Result<(), String> {
         CtlCommand::RestorePoint(arguments) => runtime.block_on(crate::ctl_restore_point::run(arguments)),
         // Verifying runs a whole database, which needs threads.
         CtlCommand::Backup(arguments) => crate::shell::run(64, crate::ctl_backup::run(*arguments)),
-        CtlCommand::Restore(arguments) => runtime.block_on(crate::ctl_restore::run(*arguments)),
+        CtlCommand::DisasterRecovery(arguments) => runtime.block_on(crate::ctl_disaster_recovery::run(*arguments)),
         CtlCommand::Shard(arguments) => runtime.block_on(crate::ctl_pages::run(arguments)),
         CtlCommand::Cache(arguments) => runtime.block_on(crate::ctl_memory::cache(arguments)),
         CtlCommand::Node(arguments) => runtime.block_on(crate::ctl_memory::node(arguments)),

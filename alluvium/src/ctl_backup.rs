@@ -12,7 +12,7 @@ use serde_json::Value;
 use crate::archive::StoreOptions;
 use crate::backup_options::{BackupTarget, open_backups, renewal};
 use crate::ctl_api::{Api, ApiArguments, short_time, text};
-use crate::ctl_restore::{confirm, mebibytes, show_progress, time, with_progress};
+use crate::ctl_disaster_recovery::{confirm, mebibytes, show_progress, time, with_progress};
 use crate::{backup_inspect, shell};
 
 /// Between two looks at the source's recovery point, and at a job of the admin API.

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use storage::Lsn;
 
 use crate::ctl_api::{ApiArguments, short_name, short_time, text};
-use crate::ctl_restore::{confirm, confirm_at_terminal};
+use crate::ctl_disaster_recovery::{confirm, confirm_at_terminal};
 use crate::size;
 
 /// Settings of `alluvium ctl branch`.

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::ctl_api::{ApiArguments, short_name, short_time, text};
 use crate::ctl_branch::{PointArguments, ttl};
-use crate::ctl_restore::confirm_at_terminal;
+use crate::ctl_disaster_recovery::confirm_at_terminal;
 use crate::size;
 
 /// Settings of `alluvium ctl restore-point`.

@@ -49,7 +49,9 @@ pub fn is_first_epoch(epoch: Epoch) -> bool {
 }
 
 pub(crate) fn superseded() -> BackupError {
-    BackupError::Refused(format!("object {RECOVERY_OBJECT:?} has changed: another restore has begun"))
+    let reason = "another disaster recovery of this store has taken over, and the cluster starts when that one is complete. \
+                  Do not repeat this command: it would fence that cluster";
+    BackupError::Refused(reason.to_owned())
 }
 
 /// Writes `image` to `target`, which has its layers, as the timeline of `lineage`. `held` is the recovery object as this attempt

@@ -39,7 +39,7 @@ pub use error::BackupError;
 pub use install::{Renewal, is_first_epoch};
 pub use restore::{BranchSummary, Restore, Source, Summary};
 pub use service::{Backups, Inspector, Job, JobKind, Service};
-pub use status::{ArchiveStatus, archive_status, wait_until_archived};
+pub use status::{ArchiveStatus, archive_status, refuse_running_log, wait_until_archived};
 pub use verify::{verify_for_restore, verify_objects};
 pub use writer::BackupWriter;
 

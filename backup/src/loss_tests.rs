@@ -86,6 +86,19 @@ async fn restore(target: &Stores, source: Source) -> Result<Summary, BackupError
 }
 
 #[tokio::test]
+async fn the_loser_of_two_restores_does_not_fence_the_winner() {
+    let target = database(&[]).await;
+    let loser = Restore::plan(target.clone(), Source::Own).await.unwrap();
+    restore(&target, Source::Own).await.unwrap();
+    assert!(logstore::archive::starting_state(&target.archive, 1).await.unwrap().is_some());
+    let won = RecoveryObject::read(&target.archive).await.unwrap().unwrap().0;
+    let renewal = Renewal { identity: Uuid::nil(), archive: 8, now_us: RENEWAL.now_us + 1 };
+    let outcome = loser.run(renewal, &Progress::default()).await;
+    assert!(matches!(&outcome, Err(BackupError::Refused(reason)) if reason.contains("Do not repeat")), "{outcome:?}");
+    assert_eq!(RecoveryObject::read(&target.archive).await.unwrap().unwrap().0, won);
+}
+
+#[tokio::test]
 async fn nothing_expires_in_the_first_day_after_a_restore() {
     let (soon, later) = (RENEWAL.now_us + 23 * HOUR_US, RENEWAL.now_us + 25 * HOUR_US);
     let point = |name: &str, expires_us: u64| json!({ "name": name, "branch": 1, "lsn": END.0, "time_us": null, "created_us": 0, "expires_us": expires_us });

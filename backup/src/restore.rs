@@ -102,6 +102,8 @@ struct Import {
 pub struct Restore {
     target: Stores,
     steps: Steps,
+    /// The store's fence when the plan was made. Every attempt to restore raises it.
+    fence: u32,
     /// The plan of the restore. Beside a cluster that still runs, [`Restore::run`] may keep more.
     pub summary: Summary,
 }
@@ -156,7 +158,7 @@ impl Restore {
             match summary.await {
                 Ok(summary) => {
                     let steps = if is_complete { Steps::Nothing } else { Steps::InPlace(survivor) };
-                    return Ok(Restore { target, steps, summary });
+                    return Ok(Restore { target, steps, fence: found.map_or(0, |found| found.fence), summary });
                 }
                 // A cluster that still runs may have deleted what its newer point does not need.
                 Err(BackupError::Damaged(_)) if attempt < ATTEMPTS => attempt += 1,
@@ -190,7 +192,7 @@ impl Restore {
         source: &ObjectStore,
         mut summary: Summary,
     ) -> Result<Restore, BackupError> {
-        let point = &import.image.point;
+        let (point, fence) = (&import.image.point, import.found.as_ref().map_or(0, |(found, _)| found.fence));
         match &import.found {
             _ if summary.consumes_backups => {}
             Some((found, _)) if matches!(found.stage, Stage::Importing(_)) => {
@@ -205,6 +207,7 @@ impl Restore {
                 return Ok(Restore {
                     target,
                     steps: Steps::Nothing,
+                    fence,
                     summary: Summary { is_complete: true, ..summary },
                 });
             }
@@ -224,15 +227,39 @@ impl Restore {
         if import.layers.is_some() {
             summary.copied_bytes = layers.iter().map(|(_, size_bytes)| size_bytes).sum();
         }
-        Ok(Restore { target, steps: Steps::Import(Box::new(import)), summary })
+        Ok(Restore { target, steps: Steps::Import(Box::new(import)), fence, summary })
     }
 
-    /// Fences the old cluster and prepares the store for a blank log. After an error, plan and run it again.
+    /// Whether [`Restore::run`] fences the log that is archived to the target.
+    pub fn fences_a_log(&self) -> bool {
+        matches!(self.steps, Steps::InPlace(_))
+    }
+
+    /// Fences the old cluster and prepares the store for a blank log. After an error other than [`BackupError::Refused`], plan and
+    /// run it again. Refused if another restore has overtaken this one since the plan.
     pub async fn run(self, renewal: Renewal, progress: &Progress) -> Result<Summary, BackupError> {
-        let Restore { target, steps, summary } = self;
+        let (archive, fence) = (self.target.archive.clone(), self.fence);
+        let outcome = self.run_steps(renewal, progress).await;
+        // A race shows in many ways, such as a conflict or a missing object.
+        if outcome.is_err()
+            && let Ok(Some((found, _))) = RecoveryObject::read(&archive).await
+        {
+            let is_own = match found.stage {
+                Stage::Restoring(attempt) | Stage::Importing(attempt) => attempt == renewal.archive,
+                _ => found.point.lineage.restored_us == renewal.now_us,
+            };
+            if found.fence > fence && !is_own {
+                return Err(superseded());
+            }
+        }
+        outcome
+    }
+
+    async fn run_steps(self, renewal: Renewal, progress: &Progress) -> Result<Summary, BackupError> {
+        let Restore { target, steps, fence, summary } = self;
         match steps {
             Steps::Nothing => Ok(summary),
-            Steps::InPlace(survivor) => run_in_place(&target, survivor.as_ref(), renewal).await,
+            Steps::InPlace(survivor) => run_in_place(&target, survivor.as_ref(), fence, renewal).await,
             Steps::Import(import) => {
                 let Import { image, log, layers, checksums, found } = *import;
                 if summary.consumes_backups {
@@ -348,10 +375,18 @@ async fn own_log(
 async fn run_in_place(
     target: &Stores,
     survivor: Option<&Arc<Survivor>>,
+    planned_fence: u32,
     renewal: Renewal,
 ) -> Result<Summary, BackupError> {
     for _ in 0..ATTEMPTS {
         let (found, version) = RecoveryObject::read(&target.archive).await?.unzip();
+        // Another restore has completed since the plan, and its cluster may run already.
+        if found
+            .as_ref()
+            .is_some_and(|found| found.fence > planned_fence && !matches!(found.stage, Stage::Restoring(_)))
+        {
+            return Err(superseded());
+        }
         let log = own_log(target, found.as_ref(), survivor).await?;
         let timeline = found.as_ref().map_or(0, |found| found.fence).max(log.point.lineage.timeline) + 1;
         // The archive's own point stays: it is all that a repetition without the surviving node has.
@@ -380,7 +415,9 @@ async fn run_in_place(
         }
         return Ok(summary);
     }
-    Err(superseded())
+    Err(BackupError::Refused(format!(
+        "object {RECOVERY_OBJECT:?} keeps changing: the cluster still runs, and nothing was changed"
+    )))
 }
 
 /// Reads the whole log that is not in layers, which checks it, and finds each branch's last commit.

@@ -17,7 +17,7 @@ use crate::copy::Progress;
 use crate::error::BackupError;
 use crate::install::Renewal;
 use crate::restore::{Restore, Source, Summary};
-use crate::status::{ArchiveStatus, archive_status, wait_until_archived};
+use crate::status::{ArchiveStatus, archive_status, refuse_running_log, wait_until_archived};
 use crate::verify::verify_objects;
 use crate::writer::BackupWriter;
 
@@ -25,8 +25,6 @@ use crate::writer::BackupWriter;
 const FOLLOW_EVERY: Duration = Duration::from_millis(250);
 /// Pause of a continuous backup after a failure.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
-/// A log that does not answer within this time is taken to be down.
-const LOG_ANSWERS_WITHIN: Duration = Duration::from_secs(3);
 /// A listing of backups waits this long for the cluster's own store.
 const STORE_ANSWERS_WITHIN: Duration = Duration::from_secs(3);
 
@@ -236,9 +234,7 @@ impl Service {
     pub async fn restore(&self, is_confirmed: bool) -> Result<Summary, BackupError> {
         let refused = |reason: &str| BackupError::Refused(reason.to_owned());
         let stores = self.stores.clone().ok_or_else(|| refused("this process was started without --store"))?;
-        if let Ok(Ok(_)) = timeout(LOG_ANSWERS_WITHIN, PointNote::read(&*self.metadata)).await {
-            return Err(refused("the log is running: a restore would fence it. To go back in time, restore a branch"));
-        }
+        refuse_running_log(&*self.metadata).await?;
         let restore = Restore::plan(stores, Source::Own).await?;
         if !is_confirmed {
             return Ok(restore.summary);

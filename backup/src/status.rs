@@ -15,6 +15,8 @@ const BRANCHES: &str = "pages/branches/";
 /// Longest wait in [`wait_until_archived`].
 const ARCHIVED_WITHIN: Duration = Duration::from_secs(60);
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
+/// A log that does not answer within this time is taken to be down. An election takes less.
+const LOG_ANSWERS_WITHIN: Duration = Duration::from_secs(5);
 
 /// How far the archive is behind.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -85,5 +87,18 @@ pub async fn wait_until_archived(log: &dyn LogClient, metadata: &dyn MetadataCli
             return Err(BackupError::Unavailable(format!("the log's archive does not catch up{reason}")));
         }
         tokio::time::sleep(LOOK_AGAIN).await;
+    }
+}
+
+/// Refuses a restore in place while the log has a leader. A log that rejects the caller may have one, too.
+pub async fn refuse_running_log(metadata: &dyn MetadataClient) -> Result<(), BackupError> {
+    match tokio::time::timeout(LOG_ANSWERS_WITHIN, PointNote::read(metadata)).await {
+        Err(_) | Ok(Err(LogError::Unavailable { .. } | LogError::NotLeader { .. })) => Ok(()),
+        Ok(Ok(_)) => Err(BackupError::Refused(
+            "the log is running: a disaster recovery would fence it and lose its last commits. To go back in time, use \
+             `alluvium ctl branch restore`"
+                .to_owned(),
+        )),
+        Ok(Err(error)) => Err(BackupError::Refused(format!("the log may be running: {error}"))),
     }
 }

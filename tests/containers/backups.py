@@ -56,7 +56,7 @@ def damage(cluster):
     said = refusal(cluster, "backup", "verify", *store, **options)
     expect(flipped in said and missing in said, f"verify does not name {flipped} and {missing}: {said}")
     print(f"        {said.splitlines()[-1]}")
-    said = refusal(cluster, "restore", "--yes", "--from", store[1], "--store", "s3://damaged/database", **options)
+    said = refusal(cluster, "disaster-recovery", "--yes", "--from", store[1], "--store", "s3://damaged/database", **options)
     expect(missing in said and not layers(cluster, "damaged"), f"a restore from the damaged backup says: {said}")
     # The documented repair.
     cluster.on_volume(volume, f"rm /volume/backups/{flipped}")
@@ -70,7 +70,7 @@ def backup(cluster, options):
     cluster.is_reusable = False
     ballast.fill(cluster, options.size)
     cluster.ctl("branch", "retention", "main", "--bytes", "16MiB", "--time", "1s")
-    copy = ["restore", "--yes", "--from", BACKUPS[1], "--store", "s3://copy/database"]
+    copy = ["disaster-recovery", "--yes", "--from", BACKUPS[1], "--store", "s3://copy/database"]
     with ballast.churn(cluster, options.size, rate=8) as load:
         seen = set()
 

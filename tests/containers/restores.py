@@ -39,7 +39,7 @@ def restore_and_check(cluster, options, writer, branch):
     # The tokens are new. The password is that of the database.
     cluster.read_token()
     begun = time.monotonic()
-    said = cluster.ctl_alone("restore", "--yes")
+    said = cluster.ctl_alone("disaster-recovery", "--yes")
     command = time.monotonic() - begun
     wait_for("the restored database", lambda: cluster.sql("SELECT pg_is_in_recovery(), max(n) IS NULL FROM ballast") == "f|f", seconds=600)
     took = time.monotonic() - begun
@@ -86,7 +86,7 @@ def from_dev(cluster, options):
         ballast.fill(cluster, options.size)
         engine.call("stop", "--time=120", name)
         cluster.compose("up", "--detach", "--no-build", "store", "bucket")
-        said = cluster.ctl_alone("restore", "--yes", "--from-dev", "/data", options=[f"--volume={name}:/data"])
+        said = cluster.ctl_alone("disaster-recovery", "--yes", "--from-dev", "/data", options=[f"--volume={name}:/data"])
     finally:
         succeeds(engine.name, "rm", "--force", name)
         succeeds(engine.name, "volume", "rm", name)
@@ -100,7 +100,7 @@ def from_dev(cluster, options):
 
 
 def restore(cluster, options):
-    """With every volume but the bucket deleted, `ctl restore` brings back a gapless prefix and the branches."""
+    """With every volume but the bucket deleted, `ctl disaster-recovery` brings back a gapless prefix and the branches."""
     cluster.start()
     ballast.fill(cluster, options.size)
     outcomes = []
@@ -132,7 +132,7 @@ def second_store(cluster, options):
 
 
 def survivor(cluster, _):
-    """With two of three log disks lost, `ctl restore --survivor` keeps what the third holds."""
+    """With two of three log disks lost, `ctl disaster-recovery --survivor` keeps what the third holds."""
     cluster.start()
     cluster.is_reusable = False
     with Writer(cluster) as writer:
@@ -143,7 +143,7 @@ def survivor(cluster, _):
     cluster.compose("rm", "--force", *lost)
     cluster.engine.call("volume", "rm", *(f"{cluster.engine.project}_{name}" for name in lost))
     cluster.compose("stop", kept)
-    cluster.compose("run", "--rm", "-T", "--no-deps", kept, "ctl", "restore", "--survivor", "/data", "--yes")
+    cluster.compose("run", "--rm", "-T", "--no-deps", kept, "ctl", "disaster-recovery", "--survivor", "/data", "--yes")
     cluster.compose("up", "--detach", "--no-build")
     try:
         wait_for("the restored database", lambda: cluster.api("clusters/main/archive")["timeline"] and cluster.sql("CREATE TABLE later ()") == "")

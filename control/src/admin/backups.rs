@@ -230,7 +230,7 @@ async fn get_archive(State(admin): Shared, Path(cluster): Path<String>, headers:
 }
 
 /// Restores the database from its object store after the log's disks were lost, and fences the old cluster. Refused while the log
-/// answers. `alluvium ctl restore` does the same, and also restores from backups.
+/// answers. `alluvium ctl disaster-recovery` does the same, and also restores from backups.
 #[utoipa::path(post, path = "/v1/clusters/{cluster}/archive:restore", params(("cluster" = String, Path)),
     request_body = RestoreRequest, responses((status = 200, body = RestoreOutcome), openapi::Failures))]
 async fn restore(

@@ -213,12 +213,12 @@ pub async fn starting_state(store: &ObjectStore, claimant: u64) -> Result<Option
             return Ok(Some(claimed.point.state));
         }
         Stage::Live | Stage::Claimed(_) => {
-            "the object store holds a database, and this log is empty: put the log's disks back, or run `alluvium ctl restore`"
+            "the object store holds a database, and this log is empty: put the log's disks back, or run `alluvium ctl disaster-recovery`"
         }
         Stage::Restoring(_) | Stage::Importing(_) => {
-            "a restore of the object store has not finished: wait for `alluvium ctl restore`, or repeat it"
+            "a restore of the object store has not finished: wait for `alluvium ctl disaster-recovery`, or repeat it if it was killed"
         }
-        Stage::Backup => "the object store holds backups: run `alluvium ctl restore` to start from one",
+        Stage::Backup => "the object store holds backups: run `alluvium ctl disaster-recovery` to start from one",
     };
     Err(reason.to_owned())
 }

@@ -55,7 +55,7 @@ fn other_store(reason: &str) -> DirectoryError {
 
 pub(super) fn other_log(reason: &str) -> DirectoryError {
     DirectoryError::Mismatch(format!(
-        "the log does not belong to this object store: {reason}; use the store's own log, `alluvium ctl restore` if that is lost, or an empty store for a new database"
+        "the log does not belong to this object store: {reason}; use the store's own log, `alluvium ctl disaster-recovery` if that is lost, or an empty store for a new database"
     ))
 }
 

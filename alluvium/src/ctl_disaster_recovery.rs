@@ -1,11 +1,11 @@
-//! `alluvium ctl restore`: prepares an object store so that an empty log can begin from it.
+//! `alluvium ctl disaster-recovery`: prepares an object store so that an empty log can begin from it.
 
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use backup::{BackupError, BackupStore, Progress, Restore, Source, Summary, verify_for_restore};
+use backup::{BackupError, BackupStore, Progress, Restore, Source, Summary, refuse_running_log, verify_for_restore};
 use clap::Args;
 use logstore::survivor::Survivor;
 use storage::object::ObjectStore;
@@ -13,14 +13,16 @@ use storage::object::ObjectStore;
 use crate::archive::StoreOptions;
 use crate::backup_options::{BackupS3Arguments, open_backups, renewal};
 use crate::directory::DataDirectory;
+use crate::log_options::SecretOptions;
+use crate::remote::ClusterArguments;
 use crate::shell;
 
 /// Between two lines about progress.
 const PROGRESS_EVERY: Duration = Duration::from_secs(2);
 
-/// Settings of `alluvium ctl restore`.
+/// Settings of `alluvium ctl disaster-recovery`.
 #[derive(Args)]
-pub struct RestoreArguments {
+pub struct RecoveryArguments {
     #[command(flatten)]
     stores: StoreOptions,
 
@@ -49,6 +51,17 @@ pub struct RestoreArguments {
     /// Say what would be lost, but change nothing. The log is read and the layers are looked for; their content needs --verify.
     #[arg(long, conflicts_with = "yes")]
     dry_run: bool,
+
+    /// Nodes of the cluster's log service, host:port,host:port. A recovery that would fence them is refused while they have a leader.
+    #[arg(long, env = "ALLUVIUM_LOG_SERVICE", value_delimiter = ',')]
+    log: Vec<String>,
+
+    /// Do not ask the log service. A cluster or an `alluvium dev` that still runs on --store is then fenced, and loses its last commits.
+    #[arg(long)]
+    force: bool,
+
+    #[command(flatten)]
+    secret: SecretOptions,
 
     /// Do not ask.
     #[arg(long, short)]
@@ -103,8 +116,22 @@ fn open_log(directory: &Path) -> Result<(DataDirectory, Arc<Survivor>), String> 
     Ok((locked, Arc::new(Survivor::open(&directory.join("log")).map_err(text)?)))
 }
 
+/// Refuses to fence a log that has a leader, or that cannot be asked.
+async fn check_log_is_down(arguments: &RecoveryArguments) -> Result<(), String> {
+    if arguments.force {
+        return Ok(());
+    }
+    if arguments.log.is_empty() {
+        return Err("this fences the cluster of --store. Name its log nodes with --log, so that they can be asked whether it still \
+                    runs. For a lost `alluvium dev`, which has none, use --force. Nothing was changed."
+            .to_owned());
+    }
+    let log = ClusterArguments::new(arguments.log.clone(), arguments.secret.clone()).cluster()?.log()?;
+    refuse_running_log(&*log).await.map_err(|error| format!("{error}. Nothing was changed."))
+}
+
 /// Plans, asks, and restores.
-pub async fn run(arguments: RestoreArguments) -> Result<(), String> {
+pub async fn run(arguments: RecoveryArguments) -> Result<(), String> {
     let log = arguments.survivor.as_deref().or(arguments.from_dev.as_deref()).map(open_log).transpose()?;
     let source = match (&log, &arguments.from_dev, &arguments.from) {
         (Some((locked, survivor)), Some(_), _) => {
@@ -117,14 +144,16 @@ pub async fn run(arguments: RestoreArguments) -> Result<(), String> {
         }
         (None, _, None) => arguments.backup.map_or(Source::Own, Source::OwnBackup),
     };
-    let is_in_place = matches!(source, Source::Own | Source::Survivor(_));
     let target = arguments.stores.open_checked().await?;
     let backups = match &source {
         Source::Backup(backups, _) => backups.clone(),
         _ => BackupStore::new(target.objects.clone(), 0),
     };
     let restore = Restore::plan(target, source).await.map_err(|error| format!("{error}. Nothing was changed."))?;
-    let planned = restore.summary.clone();
+    let (planned, is_in_place) = (restore.summary.clone(), restore.fences_a_log());
+    if is_in_place && !arguments.dry_run {
+        check_log_is_down(&arguments).await?;
+    }
     if arguments.verify && !planned.is_complete {
         let id = planned.backup.ok_or("--verify is for backups, and the store holds none. Nothing was changed.")?;
         let progress = Progress::default();
@@ -141,10 +170,16 @@ pub async fn run(arguments: RestoreArguments) -> Result<(), String> {
             return Ok(());
         }
         confirm("Restore?", arguments.yes)?;
+        if is_in_place && !arguments.yes {
+            // The log may have come back while the question was open.
+            check_log_is_down(&arguments).await?;
+        }
         let progress = Progress::default();
         let outcome = with_progress("copied", &progress, async { Ok(restore.run(renewal(), &progress).await) }).await?;
         let done = outcome.map_err(|error| {
             let advice = match error {
+                // Repeating it would be refused again, or would fence the cluster that another recovery has started.
+                BackupError::Refused(reason) => return reason,
                 BackupError::Damaged(_) if arguments.from.is_some() => {
                     "repair the object, or choose another backup with --backup"
                 }
@@ -181,7 +216,7 @@ fn describe(summary: &Summary) {
     }
 }
 
-fn warn(summary: &Summary, arguments: &RestoreArguments, is_in_place: bool) {
+fn warn(summary: &Summary, arguments: &RecoveryArguments, is_in_place: bool) {
     if arguments.from_dev.is_some() {
         println!("Nothing is lost.");
     } else if summary.uses_survivor {
